@@ -223,14 +223,14 @@ func accept(ctx context.Context, to queueComponent, envelopes []Envelope) ([]Res
 		}
 
 		for n, i := range slots[consumer] {
-			results[i] = result(consumer, stored[n])
+			results[i] = acceptResult(consumer, stored[n])
 		}
 	}
 
 	return results, nil
 }
 
-func result(consumer string, r outboxstore.Result) Result {
+func acceptResult(consumer string, r outboxstore.Result) Result {
 	outcome := Accepted
 	if r.Outcome != outboxstore.Enqueued {
 		outcome = AlreadyAccepted

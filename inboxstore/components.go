@@ -24,17 +24,17 @@ type components struct {
 
 // queueComponent stores accepted messages, and starts the deliveries of stored messages.
 type queueComponent interface {
-	counter
+	queueCounter
 	checkStored(envelopes []outboxstore.Envelope) error
 	appendStored(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error)
 	openQueue(consumer string) outboxstore.Source
-	completeUnhandled(ctx context.Context, held *claim) error
+	completeUnhandled(ctx context.Context, held *rowClaim) error
 	// start records that the delivery has started. It reports whether held is still the lease.
-	start(ctx context.Context, held *claim) (current bool, err error)
+	start(ctx context.Context, held *rowClaim) (current bool, err error)
 }
 
-// counter counts stored messages.
-type counter interface {
+// queueCounter counts stored messages.
+type queueCounter interface {
 	stats(ctx context.Context, queue string) (outboxstore.Stats, error)
 	countRetrying(ctx context.Context, consumer string) (int64, error)
 }
@@ -44,7 +44,7 @@ type retriesComponent interface {
 	openRetries(consumer, topic string) retryQueue // nil if the dialect has no retry queue
 	failureCount(ctx context.Context, key inbox.Key) (int, error)
 	// neverFailed reports whether the leased row of the retry queue is known to have no last error.
-	neverFailed(ctx context.Context, held *claim) (bool, error)
+	neverFailed(ctx context.Context, held *rowClaim) (bool, error)
 }
 
 // publicStore lists the exported methods that a Subscriber calls, but that [Acceptor] does not have.

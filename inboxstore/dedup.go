@@ -32,8 +32,8 @@ type sqlDedup struct {
 // dedupStatements holds the statements that differ between dialects; see dialect/statements.go.
 type dedupStatements struct {
 	// Statement names. A name is [sqlrun.Skip] if the dialect lacks an optional statement.
-	begin        variants
-	find         variants
+	begin        statementVariants
+	find         statementVariants
 	findBatch    string
 	retryLeased  string
 	leaseLeft    string
@@ -50,14 +50,14 @@ type dedupStatements struct {
 	fenceOne      bool
 	fenceRestores bool
 	guard         bool
-	renames       bool
+	hasRenames    bool
 }
 
-// variants names a statement, and a cheaper statement with the same arguments and results for messages
+// statementVariants names a statement, and a cheaper statement with the same arguments and results for messages
 // without an idempotency key.
-type variants struct{ general, keyless string }
+type statementVariants struct{ general, keyless string }
 
-func (v variants) of(key inbox.Key) string {
+func (v statementVariants) of(key inbox.Key) string {
 	if key.IdempotencyKey == "" {
 		return v.keyless
 	}
@@ -66,8 +66,8 @@ func (v variants) of(key inbox.Key) string {
 
 func newSQLDedup(db *sqlrun.Runner, lockWait time.Duration, paused *pauses.Table) *sqlDedup {
 	sql := dedupStatements{
-		begin:            variants{general: "begin", keyless: db.Choose("begin_keyless", "begin")},
-		find:             variants{general: "find_first", keyless: db.Choose("find_first_keyless", "find_first")},
+		begin:            statementVariants{general: "begin", keyless: db.Choose("begin_keyless", "begin")},
+		find:             statementVariants{general: "find_first", keyless: db.Choose("find_first_keyless", "find_first")},
 		findColumns:      2,
 		findBatch:        "find_batch_first",
 		findBatchColumns: 3,
@@ -79,11 +79,11 @@ func newSQLDedup(db *sqlrun.Runner, lockWait time.Duration, paused *pauses.Table
 		fenceOne:         db.Has("fence_one") && !db.Has("fence_ledger"), // fence_ledger takes the arguments of fence
 		fenceRestores:    db.Has("fence_one_restoring"),
 		guard:            db.Has("guard", "unguard"), // guard without unguard would fail every commit
-		renames:          db.Has("name_consumer"),
+		hasRenames:       db.Has("name_consumer"),
 	}
 
 	if !db.Has("find_first") {
-		sql.find = variants{general: "find", keyless: "find"}
+		sql.find = statementVariants{general: "find", keyless: "find"}
 		sql.findColumns = 1
 	}
 
@@ -185,7 +185,7 @@ func (s *sqlDedup) insertOrFind(
 			// A subscriber is delivering this very row, but this store has not recognized its lease.
 			return inbox.InFlight, 0, errOtherStore
 
-		case handled(state):
+		case isProcessedOrAccepted(state):
 			inbox.TellFirst(ctx, key, inbox.First{MessageID: firstID, Accepted: state == stateAccepted})
 			return inbox.Duplicate, 0, nil
 		}
@@ -204,8 +204,10 @@ func (s *sqlDedup) beginError(err error) error {
 	return wrap("begin", err)
 }
 
-// handled reports whether an inbox row in this state makes a new delivery a duplicate.
-func handled(state string) bool { return state == stateProcessed || state == stateAccepted }
+// isProcessedOrAccepted reports whether an inbox row in this state makes a new delivery a duplicate.
+func isProcessedOrAccepted(state string) bool {
+	return state == stateProcessed || state == stateAccepted
+}
 
 // begin inserts the inbox row. It returns stateFresh, or the state and message ID of the
 // conflicting row. If the insert cannot see that row, begin runs a second query. At Read Committed,
@@ -260,12 +262,12 @@ func (s *sqlDedup) beginArgs(key inbox.Key) []any {
 }
 
 func (s *sqlDedup) find(ctx context.Context, key inbox.Key) (state, first string, err error) {
-	_, err = s.db.Row(ctx, s.sql.find.of(key), lookup(key), []any{&state, &first}[:s.sql.findColumns]...)
+	_, err = s.db.Row(ctx, s.sql.find.of(key), findArgs(key), []any{&state, &first}[:s.sql.findColumns]...)
 	return state, first, err
 }
 
-// lookup returns the arguments of the find and find_first statements.
-func lookup(key inbox.Key) []any {
+// findArgs returns the arguments of the find and find_first statements.
+func findArgs(key inbox.Key) []any {
 	return []any{key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
 }
 
@@ -335,7 +337,7 @@ func (s *sqlDedup) seen(ctx context.Context, key inbox.Key) (bool, error) {
 		return false, wrap("check for a duplicate", err)
 	}
 
-	if !handled(state) {
+	if !isProcessedOrAccepted(state) {
 		return false, nil
 	}
 
@@ -344,7 +346,7 @@ func (s *sqlDedup) seen(ctx context.Context, key inbox.Key) (bool, error) {
 }
 
 func (s *sqlDedup) peekState(ctx context.Context, key inbox.Key) (state, id string, err error) {
-	_, err = s.db.LookRow(ctx, s.sql.find.of(key), lookup(key), []any{&state, &id}[:s.sql.findColumns]...)
+	_, err = s.db.LookRow(ctx, s.sql.find.of(key), findArgs(key), []any{&state, &id}[:s.sql.findColumns]...)
 	return state, id, err
 }
 
@@ -356,12 +358,12 @@ func (s *sqlDedup) peekState(ctx context.Context, key inbox.Key) (state, id stri
 
 // retryClaim returns the subscriber's lease on the message if a store with the given origin is
 // delivering it from the retry queue, and nil otherwise.
-func retryClaim(ctx context.Context, origin any, key inbox.Key, opts delivery.BeginOptions) *claim {
+func retryClaim(ctx context.Context, origin any, key inbox.Key, opts delivery.BeginOptions) *rowClaim {
 	if key.Claim == nil {
 		key.Claim = opts.Claims[key.MessageID]
 	}
 	held := heldBy(ctx, key)
-	if held == nil || !held.retry || !held.belongsTo(origin) {
+	if held == nil || !held.inRetryQueue || !held.belongsTo(origin) {
 		return nil
 	}
 	return held
@@ -370,7 +372,7 @@ func retryClaim(ctx context.Context, origin any, key inbox.Key, opts delivery.Be
 // isAcked reports whether the delivery has been acked. An ack deletes the row of a delayed retry,
 // and a middleware may ack before the handler runs. In that case the missing row does not mean that
 // the message was processed, so the handler must still run.
-func (c *claim) isAcked() bool {
+func (c *rowClaim) isAcked() bool {
 	select {
 	case <-c.acked:
 		return true
@@ -435,7 +437,7 @@ func (s *sqlDedup) requireFree(ctx context.Context, key inbox.Key) error {
 		if err != nil {
 			return err
 		}
-		if handled(state) {
+		if isProcessedOrAccepted(state) {
 			return delivery.ErrDuplicate
 		}
 	}
@@ -468,7 +470,7 @@ func (s *sqlDedup) hookedFormerly(ctx context.Context, consumer string, key inbo
 	}
 	key.Consumer = consumer
 	state, _, err := s.findFormer(ctx, key, rowformat.DeadHookConsumer(former.(string)))
-	return handled(state), err
+	return isProcessedOrAccepted(state), err
 }
 
 // requireDeadHookRow returns an error if the transaction of ctx has lost the hook's inbox row.

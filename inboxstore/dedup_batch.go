@@ -258,7 +258,7 @@ func (s *sqlDedup) findBatch(ctx context.Context, b *keyBatch) error {
 		if deref(state) == stateAccepted && b.keys[slot].Claim != nil {
 			return errOtherStore
 		}
-		if handled(deref(state)) {
+		if isProcessedOrAccepted(deref(state)) {
 			b.results[slot] = inbox.Duplicate
 			b.firsts[slot] = inbox.First{MessageID: deref(id), Accepted: *state == stateAccepted}
 		}

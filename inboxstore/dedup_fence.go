@@ -39,12 +39,12 @@ func fenceOrBegin(ctx context.Context, origin any, keys []inbox.Key, fence, begi
 
 	outcomes := make([]inbox.Outcome, len(keys))
 	for _, slots := range append([][]int{claimed}, secondLeases...) {
-		if err := fence.some(ctx, keys, slots, outcomes); err != nil {
+		if err := fence.callFor(ctx, keys, slots, outcomes); err != nil {
 			return nil, err
 		}
 	}
 
-	err := begin.some(ctx, keys, unclaimed, outcomes)
+	err := begin.callFor(ctx, keys, unclaimed, outcomes)
 	return outcomes, err
 }
 
@@ -52,9 +52,9 @@ func fenceOrBegin(ctx context.Context, origin any, keys []inbox.Key, fence, begi
 // per key.
 type beginFunc func(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error)
 
-// some calls f for the keys at the indexes in slots, and writes the results to the same indexes of
+// callFor calls f for the keys at the indexes in slots, and writes the results to the same indexes of
 // outcomes.
-func (f beginFunc) some(ctx context.Context, keys []inbox.Key, slots []int, outcomes []inbox.Outcome) error {
+func (f beginFunc) callFor(ctx context.Context, keys []inbox.Key, slots []int, outcomes []inbox.Outcome) error {
 	if len(slots) == 0 {
 		return nil
 	}
@@ -86,14 +86,14 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 	outcomes := make([]inbox.Outcome, len(keys))
 	fenced := make([]bool, len(keys))
 
-	claims := make([]*claim, len(keys))
+	claims := make([]*rowClaim, len(keys))
 	leases := make([]outboxstore.Lease, len(keys))
 	for i, key := range keys {
 		c := claimOf(s.db.Work(), key)
 		claims[i] = c
 		leases[i] = c.lease
 		outcomes[i] = inbox.InFlight
-		c.begin()
+		c.beginTransaction()
 	}
 
 	// Each claim now counts an open transaction, which suspends the renewal of its lease. For a fenced
@@ -101,7 +101,7 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 	defer func() {
 		for i, c := range claims {
 			if !fenced[i] {
-				c.end(outcomes[i] == inbox.Duplicate)
+				c.endTransaction(outcomes[i] == inbox.Duplicate)
 			}
 		}
 	}()
@@ -125,7 +125,7 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 			continue
 		}
 
-		if err := s.db.Work().AfterEnd(ctx, c.end); err != nil {
+		if err := s.db.Work().AfterEnd(ctx, c.endTransaction); err != nil {
 			return outcomes, err
 		}
 

@@ -26,7 +26,7 @@ func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept
 }
 
 func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (kept bool, err error) {
-	if !s.sql.renames {
+	if !s.sql.hasRenames {
 		return false, nil
 	}
 	if former != "" {
@@ -99,7 +99,7 @@ func (s *Store) SeenFormerly(ctx context.Context, key inbox.Key, former string) 
 }
 
 func (s *sqlDedup) seenFormerly(ctx context.Context, key inbox.Key, former string) (seen bool, err error) {
-	if !s.sql.renames {
+	if !s.sql.hasRenames {
 		return false, nil
 	}
 

@@ -50,7 +50,7 @@ type fact struct {
 	queue string // the consumer, or one of its queues
 	state string
 	inbox.Finding
-	copied       bool // the row is the saved original of an edited message
+	isOriginal   bool // the row is the saved original of an edited message
 	at, finished time.Time
 	canceledAt   time.Time        // zero unless the row is marked as canceled
 	origin       rowformat.Origin // Store sets it only for a row that it has locked
@@ -84,14 +84,14 @@ func (rows facts) parse() {
 		f := &rows[i]
 		f.Consumer = rowformat.Consumer(f.queue)
 		if f.table == tableStored && f.state == recordProcessed {
-			f.Consumer, f.By, f.LastError, f.copied = rowformat.ParseOriginal(f.Consumer, f.LastError)
+			f.Consumer, f.By, f.LastError, f.isOriginal = rowformat.ParseOriginal(f.Consumer, f.LastError)
 		}
 	}
 }
 
-// marked returns the findings with the marks of their messages applied. The inbox row of a canceled
+// withMarks returns the findings with the marks of their messages applied. The inbox row of a canceled
 // message says that it is processed, so the finding comes from the stored row instead.
-func (rows facts) marked(found []inbox.Finding) []inbox.Finding {
+func (rows facts) withMarks(found []inbox.Finding) []inbox.Finding {
 	for i, finding := range found {
 		j := slices.IndexFunc(rows, func(f fact) bool {
 			return f.queue == finding.Consumer && f.state == recordProcessed
@@ -150,7 +150,7 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 				continue
 			}
 
-			f.State = f.meaning(processed[f.Consumer], running[f.Consumer], reported[f.Consumer])
+			f.State = f.reportedState(processed[f.Consumer], running[f.Consumer], reported[f.Consumer])
 			if f.State == "" {
 				continue
 			}
@@ -159,17 +159,17 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 			}
 
 			f.At = f.at
-			if f.state == recordDead || (f.state == recordProcessed && !f.copied) {
+			if f.state == recordDead || (f.state == recordProcessed && !f.isOriginal) {
 				f.At = f.finished
 			}
 			found = append(found, f.Finding)
 		}
 	}
 
-	return rows.marked(found)
+	return rows.withMarks(found)
 }
 
-// meaning returns the state that Find reports for the row f, or "" if another row describes the
+// reportedState returns the state that Find reports for the row f, or "" if another row describes the
 // message better. For example, once the inbox row shows the message as processed, its failure count
 // is omitted.
 //
@@ -177,9 +177,9 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 //   - handled: it is processed.
 //   - running: one of its rows has a lease.
 //   - reported: Find has already reported a state for it from another row.
-func (f fact) meaning(handled, running, reported bool) inbox.State {
+func (f fact) reportedState(handled, running, reported bool) inbox.State {
 	switch {
-	case f.copied:
+	case f.isOriginal:
 		return inbox.StateEdited
 	case f.table == tableInbox && f.state == stateProcessed:
 		return inbox.StateHandled
@@ -212,7 +212,7 @@ func (f fact) meaning(handled, running, reported bool) inbox.State {
 }
 
 // readCopies reads a message's rows and their marks, without locks.
-func (s *sqlFacts) readCopies(ctx context.Context, tx optional.Tx, consumer, id string) (*copies, error) {
+func (s *sqlFacts) readCopies(ctx context.Context, tx optional.Tx, consumer, id string) (*messageRows, error) {
 	if s.noCopies != nil {
 		return nil, s.noCopies
 	}
@@ -287,13 +287,13 @@ const (
 
 // reusedOf returns the "reused-" IDs under which other payloads with the given ID are stored, up to
 // limit for each consumer. An empty consumer selects all consumers.
-func (s *sqlFacts) reusedOf(ctx context.Context, consumer, id string, limit int) ([]holder, error) {
+func (s *sqlFacts) reusedOf(ctx context.Context, consumer, id string, limit int) ([]messageRef, error) {
 	queues, err := queryConsumers(ctx, s.db, s.reusedQueues)
 	if err != nil {
 		return nil, err
 	}
 
-	var found []holder
+	var found []messageRef
 	from, to := ident.ReusedRange(id)
 	for _, queue := range queues {
 		owner, _ := rowformat.OriginalOwner(rowformat.Consumer(queue))
@@ -312,7 +312,7 @@ func (s *sqlFacts) reusedOf(ctx context.Context, consumer, id string, limit int)
 
 			// The UUID alone is no proof, because a MessageID function can give the message another ID.
 			if ident.IsReusedOf(rowID, id) || rowID == ident.FormerReusedID(key, payload) {
-				found = append(found, holder{consumer: owner, id: rowID})
+				found = append(found, messageRef{consumer: owner, id: rowID})
 			}
 
 			return nil
@@ -326,16 +326,16 @@ func (s *sqlFacts) reusedOf(ctx context.Context, consumer, id string, limit int)
 }
 
 // compareMessages orders messages by consumer, and then by ID.
-func compareMessages(a, b holder) int {
+func compareMessages(a, b messageRef) int {
 	return cmp.Or(cmp.Compare(a.consumer, b.consumer), cmp.Compare(a.id, b.id))
 }
 
 // firstOfEach sorts the messages, and returns up to limit distinct messages of each consumer.
-func firstOfEach(messages []holder, limit int) []holder {
+func firstOfEach(messages []messageRef, limit int) []messageRef {
 	slices.SortFunc(messages, compareMessages)
 
 	counts := map[string]int{}
-	return slices.DeleteFunc(slices.Compact(messages), func(m holder) bool {
+	return slices.DeleteFunc(slices.Compact(messages), func(m messageRef) bool {
 		counts[m.consumer]++
 		return counts[m.consumer] > limit
 	})

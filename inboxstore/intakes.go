@@ -37,7 +37,7 @@ func newSQLIntakes(db *sqlrun.Runner, dedup *sqlDedup) sqlIntakes {
 }
 
 // release deletes the intake's inbox row. Every transition that deletes an accepted message's inbox row calls it,
-// except in [byCopy]. in is nil if the message has passed no intake.
+// except in [copyingTransitions]. in is nil if the message has passed no intake.
 func (s sqlIntakes) release(ctx context.Context, in *rowformat.Intake) error {
 	if !in.HasRow() || in.Retained {
 		return nil
@@ -77,10 +77,10 @@ func (s sqlIntakes) reserve(ctx context.Context, in *rowformat.Intake) (bool, er
 }
 
 // Return implements [delivery.IntakeClaim].
-func (c *claim) Return(ctx context.Context, publish func() error) error {
+func (c *rowClaim) Return(ctx context.Context, publish func() error) error {
 	in := c.stored.Intake
 	retries, ok := c.store.retries.(*sqlRetries)
-	if !ok || c.retry || !in.HasRow() || !updatesInPlace(retries.db) {
+	if !ok || c.inRetryQueue || !in.HasRow() || !updatesInPlace(retries.db) {
 		return publish()
 	}
 
@@ -104,7 +104,7 @@ func (c *claim) Return(ctx context.Context, publish func() error) error {
 }
 
 // whileLeased runs fn in a separate transaction, and discards its writes if held has lost its lease.
-func (s sqlIntakes) whileLeased(ctx context.Context, held *claim, fn func(context.Context) error) error {
+func (s sqlIntakes) whileLeased(ctx context.Context, held *rowClaim, fn func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
 

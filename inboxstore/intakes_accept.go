@@ -101,7 +101,7 @@ func (q intakeQueue) appendStored(
 		return nil, err
 	}
 	if results[0].Outcome != outboxstore.Enqueued {
-		return results, q.skip(ctx, e, &results[0])
+		return results, q.finishDuplicate(ctx, e, &results[0])
 	}
 
 	// The append has not replaced a dead row with another ID. A replay of that row would run the message again.
@@ -123,7 +123,7 @@ func (q intakeQueue) origin(ctx context.Context) (rowformat.Origin, error) {
 		if err != nil {
 			return rowformat.Origin{}, err
 		}
-		in.Hooked = handled(state)
+		in.Hooked = isProcessedOrAccepted(state)
 
 		if !in.Hooked {
 			in.Hooked, err = q.dedup.hookedFormerly(ctx, in.Consumer, in.Key())
@@ -167,7 +167,7 @@ func (q intakeQueue) findPredecessor(ctx context.Context, id string) (*record, e
 func (q intakeQueue) findUnprocessed(ctx context.Context, id string) (*record, error) {
 	var r record
 	var payload []byte
-	found, err := q.db.Row(ctx, q.sql.findUnprocessed, []any{q.opts.Target, id}, &r.seq, &r.state, &payload, &r.stored)
+	found, err := q.db.Row(ctx, q.sql.findUnprocessed, []any{q.opts.Target, id}, &r.seq, &r.state, &payload, &r.rawMetadata)
 	if err != nil {
 		return nil, wrap("accept", err)
 	}
@@ -175,7 +175,7 @@ func (q intakeQueue) findUnprocessed(ctx context.Context, id string) (*record, e
 		return nil, nil
 	}
 
-	r.message, r.origin = rowformat.Parse(q.opts.Target, id, payload, r.stored)
+	r.message, r.origin = rowformat.Parse(q.opts.Target, id, payload, r.rawMetadata)
 	return &r, nil
 }
 
@@ -204,9 +204,9 @@ func (q intakeQueue) isRedelivery(msg *message.Message, known *record) bool {
 	return hasMetadata(known.message, transport.StableMetadata(msg.Metadata))
 }
 
-// skip completes r, the result for the duplicate e. r.Conflict stays set only if the original has passed no intake,
+// finishDuplicate completes r, the result for the duplicate e. r.Conflict stays set only if the original has passed no intake,
 // or if this intake has given two messages the same ID.
-func (q intakeQueue) skip(ctx context.Context, e outboxstore.Envelope, r *outboxstore.Result) error {
+func (q intakeQueue) finishDuplicate(ctx context.Context, e outboxstore.Envelope, r *outboxstore.Result) error {
 	msg := e.Message
 	original := r.Envelope.Message.Copy()
 	id := r.Envelope.Message.UUID

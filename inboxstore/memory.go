@@ -153,5 +153,5 @@ func (m *Memory) Observe(provider metric.MeterProvider, consumers func() []strin
 	if m != nil {
 		defer m.operator.observers.addUntil(&stop, consumers)
 	}
-	return observe(provider, func(context.Context) ([]string, error) { return named(consumers), nil }, m)
+	return observe(provider, func(context.Context) ([]string, error) { return consumerNames(consumers), nil }, m)
 }

@@ -50,25 +50,27 @@ type memoryRow struct {
 	key      inbox.Key
 	ids      []identity // the row's keys in memoryDedup.rows
 	at       time.Time
-	owner    uow.Conn        // the open transaction that locks the row, or nil
+	lockedBy uow.Conn        // the open transaction that locks the row, or nil
 	ended    chan struct{}   // closed when that transaction ends
 	accepted *memoryAccepted // set for an accepted message
 	lease    *memoryLease    // set while the message is handled outside a transaction
 }
 
-// unhandled reports whether the row belongs to an accepted message that is not processed yet.
-func (r *memoryRow) unhandled() bool { return r.accepted != nil && !r.accepted.handled }
+// isAccepted reports whether the row belongs to an accepted message that is not processed yet.
+func (r *memoryRow) isAccepted() bool { return r.accepted != nil && !r.accepted.handled }
 
-// taken reports whether the row is committed and its message is processed or accepted. The row may
+// isProcessedOrAccepted reports whether the row is committed and its message is processed or accepted. The row may
 // be nil.
-func (r *memoryRow) taken() bool { return r != nil && r.owner == nil && r.lease == nil }
+func (r *memoryRow) isProcessedOrAccepted() bool {
+	return r != nil && r.lockedBy == nil && r.lease == nil
+}
 
-// processed reports whether the row is committed and its message is processed.
-func (r *memoryRow) processed() bool { return r.owner == nil && r.lease == nil && !r.unhandled() }
+// isProcessed reports whether the row is committed and its message is processed.
+func (r *memoryRow) isProcessed() bool { return r.lockedBy == nil && r.lease == nil && !r.isAccepted() }
 
 // isLocked reports whether an open transaction locks the row, or has fenced its accepted message.
 func (r *memoryRow) isLocked() bool {
-	return r.owner != nil || (r.accepted != nil && r.accepted.fencedBy != nil)
+	return r.lockedBy != nil || (r.accepted != nil && r.accepted.fencedBy != nil)
 }
 
 // rowOf returns the row with the key's message ID or idempotency key, or nil. The caller holds the
@@ -100,7 +102,7 @@ func (m *Memory) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, er
 }
 
 func (d *memoryDedup) begin(ctx context.Context, conn uow.Conn, key inbox.Key) (inbox.Outcome, error) {
-	row, outcome, err := d.take(ctx, conn, key)
+	row, outcome, err := d.insertOrWait(ctx, conn, key)
 	if errors.Is(err, errLockWait) {
 		return outcome, nil
 	}
@@ -124,15 +126,15 @@ func (d *memoryDedup) begin(ctx context.Context, conn uow.Conn, key inbox.Key) (
 func (d *memoryDedup) first(row *memoryRow) inbox.First {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return inbox.First{MessageID: row.key.MessageID, Accepted: row.unhandled()}
+	return inbox.First{MessageID: row.key.MessageID, Accepted: row.isAccepted()}
 }
 
 // errLockWait is the equivalent of a database's lock timeout error.
 var errLockWait = errors.New("inboxstore: timed out waiting for another transaction that holds the same message")
 
-// take inserts the inbox row for key, or returns the existing row that conflicts with it. If
+// insertOrWait inserts the inbox row for key, or returns the existing row that conflicts with it. If
 // another transaction locks that row, take waits up to lockWait for it to end.
-func (d *memoryDedup) take(ctx context.Context, conn uow.Conn, key inbox.Key) (*memoryRow, inbox.Outcome, error) {
+func (d *memoryDedup) insertOrWait(ctx context.Context, conn uow.Conn, key inbox.Key) (*memoryRow, inbox.Outcome, error) {
 	timeout := time.NewTimer(d.lockWait)
 	defer timeout.Stop()
 
@@ -168,7 +170,7 @@ func (d *memoryDedup) deduplicate(
 
 	ids := identities(key)
 	for _, c := range d.changes.pending {
-		erasedByOther := c.then != nil && c.conn != conn && c.identity() == ids[0]
+		erasedByOther := c.afterApply != nil && c.conn != conn && c.identity() == ids[0]
 		if erasedByOther { // an uncommitted erasure locks the message
 			return nil, inbox.InFlight, c.ended, nil
 		}
@@ -181,7 +183,7 @@ func (d *memoryDedup) deduplicate(
 			continue
 		}
 
-		if _, expired := there.leased(); expired && there.owner == nil {
+		if _, expired := there.leaseLeft(); expired && there.lockedBy == nil {
 			d.remove(there)
 			continue
 		}
@@ -189,7 +191,7 @@ func (d *memoryDedup) deduplicate(
 		if row == nil {
 			row = there
 			deciding = there
-		} else if row.lease != nil && (there.owner == nil || there.owner == conn) {
+		} else if row.lease != nil && (there.lockedBy == nil || there.lockedBy == conn) {
 			// The message ID matched a row whose handler is still running under a lease and may
 			// fail. The row with the same idempotency key decides the outcome instead.
 			deciding = there
@@ -198,16 +200,16 @@ func (d *memoryDedup) deduplicate(
 
 	if row != nil {
 		switch {
-		case deciding.owner != nil && deciding.owner != conn: // another transaction locks it
+		case deciding.lockedBy != nil && deciding.lockedBy != conn: // another transaction locks it
 			return row, inbox.InFlight, deciding.ended, nil
-		case deciding.owner == nil && deciding.lease != nil: // a handler runs under a lease
+		case deciding.lockedBy == nil && deciding.lease != nil: // a handler runs under a lease
 			return row, inbox.InFlight, nil, nil
 		default:
 			return row, inbox.Duplicate, nil, nil
 		}
 	}
 
-	row = &memoryRow{key: key, ids: ids, at: time.Now(), owner: conn, ended: make(chan struct{})}
+	row = &memoryRow{key: key, ids: ids, at: time.Now(), lockedBy: conn, ended: make(chan struct{})}
 	err = d.work.AfterEnd(ctx, func(committed bool) { d.end(row, committed) })
 	if err != nil {
 		return nil, inbox.InFlight, nil, errors.Join(errors.New("inboxstore: the memory store needs a transaction that the unit of work started, not a joined transaction"), err)
@@ -223,7 +225,7 @@ func (d *memoryDedup) deduplicate(
 func (d *memoryDedup) end(row *memoryRow, committed bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	row.owner = nil
+	row.lockedBy = nil
 	if !committed {
 		d.remove(row)
 	}
@@ -267,7 +269,7 @@ func (d *memoryDedup) isUnprocessed(key inbox.Key) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	row, found := d.rows[messageIdentityOf(key)]
-	return !found || row.unhandled() || row.lease != nil
+	return !found || row.isAccepted() || row.lease != nil
 }
 
 // TryBeginBatch is like [Store.TryBeginBatch], but does not wait for other deliveries. A message
@@ -332,8 +334,8 @@ func (d *memoryDedup) seen(ctx context.Context, key inbox.Key) bool {
 	defer d.mu.Unlock()
 
 	for _, id := range identities(key) {
-		if row := d.rows[id]; row.taken() {
-			inbox.TellFirst(ctx, key, inbox.First{MessageID: row.key.MessageID, Accepted: row.unhandled()})
+		if row := d.rows[id]; row.isProcessedOrAccepted() {
+			inbox.TellFirst(ctx, key, inbox.First{MessageID: row.key.MessageID, Accepted: row.isAccepted()})
 			return true
 		}
 	}

@@ -15,9 +15,9 @@ type memoryLease struct {
 	until   time.Time
 }
 
-// leased returns the time left on the row's lease. expired reports that the row has a lease and
+// leaseLeft returns the time left on the row's lease. expired reports that the row has a lease and
 // that it has expired.
-func (r *memoryRow) leased() (left time.Duration, expired bool) {
+func (r *memoryRow) leaseLeft() (left time.Duration, expired bool) {
 	if r.lease == nil {
 		return 0, false
 	}
@@ -57,7 +57,7 @@ func (d *memoryDedup) lease(key inbox.Key, outcome inbox.Outcome, duration time.
 		return inbox.Lease{}
 	}
 
-	left, _ := row.leased()
+	left, _ := row.leaseLeft()
 	return inbox.Lease{Left: left}
 }
 
@@ -107,7 +107,7 @@ func (d *memoryDedup) changeLease(ctx context.Context, key inbox.Key, lease inbo
 	if row == nil || row.lease == nil || row.lease.receipt != lease.Receipt {
 		return inbox.ErrLeaseLost
 	}
-	if row.owner != nil && row.owner != conn {
+	if row.lockedBy != nil && row.lockedBy != conn {
 		return inbox.ErrLeaseLost
 	}
 
@@ -115,8 +115,8 @@ func (d *memoryDedup) changeLease(ctx context.Context, key inbox.Key, lease inbo
 		d.mu.Lock()
 		defer d.mu.Unlock()
 
-		if row.owner == conn {
-			row.owner = nil
+		if row.lockedBy == conn {
+			row.lockedBy = nil
 			close(row.ended)
 		}
 
@@ -128,8 +128,8 @@ func (d *memoryDedup) changeLease(ctx context.Context, key inbox.Key, lease inbo
 		return err
 	}
 
-	if row.owner == nil {
-		row.owner = conn
+	if row.lockedBy == nil {
+		row.lockedBy = conn
 		row.ended = make(chan struct{})
 	}
 	return nil

@@ -17,10 +17,10 @@ import (
 // transaction commits.
 type memoryChange struct {
 	changeRequest
-	conn      uow.Conn
-	committed bool
-	ended     chan struct{}
-	then      func() // runs under the lock after the change has taken effect; may be nil
+	conn       uow.Conn
+	committed  bool
+	ended      chan struct{}
+	afterApply func() // runs under the lock after the change has taken effect; may be nil
 }
 
 func (r changeRequest) identity() identity { return messageIdentity(r.consumer, r.id) }
@@ -183,10 +183,10 @@ func (o *memoryOperator) stateFor(ctx context.Context, change *memoryChange) (in
 		return state, nil
 	}
 
-	lockedByCaller := row.owner == change.conn
+	lockedByCaller := row.lockedBy == change.conn
 	fencedByCaller := row.accepted != nil && row.accepted.fencedBy == change.conn
 	switch {
-	case lockedByCaller && row.unhandled():
+	case lockedByCaller && row.isAccepted():
 		return inbox.StateAccepted, nil
 	case lockedByCaller, fencedByCaller:
 		return inbox.StateHandled, nil
@@ -205,14 +205,14 @@ func (o *memoryOperator) reserveRetry(ctx context.Context, change *memoryChange)
 		return nil
 	}
 
-	c := &copies{consumer: change.consumer, id: change.id}
-	return c.reserve(row, func(key inbox.Key) error { return o.reserveKey(ctx, change, key) })
+	c := &messageRows{consumer: change.consumer, id: change.id}
+	return c.reserveKeys(row, func(key inbox.Key) error { return o.reserveKey(ctx, change, key) })
 }
 
 // reserveKey inserts an inbox row for a message that is being canceled, like [sqlOperator.reserveKey]. It also
 // cancels an accepted duplicate, which would otherwise run instead of the message.
 func (o *memoryOperator) reserveKey(ctx context.Context, change *memoryChange, key inbox.Key) error {
-	row, outcome, err := o.dedup.take(ctx, change.conn, key)
+	row, outcome, err := o.dedup.insertOrWait(ctx, change.conn, key)
 	if errors.Is(err, errLockWait) {
 		return tooLateError(inbox.StateRunning)
 	}
@@ -257,7 +257,7 @@ func (o *memoryOperator) retryRow(change *memoryChange) (*fact, error) {
 	row := o.dedup.rows[id]
 
 	switch {
-	case row != nil && row.unhandled() && (row.owner == nil || row.owner == change.conn):
+	case row != nil && row.isAccepted() && (row.lockedBy == nil || row.lockedBy == change.conn):
 		return nil, nil
 	case retry != nil:
 		f := retry.fact(retry.queue, recordPending)
@@ -298,7 +298,7 @@ func (o *memoryOperator) applyChanges() {
 	for _, c := range slices.Clone(o.changes.pending) {
 		id := c.identity()
 		row := o.dedup.rows[id]
-		rowStillLocked := row != nil && row.owner == c.conn
+		rowStillLocked := row != nil && row.lockedBy == c.conn
 		if waiting[id] || !c.committed || rowStillLocked {
 			waiting[id] = true
 			continue
@@ -311,8 +311,8 @@ func (o *memoryOperator) applyChanges() {
 		}
 
 		o.unlockChange(c)
-		if c.then != nil {
-			defer c.then() // the transaction's later changes still lock the message
+		if c.afterApply != nil {
+			defer c.afterApply() // the transaction's later changes still lock the message
 		}
 	}
 }
@@ -353,7 +353,7 @@ func (o *memoryOperator) setDue(id identity, due time.Time) {
 	}
 
 	row := o.dedup.rows[id]
-	if row == nil || !row.unhandled() {
+	if row == nil || !row.isAccepted() {
 		return
 	}
 

@@ -68,7 +68,7 @@ func (o *memoryOperator) deadRows(fit func(*memoryDead) bool) (rows []memoryDead
 
 	for id, d := range o.records.dead {
 		inboxRow := o.dedup.rows[id]
-		superseded := inboxRow != nil && inboxRow.owner == nil
+		superseded := inboxRow != nil && inboxRow.lockedBy == nil
 		if superseded || !fit(d) {
 			continue
 		}

@@ -53,7 +53,7 @@ func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.Eras
 
 		waited := time.Since(began)
 		for id := range others {
-			if waited > o.dedup.lockWait/2 && caller.yieldsTo(holder{consumer: id.consumer, id: id.value}) {
+			if waited > o.dedup.lockWait/2 && caller.yieldsTo(messageRef{consumer: id.consumer, id: id.value}) {
 				return progress.result(errYield)
 			}
 		}
@@ -153,7 +153,7 @@ func (o *memoryOperator) unattributed(ctx context.Context, e inbox.Erasure, ids 
 		r := o.records.retryingOrDead(id)
 		row := o.dedup.rows[id]
 		tenantUnknown := r != nil && r.key.Tenant == "" && mayHaveTenant(r.origin)
-		superseded := row != nil && row.owner == nil
+		superseded := row != nil && row.lockedBy == nil
 		if !tenantUnknown || superseded {
 			continue
 		}
@@ -169,7 +169,7 @@ func (o *memoryOperator) unattributed(ctx context.Context, e inbox.Erasure, ids 
 // eraseOwn arranges that a message of the calling handler is erased when it is finished.
 func (o *memoryOperator) eraseOwn(
 	ctx context.Context,
-	caller caller,
+	caller eraseCaller,
 	e inbox.Erasure,
 	id identity,
 ) (inbox.EraseResult, error) {
@@ -199,7 +199,7 @@ func (o *memoryOperator) eraseOwn(
 			}
 
 			// Callbacks run in reverse order, so the inbox row is still locked, and the plan has not seen it.
-			if row := o.dedup.rows[id]; row != nil && row.owner != nil && row.accepted == nil {
+			if row := o.dedup.rows[id]; row != nil && row.lockedBy != nil && row.accepted == nil {
 				plan.mark = e.Tenant == "" || e.Tenant == row.key.Tenant
 			}
 
@@ -228,7 +228,7 @@ func (o *memoryOperator) eraseOwn(
 }
 
 // planErasure returns a message's rows and the plan for them. The caller holds the lock.
-func (o *memoryOperator) planErasure(ctx context.Context, e inbox.Erasure, id identity) (*copies, erasePlan, error) {
+func (o *memoryOperator) planErasure(ctx context.Context, e inbox.Erasure, id identity) (*messageRows, erasePlan, error) {
 	rows, err := o.lockedFacts(ctx, id.value)
 	if err := errors.Join(err, ctx.Err()); err != nil {
 		return nil, erasePlan{}, err
@@ -291,11 +291,11 @@ func (o *memoryOperator) eraseAfter(
 		return inbox.EraseResult{}, errLockWait
 	}
 
-	if row := o.dedup.rows[change.identity()]; row != nil && row.owner != nil && row.owner != change.conn {
+	if row := o.dedup.rows[change.identity()]; row != nil && row.lockedBy != nil && row.lockedBy != change.conn {
 		return inbox.EraseResult{}, errLockWait
 	}
 
-	change.then = func() { _, _ = o.applyErasure(context.WithoutCancel(ctx), e, change.identity()) }
+	change.afterApply = func() { _, _ = o.applyErasure(context.WithoutCancel(ctx), e, change.identity()) }
 
 	// If the caller's transaction cancels the message, the erasure does not count as canceling it.
 	cancelsMessage := func(c *memoryChange) bool { return c.cancel && c.identity() == change.identity() }
@@ -315,7 +315,7 @@ func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 	row := o.dedup.rows[id]
 	for _, f := range plan.rows {
 		switch {
-		case f.copied:
+		case f.isOriginal:
 			i := slices.IndexFunc(o.edited, func(row memoryOriginal) bool { return row.Seq == f.Seq })
 			original := &o.edited[i]
 			original.Envelope = erasedEnvelope(original.Envelope)
@@ -343,7 +343,7 @@ func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 
 // recordErased inserts the inbox rows of a message that has none, as eraser.cancelErased does, and
 // returns the row with its ID. The caller holds the lock.
-func (o *memoryOperator) recordErased(c *copies, tenant string) *memoryRow {
+func (o *memoryOperator) recordErased(c *messageRows, tenant string) *memoryRow {
 	keys := []inbox.Key{{Consumer: c.consumer, MessageID: c.id, Tenant: tenant}}
 	current := c.current()
 	if current != nil {

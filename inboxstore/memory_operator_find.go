@@ -28,11 +28,11 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 }
 
 func (o *memoryOperator) find(ctx context.Context, l inbox.Lookup) (found []inbox.Finding, err error) {
-	var named []holder
+	var named []messageRef
 	if l.MessageID == "" {
 		named = o.holders(l)
 	} else {
-		named = slices.Insert(o.reusedOf(l.Consumer, l.MessageID, reusedListed), 0, holder{
+		named = slices.Insert(o.reusedOf(l.Consumer, l.MessageID, reusedListed), 0, messageRef{
 			consumer: l.Consumer,
 			id:       l.MessageID,
 		})
@@ -58,21 +58,21 @@ func (o *memoryOperator) find(ctx context.Context, l inbox.Lookup) (found []inbo
 // holders returns, for each consumer, the message whose inbox row has the lookup's idempotency key.
 // If a consumer has no such row, it returns that consumer's dead and retrying messages with the
 // key.
-func (o *memoryOperator) holders(l inbox.Lookup) []holder {
+func (o *memoryOperator) holders(l inbox.Lookup) []messageRef {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	holding := map[holder]bool{}
-	former := map[holder]bool{}
+	holding := map[messageRef]bool{}
+	former := map[messageRef]bool{}
 
-	add := func(to map[holder]bool, key inbox.Key) {
+	add := func(to map[messageRef]bool, key inbox.Key) {
 		if key.IdempotencyKey == l.IdempotencyKey && key.Tenant == l.Tenant {
-			to[holder{consumer: key.Consumer, id: key.MessageID}] = true
+			to[messageRef{consumer: key.Consumer, id: key.MessageID}] = true
 		}
 	}
 
 	for _, row := range o.dedup.rows {
-		if row.owner == nil {
+		if row.lockedBy == nil {
 			add(holding, row.key)
 		}
 	}
@@ -87,7 +87,7 @@ func (o *memoryOperator) holders(l inbox.Lookup) []holder {
 
 	sortedHolding := slices.SortedFunc(maps.Keys(holding), compareMessages)
 	sortedFormer := slices.SortedFunc(maps.Keys(former), compareMessages)
-	return choose(l, sortedHolding, sortedFormer)
+	return selectHolders(l, sortedHolding, sortedFormer)
 }
 
 // facts returns everything that Memory knows about one message ID, in the form of the rows that
@@ -103,7 +103,7 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 	now := time.Now()
 
 	for id, row := range o.dedup.rows {
-		if id.kind != "id" || id.value != messageID || row.owner != nil {
+		if id.kind != "id" || id.value != messageID || row.lockedBy != nil {
 			continue
 		}
 
@@ -115,7 +115,7 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 		case row.lease != nil:
 			f.state = stateLeased
 			f.Until = row.lease.until
-		case row.unhandled():
+		case row.isAccepted():
 			f.state = stateAccepted
 		}
 
@@ -262,10 +262,10 @@ func (r *record) fact(queue, state string) fact {
 }
 
 // reusedOf behaves like sqlFacts.reusedOf.
-func (o *memoryOperator) reusedOf(consumer, id string, limit int) []holder {
-	var found []holder
+func (o *memoryOperator) reusedOf(consumer, id string, limit int) []messageRef {
+	var found []messageRef
 	for row := range o.selectMessages(consumer, func(rowID string) bool { return ident.IsReusedOf(rowID, id) }) {
-		found = append(found, holder{consumer: row.consumer, id: row.value})
+		found = append(found, messageRef{consumer: row.consumer, id: row.value})
 	}
 	return firstOfEach(found, limit)
 }

@@ -72,7 +72,7 @@ func (o *memoryOperator) deleteProcessed(consumer string) (n int64) {
 	for id, row := range o.dedup.rows {
 		canceledOrErased := row.accepted != nil && (row.accepted.canceled || row.accepted.erased)
 		marked := erased[row.key.MessageID] || canceledOrErased
-		if id.consumer != consumer || !row.processed() || marked {
+		if id.consumer != consumer || !row.isProcessed() || marked {
 			continue
 		}
 

@@ -66,10 +66,10 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 		return false, false, nil
 	}
 
-	if row != nil && row.processed() { // the inbox middleware will skip the duplicate
+	if row != nil && row.isProcessed() { // the inbox middleware will skip the duplicate
 		return false, false, nil
 	}
-	if row.taken() { // Accept has stored the message
+	if row.isProcessedOrAccepted() { // Accept has stored the message
 		return true, false, nil
 	}
 
@@ -116,7 +116,7 @@ func (o *memoryOrdering) head(p inbox.Postponed) string {
 		}
 
 		id := messageIdentityOf(r.key)
-		if row := o.dedup.rows[id]; row != nil && row.processed() { // the retry is redundant
+		if row := o.dedup.rows[id]; row != nil && row.isProcessed() { // the retry is redundant
 			delete(o.records.retrying, id)
 			continue
 		}
@@ -147,7 +147,7 @@ func (o *memoryOrdering) isBlocked(f inbox.Finding) bool {
 		retries[r.orderingKey] = r
 	}
 
-	if row := o.dedup.rows[id]; row != nil && row.unhandled() {
+	if row := o.dedup.rows[id]; row != nil && row.isAccepted() {
 		key := row.accepted.envelope.OrderingKey
 		seq := row.accepted.seq
 		if !rowformat.CanBlock(key) {

@@ -67,7 +67,7 @@ func (q *memoryQueue) wakeLocked(consumer string) {
 func (q *memoryQueue) acceptedHeads(consumer string) map[string]int64 {
 	heads := map[string]int64{}
 	for id, row := range q.dedup.rows {
-		if id.consumer != consumer || row.owner != nil || !row.unhandled() {
+		if id.consumer != consumer || row.lockedBy != nil || !row.isAccepted() {
 			continue
 		}
 
@@ -98,7 +98,7 @@ func (q *memoryQueue) isHandling(ctx context.Context, consumer string) (locked b
 			return true, nil
 		}
 
-		if left, _ := row.leased(); left > 0 || (row.unhandled() && q.isClaimed(ctx, row)) {
+		if left, _ := row.leaseLeft(); left > 0 || (row.isAccepted() && q.isClaimed(ctx, row)) {
 			err = errStillHandling
 		}
 	}
@@ -122,7 +122,7 @@ func (m *Memory) Stored(ctx context.Context, consumer string) (Stored, error) {
 	if err := m.requireInit(); err != nil {
 		return Stored{}, err
 	}
-	counts, _, err := stored(ctx, &m.queue, consumer)
+	counts, _, err := countStored(ctx, &m.queue, consumer)
 	return counts, err
 }
 
@@ -148,7 +148,7 @@ func (q *memoryQueue) stats(ctx context.Context, consumer string) (outboxstore.S
 
 	for id := range q.records.dead {
 		row := q.dedup.rows[id]
-		superseded := row != nil && row.owner == nil // the message was redelivered or accepted again
+		superseded := row != nil && row.lockedBy == nil // the message was redelivered or accepted again
 		if id.consumer == consumer && !superseded {
 			stats.Dead++
 		}

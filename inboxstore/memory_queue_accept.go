@@ -84,16 +84,16 @@ func (q *memoryQueue) appendStored(
 		}
 	}
 
-	slices.SortFunc(order, func(i, j int) int { return compare(keys[i], keys[j]) })
+	slices.SortFunc(order, func(i, j int) int { return compareKeys(keys[i], keys[j]) })
 	rows := make([]*memoryRow, len(envelopes))
 	var fresh []int
 	for _, i := range order {
-		rows[i] = q.retrying(keys[i])
+		rows[i] = q.rowForRetry(keys[i])
 		if rows[i] != nil {
 			continue
 		}
 
-		row, outcome, err := q.dedup.take(ctx, conn, keys[i])
+		row, outcome, err := q.dedup.insertOrWait(ctx, conn, keys[i])
 		if err != nil {
 			return nil, err
 		}
@@ -105,7 +105,7 @@ func (q *memoryQueue) appendStored(
 	}
 
 	results := make([]outboxstore.Result, len(envelopes))
-	if err := q.keep(ctx, consumer, envelopes, fresh, rows, results); err != nil {
+	if err := q.appendFresh(ctx, consumer, envelopes, fresh, rows, results); err != nil {
 		return nil, err
 	}
 
@@ -114,17 +114,17 @@ func (q *memoryQueue) appendStored(
 
 	for i, e := range envelopes {
 		if results[i].Outcome == 0 {
-			results[i] = already(rows[slots[i]], e)
+			results[i] = duplicateResult(rows[slots[i]], e)
 		}
 	}
 
 	return results, nil
 }
 
-// retrying lets Accept treat a message in the retry queue as a duplicate. Such a message has no
+// rowForRetry lets Accept treat a message in the retry queue as a duplicate. Such a message has no
 // inbox row, so retrying returns a substitute row that is not stored. It returns nil if the message
 // is not in the retry queue or does have an inbox row.
-func (q *memoryQueue) retrying(key inbox.Key) *memoryRow {
+func (q *memoryQueue) rowForRetry(key inbox.Key) *memoryRow {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	r := q.records.retrying[messageIdentityOf(key)]
@@ -134,9 +134,9 @@ func (q *memoryQueue) retrying(key inbox.Key) *memoryRow {
 	return &memoryRow{key: r.key, accepted: &memoryAccepted{envelope: r.envelope(), seq: r.seq}}
 }
 
-// keep appends the envelopes at the indexes in fresh to the consumer's queue, in index order, and
+// appendFresh appends the envelopes at the indexes in fresh to the consumer's queue, in index order, and
 // fills in their rows and results.
-func (q *memoryQueue) keep(
+func (q *memoryQueue) appendFresh(
 	ctx context.Context,
 	consumer string,
 	envelopes []outboxstore.Envelope,
@@ -167,15 +167,15 @@ func (q *memoryQueue) keep(
 	return nil
 }
 
-// compare defines the order in which rows are locked, which is the same as in the outbox. A message
+// compareKeys defines the order in which rows are locked, which is the same as in the outbox. A message
 // with an idempotency key is sorted by that key, because its duplicates can have different IDs.
-func compare(a, b inbox.Key) int {
+func compareKeys(a, b inbox.Key) int {
 	return byIdentity(identities(a), identities(b))
 }
 
-// already returns the Accept result for the envelope given, which is a duplicate of the message in
+// duplicateResult returns the Accept result for the envelope given, which is a duplicate of the message in
 // row.
-func already(row *memoryRow, given outboxstore.Envelope) outboxstore.Result {
+func duplicateResult(row *memoryRow, given outboxstore.Envelope) outboxstore.Result {
 	if row.accepted == nil || row.accepted.erased || row.accepted.stripped {
 		return identityOnly(row.key)
 	}

@@ -38,7 +38,7 @@ func (s memoryQueueSource) Claim(ctx context.Context, request outboxstore.ClaimR
 func (s memoryQueueSource) awaitInboxRow(ctx context.Context, id string) {
 	s.queue.mu.Lock()
 	row := s.queue.dedup.rowOf(inbox.Key{Consumer: s.consumer, MessageID: id})
-	if row == nil || row.owner == nil || row.accepted == nil {
+	if row == nil || row.lockedBy == nil || row.accepted == nil {
 		s.queue.mu.Unlock()
 		return
 	}
@@ -85,9 +85,9 @@ func (s memoryQueueSource) Complete(ctx context.Context, leases []outboxstore.Le
 	defer s.queue.mu.Unlock()
 
 	for _, l := range leases {
-		leaseErr := lostOf(err, func(lost outboxstore.Lease) bool { return lost == l })
+		leaseErr := filterLost(err, func(lost outboxstore.Lease) bool { return lost == l })
 		if leaseErr == nil {
-			s.queue.handled(s.consumer, l.Seq)
+			s.queue.markProcessed(s.consumer, l.Seq)
 		}
 	}
 
@@ -97,16 +97,16 @@ func (s memoryQueueSource) Complete(ctx context.Context, leases []outboxstore.Le
 // noteClaims records the leases of accepted messages. The caller holds the lock.
 func (q *memoryQueue) noteClaims(consumer string, claimed []outboxstore.Claimed) {
 	for _, c := range claimed {
-		if row := q.dedup.rows[messageIdentity(consumer, c.Envelope.Message.UUID)]; row != nil && row.unhandled() {
+		if row := q.dedup.rows[messageIdentity(consumer, c.Envelope.Message.UUID)]; row != nil && row.isAccepted() {
 			row.accepted.lease = c.Lease
 		}
 	}
 }
 
-// handled marks the row of an accepted message as processed. The caller holds the lock.
-func (q *memoryQueue) handled(consumer string, seq int64) {
+// markProcessed marks the row of an accepted message as processed. The caller holds the lock.
+func (q *memoryQueue) markProcessed(consumer string, seq int64) {
 	for id, row := range q.dedup.rows {
-		if id.consumer == consumer && row.unhandled() && row.accepted.seq == seq {
+		if id.consumer == consumer && row.isAccepted() && row.accepted.seq == seq {
 			row.accepted.handled = true
 			row.at = time.Now()
 		}
@@ -114,7 +114,7 @@ func (q *memoryQueue) handled(consumer string, seq int64) {
 }
 
 // start is like sqlQueue.start. It waits for the transactions that cancel or reschedule the message.
-func (q *memoryQueue) start(ctx context.Context, held *claim) (current bool, _ error) {
+func (q *memoryQueue) start(ctx context.Context, held *rowClaim) (current bool, _ error) {
 	id := messageIdentityOf(held.key)
 	for {
 		q.mu.Lock()
@@ -136,8 +136,8 @@ func (q *memoryQueue) start(ctx context.Context, held *claim) (current bool, _ e
 }
 
 // recordStart marks the delivery as started, if held is the lease. The caller holds the lock.
-func (q *memoryQueue) recordStart(ctx context.Context, id identity, held *claim) (current bool) {
-	if held.retry {
+func (q *memoryQueue) recordStart(ctx context.Context, id identity, held *rowClaim) (current bool) {
+	if held.inRetryQueue {
 		retry := q.records.retrying[id]
 		current = retry != nil && retry.receipt == held.lease.Receipt
 		if current {
@@ -147,7 +147,7 @@ func (q *memoryQueue) recordStart(ctx context.Context, id identity, held *claim)
 	}
 
 	row := q.dedup.rows[id]
-	if row == nil || !row.unhandled() || row.accepted.lease != held.lease {
+	if row == nil || !row.isAccepted() || row.accepted.lease != held.lease {
 		return false
 	}
 
@@ -175,11 +175,11 @@ func (q *memoryQueue) hasStarted(id identity, queue string) bool {
 }
 
 // fence is like sqlDedup.fence, for one message.
-func (q *memoryQueue) fence(ctx context.Context, key inbox.Key, c *claim) (inbox.Outcome, error) {
-	c.begin()
+func (q *memoryQueue) fence(ctx context.Context, key inbox.Key, c *rowClaim) (inbox.Outcome, error) {
+	c.beginTransaction()
 	fenced, err := q.lockAccepted(ctx, c)
 	if err != nil {
-		c.end(false)
+		c.endTransaction(false)
 		return inbox.InFlight, err
 	}
 
@@ -187,28 +187,28 @@ func (q *memoryQueue) fence(ctx context.Context, key inbox.Key, c *claim) (inbox
 		q.mu.Lock()
 		defer q.mu.Unlock()
 
-		if row := q.dedup.rowOf(key); row != nil && row.processed() {
-			c.end(true)
+		if row := q.dedup.rowOf(key); row != nil && row.isProcessed() {
+			c.endTransaction(true)
 			return inbox.Duplicate, nil
 		}
 
-		c.end(false)
+		c.endTransaction(false)
 		return inbox.InFlight, nil
 	}
 
 	err = q.work.AfterEnd(ctx, func(committed bool) {
 		if committed {
 			q.mu.Lock()
-			q.handled(key.Consumer, c.lease.Seq)
+			q.markProcessed(key.Consumer, c.lease.Seq)
 			q.mu.Unlock()
 		}
-		c.end(committed)
+		c.endTransaction(committed)
 	})
 	return inbox.Fresh, err
 }
 
 // lockAccepted locks an accepted message until the transaction of ctx ends, if c is its lease.
-func (q *memoryQueue) lockAccepted(ctx context.Context, c *claim) (bool, error) {
+func (q *memoryQueue) lockAccepted(ctx context.Context, c *rowClaim) (bool, error) {
 	conn, err := q.work.Conn(ctx)
 	if err != nil {
 		return false, err
@@ -255,7 +255,7 @@ func (q *memoryQueue) fenceBatch(ctx context.Context, keys []inbox.Key) ([]inbox
 
 // removeAccepted removes an accepted message and its inbox row if the lease is still current, and
 // passes the removed envelope to the callback while holding the lock.
-func (q *memoryQueue) removeAccepted(ctx context.Context, held *claim, then func(outboxstore.Envelope)) error {
+func (q *memoryQueue) removeAccepted(ctx context.Context, held *rowClaim, then func(outboxstore.Envelope)) error {
 	queue := q.of(held.key.Consumer)
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -272,7 +272,7 @@ func (q *memoryQueue) removeAccepted(ctx context.Context, held *claim, then func
 	return nil
 }
 
-func (q *memoryQueue) completeUnhandled(ctx context.Context, held *claim) error {
+func (q *memoryQueue) completeUnhandled(ctx context.Context, held *rowClaim) error {
 	return q.removeAccepted(ctx, held, func(outboxstore.Envelope) {
 		id := messageIdentityOf(held.key)
 		delete(q.records.failures, id)

@@ -24,7 +24,7 @@ func TestF5_MemoryClaimWaitsForTheInboxRow(t *testing.T) {
 		require.NoError(t, m.work.Do(t.Context(), func(ctx context.Context) error {
 			conn, err := m.work.Conn(ctx)
 			require.NoError(t, err)
-			row, _, err := m.dedup.take(ctx, conn, inbox.Key{Consumer: "billing", MessageID: "m"})
+			row, _, err := m.dedup.insertOrWait(ctx, conn, inbox.Key{Consumer: "billing", MessageID: "m"})
 			require.NoError(t, err)
 
 			require.NoError(t, uow.AfterCommit(ctx, func() {
@@ -37,7 +37,7 @@ func TestF5_MemoryClaimWaitsForTheInboxRow(t *testing.T) {
 			}))
 
 			envelopes := []outboxstore.Envelope{{Topic: "orders", Message: message.NewMessage("m", []byte("{}"))}}
-			return m.queue.keep(ctx, "billing", envelopes, []int{0}, []*memoryRow{row}, make([]outboxstore.Result, 1))
+			return m.queue.appendFresh(ctx, "billing", envelopes, []int{0}, []*memoryRow{row}, make([]outboxstore.Result, 1))
 		}))
 
 		require.Len(t, <-claims, 1)

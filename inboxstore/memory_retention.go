@@ -37,12 +37,12 @@ func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 	hooks := rt.neededDeadHooks()
 	var processed, stored, dead int64
 	for _, row := range rt.dedup.rows {
-		if !row.processed() || slices.ContainsFunc(row.ids, func(id identity) bool { return hooks[id] }) {
+		if !row.isProcessed() || slices.ContainsFunc(row.ids, func(id identity) bool { return hooks[id] }) {
 			continue
 		}
 
 		if row.accepted != nil && !row.accepted.stripped && old(row.at, keep.Stored, stored) {
-			row.expire()
+			row.expireContent()
 			stored++
 		}
 
@@ -124,7 +124,7 @@ func (rt *memoryRetention) neededDeadHooks() map[identity]bool {
 	}
 
 	for _, row := range rt.dedup.rows {
-		if row.unhandled() {
+		if row.isAccepted() {
 			need(row.key)
 		}
 	}
@@ -132,9 +132,9 @@ func (rt *memoryRetention) neededDeadHooks() map[identity]bool {
 	return needed
 }
 
-// expire removes the content of a finished message after Retention.Stored. Like a stripped row, a
+// expireContent removes the content of a finished message after Retention.Stored. Like a stripped row, a
 // canceled or erased message keeps its mark.
-func (r *memoryRow) expire() {
+func (r *memoryRow) expireContent() {
 	if a := r.accepted; a.canceled || a.erased {
 		a.envelope = erasedEnvelope(a.envelope)
 		a.stripped = true

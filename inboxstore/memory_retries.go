@@ -49,7 +49,7 @@ func (m *Memory) Postpone(
 
 func (rs *memoryRetries) postpone(
 	ctx context.Context,
-	held *claim,
+	held *rowClaim,
 	p inbox.Postponed,
 	backoff func(attempts int) time.Duration,
 ) (attempts int, wait time.Duration, err error) {
@@ -82,8 +82,8 @@ func (rs *memoryRetries) postpone(
 	return attempts, wait, nil
 }
 
-func (rs *memoryRetries) schedule(ctx context.Context, held *claim, failed *record, wait time.Duration) error {
-	if held != nil && !held.retry {
+func (rs *memoryRetries) schedule(ctx context.Context, held *rowClaim, failed *record, wait time.Duration) error {
+	if held != nil && !held.inRetryQueue {
 		rejection := outboxstore.Rejection{
 			Lease:   held.lease,
 			Error:   failed.lastError.String,
@@ -99,7 +99,7 @@ func (rs *memoryRetries) schedule(ctx context.Context, held *claim, failed *reco
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 
-	if held == nil && rs.dedup.rows[messageIdentityOf(failed.key)].taken() {
+	if held == nil && rs.dedup.rows[messageIdentityOf(failed.key)].isProcessedOrAccepted() {
 		return nil
 	}
 
@@ -115,7 +115,7 @@ func (rs *memoryRetries) schedule(ctx context.Context, held *claim, failed *reco
 
 // failRetry stores the error and attempt count of a failed delivery in the retry queue. If held is
 // nil, the message came directly from a broker and is enqueued first. The caller holds the lock.
-func (rs *memoryRetries) failRetry(held *claim, failed *record) (*memoryRetry, error) {
+func (rs *memoryRetries) failRetry(held *rowClaim, failed *record) (*memoryRetry, error) {
 	r := rs.records.retrying[messageIdentityOf(failed.key)]
 	switch {
 	case held == nil:
@@ -136,7 +136,7 @@ func (rs *memoryRetries) failRetry(held *claim, failed *record) (*memoryRetry, e
 	return r, nil
 }
 
-func (rs *memoryRetries) neverFailed(_ context.Context, held *claim) (bool, error) {
+func (rs *memoryRetries) neverFailed(_ context.Context, held *rowClaim) (bool, error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	r := rs.records.retrying[messageIdentityOf(held.key)]
@@ -144,7 +144,7 @@ func (rs *memoryRetries) neverFailed(_ context.Context, held *claim) (bool, erro
 }
 
 // enqueue appends a record to the retry queue. If the queue already has the message, that entry
-// keeps its position and may get the new content; see inPlace.enqueue. The caller holds the lock.
+// keeps its position and may get the new content; see inPlaceTransitions.enqueue. The caller holds the lock.
 func (rs *memoryRetries) enqueue(r *record) *memoryRetry {
 	id := messageIdentityOf(r.key)
 	delete(rs.records.dead, id)
@@ -171,7 +171,7 @@ func (rs *memoryRetries) enqueue(r *record) *memoryRetry {
 }
 
 // requireOwnRow returns [delivery.ErrIDTaken] if a failed delivery from a broker needs a separate row.
-func (rs *memoryRetries) requireOwnRow(held *claim, failed *record) error {
+func (rs *memoryRetries) requireOwnRow(held *rowClaim, failed *record) error {
 	if held != nil || failed.direct {
 		return nil
 	}
@@ -211,11 +211,11 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
 	return m.retries.bury(ctx, held, d, failed, opts)
 }
 
-func (rs *memoryRetries) bury(ctx context.Context, held *claim, d inbox.Dead, failed *record, opts callOptions) error {
+func (rs *memoryRetries) bury(ctx context.Context, held *rowClaim, d inbox.Dead, failed *record, opts callOptions) error {
 	hook := newDeadHook(opts.DeadHook(ctx), d, failed, opts)
 	reserve := rs.reserveUnhandled
 	bury := rs.buryUnhandled
-	if held != nil && !held.retry {
+	if held != nil && !held.inRetryQueue {
 		reserve = rs.reserveAccepted
 		bury = rs.buryAccepted
 	}
@@ -253,7 +253,7 @@ func (rs *memoryRetries) bury(ctx context.Context, held *claim, d inbox.Dead, fa
 		return hook.run(ctx, rs.queue.tryBegin)
 	})
 	if err != nil {
-		return hook.blame(err)
+		return hook.asHookError(err)
 	}
 
 	if buryErr != nil {
@@ -277,7 +277,7 @@ func (rs *memoryRetries) requireFree(ctx context.Context, key inbox.Key) error {
 
 // reserveAccepted checks that held is still the lease of a message that Accept stored, and extends
 // that lease beyond the dead hook's timeout.
-func (rs *memoryRetries) reserveAccepted(ctx context.Context, held *claim, _ *record) error {
+func (rs *memoryRetries) reserveAccepted(ctx context.Context, held *rowClaim, _ *record) error {
 	if n, err := rs.queue.of(held.key.Consumer).Renew(ctx, []outboxstore.Lease{held.lease}, time.Minute); n == 0 {
 		return errors.Join(inbox.ErrInFlight, err)
 	}
@@ -285,7 +285,7 @@ func (rs *memoryRetries) reserveAccepted(ctx context.Context, held *claim, _ *re
 }
 
 // buryAccepted marks a message that Accept stored as dead, if held is still its lease.
-func (rs *memoryRetries) buryAccepted(ctx context.Context, held *claim, r *record) error {
+func (rs *memoryRetries) buryAccepted(ctx context.Context, held *rowClaim, r *record) error {
 	return rs.queue.removeAccepted(ctx, held, func(e outboxstore.Envelope) {
 		delete(rs.records.dead, messageIdentityOf(held.key))
 		r.key = held.key
@@ -297,7 +297,7 @@ func (rs *memoryRetries) buryAccepted(ctx context.Context, held *claim, r *recor
 
 // reserveUnhandled inserts an inbox row for the message, which buryUnhandled removes again. It
 // returns an error if the message is processed, accepted or being handled.
-func (rs *memoryRetries) reserveUnhandled(ctx context.Context, held *claim, r *record) error {
+func (rs *memoryRetries) reserveUnhandled(ctx context.Context, held *rowClaim, r *record) error {
 	if err := unlessFresh(rs.queue.tryBegin(ctx, r.confirmedKey())); err != nil {
 		return err
 	}
@@ -316,7 +316,7 @@ func (rs *memoryRetries) reserveUnhandled(ctx context.Context, held *claim, r *r
 }
 
 // buryUnhandled marks a message that reserveUnhandled has reserved as dead.
-func (rs *memoryRetries) buryUnhandled(_ context.Context, held *claim, r *record) error {
+func (rs *memoryRetries) buryUnhandled(_ context.Context, held *rowClaim, r *record) error {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 
@@ -352,7 +352,7 @@ func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued boo
 
 		row := rs.dedup.rowOf(d.confirmedKey())
 		current := rs.records.dead[id]
-		if row.taken() || current == nil || current.seq != d.seq {
+		if row.isProcessedOrAccepted() || current == nil || current.seq != d.seq {
 			return false, nil
 		}
 

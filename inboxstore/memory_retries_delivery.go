@@ -58,7 +58,7 @@ func (s memoryRetrySource) Claim(
 
 		// A duplicate with an ordering key is claimed before it is due, so that it stops blocking its key.
 		earlyDuplicate := r.orderingKey != "" && r.claims <= r.attempts &&
-			s.retries.dedup.rows[messageIdentityOf(r.key)].taken()
+			s.retries.dedup.rows[messageIdentityOf(r.key)].isProcessedOrAccepted()
 		due := !r.due.After(now) || earlyDuplicate
 		leased := r.receipt != "" && r.until.After(now)
 		if blocked || !due || leased || !matchesTopic(s.topic, r.topic) {
@@ -138,5 +138,5 @@ func (s memoryRetrySource) Release(_ context.Context, releases []outboxstore.Rel
 }
 
 func (s memoryRetrySource) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
-	return s.Release(ctx, released(rejections))
+	return s.Release(ctx, asReleases(rejections))
 }

@@ -52,7 +52,7 @@ func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOpt
 	}
 
 	// An attempt that comes too soon after the first failure does not count.
-	attempts = opts.number(known.Attempts)
+	attempts = opts.attemptNumber(known.Attempts)
 	if period := opts.excusedFor(attempts); period > 0 && time.Since(known.FirstFailedAt) < period {
 		known.Attempts--
 		attempts--
@@ -80,7 +80,7 @@ func (rs *memoryRetries) requireCountable(opts callOptions) error {
 
 	r := newRecord(*opts.Copy, opts)
 	id := messageIdentityOf(opts.Copy.Key)
-	if row := rs.dedup.rows[id]; opts.Provisional && row != nil && row.unhandled() {
+	if row := rs.dedup.rows[id]; opts.Provisional && row != nil && row.isAccepted() {
 		return delivery.ErrAlreadyStored
 	}
 
@@ -189,7 +189,7 @@ func (rs *memoryRetries) failing(filter DeadFilter) (found []Failing) {
 
 	for id, f := range rs.records.failures {
 		row := rs.dedup.rows[id]
-		processed := row != nil && row.processed()
+		processed := row != nil && row.isProcessed()
 		if processed || !filter.fits(f.Consumer, f.Topic, f.LastError, f.LastFailedAt) {
 			continue
 		}

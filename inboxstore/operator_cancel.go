@@ -175,7 +175,7 @@ func (s *sqlOperator) change(ctx context.Context, r changeRequest) (result inbox
 
 			// A message without an inbox row is not deduplicated under its consumer's new name,
 			// so a handler may be processing a redelivery.
-			storedBeforeRename := c.ledger == nil && !c.renamedAt().IsZero()
+			storedBeforeRename := c.inboxRow == nil && !c.renamedAt().IsZero()
 			if !isChangeable(state) || storedBeforeRename {
 				return nil
 			}
@@ -207,7 +207,7 @@ func (s *sqlOperator) change(ctx context.Context, r changeRequest) (result inbox
 	return result, nil
 }
 
-func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeRequest, c *copies) error {
+func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeRequest, c *messageRows) error {
 	s.queue.wakeAfterCommit(ctx, r.consumer)
 	if r.cancel {
 		return s.cancelPending(ctx, tx, c)
@@ -236,7 +236,7 @@ func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeR
 }
 
 // cancelPending cancels a message that was pending, scheduled or retrying when c was read.
-func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *copies) error {
+func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *messageRows) error {
 	// Postpone and Bury lock the failure count first. The same order prevents deadlocks. Deleting a
 	// missing count would lock a gap at Repeatable Read on MySQL and MariaDB.
 	if c.failure != nil {
@@ -261,10 +261,10 @@ func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *copi
 	}
 
 	row := c.current()
-	if c.ledger == nil {
+	if c.inboxRow == nil {
 		// A message in the retry queue has no inbox row, so its broker may be delivering it again.
 		reserveKey := func(key inbox.Key) error { return s.reserveKey(ctx, c.id, key) }
-		if err := c.reserve(row, reserveKey); err != nil {
+		if err := c.reserveKeys(row, reserveKey); err != nil {
 			return err
 		}
 	}
@@ -326,10 +326,10 @@ func requireInTime(result inbox.ChangeResult, err error) error {
 
 // markCanceled finishes row seq as the canceled message, and deletes the message's row in the other
 // queue. The caller has locked the rows, and has inserted an inbox row if c has none.
-func (s *sqlOperator) markCanceled(ctx context.Context, tx optional.Tx, c *copies, seq int64) error {
+func (s *sqlOperator) markCanceled(ctx context.Context, tx optional.Tx, c *messageRows, seq int64) error {
 	from := stateProcessed
-	if c.ledger != nil {
-		from = c.ledger.state
+	if c.inboxRow != nil {
+		from = c.inboxRow.state
 	}
 
 	// The inbox row of a canceled message says that it is processed, so that redeliveries are skipped.
@@ -337,7 +337,7 @@ func (s *sqlOperator) markCanceled(ctx context.Context, tx optional.Tx, c *copie
 	if err != nil {
 		return err
 	}
-	if updated == 0 && c.ledger != nil {
+	if updated == 0 && c.inboxRow != nil {
 		return errUnstable
 	}
 
@@ -356,7 +356,7 @@ func (s *sqlOperator) markCanceled(ctx context.Context, tx optional.Tx, c *copie
 }
 
 // deleteOthers deletes the queued rows of c, except row seq.
-func (s *sqlOperator) deleteOthers(ctx context.Context, c *copies, seq int64) (err error) {
+func (s *sqlOperator) deleteOthers(ctx context.Context, c *messageRows, seq int64) (err error) {
 	rows := c.queued()
 	for _, other := range rows {
 		if other.Seq == seq {

@@ -16,18 +16,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
-// copies holds one consumer's rows of one message, as Cancel, Reschedule and Erase read them.
-type copies struct {
-	consumer, id    string
-	now             time.Time
-	ledger, failure *fact   // the inbox row and the failure count, or nil
-	stored          []*fact // the rows of both queues, and the originals of edits
-	all             facts   // the message's rows for all consumers
-	renames         renameTimes
+// messageRows holds one consumer's rows of one message, as Cancel, Reschedule and Erase read them.
+type messageRows struct {
+	consumer, id      string
+	now               time.Time
+	inboxRow, failure *fact   // the inbox row and the failure count, or nil
+	stored            []*fact // the rows of both queues, and the originals of edits
+	all               facts   // the message's rows for all consumers
+	renames           renameTimes
 }
 
-func (rows facts) copiesOf(consumer, id string, renames renameTimes) *copies {
-	c := &copies{consumer: consumer, id: id, all: rows, renames: renames}
+func (rows facts) copiesOf(consumer, id string, renames renameTimes) *messageRows {
+	c := &messageRows{consumer: consumer, id: id, all: rows, renames: renames}
 	for i := range rows {
 		f := &rows[i]
 		c.now = f.Now
@@ -38,7 +38,7 @@ func (rows facts) copiesOf(consumer, id string, renames renameTimes) *copies {
 
 		switch f.table {
 		case tableInbox:
-			c.ledger = f
+			c.inboxRow = f
 		case tableFailures:
 			c.failure = f
 		default:
@@ -50,13 +50,13 @@ func (rows facts) copiesOf(consumer, id string, renames renameTimes) *copies {
 }
 
 // queued returns the rows of the main queue and the retry queue.
-func (c *copies) queued() []*fact {
-	return slices.DeleteFunc(slices.Clone(c.stored), func(f *fact) bool { return f.copied })
+func (c *messageRows) queued() []*fact {
+	return slices.DeleteFunc(slices.Clone(c.stored), func(f *fact) bool { return f.isOriginal })
 }
 
 // current returns the queued row that represents the message, or nil. The other row, if there is
 // one, is redundant or left over from an earlier delivery.
-func (c *copies) current() (row *fact) {
+func (c *messageRows) current() (row *fact) {
 	for _, f := range c.queued() {
 		inRetryQueue := rowformat.IsRetryQueue(f.queue)
 		unfinished := f.state == recordPending || f.state == recordLeased
@@ -74,7 +74,7 @@ func (c *copies) current() (row *fact) {
 }
 
 // state returns the state of the message, or "" if the consumer has no record of it.
-func (c *copies) state() inbox.State {
+func (c *messageRows) state() inbox.State {
 	has := func(consumer string, state inbox.State) bool {
 		return slices.ContainsFunc(c.all.findings(consumer), func(f inbox.Finding) bool { return f.State == state })
 	}
@@ -105,10 +105,10 @@ func (c *copies) state() inbox.State {
 }
 
 // keys returns the keys under which a redelivery of the message in the locked row is deduplicated.
-func (c *copies) keys(row *fact) []inbox.Key { return append(c.ownKeys(row), c.partKeys(row)...) }
+func (c *messageRows) keys(row *fact) []inbox.Key { return append(c.ownKeys(row), c.partKeys(row)...) }
 
 // partKeys returns the keys of the other known parts of a message that a middleware splits.
-func (c *copies) partKeys(row *fact) (keys []inbox.Key) {
+func (c *messageRows) partKeys(row *fact) (keys []inbox.Key) {
 	for _, id := range ident.PartsOf(row.origin) {
 		if id != c.id && id != row.origin.InnerID && ident.ValidID(id) {
 			keys = append(keys, inbox.Key{Consumer: c.consumer, MessageID: id, Tenant: row.Tenant})
@@ -117,9 +117,9 @@ func (c *copies) partKeys(row *fact) (keys []inbox.Key) {
 	return keys
 }
 
-// reserve calls reserveKey for the keys of a message that is being canceled. A processed part does not make
+// reserveKeys calls reserveKey for the keys of a message that is being canceled. A processed part does not make
 // the cancellation too late, because the other parts can still be stopped.
-func (c *copies) reserve(row *fact, reserveKey func(inbox.Key) error) error {
+func (c *messageRows) reserveKeys(row *fact, reserveKey func(inbox.Key) error) error {
 	own := c.ownKeys(row)
 	for i, key := range append(own, c.partKeys(row)...) {
 		err := reserveKey(key)
@@ -135,7 +135,7 @@ func (c *copies) reserve(row *fact, reserveKey func(inbox.Key) error) error {
 }
 
 // ownKeys returns the keys for the row's ID and for its inner ID.
-func (c *copies) ownKeys(row *fact) []inbox.Key {
+func (c *messageRows) ownKeys(row *fact) []inbox.Key {
 	key := inbox.Key{Consumer: c.consumer, MessageID: c.id, Tenant: row.Tenant, IdempotencyKey: row.IdempotencyKey}
 	inner := key
 	inner.MessageID = cmp.Or(row.origin.InnerID, c.id)
@@ -153,7 +153,7 @@ func (c *copies) ownKeys(row *fact) []inbox.Key {
 
 // renamedAt returns the time at which the consumer was renamed, if one of the message's rows
 // precedes that time. Otherwise it returns the zero time.
-func (c *copies) renamedAt() (at time.Time) {
+func (c *messageRows) renamedAt() (at time.Time) {
 	for successor, renamed := range c.renames {
 		former := func(f fact) bool { return f.Consumer == c.consumer && c.renames.isFormer(successor, f) }
 		if slices.ContainsFunc(c.all, former) && (at.IsZero() || renamed.Before(at)) {
@@ -165,7 +165,7 @@ func (c *copies) renamedAt() (at time.Time) {
 
 // recordTime returns the time for the inbox row of a canceled message. A renamed consumer honors
 // only those rows of its former name that precede the rename, so the new row must precede it too.
-func (c *copies) recordTime() time.Time {
+func (c *messageRows) recordTime() time.Time {
 	if renamed := c.renamedAt(); !renamed.IsZero() {
 		return renamed.Add(-time.Microsecond)
 	}
@@ -208,7 +208,7 @@ func untilStable(try func() error) (err error) {
 }
 
 // stateIfUnclaimed returns the state that the message has without the leases of the selected rows.
-func (c *copies) stateIfUnclaimed(selected func(fact) bool) inbox.State {
+func (c *messageRows) stateIfUnclaimed(selected func(fact) bool) inbox.State {
 	rows := slices.Clone(c.all)
 	for i, f := range rows {
 		if f.state == recordLeased && selected(f) {
@@ -220,7 +220,7 @@ func (c *copies) stateIfUnclaimed(selected func(fact) bool) inbox.State {
 
 // lockQueued locks the rows of both queues, and ends their leases. It returns a tooLateError if a
 // delivery has started.
-func (s *sqlOperator) lockQueued(ctx context.Context, tx optional.Tx, c *copies) error {
+func (s *sqlOperator) lockQueued(ctx context.Context, tx optional.Tx, c *messageRows) error {
 	for _, row := range c.queued() {
 		if row.state != recordLeased || !s.sql.unclaim {
 			continue
@@ -253,7 +253,7 @@ const (
 
 // unclaim ends the lease of row seq, unless its delivery has started. It returns errUnstable if the
 // message has changed since c was read, for example because the subscriber has released it.
-func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *copies, seq int64) (ended bool, err error) {
+func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *messageRows, seq int64) (ended bool, err error) {
 	for retries := 0; ; retries++ {
 		unclaimed, err := tx.Exec(ctx, "unclaim", seq, rowformat.ClaimedSuffix)
 		if err != nil {
@@ -279,7 +279,7 @@ func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *copies, se
 
 // lockCopies locks the given rows of c and loads their origins. It returns errUnstable if the
 // message has changed since c was read.
-func (s *sqlOperator) lockCopies(ctx context.Context, tx optional.Tx, c *copies, rows []*fact) error {
+func (s *sqlOperator) lockCopies(ctx context.Context, tx optional.Tx, c *messageRows, rows []*fact) error {
 	for _, row := range rows {
 		var metadata string
 		found, err := tx.Row(ctx, "lock", []any{row.Seq, row.state}, &metadata)
@@ -299,7 +299,7 @@ func (s *sqlOperator) lockCopies(ctx context.Context, tx optional.Tx, c *copies,
 	}
 
 	now := again.copiesOf(c.consumer, c.id, nil)
-	if !isSameRow(c.ledger, now.ledger) || !slices.EqualFunc(c.stored, now.stored, isSameRow) {
+	if !isSameRow(c.inboxRow, now.inboxRow) || !slices.EqualFunc(c.stored, now.stored, isSameRow) {
 		return errUnstable
 	}
 

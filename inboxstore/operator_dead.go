@@ -172,7 +172,7 @@ func scanDead(scan sqlrun.Scan) (row DeadRow, err error) {
 
 	// ReadEdited scans the original of an edited message, whose consumer column has a suffix.
 	consumer, _, _, _ := rowformat.ParseOriginal(row.Consumer, row.LastError)
-	e.Message = displayed(consumer, id, payload, metadata)
+	e.Message = displayedMessage(consumer, id, payload, metadata)
 
 	return row, nil
 }
@@ -329,7 +329,7 @@ func (s *sqlOperator) operatePage(
 	}
 
 	changed = nil
-	for _, part := range divide(page) {
+	for _, part := range dividePage(page) {
 		more, err := s.operatePage(ctx, part, operation)
 		if err != nil {
 			return changed, err
@@ -340,9 +340,9 @@ func (s *sqlOperator) operatePage(
 	return changed, nil
 }
 
-// divide splits a page that has a locked row into up to 32 parts. Halves would take fewer statements,
+// dividePage splits a page that has a locked row into up to 32 parts. Halves would take fewer statements,
 // but each division waits for another lock timeout.
-func divide(page []int64) [][]int64 {
+func dividePage(page []int64) [][]int64 {
 	const maxParts = 32
 
 	partSize := (len(page) + maxParts - 1) / maxParts

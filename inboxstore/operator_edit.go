@@ -37,7 +37,7 @@ func (s *sqlOperator) editDead(ctx context.Context, seq int64, m Edit) (Changed,
 	changed := Changed{Asked: 1}
 	var consumers []string
 
-	err := write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
+	err := writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
 		if err := s.edit(ctx, seq, m, text); err != nil {
 			return err
 		}

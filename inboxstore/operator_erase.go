@@ -86,10 +86,10 @@ func (s *Store) erase(
 		erasure:      e,
 		sources:      sources,
 		caller:       callerOf(ctx, s.work, e),
-		seen:         map[holder]bool{},
-		unattributed: map[holder]bool{},
+		seen:         map[messageRef]bool{},
+		unattributed: map[messageRef]bool{},
 	}
-	result, err := run.result(run.all(ctx))
+	result, err := run.result(run.eraseAll(ctx))
 	result.Unattributed = len(run.unattributed)
 	return result, run.unverified, err
 }
@@ -99,11 +99,11 @@ type eraser struct {
 	eraseProgress
 	op      *sqlOperator
 	erasure inbox.Erasure
-	caller  caller
-	seen    map[holder]bool // a message can have rows in several places
+	caller  eraseCaller
+	seen    map[messageRef]bool // a message can have rows in several places
 	blocked []lockedMessage
 
-	unattributed map[holder]bool // see inbox.EraseResult
+	unattributed map[messageRef]bool // see inbox.EraseResult
 
 	sources    erasure.Sources // the outbox messages whose copies are erased too
 	unverified []erasure.Message
@@ -111,15 +111,15 @@ type eraser struct {
 
 // lockedMessage is a message that was locked for too long, with the plan that could not be applied.
 type lockedMessage struct {
-	holder
+	messageRef
 	plan erasePlan
 }
 
-// all erases the selected messages. The work in the transaction of ctx comes last, because its locks
+// eraseAll erases the selected messages. The work in the transaction of ctx comes last, because its locks
 // could block the separate transactions.
-func (r *eraser) all(ctx context.Context) error {
+func (r *eraser) eraseAll(ctx context.Context) error {
 	apart := optional.Apart(ctx, r.op.db.Work())
-	if err := r.others(apart); err != nil {
+	if err := r.eraseOthers(apart); err != nil {
 		return err
 	}
 
@@ -128,14 +128,14 @@ func (r *eraser) all(ctx context.Context) error {
 	if callerHasOtherTx {
 		r.locked = 0
 		for _, m := range r.blocked {
-			if err := r.count(r.eraseAsCaller(m, r.op.dedup.lockWait)); err != nil {
+			if err := r.tally(r.eraseAsCaller(m, r.op.dedup.lockWait)); err != nil {
 				return err
 			}
 		}
 	}
 
 	for _, m := range r.caller.own {
-		if err := r.ownMessage(ctx, m); err != nil {
+		if err := r.eraseOwn(ctx, m); err != nil {
 			return err
 		}
 	}
@@ -143,14 +143,14 @@ func (r *eraser) all(ctx context.Context) error {
 	return nil
 }
 
-// others erases the selected messages, except those of the calling handler.
-func (r *eraser) others(ctx context.Context) error {
+// eraseOthers erases the selected messages, except those of the calling handler.
+func (r *eraser) eraseOthers(ctx context.Context) error {
 	if err := r.op.facts.marks.Require(ctx); err != nil {
 		return err
 	}
 
 	if r.erasure.MessageID != "" {
-		return r.byID(ctx)
+		return r.eraseByID(ctx)
 	}
 
 	for _, statement := range []string{r.op.sql.scanStored, "scan_failures", "scan_attempts"} {
@@ -201,9 +201,9 @@ func (tx eraseTx) attempts(ctx context.Context, id string) (map[string]map[strin
 	})
 }
 
-// byID erases the message for each consumer that has a record of it.
-func (r *eraser) byID(ctx context.Context) error {
-	if err := r.deliveredAttempts(ctx); err != nil { // first, because it needs the message's own attempts
+// eraseByID erases the message for each consumer that has a record of it.
+func (r *eraser) eraseByID(ctx context.Context) error {
+	if err := r.deleteDeliveredAttempts(ctx); err != nil { // first, because it needs the message's own attempts
 		return err
 	}
 
@@ -231,21 +231,21 @@ func (r *eraser) byID(ctx context.Context) error {
 	}
 
 	for _, consumer := range consumers {
-		if err := r.message(ctx, holder{consumer: consumer, id: id}); err != nil {
+		if err := r.eraseFound(ctx, messageRef{consumer: consumer, id: id}); err != nil {
 			return err
 		}
 	}
 
-	if err := r.copies(ctx); err != nil {
+	if err := r.eraseCopies(ctx); err != nil {
 		return err
 	}
 
-	return r.reused(ctx)
+	return r.eraseReused(ctx)
 }
 
-// reused erases the "reused-" rows that hold other payloads with the message's ID.
-func (r *eraser) reused(ctx context.Context) error {
-	var found []holder
+// eraseReused erases the "reused-" rows that hold other payloads with the message's ID.
+func (r *eraser) eraseReused(ctx context.Context) error {
+	var found []messageRef
 	err := r.op.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) (err error) {
 		found, err = r.op.facts.reusedOf(ctx, r.erasure.Consumer, r.erasure.MessageID, math.MaxInt32)
 		return err
@@ -258,22 +258,22 @@ func (r *eraser) reused(ctx context.Context) error {
 }
 
 // eraseEach erases messages in order, and stops at the first error.
-func (r *eraser) eraseEach(ctx context.Context, messages []holder) error {
+func (r *eraser) eraseEach(ctx context.Context, messages []messageRef) error {
 	for _, m := range messages {
-		if err := r.message(ctx, m); err != nil {
+		if err := r.eraseFound(ctx, m); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// copies erases the rows that hold the message under an ID with a digest.
-func (r *eraser) copies(ctx context.Context) error {
+// eraseCopies erases the rows that hold the message under an ID with a digest.
+func (r *eraser) eraseCopies(ctx context.Context) error {
 	if r.op.facts.findCopies == sqlrun.Skip {
 		return nil
 	}
 
-	var found []holder
+	var found []messageRef
 	err := r.op.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) error {
 		found = nil
 		queues, err := queryConsumers(ctx, r.op.db, "consumers")
@@ -294,7 +294,7 @@ func (r *eraser) copies(ctx context.Context) error {
 			}
 
 			for _, id := range ids {
-				found = append(found, holder{consumer: consumer, id: id})
+				found = append(found, messageRef{consumer: consumer, id: id})
 			}
 		}
 
@@ -320,7 +320,7 @@ func (r *eraser) eraseScanned(ctx context.Context, statement string) error {
 		// the row's content shows which it is, so both names are tried.
 		owner, _ := rowformat.OriginalOwner(row.consumer)
 		for _, consumer := range []string{owner, row.consumer} {
-			if err := r.message(ctx, holder{consumer: rowformat.Consumer(consumer), id: row.id}); err != nil {
+			if err := r.eraseFound(ctx, messageRef{consumer: rowformat.Consumer(consumer), id: row.id}); err != nil {
 				return err
 			}
 		}
@@ -331,9 +331,9 @@ func (r *eraser) eraseScanned(ctx context.Context, statement string) error {
 
 // scan reads one table in pages, and returns the tenant's rows and possible copies. A replay gives
 // a row a higher sequence number, so the row cannot move behind the scan.
-func (r *eraser) scan(ctx context.Context, statement string) (selected []holder, _ error) {
+func (r *eraser) scan(ctx context.Context, statement string) (selected []messageRef, _ error) {
 	type scanned struct {
-		holder
+		messageRef
 		seq, selected int64
 		metadata      *string // set for an unfinished message without a tenant
 	}
@@ -358,7 +358,7 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []holder,
 		for _, row := range page {
 			last = row
 			if row.selected != 0 || r.sourceOf(row.id) != nil {
-				selected = append(selected, row.holder)
+				selected = append(selected, row.messageRef)
 			}
 			if row.metadata != nil {
 				r.noteTenantless(row.consumer, row.id, *row.metadata)
@@ -376,19 +376,19 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []holder,
 
 // noteTenantless records an unfinished row without a tenant, if its message may have one.
 func (r *eraser) noteTenantless(queue, id, metadata string) {
-	m := holder{consumer: rowformat.Consumer(queue), id: id}
+	m := messageRef{consumer: rowformat.Consumer(queue), id: id}
 	if _, origin := rowformat.Parse(queue, id, nil, metadata); mayHaveTenant(origin) && r.isOther(m) {
 		r.unattributed[m] = true
 	}
 }
 
 // isOther reports whether m has the erasure's consumer, and does not belong to the calling handler.
-func (r *eraser) isOther(m holder) bool {
+func (r *eraser) isOther(m messageRef) bool {
 	return (r.erasure.Consumer == "" || r.erasure.Consumer == m.consumer) && !slices.Contains(r.caller.own, m)
 }
 
-// message erases a message that a scan has found, unless it belongs to the calling handler.
-func (r *eraser) message(ctx context.Context, m holder) error {
+// eraseFound erases a message that a scan has found, unless it belongs to the calling handler.
+func (r *eraser) eraseFound(ctx context.Context, m messageRef) error {
 	e := r.erasure
 	isMarker := m.id == rowformat.RenameMarker || m.id == rowformat.SplitMarker // these rows are not messages
 	if r.seen[m] || isMarker || !r.isOther(m) {
@@ -406,19 +406,19 @@ func (r *eraser) message(ctx context.Context, m holder) error {
 
 	plan, err := r.eraseMessage(ctx, e, m, r.op.dedup.lockWait)
 	if r.isLocked(err) {
-		r.blocked = append(r.blocked, lockedMessage{holder: m, plan: plan})
+		r.blocked = append(r.blocked, lockedMessage{messageRef: m, plan: plan})
 	}
 	if plan.unverified {
 		r.unverified = append(r.unverified, erasure.Message{Consumer: m.consumer, MessageID: m.id})
 	}
 
-	return r.count(plan, err)
+	return r.tally(plan, err)
 }
 
 // eraseAsCaller erases a locked message in the caller's transaction. The lock may be the caller's, for
 // example after a Cancel.
 func (r *eraser) eraseAsCaller(m lockedMessage, wait time.Duration) (erasePlan, error) {
-	plan, err := r.eraseMessage(r.caller.ctx, r.erasure, m.holder, wait)
+	plan, err := r.eraseMessage(r.caller.ctx, r.erasure, m.messageRef, wait)
 	if err != nil {
 		return plan, err
 	}
@@ -437,8 +437,8 @@ func (r *eraser) isLocked(err error) bool {
 	return r.op.db.Work().Class(err) == dialect.LockTimeout || errors.Is(err, errUnstable)
 }
 
-// count records the result of erasing one message. It returns err, unless the message was locked.
-func (r *eraser) count(plan erasePlan, err error) error {
+// tally records the result of erasing one message. It returns err, unless the message was locked.
+func (r *eraser) tally(plan erasePlan, err error) error {
 	if r.isLocked(err) {
 		r.locked++
 		return nil
@@ -456,7 +456,7 @@ func (r *eraser) count(plan erasePlan, err error) error {
 func (r *eraser) eraseMessage(
 	ctx context.Context,
 	e inbox.Erasure,
-	m holder,
+	m messageRef,
 	wait time.Duration,
 ) (plan erasePlan, err error) {
 	err = untilStable(func() error {
@@ -517,7 +517,7 @@ func (r *eraser) sourceOf(id string) *erasure.Source {
 // A copy has no tenant, and either matches its source or has left only error texts under an ID that
 // is not shared. Any other tenantless message with the ID is listed as unverified. Another tenant's
 // message is never erased. It is listed if it matches, or if the source is erased and not shared.
-func (r *eraser) plan(ctx context.Context, tx eraseTx, c *copies, attempts map[string]int) (erasePlan, error) {
+func (r *eraser) plan(ctx context.Context, tx eraseTx, c *messageRows, attempts map[string]int) (erasePlan, error) {
 	plan := planErasure(r.erasure, c, attempts)
 	source := r.sourceOf(c.id)
 	if source == nil || plan.tenant != "" { // the tenant is set if the message's own rows select it
@@ -566,7 +566,7 @@ func (tx eraseTx) matches(ctx context.Context, source *erasure.Source, rows []*f
 		if err != nil {
 			return same, err
 		}
-		if same && row.copied {
+		if same && row.isOriginal {
 			return true, nil
 		}
 
@@ -580,10 +580,10 @@ func (tx eraseTx) matches(ctx context.Context, source *erasure.Source, rows []*f
 // changed. The first group is the ID with which the broker delivered the message.
 var qualifiedID = regexp.MustCompile(`(?s)^(.+)#[0-9A-V]{26}$`)
 
-// deliveredAttempts deletes the attempts that were recorded under a message's delivered ID, before
+// deleteDeliveredAttempts deletes the attempts that were recorded under a message's delivered ID, before
 // the inbox stored the message under another ID. Several messages can share a delivered ID, so
 // only the attempts with the consumer and tenant of the message's own attempts are deleted.
-func (r *eraser) deliveredAttempts(ctx context.Context) error {
+func (r *eraser) deleteDeliveredAttempts(ctx context.Context) error {
 	e := r.erasure
 	match := qualifiedID.FindStringSubmatch(e.MessageID)
 	if match == nil {

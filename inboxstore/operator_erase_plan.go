@@ -34,11 +34,11 @@ type erasePlan struct {
 // A row may lack its tenant, for example if the message failed before a middleware computed it.
 // Such a row is selected together with the message's other rows. Rows of another tenant are never
 // selected: two tenants can use one message ID, if the first message is dead.
-func planErasure(e inbox.Erasure, c *copies, attempts map[string]int) (p erasePlan) {
-	p.stored = c.ledger != nil || len(c.stored) > 0
+func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p erasePlan) {
+	p.stored = c.inboxRow != nil || len(c.stored) > 0
 
 	// The rows that name a tenant. The tenant of the first one owns the ID.
-	named := slices.Concat([]*fact{c.ledger, c.current()}, c.stored)
+	named := slices.Concat([]*fact{c.inboxRow, c.current()}, c.stored)
 	named = slices.DeleteFunc(named, func(f *fact) bool { return f == nil || f.Tenant == "" })
 
 	namesTenant := func(f *fact) bool { return f.Tenant == e.Tenant }
@@ -68,8 +68,8 @@ func planErasure(e inbox.Erasure, c *copies, attempts map[string]int) (p erasePl
 		}
 	}
 
-	if c.ledger != nil {
-		p.cancel = c.ledger.state != stateProcessed
+	if c.inboxRow != nil {
+		p.cancel = c.inboxRow.state != stateProcessed
 	} else {
 		p.cancel = c.failure != nil || (current != nil && current.state != recordProcessed)
 	}
@@ -80,7 +80,7 @@ func planErasure(e inbox.Erasure, c *copies, attempts map[string]int) (p erasePl
 	remainsInMainQueue := func(f *fact) bool {
 		return f.queue == c.consumer && (f.state == recordProcessed || !selects(f.Tenant))
 	}
-	processed := c.ledger != nil && c.ledger.state == stateProcessed
+	processed := c.inboxRow != nil && c.inboxRow.state == stateProcessed
 	p.mark = processed &&
 		selects(p.tenant) &&
 		!rowformat.IsDeadHookConsumer(c.consumer) &&
@@ -138,16 +138,16 @@ func (p *eraseProgress) result(err error) (inbox.EraseResult, error) {
 // A handler can erase its own tenant. Erase cannot wait for that handler, and must not cancel its
 // message. The handler's own messages are therefore erased by the transaction that finishes them.
 
-// caller is the handler or dead hook that has called Erase.
-type caller struct {
+// eraseCaller is the handler or dead hook that has called Erase.
+type eraseCaller struct {
 	*delivery.Handling
 	ctx context.Context // may carry a transaction
-	own []holder        // its messages that the erasure may select; empty if no handler is the caller
+	own []messageRef    // its messages that the erasure may select; empty if no handler is the caller
 }
 
 // callerOf returns the handler to which ctx belongs, if it uses work.
-func callerOf(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) caller {
-	c := caller{Handling: delivery.HandlingIn(ctx), ctx: ctx}
+func callerOf(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) eraseCaller {
+	c := eraseCaller{Handling: delivery.HandlingIn(ctx), ctx: ctx}
 	usesWork := c.Work == work || (c.Mode != delivery.InLease && optional.InTransaction(ctx, work))
 	if !usesWork {
 		return c
@@ -160,7 +160,7 @@ func callerOf(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) caller
 	}
 
 	for _, key := range c.Keys() {
-		m := holder{consumer: key.Consumer, id: key.MessageID}
+		m := messageRef{consumer: key.Consumer, id: key.MessageID}
 		if (e.Consumer == "" || e.Consumer == m.consumer) && coversID(e, m.id) && !slices.Contains(c.own, m) {
 			c.own = append(c.own, m)
 		}
@@ -174,29 +174,29 @@ var errYield = fmt.Errorf("another handler locks one of the messages; return thi
 
 // yieldsTo reports whether the caller stops if m stays locked. Handlers that erase the same tenant lock
 // each other's messages. All but the handler with the lowest ID stop, and they wait less than it does.
-func (c caller) yieldsTo(m holder) bool {
+func (c eraseCaller) yieldsTo(m messageRef) bool {
 	if c.Mode == delivery.InLease || len(c.own) == 0 { // the caller locks no message
 		return false
 	}
 
-	precedes := func(own holder) bool {
+	precedes := func(own messageRef) bool {
 		return cmp.Or(cmp.Compare(own.id, m.id), cmp.Compare(own.consumer, m.consumer)) < 0
 	}
 	return !slices.ContainsFunc(c.own, precedes)
 }
 
 // eraseOrYield erases a message to which the caller yields. It returns errYield if another transaction locks it.
-func (r *eraser) eraseOrYield(ctx context.Context, m holder) error {
+func (r *eraser) eraseOrYield(ctx context.Context, m messageRef) error {
 	const minWait = time.Millisecond // a lock timeout of zero means no limit
 	plan, err := r.eraseMessage(ctx, r.erasure, m, max(r.op.dedup.lockWait/2, minWait))
 	if r.isLocked(err) {
-		plan, err = r.eraseAsCaller(lockedMessage{holder: m, plan: plan}, minWait)
+		plan, err = r.eraseAsCaller(lockedMessage{messageRef: m, plan: plan}, minWait)
 	}
 	if r.isLocked(err) {
 		return errYield
 	}
 
-	return r.count(plan, err)
+	return r.tally(plan, err)
 }
 
 // afterSuccess returns the plan for a running message, as it will be when the message is processed.
@@ -207,11 +207,11 @@ func (p erasePlan) afterSuccess() erasePlan {
 	return p
 }
 
-// ownMessage erases a message of the calling handler. ctx is the handler's context.
-func (r *eraser) ownMessage(ctx context.Context, m holder) error {
+// eraseOwn erases a message of the calling handler. ctx is the handler's context.
+func (r *eraser) eraseOwn(ctx context.Context, m messageRef) error {
 	e := r.erasure
 	if r.caller.Mode != delivery.InLease {
-		return r.count(r.eraseMessage(ctx, e, m, r.op.dedup.lockWait))
+		return r.tally(r.eraseMessage(ctx, e, m, r.op.dedup.lockWait))
 	}
 
 	// In leased mode, the transaction that finishes the message has not begun yet, so the erasure is deferred.
@@ -223,7 +223,7 @@ func (r *eraser) ownMessage(ctx context.Context, m holder) error {
 	if !e.DryRun {
 		deferred := r.caller.Defer(erase)
 		if !deferred { // the handler has returned in the meantime
-			return r.count(r.eraseMessage(optional.Apart(ctx, r.op.db.Work()), e, m, r.op.dedup.lockWait))
+			return r.tally(r.eraseMessage(optional.Apart(ctx, r.op.db.Work()), e, m, r.op.dedup.lockWait))
 		}
 	}
 
@@ -231,11 +231,11 @@ func (r *eraser) ownMessage(ctx context.Context, m holder) error {
 	dry := e
 	dry.DryRun = true
 	plan, err := r.eraseMessage(optional.Apart(ctx, r.op.db.Work()), dry, m, r.op.dedup.lockWait)
-	return r.count(plan.afterSuccess(), err)
+	return r.tally(plan.afterSuccess(), err)
 }
 
 // applyErasure carries out a plan. It returns errUnstable if the message has changed since c was read.
-func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, c *copies, plan erasePlan) error {
+func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, c *messageRows, plan erasePlan) error {
 	if plan.cancel || plan.failure || plan.mark {
 		// Create the failure count before deleting it. A handler that fails now must then wait for
 		// this transaction, and requireUnerased sees the erasure.
@@ -259,7 +259,7 @@ func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, 
 		}
 
 		r.op.queue.wakeAfterCommit(ctx, c.consumer)
-		rows = slices.DeleteFunc(slices.Clone(rows), func(f *fact) bool { return !f.copied })
+		rows = slices.DeleteFunc(slices.Clone(rows), func(f *fact) bool { return !f.isOriginal })
 		rows = append(rows, &fact{state: recordProcessed, Finding: inbox.Finding{Seq: seq}})
 	}
 
@@ -286,7 +286,7 @@ func (r *eraser) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
 	}
 
 	var editor any
-	if row.copied { // the line identifies the row as an original
+	if row.isOriginal { // the line identifies the row as an original
 		editor = rowformat.EditorLine(row.By)
 	}
 
@@ -300,9 +300,9 @@ func (r *eraser) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
 
 // cancelErased cancels an unfinished or dead message, even if it is running, and returns its row
 // number. A message that only its broker has gets an empty row, which carries the mark.
-func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *copies, tenant string) (seq int64, err error) {
+func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *messageRows, tenant string) (seq int64, err error) {
 	row := cmp.Or(c.current(), &fact{})
-	if c.ledger == nil {
+	if c.inboxRow == nil {
 		for _, key := range c.keys(row) {
 			key.Tenant = cmp.Or(key.Tenant, tenant)
 
@@ -348,7 +348,7 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *copies, tenant
 	return seq, r.op.markCanceled(ctx, tx.cancel, c, seq)
 }
 
-func (r *eraser) insertEmpty(ctx context.Context, c *copies, tenant string) (seq int64, err error) {
+func (r *eraser) insertEmpty(ctx context.Context, c *messageRows, tenant string) (seq int64, err error) {
 	const (
 		noMetadata = "{}"
 		noError    = ""

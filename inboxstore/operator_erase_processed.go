@@ -17,11 +17,11 @@ import (
 // numerous, so it uses one transaction per page.
 func (r *eraser) markProcessed(ctx context.Context) error {
 	type scanned struct {
-		holder
+		messageRef
 		tenant *string // nil unless the message is processed
 	}
 
-	var last holder
+	var last messageRef
 	for {
 		args := []any{last.consumer, last.id, erasePage}
 		page, err := optional.Query(ctx, r.op.erasing, "scan_processed", args, func(scan sqlrun.Scan) (row scanned, err error) {
@@ -34,7 +34,7 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 
 		var selected []inbox.Key
 		for _, row := range page {
-			last = row.holder
+			last = row.messageRef
 			if row.tenant == nil || r.seen[last] || !r.isOther(last) || rowformat.IsDeadHookConsumer(last.consumer) {
 				continue
 			}
@@ -84,7 +84,7 @@ func (r *eraser) markPage(ctx context.Context, keys []inbox.Key) error {
 	}
 
 	for _, key := range keys {
-		if err := r.message(ctx, holder{consumer: key.Consumer, id: key.MessageID}); err != nil {
+		if err := r.eraseFound(ctx, messageRef{consumer: key.Consumer, id: key.MessageID}); err != nil {
 			return err
 		}
 	}

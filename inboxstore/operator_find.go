@@ -46,13 +46,13 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 
 	find := func(ctx context.Context) error {
 		found = nil
-		var named []holder
+		var named []messageRef
 
 		if l.MessageID == "" {
 			named, err = s.holders(ctx, l)
 		} else {
 			named, err = s.facts.reusedOf(ctx, l.Consumer, l.MessageID, reusedListed)
-			named = slices.Insert(named, 0, holder{consumer: l.Consumer, id: l.MessageID})
+			named = slices.Insert(named, 0, messageRef{consumer: l.Consumer, id: l.MessageID})
 		}
 		if err != nil {
 			return err
@@ -85,18 +85,18 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 	return found, nil
 }
 
-// holder identifies a consumer's message.
-type holder struct{ consumer, id string }
+// messageRef identifies a consumer's message.
+type messageRef struct{ consumer, id string }
 
-func (s *sqlOperator) holders(ctx context.Context, l Lookup) ([]holder, error) {
-	holding, err := s.keyed(ctx, "find_holder", l.Tenant, l.IdempotencyKey)
+func (s *sqlOperator) holders(ctx context.Context, l Lookup) ([]messageRef, error) {
+	holding, err := s.queryByKey(ctx, "find_holder", l.Tenant, l.IdempotencyKey)
 	if err != nil {
 		return nil, err
 	}
 
 	// If the lookup's consumer has an inbox row with the key, its dead and retrying messages need no search.
-	if slices.ContainsFunc(holding, func(h holder) bool { return h.consumer == l.Consumer }) {
-		return choose(l, holding, nil), nil
+	if slices.ContainsFunc(holding, func(h messageRef) bool { return h.consumer == l.Consumer }) {
+		return selectHolders(l, holding, nil), nil
 	}
 
 	latest := l.Latest
@@ -104,29 +104,29 @@ func (s *sqlOperator) holders(ctx context.Context, l Lookup) ([]holder, error) {
 		latest = math.MaxInt32
 	}
 
-	former, err := s.keyed(ctx, "find_former_holder", l.Tenant, l.IdempotencyKey, latest, rowformat.RetrySuffix)
-	return choose(l, holding, former), err
+	former, err := s.queryByKey(ctx, "find_former_holder", l.Tenant, l.IdempotencyKey, latest, rowformat.RetrySuffix)
+	return selectHolders(l, holding, former), err
 }
 
-// keyed runs a statement that selects messages by idempotency key.
-func (s *sqlOperator) keyed(ctx context.Context, statement string, args ...any) (found []holder, err error) {
-	return sqlrun.All(ctx, s.db, statement, args, func(scan sqlrun.Scan) (h holder, err error) {
+// queryByKey runs a statement that selects messages by idempotency key.
+func (s *sqlOperator) queryByKey(ctx context.Context, statement string, args ...any) (found []messageRef, err error) {
+	return sqlrun.All(ctx, s.db, statement, args, func(scan sqlrun.Scan) (h messageRef, err error) {
 		err = scan(&h.consumer, &h.id)
 		h.consumer = rowformat.Consumer(h.consumer)
 		return h, err
 	})
 }
 
-// choose returns the messages that match a lookup by idempotency key. The holding argument lists
+// selectHolders returns the messages that match a lookup by idempotency key. The holding argument lists
 // messages whose inbox row has the key, and former lists dead or retrying messages with the key. A
 // consumer's entries in former are used only if it has none in holding.
-func choose(l Lookup, holding, former []holder) (chosen []holder) {
+func selectHolders(l Lookup, holding, former []messageRef) (chosen []messageRef) {
 	held := map[string]bool{}
 	for _, h := range holding {
 		held[h.consumer] = true
 	}
 
-	former = slices.DeleteFunc(former, func(h holder) bool { return held[h.consumer] })
+	former = slices.DeleteFunc(former, func(h messageRef) bool { return held[h.consumer] })
 	for _, h := range slices.Concat(holding, former) {
 		selected := l.Consumer == h.consumer || (l.Consumer == "" && !rowformat.IsDeadHookConsumer(h.consumer))
 		if selected && !slices.Contains(chosen, h) {

@@ -68,7 +68,7 @@ type forgetGuard struct {
 	now        func(context.Context) (time.Time, error) // the clock of the pauses
 	heartbeats func(context.Context) ([]activity.Heartbeat, error)
 
-	settled time.Time // the start of the pause that has reached all routers, or zero
+	settledPause time.Time // the start of the pause that has reached all routers, or zero
 }
 
 func (s *sqlOperator) forgetGuard(consumer string) *forgetGuard {
@@ -102,11 +102,11 @@ func (g *forgetGuard) check(ctx context.Context) error {
 
 		since, paused := pausedSince(list, g.consumer)
 		switch {
-		case !paused && !g.settled.IsZero():
+		case !paused && !g.settledPause.IsZero():
 			return fmt.Errorf("%w: it was resumed; pause it and try again", ErrConsumerRunning)
 		case !paused:
 			return g.requireStopped(ctx)
-		case since.Equal(g.settled):
+		case since.Equal(g.settledPause):
 			return nil
 		}
 
@@ -118,7 +118,7 @@ func (g *forgetGuard) check(ctx context.Context) error {
 			return ctx.Err()
 		}
 
-		g.settled = since
+		g.settledPause = since
 	}
 }
 
@@ -197,5 +197,5 @@ func (o *observers) include(consumer string) bool {
 	o.mu.Lock()
 	funcs := slices.Collect(maps.Keys(o.funcs))
 	o.mu.Unlock()
-	return slices.ContainsFunc(funcs, func(f *func() []string) bool { return slices.Contains(named(*f), consumer) })
+	return slices.ContainsFunc(funcs, func(f *func() []string) bool { return slices.Contains(consumerNames(*f), consumer) })
 }

@@ -103,7 +103,7 @@ func scanWaiting(scan sqlrun.Scan) (row WaitingRow, err error) {
 	e.OrderingKey = deref(ordering)
 	e.ContentType = deref(ctype)
 	e.Source = deref(source)
-	e.Message = displayed(rowformat.RetryQueue(row.Consumer), id, payload, metadata)
+	e.Message = displayedMessage(rowformat.RetryQueue(row.Consumer), id, payload, metadata)
 
 	if rowformat.CanBlock(e.OrderingKey) {
 		row.LastError = cmp.Or(row.LastError, blockedErrorText)
@@ -184,7 +184,7 @@ func (s *sqlOperator) giveUpRows(ctx context.Context, seqs ...int64) (Changed, e
 func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (changed []string, _ error) {
 	rest := page
 	if s.retries.transitions.hasBulk(len(page)) {
-		err := write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
+		err := writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
 			changed, rest, err = s.retries.transitions.giveUpMany(ctx, page, text)
 			return err
 		})
@@ -200,7 +200,7 @@ func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (changed []s
 
 	for _, seq := range rest {
 		var consumer string
-		err := write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
+		err := writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
 			consumer, err = s.retries.transitions.giveUp(ctx, seq, text)
 			return err
 		})
@@ -220,7 +220,7 @@ func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (changed []s
 // giveUpParts divides a page, and gives up each part separately. It starts with the highest numbers, so that it
 // unblocks no message of the page.
 func (s *sqlOperator) giveUpParts(ctx context.Context, page []int64) (changed []string, _ error) {
-	for _, part := range slices.Backward(divide(page)) {
+	for _, part := range slices.Backward(dividePage(page)) {
 		more, err := s.giveUpPage(ctx, part)
 		changed = append(changed, more...) // these have committed, even if there is an error
 		if err != nil {

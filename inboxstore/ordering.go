@@ -91,7 +91,7 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 	}
 
 	r := newRecord(p, opts)
-	err = write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
+	err = writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
 		kept, hasCopy, err = s.block(ctx, r, how, text)
 		return err
 	})
@@ -99,7 +99,7 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 		return false, false, wrap("check the ordering key", err)
 	}
 
-	// The retry queue may now have a row with an ordering key; see [listener.wakeBlocked].
+	// The retry queue may now have a row with an ordering key; see [retryListener.wakeBlocked].
 	for _, l := range s.listeners.of(p.Key.Consumer) {
 		l.drained.Store(false)
 	}
@@ -357,8 +357,8 @@ var errNotFirst = fmt.Errorf("the ordering key has an earlier message: %w", cont
 
 // requireFirst merges the topic's keys before a message's first delivery from the retry queue. The
 // message may be a replay, which has entered the queue without merging them.
-func requireFirst(ctx context.Context, held *claim, e outboxstore.Envelope, topicKey string) error {
-	if !held.retry || held.failedBefore || e.OrderingKey == "" || topicKey == "" {
+func requireFirst(ctx context.Context, held *rowClaim, e outboxstore.Envelope, topicKey string) error {
+	if !held.inRetryQueue || held.failedBefore || e.OrderingKey == "" || topicKey == "" {
 		return nil
 	}
 

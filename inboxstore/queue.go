@@ -29,7 +29,7 @@ type sqlQueue struct {
 	listeners listeners
 	pollers   pollers
 	// startOnce records the start of a delivery; see [queueComponent].
-	startOnce func(context.Context, *claim) (current bool, err error)
+	startOnce func(context.Context, *rowClaim) (current bool, err error)
 	// ownerSuffix marks a new lease as not started.
 	ownerSuffix string
 
@@ -262,8 +262,8 @@ func (s *sqlQueue) completeOwn(ctx context.Context, leases []outboxstore.Lease) 
 // handler. It deletes the message's inbox row, so that a later message with the same ID is not
 // skipped as a duplicate. A message from a broker that is filtered out in this way leaves no inbox
 // row either.
-func (s *sqlQueue) completeUnhandled(ctx context.Context, held *claim) error {
-	held.begin()
+func (s *sqlQueue) completeUnhandled(ctx context.Context, held *rowClaim) error {
+	held.beginTransaction()
 
 	err := s.db.Own(ctx, func(ctx context.Context) error {
 		if err := s.intakes.release(ctx, held.stored.Intake); err != nil {
@@ -285,13 +285,13 @@ func (s *sqlQueue) completeUnhandled(ctx context.Context, held *claim) error {
 		_, err = s.db.Exec(ctx, "unstage", held.key.Consumer, held.key.MessageID)
 		return err
 	})
-	held.end(err == nil)
+	held.endTransaction(err == nil)
 
 	return err
 }
 
 // start waits while the database is unavailable, because an outage must not count against a message.
-func (s *sqlQueue) start(ctx context.Context, held *claim) (current bool, err error) {
+func (s *sqlQueue) start(ctx context.Context, held *rowClaim) (current bool, err error) {
 	for {
 		current, err = s.startOnce(ctx, held)
 		if !s.isUnavailable(err) {
@@ -315,14 +315,14 @@ func (s *sqlQueue) isUnavailable(err error) bool {
 }
 
 // startUnrecorded is startOnce for a dialect without the statement start.
-func (s *sqlQueue) startUnrecorded(ctx context.Context, held *claim) (current bool, err error) {
-	if held.retry { // the inbox row of a canceled message makes its retry a duplicate
+func (s *sqlQueue) startUnrecorded(ctx context.Context, held *rowClaim) (current bool, err error) {
+	if held.inRetryQueue { // the inbox row of a canceled message makes its retry a duplicate
 		return true, nil
 	}
 	return s.dedup.abandon(ctx, held.key) // only Erase ends such a lease early, and it marks the message as processed
 }
 
-func (s *sqlQueue) recordStart(ctx context.Context, held *claim) (current bool, err error) {
+func (s *sqlQueue) recordStart(ctx context.Context, held *rowClaim) (current bool, err error) {
 	err = s.db.Own(ctx, func(ctx context.Context) (err error) {
 		args := []any{held.lease.Seq, held.lease.Receipt, rowformat.ClaimedSuffix}
 		current, err = s.db.Row(ctx, "start", args, new(int64))

@@ -29,13 +29,13 @@ func (s *Store) Stored(ctx context.Context, consumer string) (Stored, error) {
 	if err := s.Validate(); err != nil {
 		return Stored{}, err
 	}
-	counts, _, err := stored(ctx, s.queue, consumer)
+	counts, _, err := countStored(ctx, s.queue, consumer)
 	return counts, err
 }
 
-// stored counts a consumer's messages by state, in its queue of accepted messages and in its retry
+// countStored counts a consumer's messages by state, in its queue of accepted messages and in its retry
 // queue. It also returns how long the most overdue of these messages has been due.
-func stored(ctx context.Context, store counter, consumer string) (Stored, time.Duration, error) {
+func countStored(ctx context.Context, store queueCounter, consumer string) (Stored, time.Duration, error) {
 	// Count the dead rows before the retry queue. A concurrent replay moves dead rows into the
 	// retry queue, so the opposite order could miss them in both counts.
 	own, err := store.stats(ctx, consumer)
@@ -104,7 +104,7 @@ func (s *sqlQueue) stats(ctx context.Context, consumer string) (outboxstore.Stat
 // queueCounts is a store whose counts were read in advance. It queries the store only for the
 // queues that are missing.
 type queueCounts struct {
-	counter
+	queueCounter
 	byQueue map[string]queueCount
 }
 
@@ -117,10 +117,10 @@ type queueCount struct {
 //
 // If the statement fails, the queues are counted separately, which reports any lasting error. Those
 // shorter statements may also succeed under the server's statement timeout.
-func countTogether(ctx context.Context, store counter, consumers []string) queueCounts {
+func countTogether(ctx context.Context, store queueCounter, consumers []string) queueCounts {
 	s, ok := store.(*sqlQueue)
 	if !ok || !s.sql.countQueues || len(consumers) == 0 {
-		return queueCounts{counter: store}
+		return queueCounts{queueCounter: store}
 	}
 
 	queues := make([]string, 0, 2*len(consumers))
@@ -130,7 +130,7 @@ func countTogether(ctx context.Context, store counter, consumers []string) queue
 
 	byQueue, err := s.countQueues(ctx, queues)
 	if err != nil {
-		return queueCounts{counter: store}
+		return queueCounts{queueCounter: store}
 	}
 
 	for _, consumer := range consumers {
@@ -139,7 +139,7 @@ func countTogether(ctx context.Context, store counter, consumers []string) queue
 		}
 	}
 
-	return queueCounts{counter: store, byQueue: byQueue}
+	return queueCounts{queueCounter: store, byQueue: byQueue}
 }
 
 func (s *sqlQueue) countQueues(ctx context.Context, queues []string) (byQueue map[string]queueCount, err error) {
@@ -165,14 +165,14 @@ func (q queueCounts) stats(ctx context.Context, queue string) (outboxstore.Stats
 	if c, counted := q.byQueue[queue]; counted {
 		return c.Stats, nil
 	}
-	return q.counter.stats(ctx, queue)
+	return q.queueCounter.stats(ctx, queue)
 }
 
 func (q queueCounts) countRetrying(ctx context.Context, consumer string) (int64, error) {
 	if c, counted := q.byQueue[consumer]; counted {
 		return c.retrying, nil
 	}
-	return q.counter.countRetrying(ctx, consumer)
+	return q.queueCounter.countRetrying(ctx, consumer)
 }
 
 // StoredByConsumer is like [Store.Stored] for several consumers, which it counts in one statement.
@@ -185,7 +185,7 @@ func (s *Store) StoredByConsumer(ctx context.Context, consumers ...string) (map[
 	counts := countTogether(ctx, s.queue, consumers)
 	all := make(map[string]Stored, len(consumers))
 	for _, consumer := range consumers {
-		count, _, err := stored(ctx, counts, consumer)
+		count, _, err := countStored(ctx, counts, consumer)
 		if err != nil {
 			return nil, err
 		}

@@ -28,7 +28,7 @@ func TestC8_DueRetriesAndUnblockedKeysCauseNoFullClaim(t *testing.T) {
 		s := New(uow.New(uow.SQL(db), dialect.SQLite))
 		ls := &s.queue.listeners
 		retries := s.retries.openRetries("c", "")
-		defer ls.add(&listener{consumer: "c", queue: retries})()
+		defer ls.add(&retryListener{consumer: "c", queue: retries})()
 
 		for name, c := range map[string]struct {
 			queue outboxstore.Source

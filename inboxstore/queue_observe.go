@@ -47,24 +47,24 @@ func (s *Store) Observe(provider metric.MeterProvider, consumers func() []string
 	defer activity.Accompany(s.UnitOfWork(), &stop)
 
 	return observe(provider, func(ctx context.Context) ([]string, error) {
-		own := named(consumers)
+		own := consumerNames(consumers)
 		stored, err := s.StoredConsumers(ctx)
 		others := slices.DeleteFunc(stored, func(name string) bool { return slices.Contains(own, name) })
 		return slices.Concat(own, others[:min(len(others), maxObserved)]), err
 	}, s)
 }
 
-// named returns the result of consumers, or nil if that function is nil. A program that has no
+// consumerNames returns the result of consumers, or nil if that function is nil. A program that has no
 // handlers passes nil to export metrics only for the consumers found in the database.
-func named(consumers func() []string) []string {
+func consumerNames(consumers func() []string) []string {
 	if consumers == nil {
 		return nil
 	}
 	return consumers()
 }
 
-// observed is a *Store or a *Memory, which may be nil. Its Pauses method then fails.
-type observed interface {
+// observedStore is a *Store or a *Memory, which may be nil. Its Pauses method then fails.
+type observedStore interface {
 	Acceptor
 	pauses.Source
 }
@@ -72,7 +72,7 @@ type observed interface {
 func observe(
 	provider metric.MeterProvider,
 	consumers func(context.Context) ([]string, error),
-	store observed,
+	store observedStore,
 ) (stop func()) {
 	return telemetry.Observe(provider, telemetry.Stored, func(ctx context.Context) ([]telemetry.Depth, error) {
 		names, err := consumers(ctx)
@@ -97,7 +97,7 @@ func observe(
 		var depths []telemetry.Depth
 		counts := countTogether(ctx, store.components().queue, names)
 		for _, consumer := range names {
-			now, age, err := stored(ctx, counts, consumer)
+			now, age, err := countStored(ctx, counts, consumer)
 			if err != nil {
 				return nil, err
 			}

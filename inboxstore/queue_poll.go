@@ -20,9 +20,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// watched is a subscription's queue in a [Store]. It learns of the rows that other processes commit
+// watchedQueue is a subscription's queue in a [Store]. It learns of the rows that other processes commit
 // through notifications and a shared poll.
-type watched struct {
+type watchedQueue struct {
 	pausable
 	owner   *sqlQueue
 	name    string
@@ -39,7 +39,7 @@ func (s *Subscriber) watch(
 	routerPauses *pauses.Cache,
 ) outboxstore.Source {
 	if owner, ok := s.store.queue.(*sqlQueue); ok {
-		return watched{
+		return watchedQueue{
 			pausable: queue,
 			owner:    owner,
 			name:     name,
@@ -52,7 +52,7 @@ func (s *Subscriber) watch(
 }
 
 // Claim counts the claimed rows for the poll; see busyRows.
-func (q watched) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+func (q watchedQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	rows, err := q.pausable.Claim(ctx, request)
 	q.claimed.Add(int64(len(rows)))
 	return rows, err
@@ -61,7 +61,7 @@ func (q watched) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([
 // Watch is called by the queue's forwarder. Until stop is called, it calls notified for a
 // notification, and wake when a poll finds that the queue may have due rows. polled is false if the
 // dialect has no shared poll.
-func (q watched) Watch(ctx context.Context, standby *notify.Standby, notified, wake func()) (stop func(), polled bool) {
+func (q watchedQueue) Watch(ctx context.Context, standby *notify.Standby, notified, wake func()) (stop func(), polled bool) {
 	w := notify.Watcher{
 		Queue:   q.name,
 		Wake:    notified,

@@ -42,8 +42,8 @@ func optionsOf(ctx context.Context) callOptions {
 	return callOptions{Details: details, direct: !ok}
 }
 
-// number returns the attempt number of a delivery whose message has the given failure count.
-func (o callOptions) number(count int) int { return min(count, cmp.Or(o.Number, count)) }
+// attemptNumber returns the attempt number of a delivery whose message has the given failure count.
+func (o callOptions) attemptNumber(count int) int { return min(count, cmp.Or(o.Number, count)) }
 
 // excusedFor returns the period after a message's first failure in which the given attempt comes too soon to count.
 func (o callOptions) excusedFor(attempt int) time.Duration {
@@ -56,7 +56,7 @@ func (o callOptions) excusedFor(attempt int) time.Duration {
 	return max(o.Grace, o.Earliest(attempt-1))
 }
 
-// record is the in-memory form of a row in inbox_stored. A record that inPlace.lock returns has no
+// record is the in-memory form of a row in inbox_stored. A record that inPlaceTransitions.lock returns has no
 // payload, topic or ordering key, because changing a message's state does not need them.
 type record struct {
 	seq                int64
@@ -73,7 +73,7 @@ type record struct {
 	dueAt              time.Time    // set only for a row of the retry queue that a copy is compared with
 	attempts           int
 	lastError          sql.NullString
-	stored             string // the metadata column of a locked row
+	rawMetadata        string // the metadata column of a locked row
 	undecodable        string // the metadata column, if it cannot be decoded
 }
 
@@ -199,9 +199,9 @@ func (r *record) edit(e Edit) {
 	r.origin.KeyFromMessage = false
 }
 
-// displayed returns the message of a row for display to operators. Its UUID is set to the row's
+// displayedMessage returns the message of a row for display to operators. Its UUID is set to the row's
 // message ID, which operators search by. A payload that was not loaded stays nil.
-func displayed(queue, id string, payload []byte, metadata string) *message.Message {
+func displayedMessage(queue, id string, payload []byte, metadata string) *message.Message {
 	msg, _ := rowformat.Parse(queue, id, payload, metadata)
 	msg.UUID = id
 	if payload == nil {
@@ -250,15 +250,15 @@ func (r *record) keyColumns() []any {
 
 // lockedColumns returns the scan destinations for a row of lock_record. Call decode after the scan.
 func (r *record) lockedColumns() []any {
-	return []any{&r.queue, &r.key.MessageID, &r.state, &r.key.Tenant, &r.key.IdempotencyKey, &r.stored, &r.lastError, &r.attempts}
+	return []any{&r.queue, &r.key.MessageID, &r.state, &r.key.Tenant, &r.key.IdempotencyKey, &r.rawMetadata, &r.lastError, &r.attempts}
 }
 
 // decode sets the fields that derive from the scanned columns.
 func (r *record) decode() {
 	r.key.Consumer = rowformat.Consumer(r.queue)
-	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, []byte{}, r.stored)
-	if json.Unmarshal([]byte(r.stored), new(map[string]string)) != nil {
-		r.undecodable = r.stored
+	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, []byte{}, r.rawMetadata)
+	if json.Unmarshal([]byte(r.rawMetadata), new(map[string]string)) != nil {
+		r.undecodable = r.rawMetadata
 	}
 }
 

@@ -55,7 +55,7 @@ type sqlRetention struct {
 	history    *activity.History
 	series     purge.Series
 	sweeper    optional.Sweeper
-	protection protection
+	protection protectedKeyCache
 }
 
 func newSQLRetention(
@@ -306,9 +306,9 @@ func (r *record) protectedKeys() (keys []inbox.Key) {
 	return keys
 }
 
-// protection caches the protected keys during a series of purges, because finding them reads all
+// protectedKeyCache caches the protected keys during a series of purges, because finding them reads all
 // copies, or all dead and retrying rows if the database has no index of the copies.
-type protection struct {
+type protectedKeyCache struct {
 	mu    sync.Mutex
 	keys  map[inbox.Key]bool
 	until time.Time

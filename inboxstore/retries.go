@@ -71,9 +71,9 @@ func newSQLRetries(db *sqlrun.Runner, dedup *sqlDedup, queue *sqlQueue, facts *s
 	}
 
 	if updatesInPlace(db) {
-		s.transitions = &inPlace{db: db, dedup: dedup, failures: s.failures, rows: s.rows, bulk: db.Has("lock_records")}
+		s.transitions = &inPlaceTransitions{db: db, dedup: dedup, failures: s.failures, rows: s.rows, bulk: db.Has("lock_records")}
 	} else {
-		s.transitions = &byCopy{
+		s.transitions = &copyingTransitions{
 			db:           db,
 			rows:         s.rows,
 			takeRow:      db.Choose("give_up"),
@@ -130,7 +130,7 @@ func (s *sqlRetries) postpone(
 	opts := optionsOf(ctx)
 	r := newRecord(p, opts)
 
-	err = write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
+	err = writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
 		attempts, err = s.failures.countPostponed(ctx, p, opts, text)
 		if err != nil {
 			return err
@@ -188,7 +188,7 @@ func (s *sqlRetries) requireOwnRow(ctx context.Context, r *record) error {
 // Such a message needs no retry if it has been processed or accepted meanwhile, and schedule then returns false.
 func (s *sqlRetries) schedule(
 	ctx context.Context,
-	held *claim,
+	held *rowClaim,
 	failed *record,
 	wait time.Duration,
 	text textFunc,
@@ -202,7 +202,7 @@ func (s *sqlRetries) schedule(
 	if err != nil {
 		return false, err
 	}
-	if handled(state) {
+	if isProcessedOrAccepted(state) {
 		return false, nil
 	}
 
@@ -214,7 +214,7 @@ func (s *sqlRetries) schedule(
 func (s *sqlRetries) fail(ctx context.Context, f inbox.Failure) (attempts int, err error) {
 	opts := optionsOf(ctx)
 
-	err = write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
+	err = writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
 		attempts, err = s.failures.increment(ctx, f, opts, text)
 		if err != nil {
 			return err
@@ -277,7 +277,7 @@ func (s *sqlRetries) refreshCopy(ctx context.Context, opts callOptions, countErr
 		return countErr
 	}
 
-	err := write(ctx, s.db, func(ctx context.Context, text textFunc) error {
+	err := writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) error {
 		r := newRecord(*opts.Copy, opts)
 		known, err := s.transitions.readKnown(ctx, r)
 		if err != nil {
@@ -371,7 +371,7 @@ func (s *sqlRetries) bury(ctx context.Context, d inbox.Dead, failed *record, opt
 	if err != nil {
 		committed := hook.ran && s.dedup.deadHookCommitted(ctx, hook.key)
 		if !committed {
-			return fmt.Errorf("inboxstore: mark message as dead: %w", hook.blame(err))
+			return fmt.Errorf("inboxstore: mark message as dead: %w", hook.asHookError(err))
 		}
 	}
 
@@ -388,7 +388,7 @@ func (s *sqlRetries) bury(ctx context.Context, d inbox.Dead, failed *record, opt
 func (s *sqlRetries) writeDeath(
 	ctx context.Context,
 	d inbox.Dead,
-	held *claim,
+	held *rowClaim,
 	failed *record,
 	hook *deadHook,
 	text textFunc,
@@ -431,9 +431,9 @@ func (s *sqlRetries) writeDeath(
 
 // storeDead writes the dead row, in the transaction of ctx. held is nil unless a subscriber has delivered
 // the message.
-func (s *sqlRetries) storeDead(ctx context.Context, held *claim, failed *record, text textFunc) error {
+func (s *sqlRetries) storeDead(ctx context.Context, held *rowClaim, failed *record, text textFunc) error {
 	switch {
-	case held != nil && !held.retry:
+	case held != nil && !held.inRetryQueue:
 		return s.buryAccepted(ctx, held, failed, text)
 	case held == nil && !failed.origin.Broker: // the application has called Bury itself
 		return s.rows.insertDead(ctx, failed, text)
@@ -443,14 +443,14 @@ func (s *sqlRetries) storeDead(ctx context.Context, held *claim, failed *record,
 }
 
 // buryAccepted marks a message that Accept stored as dead and deletes its inbox row, if held is still its lease.
-func (s *sqlRetries) buryAccepted(ctx context.Context, held *claim, failed *record, text textFunc) error {
+func (s *sqlRetries) buryAccepted(ctx context.Context, held *rowClaim, failed *record, text textFunc) error {
 	// The intake's inbox row comes first, because an intake locks the rows in this order.
 	if err := s.rows.intakes.release(ctx, held.stored.Intake); err != nil {
 		return err
 	}
 
 	args := []any{held.lease.Seq, held.lease.Receipt, text(failed.lastError.String), failed.attempts}
-	if err := s.rows.fenced(ctx, "fence_bury", args...); err != nil {
+	if err := s.rows.execFenced(ctx, "fence_bury", args...); err != nil {
 		return err
 	}
 	if err := s.db.Run(ctx, s.fenceBuryLedger, args...); err != nil {
@@ -541,6 +541,6 @@ func (s *sqlRetries) failureCount(ctx context.Context, key inbox.Key) (int, erro
 	return s.failures.count(ctx, key)
 }
 
-func (s *sqlRetries) neverFailed(ctx context.Context, held *claim) (bool, error) {
+func (s *sqlRetries) neverFailed(ctx context.Context, held *rowClaim) (bool, error) {
 	return s.transitions.neverFailed(ctx, held)
 }

@@ -15,7 +15,7 @@ import (
 // same result as changing them in order of their row numbers. An intake's inbox rows are changed one at a time.
 
 // hasBulk reports whether n messages are changed with the statements of bulk.sql.
-func (s *inPlace) hasBulk(n int) bool {
+func (s *inPlaceTransitions) hasBulk(n int) bool {
 	return n > 1 && s.bulk
 }
 
@@ -48,7 +48,7 @@ func wireRecords(records []*record) []wireRecord {
 }
 
 // execRecords runs a statement of bulk.sql, unless there are no rows.
-func (s *inPlace) execRecords(ctx context.Context, name string, rows []wireRecord, args ...any) (err error) {
+func (s *inPlaceTransitions) execRecords(ctx context.Context, name string, rows []wireRecord, args ...any) (err error) {
 	if len(rows) > 0 {
 		_, err = s.db.Exec(ctx, name, append([]any{sqlrun.JSON(rows)}, args...)...)
 	}
@@ -56,7 +56,7 @@ func (s *inPlace) execRecords(ctx context.Context, name string, rows []wireRecor
 }
 
 // eachRecord is like execRecords for a statement that returns rows.
-func (s *inPlace) eachRecord(ctx context.Context, name string, rows []wireRecord, fn func(sqlrun.Scan) error) error {
+func (s *inPlaceTransitions) eachRecord(ctx context.Context, name string, rows []wireRecord, fn func(sqlrun.Scan) error) error {
 	if len(rows) == 0 {
 		return nil
 	}
@@ -65,7 +65,7 @@ func (s *inPlace) eachRecord(ctx context.Context, name string, rows []wireRecord
 
 // lockPage is like lock without a lease token. It returns the rows for which keep is true, in order
 // of their numbers.
-func (s *inPlace) lockPage(ctx context.Context, seqs []int64, keep func(*record) bool) (records []*record, err error) {
+func (s *inPlaceTransitions) lockPage(ctx context.Context, seqs []int64, keep func(*record) bool) (records []*record, err error) {
 	err = s.db.Each(ctx, "lock_records", []any{seqList(seqs...), lockTimeout(s.dedup.lockWait)}, func(scan sqlrun.Scan) error {
 		r := new(record)
 		if err := scan(append([]any{&r.seq}, r.lockedColumns()...)...); err != nil {
@@ -86,14 +86,14 @@ func (s *inPlace) lockPage(ctx context.Context, seqs []int64, keep func(*record)
 
 // findRecords is like [sqlDedup.find]. It returns the state of the conflicting inbox row, if any,
 // by row number.
-func (s *inPlace) findRecords(ctx context.Context, records []*record) (states map[int64]string, err error) {
+func (s *inPlaceTransitions) findRecords(ctx context.Context, records []*record) (states map[int64]string, err error) {
 	states = make(map[int64]string, len(records))
 	err = s.eachRecord(ctx, "find_records", wireRecords(records), func(scan sqlrun.Scan) error {
 		var seq int64
 		var byID, byKey *string
 		err := scan(&seq, &byID, &byKey)
 		states[seq] = deref(byID)
-		if byKey != nil && !handled(states[seq]) {
+		if byKey != nil && !isProcessedOrAccepted(states[seq]) {
 			states[seq] = *byKey
 		}
 		return err
@@ -116,7 +116,7 @@ func (set identitySet) hasAny(ids ...identity) bool {
 
 // replayMany is like replayEach, but the number of statements does not depend on the number of
 // messages.
-func (s *inPlace) replayMany(ctx context.Context, seqs []int64) (consumers []string, err error) {
+func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (consumers []string, err error) {
 	records, err := s.lockPage(ctx, seqs, func(r *record) bool { return r.state == recordDead })
 	if err != nil {
 		return nil, err
@@ -135,7 +135,7 @@ func (s *inPlace) replayMany(ctx context.Context, seqs []int64) (consumers []str
 
 	for _, r := range records {
 		state := states[r.seq]
-		if handled(state) || (state == stateLeased && !r.origin.Broker) { // another inbox row has its ID or key
+		if isProcessedOrAccepted(state) || (state == stateLeased && !r.origin.Broker) { // another inbox row has its ID or key
 			continue
 		}
 
@@ -203,7 +203,7 @@ func (s *inPlace) replayMany(ctx context.Context, seqs []int64) (consumers []str
 // giveUpMany is like giveUp, but the number of statements does not depend on the number of messages.
 // It returns the consumer of each changed row. rest holds the numbers of the rows that the caller must
 // pass to giveUp, after this transaction.
-func (s *inPlace) giveUpMany(
+func (s *inPlaceTransitions) giveUpMany(
 	ctx context.Context,
 	seqs []int64,
 	text textFunc,
@@ -227,7 +227,7 @@ func (s *inPlace) giveUpMany(
 		switch {
 		case earlier.hasAny(ids...): // giving up the earlier row deletes this row, or frees its key
 			rest = append(rest, r.seq)
-		case handled(states[r.seq]): // the retry is redundant, and is skipped
+		case isProcessedOrAccepted(states[r.seq]): // the retry is redundant, and is skipped
 		case rowformat.IsRetryQueue(r.queue):
 			earlier.add(ids[0])
 			retries = append(retries, r)
@@ -269,7 +269,7 @@ func (s *inPlace) giveUpMany(
 // beginRecords inserts the inbox rows of records with distinct message IDs, as requireUnhandled does.
 // Concurrent deliveries then block until the transaction ends. The caller must delete the inbox rows of
 // inserted. free holds the row numbers of the records whose ID and idempotency key had no inbox row.
-func (s *inPlace) beginRecords(
+func (s *inPlaceTransitions) beginRecords(
 	ctx context.Context,
 	records []*record,
 ) (inserted []*record, free map[int64]bool, err error) {
@@ -321,7 +321,7 @@ const maxBulkMetadata = 1 << 20
 
 // buryRecords completes markDead for locked rows that have no inbox row, and deletes their failure
 // records.
-func (s *inPlace) buryRecords(ctx context.Context, records []*record, text textFunc) error {
+func (s *inPlaceTransitions) buryRecords(ctx context.Context, records []*record, text textFunc) error {
 	all := wireRecords(records)
 	if err := s.execRecords(ctx, "unpostpone_records", all); err != nil {
 		return err
@@ -334,7 +334,7 @@ func (s *inPlace) buryRecords(ctx context.Context, records []*record, text textF
 		r.queue = r.key.Consumer
 		r.origin.Invalid = ""
 
-		if metadata := r.metadata(); metadata != r.stored {
+		if metadata := r.metadata(); metadata != r.rawMetadata {
 			row.Metadata = text(metadata)
 		}
 

@@ -204,9 +204,9 @@ func (h *deadHook) options(ctx context.Context) []uow.Option {
 	return nil
 }
 
-// blame converts the error of Bury's transaction to a [delivery.DeadHookError] if the hook has run.
+// asHookError converts the error of Bury's transaction to a [delivery.DeadHookError] if the hook has run.
 // That includes a failed commit, which the hook can cause by ignoring the error of a statement.
-func (h *deadHook) blame(err error) error {
+func (h *deadHook) asHookError(err error) error {
 	if err == nil || !h.ran {
 		return err
 	}

@@ -97,7 +97,7 @@ func (s *sqlFailures) increment(
 	}
 
 	// An attempt that comes too soon after the first failure does not count.
-	attempts = opts.number(attempts)
+	attempts = opts.attemptNumber(attempts)
 	excused, err := s.isExcused(ctx, f, opts.excusedFor(attempts))
 	if err != nil {
 		return attempts, err
@@ -345,7 +345,7 @@ func mayBeErased(ctx context.Context, consumer, id string, opts callOptions) boo
 // mayLeaveBacklog reports whether f is the failure of a message that may be part of a paused backlog.
 func mayLeaveBacklog(ctx context.Context, f inbox.Failure, opts callOptions) bool {
 	held := heldBy(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID})
-	return held != nil && held.retry && held.ordered && !opts.Provisional
+	return held != nil && held.inRetryQueue && held.ordered && !opts.Provisional
 }
 
 // leaveBacklog lets the rest of a paused backlog overtake a message, if the message is part of one;

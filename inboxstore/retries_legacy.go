@@ -16,62 +16,62 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// byCopy implements [transitions] for a custom dialect that was copied before lifecycle.sql and retry.sql
+// copyingTransitions implements [transitions] for a custom dialect that was copied before lifecycle.sql and retry.sql
 // existed. It is frozen.
 //
-// Such a dialect cannot turn a row of the retry queue into a dead row, so byCopy inserts a new dead row and
+// Such a dialect cannot turn a row of the retry queue into a dead row, so copyingTransitions inserts a new dead row and
 // deletes the old row. The new row has no ordering key, and a replay treats it as if Accept had stored it.
-type byCopy struct {
+type copyingTransitions struct {
 	db   *sqlrun.Runner
 	rows *storedRows
 
 	takeRow, describeDead string
 }
 
-func (*byCopy) findRetryingOrDead(context.Context, *record) (seq int64, state string, err error) {
+func (*copyingTransitions) findRetryingOrDead(context.Context, *record) (seq int64, state string, err error) {
 	return 0, "", nil
 }
 
-func (*byCopy) compare(context.Context, *record, textFunc) (*record, ident.Verdict, error) {
+func (*copyingTransitions) compare(context.Context, *record, textFunc) (*record, ident.Verdict, error) {
 	return nil, ident.Replace, nil
 }
 
-func (*byCopy) isNew(context.Context, *record) (bool, error) { return false, nil }
+func (*copyingTransitions) isNew(context.Context, *record) (bool, error) { return false, nil }
 
-func (*byCopy) readKnown(context.Context, *record) (*record, error) { return nil, nil }
+func (*copyingTransitions) readKnown(context.Context, *record) (*record, error) { return nil, nil }
 
-func (*byCopy) neverFailed(context.Context, *claim) (bool, error) { return false, nil }
+func (*copyingTransitions) neverFailed(context.Context, *rowClaim) (bool, error) { return false, nil }
 
-func (*byCopy) hasBulk(int) bool { return false }
+func (*copyingTransitions) hasBulk(int) bool { return false }
 
-func (*byCopy) giveUpMany(_ context.Context, seqs []int64, _ textFunc) (consumers []string, rest []int64, err error) {
+func (*copyingTransitions) giveUpMany(_ context.Context, seqs []int64, _ textFunc) (consumers []string, rest []int64, err error) {
 	return nil, seqs, nil
 }
 
-func (*byCopy) keepRemainder(context.Context, *record, time.Duration) error { return nil }
+func (*copyingTransitions) keepRemainder(context.Context, *record, time.Duration) error { return nil }
 
-func (*byCopy) buryRejected(context.Context, outboxstore.Rejection) error {
+func (*copyingTransitions) buryRejected(context.Context, outboxstore.Rejection) error {
 	return errors.ErrUnsupported
 }
 
-func (s *byCopy) enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error {
+func (s *copyingTransitions) enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error {
 	_, err := s.db.Exec(ctx, statement, slices.Concat(r.content(text), args)...)
 	return err
 }
 
-func (s *byCopy) reschedule(ctx context.Context, held *claim, failed *record, wait time.Duration, text textFunc) error {
+func (s *copyingTransitions) reschedule(ctx context.Context, held *rowClaim, failed *record, wait time.Duration, text textFunc) error {
 	return s.rows.postponeAgain(ctx, held, failed, wait, text)
 }
 
-func (s *byCopy) buryFromBroker(ctx context.Context, _ *claim, failed *record, text textFunc) error {
+func (s *copyingTransitions) buryFromBroker(ctx context.Context, _ *rowClaim, failed *record, text textFunc) error {
 	return s.rows.insertDead(ctx, failed, text)
 }
 
-func (s *byCopy) replay(ctx context.Context, seqs []int64) (consumers []string, err error) {
+func (s *copyingTransitions) replay(ctx context.Context, seqs []int64) (consumers []string, err error) {
 	return s.rows.replayAccepted(ctx, seqs...)
 }
 
-func (s *byCopy) giveUp(ctx context.Context, seq int64, text textFunc) (consumer string, err error) {
+func (s *copyingTransitions) giveUp(ctx context.Context, seq int64, text textFunc) (consumer string, err error) {
 	var (
 		r                   record
 		payload             []byte

@@ -60,10 +60,10 @@ func (q sqlRetryQueue) Claim(
 // Reject ends the leases of nacked retries, so that they are delivered again after their delay. It
 // does not count a failure, because Postpone is responsible for counting handler errors.
 func (q sqlRetryQueue) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
-	return q.Release(ctx, released(rejections))
+	return q.Release(ctx, asReleases(rejections))
 }
 
-func released(rejections []outboxstore.Rejection) []outboxstore.Release {
+func asReleases(rejections []outboxstore.Rejection) []outboxstore.Release {
 	releases := make([]outboxstore.Release, len(rejections))
 	for i, r := range rejections {
 		releases[i] = outboxstore.Release{Lease: r.Lease, Delay: r.Delay}

@@ -22,9 +22,9 @@ func (s *storedRows) findRecord(ctx context.Context, queue, id string) (seq int6
 	return seq, state, err
 }
 
-// fenced runs a statement that changes a row only if its lease token matches. It returns
+// execFenced runs a statement that changes a row only if its lease token matches. It returns
 // [inbox.ErrInFlight] if the lease is lost.
-func (s *storedRows) fenced(ctx context.Context, statement string, args ...any) error {
+func (s *storedRows) execFenced(ctx context.Context, statement string, args ...any) error {
 	var seq int64
 	found, err := s.db.Row(ctx, statement, args, &seq)
 	if err != nil {
@@ -96,15 +96,15 @@ func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
 	return err
 }
 
-// postponeAgain is like [inPlace.reschedule], but does not refine the row's key.
+// postponeAgain is like [inPlaceTransitions.reschedule], but does not refine the row's key.
 func (s *storedRows) postponeAgain(
 	ctx context.Context,
-	held *claim,
+	held *rowClaim,
 	failed *record,
 	wait time.Duration,
 	text textFunc,
 ) error {
-	return s.fenced(ctx, "postpone_again",
+	return s.execFenced(ctx, "postpone_again",
 		held.lease.Seq, held.lease.Receipt, text(failed.lastError.String), failed.attempts, wait.Microseconds())
 }
 
@@ -159,7 +159,7 @@ func (s *storedRows) releaseIfDead(ctx context.Context, records ...*record) erro
 		if err != nil {
 			return err
 		}
-		if handled(state) {
+		if isProcessedOrAccepted(state) {
 			continue
 		}
 

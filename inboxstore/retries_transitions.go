@@ -16,18 +16,18 @@ import (
 )
 
 // transitions are the steps that depend on lifecycle.sql and retry.sql. newSQLRetries chooses the
-// implementation: [inPlace], or [byCopy] if the dialect lacks those files.
+// implementation: [inPlaceTransitions], or [copyingTransitions] if the dialect lacks those files.
 type transitions interface {
 	findRetryingOrDead(context.Context, *record) (seq int64, state string, err error)
 	compare(context.Context, *record, textFunc) (*record, ident.Verdict, error)
 	isNew(context.Context, *record) (bool, error)
 	readKnown(context.Context, *record) (*record, error)
-	neverFailed(context.Context, *claim) (bool, error)
+	neverFailed(context.Context, *rowClaim) (bool, error)
 
 	enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error
 	keepRemainder(ctx context.Context, r *record, wait time.Duration) error
-	reschedule(ctx context.Context, held *claim, failed *record, wait time.Duration, text textFunc) error
-	buryFromBroker(ctx context.Context, held *claim, failed *record, text textFunc) error
+	reschedule(ctx context.Context, held *rowClaim, failed *record, wait time.Duration, text textFunc) error
+	buryFromBroker(ctx context.Context, held *rowClaim, failed *record, text textFunc) error
 	buryRejected(context.Context, outboxstore.Rejection) error
 	giveUp(ctx context.Context, seq int64, text textFunc) (consumer string, err error)
 	replay(ctx context.Context, seqs []int64) (consumers []string, err error)
@@ -45,8 +45,8 @@ func insertRetry(ctx context.Context, t transitions, r *record, wait time.Durati
 		r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey), wait.Microseconds(), nil, nil, nil)
 }
 
-// inPlace implements [transitions] by updating a message's row.
-type inPlace struct {
+// inPlaceTransitions implements [transitions] by updating a message's row.
+type inPlaceTransitions struct {
 	db       *sqlrun.Runner
 	dedup    *sqlDedup
 	failures *sqlFailures
@@ -59,7 +59,7 @@ type inPlace struct {
 //   - A copy in the retry queue keeps its position but gets the new content, unless an operator has
 //     edited it.
 //   - A dead copy is deleted.
-func (s *inPlace) enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error {
+func (s *inPlaceTransitions) enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error {
 	content := r.content(text)
 	_, state, err := s.rows.findRecord(ctx, r.queue, r.key.MessageID)
 	if err != nil {
@@ -91,15 +91,15 @@ func (s *inPlace) enqueue(ctx context.Context, r *record, text textFunc, stateme
 	return s.rows.deleteSuperseded(ctx, r)
 }
 
-func (s *inPlace) keepRemainder(ctx context.Context, r *record, wait time.Duration) error {
+func (s *inPlaceTransitions) keepRemainder(ctx context.Context, r *record, wait time.Duration) error {
 	return writeNested(ctx, s.db, func(ctx context.Context, text textFunc) error {
 		return insertRetry(ctx, s, r, wait, text)
 	})
 }
 
 // reschedule ends the lease of a failed delivery and makes its row due after wait.
-func (s *inPlace) reschedule(ctx context.Context, held *claim, failed *record, wait time.Duration, text textFunc) error {
-	if !held.retry {
+func (s *inPlaceTransitions) reschedule(ctx context.Context, held *rowClaim, failed *record, wait time.Duration, text textFunc) error {
+	if !held.inRetryQueue {
 		return s.rows.postponeAgain(ctx, held, failed, wait, text)
 	}
 
@@ -113,7 +113,7 @@ func (s *inPlace) reschedule(ctx context.Context, held *claim, failed *record, w
 }
 
 // buryFromBroker marks a broker's message as dead. held is nil unless the retry queue has delivered it.
-func (s *inPlace) buryFromBroker(ctx context.Context, held *claim, failed *record, text textFunc) error {
+func (s *inPlaceTransitions) buryFromBroker(ctx context.Context, held *rowClaim, failed *record, text textFunc) error {
 	if held != nil {
 		r, err := s.lockFailed(ctx, held, failed)
 		if err != nil {
@@ -144,8 +144,8 @@ func (s *inPlace) buryFromBroker(ctx context.Context, held *claim, failed *recor
 
 // buryRejected marks the stored message that rejection refers to as dead. If the row is a delayed
 // retry and another delivery has already processed the message, it deletes the row instead.
-func (s *inPlace) buryRejected(ctx context.Context, rejection outboxstore.Rejection) error {
-	return write(ctx, s.db, func(ctx context.Context, text textFunc) error {
+func (s *inPlaceTransitions) buryRejected(ctx context.Context, rejection outboxstore.Rejection) error {
+	return writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) error {
 		r, err := s.lock(ctx, rejection.Lease)
 		if err != nil {
 			return err
@@ -169,7 +169,7 @@ func (s *inPlace) buryRejected(ctx context.Context, rejection outboxstore.Reject
 
 // giveUp marks a message as dead and returns its consumer. The message must be retrying or be in
 // the retry queue, and must not be running. Otherwise giveUp returns [inbox.ErrInFlight].
-func (s *inPlace) giveUp(ctx context.Context, seq int64, text textFunc) (consumer string, err error) {
+func (s *inPlaceTransitions) giveUp(ctx context.Context, seq int64, text textFunc) (consumer string, err error) {
 	r, err := s.lock(ctx, outboxstore.Lease{Seq: seq})
 	if err != nil {
 		return "", err
@@ -190,7 +190,7 @@ func (s *inPlace) giveUp(ctx context.Context, seq int64, text textFunc) (consume
 // markDead marks a stored message as dead. The caller has locked its row. Afterward, the message's
 // ID and idempotency key no longer make other messages duplicates, and it no longer blocks later
 // messages with its ordering key.
-func (s *inPlace) markDead(ctx context.Context, r *record, text textFunc) error {
+func (s *inPlaceTransitions) markDead(ctx context.Context, r *record, text textFunc) error {
 	var otherQueue string
 	if rowformat.IsRetryQueue(r.queue) {
 		// A retry has no inbox row, so another delivery may have processed the message.
@@ -223,7 +223,7 @@ func (s *inPlace) markDead(ctx context.Context, r *record, text textFunc) error 
 
 // replay replays dead messages in the order of seqs, which is ascending. It returns the consumer of
 // each replayed message.
-func (s *inPlace) replay(ctx context.Context, seqs []int64) (consumers []string, err error) {
+func (s *inPlaceTransitions) replay(ctx context.Context, seqs []int64) (consumers []string, err error) {
 	if s.hasBulk(len(seqs)) {
 		return s.replayMany(ctx, seqs)
 	}
@@ -231,7 +231,7 @@ func (s *inPlace) replay(ctx context.Context, seqs []int64) (consumers []string,
 }
 
 // replayEach implements replay with statements for single rows.
-func (s *inPlace) replayEach(ctx context.Context, seqs []int64) (consumers []string, err error) {
+func (s *inPlaceTransitions) replayEach(ctx context.Context, seqs []int64) (consumers []string, err error) {
 	var accepted []int64 // consecutive accepted messages are replayed together
 	flush := func() error {
 		replayed, err := s.rows.replayAccepted(ctx, accepted...)
@@ -283,12 +283,12 @@ func (s *inPlace) replayEach(ctx context.Context, seqs []int64) (consumers []str
 // retry queue. The message stays dead if one with the same ID or idempotency key is already
 // processed or accepted. Concurrent deliveries need no check here, because the replayed message is
 // deduplicated when it is delivered.
-func (s *inPlace) replayFromBroker(ctx context.Context, r *record) (requeued bool, err error) {
+func (s *inPlaceTransitions) replayFromBroker(ctx context.Context, r *record) (requeued bool, err error) {
 	state, _, err := s.dedup.find(ctx, r.confirmedKey())
 	if err != nil {
 		return false, err
 	}
-	if handled(state) {
+	if isProcessedOrAccepted(state) {
 		return false, nil
 	}
 
@@ -307,7 +307,7 @@ func (s *inPlace) replayFromBroker(ctx context.Context, r *record) (requeued boo
 // lock locks and loads the stored message in row lease.Seq. If lease has a token, the row's token
 // must match it. If it has none, the row must not have an unexpired lease. lock returns
 // [inbox.ErrInFlight] if that condition fails or the row does not exist.
-func (s *inPlace) lock(ctx context.Context, lease outboxstore.Lease) (*record, error) {
+func (s *inPlaceTransitions) lock(ctx context.Context, lease outboxstore.Lease) (*record, error) {
 	r := &record{seq: lease.Seq}
 	found, err := s.db.Row(ctx, "lock_record", []any{lease.Seq, lease.Receipt}, r.lockedColumns()...)
 	if err != nil {
@@ -324,7 +324,7 @@ func (s *inPlace) lock(ctx context.Context, lease outboxstore.Lease) (*record, e
 // lockFailed locks and loads the row that a subscriber has leased. The returned record gets the
 // error and attempt count of the failed argument and, for a message from a broker, its tenant and
 // idempotency key. Nothing is written.
-func (s *inPlace) lockFailed(ctx context.Context, held *claim, failed *record) (*record, error) {
+func (s *inPlaceTransitions) lockFailed(ctx context.Context, held *rowClaim, failed *record) (*record, error) {
 	r, err := s.lock(ctx, held.lease)
 	if err != nil {
 		return nil, err
@@ -336,13 +336,13 @@ func (s *inPlace) lockFailed(ctx context.Context, held *claim, failed *record) (
 }
 
 // update saves r to its row, which the caller has locked, and ends the row's lease.
-func (s *inPlace) update(ctx context.Context, r *record, delay time.Duration, text textFunc) error {
+func (s *inPlaceTransitions) update(ctx context.Context, r *record, delay time.Duration, text textFunc) error {
 	_, err := s.db.Exec(ctx, "update_record", r.seq, r.queue, r.state, r.key.Tenant, nullable(r.key.IdempotencyKey),
 		text(r.metadata()), text(r.lastError.String), r.attempts, delay.Microseconds())
 	return err
 }
 
-func (s *inPlace) neverFailed(ctx context.Context, held *claim) (never bool, err error) {
+func (s *inPlaceTransitions) neverFailed(ctx context.Context, held *rowClaim) (never bool, err error) {
 	err = s.db.Own(ctx, func(ctx context.Context) error {
 		r, err := s.lock(ctx, held.lease)
 		never = err == nil && !r.lastError.Valid
@@ -360,7 +360,7 @@ func (s *inPlace) neverFailed(ctx context.Context, held *claim) (never bool, err
 // compare is like [record.compare], and also calls [record.inheritKey]. If no row has the ID of r,
 // it inserts one and then compares the row that exists, because a concurrent transaction may have
 // inserted the ID first. It also returns the compared row, or nil.
-func (s *inPlace) compare(ctx context.Context, r *record, text textFunc) (*record, ident.Verdict, error) {
+func (s *inPlaceTransitions) compare(ctx context.Context, r *record, text textFunc) (*record, ident.Verdict, error) {
 	if r.direct {
 		return nil, ident.Replace, nil
 	}
@@ -396,13 +396,13 @@ func (s *inPlace) compare(ctx context.Context, r *record, text textFunc) (*recor
 }
 
 // isNew reports whether the store lacks a retrying or dead row with the content of r.
-func (s *inPlace) isNew(ctx context.Context, r *record) (bool, error) {
+func (s *inPlaceTransitions) isNew(ctx context.Context, r *record) (bool, error) {
 	known, err := s.readKnown(ctx, r)
 	return !r.isUnchanged(known), err
 }
 
 // readKnown returns the retrying or dead message with the ID of r, or nil.
-func (s *inPlace) readKnown(ctx context.Context, r *record) (*record, error) {
+func (s *inPlaceTransitions) readKnown(ctx context.Context, r *record) (*record, error) {
 	for range 2 { // a retrying row can become dead between the two statements
 		seq, state, err := s.findRetryingOrDead(ctx, r)
 		if err != nil {
@@ -426,7 +426,7 @@ func (s *inPlace) readKnown(ctx context.Context, r *record) (*record, error) {
 
 // findRetryingOrDead returns the sequence number and state of the retrying or dead row that has the message
 // ID of r, or 0 if there is none.
-func (s *inPlace) findRetryingOrDead(ctx context.Context, r *record) (seq int64, state string, err error) {
+func (s *inPlaceTransitions) findRetryingOrDead(ctx context.Context, r *record) (seq int64, state string, err error) {
 	seq, state, err = s.rows.findRecord(ctx, r.queue, r.key.MessageID)
 	if err != nil {
 		return seq, state, err
@@ -445,7 +445,7 @@ func (s *inPlace) findRetryingOrDead(ctx context.Context, r *record) (seq int64,
 
 // readContent returns the message in row seq, which is the retrying or dead row with the ID of r.
 // It returns nil if that row is no longer listed.
-func (s *inPlace) readContent(ctx context.Context, r *record, seq int64, state string) (known *record, err error) {
+func (s *inPlaceTransitions) readContent(ctx context.Context, r *record, seq int64, state string) (known *record, err error) {
 	row := &record{queue: r.key.Consumer, state: state, key: r.key}
 
 	// Both statements return the first matching row from seq on, which may be another row.

@@ -16,8 +16,8 @@ import (
 
 // This file holds the transactions and argument formats that several SQL components use.
 
-// files lists the SQL files that the store loads from a dialect.
-var files = []string{
+// sqlFiles lists the SQL files that the store loads from a dialect.
+var sqlFiles = []string{
 	"inbox.sql", "batch.sql", "leased.sql", "fence.sql", "dead.sql", "retry.sql", "consumer.sql", "find.sql", "failures.sql", "edit.sql",
 	"lifecycle.sql", "bulk.sql", "poll.sql", "backlog.sql",
 }
@@ -37,9 +37,9 @@ func unsupported(db *sqlrun.Runner, supported bool, format string) error {
 // textFunc adapts text to the encoding of the database.
 type textFunc = func(string) string
 
-// write runs fn in a separate transaction. If the database's encoding cannot represent a character,
-// write runs fn again with a textFunc that escapes the text.
-func write(
+// writeSeparately runs fn in a separate transaction. If the database's encoding cannot represent a character,
+// writeSeparately runs fn again with a textFunc that escapes the text.
+func writeSeparately(
 	ctx context.Context,
 	db *sqlrun.Runner,
 	fn func(ctx context.Context, text textFunc) error,

@@ -65,7 +65,7 @@ func MaxPayload(bytes int) Option { return func(s *Store) { s.maxPayload = bytes
 func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	s := &Store{
 		work:       work,
-		db:         sqlrun.New(work, files...),
+		db:         sqlrun.New(work, sqlFiles...),
 		lockWait:   DefaultLockWait,
 		maxPayload: outboxstore.DefaultMaxPayload,
 	}

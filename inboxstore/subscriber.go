@@ -45,7 +45,7 @@ type Subscriber struct {
 	store *components
 	cfg   SubscriberConfig
 
-	closing  *closing
+	closing  *closeSignal
 	mu       sync.Mutex // synchronizes Subscribe and Close
 	sessions sync.WaitGroup
 }
@@ -89,8 +89,8 @@ func (a subscriberAPI) SubscribeGated(
 	})
 }
 
-// closing is a context that Close cancels.
-type closing struct {
+// closeSignal is a context that Close cancels.
+type closeSignal struct {
 	context.Context
 	end context.CancelFunc
 }
@@ -107,7 +107,7 @@ func NewSubscriber(store Acceptor, cfg SubscriberConfig) (*Subscriber, error) {
 	}
 
 	ctx, end := context.WithCancel(context.Background())
-	s := &Subscriber{store: store.components(), cfg: cfg, closing: &closing{Context: ctx, end: end}}
+	s := &Subscriber{store: store.components(), cfg: cfg, closing: &closeSignal{Context: ctx, end: end}}
 	s.subscriberHandle = backend.New(subscriberAPI{subscriber: s})
 	s.inherited = internal.Inherit(s.TransportProperties(""))
 
@@ -168,10 +168,10 @@ func (s *Subscriber) subscribe(
 	workerSlots := make(chan struct{}, cfg.Workers)
 
 	queues := map[string]outboxstore.Source{consumer: s.store.queue.openQueue(consumer)}
-	var retries *listener
+	var retries *retryListener
 	if queue := s.store.retries.openRetries(consumer, topic); queue != nil {
 		queues[rowformat.RetryQueue(consumer)] = queue
-		retries = &listener{consumer: consumer, topic: topic, queue: queue, logger: cfg.Logger}
+		retries = &retryListener{consumer: consumer, topic: topic, queue: queue, logger: cfg.Logger}
 		context.AfterFunc(ctx, s.store.listeners.add(retries))
 	}
 
@@ -179,7 +179,7 @@ func (s *Subscriber) subscribe(
 	paused := pausesOf(s.store, routerPauses)
 	watchdog := newWatchdog(s.store, cfg)
 	for name, queue := range queues {
-		d := &deliveries{
+		d := &deliverer{
 			consumer:    consumer,
 			queue:       name,
 			source:      newSource(s.store, queue, retries),
@@ -225,7 +225,7 @@ func (s *Subscriber) subscribe(
 			if err := run(ctx); err != nil {
 				logSubscriptionOutcomesUnsaved.Log(cfg.Logger, err, watermill.LogFields{"consumer": consumer})
 			}
-			d.open.Wait()
+			d.inProgress.Wait()
 		})
 	}
 
@@ -383,7 +383,7 @@ func (c SubscriberConfig) validate() error {
 }
 
 // retryForwarder returns the settings for delivering from the retry queue. They have no timeout, because
-// [deliveries.deliver] sets the limit of each retry. Polls can be rare, because a timer wakes the
+// [deliverer.deliver] sets the limit of each retry. Polls can be rare, because a timer wakes the
 // subscriber for each retry that this process schedules.
 func (c SubscriberConfig) retryForwarder() outboxstore.ForwarderConfig {
 	cfg := c.forwarder()

@@ -21,12 +21,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// deliveries sends the messages of one queue (accepted messages or retries) to a subscription's
+// deliverer sends the messages of one queue (accepted messages or retries) to a subscription's
 // channel.
-type deliveries struct {
+type deliverer struct {
 	consumer    string
 	queue       string // the consumer's own queue or its retry queue
-	source      *source
+	source      *trackedQueue
 	expiries    *expiries     // nil for a Memory
 	timeout     time.Duration // SubscriberConfig.HandleTimeout
 	watchdog    *watchdog
@@ -36,13 +36,13 @@ type deliveries struct {
 	out         chan *message.Message
 	pauses      *pauses.Cache
 	plan        func() transport.InboxPlan
-	open        sync.WaitGroup
+	inProgress  sync.WaitGroup
 
-	// See [deliveries.start].
-	fenced      atomic.Bool   // the handler's middlewares record the start
-	starting    chan struct{} // limits the concurrent starts until answered is closed
-	answered    chan struct{}
-	firstAnswer sync.Once
+	// See [deliverer.start].
+	middlewaresFence atomic.Bool   // the handler's middlewares record the start
+	starting         chan struct{} // limits the concurrent starts until answered is closed
+	answered         chan struct{}
+	firstAnswer      sync.Once
 }
 
 var (
@@ -59,9 +59,9 @@ var (
 
 // deliver sends one message to the subscription's channel and waits for its ack or nack. The forwarder
 // then cancels ctx; see [pausable.Subscribed].
-func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outboxstore.Claimed) error {
-	d.open.Add(1)
-	defer d.open.Done()
+func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outboxstore.Claimed) error {
+	d.inProgress.Add(1)
+	defer d.inProgress.Done()
 
 	origin := rowformat.Decode(d.queue, msg)
 	limit := d.timeout // the forwarder applies it to accepted messages
@@ -73,20 +73,20 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	}
 
 	held, state := d.prepare(ctx, msg, row, origin)
-	if held.retry && state.Stored.Broker && !matchesTopic(d.source.retries.topic, row.Envelope.Topic) {
+	if held.inRetryQueue && state.Stored.Broker && !matchesTopic(d.source.retries.topic, row.Envelope.Topic) {
 		return outboxstore.Rejected(errOtherTopic)
 	}
 
 	queued := time.Now()
-	if !held.retry {
+	if !held.inRetryQueue {
 		state.Stored.Deadline = queued.Add(d.timeout)
 	}
 
 	state.Stored.ExpiredLeases = d.expiries.count(ctx, row)
 	if state.Stored.ExpiredLeases > 0 {
 		select {
-		case d.expiries.alone <- struct{}{}:
-			defer func() { <-d.expiries.alone }()
+		case d.expiries.soloSlot <- struct{}{}:
+			defer func() { <-d.expiries.soloSlot }()
 		default: // waiting would occupy a worker for as long as another consumer's handler hangs
 			return outboxstore.Rejected(delivery.ExpiredLeasesError(state.Stored.ExpiredLeases))
 		}
@@ -166,7 +166,7 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 //   - A rejection delivers the message again after a backoff.
 //
 // The queue skips that write if the outcome is already stored; see [writeBack].
-func (d *deliveries) result(ctx context.Context, held *claim, row outboxstore.Claimed, acked, started bool) error {
+func (d *deliverer) result(ctx context.Context, held *rowClaim, row outboxstore.Claimed, acked, started bool) error {
 	state := held.state
 
 	switch {
@@ -189,7 +189,7 @@ func (d *deliveries) result(ctx context.Context, held *claim, row outboxstore.Cl
 }
 
 // isOverdue reports whether the router has stopped waiting for handlers.
-func (d *deliveries) isOverdue() bool {
+func (d *deliverer) isOverdue() bool {
 	select {
 	case <-d.overdue:
 		return true
@@ -199,26 +199,26 @@ func (d *deliveries) isOverdue() bool {
 }
 
 // prepare sets the delivery context of a decoded message.
-func (d *deliveries) prepare(
+func (d *deliverer) prepare(
 	ctx context.Context,
 	msg *message.Message,
 	row outboxstore.Claimed,
 	origin rowformat.Origin,
-) (*claim, *delivery.Delivery) {
+) (*rowClaim, *delivery.Delivery) {
 	e := row.Envelope
 	key := inbox.Key{Consumer: d.consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
-	held := &claim{
+	held := &rowClaim{
 		lease:          row.Lease,
 		store:          d.source.store,
 		key:            key,
-		retry:          rowformat.IsRetryQueue(d.queue),
+		inRetryQueue:   rowformat.IsRetryQueue(d.queue),
 		ordered:        e.OrderingKey != "",
 		failedBefore:   row.Rejections > 0,
 		mayHaveCrashed: unexplainedClaims(row) > 0,
 		acked:          msg.Acked(),
 	}
 
-	if !held.retry { // a retry has no inbox row to fence, so it is deduplicated like a broker's delivery
+	if !held.inRetryQueue { // a retry has no inbox row to fence, so it is deduplicated like a broker's delivery
 		key.Claim = held
 	}
 
@@ -228,12 +228,12 @@ func (d *deliveries) prepare(
 		Topic:       e.Topic,
 		OrderingKey: e.OrderingKey,
 		Claim:       held,
-		Retry:       held.retry || row.Attempt > 1,
+		Retry:       held.inRetryQueue || row.Attempt > 1,
 		Failed:      held.failedBefore,
 		OnlyWaited:  neverWaited,
 	}
 
-	if held.retry && !held.failedBefore {
+	if held.inRetryQueue && !held.failedBefore {
 		held.stored.OnlyWaited = held.onlyWaited
 	}
 
@@ -267,7 +267,7 @@ func (d *deliveries) prepare(
 // awaitAck waits until msg is acked or nacked, and reports whether it was acked. It also returns
 // false once ctx is done and the subscription has ended. Either one alone does not end the wait.
 // The router's close timeout always ends it.
-func (d *deliveries) awaitAck(ctx context.Context, msg *message.Message) (acked bool) {
+func (d *deliverer) awaitAck(ctx context.Context, msg *message.Message) (acked bool) {
 	for _, done := range []<-chan struct{}{ctx.Done(), d.ending.Done()} {
 		select {
 		case <-msg.Acked():
@@ -291,7 +291,7 @@ func (d *deliveries) awaitAck(ctx context.Context, msg *message.Message) (acked 
 // acknowledged handles the ack of a message that the inbox delivered. If a middleware acked it
 // although the handler failed, the message is marked as dead, unless it has only waited. A nil result
 // tells the caller to complete the message: mark its row as processed or, in the retry queue, delete it.
-func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row outboxstore.Claimed) error {
+func (d *deliverer) acknowledged(held *rowClaim, state *delivery.Delivery, row outboxstore.Claimed) error {
 	if held.isSettled() {
 		return nil
 	}
@@ -323,7 +323,7 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 			return errFailed
 		}
 
-	case outcome == delivery.Filtered && !held.retry:
+	case outcome == delivery.Filtered && !held.inRetryQueue:
 		err = store.queue.completeUnhandled(ctx, held)
 
 	case outcome == delivery.Filtered, outcome == delivery.Duplicate:
@@ -354,9 +354,9 @@ func ackedReason(ackedBeforeInbox bool, cause error) string {
 
 // buryAcked marks a message that was acked without being processed as dead, with the content that it had
 // before the middlewares ran.
-func (d *deliveries) buryAcked(
+func (d *deliverer) buryAcked(
 	ctx context.Context,
-	held *claim,
+	held *rowClaim,
 	state *delivery.Delivery,
 	row outboxstore.Claimed,
 	reason string,
@@ -389,7 +389,7 @@ func (d *deliveries) buryAcked(
 //     waited for the handler's in-flight limit.
 //   - If the handler has the inbox middlewares, they do so instead for an accepted message. A
 //     handler's transaction locks the row with its fence, which needs no further statement. Leased
-//     mode calls [claim.Start].
+//     mode calls [rowClaim.Start].
 
 // startRetry is the delay before a start is recorded again while the database is unavailable.
 const startRetry = time.Second
@@ -404,7 +404,7 @@ var errWithdrawn = fmt.Errorf("the message was canceled, rescheduled or claimed 
 
 // start records the start of a delivery, unless the handler's middlewares do that. Their record
 // does not survive a crash, so it is not enough for a message that may have caused one.
-func (d *deliveries) start(ctx context.Context, held *claim) error {
+func (d *deliverer) start(ctx context.Context, held *rowClaim) error {
 	if d.middlewaresRecordStart(held) {
 		return nil
 	}
@@ -444,26 +444,26 @@ func (d *deliveries) start(ctx context.Context, held *claim) error {
 }
 
 // middlewaresRecordStart reports whether the subscriber can leave the start of held to the handler's middlewares.
-func (d *deliveries) middlewaresRecordStart(held *claim) bool {
-	return d.fenced.Load() && !held.mayHaveCrashed
+func (d *deliverer) middlewaresRecordStart(held *rowClaim) bool {
+	return d.middlewaresFence.Load() && !held.mayHaveCrashed
 }
 
 // noteFence records whether an acked delivery has shown that the subscription's handler has the
 // inbox middlewares, on the subscriber's store. Only accepted messages are fenced. A Memory has no
 // statement to save, so its fence does not count as a start.
-func (d *deliveries) noteFence(held *claim, state *delivery.Delivery) {
+func (d *deliverer) noteFence(held *rowClaim, state *delivery.Delivery) {
 	_, inDatabase := held.store.queue.(*sqlQueue)
 	fences, _ := held.renewalState()
 
 	settledByFence := inDatabase && fences > 0 && held.isSettled()
-	if settledByFence && !held.retry && state.HasInbox {
-		d.fenced.Store(true)
+	if settledByFence && !held.inRetryQueue && state.HasInbox {
+		d.middlewaresFence.Store(true)
 	}
 }
 
 // Start implements [delivery.Starter]. It records the start of a handler in leased mode, which has no
 // transaction for a fence. The handler may run only if the outcome is [inbox.Fresh].
-func (c *claim) Start(ctx context.Context) (inbox.Outcome, error) {
+func (c *rowClaim) Start(ctx context.Context) (inbox.Outcome, error) {
 	current, err := c.store.queue.start(ctx, c)
 	if err != nil {
 		return inbox.InFlight, err
@@ -479,7 +479,7 @@ func (c *claim) Start(ctx context.Context) (inbox.Outcome, error) {
 	}
 
 	// A middleware's early ack deletes a retry's row, and completes an accepted message. The handler must still run.
-	if (c.retry || hasState(inbox.StateHandled)) && c.isAcked() {
+	if (c.inRetryQueue || hasState(inbox.StateHandled)) && c.isAcked() {
 		return inbox.Fresh, nil
 	}
 
@@ -495,7 +495,7 @@ func (c *claim) Start(ctx context.Context) (inbox.Outcome, error) {
 }
 
 // find returns the findings of the claimed message, without those of other payloads with its ID.
-func (c *claim) find(ctx context.Context) ([]inbox.Finding, error) {
+func (c *rowClaim) find(ctx context.Context) ([]inbox.Finding, error) {
 	found, err := c.store.public.Find(ctx, inbox.Lookup{Consumer: c.key.Consumer, MessageID: c.key.MessageID})
 	return slices.DeleteFunc(found, func(f inbox.Finding) bool { return f.MessageID != c.key.MessageID }), err
 }

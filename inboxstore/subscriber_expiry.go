@@ -33,13 +33,13 @@ const aloneAfter = 3
 
 // expiries holds the counts. Without their table, a message is delivered as soon as its lease has expired.
 type expiries struct {
-	table   *optional.Feature
-	sweeper optional.Sweeper
-	alone   chan struct{} // full while a message with aloneAfter expired leases runs
+	table    *optional.Feature
+	sweeper  optional.Sweeper
+	soloSlot chan struct{} // full while a message with aloneAfter expired leases runs
 }
 
 func newExpiries(work *uow.UnitOfWork) *expiries {
-	return &expiries{table: optional.New(work, "expiries.sql"), alone: make(chan struct{}, 1)}
+	return &expiries{table: optional.New(work, "expiries.sql"), soloSlot: make(chan struct{}, 1)}
 }
 
 // unexplainedClaims returns how many earlier claims of an accepted message did not end in a failure.
@@ -80,13 +80,13 @@ func (e *expiries) purge(ctx context.Context, chunk int, last bool) error {
 type expiryBackoff struct {
 	outboxstore.Source
 	*expiries
-	source *source // wraps this queue
+	source *trackedQueue // wraps this queue
 	name   string
 	cfg    SubscriberConfig
 }
 
 // backOffExpired makes the messages of the named queue back off. It returns nil for a Memory.
-func (s *source) backOffExpired(name string, cfg SubscriberConfig) *expiries {
+func (s *trackedQueue) backOffExpired(name string, cfg SubscriberConfig) *expiries {
 	queue, ok := s.store.queue.(*sqlQueue)
 	if !ok {
 		return nil
@@ -183,7 +183,7 @@ func (q *expiryBackoff) divide(
 		recorded, expired := started[row.Lease.Seq]
 		unrecorded := expired && !retries && unexplainedClaims(row) <= 1 // see deliveries.start
 		// A handler that fails after its lease has expired unlocks the row before it stores its failure.
-		return (recorded || unrecorded) && !q.source.delivers(row.Lease.Seq)
+		return (recorded || unrecorded) && !q.source.isDelivering(row.Lease.Seq)
 	}
 
 	// For each ordering key, find the number of the row that was running.

@@ -12,9 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// claim holds a subscriber's lease on a row of inbox_stored, and the state of that delivery. For a
+// rowClaim holds a subscriber's lease on a row of inbox_stored, and the state of that delivery. For a
 // message that Accept stored, it is also the value of inbox.Key.Claim.
-type claim struct {
+type rowClaim struct {
 	lease          outboxstore.Lease
 	store          *components
 	key            inbox.Key
@@ -23,8 +23,8 @@ type claim struct {
 	stored         delivery.Stored // state.Stored
 	withdrawn      atomic.Bool     // the lease was lost before a late start
 	interrupted    atomic.Bool     // a shutdown has canceled the running handler
-	obsolete       atomic.Bool     // see [claim.isObsolete]
-	retry          bool            // the row is in the retry queue
+	obsolete       atomic.Bool     // see [rowClaim.isObsolete]
+	inRetryQueue   bool            // the row is in the retry queue
 	ordered        bool            // the row has an ordering key
 	failedBefore   bool            // an earlier delivery has failed
 	mayHaveCrashed bool            // an earlier claim has ended without a failure
@@ -33,11 +33,11 @@ type claim struct {
 	neverFailed bool
 	historyErr  error
 
-	mu       sync.Mutex
-	open     int // open transactions that have fenced the row (see sqlDedup.fence)
-	fences   int // number of times that the row was fenced
-	progress claimProgress
-	until    time.Time // the lease lasts at least until this time, by the local clock
+	mu               sync.Mutex
+	openTransactions int // open transactions that have fenced the row (see sqlDedup.fence)
+	fences           int // number of times that the row was fenced
+	progress         claimProgress
+	until            time.Time // the lease lasts at least until this time, by the local clock
 
 	notRenewed chan struct{} // guarded by mu; nil until a leased handler runs
 }
@@ -52,11 +52,11 @@ const (
 )
 
 // String identifies the row. It never includes the lease token.
-func (c *claim) String() string { return c.lease.String() }
+func (c *rowClaim) String() string { return c.lease.String() }
 
 // onlyWaited implements [delivery.Stored.OnlyWaited] for a retry without counted failures. A replay resets
 // the failure count, so only the row's last error shows whether the message has ever failed.
-func (c *claim) onlyWaited() (bool, error) {
+func (c *rowClaim) onlyWaited() (bool, error) {
 	c.readHistory.Do(func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.state), settleTimeout)
 		defer cancel()
@@ -70,15 +70,15 @@ func neverWaited() (bool, error) { return false, nil }
 
 // claimOf returns the subscriber's lease in key.Claim, if that subscriber uses a store with the
 // given origin. It returns nil otherwise.
-func claimOf(origin any, key inbox.Key) *claim {
-	if c, ok := key.Claim.(*claim); ok && c.belongsTo(origin) {
+func claimOf(origin any, key inbox.Key) *rowClaim {
+	if c, ok := key.Claim.(*rowClaim); ok && c.belongsTo(origin) {
 		return c
 	}
 	return nil
 }
 
 // belongsTo reports whether the subscriber's store has the given origin; see [components].
-func (c *claim) belongsTo(origin any) bool { return c.store.origin == origin }
+func (c *rowClaim) belongsTo(origin any) bool { return c.store.origin == origin }
 
 // errOtherStore is returned when the subscriber and the handler use stores with the same tables but
 // different units of work. The handler's store cannot recognize the subscriber's lease, so an
@@ -87,7 +87,7 @@ var errOtherStore = errors.New("inboxstore: the subscriber and the handler use t
 
 // heldBy returns the lease under which an inbox subscriber is delivering the message, or nil if the
 // message comes directly from a broker. The subscriber may use a different store than the caller.
-func heldBy(ctx context.Context, key inbox.Key) *claim {
+func heldBy(ctx context.Context, key inbox.Key) *rowClaim {
 	held := key.Claim
 	if d := delivery.In(ctx); held == nil && d != nil && d.Stored != nil {
 		held = d.Stored.Claim
@@ -98,7 +98,7 @@ func heldBy(ctx context.Context, key inbox.Key) *claim {
 		held = given.Claim
 	}
 
-	if c, ok := held.(*claim); ok && c.key.Consumer == key.Consumer && c.key.MessageID == key.MessageID {
+	if c, ok := held.(*rowClaim); ok && c.key.Consumer == key.Consumer && c.key.MessageID == key.MessageID {
 		return c
 	}
 
@@ -117,23 +117,23 @@ func WasAccepted(ctx context.Context, key inbox.Key) bool {
 	return key.Claim != nil
 }
 
-func (c *claim) begin() {
+func (c *rowClaim) beginTransaction() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.open++
+	c.openTransactions++
 	c.fences++
 }
 
-func (c *claim) end(settled bool) {
+func (c *rowClaim) endTransaction(settled bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.open--
+	c.openTransactions--
 	if settled && c.progress == claimUnsettled {
 		c.progress = claimSettled
 	}
 }
 
-func (c *claim) isSettled() bool {
+func (c *rowClaim) isSettled() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.progress != claimUnsettled
@@ -141,13 +141,13 @@ func (c *claim) isSettled() bool {
 
 // transitioned records that Postpone or Bury has stored the failed message as retrying or dead, so
 // the subscriber must not update its row after the ack or nack.
-func (c *claim) transitioned() {
+func (c *rowClaim) transitioned() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.progress = claimTransitioned
 }
 
-func (c *claim) hasTransitioned() bool {
+func (c *rowClaim) hasTransitioned() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.progress == claimTransitioned
@@ -156,26 +156,26 @@ func (c *claim) hasTransitioned() bool {
 // renewalState returns how many attempts were made to finish the message, and whether the subscriber must
 // still renew the lease. Renewal is unnecessary while a handler's transaction locks the row, and
 // after the result of the delivery is stored.
-func (c *claim) renewalState() (fences int, renew bool) {
+func (c *rowClaim) renewalState() (fences int, renew bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.fences, c.open == 0 && c.progress == claimUnsettled
+	return c.fences, c.openTransactions == 0 && c.progress == claimUnsettled
 }
 
 // rolledBack reports whether a handler has started on the message and all of its transactions have
 // rolled back.
-func (c *claim) rolledBack() bool {
+func (c *rowClaim) rolledBack() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.fences > 0 && c.open == 0 && c.progress == claimUnsettled
+	return c.fences > 0 && c.openTransactions == 0 && c.progress == claimUnsettled
 }
 
 // settle records whether a write outside the handler's transaction has stored the message's result.
 // If it has, the subscriber does not update the row. If not, the write counts as a rolled-back
 // transaction.
-func (c *claim) settle(settled bool) {
-	c.begin()
-	c.end(settled)
+func (c *rowClaim) settle(settled bool) {
+	c.beginTransaction()
+	c.endTransaction(settled)
 }
 
 const settleTimeout = 10 * time.Second

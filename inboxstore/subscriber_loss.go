@@ -18,9 +18,9 @@ import (
 // affects only the report: the fence and the start check the lease token themselves.
 
 // noteRenewal records the expiry of the leases that a renewal has extended. err lists the others.
-func (s *source) noteRenewal(leases []outboxstore.Lease, until time.Time, err error) {
+func (s *trackedQueue) noteRenewal(leases []outboxstore.Lease, until time.Time, err error) {
 	var skipped []outboxstore.Lease
-	otherErr := lostOf(err, func(l outboxstore.Lease) bool {
+	otherErr := filterLost(err, func(l outboxstore.Lease) bool {
 		skipped = append(skipped, l)
 		return false
 	})
@@ -40,14 +40,14 @@ func (s *source) noteRenewal(leases []outboxstore.Lease, until time.Time, err er
 }
 
 // signalNotRenewed notifies the leased handlers of the leases that err lists as lost.
-func (s *source) signalNotRenewed(err error) {
+func (s *trackedQueue) signalNotRenewed(err error) {
 	var lost *outboxstore.LeaseLostError
 	if !errors.As(err, &lost) {
 		return
 	}
 
 	for _, l := range lost.Lost {
-		if c := s.claim(l); c != nil {
+		if c := s.claimFor(l); c != nil {
 			c.mu.Lock()
 			select {
 			case c.notRenewed <- struct{}{}:
@@ -59,7 +59,7 @@ func (s *source) signalNotRenewed(err error) {
 }
 
 // NotRenewed implements [delivery.Starter].
-func (c *claim) NotRenewed() <-chan struct{} {
+func (c *rowClaim) NotRenewed() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.notRenewed == nil {
@@ -68,29 +68,29 @@ func (c *claim) NotRenewed() <-chan struct{} {
 	return c.notRenewed
 }
 
-func (c *claim) extend(until time.Time) {
+func (c *rowClaim) extend(until time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.until = until
 }
 
 // mayHaveExpired reports whether another subscriber can have claimed the row.
-func (c *claim) mayHaveExpired() bool {
+func (c *rowClaim) mayHaveExpired() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return !time.Now().Before(c.until)
 }
 
 // isStoringFailure reports whether the delivery has failed within its lease. Postpone or Bury then
-// locks the row and ends the lease, before it calls [claim.transitioned].
-func (c *claim) isStoringFailure() bool {
+// locks the row and ends the lease, before it calls [rowClaim.transitioned].
+func (c *rowClaim) isStoringFailure() bool {
 	outcome, _ := c.state.Outcome()
 	return outcome == delivery.Failed && !c.mayHaveExpired()
 }
 
-// withoutObsolete removes the obsolete leases from an error of the queue; see [lostOf]. Like the
+// withoutObsolete removes the obsolete leases from an error of the queue; see [filterLost]. Like the
 // queue's writes, its queries continue during a graceful shutdown.
-func (s *source) withoutObsolete(ctx context.Context, err error) error {
+func (s *trackedQueue) withoutObsolete(ctx context.Context, err error) error {
 	if !errors.Is(err, outboxstore.ErrLeaseLost) {
 		return err
 	}
@@ -103,8 +103,8 @@ func (s *source) withoutObsolete(ctx context.Context, err error) error {
 		defer context.AfterFunc(opts.Abort, cancel)()
 	}
 
-	return lostOf(err, func(l outboxstore.Lease) bool {
-		c := s.claim(l)
+	return filterLost(err, func(l outboxstore.Lease) bool {
+		c := s.claimFor(l)
 		return c == nil || !c.isObsolete(ctx)
 	})
 }
@@ -114,12 +114,12 @@ func (s *source) withoutObsolete(ctx context.Context, err error) error {
 //   - The message was canceled.
 //   - The message is a retry, and was processed. Any process may then delete its row before the ack;
 //     see [sqlOrdering.head].
-func (c *claim) isObsolete(ctx context.Context) bool {
+func (c *rowClaim) isObsolete(ctx context.Context) bool {
 	if !c.obsolete.Load() && !c.mayHaveExpired() {
 		// After an error, the lease is reported as lost.
 		found, _ := c.find(ctx)
 		c.obsolete.Store(slices.ContainsFunc(found, func(f inbox.Finding) bool {
-			return f.State == inbox.StateCanceled || (f.State == inbox.StateHandled && c.retry)
+			return f.State == inbox.StateCanceled || (f.State == inbox.StateHandled && c.inRetryQueue)
 		}))
 	}
 	return c.obsolete.Load()

@@ -36,7 +36,7 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 				claimed, err := s.Claim(ctx, outboxstore.ClaimRequest{Owner: "host", Limit: 1, Lease: lease})
 				require.NoError(t, err)
 				row := claimed[0]
-				_, state := (&deliveries{consumer: "billing", queue: "billing", source: s}).prepare(ctx, row.Envelope.Message.Copy(), row, rowformat.Origin{})
+				_, state := (&deliverer{consumer: "billing", queue: "billing", source: s}).prepare(ctx, row.Envelope.Message.Copy(), row, rowformat.Origin{})
 
 				renew := func(lost bool) {
 					t.Helper()

@@ -14,39 +14,39 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// source wraps a consumer's queue of accepted messages, or its retry queue, for one subscription.
+// trackedQueue wraps a consumer's queue of accepted messages, or its retry queue, for one subscription.
 // It tracks which delivered messages are already stored as processed, retrying or dead, for example
 // by the handler's transaction. Their rows are not updated again after the ack or nack.
-type source struct {
+type trackedQueue struct {
 	outboxstore.Source
 	store   *components
-	retries *listener // the subscription's retry queue; nil if the dialect has none
+	retries *retryListener // the subscription's retry queue; nil if the dialect has none
 
 	mu     sync.Mutex
-	claims map[outboxstore.Lease]*claim
+	claims map[outboxstore.Lease]*rowClaim
 	until  time.Time // the earliest expiry of the leases that are not in claims yet
 }
 
-func newSource(store *components, queue outboxstore.Source, retries *listener) *source {
-	return &source{Source: queue, store: store, retries: retries, claims: map[outboxstore.Lease]*claim{}}
+func newSource(store *components, queue outboxstore.Source, retries *retryListener) *trackedQueue {
+	return &trackedQueue{Source: queue, store: store, retries: retries, claims: map[outboxstore.Lease]*rowClaim{}}
 }
 
 // hold adds c, the lease of a message that is about to be delivered, to s.claims.
-func (s *source) hold(c *claim) {
+func (s *trackedQueue) hold(c *rowClaim) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.claims[c.lease] = c
 	c.until = s.until
 }
 
-func (s *source) claim(l outboxstore.Lease) *claim {
+func (s *trackedQueue) claimFor(l outboxstore.Lease) *rowClaim {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.claims[l]
 }
 
-// delivers reports whether a delivery of the row is in progress, under any lease.
-func (s *source) delivers(seq int64) bool {
+// isDelivering reports whether a delivery of the row is in progress, under any lease.
+func (s *trackedQueue) isDelivering(seq int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for lease := range s.claims {
@@ -62,14 +62,14 @@ func (s *source) delivers(seq int64) bool {
 // then removes all of the list's leases from s.claims.
 func writeBack[T any](
 	ctx context.Context,
-	s *source,
+	s *trackedQueue,
 	list []T,
 	lease func(T) outboxstore.Lease,
 	fn func([]T) (int, error),
 ) (int, error) {
 	var left []T
 	for _, entry := range list {
-		if c := s.claim(lease(entry)); c == nil || !c.isSettled() {
+		if c := s.claimFor(lease(entry)); c == nil || !c.isSettled() {
 			left = append(left, entry)
 		}
 	}
@@ -88,7 +88,7 @@ func writeBack[T any](
 	for _, entry := range list {
 		if c := s.claims[lease(entry)]; c != nil {
 			ordered = ordered || c.ordered
-			delayed = delayed || (c.ordered && (c.retry || c.failedBefore))
+			delayed = delayed || (c.ordered && (c.inRetryQueue || c.failedBefore))
 			delete(s.claims, c.lease)
 		}
 	}
@@ -108,7 +108,7 @@ func writeBack[T any](
 }
 
 // Complete completes the acked messages that were not already completed by a handler's transaction.
-func (s *source) Complete(ctx context.Context, leases []outboxstore.Lease, keep bool) (int, error) {
+func (s *trackedQueue) Complete(ctx context.Context, leases []outboxstore.Lease, keep bool) (int, error) {
 	leaseOf := func(l outboxstore.Lease) outboxstore.Lease { return l }
 
 	return writeBack(ctx, s, leases, leaseOf, func(left []outboxstore.Lease) (int, error) {
@@ -119,12 +119,12 @@ func (s *source) Complete(ctx context.Context, leases []outboxstore.Lease, keep 
 // Release is like [outboxstore.Store.Release], but skips messages that are already stored as
 // processed, retrying or dead. A message that a shutdown has interrupted becomes due now. Otherwise it
 // would stay the oldest, and could hang again before any other message runs.
-func (s *source) Release(ctx context.Context, releases []outboxstore.Release) (int, error) {
+func (s *trackedQueue) Release(ctx context.Context, releases []outboxstore.Release) (int, error) {
 	leaseOf := func(r outboxstore.Release) outboxstore.Lease { return r.Lease }
 
 	return writeBack(ctx, s, releases, leaseOf, func(left []outboxstore.Release) (int, error) {
 		for i, r := range left {
-			if c := s.claim(r.Lease); c != nil && c.interrupted.Load() {
+			if c := s.claimFor(r.Lease); c != nil && c.interrupted.Load() {
 				left[i].Delay = max(r.Delay, time.Microsecond) // a delay of 0 keeps the due time
 			}
 		}
@@ -135,7 +135,7 @@ func (s *source) Release(ctx context.Context, releases []outboxstore.Release) (i
 // Reject is like [outboxstore.Store.Reject], but skips messages that are already stored as
 // processed, retrying or dead. A message that was nacked after its handler's transaction committed
 // stays processed.
-func (s *source) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
+func (s *trackedQueue) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
 	leaseOf := func(r outboxstore.Rejection) outboxstore.Lease { return r.Lease }
 
 	return writeBack(ctx, s, rejections, leaseOf, func(left []outboxstore.Rejection) (int, error) {
@@ -148,13 +148,13 @@ func (s *source) Reject(ctx context.Context, rejections []outboxstore.Rejection)
 // Renew extends the leases of messages. It skips a message whose result is already stored, or whose
 // row a handler's transaction has locked. A row that gets locked during the call is not reported as
 // a lost lease, because the lock keeps other subscribers from claiming it.
-func (s *source) Renew(ctx context.Context, leases []outboxstore.Lease, lease time.Duration) (int, error) {
+func (s *trackedQueue) Renew(ctx context.Context, leases []outboxstore.Lease, lease time.Duration) (int, error) {
 	var waiting []outboxstore.Lease
 	before := map[outboxstore.Lease]int{}
 	for _, l := range leases {
 		fences := 0
 		renew := true
-		if c := s.claim(l); c != nil {
+		if c := s.claimFor(l); c != nil {
 			fences, renew = c.renewalState()
 		}
 
@@ -168,8 +168,8 @@ func (s *source) Renew(ctx context.Context, leases []outboxstore.Lease, lease ti
 	n, err := s.Source.Renew(ctx, waiting, lease)
 	s.noteRenewal(waiting, until, err)
 
-	err = lostOf(err, func(l outboxstore.Lease) bool {
-		c := s.claim(l)
+	err = filterLost(err, func(l outboxstore.Lease) bool {
+		c := s.claimFor(l)
 		if c == nil {
 			return true
 		}
@@ -182,9 +182,9 @@ func (s *source) Renew(ctx context.Context, leases []outboxstore.Lease, lease ti
 	return n, err
 }
 
-// lostOf filters an *outboxstore.LeaseLostError down to the leases for which lost returns true, and
+// filterLost filters an *outboxstore.LeaseLostError down to the leases for which lost returns true, and
 // returns nil if none remain. It returns any other error unchanged.
-func lostOf(err error, lost func(outboxstore.Lease) bool) error {
+func filterLost(err error, lost func(outboxstore.Lease) bool) error {
 	var e *outboxstore.LeaseLostError
 	if !errors.As(err, &e) {
 		return err
@@ -206,7 +206,7 @@ func lostOf(err error, lost func(outboxstore.Lease) bool) error {
 }
 
 // Claim leases due messages, and marks the leases as not started.
-func (s *source) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+func (s *trackedQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	if queue, ok := s.store.queue.(*sqlQueue); ok {
 		request.Owner += queue.ownerSuffix
 	}
@@ -227,7 +227,7 @@ const undecodableDelay = time.Minute
 // (Allowed == 1).
 //
 // The queue's Reject method cannot do this, because it does not delete the message's inbox row.
-func (s *source) buryUndecodable(ctx context.Context, rejections []outboxstore.Rejection) (left []outboxstore.Rejection) {
+func (s *trackedQueue) buryUndecodable(ctx context.Context, rejections []outboxstore.Rejection) (left []outboxstore.Rejection) {
 	retries, _ := s.store.retries.(*sqlRetries) // Memory does not encode its messages
 	for _, r := range rejections {
 		if r.Allowed == 1 {
@@ -268,7 +268,7 @@ type pausable struct {
 	pauses   *pauses.Cache
 }
 
-// Subscribed tells the forwarder to cancel a delivery's context when [deliveries.deliver] returns, and to leave
+// Subscribed tells the forwarder to cancel a delivery's context when [deliverer.deliver] returns, and to leave
 // setting the message's context to that function.
 func (pausable) Subscribed() {}
 

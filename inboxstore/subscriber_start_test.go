@@ -17,7 +17,7 @@ type blockedStarts struct {
 	release chan struct{}
 }
 
-func (s *blockedStarts) start(context.Context, *claim) (bool, error) {
+func (s *blockedStarts) start(context.Context, *rowClaim) (bool, error) {
 	s.calls.Add(1)
 	<-s.release
 	return true, nil
@@ -30,15 +30,15 @@ func TestStartsAreLimitedUntilTheFirstAnswer(t *testing.T) {
 			store := &blockedStarts{release: make(chan struct{})}
 			defer close(store.release)
 
-			d := &deliveries{ending: context.Background(), starting: make(chan struct{}, firstStarts), answered: make(chan struct{})}
+			d := &deliverer{ending: context.Background(), starting: make(chan struct{}, firstStarts), answered: make(chan struct{})}
 			for range workers {
-				go func() { assert.NoError(t, d.start(context.Background(), &claim{store: &components{queue: store}})) }()
+				go func() { assert.NoError(t, d.start(context.Background(), &rowClaim{store: &components{queue: store}})) }()
 			}
 
 			synctest.Wait()
 			require.EqualValues(t, firstStarts, store.calls.Load())
 
-			d.fenced.Store(fenced)
+			d.middlewaresFence.Store(fenced)
 			close(d.answered)
 			synctest.Wait()
 			require.Equal(t, want, store.calls.Load())

@@ -33,7 +33,7 @@ func TestA15_TakeoverCancelsHandlerInMemory(t *testing.T) {
 
 		row := take()
 		msg := row.Envelope.Message.Copy()
-		(&deliveries{consumer: "billing", queue: "billing", source: s}).prepare(ctx, msg, row, rowformat.Origin{})
+		(&deliverer{consumer: "billing", queue: "billing", source: s}).prepare(ctx, msg, row, rowformat.Origin{})
 
 		_, err = middleware.Leased(work, store, middleware.LeasedConfig{})(func(msg *message.Message) ([]*message.Message, error) {
 			time.Sleep(2 * time.Minute)

@@ -16,8 +16,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
-// listener is one subscription to a retry queue.
-type listener struct {
+// retryListener is one subscription to a retry queue.
+type retryListener struct {
 	consumer, topic string
 	queue           retryQueue
 	logger          watermill.LoggerAdapter
@@ -26,12 +26,12 @@ type listener struct {
 }
 
 // listeners holds a store's subscriptions in this process, so that they can be woken. Other
-// processes rely on notifications and polling; see [watched].
+// processes rely on notifications and polling; see [watchedQueue].
 type listeners struct {
 	accepted func(consumer string) waker // returns the queue of accepted messages
 
 	mu     sync.Mutex
-	all    []*listener
+	all    []*retryListener
 	alarms map[string]queueAlarms // by consumer
 }
 
@@ -47,8 +47,8 @@ func (ls *listeners) alarmsOf(consumer string) queueAlarms {
 	alarms, found := ls.alarms[consumer]
 	if !found {
 		alarms = queueAlarms{
-			accepted: &alarm{wake: func() { resume(ls.accepted(consumer)) }},
-			retries:  &alarm{wake: func() { ls.wakeRetries(consumer, resume) }},
+			accepted: &alarm{wake: func() { wakeAtMarks(ls.accepted(consumer)) }},
+			retries:  &alarm{wake: func() { ls.wakeRetries(consumer, wakeAtMarks) }},
 		}
 
 		if ls.alarms == nil {
@@ -71,21 +71,21 @@ func (q queueAlarms) subscribe() (stop func()) {
 	}
 }
 
-func (ls *listeners) add(l *listener) (remove func()) {
+func (ls *listeners) add(l *retryListener) (remove func()) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.all = append(ls.all, l)
 	return func() {
 		ls.mu.Lock()
 		defer ls.mu.Unlock()
-		ls.all = slices.DeleteFunc(ls.all, func(other *listener) bool { return other == l })
+		ls.all = slices.DeleteFunc(ls.all, func(other *retryListener) bool { return other == l })
 	}
 }
 
-func (ls *listeners) of(consumer string) []*listener {
+func (ls *listeners) of(consumer string) []*retryListener {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(ls.all), func(l *listener) bool { return l.consumer != consumer })
+	return slices.DeleteFunc(slices.Clone(ls.all), func(l *retryListener) bool { return l.consumer != consumer })
 }
 
 // wake makes this process's subscriptions to a consumer check for due messages now, instead
@@ -97,16 +97,16 @@ func (ls *listeners) wake(consumer string) {
 
 // unblocked is like wake, after a message has stopped blocking its ordering key.
 func (ls *listeners) unblocked(consumer string) {
-	resume(ls.accepted(consumer))
-	ls.wakeRetries(consumer, resume)
+	wakeAtMarks(ls.accepted(consumer))
+	ls.wakeRetries(consumer, wakeAtMarks)
 }
 
 // A waker is a queue whose WakeUp causes a claim that searches all rows.
 type waker interface{ WakeUp() }
 
-// resume causes a claim that continues at the queue's marks, which do not pass delayed or blocked rows. Frequent
+// wakeAtMarks causes a claim that continues at the queue's marks, which do not pass delayed or blocked rows. Frequent
 // events use it instead of WakeUp, because a search of all rows is slow beside an old snapshot.
-func resume(queue waker) {
+func wakeAtMarks(queue waker) {
 	wake := storeapi.OutboxOf(queue).Wake
 	if wake == nil { // a queue in memory has no marks
 		queue.WakeUp()
@@ -130,7 +130,7 @@ func (ls *listeners) wakeRetries(consumer string, wake func(waker)) {
 // have finished, because retries with the same keys may have been blocked behind them. It does
 // nothing if the retry queue is known to have no such retries, so that ordinary traffic causes no
 // extra queries.
-func (l *listener) wakeBlocked(ctx context.Context, store *components) {
+func (l *retryListener) wakeBlocked(ctx context.Context, store *components) {
 	if l.drained.Swap(true) {
 		return
 	}
@@ -141,7 +141,7 @@ func (l *listener) wakeBlocked(ctx context.Context, store *components) {
 	found, due, err := keyedRetries(ctx, store, l.consumer)
 	mayBeDue := err != nil || due // after a failed query, waking is the safe choice
 	if mayBeDue {
-		store.listeners.wakeRetries(l.consumer, resume)
+		store.listeners.wakeRetries(l.consumer, wakeAtMarks)
 		return
 	}
 
@@ -167,14 +167,14 @@ func keyedRetries(ctx context.Context, store *components, consumer string) (foun
 
 // scheduled is called after Postpone has committed a delayed retry. It makes an alarm wake this
 // process's subscribers when the retry is due.
-func (ls *listeners) scheduled(held *claim, r *record, wait time.Duration) {
+func (ls *listeners) scheduled(held *rowClaim, r *record, wait time.Duration) {
 	if held != nil {
 		held.transitioned()
 	} else {
 		ls.warnOfTopic(r)
 	}
 
-	if alarms := ls.alarmsOf(r.key.Consumer); held != nil && !held.retry {
+	if alarms := ls.alarmsOf(r.key.Consumer); held != nil && !held.inRetryQueue {
 		alarms.accepted.add(wait)
 	} else {
 		alarms.retries.add(wait)
@@ -183,7 +183,7 @@ func (ls *listeners) scheduled(held *claim, r *record, wait time.Duration) {
 
 // buried is called after a message was marked as dead. If the message has an ordering key, it wakes
 // the subscribers so that they deliver the next message with that key.
-func (ls *listeners) buried(held *claim, r *record) {
+func (ls *listeners) buried(held *rowClaim, r *record) {
 	if held != nil {
 		held.transitioned()
 	} else if r.origin.Broker {
@@ -198,7 +198,7 @@ func (ls *listeners) buried(held *claim, r *record) {
 // has inbox subscriptions for the message's consumer, but none for the message's topic.
 func (ls *listeners) warnOfTopic(r *record) {
 	all := ls.of(r.key.Consumer)
-	if len(all) == 0 || slices.ContainsFunc(all, func(l *listener) bool { return matchesTopic(l.topic, r.topic) }) {
+	if len(all) == 0 || slices.ContainsFunc(all, func(l *retryListener) bool { return matchesTopic(l.topic, r.topic) }) {
 		return
 	}
 	all[0].warned.Do(func() {

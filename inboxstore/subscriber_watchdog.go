@@ -32,7 +32,7 @@ func newWatchdog(store *components, cfg SubscriberConfig) *watchdog {
 // messages behind a hung handler are not reported.
 type watchedRun struct {
 	*watchdog
-	held *claim
+	held *rowClaim
 
 	mu        sync.Mutex
 	timer     *time.Timer

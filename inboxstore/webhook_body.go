@@ -41,7 +41,7 @@ func readBody(w http.ResponseWriter, r *http.Request, bound int64) ([]byte, erro
 	r.Body = &rewindableBody{sent: sent}
 	body := sent
 	for _, encoding := range slices.Backward(encodings) {
-		body, err = decode(body, encoding, bound)
+		body, err = decompress(body, encoding, bound)
 		if err != nil {
 			return nil, err
 		}
@@ -68,7 +68,7 @@ func contentEncodings(header http.Header) (encodings []string, err error) {
 	return encodings, nil
 }
 
-func decode(body []byte, encoding string, bound int64) ([]byte, error) {
+func decompress(body []byte, encoding string, bound int64) ([]byte, error) {
 	var decoded io.Reader
 	var err error
 
