@@ -1,14 +1,12 @@
 package inboxstore
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
@@ -273,92 +271,4 @@ func (s *sqlFacts) readMarksIfAvailable(ctx context.Context, rows facts) error {
 		return nil
 	}
 	return optional.IgnoreUnsupported(s.marks.Do(ctx, rows.readMarks))
-}
-
-// The functions below find the rows of inbox_stored whose ID is not that of their message, such as
-// rows with an ID of the form "ID#DIGEST"; see package identity.
-
-const (
-	// reusedListed is the most "reused-" IDs that Find lists for one consumer.
-	reusedListed = 100
-	// reusedExamined is the most "reused-" rows of a queue that are searched for rows in row format 3.
-	reusedExamined = 1000
-)
-
-// reusedOf returns the "reused-" IDs under which other payloads with the given ID are stored, up to
-// limit for each consumer. An empty consumer selects all consumers.
-func (s *sqlFacts) reusedOf(ctx context.Context, consumer, id string, limit int) ([]messageRef, error) {
-	queues, err := queryConsumers(ctx, s.db, s.reusedQueues)
-	if err != nil {
-		return nil, err
-	}
-
-	var found []messageRef
-	from, to := ident.ReusedRange(id)
-	for _, queue := range queues {
-		owner, _ := rowformat.OriginalOwner(rowformat.Consumer(queue))
-		if consumer != "" && consumer != owner {
-			continue
-		}
-
-		args := []any{queue, from, to, limit, rowformat.HeaderUUID(id), reusedExamined}
-		err := s.db.Each(ctx, "find_reused", args, func(scan sqlrun.Scan) error {
-			var rowID string
-			var payload []byte
-			key := inbox.Key{MessageID: id}
-			if err := scan(&rowID, &key.IdempotencyKey, &payload); err != nil {
-				return err
-			}
-
-			// The UUID alone is no proof, because a MessageID function can give the message another ID.
-			if ident.IsReusedOf(rowID, id) || rowID == ident.FormerReusedID(key, payload) {
-				found = append(found, messageRef{consumer: owner, id: rowID})
-			}
-
-			return nil
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-
-	return firstOfEach(found, limit), nil
-}
-
-// compareMessages orders messages by consumer, and then by ID.
-func compareMessages(a, b messageRef) int {
-	return cmp.Or(cmp.Compare(a.consumer, b.consumer), cmp.Compare(a.id, b.id))
-}
-
-// firstOfEach sorts the messages, and returns up to limit distinct messages of each consumer.
-func firstOfEach(messages []messageRef, limit int) []messageRef {
-	slices.SortFunc(messages, compareMessages)
-
-	counts := map[string]int{}
-	return slices.DeleteFunc(slices.Compact(messages), func(m messageRef) bool {
-		counts[m.consumer]++
-		return counts[m.consumer] > limit
-	})
-}
-
-// copyIDs returns the IDs of the "ID#DIGEST" rows that hold the consumer's message id.
-func (s *sqlFacts) copyIDs(ctx context.Context, consumer, id string) (ids []string, err error) {
-	from, to := ident.CopyRange(id)
-	for _, queue := range []string{consumer, rowformat.RetryQueue(consumer)} {
-		err := s.db.Each(ctx, s.findCopies, []any{queue, from, to}, func(scan sqlrun.Scan) error {
-			var rowID, metadata string
-			if err := scan(&rowID, &metadata); err != nil {
-				return err
-			}
-			if _, origin := rowformat.Parse(queue, rowID, nil, metadata); ident.OfRow(rowID, origin) == id {
-				ids = append(ids, rowID)
-			}
-			return nil
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-
-	return ids, nil
 }

@@ -27,25 +27,6 @@ type memoryDedup struct {
 // origin identifies the inbox rows, which no other store shares.
 func (d *memoryDedup) origin() any { return d }
 
-// identity is a message ID or an idempotency key, scoped to a consumer.
-type identity struct{ consumer, kind, tenant, value string }
-
-func messageIdentity(consumer, id string) identity {
-	return identity{consumer: consumer, kind: "id", tenant: "", value: id}
-}
-
-// messageIdentityOf returns the identity of the key's message ID.
-func messageIdentityOf(key inbox.Key) identity { return messageIdentity(key.Consumer, key.MessageID) }
-
-// identities returns the identity of the key's message ID, followed by that of its idempotency key if it has one.
-func identities(key inbox.Key) []identity {
-	ids := []identity{messageIdentity(key.Consumer, key.MessageID)}
-	if key.IdempotencyKey != "" {
-		ids = append(ids, identity{consumer: key.Consumer, kind: "key", tenant: key.Tenant, value: key.IdempotencyKey})
-	}
-	return ids
-}
-
 type memoryRow struct {
 	key      inbox.Key
 	ids      []identity // the row's keys in memoryDedup.rows

@@ -4,17 +4,12 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"go.opentelemetry.io/otel/metric"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // maxObserved limits the number of observed consumers that have no handler in this process. Their
@@ -117,85 +112,4 @@ func observe(
 
 		return depths, nil
 	})
-}
-
-// Backlog counts the unprocessed stored messages of one consumer and topic. A count of
-// [outboxstore.StatsLimit] or more means at least that many.
-type Backlog struct {
-	Consumer string
-	// Topic is set for messages that came from a broker, which are retried or replayed under that
-	// topic. It is empty for messages that any handler of the consumer can receive.
-	Topic string
-	// Pending counts the messages that are pending, scheduled, running or retrying.
-	Pending int64
-	// Dead counts dead messages.
-	Dead int64
-	// Stalled is how long the consumer's most overdue message has been due, across all topics. It
-	// is 0 while any stored message of the consumer is running.
-	Stalled time.Duration
-}
-
-// Backlog counts the unprocessed stored messages of all consumers, by consumer and topic. Use it to
-// find messages that no handler receives.
-func (s *Store) Backlog(ctx context.Context) (all []Backlog, err error) {
-	consumers, err := s.StoredConsumers(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	counts := countTogether(ctx, s.queue, consumers)
-	for _, consumer := range consumers {
-		backlog, err := s.queue.backlogOf(ctx, counts, consumer)
-		if err != nil {
-			return nil, wrap("backlog", err)
-		}
-		all = append(all, backlog...)
-	}
-
-	return all, nil
-}
-
-func (s *sqlQueue) backlogOf(ctx context.Context, counts queueCounts, consumer string) (byTopic []Backlog, err error) {
-	rest := Backlog{Consumer: consumer}
-	leased := false
-	for _, queue := range []string{consumer, rowformat.RetryQueue(consumer)} {
-		stats, err := counts.stats(ctx, queue)
-		if err != nil {
-			return nil, err
-		}
-
-		rest.Pending += stats.Pending + stats.Leased
-		rest.Dead += stats.Dead
-		rest.Stalled = max(rest.Stalled, stats.OldestAge)
-		leased = leased || stats.Leased > 0
-	}
-
-	if leased {
-		rest.Stalled = 0
-	}
-
-	if rest.Pending+rest.Dead > 0 {
-		scanTopic := func(scan sqlrun.Scan) (Backlog, error) {
-			b := rest
-			err := scan(&b.Topic, &b.Pending, &b.Dead)
-			return b, err
-		}
-
-		args := []any{consumer, outboxstore.StatsLimit}
-		byTopic, err = sqlrun.OwnAll(ctx, s.db, s.sql.countByTopic, args, scanTopic, uow.ReadOnly())
-		if err != nil {
-			return nil, err
-		}
-	}
-
-	for _, b := range byTopic {
-		rest.Pending = max(0, rest.Pending-b.Pending)
-		rest.Dead = max(0, rest.Dead-b.Dead)
-	}
-
-	if rest.Pending+rest.Dead > 0 {
-		byTopic = append(byTopic, rest)
-	}
-
-	return byTopic, nil
 }

@@ -5,12 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
@@ -289,136 +286,4 @@ func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk) (n int64
 	}
 
 	return n, err
-}
-
-// protectedKeys returns the inbox rows that must outlive r, because a purge would not delete r
-// together with them. A replay of r could otherwise repeat the handler or the dead hook.
-func (r *record) protectedKeys() (keys []inbox.Key) {
-	for _, id := range ident.Others(r.key.MessageID, r.origin) {
-		keys = append(keys, inbox.Key{
-			Consumer:  r.key.Consumer,
-			MessageID: id,
-		}, inbox.Key{
-			Consumer:  rowformat.DeadHookConsumer(r.key.Consumer),
-			MessageID: id,
-		})
-	}
-	return keys
-}
-
-// protectedKeyCache caches the protected keys during a series of purges, because finding them reads all
-// copies, or all dead and retrying rows if the database has no index of the copies.
-type protectedKeyCache struct {
-	mu    sync.Mutex
-	keys  map[inbox.Key]bool
-	until time.Time
-}
-
-// restoreProtected inserts those of the purged inbox rows again that are protected. last is true
-// for the last purge of a series.
-func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key, last bool) error {
-	p := &s.protection
-	p.mu.Lock()
-	keys := p.keys
-	until := p.until
-	p.keys = nil
-	p.mu.Unlock()
-
-	canListCopies := s.sql.copies != sqlrun.Skip || s.sql.listCopies != sqlrun.Skip
-	if len(purged) == 0 || !canListCopies {
-		return nil
-	}
-
-	if keys == nil || time.Now().After(until) {
-		stores, err := s.storesFor(ctx, purged)
-		if err != nil {
-			return err
-		}
-		if !stores { // only a stored message protects an inbox row
-			return nil
-		}
-
-		keys, err = s.readProtected(ctx)
-		if err != nil {
-			return err
-		}
-
-		until = time.Now().Add(time.Minute)
-	}
-
-	if !last {
-		p.mu.Lock()
-		p.keys = keys
-		p.until = until
-		p.mu.Unlock()
-	}
-
-	for _, key := range purged {
-		if !keys[key] {
-			continue
-		}
-		if _, _, err := s.dedup.begin(ctx, key); err != nil {
-			return err
-		}
-	}
-
-	return nil
-}
-
-// storesFor reports whether the consumer of one of the keys has a stored message.
-func (s *sqlRetention) storesFor(ctx context.Context, keys []inbox.Key) (bool, error) {
-	queues, err := queryConsumers(ctx, s.db, "consumers")
-	if err != nil {
-		return false, err
-	}
-
-	stores := map[string]bool{}
-	for _, queue := range queues {
-		consumer := rowformat.Consumer(queue)
-		stores[consumer] = true
-		stores[rowformat.DeadHookConsumer(consumer)] = true
-	}
-
-	return slices.ContainsFunc(keys, func(key inbox.Key) bool { return stores[key.Consumer] }), nil
-}
-
-func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, error) {
-	keys := map[inbox.Key]bool{}
-	read := func(scan sqlrun.Scan) error {
-		var r record
-		var metadata string
-		if err := scan(&r.queue, &r.key.MessageID, &metadata); err != nil {
-			return err
-		}
-
-		r.key.Consumer = rowformat.Consumer(r.queue)
-		_, r.origin = rowformat.Parse(r.queue, r.key.MessageID, nil, metadata)
-
-		for _, key := range r.protectedKeys() {
-			keys[key] = true
-		}
-
-		return nil
-	}
-
-	indexed, err := s.db.Indexed(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	hasFallback := s.sql.listCopies != sqlrun.Skip
-	canUseIndex := indexed && s.sql.copies != sqlrun.Skip
-	if canUseIndex || !hasFallback {
-		err := s.sql.db.Each(ctx, s.sql.copies, nil, read)
-		if !s.db.Dropped(err) {
-			return keys, err
-		}
-
-		// The statement's index no longer exists.
-		if !hasFallback {
-			return nil, fmt.Errorf("%w; apply migration 5, or add the statement list_copies to the dialect", err)
-		}
-	}
-
-	return keys, s.db.Each(ctx, s.sql.listCopies, nil, read)
 }

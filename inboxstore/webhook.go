@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"mime"
 	"net/http"
 	"strconv"
 	"strings"
@@ -17,7 +16,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/jsonedit"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -285,35 +283,4 @@ func respond(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)
 	_, _ = io.WriteString(w, text+"\n") // a disconnected sender will retry
-}
-
-var errCloudEventBatch = errors.New("batches of CloudEvents are not supported; send one event per request")
-
-// CloudEventID is a [WebhookConfig.ID] function for CloudEvents in binary or structured mode. It
-// combines the event's source and id attributes, because an id is unique only within its source.
-//
-// A structured event can be in UTF-8, UTF-16 or UTF-32, with or without a byte order mark. Its body
-// is stored unchanged. Batches are rejected.
-func CloudEventID(r *http.Request, body []byte) (string, error) {
-	source := r.Header.Get("Ce-Source")
-	id := r.Header.Get("Ce-Id")
-	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
-	if id == "" && strings.HasPrefix(kind, "application/cloudevents-batch") {
-		return "", errCloudEventBatch
-	}
-
-	if id == "" && kind == "application/cloudevents+json" {
-		var event struct{ Source, ID string }
-		if err := json.Unmarshal(jsonedit.ToUTF8(body), &event); err != nil {
-			return "", err
-		}
-		source = event.Source
-		id = event.ID
-	}
-
-	if id == "" {
-		return "", errors.New("the request is not a CloudEvent: it has neither a Ce-Id header nor an application/cloudevents+json body with an id")
-	}
-
-	return rowformat.CloudEventID(source, id), nil
 }

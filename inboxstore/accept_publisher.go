@@ -1,0 +1,122 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/lostcontext"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// PublisherConfig configures [NewPublisher].
+type PublisherConfig struct {
+	// Consumers maps each topic to the consumers that receive its messages. Publishing to a topic
+	// without consumers is an error, because the messages would be lost.
+	//
+	// If Consumers is nil, each topic has one consumer, whose name is the topic.
+	Consumers map[string][]string
+	// Own makes the publisher commit a message in a new transaction if the message's context
+	// carries no unit of work. Set it when an outbox forwarder uses the publisher.
+	//
+	// By default, publishing without a unit of work returns [uow.ErrNoTransaction].
+	Own bool
+}
+
+// NewPublisher returns a Watermill publisher that writes to the durable inbox, so that the inbox
+// can replace a broker. Publish accepts each message for every consumer of its topic, in the unit
+// of work of the message's context.
+//
+// A duplicate is not an error, unless its payload differs from the stored message. Publish then
+// returns [outboxstore.ErrConflict].
+//
+// The publisher treats a message that lacks its handler's context as [outboxstore.Store.Publisher] does.
+//
+// The publisher is safe for concurrent use if the messages belong to different units of work. Its
+// Close method does nothing.
+func NewPublisher(store Acceptor, cfg PublisherConfig) (message.Publisher, error) {
+	errs := []error{checkStore(store, "publisher")}
+	for topic, consumers := range cfg.Consumers {
+		for _, consumer := range consumers {
+			if err := checkConsumers([]Envelope{{Consumer: consumer}}); err != nil {
+				errs = append(errs, fmt.Errorf("inboxstore: PublisherConfig.Consumers of topic %q: %w", topic, err))
+			}
+		}
+	}
+
+	if err := errors.Join(errs...); err != nil {
+		return nil, err
+	}
+
+	return publisher{store: store, cfg: cfg}, nil
+}
+
+type publisher struct {
+	store Acceptor
+	cfg   PublisherConfig
+}
+
+// Publish implements [message.Publisher].
+func (p publisher) Publish(topic string, messages ...*message.Message) error {
+	consumers := []string{topic}
+	if p.cfg.Consumers != nil {
+		consumers = p.cfg.Consumers[topic]
+		if len(consumers) == 0 {
+			return fmt.Errorf("inboxstore: publish: topic %q has no consumer; add a consumer to PublisherConfig.Consumers", topic)
+		}
+	}
+
+	for _, msg := range messages {
+		envelopes := make([]Envelope, len(consumers))
+		for i, consumer := range consumers {
+			envelopes[i] = Envelope{Consumer: consumer, Envelope: outboxstore.FromMessage(topic, msg)}
+			if delivery.OptionsOf(msg).KeyInherited {
+				envelopes[i].IdempotencyKey = ""
+			}
+		}
+
+		results, err := p.accept(msg.Context(), envelopes)
+		if err != nil {
+			return err
+		}
+
+		for _, r := range results {
+			if r.Conflict {
+				return fmt.Errorf("%w: consumer %q, ID %q, row %d", outboxstore.ErrConflict, r.Envelope.Consumer, msg.UUID, r.Seq)
+			}
+		}
+	}
+
+	return nil
+}
+
+// accept stores the envelopes in the transaction of ctx. Without one, it uses a separate transaction if
+// [PublisherConfig.Own] is set, or if the message has lost the context of the handler that publishes it.
+func (p publisher) accept(ctx context.Context, envelopes []Envelope) ([]Result, error) {
+	results, err := p.store.Accept(ctx, envelopes...)
+	work := p.store.UnitOfWork()
+	if err == nil {
+		return results, nil
+	}
+
+	if p.cfg.Own && errors.Is(err, uow.ErrNoTransaction) {
+		backend.Of(work).ReportSeparateCommit(ctx)
+		return p.store.AcceptOwn(ctx, envelopes...)
+	}
+
+	if lostcontext.Report(ctx, work, err) {
+		ctx, cancel := lostcontext.Separate(ctx)
+		defer cancel()
+		return p.store.AcceptOwn(ctx, envelopes...)
+	}
+
+	return results, err
+}
+
+// Close does nothing, because the publisher holds no resources.
+func (publisher) Close() error { return nil }

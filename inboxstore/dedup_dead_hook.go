@@ -1,0 +1,77 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+// requireFree is like requireUnhandled for a key. It also returns [delivery.ErrDuplicate] if the consumer
+// had the key under its former name. Bury passes it to [deadHook.checkProvisional].
+func (s *sqlDedup) requireFree(ctx context.Context, key inbox.Key) error {
+	if former, renamed := s.renames.Load(key.Consumer); renamed {
+		state, _, err := s.findFormer(ctx, key, former.(string))
+		if err != nil {
+			return err
+		}
+		if isProcessedOrAccepted(state) {
+			return delivery.ErrDuplicate
+		}
+	}
+
+	return s.requireUnhandled(ctx, &record{key: key})
+}
+
+// beginDeadHook returns the function that inserts the inbox row of a consumer's dead hook. A hook
+// that committed under the consumer's former name counts as a duplicate.
+func (s *sqlDedup) beginDeadHook(consumer string) func(context.Context, inbox.Key) (inbox.Outcome, error) {
+	return func(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
+		hooked, err := s.hookedFormerly(ctx, consumer, key)
+		if err != nil {
+			return inbox.Duplicate, err
+		}
+		if hooked {
+			return inbox.Duplicate, nil
+		}
+
+		outcome, _, err := s.deduplicate(ctx, key, delivery.BeginOptions{})
+		return outcome, err
+	}
+}
+
+// hookedFormerly reports whether the dead hook has committed for key under the consumer's former name.
+func (s *sqlDedup) hookedFormerly(ctx context.Context, consumer string, key inbox.Key) (bool, error) {
+	former, renamed := s.renames.Load(consumer)
+	if !renamed {
+		return false, nil
+	}
+	key.Consumer = consumer
+	state, _, err := s.findFormer(ctx, key, rowformat.DeadHookConsumer(former.(string)))
+	return isProcessedOrAccepted(state), err
+}
+
+// requireDeadHookRow returns an error if the transaction of ctx has lost the hook's inbox row.
+// After a ROLLBACK statement, PostgreSQL reports a successful commit although nothing is stored.
+func (s *sqlDedup) requireDeadHookRow(ctx context.Context, key inbox.Key) error {
+	state, err := s.inboxState(ctx, key.Consumer, key.MessageID)
+	if err != nil {
+		return err
+	}
+	if state == "" {
+		return errors.New("the hook rolled back the transaction; return an error instead")
+	}
+	return nil
+}
+
+// deadHookCommitted reports whether the hook's inbox row exists although its transaction returned
+// an error. The hook may have committed directly, or the response to the commit may have been lost.
+// A retry would then run the handler after the compensation.
+func (s *sqlDedup) deadHookCommitted(ctx context.Context, key inbox.Key) bool {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
+	defer cancel()
+	missing, err := s.abandon(ctx, key)
+	return err == nil && !missing
+}

@@ -1,0 +1,145 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+)
+
+// applyErasure carries out a plan. It returns errUnstable if the message has changed since c was read.
+func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, c *messageRows, plan erasePlan) error {
+	if plan.cancel || plan.failure || plan.mark {
+		// Create the failure count before deleting it. A handler that fails now must then wait for
+		// this transaction, and requireUnerased sees the erasure.
+		if _, err := r.op.db.Row(ctx, "fail", []any{c.consumer, c.id, "", "", 0}, new(int)); err != nil {
+			return err
+		}
+		if _, err := r.op.db.Exec(ctx, "forget", c.consumer, c.id); err != nil {
+			return err
+		}
+	}
+
+	if err := r.op.lockCopies(ctx, tx.cancel, c, c.stored); err != nil {
+		return err
+	}
+
+	rows := plan.rows
+	if plan.cancel {
+		seq, err := r.cancelErased(ctx, tx, c, plan.tenant)
+		if err != nil {
+			return err
+		}
+
+		r.op.queue.wakeAfterCommit(ctx, c.consumer)
+		rows = slices.DeleteFunc(slices.Clone(rows), func(f *fact) bool { return !f.isOriginal })
+		rows = append(rows, &fact{state: recordProcessed, Finding: inbox.Finding{Seq: seq}})
+	}
+
+	for _, row := range rows {
+		if err := r.eraseRow(ctx, tx, row); err != nil {
+			return err
+		}
+	}
+
+	if plan.mark {
+		if err := tx.insertMarks(ctx, inbox.Key{Consumer: c.consumer, MessageID: c.id}); err != nil {
+			return err
+		}
+	}
+
+	_, err := tx.erase.Exec(ctx, "delete_attempts", c.consumer, c.id, e.Tenant)
+	return err
+}
+
+func (r *eraser) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
+	if row.state != recordProcessed { // a dead or retrying copy that another delivery has superseded
+		_, err := r.op.db.Exec(ctx, "unpostpone", row.queue, row.MessageID)
+		return err
+	}
+
+	var editor any
+	if row.isOriginal { // the line identifies the row as an original
+		editor = rowformat.EditorLine(row.By)
+	}
+
+	if _, err := tx.erase.Exec(ctx, "erase", row.Seq, editor); err != nil {
+		return err
+	}
+
+	_, err := tx.erase.Exec(ctx, "mark_erased", row.Seq)
+	return err
+}
+
+// cancelErased cancels an unfinished or dead message, even if it is running, and returns its row
+// number. A message that only its broker has gets an empty row, which carries the mark.
+func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *messageRows, tenant string) (seq int64, err error) {
+	row := cmp.Or(c.current(), &fact{})
+	if c.inboxRow == nil {
+		for _, key := range c.keys(row) {
+			key.Tenant = cmp.Or(key.Tenant, tenant)
+
+			// A dead message has freed its idempotency key. Another tenant's key has another scope.
+			if row.state == recordDead || row.Tenant != key.Tenant {
+				key.IdempotencyKey = ""
+			}
+
+			state, _, err := r.op.dedup.begin(ctx, key)
+			if err != nil {
+				return 0, err
+			}
+
+			if state != stateFresh && key.IdempotencyKey != "" { // another message has the key
+				key.IdempotencyKey = ""
+				state, _, err = r.op.dedup.begin(ctx, key)
+				if err != nil {
+					return 0, err
+				}
+			}
+
+			if state != stateFresh && key.MessageID == c.id { // the inbox row was inserted since c was read
+				return 0, errUnstable
+			}
+
+			if state == stateFresh && key.MessageID != c.id { // markCanceled sets the time of the other row
+				_, err := tx.cancel.Exec(ctx, "record", c.consumer, key.MessageID, stateProcessed, c.recordTime().UnixMicro())
+				if err != nil {
+					return 0, err
+				}
+			}
+		}
+	}
+
+	seq = row.Seq
+	if seq == 0 {
+		seq, err = r.insertEmpty(ctx, c, tenant)
+		if err != nil {
+			return 0, err
+		}
+	}
+
+	return seq, r.op.markCanceled(ctx, tx.cancel, c, seq)
+}
+
+func (r *eraser) insertEmpty(ctx context.Context, c *messageRows, tenant string) (seq int64, err error) {
+	const (
+		noMetadata = "{}"
+		noError    = ""
+		noAttempts = 0
+	)
+
+	topic := ""
+	if c.failure != nil {
+		topic = c.failure.Topic
+	}
+
+	_, err = r.op.db.Exec(ctx, "bury", c.consumer, c.id, topic, []byte{}, noMetadata, noError, noAttempts, tenant, nil)
+	if err != nil {
+		return 0, err
+	}
+
+	seq, _, err = r.op.retries.rows.findRecord(ctx, c.consumer, c.id)
+	return seq, err
+}

@@ -1,0 +1,155 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+)
+
+// Cancel, Reschedule and Erase first read a message without locks, so that they wait for a running
+// handler only if they must. They then lock the rows, and start again if the rows have changed.
+// In this file, tx runs the statements of inbox_cancel.sql.
+
+var errUnstable = errors.New("other transactions keep changing the message; try again")
+
+// untilStable calls try again while it returns errUnstable.
+func untilStable(try func() error) (err error) {
+	const tries = 10
+	for range tries {
+		err = try()
+		if !errors.Is(err, errUnstable) {
+			break
+		}
+	}
+	return err
+}
+
+// stateIfUnclaimed returns the state that the message has without the leases of the selected rows.
+func (c *messageRows) stateIfUnclaimed(selected func(fact) bool) inbox.State {
+	rows := slices.Clone(c.all)
+	for i, f := range rows {
+		if f.state == recordLeased && selected(f) {
+			rows[i].state = recordPending
+		}
+	}
+	return rows.copiesOf(c.consumer, c.id, c.renames).state()
+}
+
+// lockQueued locks the rows of both queues, and ends their leases. It returns a tooLateError if a
+// delivery has started.
+func (s *sqlOperator) lockQueued(ctx context.Context, tx optional.Tx, c *messageRows) error {
+	for _, row := range c.queued() {
+		if row.state != recordLeased || !s.sql.unclaim {
+			continue
+		}
+
+		ended, err := s.unclaim(ctx, tx, c, row.Seq)
+		if err != nil {
+			return err
+		}
+		if ended {
+			row.state = recordPending
+			continue
+		}
+
+		if c.state() == inbox.StateRunning { // otherwise the row is a redundant retry
+			return tooLateError(inbox.StateRunning)
+		}
+	}
+
+	return s.lockCopies(ctx, tx, c, c.queued())
+}
+
+// unclaim cannot tell a handler's lock from that of a lease renewal or release. Those end quickly, so
+// unclaim is retried with backoff, for about 300 ms in total. Waiting for the lock could deadlock with
+// a release. SQLite has one writer at a time, and needs no retry.
+const (
+	unclaimRetries = 6
+	unclaimBackoff = 5 * time.Millisecond
+)
+
+// unclaim ends the lease of row seq, unless its delivery has started. It returns errUnstable if the
+// message has changed since c was read, for example because the subscriber has released it.
+func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *messageRows, seq int64) (ended bool, err error) {
+	for retries := 0; ; retries++ {
+		unclaimed, err := tx.Exec(ctx, "unclaim", seq, rowformat.ClaimedSuffix)
+		if err != nil {
+			return false, err
+		}
+		if unclaimed > 0 {
+			return true, nil
+		}
+
+		// Without rows to lock, this only checks that the message is unchanged.
+		if err := s.lockCopies(ctx, tx, c, nil); err != nil {
+			return false, err
+		}
+
+		if retries == unclaimRetries || s.db.Work().Dialect().Name == dialect.SQLite.Name {
+			return false, nil
+		}
+		if !timeutil.Sleep(ctx, unclaimBackoff<<retries) {
+			return false, ctx.Err()
+		}
+	}
+}
+
+// lockCopies locks the given rows of c and loads their origins. It returns errUnstable if the
+// message has changed since c was read.
+func (s *sqlOperator) lockCopies(ctx context.Context, tx optional.Tx, c *messageRows, rows []*fact) error {
+	for _, row := range rows {
+		var metadata string
+		found, err := tx.Row(ctx, "lock", []any{row.Seq, row.state}, &metadata)
+		if err != nil {
+			return err
+		}
+		if !found {
+			return errUnstable
+		}
+
+		_, row.origin = rowformat.Parse(row.queue, c.id, nil, metadata)
+	}
+
+	again, err := s.facts.read(ctx, c.id)
+	if err != nil {
+		return err
+	}
+
+	now := again.copiesOf(c.consumer, c.id, nil)
+	if !isSameRow(c.inboxRow, now.inboxRow) || !slices.EqualFunc(c.stored, now.stored, isSameRow) {
+		return errUnstable
+	}
+
+	return nil
+}
+
+// isSameRow reports whether two reads of a row found it in the same state. A nil argument is a missing row.
+func isSameRow(a, b *fact) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return a.Seq == b.Seq && a.queue == b.queue && a.state == b.state && a.Tenant == b.Tenant
+}
+
+// withLockWait calls fn with the lock timeout set to wait. If fn fails, the
+// rollback restores the setting. A dialect without the statement uses the connection's timeout.
+func (s *sqlOperator) withLockWait(ctx context.Context, tx optional.Tx, wait time.Duration, fn func() error) error {
+	var before string
+	if _, err := tx.Row(ctx, s.sql.lockWait, []any{lockTimeout(wait)}, &before); err != nil {
+		return err
+	}
+
+	if err := fn(); err != nil {
+		return err
+	}
+
+	_, err := tx.Row(ctx, s.sql.lockWait, []any{before}, new(string))
+	return err
+}

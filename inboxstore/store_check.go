@@ -1,0 +1,92 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+)
+
+// Check verifies that the database is ready for the inbox. It returns an error if:
+//   - the tables are missing, or their schema is too old for this release;
+//   - the transaction isolation level is not one that the inbox supports;
+//   - it detects a change to the inbox table that would lose or repeat messages; or
+//   - the database is SQLite and its busy timeout is 0.
+func (s *Store) Check(ctx context.Context) error {
+	if err := s.Validate(); err != nil {
+		return err
+	}
+
+	if err := s.work.CheckSchema(ctx, s.db.Text("version"), s.db.Text("probe")); err != nil {
+		return fmt.Errorf("inboxstore: %w", err)
+	}
+
+	var level string
+	busyTimeout := 1
+	problem := ""
+	err := s.db.Read(ctx, func(ctx context.Context) error {
+		if _, err := s.db.Row(ctx, "isolation", nil, &level); err != nil {
+			return err
+		}
+		if _, err := s.db.Row(ctx, s.db.Choose("patience"), nil, &busyTimeout); err != nil {
+			return err
+		}
+
+		var err error
+		problem, err = s.tableProblem(ctx)
+		return err
+	})
+	if err != nil {
+		err = backend.Of(s.work).ExplainEngine(ctx, err)
+		return fmt.Errorf("inboxstore: cannot read the isolation level or table settings; check that the database matches dialect %s: %w", s.work.Dialect().Name, err)
+	}
+
+	if problem != "" {
+		return errors.New("inboxstore: the table " + problem)
+	}
+
+	if busyTimeout <= 0 {
+		return errors.New("inboxstore: SQLite's busy_timeout is 0, so concurrent writes fail instead of waiting for the lock; " +
+			backend.Of(s.work).Spell("open the database with ?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)"))
+	}
+
+	knownLevels := []string{"read uncommitted", "read committed", "repeatable read", "serializable"}
+	if !slices.Contains(knownLevels, level) {
+		return fmt.Errorf("inboxstore: isolation level %q is unknown; set a supported level with UnitOfWork.WithIsolation", inbox.Clean(level, 32))
+	}
+
+	return nil
+}
+
+// tableProblem describes a change to the inbox table that would lose or repeat messages, or returns "".
+func (s *Store) tableProblem(ctx context.Context) (problem string, err error) {
+	found, err := s.db.Row(ctx, s.db.Choose("faults"), nil, &problem)
+	if err != nil {
+		return problem, err
+	}
+	if found {
+		return problem, nil
+	}
+
+	hasTrigger, err := s.db.Row(ctx, s.db.Choose("redirecting_trigger"), nil, &problem)
+	if err != nil {
+		return "", err
+	}
+	if !hasTrigger {
+		return "", nil
+	}
+
+	// If the table itself has rows, its trigger lets them pass and is harmless.
+	var hasOwnRows bool
+	if _, err := s.db.Row(ctx, s.db.Choose("has_own_rows"), nil, &hasOwnRows); err != nil {
+		return "", err
+	}
+	if hasOwnRows {
+		return "", nil
+	}
+
+	return problem, nil
+}

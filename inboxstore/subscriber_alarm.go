@@ -1,0 +1,131 @@
+package inboxstore
+
+import (
+	"cmp"
+	"math/bits"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// alarmTick is the longest time by which a wake-up is late.
+	alarmTick = 10 * time.Millisecond
+	// maxAlarmWords limits an alarm to 64 KiB, which covers every tick of the next 43 minutes. If it is
+	// full, the latest times are dropped, and polling finds their retries.
+	maxAlarmWords = 4096
+)
+
+// An alarm wakes a queue's subscribers whenever a retry is due. It has one timer, for the earliest
+// time. The later times are bits in a sparse bitmap, so retries that are due in the same tick share
+// a bit. The timer runs only while the queue has subscriptions.
+type alarm struct {
+	wake func()
+
+	mu            sync.Mutex
+	start         time.Time     // next and later are offsets from start
+	next          time.Duration // 0 if no retry is waiting
+	later         []alarmWord   // sorted
+	subscriptions int
+	timer         *time.Timer
+}
+
+// alarmWord holds 64 ticks of the bitmap, starting at tick 64×index.
+type alarmWord struct {
+	index int64
+	ticks uint64
+}
+
+// add schedules a wake-up after wait, which must be positive.
+func (a *alarm) add(wait time.Duration) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if a.subscriptions == 0 {
+		a.expire()
+	}
+	if a.next == 0 {
+		a.start = time.Now()
+	}
+
+	due := time.Since(a.start) + wait
+	if due <= 0 || due == a.next { // due overflows after 292 years
+		return
+	}
+
+	if a.next != 0 && due > a.next {
+		a.mark(due)
+		return
+	}
+
+	// due is the new earliest time. The former one moves to the bitmap.
+	if a.next != 0 {
+		a.mark(a.next)
+	}
+	a.next = due
+	a.reset()
+}
+
+// mark sets the bit of the first tick that is not before due.
+func (a *alarm) mark(due time.Duration) {
+	tick := int64((due-1)/alarmTick) + 1
+	i, found := slices.BinarySearchFunc(a.later, tick/64, func(w alarmWord, index int64) int {
+		return cmp.Compare(w.index, index)
+	})
+	if !found {
+		if i == maxAlarmWords {
+			return
+		}
+
+		kept := a.later[:min(len(a.later), maxAlarmWords-1)] // a full alarm drops its latest word
+		a.later = slices.Insert(kept, i, alarmWord{index: tick / 64})
+	}
+
+	a.later[i].ticks |= 1 << (tick % 64)
+}
+
+// expire removes the times that have passed, and reports whether there were any.
+func (a *alarm) expire() (expired bool) {
+	now := time.Since(a.start)
+	for a.next != 0 && a.next <= now {
+		expired = true
+		if len(a.later) == 0 {
+			a.next = 0
+			a.later = nil
+			continue
+		}
+
+		w := &a.later[0]
+		a.next = time.Duration(w.index*64+int64(bits.TrailingZeros64(w.ticks))) * alarmTick
+
+		w.ticks &= w.ticks - 1 // clears the lowest bit
+		if w.ticks == 0 {
+			a.later = a.later[1:]
+		}
+	}
+
+	return expired
+}
+
+// reset replaces the timer with one for the earliest time, if the queue has subscriptions.
+func (a *alarm) reset() {
+	if a.timer != nil {
+		a.timer.Stop()
+		a.timer = nil
+	}
+	if a.next != 0 && a.subscriptions > 0 {
+		a.timer = time.AfterFunc(a.next-time.Since(a.start), func() { a.update(0) })
+	}
+}
+
+// update changes the number of subscriptions by delta, and wakes them if a retry has become due.
+func (a *alarm) update(delta int) {
+	a.mu.Lock()
+	a.subscriptions += delta
+	due := a.expire() && a.subscriptions > 0
+	a.reset()
+	a.mu.Unlock()
+	if due {
+		a.wake()
+	}
+}

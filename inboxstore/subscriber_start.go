@@ -1,0 +1,130 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// A subscriber claims more messages than it has workers. Cancel and Reschedule can end the lease of
+// a claimed message until it starts, so every start checks the lease and excludes them:
+//   - The subscriber records the start before it delivers the message, or after the message has
+//     waited for the handler's in-flight limit.
+//   - If the handler has the inbox middlewares, they do so instead for an accepted message. A
+//     handler's transaction locks the row with its fence, which needs no further statement. Leased
+//     mode calls [rowClaim.Start].
+
+// startRetry is the delay before a start is recorded again while the database is unavailable.
+const startRetry = time.Second
+
+// firstStarts limits the concurrent starts until a delivery has been acked or nacked. That delivery
+// usually shows that starts are unnecessary, but it would wait for a connection behind those of all
+// other workers.
+const firstStarts = 4
+
+// errWithdrawn ends a delivery whose lease was lost before the start; see errEnding.
+var errWithdrawn = fmt.Errorf("the message was canceled, rescheduled or claimed again: %w", context.Canceled)
+
+// start records the start of a delivery, unless the handler's middlewares do that. Their record
+// does not survive a crash, so it is not enough for a message that may have caused one.
+func (d *deliverer) start(ctx context.Context, held *rowClaim) error {
+	if d.middlewaresRecordStart(held) {
+		return nil
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stopWatchingEnd := context.AfterFunc(d.ending, cancel)
+	defer stopWatchingEnd()
+
+	// Until the first ack or nack, only firstStarts deliveries pass this point at a time.
+	select {
+	case d.starting <- struct{}{}:
+		defer func() { <-d.starting }()
+	case <-d.answered:
+	case <-ctx.Done():
+		return errEnding
+	}
+
+	// A delivery that has ended during the wait may have shown that the statement is unnecessary.
+	if d.middlewaresRecordStart(held) {
+		return nil
+	}
+
+	current, err := held.store.queue.start(ctx, held)
+	if ctx.Err() != nil {
+		return errEnding
+	}
+	if err != nil {
+		return outboxstore.Rejected(err)
+	}
+	if !current {
+		held.settle(true)
+		return errWithdrawn
+	}
+
+	return nil
+}
+
+// middlewaresRecordStart reports whether the subscriber can leave the start of held to the handler's middlewares.
+func (d *deliverer) middlewaresRecordStart(held *rowClaim) bool {
+	return d.middlewaresFence.Load() && !held.mayHaveCrashed
+}
+
+// noteFence records whether an acked delivery has shown that the subscription's handler has the
+// inbox middlewares, on the subscriber's store. Only accepted messages are fenced. A Memory has no
+// statement to save, so its fence does not count as a start.
+func (d *deliverer) noteFence(held *rowClaim, state *delivery.Delivery) {
+	_, inDatabase := held.store.queue.(*sqlQueue)
+	fences, _ := held.renewalState()
+
+	settledByFence := inDatabase && fences > 0 && held.isSettled()
+	if settledByFence && !held.inRetryQueue && state.HasInbox {
+		d.middlewaresFence.Store(true)
+	}
+}
+
+// Start implements [delivery.Starter]. It records the start of a handler in leased mode, which has no
+// transaction for a fence. The handler may run only if the outcome is [inbox.Fresh].
+func (c *rowClaim) Start(ctx context.Context) (inbox.Outcome, error) {
+	current, err := c.store.queue.start(ctx, c)
+	if err != nil {
+		return inbox.InFlight, err
+	}
+	if current {
+		return inbox.Fresh, nil
+	}
+
+	// The lease has ended. The message's state shows why. After a failed lookup, found is empty.
+	found, findErr := c.find(ctx)
+	hasState := func(state inbox.State) bool {
+		return slices.ContainsFunc(found, func(f inbox.Finding) bool { return f.State == state })
+	}
+
+	// A middleware's early ack deletes a retry's row, and completes an accepted message. The handler must still run.
+	if (c.inRetryQueue || hasState(inbox.StateHandled)) && c.isAcked() {
+		return inbox.Fresh, nil
+	}
+
+	if hasState(inbox.StateHandled) || hasState(inbox.StateCanceled) {
+		c.settle(true)
+		return inbox.Duplicate, nil
+	}
+
+	if errors.Is(findErr, errors.ErrUnsupported) { // the dialect has no find.sql
+		return inbox.InFlight, nil
+	}
+	return inbox.InFlight, findErr
+}
+
+// find returns the findings of the claimed message, without those of other payloads with its ID.
+func (c *rowClaim) find(ctx context.Context) ([]inbox.Finding, error) {
+	found, err := c.store.public.Find(ctx, inbox.Lookup{Consumer: c.key.Consumer, MessageID: c.key.MessageID})
+	return slices.DeleteFunc(found, func(f inbox.Finding) bool { return f.MessageID != c.key.MessageID }), err
+}
