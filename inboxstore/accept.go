@@ -181,6 +181,8 @@ func checkStore(store Acceptor, whose string) error {
 	return store.Validate()
 }
 
+// accept validates all envelopes, and then appends them to the queue of each consumer. It returns the results
+// in the order of the envelopes.
 func accept(ctx context.Context, to queueComponent, envelopes []Envelope) ([]Result, error) {
 	if err := checkConsumers(envelopes); err != nil {
 		return nil, err
@@ -228,6 +230,8 @@ func accept(ctx context.Context, to queueComponent, envelopes []Envelope) ([]Res
 	return results, nil
 }
 
+// acceptResult converts a result of the consumer's queue. For a duplicate, it removes the library's delivery
+// header from the stored message.
 func acceptResult(consumer string, r outboxstore.Result) Result {
 	outcome := Accepted
 	if r.Outcome != outboxstore.Enqueued {

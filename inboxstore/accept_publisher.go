@@ -56,6 +56,7 @@ func NewPublisher(store Acceptor, cfg PublisherConfig) (message.Publisher, error
 	return publisher{store: store, cfg: cfg}, nil
 }
 
+// publisher is the result of [NewPublisher].
 type publisher struct {
 	store Acceptor
 	cfg   PublisherConfig

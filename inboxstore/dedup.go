@@ -25,7 +25,7 @@ type sqlDedup struct {
 	lockWaitArg any                    // lockWait as the argument of a statement
 	searchPath  atomic.Pointer[string] // the last search path that begin read, or nil
 	formerNames sync.Map               // consumer to former name, while rows with that name remain
-	renames     sync.Map               // the same for dead hooks, but entries are never removed
+	renames     sync.Map               // consumer to former name, for dead hooks and intakes; never shrinks
 }
 
 // dedupStatements holds the statements that differ between dialects; see dialect/statements.go.
@@ -56,6 +56,7 @@ type dedupStatements struct {
 // without an idempotency key.
 type statementVariants struct{ general, keyless string }
 
+// of returns the name of the cheapest statement for key.
 func (v statementVariants) of(key inbox.Key) string {
 	if key.IdempotencyKey == "" {
 		return v.keyless
@@ -65,8 +66,11 @@ func (v statementVariants) of(key inbox.Key) string {
 
 func newSQLDedup(db *sqlrun.Runner, lockWait time.Duration, paused *pauses.Table) *sqlDedup {
 	sql := dedupStatements{
-		begin:            statementVariants{general: "begin", keyless: db.Choose("begin_keyless", "begin")},
-		find:             statementVariants{general: "find_first", keyless: db.Choose("find_first_keyless", "find_first")},
+		begin: statementVariants{general: "begin", keyless: db.Choose("begin_keyless", "begin")},
+		find: statementVariants{
+			general: "find_first",
+			keyless: db.Choose("find_first_keyless", "find_first"),
+		},
 		findColumns:      2,
 		findBatch:        "find_batch_first",
 		findBatchColumns: 3,
@@ -124,6 +128,8 @@ func (s *Store) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, err
 	return s.dedup.tryBegin(ctx, key)
 }
 
+// tryBegin implements [Store.TryBegin]. A message that Accept stored already has an inbox row, so it is
+// fenced. For any other message, tryBegin inserts that row.
 func (s *sqlDedup) tryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
 	if claimOf(s.db.Work(), key) != nil {
 		outcomes, err := s.fence(ctx, []inbox.Key{key})
@@ -219,6 +225,8 @@ func (s *sqlDedup) begin(ctx context.Context, key inbox.Key) (state, first strin
 		found, path sqlrows.Text
 	}{args: [5]any(s.beginArgs(key))}
 
+	// The destinations have defaults, which stay if the statement returns no row. It also returns the
+	// connection's search path, where the dialect has one; see keepTables.
 	lastPath := deref(s.searchPath.Load())
 	call.found.String = stateFresh
 	call.path.String = lastPath
@@ -260,6 +268,8 @@ func (s *sqlDedup) beginArgs(key inbox.Key) []any {
 	return []any{s.lockWaitArg, key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
 }
 
+// find returns the state and message ID of the inbox row that has the key's ID or idempotency key. The state
+// is "" if there is no such row.
 func (s *sqlDedup) find(ctx context.Context, key inbox.Key) (state, first string, err error) {
 	_, err = s.db.Row(ctx, s.sql.find.of(key), findArgs(key), []any{&state, &first}[:s.sql.findColumns]...)
 	return state, first, err
@@ -287,6 +297,8 @@ func (s *Store) Abandon(ctx context.Context, key inbox.Key) (bool, error) {
 	return s.dedup.abandon(ctx, key)
 }
 
+// abandon reports whether the message is still unprocessed. It reads in a separate transaction, and changes
+// nothing.
 func (s *sqlDedup) abandon(ctx context.Context, key inbox.Key) (bool, error) {
 	var state string
 	var found bool
@@ -323,6 +335,7 @@ func (s *Store) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	return s.dedup.seen(ctx, key)
 }
 
+// seen implements [Store.Seen].
 func (s *sqlDedup) seen(ctx context.Context, key inbox.Key) (bool, error) {
 	state, id, err := s.peekState(ctx, key)
 	if s.db.Work().Class(err) == dialect.Retryable { // the statement was prepared before a migration or a failover
@@ -344,6 +357,7 @@ func (s *sqlDedup) seen(ctx context.Context, key inbox.Key) (bool, error) {
 	return true, nil
 }
 
+// peekState is like find, but uses no transaction.
 func (s *sqlDedup) peekState(ctx context.Context, key inbox.Key) (state, id string, err error) {
 	_, err = s.db.LookRow(ctx, s.sql.find.of(key), findArgs(key), []any{&state, &id}[:s.sql.findColumns]...)
 	return state, id, err

@@ -45,6 +45,8 @@ func (s *sqlDedup) tryBeginBatch(ctx context.Context, keys []inbox.Key, wait tim
 	})
 }
 
+// beginBatch inserts the inbox rows of keys with one statement, and reads the conflicting rows with another.
+// Like TryBegin, it then deletes the new row of each stale retry.
 func (s *sqlDedup) beginBatch(
 	ctx context.Context,
 	keys []inbox.Key,
@@ -104,6 +106,8 @@ type wireKey struct {
 	slot   int
 }
 
+// newKeyBatch validates the keys, sets aside those that repeat an earlier key, and sorts the others into the
+// order of insertion.
 func newKeyBatch(keys []inbox.Key) (*keyBatch, error) {
 	if len(keys) > MaxBatch {
 		return nil, fmt.Errorf("inboxstore: the batch has %d messages; at most %d are allowed", len(keys), MaxBatch)

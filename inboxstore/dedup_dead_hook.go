@@ -9,6 +9,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
+// A dead hook must commit at most once for a message. It is therefore deduplicated like a consumer, by inbox
+// rows under the name [rowformat.DeadHookConsumer]. This file reads and writes those rows for Bury.
+
 // requireFree is like requireUnhandled for a key. It also returns [delivery.ErrDuplicate] if the consumer
 // had the key under its former name. Bury passes it to [deadHook.checkProvisional].
 func (s *sqlDedup) requireFree(ctx context.Context, key inbox.Key) error {

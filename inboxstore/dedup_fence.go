@@ -12,6 +12,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// A message that Accept stored already has an inbox row, so an insert cannot deduplicate its delivery. The
+// handler's transaction instead begins with a fence: an update that marks the message as processed only if the
+// delivery still has its lease.
+
 // fenceOrBegin returns the TryBegin outcome for each key of a batch. It splits the keys in two:
 //   - Messages that Accept stored and that a store with the given origin is delivering already have
 //     an inbox row. The fence argument marks them as processed.

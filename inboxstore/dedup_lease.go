@@ -11,6 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
+// In leased mode, a handler runs outside a transaction, so no lock can protect its inbox row. The row is
+// committed with a lease token and an expiry instead, and changes only for the holder of that token.
+
 // TakeLease is like [Store.TryBegin] for a message that will be handled outside a transaction. If
 // the outcome is [inbox.Fresh], the caller holds the returned lease after the unit of work of ctx
 // commits. The lease lasts for d, measured by the database's clock.

@@ -25,6 +25,8 @@ func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept
 	return s.dedup.nameConsumer(ctx, consumer, former)
 }
 
+// nameConsumer implements [Store.NameConsumer]. It also remembers the former name in this process, for Accept
+// and for dead hooks.
 func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (kept bool, err error) {
 	if !s.sql.hasRenames {
 		return false, nil
@@ -57,7 +59,8 @@ func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (k
 	return kept, nil
 }
 
-// markRename inserts the rename marker and copies the former name's split mark and pause, unless the marker exists.
+// markRename records the time of a rename, in an inbox row with the reserved ID [rowformat.RenameMarker]. It
+// also copies the former name's split mark and pause. It does nothing if the marker exists.
 func (s *sqlDedup) markRename(ctx context.Context, consumer, former string) error {
 	markerState, err := s.inboxState(ctx, consumer, rowformat.RenameMarker)
 	if err != nil {
@@ -128,6 +131,7 @@ func (s *sqlDedup) seenFormerly(ctx context.Context, key inbox.Key, former strin
 	return seen, nil
 }
 
+// formerArgs returns the arguments of the statement find_former.
 func formerArgs(key inbox.Key, former string) []any {
 	return []any{key.Consumer, rowformat.RenameMarker, former, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
 }

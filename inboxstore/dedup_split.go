@@ -9,16 +9,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// sqlParts implements [ident.PartStore] for a Store.
+// sqlParts implements [ident.PartStore] for a Store. It supports consumers whose middlewares split a message
+// into parts.
 type sqlParts struct {
 	dedup       *sqlDedup
 	transitions transitions
 }
 
+// MarkSplitting records, in a separate transaction, that the consumer splits messages.
 func (p sqlParts) MarkSplitting(ctx context.Context, consumer string) error {
 	return p.dedup.db.Own(ctx, func(ctx context.Context) error { return p.dedup.markSplit(ctx, consumer) })
 }
 
+// markSplit inserts the consumer's split mark, an inbox row with the reserved ID [rowformat.SplitMarker].
 func (s *sqlDedup) markSplit(ctx context.Context, consumer string) error {
 	return s.db.Run(ctx, s.sql.nameConsumer, rowformat.DeadHookConsumer(consumer), rowformat.SplitMarker)
 }
@@ -36,6 +39,7 @@ func (s *sqlDedup) copySplitMark(ctx context.Context, former, consumer string) e
 	return s.markSplit(ctx, consumer)
 }
 
+// IsSplitting reports whether the consumer has a split mark.
 func (p sqlParts) IsSplitting(ctx context.Context, consumer string) (bool, error) {
 	var state string
 	args := []any{rowformat.DeadHookConsumer(consumer), rowformat.SplitMarker}
@@ -45,6 +49,8 @@ func (p sqlParts) IsSplitting(ctx context.Context, consumer string) (bool, error
 	return state != "", nil
 }
 
+// KeepRemainder stores a message in the retry queue, due after wait, in the transaction of ctx. It counts no
+// failure.
 func (p sqlParts) KeepRemainder(
 	ctx context.Context,
 	postponed inbox.Postponed,

@@ -62,3 +62,16 @@
 //   - Preserve the order within an ordering key: [Store.Behind], [Store.Retire].
 //   - Rename a consumer: [Store.NameConsumer], [Store.SeenFormerly].
 package inboxstore
+
+// Where to start reading, for contributors:
+//
+//   - store.go builds the components of a Store. A file's name begins with its component.
+//   - dedup.go inserts the inbox row of a delivery, and dedup_fence.go completes an accepted message.
+//   - retries.go has the table of a message's states, and stores failures.
+//   - subscriber.go and subscriber_delivery.go deliver stored messages.
+//   - accept.go and queue.go store messages for later delivery.
+//   - ordering.go, retention.go and operator.go begin the remaining components.
+//   - memory*.go implement the same components for Memory. Change a rule in both stores.
+//
+// The components share three views of a message: a record (record.go) is one row of inbox_stored, facts
+// (facts.go) are its rows in all tables, and a rowClaim (subscriber_lease.go) is a delivery's lease on its row.

@@ -57,6 +57,7 @@ type fact struct {
 // facts holds all rows about one message. The rows of a consumer can be in any order.
 type facts []fact
 
+// read returns the rows of all consumers for a message ID, without their marks.
 func (s *sqlFacts) read(ctx context.Context, messageID string) (rows facts, err error) {
 	err = s.db.Each(ctx, "find_message", []any{messageID}, func(scan sqlrun.Scan) error {
 		f := fact{Finding: inbox.Finding{MessageID: messageID}}
@@ -87,8 +88,9 @@ func (rows facts) parse() {
 	}
 }
 
-// withMarks returns the findings with the marks of their messages applied. The inbox row of a canceled
-// message says that it is processed, so the finding comes from the stored row instead.
+// withMarks corrects the findings of canceled and erased messages, which only their marks distinguish from
+// processed messages. The inbox row of a canceled message says that it is processed, so its finding comes from
+// the stored row instead.
 func (rows facts) withMarks(found []inbox.Finding) []inbox.Finding {
 	for i, finding := range found {
 		j := slices.IndexFunc(rows, func(f fact) bool {
@@ -227,6 +229,8 @@ func (s *sqlFacts) readCopies(ctx context.Context, tx optional.Tx, consumer, id 
 	return rows.copiesOf(consumer, id, renames), err
 }
 
+// readRenames returns when each consumer was renamed. That is the time of its inbox row with the reserved ID
+// [rowformat.RenameMarker].
 func (s *sqlFacts) readRenames(ctx context.Context) (renameTimes, error) {
 	markers, err := s.read(ctx, rowformat.RenameMarker)
 	renames := renameTimes{}

@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// The functions below find the rows of inbox_stored whose ID is not that of their message, such as
+// This file finds the rows of inbox_stored whose ID is not that of their message, such as
 // rows with an ID of the form "ID#DIGEST"; see package identity.
 
 const (

@@ -76,7 +76,9 @@ func (s sqlIntakes) reserve(ctx context.Context, in *rowformat.Intake) (bool, er
 	return firstID == in.MessageID, nil
 }
 
-// Return implements [delivery.IntakeClaim].
+// Return implements [delivery.IntakeClaim]. publish sends a message from an intake back to a broker. Return
+// first deletes the message's inbox row in the intake, which would otherwise skip the returning message as a
+// duplicate.
 func (c *rowClaim) Return(ctx context.Context, publish func() error) error {
 	in := c.stored.Intake
 	retries, ok := c.store.retries.(*sqlRetries)

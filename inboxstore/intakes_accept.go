@@ -20,6 +20,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// An intake is a consumer that only stores its messages for a throttled consumer, the target. Both have an
+// inbox row for the message. This file decides what Accept does if the target already has the message's ID or key.
+
 // intakeQueue is the queue for one call of Accept by throttle.Intake. It stores the message with a delivery header,
 // and returns [outboxstore.ErrConflict] if the message collides with that of another intake. After an error, the
 // caller must roll back.
@@ -55,6 +58,7 @@ func maskBinary(value string) string {
 	}, value)
 }
 
+// withMetadata returns e with a new message that has the given metadata. The caller's message is not changed.
 func withMetadata(e outboxstore.Envelope, metadata message.Metadata) outboxstore.Envelope {
 	msg := message.NewMessage(e.Message.UUID, e.Message.Payload)
 	msg.SetContext(e.Message.Context())
@@ -63,6 +67,8 @@ func withMetadata(e outboxstore.Envelope, metadata message.Metadata) outboxstore
 	return e
 }
 
+// appendStored stores the intake's message in the target's queue, with a delivery header that names the
+// intake. It skips a duplicate or an unchanged redelivery, and fails if another intake's message has the ID.
 func (q intakeQueue) appendStored(
 	ctx context.Context,
 	consumer string,
@@ -116,6 +122,8 @@ func (q intakeQueue) appendStored(
 	return results, wrap("accept", err)
 }
 
+// origin returns the delivery header of the message. The header records whether the dead hook has already
+// committed under the intake's name, so that it does not run again for the target.
 func (q intakeQueue) origin(ctx context.Context) (rowformat.Origin, error) {
 	in := q.opts.Intake
 	if q.opts.MayBeHooked && in.HasRow() {
@@ -179,8 +187,9 @@ func (q intakeQueue) findUnprocessed(ctx context.Context, id string) (*record, e
 	return &r, nil
 }
 
-// isRedelivery implements [delivery.IntakeOptions.KeepIdentical]. A requeue from a dead-letter topic has the same
-// payload too, so only its position or metadata tells it from a redelivery.
+// isRedelivery reports whether msg is an unchanged redelivery of the stored message known, which it must then
+// not replace; see [delivery.IntakeOptions.KeepIdentical]. A requeue from a dead-letter topic has the same
+// payload too, so only its position or metadata distinguishes it from a redelivery.
 func (q intakeQueue) isRedelivery(msg *message.Message, known *record) bool {
 	in := &q.opts.Intake
 	from := known.origin.Intake
@@ -204,8 +213,9 @@ func (q intakeQueue) isRedelivery(msg *message.Message, known *record) bool {
 	return hasMetadata(known.message, transport.StableMetadata(msg.Metadata))
 }
 
-// finishDuplicate completes r, the result for the duplicate e. r.Conflict stays set only if the original has passed no intake,
-// or if this intake has given two messages the same ID.
+// finishDuplicate handles the envelope e, which the target has skipped as a duplicate with the result r. It
+// rejects a collision, and deletes the intake's inbox row unless the original is processed. r.Conflict stays
+// set only if the original has passed no intake, or if this intake has given two messages the same ID.
 func (q intakeQueue) finishDuplicate(ctx context.Context, e outboxstore.Envelope, r *outboxstore.Result) error {
 	msg := e.Message
 	original := r.Envelope.Message.Copy()
@@ -292,6 +302,7 @@ func (q intakeQueue) checkCollision(msg, original *message.Message, from *rowfor
 	}
 }
 
+// isSameIntake reports whether other names this intake, by its current or its former name.
 func (q intakeQueue) isSameIntake(other *rowformat.Intake) bool {
 	former, _ := q.dedup.renames.Load(q.opts.Intake.Consumer)
 	return other.Consumer == q.opts.Intake.Consumer || former == other.Consumer
@@ -302,7 +313,8 @@ func (q intakeQueue) isSameMessage(other *rowformat.Intake) bool {
 	return other.HasRow() && q.isSameIntake(other) && other.MessageID == q.opts.Intake.MessageID
 }
 
-// hasSameContent ignores the metadata that a redelivery, a dead-letter topic or the append has added.
+// hasSameContent reports whether two messages have the same payload and metadata. It ignores the metadata that
+// a redelivery, a dead-letter topic or the append has added.
 func hasSameContent(msg, stored *message.Message) bool {
 	given := transport.StableMetadata(msg.Metadata)
 	kept := transport.StableMetadata(stored.Metadata)
@@ -326,6 +338,7 @@ func hasSameContent(msg, stored *message.Message) bool {
 	return samePayload && maps.Equal(given, kept)
 }
 
+// hasMetadata reports whether msg has all of the entries.
 func hasMetadata(msg *message.Message, entries message.Metadata) bool {
 	for key, value := range entries {
 		if msg.Metadata[key] != value {
@@ -335,4 +348,5 @@ func hasMetadata(msg *message.Message, entries message.Metadata) bool {
 	return true
 }
 
+// isDeadLetter reports whether msg has passed through a dead-letter topic.
 func isDeadLetter(msg *message.Message) bool { return msg.Metadata[middleware.PoisonedTopicKey] != "" }

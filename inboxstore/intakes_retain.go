@@ -8,7 +8,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// CountWrites implements [delivery.IntakeStore].
+// CountWrites implements [delivery.IntakeStore]. It returns the database's count of writes, by which an intake
+// detects that its function has had other effects. The count is unknown if the dialect lacks the statement.
 func (s sqlIntakes) CountWrites(ctx context.Context) (delivery.WriteCount, error) {
 	var count delivery.WriteCount
 	err := s.db.Each(ctx, s.countWrites, nil, func(scan sqlrun.Scan) error {
@@ -29,7 +30,8 @@ func (s sqlIntakes) CountWrites(ctx context.Context) (delivery.WriteCount, error
 	return count, nil
 }
 
-// Retain implements [delivery.IntakeStore].
+// Retain implements [delivery.IntakeStore]. It makes the intake's inbox row outlast the death of the target's
+// message, so that a redelivery does not repeat the intake's other effects.
 func (s sqlIntakes) Retain(ctx context.Context, target, id string, in rowformat.Intake) error {
 	// If the target has skipped the message as a duplicate, Accept has deleted the intake's inbox row.
 	if _, err := s.reserve(ctx, &in); err != nil {

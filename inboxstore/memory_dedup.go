@@ -27,6 +27,7 @@ type memoryDedup struct {
 // origin identifies the inbox rows, which no other store shares.
 func (d *memoryDedup) origin() any { return d }
 
+// memoryRow is an inbox row.
 type memoryRow struct {
 	key      inbox.Key
 	ids      []identity // the row's keys in memoryDedup.rows
@@ -82,6 +83,7 @@ func (m *Memory) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, er
 	return m.queue.tryBegin(ctx, key)
 }
 
+// begin inserts the inbox row for key in the transaction conn, and returns the outcome for TryBegin.
 func (d *memoryDedup) begin(ctx context.Context, conn uow.Conn, key inbox.Key) (inbox.Outcome, error) {
 	row, outcome, err := d.insertOrWait(ctx, conn, key)
 	if errors.Is(err, errLockWait) {
@@ -203,6 +205,7 @@ func (d *memoryDedup) deduplicate(
 	return row, inbox.Fresh, nil, nil
 }
 
+// end unlocks a new row when its transaction ends, and deletes it after a rollback.
 func (d *memoryDedup) end(row *memoryRow, committed bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -214,6 +217,8 @@ func (d *memoryDedup) end(row *memoryRow, committed bool) {
 	d.applyChanges()
 }
 
+// discardStale reports whether row belongs to a retry whose delivery has lost its lease. If so, it deletes the
+// row, which the caller has just inserted; see [sqlDedup.discardStale].
 func (d *memoryDedup) discardStale(ctx context.Context, row *memoryRow, opts delivery.BeginOptions) (stale bool) {
 	held := retryClaim(ctx, d.origin(), row.key, opts)
 	id := row.ids[0]
@@ -310,6 +315,7 @@ func (m *Memory) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	return m.dedup.seen(ctx, key), nil
 }
 
+// seen reports whether a committed row shows the message as processed or accepted.
 func (d *memoryDedup) seen(ctx context.Context, key inbox.Key) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -45,6 +45,8 @@ func (m *Memory) Cancel(ctx context.Context, consumer, messageID string) (inbox.
 	return m.operator.change(ctx, r)
 }
 
+// change implements Cancel and Reschedule. It locks the message and checks its state. The change itself
+// follows the commit, in [memoryOperator.applyChanges].
 func (o *memoryOperator) change(ctx context.Context, r changeRequest) (result inbox.ChangeResult, err error) {
 	if err := r.validate(); err != nil {
 		return result, err
@@ -269,6 +271,8 @@ func (o *memoryOperator) retryRow(change *memoryChange) (*fact, error) {
 	return nil, tooLateError(inbox.StateHandled)
 }
 
+// endChange is called when the transaction of a change ends. It drops a change that was rolled back, and
+// applies those that have committed.
 func (o *memoryOperator) endChange(change *memoryChange, committed bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -152,6 +152,7 @@ func (m *Memory) EditDead(ctx context.Context, seq int64, change inbox.Edit) (Ch
 	return m.operator.editDead(ctx, seq, change)
 }
 
+// editDead replays an edited copy of a dead message. It saves the original only if the replay succeeds.
 func (o *memoryOperator) editDead(ctx context.Context, seq int64, change inbox.Edit) (Changed, error) {
 	var before DeadRow
 	changed, err := o.operateDead([]int64{seq}, func(d memoryDead) (bool, error) {

@@ -23,6 +23,8 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult,
 	return m.operator.erase(ctx, e)
 }
 
+// erase erases the selected messages. Those of the calling handler are erased when they are finished, and the
+// others as soon as no transaction locks them.
 func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
 	const poll = 10 * time.Millisecond
 	var progress eraseProgress
@@ -369,11 +371,13 @@ func (o *memoryOperator) recordErased(c *messageRows, tenant string) *memoryRow 
 	return o.dedup.rowOf(inbox.Key{Consumer: c.consumer, MessageID: c.id})
 }
 
+// erase removes the content, and marks the message as erased.
 func (a *memoryAccepted) erase() {
 	a.envelope = erasedEnvelope(a.envelope)
 	a.erased = true
 }
 
+// erasedEnvelope returns e without the fields that an erasure removes.
 func erasedEnvelope(e outboxstore.Envelope) outboxstore.Envelope {
 	e.Message = message.NewMessage(e.Message.UUID, []byte{})
 	e.ContentType = ""

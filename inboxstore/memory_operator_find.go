@@ -27,6 +27,7 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 	return m.operator.find(ctx, l)
 }
 
+// find implements [Memory.Find].
 func (o *memoryOperator) find(ctx context.Context, l inbox.Lookup) (found []inbox.Finding, err error) {
 	var named []messageRef
 	if l.MessageID == "" {
@@ -244,6 +245,7 @@ func queueFact(queue string, finding inbox.Finding) fact {
 	return f
 }
 
+// fact returns the record as a row of inbox_stored with the given queue and state.
 func (r *record) fact(queue, state string) fact {
 	return fact{
 		table:  tableStored,

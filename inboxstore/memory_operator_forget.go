@@ -19,6 +19,8 @@ func (m *Memory) ForgetProcessed(
 	return m.operator.forgetProcessed(ctx, consumer, progress)
 }
 
+// forgetProcessed waits until no transaction locks a message of the consumer, and then deletes its processed
+// messages. The check and the deletion hold the lock together.
 func (o *memoryOperator) forgetProcessed(
 	ctx context.Context,
 	consumer string,

@@ -34,6 +34,8 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy b
 	return m.ordering.behind(p, optionsOf(ctx))
 }
 
+// behind stores p in the retry queue if an earlier message with its ordering key is unprocessed. It follows
+// the steps of [sqlOrdering.block], and has the results of [Store.Behind].
 func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasCopy bool, err error) {
 	how := opts.Queueing
 	id := messageIdentityOf(p.Key)
@@ -134,7 +136,8 @@ func (o *memoryOrdering) head(p inbox.Postponed) string {
 	return ""
 }
 
-// isBlocked is like the statement inbox_blocked.
+// isBlocked reports whether a stored message waits for an earlier message with its ordering key, in either
+// queue. It mirrors the statement inbox_blocked.
 func (o *memoryOrdering) isBlocked(f inbox.Finding) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -192,6 +195,8 @@ func (o *memoryOrdering) retire(key inbox.Key) {
 	o.queue.listeners.wake(key.Consumer)
 }
 
+// Lane implements [delivery.Lanes]. It returns the ordering key that p gets, and the first unprocessed message
+// of that key.
 func (o *memoryOrdering) Lane(_ context.Context, p inbox.Postponed, details delivery.Details) (delivery.Lane, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

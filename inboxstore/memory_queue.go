@@ -126,6 +126,7 @@ func (m *Memory) Stored(ctx context.Context, consumer string) (Stored, error) {
 	return counts, err
 }
 
+// stats is like [sqlQueue.stats]: consumer is a consumer's name, or the name of its retry queue.
 func (q *memoryQueue) stats(ctx context.Context, consumer string) (outboxstore.Stats, error) {
 	if rowformat.IsRetryQueue(consumer) {
 		q.mu.Lock()

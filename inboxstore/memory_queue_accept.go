@@ -41,6 +41,7 @@ func (m *Memory) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results 
 	return results, nil
 }
 
+// checkStored validates envelopes with the default limits, which the queue without a name has.
 func (q *memoryQueue) checkStored(envelopes []outboxstore.Envelope) error {
 	return q.of("").CheckEnvelopes(envelopes...)
 }
@@ -57,6 +58,7 @@ func (q *memoryQueue) appendStored(
 		return nil, err
 	}
 
+	// Set aside the envelopes that repeat an earlier envelope of this call.
 	keys := make([]inbox.Key, len(envelopes))
 	slots := make([]int, len(envelopes)) // for each envelope, the index of its first occurrence
 	var order []int
@@ -84,6 +86,7 @@ func (q *memoryQueue) appendStored(
 		}
 	}
 
+	// Insert or find the inbox row of each remaining envelope.
 	slices.SortFunc(order, func(i, j int) int { return compareKeys(keys[i], keys[j]) })
 	rows := make([]*memoryRow, len(envelopes))
 	var fresh []int
@@ -112,6 +115,7 @@ func (q *memoryQueue) appendStored(
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
+	// An envelope that has no result yet is a duplicate.
 	for i, e := range envelopes {
 		if results[i].Outcome == 0 {
 			results[i] = duplicateResult(rows[slots[i]], e)
@@ -192,6 +196,7 @@ func copyOf(e outboxstore.Envelope) outboxstore.Envelope {
 	return e
 }
 
+// copyMessage returns a copy that shares neither metadata nor payload with msg.
 func copyMessage(msg *message.Message) *message.Message {
 	msg = msg.Copy()
 	msg.Payload = slices.Clone(msg.Payload)

@@ -52,6 +52,8 @@ func (s memoryQueueSource) awaitInboxRow(ctx context.Context, id string) {
 	}
 }
 
+// claim leases rows of the consumer's queue. It leases none while an open transaction cancels or reschedules
+// one of the consumer's messages.
 func (s memoryQueueSource) claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	s.queue.mu.Lock()
 	defer s.queue.mu.Unlock()
@@ -174,7 +176,8 @@ func (q *memoryQueue) hasStarted(id identity, queue string) bool {
 	return row == nil || row.accepted == nil || row.accepted.started == row.accepted.lease.Receipt
 }
 
-// fence is like sqlDedup.fence, for one message.
+// fence marks an accepted message as processed when the transaction of ctx commits, if c is still its lease.
+// It has the outcomes of [sqlDedup.fence].
 func (q *memoryQueue) fence(ctx context.Context, key inbox.Key, c *rowClaim) (inbox.Outcome, error) {
 	c.beginTransaction()
 	fenced, err := q.lockAccepted(ctx, c)
@@ -272,6 +275,8 @@ func (q *memoryQueue) removeAccepted(ctx context.Context, held *rowClaim, then f
 	return nil
 }
 
+// completeUnhandled removes an accepted message that a middleware has acked without running the handler. It
+// leaves no inbox row; see [sqlQueue.completeUnhandled].
 func (q *memoryQueue) completeUnhandled(ctx context.Context, held *rowClaim) error {
 	return q.removeAccepted(ctx, held, func(outboxstore.Envelope) {
 		id := messageIdentityOf(held.key)

@@ -25,6 +25,8 @@ func (m *Memory) Purge(_ context.Context, keep Retention, limit int) (int64, err
 	return m.retention.purge(keep, limit), nil
 }
 
+// purge deletes expired rows and returns their number. The limit applies separately to inbox rows, to the
+// content of accepted messages, and to dead messages together with failure counts.
 func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()

@@ -47,6 +47,8 @@ func (m *Memory) Postpone(
 	return m.retries.postpone(ctx, held, p, backoff)
 }
 
+// postpone counts a failure and schedules its retry, like [sqlRetries.postpone]. held is nil if the message
+// came directly from a broker.
 func (rs *memoryRetries) postpone(
 	ctx context.Context,
 	held *rowClaim,
@@ -57,7 +59,7 @@ func (rs *memoryRetries) postpone(
 	defer rs.counting.Unlock()
 
 	opts := optionsOf(ctx)
-	if err := rs.requireOwnRow(held, newRecord(p, opts)); err != nil { // Fail is not rolled back
+	if err := rs.requireOwnRow(held, newRecord(p, opts)); err != nil { // first, because Memory cannot roll back the count
 		return 0, 0, err
 	}
 
@@ -82,6 +84,8 @@ func (rs *memoryRetries) postpone(
 	return attempts, wait, nil
 }
 
+// schedule makes a failed message due after wait. A broker's message that has been processed or accepted
+// meanwhile needs no retry.
 func (rs *memoryRetries) schedule(ctx context.Context, held *rowClaim, failed *record, wait time.Duration) error {
 	if held != nil && !held.inRetryQueue {
 		rejection := outboxstore.Rejection{
@@ -182,6 +186,7 @@ func (rs *memoryRetries) requireOwnRow(held *rowClaim, failed *record) error {
 	return err
 }
 
+// readCopy returns the retrying or dead message with the key's ID, or the zero value.
 func (rs *memoryRetries) readCopy(_ context.Context, key inbox.Key) (c ident.Copy, _ error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -211,6 +216,8 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
 	return m.retries.bury(ctx, held, d, failed, opts)
 }
 
+// bury runs the dead hook in a transaction, and marks the message as dead after its commit. A reservation
+// keeps other deliveries away from the message in between.
 func (rs *memoryRetries) bury(ctx context.Context, held *rowClaim, d inbox.Dead, failed *record, opts callOptions) error {
 	hook := newDeadHook(opts.DeadHook(ctx), d, failed, opts)
 	reserve := rs.reserveUnhandled

@@ -46,6 +46,8 @@ func (s memoryRetrySource) Claim(
 	heads := s.retries.queue.acceptedHeads(s.consumer)
 	size := int64(0)
 
+	// Find the retries that are due, not leased, and first in their ordering key. heads holds the first
+	// accepted message of each key, and 0 once the loop has passed a retry with that key.
 	var free []*memoryRetry
 	for _, r := range s.retries.records.retriesOf(s.consumer) {
 		head, blocked := heads[r.orderingKey]
@@ -110,6 +112,7 @@ func (s memoryRetrySource) change(lease outboxstore.Lease, fn func(*memoryRetry)
 	return 0
 }
 
+// Complete deletes acked messages from the retry queue.
 func (s memoryRetrySource) Complete(_ context.Context, leases []outboxstore.Lease, _ bool) (n int, _ error) {
 	for _, lease := range leases {
 		n += s.change(lease, func(r *memoryRetry) { delete(s.retries.records.retrying, messageIdentityOf(r.key)) })
@@ -137,6 +140,7 @@ func (s memoryRetrySource) Release(_ context.Context, releases []outboxstore.Rel
 	return n, nil
 }
 
+// Reject ends the leases of nacked retries. It counts no failure, because Postpone does that.
 func (s memoryRetrySource) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
 	return s.Release(ctx, asReleases(rejections))
 }

@@ -21,6 +21,7 @@ func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err e
 	return m.retries.fail(ctx, f, optionsOf(ctx))
 }
 
+// fail counts a failed delivery, like [sqlFailures.increment]. The caller holds rs.counting.
 func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOptions) (attempts int, err error) {
 	key := inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}
 	if err := key.Validate(); err != nil {
@@ -69,7 +70,9 @@ func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOpt
 	return attempts, nil
 }
 
-// requireCountable combines [sqlRetries.requireCountable] and [sqlRetries.refreshCopy].
+// requireCountable returns an error if the failed delivery is an unchanged copy of a stored message, and must
+// not be counted. The stored retry then gets the copy's metadata and key. It combines
+// [sqlRetries.requireCountable] and [sqlRetries.refreshCopy].
 func (rs *memoryRetries) requireCountable(opts callOptions) error {
 	if opts.Copy == nil {
 		return nil
@@ -103,6 +106,7 @@ func (m *Memory) Uncount(ctx context.Context, consumer, messageID string) error 
 	return nil
 }
 
+// uncount decrements a failure count, and deletes it at zero. With keepRecord, a count of 1 stays.
 func (rs *memoryRetries) uncount(id identity, keepRecord bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -165,6 +169,8 @@ func (rs *memoryRetries) failureCount(_ context.Context, key inbox.Key) (int, er
 	return 0, nil
 }
 
+// extendGrace moves the first failure of the consumer's messages forward by the length of a pause that began
+// at since, at most to now. The pause then does not use up their grace periods.
 func (rs *memoryRetries) extendGrace(consumer string, since time.Time) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()

@@ -122,7 +122,8 @@ func (t *memoryRecords) copiesOfID(consumer, messageID string) (found []identity
 	return found
 }
 
-// leaveBacklog is like [sqlFailures.leaveBacklog]. The caller holds the lock.
+// leaveBacklog removes the generated ordering key from a message of a paused backlog, so that the others can
+// overtake it; see [sqlFailures.leaveBacklog]. The caller holds the lock.
 func (t *memoryRecords) leaveBacklog(id identity) {
 	if r := t.retrying[id]; r != nil && strings.HasPrefix(r.orderingKey, rowformat.BacklogKeyPrefix) {
 		r.orderingKey = ""

@@ -151,6 +151,8 @@ type tooLateError inbox.State
 
 func (e tooLateError) Error() string { return "the message is " + string(e) }
 
+// change implements Cancel and Reschedule for one message ID. It reads the message's rows without locks, and
+// locks and changes them only if their state allows that. If they change in between, it starts again.
 func (s *sqlOperator) change(ctx context.Context, r changeRequest) (result inbox.ChangeResult, err error) {
 	var timeout error
 	try := func() error {
@@ -207,6 +209,7 @@ func (s *sqlOperator) change(ctx context.Context, r changeRequest) (result inbox
 	return result, nil
 }
 
+// applyChange locks the rows in c, and cancels or reschedules their message.
 func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeRequest, c *messageRows) error {
 	s.queue.wakeAfterCommit(ctx, r.consumer)
 	if r.cancel {

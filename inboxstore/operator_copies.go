@@ -22,6 +22,7 @@ type messageRows struct {
 	renames           renameTimes
 }
 
+// copiesOf selects the rows of one consumer. renames may be nil.
 func (rows facts) copiesOf(consumer, id string, renames renameTimes) *messageRows {
 	c := &messageRows{consumer: consumer, id: id, all: rows, renames: renames}
 	for i := range rows {

@@ -54,6 +54,7 @@ type DeadFilter struct {
 // transaction.
 const MaxPage = outboxstore.MaxPage
 
+// prepare sets the default limit, and returns all validation errors joined in one.
 func (f *DeadFilter) prepare() error {
 	if f.Limit == 0 {
 		f.Limit = 100
@@ -148,6 +149,7 @@ func (s *sqlOperator) listDead(ctx context.Context, f DeadFilter, payload bool) 
 	return sqlrun.OwnAll(ctx, s.db, "list_dead", args, scanDead, uow.ReadOnly())
 }
 
+// scanDead reads a row of the statement list_dead.
 func scanDead(scan sqlrun.Scan) (row DeadRow, err error) {
 	var (
 		id, metadata                 string

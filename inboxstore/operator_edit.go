@@ -29,6 +29,8 @@ func (s *Store) EditDead(ctx context.Context, seq int64, m Edit) (Changed, error
 	return s.operator.editDead(ctx, seq, m)
 }
 
+// editDead edits and replays a dead message in one transaction. A message that cannot be replayed, or that
+// stays locked, is not an error and is not changed.
 func (s *sqlOperator) editDead(ctx context.Context, seq int64, m Edit) (Changed, error) {
 	if s.sql.noEdit != nil {
 		return Changed{}, s.sql.noEdit

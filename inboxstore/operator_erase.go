@@ -178,6 +178,7 @@ type eraseTx struct {
 	sql           *operatorStatements
 }
 
+// inEraseTx runs fn in the transaction of ctx, or in a new one.
 func (s *sqlOperator) inEraseTx(ctx context.Context, fn func(context.Context, eraseTx) error, opts ...uow.Option) error {
 	return s.erasing.Do(ctx, func(ctx context.Context, erase optional.Tx) error {
 		return s.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
@@ -433,6 +434,7 @@ func (r *eraser) eraseAsCaller(m lockedMessage, wait time.Duration) (erasePlan, 
 	return plan, nil
 }
 
+// isLocked reports whether err means that another transaction locks the message, or keeps changing it.
 func (r *eraser) isLocked(err error) bool {
 	return r.op.db.Work().Class(err) == dialect.LockTimeout || errors.Is(err, errUnstable)
 }

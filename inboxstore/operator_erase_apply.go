@@ -9,6 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
 
+// This file writes what an [erasePlan] describes, for one consumer's rows of one message.
+
 // applyErasure carries out a plan. It returns errUnstable if the message has changed since c was read.
 func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, c *messageRows, plan erasePlan) error {
 	if plan.cancel || plan.failure || plan.mark {
@@ -54,6 +56,7 @@ func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, 
 	return err
 }
 
+// eraseRow removes the content of a finished row and marks it as erased. It deletes any other row.
 func (r *eraser) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
 	if row.state != recordProcessed { // a dead or retrying copy that another delivery has superseded
 		_, err := r.op.db.Exec(ctx, "unpostpone", row.queue, row.MessageID)
@@ -123,6 +126,7 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *messageRows, t
 	return seq, r.op.markCanceled(ctx, tx.cancel, c, seq)
 }
 
+// insertEmpty stores a dead row without content for the message, and returns its number.
 func (r *eraser) insertEmpty(ctx context.Context, c *messageRows, tenant string) (seq int64, err error) {
 	const (
 		noMetadata = "{}"

@@ -62,6 +62,7 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 		}
 	}
 
+	// An unfinished or dead message is canceled.
 	if c.inboxRow != nil {
 		p.cancel = c.inboxRow.state != stateProcessed
 	} else {
@@ -96,6 +97,7 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 	return p
 }
 
+// isEmpty reports whether the plan erases nothing that the result counts.
 func (p erasePlan) isEmpty() bool { return p.counts == inbox.EraseResult{} }
 
 // writes reports whether the plan changes any row. A plan that only adds a mark has no counts.
@@ -122,6 +124,8 @@ func (p *eraseProgress) add(counts inbox.EraseResult) {
 	p.total.Errors += counts.Errors
 }
 
+// result returns the results of Erase. If err is nil but messages have stayed locked, the error is
+// [inbox.ErrInFlight].
 func (p *eraseProgress) result(err error) (inbox.EraseResult, error) {
 	if err == nil && p.locked > 0 {
 		err = fmt.Errorf("running handlers or other transactions lock %d of the messages; repeat the erasure when they have finished: %w", p.locked, inbox.ErrInFlight)

@@ -40,6 +40,8 @@ func (s *Store) Failing(ctx context.Context, filter DeadFilter) (found []Failing
 	return s.operator.failing(ctx, filter)
 }
 
+// failing lists retrying messages. SQL cannot evaluate a group's pattern, so the statement preselects rows by
+// a substring, and the exact match is checked here.
 func (s *sqlOperator) failing(ctx context.Context, filter DeadFilter) (found []Failing, err error) {
 	err = s.db.Read(ctx, func(ctx context.Context) error {
 		found = nil
@@ -104,6 +106,9 @@ func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inb
 	return s.operator.failureGroups(ctx, filter)
 }
 
+// failureGroups reads the errors of dead and retrying messages in one transaction, and groups them. If the
+// table of expired leases is available, the errors of retrying messages come from a statement that also reads
+// it.
 func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (found inbox.Failures, err error) {
 	if s.sql.noGroups != nil {
 		return found, s.sql.noGroups
@@ -158,6 +163,7 @@ type failureRows struct {
 	more bool // the statement has reached its limit
 }
 
+// scan adds one row. A row without an error text signals that the statement has reached its limit.
 func (r *failureRows) scan(scan sqlrun.Scan) error {
 	f := fingerprint.Failure{Dead: r.dead}
 	var text *string

@@ -39,6 +39,8 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 	return s.operator.findMessage(ctx, l)
 }
 
+// findMessage implements [Store.Find]. It first determines which messages the lookup selects, and then reads
+// the rows of each.
 func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
 	if s.sql.noFind != nil {
 		return nil, s.sql.noFind
@@ -88,6 +90,7 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 // messageRef identifies a consumer's message.
 type messageRef struct{ consumer, id string }
 
+// holders returns the messages that have the lookup's idempotency key; see [selectHolders].
 func (s *sqlOperator) holders(ctx context.Context, l Lookup) ([]messageRef, error) {
 	holding, err := s.queryByKey(ctx, "find_holder", l.Tenant, l.IdempotencyKey)
 	if err != nil {

@@ -80,6 +80,8 @@ type forgetter struct {
 	total    int64
 }
 
+// run checks that the consumer is not running, deletes its records, and then checks that it has processed
+// nothing meanwhile.
 func (f *forgetter) run(ctx context.Context) error {
 	renames, err := f.readRenames(ctx)
 	if err != nil {
@@ -119,6 +121,8 @@ func (f *forgetter) run(ctx context.Context) error {
 	return f.checkFormerNames(ctx, renames)
 }
 
+// deleteAll deletes the records in chunks, and checks the guard before each. It returns errStillHandling at
+// the end if it has passed a leased message.
 func (f *forgetter) deleteAll(ctx context.Context, guard *forgetGuard) error {
 	if err := f.awaitWriters(ctx); err != nil {
 		return err
@@ -180,6 +184,7 @@ type forgetTx struct {
 	sql            *operatorStatements
 }
 
+// transact runs fn in a new transaction, with the store's lock timeout.
 func (f *forgetter) transact(ctx context.Context, fn func(context.Context, forgetTx) error) error {
 	return f.op.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
 		if err := cancel.Require(ctx); err != nil { // without the marks, canceled messages would look processed
@@ -193,6 +198,7 @@ func (f *forgetter) transact(ctx context.Context, fn func(context.Context, forge
 	}, uow.At(sql.LevelReadCommitted))
 }
 
+// deleteChunk deletes the processed messages of one page, which begins after the given message ID.
 func (f *forgetter) deleteChunk(ctx context.Context, after string) (page forgetPage, err error) {
 	err = f.transact(ctx, func(ctx context.Context, tx forgetTx) (err error) {
 		page, err = tx.readPage(ctx, f.consumer, after)

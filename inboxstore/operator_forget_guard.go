@@ -122,6 +122,8 @@ func (g *forgetGuard) check(ctx context.Context) error {
 	}
 }
 
+// requireStopped returns [ErrConsumerRunning] if this process runs the consumer, or if a live heartbeat lists
+// it.
 func (g *forgetGuard) requireStopped(ctx context.Context) error {
 	if g.observers.include(g.consumer) {
 		return fmt.Errorf("%w: this process runs it; close its router, or pause it unless it reads from Kafka", ErrConsumerRunning)
@@ -193,9 +195,12 @@ func (o *observers) addUntil(stop *func(), consumers func() []string) {
 	}
 }
 
+// include reports whether a registered function lists the consumer. It calls the functions without the lock.
 func (o *observers) include(consumer string) bool {
 	o.mu.Lock()
 	funcs := slices.Collect(maps.Keys(o.funcs))
 	o.mu.Unlock()
-	return slices.ContainsFunc(funcs, func(f *func() []string) bool { return slices.Contains(consumerNames(*f), consumer) })
+	return slices.ContainsFunc(funcs, func(f *func() []string) bool {
+		return slices.Contains(consumerNames(*f), consumer)
+	})
 }

@@ -109,6 +109,8 @@ func (s *sqlOperator) resume(ctx context.Context, consumer string) (changed bool
 	return changed && err == nil, err
 }
 
+// extendGrace moves the first failure of the consumer's messages forward. list holds the pauses from before
+// the resume.
 func (s *sqlOperator) extendGrace(ctx context.Context, list []inbox.Pause, consumer string) error {
 	since, found := pausedSince(list, consumer)
 	if !found || !s.sql.extendGrace {

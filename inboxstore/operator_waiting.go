@@ -84,6 +84,7 @@ func (s *sqlOperator) listWaiting(ctx context.Context, f DeadFilter, payload boo
 	return found, wrap("list retrying messages", err)
 }
 
+// scanWaiting reads a row of the statement list_postponed.
 func scanWaiting(scan sqlrun.Scan) (row WaitingRow, err error) {
 	var (
 		id, metadata                 string
@@ -154,6 +155,8 @@ func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 	return s.operator.giveUpRows(ctx, seqs...)
 }
 
+// giveUpRows implements [Store.GiveUp]. It starts with the last page, because giving up an earlier message
+// would unblock the later ones with its ordering key.
 func (s *sqlOperator) giveUpRows(ctx context.Context, seqs ...int64) (Changed, error) {
 	seqs = slices.Compact(slices.Sorted(slices.Values(seqs)))
 	total := Changed{Asked: len(seqs)}

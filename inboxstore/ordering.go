@@ -62,6 +62,8 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bo
 	return s.ordering.behind(ctx, p)
 }
 
+// behind implements [Store.Behind]. It first checks without a transaction whether anything can block the
+// message.
 func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bool, err error) {
 	if heldBy(ctx, p.Key) != nil || !s.retries.hasQueue {
 		return false, false, nil
@@ -114,6 +116,8 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 	return kept, hasCopy, nil
 }
 
+// block decides, in the transaction of ctx, whether r must wait for an earlier message with its ordering key.
+// If so, it stores r in the retry queue. It has the results of [Store.Behind].
 func (s *sqlOrdering) block(
 	ctx context.Context,
 	r *record,
@@ -313,7 +317,9 @@ func (s *sqlOrdering) findLane(
 	return lane, err
 }
 
-// findRecordLane is findLane for a message whose ordering key is one of keys.
+// findRecordLane is findLane for a record of a partitioned topic, whose ordering key is one of keys. It gives
+// p the key that the stored messages use: keys.Record while the retry queue has that key, and otherwise
+// keys.Partition while the retry queue has that one.
 func (s *sqlOrdering) findRecordLane(
 	ctx context.Context,
 	p *inbox.Postponed,

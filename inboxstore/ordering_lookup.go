@@ -171,7 +171,8 @@ const (
 	summaryIDs  = 2 // a message ID
 )
 
-// Summarize returns the zero Summary on failure. ctx belongs to a router's delivery.
+// Summarize implements [delivery.Lanes]. It lists the ordering keys and message IDs that have stored rows, and
+// returns the zero Summary on failure. ctx belongs to a router's delivery.
 func (s *sqlOrdering) Summarize(ctx context.Context, consumer string) (summary delivery.Summary) {
 	ctx = delivery.WithValuesOf(ctx, delivery.In(ctx).Subscription) // as for findStored
 	listed := map[int][]string{}
@@ -190,6 +191,7 @@ func (s *sqlOrdering) Summarize(ctx context.Context, consumer string) (summary d
 	return delivery.Summary{Keys: completeSet(listed[summaryKeys]), IDs: completeSet(listed[summaryIDs])}
 }
 
+// completeSet returns texts as a set, or nil if the statement's limit may have cut the list short.
 func completeSet(texts []string) map[string]bool {
 	if len(texts) >= summaryLimit {
 		return nil

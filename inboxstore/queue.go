@@ -107,6 +107,7 @@ func (s *sqlQueue) checkStored(envelopes []outboxstore.Envelope) error {
 	return s.stored.CheckEnvelopes(envelopes...)
 }
 
+// appendStored inserts the stored rows and inbox rows of accepted messages, in the transaction of ctx.
 func (s *sqlQueue) appendStored(
 	ctx context.Context,
 	consumer string,
@@ -290,7 +291,8 @@ func (s *sqlQueue) completeUnhandled(ctx context.Context, held *rowClaim) error 
 	return err
 }
 
-// start waits while the database is unavailable, because an outage must not count against a message.
+// start records the start of a delivery, and reports whether held is still the lease. It waits while the
+// database is unavailable, because an outage must not count against a message.
 func (s *sqlQueue) start(ctx context.Context, held *rowClaim) (current bool, err error) {
 	for {
 		current, err = s.startOnce(ctx, held)
@@ -322,6 +324,8 @@ func (s *sqlQueue) startUnrecorded(ctx context.Context, held *rowClaim) (current
 	return s.dedup.abandon(ctx, held.key) // only Erase ends such a lease early, and it marks the message as processed
 }
 
+// recordStart marks the lease as started, so that Cancel and Reschedule can no longer end it. It returns false
+// if held has lost its lease.
 func (s *sqlQueue) recordStart(ctx context.Context, held *rowClaim) (current bool, err error) {
 	err = s.db.Own(ctx, func(ctx context.Context) (err error) {
 		args := []any{held.lease.Seq, held.lease.Receipt, rowformat.ClaimedSuffix}

@@ -46,6 +46,8 @@ func (s *Store) Backlog(ctx context.Context) (all []Backlog, err error) {
 	return all, nil
 }
 
+// backlogOf returns one entry for each topic of the consumer's messages from a broker, and one without a topic
+// for the remaining messages.
 func (s *sqlQueue) backlogOf(ctx context.Context, counts queueCounts, consumer string) (byTopic []Backlog, err error) {
 	rest := Backlog{Consumer: consumer}
 	leased := false

@@ -80,6 +80,7 @@ func (s *Store) StoredConsumers(ctx context.Context) (names []string, err error)
 	return s.queue.storedConsumers(ctx)
 }
 
+// storedConsumers lists the queues that have rows, and reduces their names to those of their consumers.
 func (s *sqlQueue) storedConsumers(ctx context.Context) (names []string, err error) {
 	names, err = sqlrun.OwnAll(ctx, s.db, "consumers", nil, sqlrun.Column[string], uow.ReadOnly())
 	if err != nil {
@@ -134,7 +135,7 @@ func countTogether(ctx context.Context, store queueCounter, consumers []string) 
 	}
 
 	for _, consumer := range consumers {
-		if _, counted := byQueue[consumer]; !counted { // the retry queue must not be counted first; see stored
+		if _, counted := byQueue[consumer]; !counted { // the retry queue must not be counted first; see countStored
 			delete(byQueue, rowformat.RetryQueue(consumer))
 		}
 	}

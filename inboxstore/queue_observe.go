@@ -64,6 +64,8 @@ type observedStore interface {
 	pauses.Source
 }
 
+// observe registers the gauges of [Store.Observe]. It reports the names that consumers returns, and a limited
+// number of other paused consumers.
 func observe(
 	provider metric.MeterProvider,
 	consumers func(context.Context) ([]string, error),

@@ -61,7 +61,11 @@ func (q watchedQueue) Claim(ctx context.Context, request outboxstore.ClaimReques
 // Watch is called by the queue's forwarder. Until stop is called, it calls notified for a
 // notification, and wake when a poll finds that the queue may have due rows. polled is false if the
 // dialect has no shared poll.
-func (q watchedQueue) Watch(ctx context.Context, standby *notify.Standby, notified, wake func()) (stop func(), polled bool) {
+func (q watchedQueue) Watch(
+	ctx context.Context,
+	standby *notify.Standby,
+	notified, wake func(),
+) (stop func(), polled bool) {
 	w := notify.Watcher{
 		Queue:   q.name,
 		Wake:    notified,
@@ -134,6 +138,7 @@ type poller struct {
 	queues []*polledQueue
 }
 
+// polledQueue is one subscription's queue, as its poller sees it.
 type polledQueue struct {
 	name    string
 	wake    func()
@@ -146,6 +151,7 @@ type pollers struct {
 	all map[pollerKey]*poller
 }
 
+// pollerKey identifies the subscriptions that share a poller.
 type pollerKey struct {
 	interval time.Duration
 	// router identifies a router by its cache. Routers do not share a poll, because a pool's hooks
@@ -205,6 +211,7 @@ func (p *poller) snapshot() []*polledQueue {
 	return slices.Clone(p.queues)
 }
 
+// request asks for a poll now. It does not block.
 func (p *poller) request() {
 	select {
 	case p.early <- struct{}{}:
@@ -251,6 +258,7 @@ func (p *poller) pollOnce(ctx context.Context, queues []*polledQueue) {
 		due, err = p.owner.dueQueues(ctx, queues)
 	}()
 
+	// While the query is slow, wake all queues once per interval.
 	for timeutil.Sleep(ctx, max(p.interval, time.Second), done) {
 		wakeAll(p.snapshot())
 	}

@@ -124,14 +124,16 @@ func newDeadRecord(d inbox.Dead, opts callOptions) *record {
 		OrderingKey: opts.OrderingKey,
 	}, opts)
 
-	r.origin = opts.Origin
+	r.origin = opts.Origin // newRecord marks a direct call as coming from a broker
 	r.movedFrom = opts.MovedFrom
 	r.fail(d.Error, d.Attempts)
 	return r
 }
 
+// storedTopic returns a topic as the topic column holds it: valid text of limited length.
 func storedTopic(topic string) string { return inbox.Clean(topic, inbox.MaxID) }
 
+// fail sets the last error and the number of failed deliveries. It writes nothing.
 func (r *record) fail(cause string, attempts int) {
 	r.lastError = sql.NullString{String: inbox.Clean(cause, MaxErrorLength), Valid: true}
 	r.attempts = attempts
@@ -262,6 +264,7 @@ func (r *record) decode() {
 	}
 }
 
+// copy returns the form of r that package identity compares.
 func (r *record) copy() ident.Copy {
 	return ident.Copy{
 		Origin:       r.origin,
@@ -290,7 +293,8 @@ func (r *record) compare(known *record) (ident.Verdict, error) {
 	return verdict, nil
 }
 
-// repeats implements [delivery.Queueing.KeepIdentical]. known may be nil.
+// repeats reports whether r is an unchanged redelivery of known that must not run now; see
+// [delivery.Queueing.KeepIdentical]. known may be nil.
 func (r *record) repeats(known *record, how delivery.Queueing) bool {
 	return how.KeepIdentical && r.isUnchanged(known) && (!how.OnlyAhead || known.origin.AheadOfOffset)
 }
@@ -316,7 +320,8 @@ func (r *record) requireKept(known *record) error {
 	return delivery.ErrRowLeased
 }
 
-// requireCountable implements [delivery.Details.Copy]. known may be nil.
+// requireCountable returns an error if the failure of r must not be counted, because r is an unchanged copy of
+// the retrying message known; see [delivery.Details.Copy]. known may be nil.
 func (r *record) requireCountable(known *record) error {
 	if !r.isUnchanged(known) || known.state == recordDead {
 		return nil

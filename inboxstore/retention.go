@@ -98,6 +98,8 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 	return s.retention.purge(ctx, keep, limit)
 }
 
+// purge deletes one chunk of each kind of row, and then sweeps the tables that refer to those rows. The
+// history is purged only by the last call of a series.
 func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (int64, error) {
 	if err := purge.Numbers(ctx, s.db, s.sql.purgeNumbers, limit); err != nil {
 		return 0, wrap("purge sequence numbers", err)
@@ -125,6 +127,8 @@ func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (in
 	return total, wrap("purge history", s.history.Purge(ctx, keep.Dead, limit))
 }
 
+// kinds lists the kinds of rows that a purge deletes. Each has its retention, a function that deletes a chunk
+// in a new transaction, and the statement that finds its oldest row.
 func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 	type deleteFunc = func(context.Context, *purge.Chunk) (int64, error)
 

@@ -13,6 +13,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
+// A stored message can depend on inbox rows with other IDs than its own, for example after a middleware has
+// changed its ID. The purge's statement cannot see that, so the purge inserts those rows again before it commits.
+
 // protectedKeys returns the inbox rows that must outlive r, because a purge would not delete r
 // together with them. A replay of r could otherwise repeat the handler or the dead hook.
 func (r *record) protectedKeys() (keys []inbox.Key) {
@@ -104,6 +107,7 @@ func (s *sqlRetention) storesFor(ctx context.Context, keys []inbox.Key) (bool, e
 	return slices.ContainsFunc(keys, func(key inbox.Key) bool { return stores[key.Consumer] }), nil
 }
 
+// readProtected returns the keys of all inbox rows that stored messages protect; see [record.protectedKeys].
 func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, error) {
 	keys := map[inbox.Key]bool{}
 	read := func(scan sqlrun.Scan) error {

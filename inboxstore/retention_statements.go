@@ -36,6 +36,8 @@ type listStatement struct {
 	args []any
 }
 
+// choosePurges selects the newest statement that the dialect has for each step of a purge. older runs the
+// statements that precede purge.sql.
 func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements {
 	db := sqlrun.New(older.Work(), purge.File)
 	either := func(name, olderName string, olderArgs ...any) listStatement {

@@ -54,8 +54,8 @@ type sqlRetries struct {
 	rows        *storedRows
 	transitions transitions
 
-	hasQueue        bool // the dialect has retry.sql
-	fenceBuryLedger string
+	hasQueue        bool   // the dialect has retry.sql
+	fenceBuryLedger string // deletes the inbox row, in a dialect whose fence_bury does not
 }
 
 func newSQLRetries(db *sqlrun.Runner, dedup *sqlDedup, queue *sqlQueue, facts *sqlFacts) *sqlRetries {
@@ -71,7 +71,13 @@ func newSQLRetries(db *sqlrun.Runner, dedup *sqlDedup, queue *sqlQueue, facts *s
 	}
 
 	if updatesInPlace(db) {
-		s.transitions = &inPlaceTransitions{db: db, dedup: dedup, failures: s.failures, rows: s.rows, bulk: db.Has("lock_records")}
+		s.transitions = &inPlaceTransitions{
+			db:       db,
+			dedup:    dedup,
+			failures: s.failures,
+			rows:     s.rows,
+			bulk:     db.Has("lock_records"),
+		}
 	} else {
 		s.transitions = &copyingTransitions{
 			db:           db,
@@ -109,6 +115,8 @@ func (s *Store) Postpone(
 	return s.retries.postpone(ctx, p, backoff)
 }
 
+// postpone implements [Store.Postpone]. If a subscriber on another store has delivered the message, that store
+// has its row and takes over the call.
 func (s *sqlRetries) postpone(
 	ctx context.Context,
 	p inbox.Postponed,
@@ -460,6 +468,8 @@ func (s *sqlRetries) buryAccepted(ctx context.Context, held *rowClaim, failed *r
 	return s.rows.deleteRetry(ctx, held.key)
 }
 
+// readCopy returns the retrying or dead message with the key's ID, or the zero value. It reads in a separate
+// transaction.
 func (s *sqlRetries) readCopy(ctx context.Context, key inbox.Key) (c ident.Copy, err error) {
 	err = s.db.Own(ctx, func(ctx context.Context) error {
 		known, err := s.transitions.readKnown(ctx, &record{queue: rowformat.RetryQueue(key.Consumer), key: key})
@@ -471,6 +481,8 @@ func (s *sqlRetries) readCopy(ctx context.Context, key inbox.Key) (c ident.Copy,
 	return c, err
 }
 
+// moveCopy stores d as dead in place of the row details.MovedFrom, in the transaction of ctx. It runs no dead
+// hook.
 func (s *sqlRetries) moveCopy(ctx context.Context, d inbox.Dead, details delivery.Details) error {
 	failed := newDeadRecord(d, callOptions{Details: details})
 	move := func(ctx context.Context, text textFunc) error {
@@ -486,7 +498,9 @@ func (s *sqlRetries) moveCopy(ctx context.Context, d inbox.Dead, details deliver
 	return writeNested(ctx, s.db, move)
 }
 
-// deleteMoved implements [delivery.Details.MovedFrom].
+// deleteMoved deletes the retrying or dead row that a new dead row replaces; see [delivery.Details.MovedFrom].
+// id is empty if there is none. A row that is gone may have been erased, so deleteMoved then returns
+// [inbox.ErrInFlight].
 func (s *sqlRetries) deleteMoved(ctx context.Context, consumer, id string) error {
 	if id == "" {
 		return nil

@@ -56,7 +56,12 @@ func (s *inPlaceTransitions) execRecords(ctx context.Context, name string, rows 
 }
 
 // eachRecord is like execRecords for a statement that returns rows.
-func (s *inPlaceTransitions) eachRecord(ctx context.Context, name string, rows []wireRecord, fn func(sqlrun.Scan) error) error {
+func (s *inPlaceTransitions) eachRecord(
+	ctx context.Context,
+	name string,
+	rows []wireRecord,
+	fn func(sqlrun.Scan) error,
+) error {
 	if len(rows) == 0 {
 		return nil
 	}
@@ -65,7 +70,11 @@ func (s *inPlaceTransitions) eachRecord(ctx context.Context, name string, rows [
 
 // lockPage is like lock without a lease token. It returns the rows for which keep is true, in order
 // of their numbers.
-func (s *inPlaceTransitions) lockPage(ctx context.Context, seqs []int64, keep func(*record) bool) (records []*record, err error) {
+func (s *inPlaceTransitions) lockPage(
+	ctx context.Context,
+	seqs []int64,
+	keep func(*record) bool,
+) (records []*record, err error) {
 	err = s.db.Each(ctx, "lock_records", []any{seqList(seqs...), lockTimeout(s.dedup.lockWait)}, func(scan sqlrun.Scan) error {
 		r := new(record)
 		if err := scan(append([]any{&r.seq}, r.lockedColumns()...)...); err != nil {
@@ -127,6 +136,7 @@ func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (cons
 		return nil, err
 	}
 
+	// Choose the rows to replay. Accepted messages also need new inbox rows.
 	var (
 		wanted           []*record
 		accepted, losers []int64 // a loser has the ID or idempotency key of an earlier row of the page
@@ -240,6 +250,7 @@ func (s *inPlaceTransitions) giveUpMany(
 		}
 	}
 
+	// A retry has no inbox row. Inserting one shows that no other delivery has or is processing the message.
 	inserted, free, err := s.beginRecords(ctx, retries)
 	if err != nil {
 		return nil, nil, err

@@ -10,7 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// The functions below compare a delivery from a broker with the retrying or dead row that has its ID.
+// A broker can deliver a message whose ID already has a retrying or dead row. This file reads that row, and
+// decides whether the delivery replaces it, leaves it unchanged, or needs a separate row.
 
 // compare is like [record.compare], and also calls [record.inheritKey]. If no row has the ID of r,
 // it inserts one and then compares the row that exists, because a concurrent transaction may have
@@ -100,7 +101,12 @@ func (s *inPlaceTransitions) findRetryingOrDead(ctx context.Context, r *record) 
 
 // readContent returns the message in row seq, which is the retrying or dead row with the ID of r.
 // It returns nil if that row is no longer listed.
-func (s *inPlaceTransitions) readContent(ctx context.Context, r *record, seq int64, state string) (known *record, err error) {
+func (s *inPlaceTransitions) readContent(
+	ctx context.Context,
+	r *record,
+	seq int64,
+	state string,
+) (known *record, err error) {
 	row := &record{queue: r.key.Consumer, state: state, key: r.key}
 
 	// Both statements return the first matching row from seq on, which may be another row.

@@ -34,6 +34,7 @@ type deadHook struct {
 	handling *delivery.Handling // the context of that call
 }
 
+// newDeadHook determines the keys under which the hook for a failed message is deduplicated. fn may be nil.
 func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOptions) *deadHook {
 	if rowformat.IsReused(failed.key.MessageID) { // the compensation would undo the message that has the original ID
 		fn = nil

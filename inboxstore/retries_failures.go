@@ -348,8 +348,9 @@ func mayLeaveBacklog(ctx context.Context, f inbox.Failure, opts callOptions) boo
 	return held != nil && held.inRetryQueue && held.ordered && !opts.Provisional
 }
 
-// leaveBacklog lets the rest of a paused backlog overtake a message, if the message is part of one;
-// see [rowformat.BacklogKey].
+// leaveBacklog lets the rest of a paused backlog overtake a message, if the message is part of one. The
+// messages that a pause has stored stay in order under a generated ordering key, and leaveBacklog removes that
+// key; see [rowformat.BacklogKey].
 func (s *sqlFailures) leaveBacklog(ctx context.Context, consumer, id string) (err error) {
 	_, err = s.db.Exec(ctx, s.releaseBacklog, rowformat.RetryQueue(consumer), id, rowformat.BacklogKeyPrefix)
 	return err

@@ -44,7 +44,11 @@ func (*copyingTransitions) neverFailed(context.Context, *rowClaim) (bool, error)
 
 func (*copyingTransitions) hasBulk(int) bool { return false }
 
-func (*copyingTransitions) giveUpMany(_ context.Context, seqs []int64, _ textFunc) (consumers []string, rest []int64, err error) {
+func (*copyingTransitions) giveUpMany(
+	_ context.Context,
+	seqs []int64,
+	_ textFunc,
+) (consumers []string, rest []int64, err error) {
 	return nil, seqs, nil
 }
 
@@ -59,7 +63,13 @@ func (s *copyingTransitions) enqueue(ctx context.Context, r *record, text textFu
 	return err
 }
 
-func (s *copyingTransitions) reschedule(ctx context.Context, held *rowClaim, failed *record, wait time.Duration, text textFunc) error {
+func (s *copyingTransitions) reschedule(
+	ctx context.Context,
+	held *rowClaim,
+	failed *record,
+	wait time.Duration,
+	text textFunc,
+) error {
 	return s.rows.postponeAgain(ctx, held, failed, wait, text)
 }
 
@@ -71,6 +81,7 @@ func (s *copyingTransitions) replay(ctx context.Context, seqs []int64) (consumer
 	return s.rows.replayAccepted(ctx, seqs...)
 }
 
+// giveUp deletes a retrying row, and inserts a dead row with its content.
 func (s *copyingTransitions) giveUp(ctx context.Context, seq int64, text textFunc) (consumer string, err error) {
 	var (
 		r                   record

@@ -48,7 +48,7 @@ func (q sqlRetryQueue) Claim(
 	}
 
 	// The topic may be stored with \uXXXX escapes even if the database's encoding can represent it:
-	// write escapes all text of a row when any field needs it. Look for that spelling too.
+	// writeSeparately escapes all text of a row when any field needs it. Look for that spelling too.
 	if escaped := storage.EscapeASCII(q.topic); len(claimed) == 0 && escaped != q.topic {
 		claimOpts := storage.Options{Topic: escaped, Expired: opts.Expired}
 		return q.escaped.Claim(storage.WithOptions(ctx, claimOpts), request)
@@ -63,6 +63,7 @@ func (q sqlRetryQueue) Reject(ctx context.Context, rejections []outboxstore.Reje
 	return q.Release(ctx, asReleases(rejections))
 }
 
+// asReleases converts rejections to releases with the same delay.
 func asReleases(rejections []outboxstore.Rejection) []outboxstore.Release {
 	releases := make([]outboxstore.Release, len(rejections))
 	for i, r := range rejections {

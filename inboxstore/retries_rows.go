@@ -17,6 +17,7 @@ type storedRows struct {
 	unpostpone string
 }
 
+// findRecord returns the number and state of a message's row in one queue. The state is "" if there is no row.
 func (s *storedRows) findRecord(ctx context.Context, queue, id string) (seq int64, state string, err error) {
 	_, err = s.db.Row(ctx, "find_record", []any{queue, id}, &seq, &state)
 	return seq, state, err

@@ -91,6 +91,7 @@ func (s *inPlaceTransitions) enqueue(ctx context.Context, r *record, text textFu
 	return s.rows.deleteSuperseded(ctx, r)
 }
 
+// keepRemainder stores r in the retry queue, in a savepoint of the transaction of ctx.
 func (s *inPlaceTransitions) keepRemainder(ctx context.Context, r *record, wait time.Duration) error {
 	return writeNested(ctx, s.db, func(ctx context.Context, text textFunc) error {
 		return insertRetry(ctx, s, r, wait, text)
@@ -98,7 +99,13 @@ func (s *inPlaceTransitions) keepRemainder(ctx context.Context, r *record, wait 
 }
 
 // reschedule ends the lease of a failed delivery and makes its row due after wait.
-func (s *inPlaceTransitions) reschedule(ctx context.Context, held *rowClaim, failed *record, wait time.Duration, text textFunc) error {
+func (s *inPlaceTransitions) reschedule(
+	ctx context.Context,
+	held *rowClaim,
+	failed *record,
+	wait time.Duration,
+	text textFunc,
+) error {
 	if !held.inRetryQueue {
 		return s.rows.postponeAgain(ctx, held, failed, wait, text)
 	}
@@ -342,6 +349,7 @@ func (s *inPlaceTransitions) update(ctx context.Context, r *record, delay time.D
 	return err
 }
 
+// neverFailed reports whether the leased row is known to have no last error.
 func (s *inPlaceTransitions) neverFailed(ctx context.Context, held *rowClaim) (never bool, err error) {
 	err = s.db.Own(ctx, func(ctx context.Context) error {
 		r, err := s.lock(ctx, held.lease)

@@ -50,8 +50,8 @@ func writeSeparately(
 	}, opts...)
 }
 
-// writeShared is like write, for a transaction in which the application's code runs too. fn must call
-// restore before that code, to restore the planner settings.
+// writeShared is like writeSeparately, for a transaction in which the application's code runs too.
+// fn must call restore before that code, to restore the planner settings.
 func writeShared(
 	ctx context.Context,
 	db *sqlrun.Runner,
@@ -76,7 +76,7 @@ func writeShared(
 	return err
 }
 
-// writeNested is like write, but runs fn in a savepoint of the transaction of ctx.
+// writeNested is like writeSeparately, but runs fn in a savepoint of the transaction of ctx.
 func writeNested(ctx context.Context, db *sqlrun.Runner, fn func(ctx context.Context, text textFunc) error) error {
 	return storage.RetryEscaped(func(text textFunc) error {
 		return db.Work().Do(ctx, db.Borrowed(func(ctx context.Context) error { return fn(ctx, text) }))
@@ -118,6 +118,7 @@ func messageList(keys []inbox.Key) string {
 	return sqlrun.JSON(gone)
 }
 
+// nullable returns the statement argument for a column in which NULL stands for an empty text.
 func nullable(text string) any {
 	if text == "" {
 		return nil
@@ -125,6 +126,7 @@ func nullable(text string) any {
 	return text
 }
 
+// lockTimeout formats d as the lock timeout argument of a statement.
 func lockTimeout(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) + "ms" }
 
 func deref(s *string) string {
@@ -134,4 +136,5 @@ func deref(s *string) string {
 	return *s
 }
 
+// microseconds converts a duration that a statement has returned. A negative one becomes 0.
 func microseconds(n int64) time.Duration { return time.Duration(max(0, n)) * time.Microsecond }

@@ -131,12 +131,15 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 // queueLoop returns the function that runs the forwarder of a queue.
 type queueLoop func(queue string, forwarder *outboxstore.Forwarder) func(context.Context) error
 
+// subscribe starts a forwarder for each of the consumer's two queues: accepted messages and retries. Instead
+// of publishing to a broker, each forwarder calls [deliverer.deliver], which sends to the returned channel.
 func (s *Subscriber) subscribe(
 	ctx context.Context,
 	topic string,
 	cfg SubscriberConfig,
 	loop queueLoop,
 ) (<-chan *message.Message, error) {
+	// Without an explicit consumer, the topic names the consumer and filters nothing.
 	consumer, _ := rowformat.ResolveConsumer(rowformat.Naming{Explicit: cfg.Consumer, Handler: topic})
 	topic = storedTopic(topic)
 	if cfg.Consumer == "" {
@@ -154,9 +157,11 @@ func (s *Subscriber) subscribe(
 		return nil, ErrClosed
 	}
 
+	// A router passes its settings in the context.
 	plan := internal.InboxPlanIn(ctx)
 	interrupt := internal.InterruptIn(ctx)
 	routerPauses := internal.PausesIn(ctx)
+
 	ctx, cancel := context.WithCancel(internal.ReportInbox(ctx, consumer, topic))
 	out := make(chan *message.Message)
 	workerSlots := make(chan struct{}, cfg.Workers)
@@ -205,6 +210,7 @@ func (s *Subscriber) subscribe(
 			return nil, err
 		}
 
+		// A test can take over the loop, and run the claims one by one.
 		run := loop(name, forwarder)
 		if driver := testhook.In[testhook.Driver](ctx); driver != nil {
 			run = driver.Adopt(ctx, name, func(ctx context.Context) (int, error) {
@@ -223,6 +229,7 @@ func (s *Subscriber) subscribe(
 		})
 	}
 
+	// The channel is closed only after the forwarders, their deliveries and the watchdog have finished.
 	stopAlarms := s.store.listeners.alarmsOf(consumer).subscribe()
 	s.sessions.Go(func() {
 		defer cancel()

@@ -35,12 +35,12 @@ type deliverer struct {
 	out         chan *message.Message
 	pauses      *pauses.Cache
 	plan        func() transport.InboxPlan
-	inProgress  sync.WaitGroup
+	inProgress  sync.WaitGroup // the running calls of deliver
 
-	// See [deliverer.start].
+	// These fields decide whether the start of a delivery needs a statement; see subscriber_start.go.
 	middlewaresFence atomic.Bool   // the handler's middlewares record the start
 	starting         chan struct{} // limits the concurrent starts until answered is closed
-	answered         chan struct{}
+	answered         chan struct{} // closed after the first ack or nack
 	firstAnswer      sync.Once
 }
 
@@ -63,7 +63,10 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 	defer d.inProgress.Done()
 
 	origin := rowformat.Decode(d.queue, msg)
-	limit := d.timeout // the forwarder applies it to accepted messages
+
+	// The forwarder limits the time of an accepted message. A retry has a limit only if its broker had an
+	// ack deadline. That limit starts below, once the retry has a worker.
+	limit := d.timeout
 	var cancelRetry context.CancelFunc
 	if rowformat.IsRetryQueue(d.queue) && origin.AckDeadlineMillis > 0 {
 		limit = max(limit, time.Duration(origin.AckDeadlineMillis)*time.Millisecond)
@@ -81,6 +84,8 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 		state.Stored.Deadline = queued.Add(d.timeout)
 	}
 
+	// A message whose lease keeps expiring may be crashing the process. Only one such message runs at a time,
+	// so that it cannot take the others with it; see subscriber_expiry.go.
 	state.Stored.ExpiredLeases = d.expiries.count(ctx, row)
 	if state.Stored.ExpiredLeases > 0 {
 		select {
@@ -100,6 +105,7 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 		return ctx.Err()
 	}
 
+	// The consumer may have been paused since the claim.
 	if d.pauses.Paused(ctx, d.consumer) {
 		return errPaused
 	}
@@ -109,6 +115,8 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 		return err
 	}
 
+	// Cancel and Reschedule can end the lease until its start is recorded. If the message must still wait for
+	// the handler's in-flight limit, the handler's stages record the start after that wait.
 	run := &watchedRun{watchdog: d.watchdog, held: held}
 	if plan.StartsLate {
 		state.Stored.Start = sync.OnceValue(func() error {
@@ -140,6 +148,7 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 		return hadFullTime && ctx.Err() != nil && d.ending.Err() == nil
 	}
 
+	// From here on, the router owns the message until it acks or nacks it.
 	select {
 	case d.out <- msg:
 	case <-d.ending.Done():
@@ -197,7 +206,8 @@ func (d *deliverer) isOverdue() bool {
 	}
 }
 
-// prepare sets the delivery context of a decoded message.
+// prepare creates the claim and the delivery state of a decoded message, registers the claim with the queue,
+// and makes the state the message's context.
 func (d *deliverer) prepare(
 	ctx context.Context,
 	msg *message.Message,
@@ -246,6 +256,7 @@ func (d *deliverer) prepare(
 	held.state = state
 	d.source.hold(held)
 
+	// Middlewares can change msg in place, so the snapshot must not share its payload or metadata.
 	if len(msg.Payload) > 0 {
 		state.Original.Payload = e.Message.Payload // msg has a copy
 	}

@@ -97,7 +97,9 @@ func (s *trackedQueue) backOffExpired(name string, cfg SubscriberConfig) *expiri
 
 // Claim leases due messages, and returns those that need no backoff.
 func (q *expiryBackoff) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
-	started := map[int64]bool{} // has the rows whose lease has expired
+	// started gets an entry for each row whose earlier lease has expired. The value reports whether the start
+	// of that delivery was recorded.
+	started := map[int64]bool{}
 	ctx, opts := storage.TakeOptions(ctx)
 	opts.Expired = func(seq int64, recorded bool) { started[seq] = recorded }
 
@@ -181,7 +183,11 @@ func (q *expiryBackoff) divide(
 	retries := rowformat.IsRetryQueue(q.name)
 	mayHaveRun := func(row outboxstore.Claimed) bool {
 		recorded, expired := started[row.Lease.Seq]
-		unrecorded := expired && !retries && unexplainedClaims(row) <= 1 // see deliveries.start
+
+		// A fence that served as the start does not survive a crash, so an accepted message may have run without
+		// a record. After an earlier unexplained claim, every start is recorded.
+		unrecorded := expired && !retries && unexplainedClaims(row) <= 1
+
 		// A handler that fails after its lease has expired unlocks the row before it stores its failure.
 		return (recorded || unrecorded) && !q.source.isDelivering(row.Lease.Seq)
 	}
@@ -285,6 +291,7 @@ func (q *expiryBackoff) delay(n int) time.Duration {
 	return least + rand.N(limit-least)
 }
 
+// readExpiries returns the number of expired leases of each row.
 func readExpiries(ctx context.Context, tx optional.Tx, seqs ...int64) (map[int64]int, error) {
 	counts := map[int64]int{}
 	return counts, tx.Each(ctx, "read", []any{seqList(seqs...)}, func(scan sqlrun.Scan) error {

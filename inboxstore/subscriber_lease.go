@@ -117,6 +117,8 @@ func WasAccepted(ctx context.Context, key inbox.Key) bool {
 	return key.Claim != nil
 }
 
+// beginTransaction records that a transaction is about to fence the row. Every call needs a call of
+// endTransaction.
 func (c *rowClaim) beginTransaction() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -124,6 +126,8 @@ func (c *rowClaim) beginTransaction() {
 	c.fences++
 }
 
+// endTransaction records the end of that transaction. settled reports whether the message's outcome is now
+// stored.
 func (c *rowClaim) endTransaction(settled bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -178,4 +182,6 @@ func (c *rowClaim) settle(settled bool) {
 	c.endTransaction(settled)
 }
 
+// settleTimeout limits the statements that run regardless of a canceled context, such as those that store the
+// outcome of a delivery.
 const settleTimeout = 10 * time.Second

@@ -58,7 +58,8 @@ func (s *trackedQueue) signalNotRenewed(err error) {
 	}
 }
 
-// NotRenewed implements [delivery.Starter].
+// NotRenewed implements [delivery.Starter]. The channel receives a value whenever a renewal reports the lease
+// as lost.
 func (c *rowClaim) NotRenewed() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -68,6 +69,7 @@ func (c *rowClaim) NotRenewed() <-chan struct{} {
 	return c.notRenewed
 }
 
+// extend records that the lease lasts at least until the given time.
 func (c *rowClaim) extend(until time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

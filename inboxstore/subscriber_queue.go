@@ -39,6 +39,8 @@ func (s *trackedQueue) hold(c *rowClaim) {
 	c.until = s.until
 }
 
+// claimFor returns the claim of a delivered message, or nil if the lease has not been delivered or is
+// finished.
 func (s *trackedQueue) claimFor(l outboxstore.Lease) *rowClaim {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -80,11 +82,11 @@ func writeBack[T any](
 	}
 
 	err = s.withoutObsolete(ctx, err)
-	ordered := false
-	delayed := false
+
+	ordered := false // a finished message has an ordering key
+	delayed := false // and it was a retry, or had failed before
 
 	s.mu.Lock()
-
 	for _, entry := range list {
 		if c := s.claims[lease(entry)]; c != nil {
 			ordered = ordered || c.ordered
@@ -150,7 +152,7 @@ func (s *trackedQueue) Reject(ctx context.Context, rejections []outboxstore.Reje
 // a lost lease, because the lock keeps other subscribers from claiming it.
 func (s *trackedQueue) Renew(ctx context.Context, leases []outboxstore.Lease, lease time.Duration) (int, error) {
 	var waiting []outboxstore.Lease
-	before := map[outboxstore.Lease]int{}
+	before := map[outboxstore.Lease]int{} // how often each row had been fenced before the renewal
 	for _, l := range leases {
 		fences := 0
 		renew := true
@@ -168,6 +170,7 @@ func (s *trackedQueue) Renew(ctx context.Context, leases []outboxstore.Lease, le
 	n, err := s.Source.Renew(ctx, waiting, lease)
 	s.noteRenewal(waiting, until, err)
 
+	// The renewal also skips a row that its own delivery has locked or finished meanwhile. That lease is not lost.
 	err = filterLost(err, func(l outboxstore.Lease) bool {
 		c := s.claimFor(l)
 		if c == nil {
@@ -216,6 +219,7 @@ func (s *trackedQueue) Claim(ctx context.Context, request outboxstore.ClaimReque
 		s.until = time.Now().Add(request.Lease)
 	}
 	s.mu.Unlock()
+
 	return s.Source.Claim(ctx, request)
 }
 
@@ -227,7 +231,10 @@ const undecodableDelay = time.Minute
 // (Allowed == 1).
 //
 // The queue's Reject method cannot do this, because it does not delete the message's inbox row.
-func (s *trackedQueue) buryUndecodable(ctx context.Context, rejections []outboxstore.Rejection) (left []outboxstore.Rejection) {
+func (s *trackedQueue) buryUndecodable(
+	ctx context.Context,
+	rejections []outboxstore.Rejection,
+) (left []outboxstore.Rejection) {
 	retries, _ := s.store.retries.(*sqlRetries) // Memory does not encode its messages
 	for _, r := range rejections {
 		if r.Allowed == 1 {

@@ -14,6 +14,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
+// This file wakes the subscriptions of this process when a stored message becomes due or unblocked, so that
+// it does not wait for the next poll.
+
 // retryListener is one subscription to a retry queue.
 type retryListener struct {
 	consumer, topic string
@@ -117,6 +120,7 @@ func wakeAtMarks(queue waker) {
 	}
 }
 
+// wakeRetries calls wake for each subscription to the consumer's retry queue.
 func (ls *listeners) wakeRetries(consumer string, wake func(waker)) {
 	for _, l := range ls.of(consumer) {
 		l.drained.Store(false)
@@ -205,6 +209,8 @@ func (ls *listeners) warnOfTopic(r *record) {
 	})
 }
 
+// matchesTopic reports whether a subscription with the given filter receives a row's topic. An empty filter or
+// topic always matches. The row may hold the topic with escapes; see [writeSeparately].
 func matchesTopic(filter, topic string) bool {
 	return filter == "" || topic == "" || topic == filter || topic == storage.EscapeASCII(filter)
 }

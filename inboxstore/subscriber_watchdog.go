@@ -40,6 +40,7 @@ type watchedRun struct {
 	endReport context.CancelFunc
 }
 
+// start starts the timer, unless the delivery has already ended.
 func (r *watchedRun) start() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -71,6 +71,7 @@ type WebhookConfig struct {
 	Logger watermill.LoggerAdapter
 }
 
+// prepare sets the defaults, and returns all configuration problems joined in one error.
 func (c *WebhookConfig) prepare() error {
 	if c.MaxBody == 0 {
 		c.MaxBody = DefaultMaxBody
@@ -124,6 +125,7 @@ func Webhook(store Acceptor, cfg WebhookConfig) (http.Handler, error) {
 	return &webhook{store: store, cfg: cfg}, nil
 }
 
+// webhook is the handler that [Webhook] returns.
 type webhook struct {
 	store Acceptor
 	cfg   WebhookConfig
@@ -211,6 +213,8 @@ func (h *webhook) id(r *http.Request, body []byte) (string, error) {
 	return strings.TrimSpace(r.Header.Get(h.cfg.IDHeader)), nil
 }
 
+// accept stores the event for all consumers in one transaction, and writes the response. sent is the
+// rewindable body as it was sent, and body is its decompressed content.
 func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent io.ReadCloser, body []byte) {
 	envelopes := make([]Envelope, len(h.cfg.Consumers))
 	for i, consumer := range h.cfg.Consumers {

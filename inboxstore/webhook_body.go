@@ -68,6 +68,8 @@ func contentEncodings(header http.Header) (encodings []string, err error) {
 	return encodings, nil
 }
 
+// decompress reverses one content encoding. If the result exceeds bound bytes, the error is an
+// *http.MaxBytesError.
 func decompress(body []byte, encoding string, bound int64) ([]byte, error) {
 	var decoded io.Reader
 	var err error
@@ -221,6 +223,7 @@ func isEndOfJSON(r *http.Request, content []byte) bool {
 	return depth < 0 || inString // if content begins inside a string, it seems to end inside one
 }
 
+// startsWithBoundary reports whether content begins like a complete multipart body.
 func startsWithBoundary(r *http.Request, content []byte) bool {
 	_, params, _ := mime.ParseMediaType(r.Header.Get("Content-Type")) // the form's parser has validated it
 	delimiter := "--" + params["boundary"]
