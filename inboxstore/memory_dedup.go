@@ -116,7 +116,7 @@ func (d *memoryDedup) first(row *memoryRow) inbox.First {
 var errLockWait = errors.New("inboxstore: timed out waiting for another transaction that holds the same message")
 
 // insertOrWait inserts the inbox row for key, or returns the existing row that conflicts with it. If
-// another transaction locks that row, take waits up to lockWait for it to end.
+// another transaction locks that row, it waits up to lockWait for it to end.
 func (d *memoryDedup) insertOrWait(ctx context.Context, conn uow.Conn, key inbox.Key) (*memoryRow, inbox.Outcome, error) {
 	timeout := time.NewTimer(d.lockWait)
 	defer timeout.Stop()

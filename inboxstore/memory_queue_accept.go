@@ -126,7 +126,7 @@ func (q *memoryQueue) appendStored(
 }
 
 // rowForRetry lets Accept treat a message in the retry queue as a duplicate. Such a message has no
-// inbox row, so retrying returns a substitute row that is not stored. It returns nil if the message
+// inbox row, so rowForRetry returns a substitute row that is not stored. It returns nil if the message
 // is not in the retry queue or does have an inbox row.
 func (q *memoryQueue) rowForRetry(key inbox.Key) *memoryRow {
 	q.mu.Lock()

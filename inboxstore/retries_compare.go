@@ -13,9 +13,11 @@ import (
 // A broker can deliver a message whose ID already has a retrying or dead row. This file reads that row, and
 // decides whether the delivery replaces it, leaves it unchanged, or needs a separate row.
 
-// compare is like [record.compare], and also calls [record.inheritKey]. If no row has the ID of r,
-// it inserts one and then compares the row that exists, because a concurrent transaction may have
-// inserted the ID first. It also returns the compared row, or nil.
+// compare returns the stored row with the ID of r, or nil, and the verdict on storing r in it; see
+// [record.compare]. It also lets r inherit that row's keys; see [record.inheritKey].
+//
+// If no row has the ID, compare inserts one and then compares the row that exists, because a concurrent
+// transaction may have inserted the ID first.
 func (s *inPlaceTransitions) compare(ctx context.Context, r *record, text textFunc) (*record, ident.Verdict, error) {
 	if r.direct {
 		return nil, ident.Replace, nil

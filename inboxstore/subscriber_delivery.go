@@ -148,7 +148,6 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 		return hadFullTime && ctx.Err() != nil && d.ending.Err() == nil
 	}
 
-	// From here on, the router owns the message until it acks or nacks it.
 	select {
 	case d.out <- msg:
 	case <-d.ending.Done():
