@@ -282,10 +282,10 @@ func (b *keyBatch) outcomes(ctx context.Context) []inbox.Outcome {
 				continue
 			}
 
-			switch {
-			case b.results[first] == inbox.InFlight:
+			switch b.results[first] {
+			case inbox.InFlight:
 				b.results[i] = inbox.InFlight
-			case b.results[first] == inbox.Fresh:
+			case inbox.Fresh:
 				b.firsts[i] = inbox.First{MessageID: b.keys[first].MessageID}
 			default:
 				b.firsts[i] = b.firsts[first]
