@@ -12,6 +12,7 @@ linters:
     - errcheck
     - errorlint # transactions and middlewares wrap errors, so == and type assertions would miss them
     - forbidigo # only internal/base/introspect reads private details
+    - gocritic # only for the style rules in tests/e2e/lint
     - govet
     - ineffassign
     - misspell
@@ -33,6 +34,13 @@ linters:
           msg: add a probe to internal/base/introspect
         - pattern: ^reflect\. # including the methods of its types
           msg: add a probe to internal/base/introspect
+    gocritic:
+      disable-all: true
+      enabled-checks: [ruleguard]
+      settings:
+        ruleguard:
+          rules: ${base-path}/tests/e2e/lint/rules.go
+          failOn: all # otherwise, rules that do not load are skipped
     nolintlint:
       require-explanation: true
       require-specific: true
@@ -260,6 +268,9 @@ linters:
       # A test often passes the one value it needs to a helper that could take others.
       - path: _test\.go$
         linters: [unparam]
+      # These programs were written for earlier releases and produced the stored dumps, so they keep their form.
+      - path: (^|/)tests/internal/compat/
+        linters: [gocritic]
       # The library calls the plumbing that is deprecated for its users.
       - path-except: (^|/)examples/
         linters: [staticcheck]

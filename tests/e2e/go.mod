@@ -183,6 +183,7 @@ require (
 	github.com/mattn/go-sqlite3 v1.14.55
 	github.com/ncruces/go-sqlite3 v0.38.2
 	github.com/puzpuzpuz/xsync/v3 v3.5.1 // indirect
+	github.com/quasilyte/go-ruleguard/dsl v0.3.23
 	github.com/tmthrgd/go-hex v0.0.0-20190904060850-447a3041c3bc // indirect
 	github.com/uptrace/bun/driver/pgdriver v1.3.0
 	github.com/vmihailenco/msgpack/v5 v5.4.1 // indirect
