@@ -12,8 +12,8 @@ import (
 	builtin "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
@@ -49,7 +49,7 @@ func TestB6_SlowStatementCountsIfItsSessionCannotBeKilled(t *testing.T) {
 		"behind Retry":     {tries: 1, middlewares: []message.HandlerMiddleware{retry.Middleware, timeout}},
 		"one try":          {tries: 1, middlewares: []message.HandlerMiddleware{timeout}},
 		"own timeout":      {ownTimeout: true},
-		"slow only once": {slowOnce: true, middlewares: []message.HandlerMiddleware{timeout}},
+		"slow only once":   {slowOnce: true, middlewares: []message.HandlerMiddleware{timeout}},
 		"accepted message": {accepted: true, middlewares: []message.HandlerMiddleware{timeout}},
 	} {
 		t.Run(name, func(t *testing.T) {
