@@ -279,7 +279,9 @@ func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *mess
 // accepted duplicate, which would otherwise run instead of the message.
 func (s *sqlOperator) reserveKey(ctx context.Context, id string, key inbox.Key) error {
 	state, firstID, err := s.dedup.begin(ctx, key)
-	if s.db.Work().Class(err) == dialect.LockTimeout {
+
+	// A running handler either locks the inbox row or has leased it.
+	if s.db.Work().Class(err) == dialect.LockTimeout || state == stateLeased {
 		return tooLateError(inbox.StateRunning)
 	}
 	if err != nil {
@@ -287,9 +289,6 @@ func (s *sqlOperator) reserveKey(ctx context.Context, id string, key inbox.Key) 
 	}
 
 	switch {
-	case state == stateLeased:
-		return tooLateError(inbox.StateRunning)
-
 	case state == stateFresh:
 		return nil
 
