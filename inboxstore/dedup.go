@@ -225,7 +225,7 @@ func (s *sqlDedup) begin(ctx context.Context, key inbox.Key) (state, first strin
 		found, path sqlrows.Text
 	}{args: [5]any(s.beginArgs(key))}
 
-	// The destinations have defaults, which stay if the statement returns no row. It also returns the
+	// The destinations have defaults, which stay if the statement returns no row. Its second column is the
 	// connection's search path, where the dialect has one; see keepTables.
 	lastPath := deref(s.searchPath.Load())
 	call.found.String = stateFresh

@@ -82,7 +82,6 @@ func (s *sqlFailures) increment(
 	opts callOptions,
 	text func(string) string,
 ) (attempts int, err error) {
-
 	increment := 1
 	if f.Counted {
 		increment = 0
