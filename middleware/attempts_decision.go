@@ -218,7 +218,7 @@ func decideAttempt(p deliveryPolicy, f failure) (d disposition) {
 
 	d.queue = f.mayQueue(p.Aside)
 
-	// The grace period applies once per delivery, and a crowded delivery has already been written.
+	// The failure of a crowded delivery is already written, so the grace period must not excuse it again.
 	d.excuseInGrace = requested > 0 && !f.crowded
 
 	// A broker can redeliver a message before its backoff has elapsed: if the message stays unacked and moves to

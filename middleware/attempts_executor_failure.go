@@ -289,7 +289,7 @@ func (e *executor) hold(res writtenFailure) error {
 
 	end := e.holder.backOff(wait)
 	if end == holdCrowded {
-		if !counts { // afterTransient has not named the message's row
+		if !counts { // after a nack, afterTransient has not named the message's row
 			res.record = e.strategy.Failed(e.ctx)
 		}
 		if moved := e.moveToRetryQueue(res); moved {
@@ -306,8 +306,9 @@ func (e *executor) hold(res writtenFailure) error {
 		return res.cause
 	}
 
-	// An uncounted failure is held only after the handler's nack. A nack cannot be undone, so the pipeline
-	// must copy the message again. The next run keeps this hold limit, because the delivery stays unacked.
+	// An uncounted failure is the handler's nack, or a lost lease that [decideLostLease] does not record.
+	// A nack cannot be undone, so the pipeline must copy the message again. The next run keeps this hold limit,
+	// because the delivery stays unacked.
 	if !counts {
 		e.record.Delivery.HoldUntil = e.holder.until
 		return pipeline.ErrNackDue

@@ -54,7 +54,7 @@ func withReadableText(err error) (readable error) {
 }
 
 // expiredError returns the error for a delivery whose context was canceled before its handler started.
-// If the cause was a timeout, expired also logs it with the message's ID. Without that log line, a
+// If the cause was a timeout, expiredError also logs it with the message's ID. Without that log line, a
 // message that times out on every redelivery would go unnoticed.
 func (c *UnitOfWorkConfig) expiredError(work *uow.UnitOfWork, msg *message.Message, when string, err error) error {
 	err = fmt.Errorf("%w %s: %w", inbox.ErrInterrupted, when, err)

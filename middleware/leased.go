@@ -429,7 +429,7 @@ func (h *hold) complete(msg *message.Message, stage func(context.Context) error)
 		ctx, cancel := context.WithCancel(context.WithoutCancel(msg.Context()))
 		defer cancel()
 
-		// Only the cancellation of the delivery itself ends the wait.
+		// The cancellation of the delivery itself still ends the wait.
 		stop := context.AfterFunc(d, cancel)
 		defer stop()
 

@@ -240,7 +240,7 @@ func (r *txRunner) once() error {
 	for {
 		r.succeeded = false
 		err := r.work.Do(begin, r.try, options...)
-		if r.succeeded { // an error then comes from the commit, not from the handler
+		if r.succeeded { // the handler has returned nil, so any error has a later cause, such as the commit
 			err = pipeline.AfterSuccess(err)
 		}
 		if err == nil {
