@@ -2,16 +2,18 @@ package delivery
 
 import "context"
 
-type markKey struct{}
+type deliveredContextKey struct{}
 
 // Mark saves ctx, the context with which a subscriber delivered a message, as a value in the
 // returned context. [From] retrieves it from any derived context.
-func Mark(ctx context.Context) context.Context { return context.WithValue(ctx, markKey{}, ctx) }
+func Mark(ctx context.Context) context.Context {
+	return context.WithValue(ctx, deliveredContextKey{}, ctx)
+}
 
 // From returns the context with which the subscriber delivered the message, as saved by [Mark], or
 // context.Background if none was saved.
 func From(ctx context.Context) context.Context {
-	if delivered, ok := ctx.Value(markKey{}).(context.Context); ok {
+	if delivered, ok := ctx.Value(deliveredContextKey{}).(context.Context); ok {
 		return delivered
 	}
 	return context.Background()

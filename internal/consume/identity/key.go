@@ -88,15 +88,15 @@ func (f Functions) recomputedKey(d *delivery.Delivery, entry *delivery.Entry, ms
 		return derivedKey(d.Stored, given)
 	}
 
-	current, complete := f.estimate(consumer, msg)
+	current, keyFuncReturned := f.estimate(consumer, msg)
 	first := d.IsFirst(current.MessageID)
-	if !complete && (lacksKey(d.Stored) || !first) {
+	if !keyFuncReturned && (lacksKey(d.Stored) || !first) {
 		// IdempotencyKey panicked inside estimate, and the message's row has no key to use
 		// instead. Call it again without recovering, so that the panic fails this delivery.
 		current.Tenant, current.IdempotencyKey = f.idempotencyKey(msg)
 	}
 
-	return retryKey(d.Stored, entry.Key, current, complete, first)
+	return retryKey(d.Stored, entry.Key, current, keyFuncReturned, first)
 }
 
 // ChangedID reports whether the application's middlewares have changed the ID of a message from a
@@ -136,13 +136,13 @@ func (f Functions) compute(msg *message.Message) inbox.Key {
 }
 
 // estimate applies the application's key functions to a message that may lack the context values
-// or the decoding that they expect. If a function panics, its part of the key stays empty. complete
+// or the decoding that they expect. If a function panics, its part of the key stays empty. keyFuncReturned
 // reports whether IdempotencyKey returned without a panic.
-func (f Functions) estimate(consumer string, msg *message.Message) (key inbox.Key, complete bool) {
+func (f Functions) estimate(consumer string, msg *message.Message) (key inbox.Key, keyFuncReturned bool) {
 	key.Consumer = consumer
 	key.MessageID = f.estimateID(msg)
 
-	defer func() { _ = recover() }() // after a panic, key keeps its ID, and complete stays false
+	defer func() { _ = recover() }() // after a panic, key keeps its ID, and keyFuncReturned stays false
 	key.Tenant, key.IdempotencyKey = f.idempotencyKey(msg)
 
 	return key, true

@@ -29,9 +29,9 @@ type keyPart struct {
 // for deduplication. The result is the stored value, the value recomputed on this delivery, or a
 // combination of both. estimate is true if the stored value was computed before the application's
 // middlewares ran.
-func (p keyPart) refine(estimate bool) string {
+func (p keyPart) refine(storedIsEstimate bool) string {
 	switch {
-	case p.current == p.entry && (estimate || p.fromTransport):
+	case p.current == p.entry && (storedIsEstimate || p.fromTransport):
 		// The middlewares have not changed the value, so recomputing it has revealed nothing new.
 		return p.stored
 	case p.fromTransport && p.entry != p.stored:
@@ -67,9 +67,9 @@ func (p keyPart) resolve(s *delivery.Stored, confirmed bool) string {
 
 // retryKey returns the deduplication key for a message that came from a broker and is now retried
 // from the inbox. entry and current are the results of the key functions before and after the
-// application's middlewares. complete is false if the IdempotencyKey function panicked. If a
+// application's middlewares. keyFuncReturned is false if the IdempotencyKey function panicked. If a
 // middleware splits the message into several, first is true only for the first of them.
-func retryKey(s *delivery.Stored, entry, current inbox.Key, complete, first bool) inbox.Key {
+func retryKey(s *delivery.Stored, entry, current inbox.Key, keyFuncReturned, first bool) inbox.Key {
 	key := s.Key
 
 	// s.TransportID marks an ID that depends on context values that a retry lacks. Under Chain, the
@@ -98,7 +98,7 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, complete, first bool
 	if key.MessageID != s.Key.MessageID {
 		key.Claim = nil
 	}
-	if !complete || key.Claim != nil {
+	if !keyFuncReturned || key.Claim != nil {
 		return key
 	}
 

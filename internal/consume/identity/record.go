@@ -69,17 +69,17 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 	entry := inbox.Key{Consumer: consumer}
 	switch stored := d.Stored; {
 	case stored == nil: // a broker delivers the message
-		complete := true
+		keyFuncReturned := true
 		if given, ok := inbox.KeyFrom(d, consumer, msg.UUID); ok {
 			entry = given
 		} else if v.OnlyUUID {
 			entry.MessageID = msg.UUID
 		} else {
-			entry, complete = v.estimate(consumer, msg)
+			entry, keyFuncReturned = v.estimate(consumer, msg)
 		}
 
 		r.Key = entry
-		r.Details.KeyConfirmed = v.Final && complete && delivery.UnreadableIn(d) == nil
+		r.Details.KeyConfirmed = v.Final && keyFuncReturned && delivery.UnreadableIn(d) == nil
 
 	case HasFixedKey(stored): // the key functions do not apply
 		r.Key = stored.Key
@@ -88,8 +88,8 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 	default: // the inbox retries a broker's message
 		stored.RestoreAdded(msg, d.Original.Metadata)
 
-		var complete bool
-		entry, complete = v.estimate(consumer, msg)
+		var keyFuncReturned bool
+		entry, keyFuncReturned = v.estimate(consumer, msg)
 		r.Key = stored.Key
 		r.Details.Origin = stored.Origin
 
@@ -97,7 +97,7 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 		// let it replace a stored key that an earlier delivery computed after them.
 		if !stored.KeyConfirmed && stored.InnerID == "" {
 			const firstPart = true // no middleware has split the message yet
-			estimate := retryKey(stored, entry, entry, complete, firstPart)
+			estimate := retryKey(stored, entry, entry, keyFuncReturned, firstPart)
 			r.Key.Tenant = estimate.Tenant
 			r.Key.IdempotencyKey = estimate.IdempotencyKey
 		}

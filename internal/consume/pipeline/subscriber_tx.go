@@ -68,7 +68,7 @@ func (s *SubscriberTx) Join(ctx context.Context) (with uow.Joined, found bool) {
 	// The Joiner may be for another major version of watermill-sql. The handler could then still find the
 	// transaction, so the watch must notice that.
 	if w, ok := ctx.Value(s).(*txWatch); ok && !found {
-		w.unjoined.Store(true)
+		w.interruptOnUse.Store(true)
 	}
 
 	return with, found
@@ -97,7 +97,7 @@ func (s *SubscriberTx) WatchDecorators(msg *message.Message) { s.startWatch(msg)
 // startWatch wraps the context of msg in a new txWatch.
 func (s *SubscriberTx) startWatch(msg *message.Message) *txWatch {
 	w := &txWatch{Context: msg.Context(), owner: s}
-	w.unjoined.Store(!s.Joins())
+	w.interruptOnUse.Store(!s.Joins())
 	msg.SetContext(w)
 	return w
 }
@@ -106,9 +106,9 @@ func (s *SubscriberTx) startWatch(msg *message.Message) *txWatch {
 func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		// The watch from WatchDecorators ends here. A decorator may already have used the transaction.
-		if decorators, ok := msg.Context().Value(s).(*txWatch); ok {
-			decorators.unjoined.Store(false)
-			if interrupted := decorators.err.Load(); interrupted != nil {
+		if decoratorWatch, ok := msg.Context().Value(s).(*txWatch); ok {
+			decoratorWatch.interruptOnUse.Store(false)
+			if interrupted := decoratorWatch.err.Load(); interrupted != nil {
 				return nil, *interrupted
 			}
 		}
@@ -120,7 +120,7 @@ func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
 		}
 
 		produced, err := next(msg)
-		w.unjoined.Store(false) // after the ack, the subscriber uses its transaction again
+		w.interruptOnUse.Store(false) // after the ack, the subscriber uses its transaction again
 		msg.SetContext(w.Context)
 
 		if interrupted := w.err.Load(); interrupted != nil {
@@ -135,10 +135,10 @@ func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
 // txWatch is a message's context that notices calls of watermill-sql's TxFromContext.
 type txWatch struct {
 	context.Context
-	owner    *SubscriberTx
-	unjoined atomic.Bool           // the delivery has not joined the transaction, so a use must interrupt it
-	firstUse sync.Once             // only the first use interrupts
-	err      atomic.Pointer[error] // set once the delivery is interrupted
+	owner          *SubscriberTx
+	interruptOnUse atomic.Bool           // the delivery has not joined the transaction, so a use must interrupt it
+	firstUse       sync.Once             // only the first use interrupts
+	err            atomic.Pointer[error] // set once the delivery is interrupted
 }
 
 // Value returns the values of the parent context, and examines those that may be the subscriber's transaction.
@@ -153,7 +153,7 @@ func (w *txWatch) Value(key any) any {
 	// A nil value matters too, because it can be the result of a TxFromContext that has found no transaction.
 	_, isTx := value.(rollbacker)
 	unrelated := !isTx && value != nil && !w.owner.Unreadable.Load()
-	if unrelated || !w.unjoined.Load() {
+	if unrelated || !w.interruptOnUse.Load() {
 		return value
 	}
 

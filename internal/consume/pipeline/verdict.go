@@ -74,8 +74,8 @@ func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error)
 		return blameMiddlewares(d, err)
 	}
 
-	stopped := isInterruption(inner)
-	if stopped {
+	interrupted := isInterruption(inner)
+	if interrupted {
 		// Watermill's Timeout leaves a canceled context on the message, which interrupts a retry although the
 		// delivery is not canceled. That is no outage, and it can recur indefinitely.
 		canceledByMiddleware := d.Err() == nil && errors.Is(inner, context.Canceled)
@@ -87,7 +87,7 @@ func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error)
 
 	if err == nil {
 		// An interrupted message must run again, unless a poison queue has it. That would get a copy per run.
-		if stopped && !poisoned(d, msg) {
+		if interrupted && !poisoned(d, msg) {
 			return fmt.Errorf("%w: %w", errDropped, inner)
 		}
 		return nil
@@ -96,7 +96,7 @@ func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error)
 	switch {
 	case inbox.Transient(inner) && inbox.Transient(err):
 		return err
-	case stopped:
+	case interrupted:
 		return fmt.Errorf("%w, and the middlewares returned %q: %w", errHidden, err.Error(), inner)
 	case inbox.Transient(inner):
 		return fmt.Errorf("the middlewares returned %q: %w", err.Error(), inner)
