@@ -40,5 +40,6 @@ func (b *Backlog) Ordered() bool { return b != nil && !b.concurrent.Load() }
 // Pending reports whether the inbox may still hold messages of an ordered backlog.
 func (b *Backlog) Pending() bool { return b.Ordered() && !b.drained.Load() }
 
-// SetPending records whether the inbox may still hold messages of the backlog.
+// SetPending records whether the inbox may still hold messages of the backlog. The stages set it when they store a
+// paused message, and clear it when a lookup finds none left.
 func (b *Backlog) SetPending(pending bool) { b.drained.Store(!pending) }

@@ -7,7 +7,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
-// This file makes a Delivery the context of its message.
+// This file makes a Delivery the context of its message. It behaves like its parent context, except that it supplies a
+// few values itself, and answers frequent questions from a cache.
 
 // parentCache holds the properties of the parent context that every stage and statement reads. Each read would
 // otherwise pass through all contexts of the subscriber. The zero value caches nothing.
@@ -24,7 +25,8 @@ func cacheOf(ctx context.Context) parentCache {
 	return c
 }
 
-// Deadline implements context.Context.
+// Deadline returns the parent's deadline, from the cache if there is one. A Delivery that [New] has not created, or
+// whose parent cannot be canceled, has no cached channel and asks the parent.
 func (d *Delivery) Deadline() (time.Time, bool) {
 	if d.parent.done == nil {
 		return d.Context.Deadline()
@@ -32,7 +34,7 @@ func (d *Delivery) Deadline() (time.Time, bool) {
 	return d.parent.deadline, d.parent.hasDeadline
 }
 
-// Done implements context.Context.
+// Done returns the parent's channel. Like Deadline, it uses the cache if there is one.
 func (d *Delivery) Done() <-chan struct{} {
 	if d.parent.done == nil {
 		return d.Context.Done()
@@ -42,8 +44,12 @@ func (d *Delivery) Done() <-chan struct{} {
 
 type deliveryKey struct{}
 
-// Value implements context.Context. It also notes whether a subscriber decorator reads a value that a retry from
-// the inbox will lack; see [Delivery.TransportMetadata].
+// Value returns d itself for [In], the delivery's [Effects] for code that reports a use of the database, and otherwise
+// the parent's values.
+//
+// While Watermill's subscriber decorators run, Value also records whether they read a value that the broker's
+// subscriber has set. A retry from the inbox lacks that value, so the metadata that the decorators derive from it must
+// be stored; see [Delivery.TransportMetadata].
 func (d *Delivery) Value(key any) any {
 	if key == (deliveryKey{}) {
 		return d

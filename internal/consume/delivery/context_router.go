@@ -7,9 +7,18 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// This file reads and copies the values that Watermill's router puts in the context of a message.
+// Watermill's router puts the handler's name, its topics, and the names of its subscriber and publisher in the context
+// of each message. This file recognizes and copies those values.
+//
+// They must be told apart from the values that a broker's subscriber sets. A retry from the inbox gets the router's
+// values again, but not the subscriber's, so a key or metadata that depends on the latter must be stored with the
+// message.
 
-// KeyOf returns the unexported context key that lookup reads. It calls lookup with a context that records the key.
+// KeyOf returns the unexported context key that lookup reads. It calls lookup with a context that records the key. If
+// lookup reads several keys, the result is the last.
+//
+// Watermill and watermill-sql export only accessors for their context values. The library needs the keys themselves, to
+// set such a value or to recognize a lookup of it.
 func KeyOf(lookup func(context.Context)) any {
 	recorder := &keyRecorder{Context: context.Background()}
 	lookup(recorder)
@@ -27,8 +36,9 @@ func (s *keyRecorder) Value(key any) any {
 	return nil
 }
 
-// routerKeys are the context keys of Watermill's router. They are unexported, so they are recorded when
-// Watermill's accessors read them. Any other key counts as the subscriber's, which is the safe assumption.
+// routerKeys are the context keys of Watermill's router. They are unexported, so they are recorded when Watermill's
+// accessors read them. Any other key counts as the subscriber's. That is the safe assumption, because the library then
+// does not rely on a retry to have the value.
 var routerKeys = keysReadBy(
 	message.HandlerNameFromCtx,
 	message.PublisherNameFromCtx,
@@ -37,12 +47,18 @@ var routerKeys = keysReadBy(
 	message.PublishTopicFromCtx,
 )
 
+// handlerNameKey is the key of the handler's name. [Of] reads that name in every call, so a Delivery caches its value.
 var handlerNameKey = keysReadBy(message.HandlerNameFromCtx)[0]
 
-// IsRouterKey reports whether key is a context key of Watermill's router.
+// IsRouterKey reports whether key is a context key of Watermill's router. A value with such a key is also available
+// when the inbox retries the message.
 func IsRouterKey(key any) bool { return slices.Contains(routerKeys, key) }
 
 // RouterValues are the values that Watermill's router adds to the context of each message of a handler.
+//
+// Watermill adds them in a subscriber decorator, which costs a goroutine and one context per value. Package router
+// bypasses that decorator. The values are the same for all messages of a handler, so it reads them once with
+// [RouterValuesOf], and adds them to each message with [RouterValues.AddTo].
 type RouterValues struct {
 	keys, values []any // values[i] belongs to keys[i]
 }
@@ -85,7 +101,9 @@ func keysReadBy(accessors ...func(context.Context) string) (keys []any) {
 	return keys
 }
 
-// OnlyRouterValues returns ctx without any value but those of Watermill's router, such as the topic.
+// OnlyRouterValues returns ctx without any value but those of Watermill's router, such as the topic. Package identity
+// uses it to build a blank message of the same subscription, which shows whether the application's MessageID function
+// depends on the message at all.
 func OnlyRouterValues(ctx context.Context) context.Context {
 	return onlyRouterValuesContext{Context: ctx}
 }

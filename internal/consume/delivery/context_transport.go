@@ -8,9 +8,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
 
-// WithoutTransport returns ctx without the per-message values that the broker's subscriber set. The
-// result simulates the context of a retry from the inbox, which lacks those values. Values from the
-// subscription's context and from Watermill's router remain.
+// WithoutTransport returns ctx without the per-message values that the broker's subscriber set. The result simulates
+// the context of a retry from the inbox, which lacks those values. Values from the subscription's context and from
+// Watermill's router remain. Package identity calls the application's key functions with it, to learn which parts of a
+// key a retry could not compute.
 func (d *Delivery) WithoutTransport(ctx context.Context) context.Context {
 	return withoutTransportContext{Context: ctx, delivery: d}
 }

@@ -4,8 +4,11 @@ import "context"
 
 type deliveredContextKey struct{}
 
-// Mark saves ctx, the context with which a subscriber delivered a message, as a value in the
-// returned context. [From] retrieves it from any derived context.
+// Mark saves ctx, the context with which a subscriber delivered a message, as a value in the returned context. [From]
+// retrieves it from any derived context.
+//
+// The stages derive contexts with other cancellations, but a Joiner needs the subscriber's own: once that context is
+// canceled, watermill-sql ends its transaction, and the handler must stop using it.
 func Mark(ctx context.Context) context.Context {
 	return context.WithValue(ctx, deliveredContextKey{}, ctx)
 }
@@ -19,8 +22,8 @@ func From(ctx context.Context) context.Context {
 	return context.Background()
 }
 
-// WithValuesOf returns a context that takes its cancellation and deadline from the first argument,
-// and its values from the second.
+// WithValuesOf returns a context that takes its cancellation and deadline from the first argument, and its values from
+// the second. For example, each message of a batch keeps its own values, but is canceled with the batch.
 func WithValuesOf(ctx, values context.Context) context.Context {
 	return valuesContext{Context: ctx, values: values}
 }

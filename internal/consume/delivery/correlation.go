@@ -6,6 +6,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
+// The outbox copies the correlation ID of the message that is being handled to the outgoing messages. It receives only
+// a context, so the delivery keeps the ID for it.
+
 // CorrelationKey is the metadata key of Watermill's CorrelationID middleware.
 const CorrelationKey = "correlation_id"
 
@@ -29,8 +32,8 @@ func (d *Delivery) NoteCorrelationID(msg *message.Message) {
 // delivery whose context derives from the marked one.
 type severalKey struct{}
 
-// ForSeveral marks ctx, which derives from the context of one message, as serving several messages.
-// It then has no correlation ID.
+// ForSeveral marks ctx, which derives from the context of one message, as serving several messages. It then has no
+// correlation ID. A batch uses it, so that its outgoing messages do not all inherit the ID of its first message.
 func ForSeveral(ctx context.Context) context.Context {
 	return context.WithValue(ctx, severalKey{}, In(ctx))
 }

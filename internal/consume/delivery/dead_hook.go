@@ -20,9 +20,11 @@ type HookedHandler interface {
 	Isolation() sql.IsolationLevel
 }
 
-// DeadHook returns the hook that Bury must run, or nil. The inbox subscriber calls Bury outside the
-// middlewares, without [Details.Hook]. The hook then comes from the [Route.Handler] of the delivery.
+// DeadHook returns the hook that Bury must run, or nil. The inbox subscriber calls Bury outside the middlewares,
+// without [Details.Hook]. The hook then comes from the [Route.Handler] of the delivery. The result is wrapped, so that
+// the hook's outgoing messages inherit the dead message's tenant.
 func (d Details) DeadHook(ctx context.Context) DeadHook {
+	// With NoHook, Hook is nil, and so is the result: the caller has decided against the handler's hook.
 	if d.Hook != nil || d.NoHook {
 		return d.Hook.withTenant()
 	}

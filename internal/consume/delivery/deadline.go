@@ -9,8 +9,10 @@ import (
 // waiting for the ack.
 var ErrAckDeadline = errors.New("the handler exceeded the subscriber's ack deadline")
 
-// MissedAckDeadline reports whether the broker's subscriber has canceled the delivery because the
-// ack was overdue. It returns false if the subscription is ending. d may be nil.
+// MissedAckDeadline reports whether the broker's subscriber has canceled the delivery because the ack was overdue. It
+// returns false if the subscription is ending. d may be nil.
+//
+// The result does not say whose fault that is. [Delivery.ExceededAckDeadline] reports whether it is the handler's.
 func (d *Delivery) MissedAckDeadline() bool {
 	if d == nil || d.FromInbox || d.Subscription == nil {
 		return false
@@ -25,5 +27,6 @@ func (d *Delivery) MissedAckDeadline() bool {
 		return false
 	}
 
+	// Some subscribers, such as that of NATS, cancel the context at the ack deadline instead of giving it a deadline.
 	return d.CancelsAtDeadline || errors.Is(err, context.DeadlineExceeded)
 }

@@ -24,26 +24,33 @@ type Delivery struct {
 	Original Snapshot
 	// Message points to the message with which the delivery began. It is not a copy.
 	Message *message.Message
-	// Recorded holds the last failure that the inbox store has added to the message's history.
+	// Recorded holds the last failure that the inbox store has added to the message's history. The store compares it
+	// with a new failure, so that it does not add the same entry twice.
 	Recorded atomic.Value
 	// Pause is safe for concurrent use, and can change at any time.
 	Pause Pause
 	// Shortened is set if a consumer pause or a nacked delivery has used part of the ack deadline. A handler that
 	// misses such a deadline spends no attempt.
 	Shortened atomic.Bool
-	// FailureLogged is set once a failure of the handler has been logged.
+	// FailureLogged is set once a failure of the handler has been logged. Package router then marks the returned error
+	// as logged, so that it does not appear again in Watermill's log line.
 	FailureLogged atomic.Bool
-	// HoldUntil passes the hold limit from one run of middleware.Attempts to the next.
+	// HoldUntil is the time until which the message may stay unacked. After a handler's nack, middleware.Attempts runs
+	// again for the same unacked message, and reads HoldUntil so that the limit does not start over.
 	HoldUntil time.Time
-	// Reuse is set once the delivery has reached middleware.Attempts.
+	// Reuse is set once the delivery has reached middleware.Attempts. throttle.Intake passes it to the inbox store,
+	// which reports a message ID that has arrived with two payloads.
 	Reuse ReuseReporter
 	// BeforeCommit, if set, runs in the transaction that records a key as processed, after the handler has succeeded.
+	// Outer stages use it for writes that must commit together with the inbox row. A stage that sets it must also call,
+	// and later restore, the previous function.
 	BeforeCommit atomic.Pointer[func(context.Context, inbox.Key) error]
-	// AfterJoin is set while the delivery runs in a joined transaction. It collects the functions that
-	// run if that work succeeds.
+	// AfterJoin is set while the delivery runs in a joined transaction. It collects the functions that run if that work
+	// succeeds. The inbox stage adds the increment of its metric for handled messages, for example.
 	AfterJoin atomic.Pointer[[]func()]
 	// Rejoin is set once a run has succeeded in a joined transaction. It calls a function in a savepoint of that
-	// transaction, whose writes are not visible elsewhere yet.
+	// transaction, whose writes are not visible elsewhere yet. An outer stage uses it to check whether that transaction
+	// contains the message's inbox row.
 	Rejoin atomic.Pointer[func(context.Context, func(context.Context) error) error]
 
 	decorating    atomic.Bool // a broker's message is passing the subscriber decorators
@@ -127,7 +134,8 @@ type Route struct {
 	Probe *Probe
 }
 
-// For returns the route of a new delivery to consumer, which does not inherit a probe.
+// For returns the route of a new delivery to consumer. It clears Probe, which would otherwise keep the new delivery
+// from its handler.
 func (r Route) For(consumer string) Route {
 	r.Consumer = consumer
 	r.Probe = nil
@@ -148,8 +156,11 @@ func In(ctx context.Context) *Delivery {
 	return d
 }
 
-// Of returns the delivery of msg, or nil. It ignores the delivery of another handler, whose context
-// an in-process broker can pass on with a message.
+// Of returns the delivery of msg, or nil. It ignores the delivery of another handler, whose context an in-process
+// broker can pass on with a message.
+//
+// A delivery that the inbox subscriber has created does not know its handler yet. The first call of Of or [StoredOf]
+// binds it to the handler that the context of msg names.
 func Of(msg *message.Message) *Delivery {
 	if d := In(msg.Context()); d != nil && d.belongsTo(msg) {
 		return d
@@ -157,13 +168,13 @@ func Of(msg *message.Message) *Delivery {
 	return nil
 }
 
-// belongsTo reports whether msg is on its way to the handler of d.
+// belongsTo reports whether msg is on its way to the handler of d. If d has no handler yet, it binds d to that of msg.
 func (d *Delivery) belongsTo(msg *message.Message) bool {
 	handler := message.HandlerNameFromCtx(msg.Context())
 	return d.bindHandler(handler) == handler
 }
 
-// bindHandler returns the name of the delivery's handler, which is the argument of the first call.
+// bindHandler makes name the delivery's handler, unless an earlier call has set one. It returns the name in force.
 func (d *Delivery) bindHandler(name string) string {
 	d.bindOnce.Do(func() { d.handler = name })
 	return d.handler
@@ -181,15 +192,19 @@ func New(msg *message.Message, p Pipeline) *Delivery {
 		parent:   cacheOf(ctx),
 	}
 	d.bindHandler(message.HandlerNameFromCtx(d))
+
+	// Watch the decorators' lookups only if they have yet to run. Without the subscription's context, Value could not
+	// tell which values belong to this message alone.
 	d.decorating.Store(p.Undecorated && p.Subscription != nil)
 
 	msg.SetContext(d)
 	return d
 }
 
-// Begin returns the Delivery for a message that is entering the middlewares. For a message from the
-// inbox subscriber, it reuses the Delivery that the subscriber put in the context. For any other
-// message, it creates one.
+// Begin returns the Delivery for a message that is entering the middlewares. For a message from the inbox subscriber,
+// it reuses the Delivery that the subscriber put in the context. For any other message, it creates one. If the stored
+// row already includes the changes of the subscriber decorators, which have just run again, Begin also resets msg to
+// the stored version.
 func Begin(msg *message.Message, p Pipeline) *Delivery {
 	d := Of(msg)
 	if d == nil || d.Stored == nil || !d.adopt(msg, p) {
@@ -269,6 +284,7 @@ func (d *Delivery) isSameMessage(msg *message.Message, uuidIsID bool) bool {
 		return uuidIsID && msg.UUID == d.Original.UUID
 	}
 
+	// If the library has generated the row's ID or decoded its payload, the UUIDs are not compared.
 	return d.Stored.GeneratedID || d.Stored.Decoded != nil || msg.UUID == d.Original.UUID
 }
 
@@ -281,8 +297,9 @@ func Ensure(msg *message.Message) *Delivery {
 	return Begin(msg, Pipeline{Route: RouteIn(msg.Context())})
 }
 
-// continues reports whether a pipeline has begun d, and msg still has the UUID with which d entered the
-// application's middlewares, if it has entered them.
+// continues reports whether a pipeline has begun d, and msg still has the UUID with which d entered the application's
+// middlewares, if it has entered them. Another UUID means that a middleware has derived a new message, which needs a
+// separate Delivery.
 func (d *Delivery) continues(msg *message.Message) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

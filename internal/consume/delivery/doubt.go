@@ -14,6 +14,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// A dead hook usually compensates for a message that has failed, for example with a refund. After some failures,
+// however, the handler's work may have succeeded, and a compensation would undo it. This file recognizes those
+// failures, which are called doubts. [Delivery.Leave] records the doubt of each failed run.
+
 // A Doubt is the reason why a message becomes dead without its hook, although it has been retried like a failure.
 type Doubt string
 
@@ -52,7 +56,8 @@ type UnrecordedError struct{ Err error }
 func (e UnrecordedError) Error() string { return e.Err.Error() }
 func (e UnrecordedError) Unwrap() error { return e.Err }
 
-// An IntakeError fails an intake that cannot tell whether its target has the message.
+// An IntakeError fails a run of throttle.Intake that cannot tell whether its target, the throttled consumer, has the
+// message. The target may still process the message, so a compensation could undo a success.
 type IntakeError struct{ Err error }
 
 func (e IntakeError) Error() string { return e.Err.Error() }
@@ -73,7 +78,8 @@ func doubtOf(err error) Doubt {
 }
 
 // onlySaysAborted reports whether err says that an earlier statement has aborted the transaction, without including
-// that statement's error. The handler has then ignored the statement's failure.
+// that statement's error. The handler has then ignored the statement's failure. Such a handler is treated like one that
+// returns nil in an aborted transaction; see [UncommittedError].
 func onlySaysAborted(err error) bool {
 	if includesFailedStatement(err) {
 		return false
@@ -99,6 +105,7 @@ func includesFailedStatement(err error) bool {
 		return false
 	}
 
+	// An error that wraps nothing is either a driver's error with a code, or a text that may quote one.
 	wrapped := unwrapAll(err)
 	if len(wrapped) == 0 {
 		code := introspect.CodeOf(err)
@@ -115,7 +122,8 @@ func includesFailedStatement(err error) bool {
 		return false
 	}
 
-	// A wrapper can quote one error with %v, and wrap another.
+	// A wrapper can quote one error with %v, and wrap another. Remove the texts of the wrapped errors, which the
+	// recursion examines, so that only the wrapper's own text is searched for a quoted error.
 	addedText := fmt.Sprint(err)
 	for _, inner := range wrapped {
 		addedText = strings.Replace(addedText, fmt.Sprint(inner), "", 1)
@@ -138,10 +146,12 @@ func quotesFailedStatement(text string) bool {
 		return false
 	}
 
+	// Remove the mentions of "the transaction is aborted", and search the rest for any other error of the server.
 	return serverErrorText.MatchString(abortedText.ReplaceAllString(text, ""))
 }
 
-// isRollbackMarker reports whether err is mysqluow.ErrRolledBack itself.
+// isRollbackMarker reports whether err is mysqluow.ErrRolledBack itself. It matches a method, because this package must
+// not import a driver's package.
 func isRollbackMarker(err error) bool {
 	_, ok := err.(interface{ TransactionAborted() })
 	return ok

@@ -5,12 +5,14 @@ import (
 	"sync"
 )
 
-// Effects records whether a run of the handler has done anything besides calling throttle.Intake. The death of a
-// throttled message frees the intake's inbox row, so that the message can pass the handler again. That would repeat
-// any other effect of the handler, so the row of such a run must stay.
+// Effects records whether a run of the handler has done anything besides calling throttle.Intake, which stores the
+// message for a throttled consumer. If that stored message becomes dead, the store deletes the inbox row of the
+// intake's handler, so that the message can pass that handler again. That would repeat any other effect of the handler,
+// so the row of a run with effects must be retained.
 //
-// A run has effects if it has output, registers an after-commit callback, or uses the database with its context.
-// The exception is an intake's describe function, whose writes the database counts; see [Effects.Measure].
+// A run has effects if it has output, registers an after-commit callback, or uses the database with its context. The
+// exception is the function that the application passes to Intake to describe the message. It often just reads, so the
+// database counts its writes instead; see [Effects.Measure].
 //
 // Effects is the txmark.Observer of a delivery's context. All methods accept a nil receiver.
 type Effects struct {
@@ -29,7 +31,8 @@ func (d *Delivery) Effects() *Effects {
 	return &d.effects
 }
 
-// Begin is called directly before each run of the handler.
+// Begin forgets the previous run's effects and registered functions, and starts recording. It is called directly before
+// each run of the handler.
 func (e *Effects) Begin() {
 	e.locked(func() {
 		e.running = true
@@ -38,7 +41,7 @@ func (e *Effects) Begin() {
 	})
 }
 
-// End is called when the handler has returned. hasOutput is set if it has returned messages.
+// End stops recording when the handler has returned. hasOutput is set if it has returned messages, which are an effect.
 func (e *Effects) End(hasOutput bool) {
 	e.locked(func() {
 		e.running = false
@@ -52,7 +55,8 @@ func (e *Effects) Found() (found bool) {
 	return found
 }
 
-// AddedEffect implements txmark.Observer.
+// AddedEffect records an effect, such as an after-commit callback. It does nothing unless the handler is running,
+// because the library's own work before and after the handler does not count. It implements txmark.Observer.
 func (e *Effects) AddedEffect() {
 	e.locked(func() {
 		if e.running {
@@ -61,7 +65,8 @@ func (e *Effects) AddedEffect() {
 	})
 }
 
-// UsedDatabase implements txmark.Observer.
+// UsedDatabase records a use of the database as an effect, because that use may be a write. During [Effects.Measure],
+// it calls that method's onUse instead. It implements txmark.Observer.
 func (e *Effects) UsedDatabase() {
 	var onUse func()
 	e.locked(func() { onUse = e.onUse })
@@ -83,12 +88,14 @@ func (e *Effects) Measure(onUse func(), fn func() error) error {
 	return fn()
 }
 
-// IfFound registers retain, which [Effects.BeforeCommit] calls if the run turns out to have effects.
+// IfFound registers retain, which [Effects.BeforeCommit] calls if the run turns out to have effects. An intake cannot
+// decide that itself, because the handler can still write or return messages after the intake has returned.
 func (e *Effects) IfFound(retain func(context.Context) error) {
 	e.locked(func() { e.retain = append(e.retain, retain) })
 }
 
-// BeforeCommit is called after End, in the transaction that marks the message as processed.
+// BeforeCommit calls the functions from [Effects.IfFound] if the run has had an effect. It is called after End, in the
+// transaction that marks the message as processed.
 func (e *Effects) BeforeCommit(ctx context.Context) error {
 	var due []func(context.Context) error
 	e.locked(func() {

@@ -18,14 +18,18 @@ const (
 	InDeadHook                // the transaction marks the message as dead
 )
 
-// Handling is the context of one run of a handler or dead hook. It tells a store that the handler
-// calls which messages wait for that run, so that the store does not wait for them in turn.
+// Handling is the context of one run of a handler or dead hook. It tells a store that the handler calls which messages
+// wait for that run, so that the store does not wait for them in turn.
+//
+// For example, a handler can call Erase for its own message. Erase would wait for the row that the handler's own
+// transaction or lease holds, so it postpones that work with [Handling.Defer].
 type Handling struct {
 	context.Context
 	Mode Mode
 	// Keys returns the messages that the run's transaction or lease holds.
 	Keys func() []inbox.Key
-	// Work is the unit of work of a leased handler.
+	// Work is the *uow.UnitOfWork of a leased handler. throttle.Intake defers its write to the transaction that
+	// finishes the message only if its store uses the same unit of work.
 	Work any
 
 	mu            sync.Mutex
@@ -36,7 +40,7 @@ type Handling struct {
 
 type handlingKey struct{}
 
-// Value implements context.Context.
+// Value returns h itself for [HandlingIn], and otherwise the parent's values.
 func (h *Handling) Value(key any) any {
 	if key == (handlingKey{}) {
 		return h
@@ -50,7 +54,8 @@ func (h *Handling) Value(key any) any {
 func HandlingIn(ctx context.Context) *Handling {
 	d := In(ctx)
 
-	// An in-process broker can pass the context of another handler on with a message.
+	// An in-process broker can pass the context of another handler on with a message, so a Handling counts only if it
+	// belongs to the same delivery, and its handler is still running.
 	if h, ok := ctx.Value(handlingKey{}).(*Handling); ok && In(h) == d && !h.hasEnded() {
 		return h
 	}
@@ -81,8 +86,9 @@ func (h *Handling) hasEnded() bool {
 	return h.ended
 }
 
-// RequireSeparate asks for a shared transaction to be rolled back, and for the handler to run again
-// in a separate transaction.
+// RequireSeparate asks for a shared transaction to be rolled back, and for the handler to run again in a separate
+// transaction. Erase calls it, because the later handlers of a shared transaction must not start with an erased
+// message.
 func (h *Handling) RequireSeparate() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -102,7 +108,8 @@ func (h *Handling) Defer(fn func(context.Context) error) bool {
 	return true
 }
 
-// End is called when the handler has returned. It reports whether RequireSeparate was called.
+// End marks the run as ended when the handler has returned, so that Defer accepts no more functions and [HandlingIn]
+// ignores h. It reports whether RequireSeparate was called.
 func (h *Handling) End() (separate bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -6,6 +6,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
+// The application's middlewares can change a message's ID or key, or split the message into several "parts". The outer
+// stages store a failed message, but only the inbox stage, inside those middlewares, sees the final key. This file
+// records the identity on both sides: [Delivery.Enter] outside the middlewares, and [Delivery.Confirm] inside them.
+
 // Entry holds a message's IDs and key as they were before the application's middlewares ran.
 type Entry struct {
 	UUID string
@@ -20,7 +24,8 @@ type Entry struct {
 	Set bool
 }
 
-// Enter records the identity of the message before the application's middlewares run.
+// Enter records the identity of the message before the application's middlewares run. It also forgets the key and the
+// parts that an earlier attempt has confirmed.
 func (d *Delivery) Enter(entry Entry) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -38,13 +43,14 @@ func (d *Delivery) Entry() Entry {
 	return d.entry
 }
 
-// Confirm records the deduplication key that was computed after the application's middlewares ran.
-// A later call replaces that key only while its message ID equals the delivered ID. If a middleware
-// splits the message, the key of the first part with a new ID is therefore kept.
+// Confirm records the deduplication key that was computed after the application's middlewares ran. A later call
+// replaces that key only while its message ID equals the delivered ID. If a middleware splits the message, the key of
+// the first part with a new ID is therefore kept. Confirm also collects the IDs for [Delivery.Parts].
 func (d *Delivery) Confirm(key inbox.Key) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
+	// The key of another consumer says nothing about this delivery. Before Enter, the entry has no consumer.
 	if key.Consumer != d.entry.Key.Consumer {
 		return
 	}
@@ -72,7 +78,9 @@ func (d *Delivery) Parts() []string {
 	return slices.Clone(d.parts)
 }
 
-// HasPartWithOwnID reports whether one of the Parts has the ID with which the message was delivered or stored.
+// HasPartWithOwnID reports whether one of the Parts has the ID with which the message was delivered or stored. Once
+// that part commits, the whole message looks processed, although its other parts may not have run. Package rewriting
+// then takes extra steps to keep those parts.
 func (d *Delivery) HasPartWithOwnID() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -95,8 +103,9 @@ func (d *Delivery) Confirmed() (inbox.Key, bool) {
 	return d.key, d.key.Consumer != ""
 }
 
-// IsFirst reports whether id equals the first ID passed to IsFirst during this delivery. If a
-// middleware splits a message into several, this identifies the first of them.
+// IsFirst reports whether id equals the first ID passed to IsFirst during this delivery; the first call records it. If
+// a middleware splits a message into several, this identifies the first of them, which alone may take the ID that is
+// stored in the message's row.
 func (d *Delivery) IsFirst(id string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

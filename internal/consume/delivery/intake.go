@@ -11,6 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
 
+// An intake is a handler that calls throttle.Intake. It stores a broker's message in the inbox for a throttled
+// consumer, which is called its target. This file has what an intake exchanges with the inbox store and with the
+// stages.
+
 // IntakeOptions are extra arguments for the inbox store's Accept method, if throttle.Intake calls it.
 type IntakeOptions struct {
 	// Target is the consumer to whose envelope the options apply.
@@ -54,8 +58,12 @@ type transfers struct {
 	ids         map[string][]string // by target
 }
 
-// NoteTransfer records that an intake stores a message. It returns the number of earlier messages for that target, and
-// whether the delivery has an earlier message for any target. A retry gets the same results. d may be nil.
+// NoteTransfer records that an intake stores the message with the given ID for target. One delivery can store several
+// messages. A retry gets the same results. d may be nil.
+//
+// earlier is the number of earlier messages for that target. The intake includes it in the idempotency key, so that
+// those messages are not duplicates of each other. sibling is set for every message but the delivery's first, because
+// only the first shares the intake's record of the dead hook.
 func (d *Delivery) NoteTransfer(target, id string) (earlier int, sibling bool) {
 	if d == nil {
 		return 0, false

@@ -6,7 +6,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// Lane describes the stored messages that are ahead of a message.
+// Lane describes the stored messages that are ahead of a message. A lane is the sequence of a consumer's stored
+// messages with one ordering key, which are delivered one at a time.
 type Lane struct {
 	// Key is the ordering key under which they are stored.
 	Key string

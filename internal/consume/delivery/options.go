@@ -10,6 +10,10 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
+// This file attaches publishing options to a message, which has no field for them. There are two sources. The
+// application's options live in a global map, beside the message. The options of a stored row live in the context of
+// the message that was built from that row.
+
 // Options are the publishing options of one message, such as its due time and keys.
 type Options struct {
 	// Envelope is an outboxstore.Envelope, or nil. Its Message must be nil, so that the options do
@@ -94,6 +98,8 @@ func refOf(msg *message.Message) messageRef {
 // attach adds an empty attachment for msg, which is removed when msg is garbage collected.
 func attach(msg *message.Message) *attachment {
 	a := &attachment{messageRef: refOf(msg)}
+
+	// The channel is taken if a shallow copy of msg, or another message without a channel, already has options.
 	if _, taken := attachments.LoadOrStore(a.acked, a); taken {
 		refKeys.Add(1)
 		attachments.Store(a.messageRef, a)
@@ -117,6 +123,7 @@ func attachmentOf(msg *message.Message) *attachment {
 		return a
 	}
 
+	// Skip the slow lookup by weak pointer unless some attachment needs it.
 	if refKeys.Load() == 0 {
 		return nil
 	}
@@ -134,7 +141,8 @@ func (a *attachment) load() *Options {
 	return a.options.Load()
 }
 
-// RowOptionsOf returns the options from [SetRowOptions], even if [SetOptions] has replaced them.
+// RowOptionsOf returns the options from [SetRowOptions], even if [SetOptions] has replaced them. The outbox uses them
+// to tell a due time that was inherited from the row from one that the application has set.
 func RowOptionsOf(msg *message.Message) Options {
 	if row, _ := msg.Context().Value(rowOptionsKey{}).(*rowOptions); row != nil && row.owner == msg {
 		return row.Options

@@ -11,6 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
+// A pause can stop a run inside the application's middlewares, which can then replace or drop [ErrPaused]. The stage
+// inside them therefore records the stop with [Delivery.ReportRun], and the stage outside them reads it with
+// [Delivery.TakeStopped]. A delivery is "watched" if it has that outer stage.
+
 // ErrPaused reports that the handler was not started because its consumer is paused.
 var ErrPaused = fmt.Errorf("%w: the consumer is paused", inbox.ErrInterrupted)
 
@@ -42,7 +46,8 @@ func Watched(ctx context.Context) *Delivery {
 	return d
 }
 
-// ReportRun records whether a pause has stopped the latest run of msg.
+// ReportRun records whether a pause has stopped the latest run of msg. It replaces the record of an earlier run of msg,
+// because a middleware can retry the message successfully after the pause has ended.
 func (d *Delivery) ReportRun(msg *message.Message, stopped bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -16,7 +16,8 @@ type Probe struct {
 	Identify func(*message.Message)
 	// Err is returned to the application's middlewares after Identify.
 	Err error
-	// Passed is set if the application's middlewares have returned without an error or a nack.
+	// Passed is set if the application's middlewares have returned without an error or a nack. Otherwise they may have
+	// stopped early, so the probe may not have seen the final identity.
 	Passed bool
 }
 

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// Receipt holds the facts that a subscriber of this library knows about one message from its broker.
-// It travels in the message's context, because the application can wrap that subscriber.
+// Receipt holds the facts that a subscriber of this library knows about one message from its broker. It travels in the
+// message's context, because the application can wrap that subscriber. It is unrelated to the lease token, which the
+// stores also call a receipt.
 type Receipt struct {
 	// Unreadable is set if the marshaler could not decode the message.
 	Unreadable *Unreadable
@@ -22,7 +23,8 @@ type Receipt struct {
 	MayRepeat bool
 	// Arrived is when the message reached a subscriber that keeps a backlog in memory; see [Summaries].
 	Arrived time.Time
-	// Nacked is set if this process has delivered the message before.
+	// Nacked is set if this process has delivered the message before. Package kafka reports such a message as
+	// redelivered, which keeps it out of shared transactions.
 	Nacked bool
 	// Payload is the read-only copy that the subscriber keeps for a redelivery. It may be nil.
 	Payload []byte
@@ -50,7 +52,7 @@ type ReceiptContext struct {
 	Receipt Receipt
 }
 
-// Value implements [context.Context].
+// Value returns the receipt for [ReceiptIn], and otherwise the parent's values.
 func (c *ReceiptContext) Value(key any) any {
 	if key == (receiptKey{}) {
 		return &c.Receipt

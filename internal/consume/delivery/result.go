@@ -4,6 +4,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
+// This file records how a delivery has ended. The inner stages write the record, and the outer stages, mainly
+// middleware.Attempts, read it to decide whether to ack, retry or store the message.
+//
+// The application's middlewares run between those two groups. They "pass a message on" by calling the next stage, and
+// each such call is a "run". "Inside" refers to the stages within those middlewares: deduplication, transaction and
+// handler. In the names PassedInside, Runs.Passed and PassRun, "pass" has another meaning: to succeed.
+
 // Outcome is the result of a delivery. An ack does not imply success: failed messages are also
 // acknowledged once they are stored or dead-lettered.
 type Outcome string
@@ -35,30 +42,43 @@ type Result struct {
 	Outcome Outcome
 	// Cause is the error of a Failed outcome. It can be stale after another outcome.
 	Cause error
-	// FailedInside is set if the latest run failed in the handler, its transaction or the deduplication, rather
-	// than in the application's middlewares around them. Any outcome other than Failed resets it.
+	// FailedInside is set if the latest run failed in the handler, its transaction or the deduplication, rather than in
+	// the application's middlewares around them. Any outcome other than Failed resets it. It shows that the inbox stage
+	// has not skipped the message as a duplicate.
 	FailedInside bool
-	// PassedInside is set if the latest run that reached the deduplication was handled or skipped as a
-	// duplicate. Only a run that fails inside resets it.
+	// PassedInside is set if the latest run that reached the deduplication was handled or skipped as a duplicate. Only
+	// a run that fails inside resets it. With it, an outer stage can tell that an error comes from a middleware that
+	// has failed after the commit.
 	PassedInside bool
-	// PassedOn is set once the application's middlewares may have passed the message on without its being
-	// processed: in a failed run, or in a probe. It is never reset.
+	// PassedOn is set once the application's middlewares may have passed the message on without its being processed: in
+	// a failed run, or in a [Probe]. It is never reset, and is stored with a failed message.
+	//
+	// A middleware that deduplicates remembers such a message, and acks its retry without calling the handler. That
+	// normally looks like a [Filtered] message. If PassedOn is set, middleware.Attempts treats the ack as a failure
+	// instead, so that the message is not lost.
 	PassedOn bool
 	// AbandonedBy is the error of the attempt's latest run of the handler, if that run has left a canceled statement
-	// running on MySQL or MariaDB. The statement may still lock the message.
+	// running on MySQL or MariaDB. The statement may still lock the message. The write that stores the failure is
+	// therefore repeated if it times out on that lock.
 	AbandonedBy *AbandonedError
 	// Runs is reset each time the message enters the application's middlewares.
 	Runs Runs
 }
 
-// An AbandonedError wraps the error of a run that has left a canceled statement running; see [Result.AbandonedBy].
-// A later run that only waits for that statement's locks returns it.
+// An AbandonedError wraps the error of a run that has "abandoned" a statement. MySQL's driver cancels a statement by
+// closing the connection, but the server can keep executing it, and keeps the message's inbox row locked until then.
+//
+// An immediate retry then fails on that lock with a transient error, which would not count as an attempt and would hide
+// the real failure. The unit of work therefore returns the AbandonedError from [Result.AbandonedBy] in its place.
+// middleware.Retry recognizes that pointer, and repeats the try, because the handler has not run.
 type AbandonedError struct{ Err error }
 
 func (e *AbandonedError) Error() string { return e.Err.Error() }
 func (e *AbandonedError) Unwrap() error { return e.Err }
 
-// Runs describes the calls that the application's middlewares have made to the next stage.
+// Runs describes the calls that the application's middlewares have made to the next stage. Package pipeline compares it
+// with the error that the middlewares return, to detect that they have replaced or dropped an interruption. Each run
+// calls [Delivery.StartRun], and then [Delivery.PassRun] after a success or [Delivery.EndRun] after an error.
 type Runs struct {
 	Started bool  // there was a call
 	LastErr error // as the middlewares received it; nil after a panic
@@ -89,7 +109,9 @@ func (d *Delivery) withResult(use func(*Result)) {
 	use(&d.result)
 }
 
-// Report records the outcome, and the cause of a failure. d may be nil.
+// Report records the outcome, and the cause of a failure. Any outcome other than Failed also clears FailedInside, and
+// Duplicate sets PassedInside. Stages report Unknown before a new run, so that the previous run's outcome is not taken
+// for the new one. d may be nil.
 func (d *Delivery) Report(outcome Outcome, cause error) {
 	d.withResult(func(r *Result) {
 		r.Outcome = outcome
@@ -104,9 +126,12 @@ func (d *Delivery) Report(outcome Outcome, cause error) {
 	})
 }
 
-// Leave records the result of the middleware that runs the handler and commits its work. The
-// outcome is Failed if err is not nil. Otherwise it is Handled, unless the message was skipped as a
-// Duplicate.
+// Leave records the result with which a run leaves the inner stages, before the application's middlewares can change
+// err. The stage that runs the handler and commits its work calls it. It sets FailedInside or PassedInside, and clears
+// the other. d may be nil.
+//
+// If err is nil, the outcome is Handled, unless the message was skipped as a Duplicate. Otherwise the outcome is
+// Failed, and Leave also sets PassedOn and updates the delivery's [Doubt].
 func (d *Delivery) Leave(err error) {
 	d.withResult(func(r *Result) {
 		r.FailedInside = err != nil
@@ -121,35 +146,47 @@ func (d *Delivery) Leave(err error) {
 
 		r.Outcome = Failed
 		r.Cause = err
-		r.PassedOn = true // a deduplicating middleware would drop the retry
 
-		// A run that does not count as an attempt leaves the doubt of the previous failure in place.
+		// The middlewares have now seen a message that is not processed. If one of them deduplicates, it will ack the
+		// retry without calling the handler, and that ack must not count as a success.
+		r.PassedOn = true
+
+		// A doubt is a reason to believe that the handler's work may have succeeded despite err. It keeps the dead hook
+		// from running if this failure makes the message dead. A transient error does not count as an attempt, so it
+		// leaves the doubt of the previous failure in place.
 		if !inbox.Transient(err) {
 			d.doubt = doubtOf(err)
 		}
 	})
 }
 
-// MarkPassedOn sets [Result.PassedOn].
+// MarkPassedOn sets [Result.PassedOn] if the application's middlewares have seen the message outside this delivery's
+// runs: in a probe, or in an earlier delivery that was interrupted. Otherwise a middleware that deduplicates could ack
+// the unprocessed message unnoticed. d may be nil.
 func (d *Delivery) MarkPassedOn() {
 	d.withResult(func(r *Result) { r.PassedOn = true })
 }
 
-// SetAbandonedBy sets [Result.AbandonedBy]. d may be nil.
+// SetAbandonedBy records the error of a run that has left a statement running, for the later runs that wait for its
+// locks; see [AbandonedError]. A nil err clears the record, so that it does not apply to a new attempt, or after the
+// handler has run again. d may be nil.
 func (d *Delivery) SetAbandonedBy(err *AbandonedError) {
 	d.withResult(func(r *Result) { r.AbandonedBy = err })
 }
 
-// ForgetRuns resets [Result.Runs]. It is called before the application's middlewares run.
+// ForgetRuns resets [Result.Runs]. It is called before the application's middlewares run, so that their result is not
+// compared with the runs of an earlier try.
 func (d *Delivery) ForgetRuns() {
 	d.withResult(func(r *Result) { r.Runs = Runs{} })
 }
 
-// StartRun records that the application's middlewares have passed the message on. It clears the error of the
-// previous run, so that a run that panics has none. d may be nil.
+// StartRun records that the application's middlewares have called the next stage. It sets Runs.Started and clears
+// Runs.LastErr, which is what EndRun does for a nil error. A run that succeeds or panics does not call EndRun again,
+// and so does not keep the previous run's error. d may be nil.
 func (d *Delivery) StartRun() { d.EndRun(nil) }
 
-// EndRun records the error that the application's middlewares receive. d may be nil.
+// EndRun records the error that the application's middlewares receive from a run. If that error counts as an attempt,
+// EndRun also sets Runs.Failed, which later runs do not clear. d may be nil.
 func (d *Delivery) EndRun(err error) {
 	failed := err != nil && !inbox.Transient(err)
 
@@ -162,13 +199,16 @@ func (d *Delivery) EndRun(err error) {
 	})
 }
 
-// PassRun records that the application's middlewares receive a success. d may be nil.
+// PassRun records that a run has succeeded. If a later run of the same delivery fails, Runs.Passed tells
+// middleware.Attempts that the message may be processed nevertheless. d may be nil.
 func (d *Delivery) PassRun() {
 	d.withResult(func(r *Result) { r.Runs.Passed = true })
 }
 
-// Interrupted reports whether the delivery is canceled for a reason that does not count as an attempt,
-// such as a shutdown. d may be nil.
+// Interrupted reports whether the delivery is canceled for a reason that does not count as an attempt, such as a
+// shutdown. d may be nil.
+//
+// The two timeouts are no interruptions, because a handler that is always too slow must run out of attempts.
 func (d *Delivery) Interrupted() bool {
 	return d != nil && d.Err() != nil && !d.ExceededHandleTimeout() && !d.ExceededAckDeadline()
 }
@@ -178,7 +218,11 @@ func (d *Delivery) ExceededHandleTimeout() bool {
 	return d != nil && d.Stored != nil && d.Stored.TimedOut()
 }
 
-// ExceededAckDeadline reports whether the handler had the whole ack deadline, and failed after it. d may be nil.
+// ExceededAckDeadline reports whether the handler had the whole ack deadline, and failed after it. Such a failure
+// counts as an attempt. d may be nil.
+//
+// It is stricter than [Delivery.MissedAckDeadline], which reports only that the deadline has expired. A delivery can
+// miss its deadline without the handler's fault, for example if a pause has used part of the time (Shortened).
 func (d *Delivery) ExceededAckDeadline() bool {
 	return d.Result().Outcome == Failed && d.MissedAckDeadline() && !d.Shortened.Load()
 }

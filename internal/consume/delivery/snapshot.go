@@ -51,6 +51,7 @@ func (s Snapshot) Restore(msg *message.Message) {
 		a.options.Store(s.options)
 	}
 
+	// Only changed fields are written, so an unchanged message costs no copy.
 	if msg.UUID != s.UUID {
 		msg.UUID = s.UUID
 	}

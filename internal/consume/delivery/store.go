@@ -16,8 +16,8 @@ import (
 // callers that check only for that documented error still match it.
 var ErrDuplicate = fmt.Errorf("%w, or the message is already processed or was stored with Accept", inbox.ErrInFlight)
 
-// ErrRowLocked is the [inbox.ErrInFlight] that Bury returns if its wait for the lock on the message's inbox row
-// has timed out.
+// ErrRowLocked is the [inbox.ErrInFlight] that Bury returns if its wait for the lock on the message's inbox row has
+// timed out. It has the same text, but lets the stages tell a lock wait from the other causes of that error.
 var ErrRowLocked = fmt.Errorf("%w", inbox.ErrInFlight)
 
 // A NotBegunError is the error of a write whose transaction did not begin, so the write can be repeated.
@@ -94,7 +94,9 @@ func (d *Delivery) Postponed(key inbox.Key, topic string, details Details) inbox
 	}
 }
 
-// IDs describes what a consumer's middlewares have done to message IDs in this process.
+// IDs describes what a consumer's middlewares have done to message IDs in this process. The store needs it if a message
+// has the ID of a stored row: if a middleware may change IDs, the two can be different messages, and must not share the
+// row. See identity.Compare.
 type IDs int
 
 const (

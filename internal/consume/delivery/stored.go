@@ -24,8 +24,9 @@ type Stored struct {
 	Retry bool
 	// TimedOut reports whether the delivery has exceeded its Deadline.
 	TimedOut func() bool
-	// OnlyWaited reports whether a broker's message was stored before its handler ran, and has never failed.
-	// Its first call can query the database.
+	// OnlyWaited reports whether a broker's message was stored before its handler ran, and has never failed. Its first
+	// call can query the database. If a middleware swallows the error of such a message, the ack drops it, as it would
+	// have on the delivery from the broker.
 	OnlyWaited func() (bool, error)
 	// Failed is set if the message has spent an attempt since it was stored or replayed.
 	Failed bool

@@ -5,13 +5,18 @@ import (
 	"time"
 )
 
+// Before an ordered message runs, a query looks for stored messages that it must wait for. Usually there are none. If a
+// subscriber has many messages in memory, one query can list what the consumer has stored, and that summary then
+// answers the lookups of all those messages.
+
 // Summary lists a consumer's stored messages. A map is nil if there are too many to list.
 type Summary struct {
 	Keys map[string]bool // the ordering keys that have an unfinished message
 	IDs  map[string]bool // the IDs of all stored messages
 }
 
-// RulesOut reports whether no stored message has the ID or one of the ordering keys. id may be empty.
+// RulesOut reports whether no stored message has the ID or one of the ordering keys. id may be empty. A false result
+// proves nothing, because the summary may be incomplete, so the caller must then query the store.
 func (s Summary) RulesOut(id string, keys ...string) bool {
 	if s.Keys == nil {
 		return false
@@ -58,10 +63,13 @@ type summaryRead struct {
 	changes uint64
 }
 
-// Invalidate must be called before the ack or nack of a delivery that may have stored a message.
+// Invalidate makes the current Summary unusable, including one that is still being read. It must be called before the
+// ack or nack of a delivery that may have stored a message. Otherwise the next message could overtake the stored one.
 func (s *Summaries) Invalidate() { s.changes.Add(1) }
 
-// Begin returns nil unless the caller must read a new Summary. The result receives that Summary.
+// Begin decides whether the caller, whose message reached the subscriber at the time arrived, must read a new Summary.
+// If so, it postpones the next read, and returns a function that the caller must call with the Summary. Otherwise it
+// returns nil.
 func (s *Summaries) Begin(arrived, now time.Time) (finish func(Summary)) {
 	due := s.due.Load()
 	tooSoon := due != nil && now.Before(*due)

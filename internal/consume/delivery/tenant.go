@@ -8,6 +8,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
+// An outgoing message inherits the tenant of the message that is being handled. This file carries that tenant from the
+// stages to the outbox, in the handler's context.
+
 type tenantKey struct{}
 
 // runTenant is the tenant of one run of a handler or dead hook.

@@ -6,16 +6,20 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// Changes records what the middlewares of a consumer have done to identities in this process.
-// It decides only about messages that have not passed those middlewares.
+// Changes records what the middlewares of a consumer have done to identities in this process. The flags are never
+// cleared.
+//
+// A message can be stored before it has passed those middlewares, for example during a pause. Changes then predicts
+// whether its ID and key are final. A message that has passed them needs no prediction.
 type Changes struct {
 	ID, SameID atomic.Bool // a delivery's ID was changed, and a delivery's ID was not
 	Key        atomic.Bool // a delivery's tenant or idempotency key was changed
 	SameKey    atomic.Bool // a delivery had an idempotency key, and neither it nor its tenant was changed
 }
 
-// Observe compares the identity with which d entered and the identity that reached the inbox stage.
-// It returns true the first time that a middleware has changed a message ID.
+// Observe compares the identity with which d entered and the identity that reached the inbox stage, and sets the
+// matching flags. It ignores a delivery from the inbox, whose key can come from its row instead of the middlewares. It
+// returns true the first time that a middleware has changed a message ID.
 func (c *Changes) Observe(d *delivery.Delivery) (firstChangedID bool) {
 	key, ok := d.Confirmed()
 	if !ok || d.Stored != nil {
@@ -40,5 +44,6 @@ func (c *Changes) Observe(d *delivery.Delivery) (firstChangedID bool) {
 	return false
 }
 
-// AllIDs reports whether the ID was changed in every observed delivery, and in at least one.
+// AllIDs reports whether the ID was changed in every observed delivery, and in at least one. The ID with which a
+// message is delivered is then unlikely to be the ID under which it is deduplicated.
 func (c *Changes) AllIDs() bool { return c.ID.Load() && !c.SameID.Load() }

@@ -10,8 +10,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// Package kafka derives a UUID for a record that has none, while watermill-kafka leaves it empty. This
-// file keeps the message IDs that a MessageID function has returned under watermill-kafka.
+// A Kafka record whose producer does not use Watermill has no UUID. watermill-kafka leaves the UUID empty, while this
+// library's package kafka derives one from the record's position. The application's MessageID function could therefore
+// give one record different IDs under the two subscribers, and a duplicate would be handled twice after a switch.
+//
+// This file finds out how that function uses the UUID, and keeps the ID that it has returned under watermill-kafka
+// where that is possible. That ID is called the fallback.
 
 // DerivedUUID returns the UUID of a record that has none. The topic is shortened to fit the inbox's
 // limit. Inbox rows contain the result, so its format must not change.
@@ -73,7 +77,8 @@ func Fallback(messageID func(*message.Message) string, msg *message.Message) (id
 		return "", UUIDIgnored
 	}
 
-	// A random ID has never deduplicated a record.
+	// Repeat the first call. Another result means that the function makes up a random ID for an empty UUID. Such an ID
+	// has never deduplicated a record, so there is nothing to preserve.
 	if idWithUUID(messageID, probe, "") != withoutUUID {
 		return "", UUIDNeeded
 	}

@@ -9,6 +9,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
+// This file computes the key under which the inbox stage deduplicates a message. For a broker's message, that is the
+// result of the application's key functions. A message that the inbox delivers also has a key in its row. That key is
+// either fixed, as for a message stored by Accept, or is weighed against a new computation; see key_stored.go.
+
 // Functions are the application's key functions; see middleware.InboxConfig. IdempotencyKey may be nil.
 type Functions struct {
 	Consumer, MessageID func(*message.Message) string
@@ -56,6 +60,7 @@ func (f Functions) Key(msg *message.Message) (key inbox.Key) {
 func (f Functions) storedKey(d *delivery.Delivery, msg *message.Message) inbox.Key {
 	entry := d.Entry()
 	if !entry.Set {
+		// Without middleware.Attempts, nothing has recorded the entry, so use the UUID with which the delivery began.
 		entry.UUID = d.Original.UUID
 	}
 
@@ -63,7 +68,9 @@ func (f Functions) storedKey(d *delivery.Delivery, msg *message.Message) inbox.K
 		return f.recomputedKey(d, &entry, msg)
 	}
 
-	// A changed UUID shows that a middleware has derived a new message from the delivered message.
+	// A changed UUID shows that a middleware has derived a new message from the delivered message. The exception is a
+	// "reused-" row, which holds a payload that arrived with the ID of another message. It keeps the row's generated
+	// ID, because a computed ID could be that of the other message, and make this one a duplicate.
 	if msg.UUID != entry.UUID && !rowformat.IsReused(d.Stored.Key.MessageID) {
 		return derivedKey(d.Stored, f.compute(msg))
 	}
@@ -135,9 +142,9 @@ func (f Functions) compute(msg *message.Message) inbox.Key {
 	return key
 }
 
-// estimate applies the application's key functions to a message that may lack the context values
-// or the decoding that they expect. If a function panics, its part of the key stays empty. keyFuncReturned
-// reports whether IdempotencyKey returned without a panic.
+// estimate applies the application's key functions to a message that may lack the context values or the decoding that
+// they expect. If a function panics, its part of the key stays empty. keyFuncReturned reports whether IdempotencyKey
+// returned without a panic.
 func (f Functions) estimate(consumer string, msg *message.Message) (key inbox.Key, keyFuncReturned bool) {
 	key.Consumer = consumer
 	key.MessageID = f.estimateID(msg)
@@ -148,7 +155,8 @@ func (f Functions) estimate(consumer string, msg *message.Message) (key inbox.Ke
 	return key, true
 }
 
-// estimateID returns the ID of msg, or "" if the application's function panics.
+// estimateID returns the ID of msg, or "" if the application's function panics. It recovers separately from estimate,
+// so that such a panic does not keep the idempotency key from being computed.
 func (f Functions) estimateID(msg *message.Message) string {
 	defer func() { _ = recover() }()
 	return f.messageID(msg)
@@ -163,6 +171,8 @@ func HasFixedKey(s *delivery.Stored) bool {
 	if s.GeneratedID { // the row's ID is not that of the message
 		return false
 	}
+
+	// A key with a lease must stay as it is, because the lease belongs to the row's ID.
 	return !s.Broker || s.Key.Claim != nil
 }
 

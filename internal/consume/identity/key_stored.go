@@ -25,10 +25,9 @@ type keyPart struct {
 	fromTransport bool   // stored depends on context values of the broker's subscriber
 }
 
-// refine returns this part of the key for a retry if the stored value might not be the right one
-// for deduplication. The result is the stored value, the value recomputed on this delivery, or a
-// combination of both. estimate is true if the stored value was computed before the application's
-// middlewares ran.
+// refine returns this part of the key for a retry if the stored value might not be the right one for deduplication. The
+// result is the stored value, the value recomputed on this delivery, or a combination of both. storedIsEstimate is true
+// if the stored value was computed before the application's middlewares ran.
 func (p keyPart) refine(storedIsEstimate bool) string {
 	switch {
 	case p.current == p.entry && (storedIsEstimate || p.fromTransport):
@@ -65,10 +64,10 @@ func (p keyPart) resolve(s *delivery.Stored, confirmed bool) string {
 	return p.refine(storedIsEstimate)
 }
 
-// retryKey returns the deduplication key for a message that came from a broker and is now retried
-// from the inbox. entry and current are the results of the key functions before and after the
-// application's middlewares. keyFuncReturned is false if the IdempotencyKey function panicked. If a
-// middleware splits the message into several, first is true only for the first of them.
+// retryKey returns the deduplication key for a message that came from a broker and is now retried from the inbox. entry
+// and current are the results of the key functions before and after the application's middlewares. keyFuncReturned is
+// false if the IdempotencyKey function panicked. If a middleware splits the message into several, first is true only
+// for the first of them.
 func retryKey(s *delivery.Stored, entry, current inbox.Key, keyFuncReturned, first bool) inbox.Key {
 	key := s.Key
 
@@ -77,6 +76,7 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, keyFuncReturned, fir
 	// the flag if this retry has reproduced the stored ID.
 	transportID := s.TransportID && !reproducesID(s, entry.MessageID)
 	if s.InnerID == "" {
+		// The row's ID can have the form "ID#DIGEST". Deduplicate under the message's own ID, without the digest.
 		key.MessageID = OfRow(key.MessageID, s.Origin)
 	}
 
@@ -98,6 +98,9 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, keyFuncReturned, fir
 	if key.MessageID != s.Key.MessageID {
 		key.Claim = nil
 	}
+
+	// Keep the row's tenant and idempotency key if there is no new result to compare them with, or if the key still has
+	// the lease on its row.
 	if !keyFuncReturned || key.Claim != nil {
 		return key
 	}
@@ -115,6 +118,7 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, keyFuncReturned, fir
 		fromTransport: s.TransportKey,
 	}
 
+	// The stored tenant and idempotency key count as confirmed only for the message ID with which they were computed.
 	confirmed := key.MessageID == s.InnerID || (s.KeyConfirmed && key.MessageID == s.Key.MessageID)
 	key.Tenant = cmp.Or(tenant.resolve(s, confirmed), key.Tenant)
 	key.IdempotencyKey = idempotencyKey.resolve(s, confirmed)
@@ -125,6 +129,7 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, keyFuncReturned, fir
 // reproducesID reports whether id, which a retry has computed before the application's middlewares, is the ID
 // with which the broker delivered the message in row s.
 func reproducesID(s *delivery.Stored, id string) bool {
+	// A row can lack DeliveredID. Its ID then still shows the delivered ID, as the prefix before the digest of InnerID.
 	if s.Key.MessageID == qualify(id, s.InnerID) {
 		return true
 	}

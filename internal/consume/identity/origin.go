@@ -11,6 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
+// This file fills in the origin of a message that is about to be stored. The origin (rowformat.Origin) is a header in
+// the stored row, which tells a later retry how far it can trust the stored key, and what it cannot compute again.
+
 // WithOrigin records in r which parts of the message's key and metadata were derived from values
 // that the broker's subscriber put in the context. A retry from the inbox lacks those values, so it
 // must reuse the stored parts instead of recomputing them. ctx is the message's context before the
@@ -20,6 +23,7 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 	resolver := r.resolver
 	consumer := r.Key.Consumer
 
+	// The store uses IDs to decide whether a row with the same ID may hold a different message; see [Compare].
 	switch {
 	case r.Changes.ID.Load():
 		r.Details.IDs = delivery.IDsChanged
@@ -29,16 +33,21 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 		r.Details.IDs = delivery.IDsUnknown
 	}
 
-	if d.Stored != nil { // the process that stored the message may not have known that keys change
+	// A message from the inbox already has its origin. Only KeyFromMessage can be outdated, because the process that
+	// stored the message may not have known that a middleware changes keys.
+	if d.Stored != nil {
 		r.Details.KeyFromMessage = r.Details.KeyFromMessage && !r.Changes.Key.Load()
 		return r
 	}
 
 	r.Details.KafkaValues = introspect.SaveKafkaValues(ctx)
+
+	// The marshaler could not decode the message, so the results of the key functions would say nothing about it.
 	if delivery.UnreadableIn(ctx) != nil {
 		return r
 	}
 
+	// Only this library's subscribers add such a record, and they ack records ahead of the committed offset.
 	r.Details.AheadOfOffset = introspect.RecordIn(ctx) != nil
 
 	// Compute the key as a retry would, without the subscriber's values. A part that differs depends on them.
@@ -70,8 +79,9 @@ func (r Record) Provisional() bool {
 	return !r.Details.KeyConfirmed && r.Distinction == "" && r.Details.InnerID == ""
 }
 
-// KeyWasWrong reports whether a broker's message that the inbox delivers has reached the inbox stage with another tenant
-// or idempotency key than its provisional key.
+// KeyWasWrong reports whether a broker's message that the inbox delivers has reached the inbox stage with another
+// tenant or idempotency key than its provisional key. That shows that a middleware changes keys, so the caller stops
+// trusting the consumer's provisional keys. An edited message is ignored, because the edit can have changed its key.
 func (r *Record) KeyWasWrong() bool {
 	stored := r.Delivery.Stored
 	if stored == nil || !stored.Broker || stored.Edited || !r.Provisional() {
@@ -87,7 +97,8 @@ func (r *Record) KeyWasWrong() bool {
 }
 
 // KeyNeedsMiddlewares reports whether a middleware has changed a tenant or idempotency key of the consumer, or
-// IdempotencyKey reads a context value that a middleware may set.
+// IdempotencyKey reads a context value that a middleware may set. A key that was computed before the middlewares may
+// then be wrong. To find out, it can call the application's IdempotencyKey function on a copy of the message.
 func (r Record) KeyNeedsMiddlewares(ctx context.Context) bool {
 	if r.Changes.Key.Load() {
 		return true
@@ -95,7 +106,8 @@ func (r Record) KeyNeedsMiddlewares(ctx context.Context) bool {
 	return r.resolver.IdempotencyKey != nil && r.resolver.keyReadsContext(ctx, r.Entered)
 }
 
-// ContentDigest returns a digest of the delivered payload and metadata.
+// ContentDigest returns a digest of the delivered payload and metadata. It tells apart messages with the same ID, and
+// omits the metadata that changes on a redelivery, so that a redelivery gets the same digest.
 func (r Record) ContentDigest() string {
 	original := &r.Delivery.Original
 	return digest(fmt.Sprintf("%q %s", transport.StableMetadata(original.Metadata), original.Payload))

@@ -12,6 +12,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
+// This file describes a delivery for the inbox store, in case the message must be stored. A row normally has the ID of
+// its message. If different messages could share that ID, the row gets an ID of the form "ID#DIGEST" instead, and the
+// row's header (rowformat.Origin, in Record.Details) names the message. The package comment lists those cases.
+//
+// A key is "confirmed" if it was computed after the application's middlewares, or if there are none.
+
 // Resolver identifies the deliveries that pass one middleware.Attempts.
 type Resolver struct {
 	Functions
@@ -39,7 +45,9 @@ type Record struct {
 	resolver *Resolver
 }
 
-// Enter returns the record of a delivery before the application's middlewares run.
+// Enter returns the record of a delivery before the application's middlewares run. It also records the entry in the
+// [delivery.Delivery], which it begins if msg has none. For a retry from the inbox, it restores to msg the metadata
+// that subscriber decorators had added.
 func (v *Resolver) Enter(msg *message.Message) Record {
 	d := delivery.Ensure(msg)
 	consumer := v.Consumer(msg)
@@ -106,6 +114,7 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 	d.Enter(delivery.Entry{UUID: msg.UUID, Key: entry, ID: r.Key.MessageID})
 	r.Entered = delivery.Capture(msg)
 
+	// The usual message has nothing that storable would have to check.
 	if r.Key.Tenant == "" && r.Key.IdempotencyKey == "" {
 		return r
 	}
@@ -113,7 +122,8 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 	return r.storable()
 }
 
-// WithKey applies a key of the inbox stage. The row keeps its ID.
+// WithKey returns r with the tenant and idempotency key that the inbox stage has computed, marked as confirmed. The row
+// keeps its ID. If the message has another ID than its row, the header records that ID as InnerID.
 func (r Record) WithKey(key inbox.Key) Record {
 	r.Key.Tenant = key.Tenant
 	r.Key.IdempotencyKey = key.IdempotencyKey
@@ -145,8 +155,9 @@ func (r Record) storable() Record {
 	return r
 }
 
-// WithGeneratedID replaces a missing or invalid ID. Deliveries with the same invalid ID get the
-// same replacement.
+// WithGeneratedID replaces a missing or invalid ID. Deliveries with the same invalid ID get the same replacement. A
+// message without any ID gets a random one, because nothing identifies its redeliveries. The replacement lets the store
+// keep the message as a dead letter.
 func (r Record) WithGeneratedID() Record {
 	suffix := watermill.NewULID()
 	if r.Key.MessageID != "" {
@@ -161,7 +172,8 @@ func (r Record) WithGeneratedID() Record {
 	return r
 }
 
-// Distinct returns r with the ID of the message's row. An ambiguous ID gets a digest.
+// Distinct returns r with the ID of the message's row. If different messages can have the ID of r, that is "ID#DIGEST",
+// with the digest of Distinction. A message that already has a row or a generated ID keeps its ID.
 func (r Record) Distinct() Record {
 	if r.Distinction != "" && r.Delivery.Stored == nil && !r.Details.GeneratedID {
 		return r.Qualified(r.Distinction)
@@ -169,8 +181,9 @@ func (r Record) Distinct() Record {
 	return r
 }
 
-// Apart returns the record with which to store the message after the store has returned
-// taken, a [delivery.ErrIDTaken], for r.
+// Apart returns the record with which to store the message in a separate row, because the row with its ID holds a
+// message that must not be replaced. The argument taken is the [delivery.ErrIDTaken] that the store has returned for r,
+// or nil. The new ID is derived from the message, so its redeliveries find the same row.
 func (r Record) Apart(taken error) Record {
 	r.Details.SecondPayload = errors.Is(taken, delivery.ErrSecondPayload)
 
@@ -188,7 +201,8 @@ func (r Record) Apart(taken error) Record {
 	return r.Qualified(string(r.Delivery.Original.Payload))
 }
 
-// Qualified returns r with an ID of the form "ID#DIGEST", whose digest is that of detail.
+// Qualified returns r with an ID of the form "ID#DIGEST", whose digest is that of detail. The header keeps the previous
+// ID as DeliveredID, so that the message can still be deduplicated under it.
 func (r Record) Qualified(detail string) Record {
 	r.Details.DeliveredID = cmp.Or(r.Details.DeliveredID, r.Key.MessageID)
 	r.Details.GeneratedID = true
@@ -198,8 +212,9 @@ func (r Record) Qualified(detail string) Record {
 	return r
 }
 
-// Message returns the key of the message in the row of r, as far as it is known. It has no
-// idempotency key unless that key is confirmed.
+// Message returns the key of the message in the row of r, as far as it is known. It has no idempotency key unless that
+// key is confirmed. Callers use the result to ask whether the message is already processed, and an unconfirmed key
+// could match another message.
 func (r Record) Message() inbox.Key {
 	r = r.Distinct()
 	key := r.Key

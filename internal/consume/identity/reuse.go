@@ -10,7 +10,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// This file detects and stores a message that reuses the ID of a message with another payload.
+// This file detects and stores a message that reuses the ID of a message with another payload. That is usually a
+// producer's bug, and the inbox would silently skip the second message as a duplicate. An inbox row does not hold the
+// payload, so the detection compares recent deliveries in memory.
+//
+// middleware.Attempts calls [Payloads.Arrive] and [Payloads.Leave] around each delivery. For a skipped duplicate, it
+// then asks [Payloads.Differs] and [Payloads.Resolve]. A message that must be kept goes to a "reused-" row; see
+// reused_id.go.
 
 // recentIDs is the number of slots in [Payloads], at 24 bytes each.
 const recentIDs = 4096
@@ -66,7 +72,9 @@ func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 		payload = d.Stored.Decoded
 	}
 
-	if d.Stored != nil && (d.Stored.TransportTenant || d.Stored.TransportKey) { // a retry cannot compute them
+	// The tenant or key came from context values of the broker's subscriber, which a retry lacks, so use those of the
+	// row.
+	if d.Stored != nil && (d.Stored.TransportTenant || d.Stored.TransportKey) {
 		key.Tenant = d.Stored.Key.Tenant
 		key.IdempotencyKey = d.Stored.Key.IdempotencyKey
 	}
@@ -105,7 +113,8 @@ func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 	return s
 }
 
-// Leave records the outcome of a delivery. It reports whether the ID has arrived with different payloads.
+// Leave records the outcome of a delivery. It reports whether the ID has arrived with different payloads. It also wakes
+// the calls of Resolve that wait for this delivery.
 func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) (mixed bool) {
 	if s == (Sighting{}) {
 		return false
@@ -135,7 +144,9 @@ func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) (mixed bool) {
 	return mixed
 }
 
-// Differs reports whether a delivery may have another payload than the handled delivery with its ID.
+// Differs reports whether a delivery may have another payload than the handled delivery with its ID. Unlike Resolve, it
+// does not wait. It returns false if a middleware has changed the key, because the slot describes the key with which
+// the delivery arrived.
 func (p *Payloads) Differs(s Sighting, d *delivery.Delivery) bool {
 	if s == (Sighting{}) || !keptKey(d) {
 		return false
@@ -187,7 +198,9 @@ func HandledAsDelivered(d *delivery.Delivery) bool {
 	return outcome == delivery.Handled && keptKey(d)
 }
 
-// Supersedes reports whether the success of d hides a failed message with another payload.
+// Supersedes reports whether the success of d hides a failed message with another payload. The success marks their
+// shared ID as processed, so the failed message could never run under that ID. The caller can move it to a separate
+// row; see [Record.Superseded].
 func Supersedes(d *delivery.Delivery, failed Copy) bool {
 	return keptKey(d) && !sameMessage(d, failed)
 }
@@ -198,7 +211,9 @@ func sameMessage(d *delivery.Delivery, failed Copy) bool {
 		return sameKey(key, failed.Key)
 	}
 
-	if d.Stored != nil && (d.Stored.Edited || failed.Edited) { // the original payloads are unknown
+	// An operator's edit has replaced a payload, so the payloads cannot be compared. Rely on SecondPayload, which
+	// recorded the result of that comparison when the message was stored.
+	if d.Stored != nil && (d.Stored.Edited || failed.Edited) {
 		return !d.Stored.SecondPayload
 	}
 
@@ -238,6 +253,9 @@ func (r Record) Reused() Record {
 func (r Record) Superseded(failed Copy) Record {
 	msg := failed.Message
 	original := delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: msg.Metadata}
+
+	// The new row holds the failed message, not the delivered one. A record takes its payload from its delivery, so
+	// give it a stand-in.
 	r.Delivery = &delivery.Delivery{Original: original}
 
 	r = r.reused(failed.Key)

@@ -21,8 +21,8 @@ func ReusedID(key inbox.Key, payload []byte) string {
 	return from + reuseDigest(key, payload)[:halfDigest]
 }
 
-// FormerReusedID returns the ID under which row format 3 stores a payload whose key belongs to
-// another message.
+// FormerReusedID returns the ID under which row format 3 stores a payload whose key belongs to another message. Rows
+// from earlier releases keep such IDs, so a search for the rows of a message must recognize them too.
 func FormerReusedID(key inbox.Key, payload []byte) string {
 	return reusedPrefix + reuseDigest(key, payload)
 }

@@ -13,7 +13,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
-// This file compares a delivery with the stored message that has its ID.
+// This file compares a delivery with the stored message that has its ID. Each of the two is called a copy, although
+// they may turn out to be different messages: a producer can reuse an ID, or a middleware can give them different IDs
+// later. The stores use the comparison to decide whether the two share a row.
 
 // Copy is a message in a retrying or dead row, or a delivery that is about to be stored.
 type Copy struct {
@@ -45,10 +47,13 @@ const (
 	Apart
 )
 
-// Compare returns the verdict on a delivery with the ID of a stored message.
+// Compare decides what the store does with a delivery that has the ID of a stored message. The argument ids says
+// whether the consumer's middlewares are known to change IDs.
 func Compare(stored, delivered Copy, ids delivery.IDs) Verdict {
 	if !stored.Broker || stored.Edited {
-		return Replace // the store protects an edit
+		// Only a broker's unedited message can be compared with a delivery. The store itself keeps an operator's edit
+		// from being overwritten.
+		return Replace
 	}
 
 	mayBeAnotherMessage := mayDiffer(stored, delivered, ids) && !sameContent(stored, delivered)
@@ -65,7 +70,8 @@ func Compare(stored, delivered Copy, ids delivery.IDs) Verdict {
 		return Keep
 	}
 
-	return Replace // the delivery may have the real key
+	// The keys differ, and the stored one is only provisional, so the delivery may have the real key.
+	return Replace
 }
 
 // IsSecondPayload reports whether Config.Strict counts delivered as a reuse of the ID of stored.
@@ -73,13 +79,18 @@ func IsSecondPayload(stored, delivered Copy) bool {
 	return delivered.KeepPayloads && !sameKey(delivered.Key, stored.Key) && !samePayload(stored, delivered)
 }
 
-// IsDoubtful reports whether a stored message has a separate row although it has never reached the inbox stage.
+// IsDoubtful reports whether a stored message has a separate row although it has never reached the inbox stage. It got
+// that row only because a middleware might tell it apart from another message with its ID. It may still be a mere copy
+// of that message, which [IsCopyOf] decides once it has passed the middlewares.
 func IsDoubtful(s *delivery.Stored) bool {
 	return s.GeneratedID && s.DeliveredID != "" && s.InnerID == "" && s.Parts == "" && !s.Edited
 }
 
-// IsCopyOf reports whether d, which has reached the inbox stage with the ID of stored, is that message. The identity of
-// stored must be final too. It was provisional or accepted when a doubtful copy arrived, so stored has run since.
+// IsCopyOf reports whether d, the delivery of a doubtful row that has reached the inbox stage with the ID of stored, is
+// the same message as stored. The caller then drops d, so that the copy does not give the message further attempts.
+//
+// The identity of stored must be final too. When the doubtful copy arrived, stored was provisional or accepted, so a
+// final identity also shows that stored has run since.
 func IsCopyOf(d *delivery.Delivery, stored Copy) bool {
 	final := !stored.Broker || (stored.KeyConfirmed && stored.InnerID == "")
 	return stored.Message != nil && final && d.Parts() == nil && sameMessage(d, stored)

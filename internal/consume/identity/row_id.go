@@ -28,7 +28,9 @@ func Others(id string, origin rowformat.Origin) []string {
 	return slices.DeleteFunc(ids, func(other string) bool { return other == id })
 }
 
-// CopyRange returns the bounds of the "ID#DIGEST" IDs of a message. The upper bound is exclusive.
+// CopyRange returns the bounds of the "ID#DIGEST" IDs of a message. The upper bound is exclusive. The stores search
+// that range to find all separate rows of the message. Long IDs can share a truncated prefix, so the range can include
+// rows of other messages.
 func CopyRange(id string) (from, to string) {
 	prefix := inbox.Clean(id, MaxPrefix)
 	return prefix + "#0", prefix + "#W" // the characters of a digest are 0 to 9 and A to V

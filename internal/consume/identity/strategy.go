@@ -9,8 +9,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// A Strategy names the rows of one delivery. ctx is the delivery's context before the application's
-// middlewares.
+// A Strategy names the rows of one delivery: it chooses the ID and key under which middleware.Attempts stores the
+// message. That is not obvious, because the application's middlewares can change both, and a message may have to be
+// stored before it has passed them. ctx is the delivery's context before those middlewares.
 type Strategy interface {
 	// Waiting returns the record of a message that is stored before its handler runs.
 	Waiting(ctx context.Context) Record
@@ -50,13 +51,14 @@ type Overdue struct {
 }
 
 // Plain is the default [Strategy]. It names a row by what the delivery has shown so far, and never runs the
-// application's middlewares. A doubtful copy gets its own row, and the inbox stage decides when that row runs.
+// application's middlewares. If a message may or may not be a copy of a stored message, it gets a separate row, and the
+// inbox stage decides when that row is delivered; see [IsDoubtful]. Entered is the result of [Resolver.Enter].
 type Plain struct{ Entered *Record }
 
-// Waiting implements [Strategy].
+// Waiting returns the identity with which the message entered, because it has not passed the middlewares yet.
 func (p Plain) Waiting(context.Context) Record { return *p.Entered }
 
-// Paused implements [Strategy].
+// Paused reports a duplicate only if the message's final ID, or the ID of its separate row, is known. It never fails.
 func (p Plain) Paused(_ context.Context, known func(inbox.Key) bool) (r Record, duplicate bool, err error) {
 	r = *p.Entered
 	duplicate = known(r.Key)
@@ -70,7 +72,8 @@ func (p Plain) Paused(_ context.Context, known func(inbox.Key) bool) (r Record, 
 	return r, known(r.Key), nil
 }
 
-// Queued implements [Strategy].
+// Queued adds the origin to r. It also keeps the store from assuming that IDs are stable: the queued message has not
+// passed the middlewares, and sharing a row with a different message would lose one of them.
 func (Plain) Queued(ctx context.Context, r Record) Record {
 	r = r.WithOrigin(ctx)
 	if r.Details.IDs == delivery.IDsStable && !r.Details.GeneratedID {
@@ -79,10 +82,10 @@ func (Plain) Queued(ctx context.Context, r Record) Record {
 	return r
 }
 
-// Taken implements [Strategy].
+// Taken gives the message a separate row, because the row with its ID must not be replaced.
 func (Plain) Taken(_ context.Context, r Record, taken error) Record { return r.Apart(taken) }
 
-// Failed implements [Strategy].
+// Failed returns the most final identity that the failed delivery has revealed, with the origin that its retry needs.
 func (p Plain) Failed(ctx context.Context) Record {
 	r := *p.Entered
 
@@ -97,7 +100,8 @@ func (p Plain) Failed(ctx context.Context) Record {
 	return r.WithOrigin(ctx)
 }
 
-// Duplicate implements [Strategy]. A duplicate can fail in a middleware, before or after the inbox stage.
+// Duplicate looks the failed message up, because a duplicate can fail in a middleware, before or after the inbox stage.
+// Storing it would retry a message that is already processed.
 func (Plain) Duplicate(r Record, known func(inbox.Key) bool) (inbox.Key, bool) {
 	if r.Delivery.Result().FailedInside { // the inbox stage has not skipped it as a duplicate
 		return inbox.Key{}, false
@@ -107,14 +111,19 @@ func (Plain) Duplicate(r Record, known func(inbox.Key) bool) (inbox.Key, bool) {
 	return key, known(key)
 }
 
-// Bury implements [Strategy].
+// Bury writes the dead row without further checks. Plain assumes that no middleware changes IDs, so the message cannot
+// have been processed under another ID, and its dead hook may run.
 func (Plain) Bury(r Record, _ bool, write func(Record, bool) error) error {
 	const mayBeProcessed = false
 	return write(r.ForDeadHook(r.Message().MessageID), mayBeProcessed)
 }
 
-// Repeats implements [Strategy]. A middleware might tell a copy with other metadata apart, so the first
-// such copy runs. If that copy is overdue too, the broker changes the metadata of each redelivery.
+// Repeats decides whether the delivery is the broker's redelivery of a message that was stored after its ack deadline.
+// The caller acks such a redelivery without running the handler.
+//
+// A delivery with equal metadata is one. If the metadata differs, a middleware might tell the two apart, so the first
+// such delivery runs. If that one becomes overdue too, known has several entries. The broker then evidently changes the
+// metadata of each redelivery, so further deliveries count as repeats.
 func (p Plain) Repeats(_ context.Context, known, equal []*Overdue) []*Overdue {
 	if len(equal) > 0 {
 		return equal

@@ -14,11 +14,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Report logs context_lost if that explains err, the error of a publish with ctx on work. It
-// reports whether it did so in a dry run, in which a publisher commits the message separately.
+// A message joins its handler's transaction through its context. If the application publishes with another context, the
+// message cannot commit together with the handler's writes. Such a publish normally fails. In a "dry run", it is only
+// logged, and the publisher commits the message separately.
+
+// Report logs context_lost if a lost context explains err. The other arguments are the context and the unit of work of
+// the publish that has returned err. Report returns true if it has logged the event in a dry run, so that the caller
+// must commit the message separately.
 //
-// The context is lost if its transaction has ended or belongs to another unit of work, or if a
-// handler or Do callback has replaced it.
+// The context is lost if its transaction has ended or belongs to another unit of work, or if a handler or Do callback
+// has replaced it.
 func Report(ctx context.Context, work *uow.UnitOfWork, err error) (dryRun bool) {
 	if !errors.Is(err, uow.ErrEnded) && !errors.Is(err, uow.ErrNoTransaction) {
 		return false
@@ -42,8 +47,9 @@ func Separate(ctx context.Context) (context.Context, context.CancelFunc) {
 	return timeutil.WithGrace(uow.Detach(ctx), grace)
 }
 
-// Possible reports whether ctx derives neither from a transaction, from uow.Detach of a
-// transaction, nor from a leased handler.
+// Possible reports whether ctx may be a lost context: it derives neither from a transaction, from uow.Detach of a
+// transaction, nor from a leased handler. Code outside any handler has such a context too, so only [InUnitOfWork]
+// confirms the loss.
 func Possible(ctx context.Context) bool {
 	return ctx.Value(txmark.Carried{}) == nil && delivery.HandlingIn(ctx).Mode != delivery.InLease
 }
@@ -51,7 +57,8 @@ func Possible(ctx context.Context) bool {
 // InUnitOfWork reports whether this goroutine is running a leased handler, or the callback of
 // Do or Join. The call stack is the only evidence of that when the context was not passed on.
 func InUnitOfWork() bool {
-	// The innermost of these functions decides.
+	// The innermost of these functions decides. AfterCommit callbacks run below Do on the stack, but their transaction
+	// has ended, so they may publish without it. The names must follow any rename of those functions.
 	for function := range introspect.Callers {
 		switch function {
 		case "uow.(*tx).finish": // runs the AfterCommit callbacks

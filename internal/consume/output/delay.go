@@ -7,6 +7,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
+// Watermill's delay.WithContext puts a delay in a context, and only its delay publisher turns that into metadata.
+// Messages that go to the outbox do not pass that publisher, so this file reads, applies and hides such delays.
+
 // SetDelay sets the delay metadata of msg as a publisher from delay.NewPublisher does, but allows a
 // message without a delay.
 func SetDelay(cfg delay.PublisherConfig, topic string, msg *message.Message) error {

@@ -9,7 +9,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// This file has the three stages that border on the application's code.
+// This file has the three stages that border on the application's code: outsideMiddlewares and insideMiddlewares
+// enclose its middlewares, and aroundHandler encloses its handler.
+//
+// A "run" is one call that those middlewares make to the next stage. A "probe" passes a message through the middlewares
+// only to learn its final ID and key, and never reaches the handler; see [delivery.Probe]. A "part" is one of several
+// messages into which a middleware splits the delivered message.
 
 // outsideMiddlewares runs directly outside the application's middlewares. They can replace or drop an error, so it
 // corrects their result with what [Stages.insideMiddlewares] has recorded.
@@ -26,13 +31,17 @@ func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc
 			if s.Pause.Cache.Paused(msg.Context(), s.Pause.Consumer(msg)) {
 				return nil, delivery.ErrPaused // the pause began during a backoff
 			}
+
+			// This tells insideMiddlewares on which delivery to record a run that a pause has stopped.
 			d.Pause.Watched.Store(true)
 		}
 
 		d.ForgetRuns()
 		produced, err := next(msg)
 
-		if pausable && d.TakeStopped() { // a paused message is not retried or dead-lettered
+		// A pause has stopped a run, and the middlewares may have replaced or dropped that error. Restore ErrPaused, so
+		// that the message waits instead of being acked, retried or dead-lettered.
+		if pausable && d.TakeStopped() {
 			return nil, delivery.ErrPaused
 		}
 
@@ -43,7 +52,8 @@ func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc
 // runProbe passes msg through the application's middlewares, and records whether they have let it succeed.
 // [Stages.insideMiddlewares] keeps it from the handler.
 func runProbe(probe *delivery.Probe, msg *message.Message, next message.HandlerFunc) {
-	defer func() { _ = recover() }() // the delivery from the inbox reports the panic
+	// A panic only leaves probe.Passed false. The panic is reported when the inbox delivers the stored message.
+	defer func() { _ = recover() }()
 
 	_, err := next(msg)
 
@@ -54,13 +64,15 @@ func runProbe(probe *delivery.Probe, msg *message.Message, next message.HandlerF
 	}
 }
 
-// blameMiddlewares makes an error of the application's middlewares count as an attempt.
+// blameMiddlewares makes an error of the application's middlewares count as an attempt, even if it looks transient. It
+// leaves the error unchanged if a stage of the library has caused it.
 func blameMiddlewares(d *delivery.Delivery, err error) error {
 	if err == nil || !inbox.Transient(err) {
 		return err
 	}
 
-	// The application's middlewares can include a stage of the library, such as middleware.Leased.
+	// The application's middlewares can include a stage of the library, such as middleware.Leased. Its transient error
+	// has not passed insideMiddlewares, so it lacks the mark of Excuse, and only the recorded result shows its origin.
 	if r := d.Result(); r.FailedInside && inbox.Transient(r.Cause) {
 		return err
 	}
@@ -83,8 +95,9 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 
 		d.StartRun()
 
-		// A failed announcement ends the run in the same way as an error of the inner stages.
 		var produced []*message.Message
+
+		// If announcePart fails, the message must not run, and the error ends the run like one of the inner stages.
 		err := s.announcePart(d, msg)
 		if err == nil {
 			produced, err = next(msg)
@@ -112,7 +125,9 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 	}
 }
 
-// announcePart calls [Attempts.NextPart] unless msg is the first of its delivery. d may be nil.
+// announcePart calls [Attempts.NextPart] if the middlewares have already passed on a message in this delivery. The
+// earlier part may have marked the whole message as processed, so Attempts must learn of a further part before it runs.
+// announcePart records an error as the result of the run. d may be nil.
 func (s *Stages) announcePart(d *delivery.Delivery, msg *message.Message) error {
 	if d == nil || s.Attempts == nil || s.Application.None {
 		return nil

@@ -12,9 +12,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Only the library's stages may decide that a failure does not count as an attempt. The application
-// can get the same errors from its own calls, for example inbox.ErrInFlight from Erase. This file
-// separates the two wherever an error leaves the application's code.
+// This file decides whose error a failure is. A transient error (see [inbox.Transient]) does not count as an attempt,
+// and only the library's stages may report one. But the application can get the same errors from its own calls, for
+// example inbox.ErrInFlight from Erase. If those did not count, the message could be retried indefinitely.
+//
+// Two wrappers keep the cases apart. To "blame" an error marks it as the application's, so that it counts. To "excuse"
+// an error marks it as the library's, so that it is not blamed after it has passed through the application's code.
 
 // Blame makes err count as an attempt, even if it resembles an error of the library's stages or a shutdown.
 func Blame(err error) error {
@@ -27,11 +30,14 @@ func Blame(err error) error {
 		return err
 	}
 
-	if errors.Is(err, delivery.ErrReturning) { // an intake is a handler, but belongs to the library
+	// throttle.Intake runs as a handler, but this error is the library's own request to try again later.
+	if errors.Is(err, delivery.ErrReturning) {
 		return err
 	}
 
-	if errors.Is(err, delivery.ErrPaused) { // the pause of another consumer must not stop this delivery
+	// The application can get ErrPaused from the stages of another consumer. The pause stages would take it for a pause
+	// of this consumer, so keep only its text.
+	if errors.Is(err, delivery.ErrPaused) {
 		err = fmt.Errorf("%w: %s", inbox.ErrInterrupted, err.Error())
 	}
 
@@ -51,11 +57,13 @@ func isOpError(err error) bool {
 	return errors.As(err, &op)
 }
 
-// Blamed reports whether err contains a result of [Blame].
+// Blamed reports whether err contains a result of [Blame]. The unit of work uses it to tell a failure of its own
+// transaction, which can mean an outage, from the same error of a call that the handler has made.
 func Blamed(err error) bool { return errors.As(err, new(blamedError)) }
 
-// Excuse marks a transient error of a library's stage, so that [BlameUnexcused] recognizes it after it
-// has passed through other code.
+// Excuse marks a transient error as coming from one of the library's stages. The error can then pass through the
+// application's middlewares without [BlameUnexcused] making it count as an attempt. Any other error is returned
+// unchanged.
 func Excuse(err error) error {
 	if err == nil || !inbox.Transient(err) {
 		return err
@@ -68,7 +76,8 @@ type excusedError struct{ error }
 
 func (e excusedError) Unwrap() error { return e.error }
 
-// BlameUnexcused is [Blame] for an error that may come from a library's stage; see [Excuse].
+// BlameUnexcused is like [Blame], but leaves an error unchanged if [Excuse] has marked it. Use it where an error can
+// come from either the application or an inner stage of the library.
 func BlameUnexcused(err error) error {
 	if err == nil || errors.As(err, new(excusedError)) {
 		return err

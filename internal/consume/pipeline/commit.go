@@ -9,8 +9,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// MayCommitDespite reports whether a delivery succeeds although a write of [delivery.Delivery.BeforeCommit] has returned err.
+// MayCommitDespite reports whether a delivery succeeds although a write of [delivery.Delivery.BeforeCommit] has
+// returned err. Such a write is the library's bookkeeping in the transaction of a handler that has succeeded, for
+// example moving a failed message with the same ID to another row.
 func MayCommitDespite(err error) bool {
+	// If the handler has ended the transaction itself, the write cannot be made, and failing could not undo a commit.
 	const noActiveTransaction = "25P01"
 	handlerEndedTx := errors.Is(err, uow.ErrEnded) || introspect.CodeOf(err).SQLState == noActiveTransaction
 	if handlerEndedTx {
@@ -23,5 +26,6 @@ func MayCommitDespite(err error) bool {
 		errors.Is(err, delivery.ErrIDTaken) ||
 		errors.Is(err, delivery.ErrDuplicate)
 
+	// Even a needless write fails the delivery if it has left the transaction unable to commit.
 	return needless && !errors.Is(err, uow.ErrRollbackOnly)
 }

@@ -19,10 +19,12 @@ import (
 
 // Pause keeps the handlers of paused consumers from starting. It acts at these points, outermost first:
 //
-//   - [Pause.handle] stores or holds a paused message, outside any transaction.
-//   - [Stages.outsideMiddlewares] and [Stages.insideMiddlewares] turn a pause that stops a delivery into
-//     [delivery.ErrPaused], whatever the application's middlewares have done with that error.
-//   - [Pause.Check] runs directly before the handler. It stops a delivery that was admitted too long ago.
+//   - [Pause.handle] stores or holds a paused message, outside any transaction.   - [Stages.outsideMiddlewares] and
+//     [Stages.insideMiddlewares] turn a pause that stops a delivery into     [delivery.ErrPaused], whatever the
+//     application's middlewares have done with that error.   - [Pause.Check] runs directly before the handler. It stops
+//     a delivery that was admitted too long ago.
+//
+// To "hold" a message is to leave it unacked while its delivery waits.
 type Pause struct {
 	Cache    *pauses.Cache
 	Consumer func(*message.Message) string
@@ -86,8 +88,9 @@ func (p *Pause) handle(
 	}
 }
 
-// storeOrHold stores a paused message, or holds it until the pause ends. It returns an error if the
-// message must be nacked.
+// storeOrHold stores a paused message, or holds it until the pause ends. It returns an error if the message must be
+// nacked. If it returns false and nil, the pause has ended and the message can run. It also resets the delivery's
+// outcome, which a run that the pause has stopped may have left as Failed.
 func (p *Pause) storeOrHold(
 	msg *message.Message,
 	consumer string,
@@ -101,6 +104,9 @@ func (p *Pause) storeOrHold(
 	tryStore := func() bool { return ctx.Err() == nil && store(msg) }
 
 	plan := p.plan(msg)
+
+	// Rescue marks a message near the broker's delivery limit. A nack could drop it, so it is stored whatever the plan
+	// says.
 	if (plan.Store || d.Rescue) && tryStore() {
 		return true, nil
 	}
@@ -146,7 +152,9 @@ func (p *Pause) plan(msg *message.Message) PausePlan {
 // errStillPaused nacks a held message. It wraps context.Canceled, so Watermill does not log it.
 var errStillPaused = fmt.Errorf("%w: %w", delivery.ErrPaused, context.Canceled)
 
-// hold waits for the end of the pause, and reports whether it came within the plan's limit.
+// hold waits for the end of the pause, and reports whether it came within the plan's limit. The limit counts from
+// arrived, when the delivery reached the pause stage. If the broker could drop a held message, hold also logs a
+// warning, once per consumer.
 func (p *Pause) hold(ctx context.Context, consumer string, arrived time.Time, plan PausePlan) bool {
 	if testhook.In[testhook.Step](ctx) != nil {
 		return false // package routertest keeps the nacked message until the pause ends
@@ -170,8 +178,11 @@ func (p *Pause) hold(ctx context.Context, consumer string, arrived time.Time, pl
 	return p.Cache.Wait(ctx, consumer, p.Ending)
 }
 
-// Check returns an error unless the handler of msg may start. ctx carries the handler's transaction,
-// if it has one. p may be nil.
+// Check returns an error unless the handler of msg may start. ctx carries the handler's transaction, if it has one. p
+// may be nil.
+//
+// The outer stages have already checked for a pause, but the waits for a connection and for the inbox row can be long
+// enough for a pause to begin since.
 func (p *Pause) Check(ctx context.Context, msg *message.Message) error {
 	if p == nil {
 		return nil

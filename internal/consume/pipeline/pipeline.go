@@ -62,7 +62,8 @@ type Stages struct {
 	// Shared handles several messages in one transaction, in place of the stages Seen, Transaction,
 	// Inbox and Outbox. Redelivered messages still use those stages, because they may fail again or
 	// be running elsewhere, which would delay the whole transaction.
-	Shared      message.HandlerMiddleware
+	Shared message.HandlerMiddleware
+	// Redelivered selects the messages that bypass Shared. It must be set if Shared is.
 	Redelivered func(*message.Message) bool
 
 	// Work and Replies support Watermill's package requestreply. Replies is the outbox for error
@@ -111,7 +112,7 @@ type Attempts interface {
 // starts. Package backend does not apply: middleware.Attempts returns a function, which cannot embed a handle.
 var NewAttempts any
 
-// Outer returns the stages outside the application's middlewares.
+// Outer returns the stages outside the application's middlewares. The first is the outermost.
 func (s Stages) Outer() []message.HandlerMiddleware {
 	var watchTx, trackOutput, rejectCommitted message.HandlerMiddleware
 	if s.SubscriberTx != nil {
@@ -159,7 +160,8 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 	return append(stages, withoutNil(s.RefuseOutput, s.DelayOutput, s.aroundHandler)...)
 }
 
-// attempt passes a delivery to Attempts unless its consumer is paused.
+// attempt is the stage that combines Pause and Attempts, either of which may be nil. Pause is the outer one, so that a
+// paused message waits without spending an attempt. It stores such a message through Attempts.
 func (s Stages) attempt(next message.HandlerFunc) message.HandlerFunc {
 	handle := next
 	if s.Attempts != nil {
@@ -181,7 +183,9 @@ func (s Stages) attempt(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// deadLetter returns DeadLetter, limited by [Attempts.MayDeadLetter]. Attempts receives the other failures.
+// deadLetter returns the DeadLetter stage, wrapped so that it ignores a failure for which [Attempts.MayDeadLetter]
+// returns false. Otherwise it could publish a dead letter for a message that is already processed, or that another
+// process has taken over. Such a failure passes through to Attempts.
 func (s Stages) deadLetter() message.HandlerMiddleware {
 	if s.DeadLetter == nil || s.Attempts == nil {
 		return s.DeadLetter
@@ -210,7 +214,8 @@ func (s Stages) deadLetter() message.HandlerMiddleware {
 	}
 }
 
-// withheldError hides an error from DeadLetter, which ignores transient errors.
+// withheldError hides an error from DeadLetter, which ignores transient errors. It therefore unwraps to
+// inbox.ErrInterrupted instead of its cause.
 type withheldError struct{ cause error }
 
 func (p withheldError) Error() string { return p.cause.Error() }

@@ -21,8 +21,11 @@ var (
 	ErrNackDue = fmt.Errorf("%w", ErrNacked)
 )
 
-// Redelivery decides when the stages run again for a broker's message that stays unacked. Unlike a
-// redelivery by the broker, that cannot discard the message or use up its delivery limit.
+// Redelivery decides when the stages run again for a broker's message that stays unacked. Unlike a redelivery by the
+// broker, that cannot discard the message or use up its delivery limit.
+//
+// [Stages.settle] consults it after each failure. Here, a "run" is one pass through all stages inside settle, and to
+// "hold" a message is to wait without acking or nacking it.
 type Redelivery struct {
 	// Discards reports whether a nack can remove the message from its queue. It may be nil.
 	// first and latest are the errors of the delivery's first and latest run.
@@ -62,7 +65,8 @@ func (r *redeliveryState) delay(limit time.Duration) time.Duration {
 // requeues reports whether the broker should deliver a message again after err.
 func (s *Stages) requeues(err error) bool { return s.RequeueAll || inbox.Transient(err) }
 
-// awaitRedelivery waits after a run has failed with err, and reports whether the stages should run again.
+// awaitRedelivery waits after a run has failed with err, and reports whether the stages should run again. If it returns
+// false, the caller nacks the message. It counts the failure in r.
 func (s *Stages) awaitRedelivery(ctx context.Context, r *redeliveryState, err error) bool {
 	d := delivery.In(ctx)
 	r.failedRuns++
@@ -80,6 +84,7 @@ func (s *Stages) awaitRedelivery(ctx context.Context, r *redeliveryState, err er
 		return true // the backoff has already elapsed
 	}
 
+	// ErrPhantom is an empty delivery from a closing AMQP channel, so discarding it loses no message.
 	mustSurviveNack := s.Redelivery.Discards != nil && s.requeues(err) && !errors.Is(err, inbox.ErrPhantom)
 	if mustSurviveNack && s.Redelivery.Discards(ctx, r.firstErr, err) {
 		return s.Redelivery.avoidDiscard(ctx, r)
@@ -88,7 +93,10 @@ func (s *Stages) awaitRedelivery(ctx context.Context, r *redeliveryState, err er
 	// The remaining cases hold the message for a limited time, which package routertest does not wait for.
 	holdUntil := r.began.Add(s.Redelivery.NackHold)
 
-	// An open circuit breaker fails immediately, so nacks would soon exhaust a delivery limit.
+	// The run was interrupted, for example by an outage, and a middleware has replaced or dropped that error. If the
+	// middleware is an open circuit breaker, each redelivery fails immediately, so nacks would soon exhaust the
+	// broker's delivery limit. Hold the message instead. The wait uses part of the ack deadline, which Shortened
+	// records.
 	if errors.Is(err, errHidden) && testhook.In[testhook.Step](ctx) == nil {
 		d.Shortened.Store(true)
 
@@ -108,7 +116,8 @@ func (s *Stages) awaitRedelivery(ctx context.Context, r *redeliveryState, err er
 	return false
 }
 
-// hold waits for delay, and reports whether it has elapsed before end.
+// hold waits for delay, but not beyond end. It reports whether the whole delay has elapsed, so that the stages may run
+// again. A canceled delivery or an ending subscription cuts the wait short.
 func (c *Redelivery) hold(ctx context.Context, delay time.Duration, end time.Time) bool {
 	left := time.Until(end)
 	slept := timeutil.Sleep(ctx, min(delay, left), c.Ending)

@@ -21,6 +21,8 @@ func (s Stages) rollBackFailedCommand(next message.HandlerFunc) message.HandlerF
 			return next(msg)
 		}
 
+		// An error reply is buffered instead of being inserted, because the rollback of the savepoint would remove it
+		// too.
 		ctx, replies := delivery.WithErrorReplies(msg.Context())
 		succeeded := false
 

@@ -9,12 +9,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// settle passes a copy of the message to the other stages, so that a handler's own call to Ack or
-// Nack does not reach the broker directly. The transaction can still fail after such a call, so the
-// original message is acked or nacked only after the commit or rollback.
+// settle passes a copy of the message to the other stages, so that a handler's own call to Ack or Nack does not reach
+// the broker directly. The transaction can still fail after such a call, so the original message is acked or nacked
+// only after the commit or rollback, according to the error that settle returns to Watermill.
+//
+// After a failure, settle can also run the stages again instead of nacking; see [Redelivery].
 func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		// In a shared transaction, the handler runs in another goroutine, so this one needs less stack.
+		// Reserve the stack in one step, which is cheaper than letting it double repeatedly. In a shared transaction,
+		// the handler runs in another goroutine, so this one needs less.
 		if s.Shared != nil && s.Application.None {
 			growStack[waitingRoom](false)
 		} else {
@@ -40,7 +43,9 @@ func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 				return nil, err
 			}
 
-			delivered.Restore(msg) // the copy has shared its payload and metadata
+			// The copy shared its payload and metadata with msg, so undo any changes that the failed run has made in
+			// place.
+			delivered.Restore(msg)
 		}
 	}
 }
@@ -51,9 +56,11 @@ func runCopy(msg *message.Message, next message.HandlerFunc) ([]*message.Message
 	own.Metadata = msg.Metadata
 	delivery.CopyOptions(own, msg)
 
+	// If the handler calls runtime.Goexit, next never returns and Watermill does not nack. Nack here, or the subscriber
+	// would keep waiting for the message.
 	returned := false
 	defer func() {
-		if !returned { // after runtime.Goexit, Watermill does not nack
+		if !returned {
 			own.Nack()
 			msg.Nack()
 		}

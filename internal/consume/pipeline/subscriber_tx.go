@@ -16,6 +16,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// A watermill-sql subscriber delivers each message inside a database transaction, which it commits after the ack. The
+// application gets that transaction from the message's context, with watermill-sql's TxFromContext. A handler "joins"
+// the transaction if its unit of work, including its inbox row, runs inside it.
+//
+// This file detects a delivery that uses the transaction without having joined it. A "watch" is a [txWatch]: a wrapper
+// around the message's context, which sees every lookup of a value.
+
 // ErrRolledBack marks a delivery whose subscriber's transaction was rolled back completely, not just
 // to a savepoint.
 var ErrRolledBack = errors.New("the joined transaction was rolled back; the subscriber will begin a new transaction")
@@ -24,32 +31,46 @@ var ErrRolledBack = errors.New("the joined transaction was rolled back; the subs
 var ErrNeedsJoiner = errors.New("the handler uses watermill-sql's transaction (TxFromContext), but its inbox row would commit separately, so a crash could lose its writes; " +
 	"set Joiner to wmsqlv4.Joiner for watermill-sql/v4, or to wmsqluow.Joiner for v3, and use the subscriber's database for the unit of work")
 
-// SubscriberTx keeps a handler with an inbox from writing to a watermill-sql transaction that it has
-// not joined. The inbox row would commit before those writes, so the redelivery after a crash would
-// be skipped.
+// SubscriberTx keeps a handler with an inbox from writing to a watermill-sql transaction that it has not joined. The
+// inbox row would commit before those writes. A crash between the two commits would lose the writes, and the inbox
+// would then skip the redelivery as a duplicate.
 //
-// Only a lookup in the context shows that a handler uses that transaction. SubscriberTx rolls the
-// transaction back before the lookup returns, and interrupts the delivery. The subscriber can then
-// record no ack, so it redelivers the message.
+// Only a lookup in the context shows that a handler uses that transaction. SubscriberTx rolls the transaction back
+// before the lookup returns, and interrupts the delivery. The subscriber can then record no ack, so it redelivers the
+// message. All deliveries of a handler share one SubscriberTx.
 type SubscriberTx struct {
 	// Joiner is the application's Joiner, or nil.
 	Joiner uow.Joiner
-	// OnUse is called after the rollback, and reports whether later deliveries join the subscriber's
-	// transaction. tx is nil unless the subscriber uses database/sql. If OnUse is nil, they do not.
+	// OnUse decides what follows a delivery that was interrupted for using the transaction. It is called after the
+	// rollback, with the rolled-back transaction; tx is nil unless the subscriber uses database/sql.
+	//
+	// If OnUse returns true, later deliveries join the subscriber's transaction, so the redelivery can succeed. Package
+	// router returns true only if tx comes from the pool of the unit of work, and otherwise stops the handler. If OnUse
+	// is nil or returns false, the delivery fails with [ErrNeedsJoiner].
 	OnUse func(tx *sql.Tx) (join bool)
-	// OnMissing, if set, is called if TxFromContext finds no transaction in ctx.
+	// OnMissing, if set, is called if TxFromContext finds no transaction in ctx. That happens if the inbox delivers the
+	// message, for example after a replay. The delivery continues. Package router uses the call to log that the handler
+	// needs a Joiner, which supplies a transaction for such messages.
 	OnMissing func(ctx context.Context)
-	// Unreadable is set if the transaction has an unknown type. Reading any value of watermill-sql then counts as its use.
+	// Unreadable is set by package router if it cannot recognize the transaction's type, as may happen with a new
+	// version of watermill-sql. Reading any context value of watermill-sql then counts as a use of the transaction.
 	Unreadable atomic.Bool
 
-	key             atomic.Value // watermill-sql's context key, once OnUse has returned true
-	lastInterrupted atomic.Value // the UUID of the last message that was interrupted inside watch
+	// key is the context key of watermill-sql's transaction. It is set once OnUse has returned true, and lets Join find
+	// the transaction without a Joiner.
+	key atomic.Value
+
+	// lastInterrupted is the UUID of the last message that was interrupted inside [SubscriberTx.watch], which
+	// recognizes the redelivery by it.
+	lastInterrupted atomic.Value
 }
 
 // Joins reports whether deliveries run in the subscriber's transaction.
 func (s *SubscriberTx) Joins() bool { return s.Joiner != nil || s.key.Load() != nil }
 
-// Join is the [uow.Joiner] of the handler.
+// Join is the [uow.Joiner] of the handler. It finds the subscriber's transaction in ctx with the application's Joiner,
+// or else with the context key that an interrupted delivery has revealed. If that search fails, Join also makes the
+// watch of ctx interrupt the delivery at any later use of the transaction.
 func (s *SubscriberTx) Join(ctx context.Context) (with uow.Joined, found bool) {
 	key := s.key.Load()
 
@@ -65,8 +86,8 @@ func (s *SubscriberTx) Join(ctx context.Context) (with uow.Joined, found bool) {
 		return uow.Joined{}, false
 	}
 
-	// The Joiner may be for another major version of watermill-sql. The handler could then still find the
-	// transaction, so the watch must notice that.
+	// The watch began disabled, because the delivery was expected to join. But a Joiner for another major version of
+	// watermill-sql finds nothing, although the handler can still get the transaction. Enable the watch for that case.
 	if w, ok := ctx.Value(s).(*txWatch); ok && !found {
 		w.interruptOnUse.Store(true)
 	}
@@ -74,8 +95,9 @@ func (s *SubscriberTx) Join(ctx context.Context) (with uow.Joined, found bool) {
 	return with, found
 }
 
-// Check returns an error if the delivery of ctx was interrupted. Call it before and after the
-// handler, in its transaction, because the handler may ignore the errors of its statements. s may be nil.
+// Check returns an error if the delivery of ctx was interrupted for using the transaction. Call it before and after the
+// handler, inside the handler's own transaction. The handler may ignore the errors of its statements and return nil,
+// and its inbox row must not commit then. s may be nil.
 func (s *SubscriberTx) Check(ctx context.Context) error {
 	if s == nil {
 		return nil
@@ -83,6 +105,8 @@ func (s *SubscriberTx) Check(ctx context.Context) error {
 
 	if w, ok := ctx.Value(s).(*txWatch); ok {
 		if err := w.err.Load(); err != nil {
+			// The interruption is not the handler's failure. Excuse marks the error as the library's own, so that it
+			// does not count as an attempt after it has passed through the application's code.
 			return Excuse(*err)
 		}
 	}
@@ -90,11 +114,12 @@ func (s *SubscriberTx) Check(ctx context.Context) error {
 	return nil
 }
 
-// WatchDecorators makes msg notice a use of the transaction in a subscriber decorator, which could
-// pass the transaction to the handler.
+// WatchDecorators adds a watch to the context of msg before Watermill's subscriber decorators run. A decorator could
+// look up the transaction and pass it to the handler, and [SubscriberTx.watch] begins too late to see that lookup.
 func (s *SubscriberTx) WatchDecorators(msg *message.Message) { s.startWatch(msg) }
 
-// startWatch wraps the context of msg in a new txWatch.
+// startWatch wraps the context of msg in a new txWatch. If deliveries join the transaction, using it is safe, so the
+// watch begins disabled.
 func (s *SubscriberTx) startWatch(msg *message.Message) *txWatch {
 	w := &txWatch{Context: msg.Context(), owner: s}
 	w.interruptOnUse.Store(!s.Joins())
@@ -102,10 +127,13 @@ func (s *SubscriberTx) startWatch(msg *message.Message) *txWatch {
 	return w
 }
 
-// watch runs outside the application's middlewares, which can use the transaction too.
+// watch is the stage that adds a watch to the message's context while the inner stages run. If the delivery has used
+// the transaction, the stage returns the interruption, whatever the inner stages have returned. It runs outside the
+// application's middlewares, because they can use the transaction too, or drop the error.
 func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		// The watch from WatchDecorators ends here. A decorator may already have used the transaction.
+		// Disable the watch from WatchDecorators, which the new watch replaces. If a decorator has already used the
+		// transaction, that transaction is rolled back, so the handler must not run.
 		if decoratorWatch, ok := msg.Context().Value(s).(*txWatch); ok {
 			decoratorWatch.interruptOnUse.Store(false)
 			if interrupted := decoratorWatch.err.Load(); interrupted != nil {
@@ -116,11 +144,17 @@ func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
 		id := msg.UUID
 		w := s.startWatch(msg)
 		if last, ok := s.lastInterrupted.Load().(string); ok && last == id {
-			delivery.In(w).MarkPassedOn() // a deduplicating middleware would drop the redelivery
+			// This is the redelivery of an interrupted message, which the application's middlewares have already seen.
+			// A middleware that deduplicates would now ack it without calling the handler. The mark makes
+			// middleware.Attempts treat such an ack as a failure, so that the unprocessed message is not lost.
+			delivery.In(w).MarkPassedOn()
 		}
 
 		produced, err := next(msg)
-		w.interruptOnUse.Store(false) // after the ack, the subscriber uses its transaction again
+
+		// After the ack, the subscriber uses its transaction again. A context derived from w can outlive this stage, so
+		// disable the watch, or a later lookup would roll the transaction back.
+		w.interruptOnUse.Store(false)
 		msg.SetContext(w.Context)
 
 		if interrupted := w.err.Load(); interrupted != nil {
@@ -141,8 +175,10 @@ type txWatch struct {
 	err            atomic.Pointer[error] // set once the delivery is interrupted
 }
 
-// Value returns the values of the parent context, and examines those that may be the subscriber's transaction.
-// The owner is the key for the watch itself.
+// Value returns the values of the parent context. While interruptOnUse is set, a lookup has side effects: finding the
+// subscriber's transaction rolls it back and interrupts the delivery, and finding none calls OnMissing.
+//
+// The *SubscriberTx is the key under which the watch returns itself, so that the owner finds it in derived contexts.
 func (w *txWatch) Value(key any) any {
 	if key == any(w.owner) {
 		return w
@@ -166,8 +202,9 @@ func (w *txWatch) Value(key any) any {
 	return value
 }
 
-// noteUse interrupts the delivery if value is the subscriber's transaction. A wrapper around the
-// subscriber can have stored that transaction under another key.
+// noteUse interrupts the delivery if value is the subscriber's transaction. A wrapper around the subscriber can have
+// stored that transaction under another key. For a key that is not watermill-sql's, noteUse therefore compares value
+// with the transaction under watermill-sql's own key, and ignores any other transaction.
 func (w *txWatch) noteUse(key, value any) {
 	if !introspect.IsSQLTxKey(key) {
 		key = introspect.SQLTxKey(w.Context, nil)

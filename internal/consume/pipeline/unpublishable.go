@@ -13,8 +13,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// Watermill publishes returned messages after the commit, and nacks the delivery if it has no publisher.
-// Without an inbox, every redelivery would then commit again.
+// This file deals with a handler that returns messages although it has neither an outbox nor a working publisher.
+// Watermill publishes returned messages after the commit, and nacks the delivery if it has no publisher. Without an
+// inbox, every redelivery would then commit the handler's writes again.
 
 var (
 	// The text starts like middleware.ErrOutputWithoutOutbox, because alerts match that prefix.
@@ -24,7 +25,8 @@ var (
 		"set Config.Outbox and turn EnableOutbox on, or pass a publisher to AddHandler (required if a middleware adds the messages)")
 )
 
-// RejectUnpublishable is [Stages.RefuseOutput] for a handler whose returned messages have no receiver.
+// RejectUnpublishable is [Stages.RefuseOutput] for a handler whose returned messages have no receiver. It fails a run
+// that returns messages. It runs inside the transaction, so the handler's writes are rolled back.
 func RejectUnpublishable(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)
@@ -103,7 +105,9 @@ func (u *Unpublishable) has(d *delivery.Delivery) bool {
 	return found
 }
 
-// track is the outermost stage, so it sees the messages that Watermill will publish.
+// track is the outermost stage, so it sees the messages that Watermill will publish. If the handler has no publisher,
+// track records the incoming message as committed, and fails the delivery. Otherwise it remembers the delivery for
+// [watchedPublisher.Publish], which learns whether the publisher works.
 func (u *Unpublishable) track(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		d := delivery.In(msg.Context())
@@ -140,9 +144,9 @@ func (u *Unpublishable) reject(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// Watch returns the publisher that Watermill must use in place of decorated, which is the handler's own
-// publisher with its decorators. Only a call shows whether a decorator or a nil pointer can publish.
-// Call Watch before the first message.
+// Watch returns the publisher that Watermill must use for the handler. The argument own is the publisher that the
+// application has passed, and decorated is that publisher inside its decorators. Only a call shows whether a decorator
+// or a nil pointer can publish, so the result observes each call. Call Watch before the first message.
 func (u *Unpublishable) Watch(decorated, own message.Publisher) message.Publisher {
 	u.watchesPublisher = true
 
@@ -160,6 +164,8 @@ type watchedPublisher struct {
 	nilPointer bool // the handler's own publisher is a nil pointer in a non-nil interface
 }
 
+// Publish calls the publisher. If the result shows that the handler has none, Publish records the incoming message, so
+// that [Unpublishable.reject] fails its redeliveries. Watermill calls Publish only with at least one message.
 func (p watchedPublisher) Publish(topic string, messages ...*message.Message) error {
 	d, tracked := p.output.publishing.LoadAndDelete(messages[0])
 

@@ -51,6 +51,7 @@ func (p *Problems) Backoff(name string, delays []time.Duration, maxAttempts int)
 		p.Check(delay <= 0, "%s.Pauses[%d] must be positive, got %s", name, i, delay)
 	}
 
+	// No delay follows the last attempt, so maxAttempts attempts use only maxAttempts-1 delays.
 	p.Check(maxAttempts > 0 && len(delays) >= maxAttempts,
 		"%s.MaxAttempts is %d, so only the first %d of the %d Pauses would be used; leave MaxAttempts unset or shorten Pauses",
 		name, maxAttempts, maxAttempts-1, len(delays))
@@ -83,6 +84,7 @@ func (p *Problems) Isolation(name string, level sql.IsolationLevel, work *uow.Un
 	p.Check(!slices.Contains(supported, level),
 		"%s must be sql.LevelReadCommitted, sql.LevelRepeatableRead or sql.LevelSerializable, got %s; use 0 for the default", name, level)
 
+	// Only the dialects of MySQL and MariaDB are stepwise.
 	p.Check(level == sql.LevelRepeatableRead && work.Dialect().Stepwise(),
 		"%s cannot be Repeatable Read on MySQL and MariaDB, because the inbox would not see a concurrent duplicate; use sql.LevelSerializable", name)
 }

@@ -15,9 +15,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// The application's middlewares can replace or drop an error. Watermill's Retry returns the context's
-// error, and its CircuitBreaker returns its own. Whether a failure counts is therefore decided from
-// [delivery.Result.Runs], which is recorded inside those middlewares.
+// This file decides whether the result of the application's middlewares counts as an attempt. Those middlewares can
+// replace or drop an error: Watermill's Retry returns the context's error, and its CircuitBreaker returns its own. The
+// decision therefore also uses [delivery.Result.Runs], which is recorded inside them. A "run" is one call that they
+// make to the next stage.
 
 var (
 	// errHidden marks an interruption that the application's middlewares have not returned. The message
@@ -35,7 +36,9 @@ func isInterruption(err error) bool {
 	return errors.Is(err, inbox.ErrInterrupted) || errors.Is(err, inbox.ErrStore)
 }
 
-// endRun records the error of a run, and returns it as the application's middlewares receive it.
+// endRun records the error of a run, and returns it as the application's middlewares receive it. It first makes the
+// error transient if a cancellation of the delivery explains it. It marks every transient error with [Excuse], so that
+// the error still does not count when the middlewares return it.
 func endRun(ctx context.Context, d *delivery.Delivery, err error) error {
 	switch {
 	case inbox.Transient(err): // a stage has already decided that the error does not count
@@ -52,17 +55,23 @@ func endRun(ctx context.Context, d *delivery.Delivery, err error) error {
 	return err
 }
 
-// Outages holds the time of the latest interrupted run of a router's handlers, which can share a
-// circuit breaker. The zero value is ready to use.
+// Outages holds the time of the latest interrupted run of a router's handlers, which can share a circuit breaker. The
+// zero value is ready to use.
+//
+// An outage can open that breaker, which then rejects healthy messages. [Outages.verdict] uses the time to keep those
+// rejections from counting as attempts.
 type Outages struct{ latest atomic.Pointer[time.Time] }
 
 // recoveryTime is how long after an outage a circuit breaker's rejections do not count. By default, a
 // breaker stays open for a minute, and again after each failed trial.
 const recoveryTime = 10 * time.Minute
 
-// verdict returns the result of the application's middlewares, which have returned err. It compares err with the
-// error that they received from the last run. If that run does not count as an attempt, err is quoted instead of
-// wrapped, because it may be marked as permanent.
+// verdict returns the error with which the outer stages continue, after the application's middlewares have returned
+// err. It compares err with inner, the error that the middlewares received from the last run. If that run was
+// interrupted, verdict also records the time of the outage in o.
+//
+// If the run does not count as an attempt, the result wraps inner and only quotes err. A middleware may have marked err
+// as permanent, and wrapping it would keep that mark.
 func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error) error {
 	runs := d.Result().Runs
 	inner := runs.LastErr
@@ -86,7 +95,9 @@ func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error)
 	}
 
 	if err == nil {
-		// An interrupted message must run again, unless a poison queue has it. That would get a copy per run.
+		// A middleware has dropped the error of an interrupted run, so an ack would lose the unprocessed message. It
+		// must run again, unless Watermill's poison queue has published it: each further run would publish another
+		// copy.
 		if interrupted && !poisoned(d, msg) {
 			return fmt.Errorf("%w: %w", errDropped, inner)
 		}
@@ -108,7 +119,8 @@ func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error)
 	return blameMiddlewares(d, err)
 }
 
-// poisoned reports whether Watermill's poison queue has published msg during its delivery.
+// poisoned reports whether Watermill's poison queue has published msg during its delivery. The poison queue writes its
+// reason into the metadata. A message can arrive with an older reason, so only a change counts.
 func poisoned(d *delivery.Delivery, msg *message.Message) bool {
 	return msg.Metadata[wm.ReasonForPoisonedKey] != d.Original.Metadata[wm.ReasonForPoisonedKey]
 }

@@ -16,6 +16,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
 )
 
+// A store fills in an [Inbox] or [Outbox], and embeds the handle of that value. A handle has only unexported methods,
+// so it adds nothing to the store's public API. The library gets the operations back with [InboxOf] or [OutboxOf].
+
 // Inbox is the internal API of an inbox store. A field is nil if the store lacks the operation.
 type Inbox struct {
 	Lanes    delivery.Lanes
@@ -31,7 +34,8 @@ type Inbox struct {
 type Outbox struct {
 	PurgeLag purge.Probe
 	Erase    *erasure.Outbox
-	// Wake wakes the forwarders of an inbox queue. Unlike WakeUp, it lets their next claim resume at its marks.
+	// Wake wakes the forwarders of an inbox queue. Unlike the store's WakeUp, it lets their next claim resume where the
+	// last one stopped, which is cheaper than a search from the start.
 	Wake chan<- struct{}
 }
 

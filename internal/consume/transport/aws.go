@@ -90,7 +90,8 @@ type awsEachChecker struct {
 	each eachPublisher
 }
 
-// PublishEach publishes the messages separately if any of them fails the check.
+// PublishEach publishes the messages together if all of them pass the check. Otherwise it publishes them separately, so
+// that each gets its own result, and an invalid message does not fail the others.
 func (c awsEachChecker) PublishEach(topic string, messages ...*message.Message) (errs []error) {
 	failsCheck := func(msg *message.Message) bool { return c.check(topic, msg) != nil }
 	if !slices.ContainsFunc(messages, failsCheck) {
@@ -123,7 +124,10 @@ func (c *awsChecker) check(topic string, msg *message.Message) error {
 		if !c.aws.CustomMarshaler {
 			invalid = checkSQS(msg)
 		}
-		if fifo && !c.aws.CustomInput { // a marshaler cannot set the ID
+
+		// On SQS, only GenerateSendMessageInput can set the deduplication ID, so a custom marshaler does not excuse its
+		// absence.
+		if fifo && !c.aws.CustomInput {
 			noDeduplicationID = errors.New("the publisher has no GenerateSendMessageInput")
 		}
 	} else {
@@ -163,7 +167,8 @@ func (c *awsChecker) warn(risk logline.Risk, topic string, msg *message.Message,
 	return risk.Err(c.logger, watermill.LogFields{"cause": cause.Error()})
 }
 
-// checkSQS returns an error if SQS cannot store msg unchanged. The metadata keys in parameters are not attributes.
+// checkSQS returns an error if SQS cannot store msg unchanged. The metadata keys in parameters are not attributes. The
+// marshaler sends every other metadata entry, and the message ID, as one attribute each.
 func checkSQS(msg *message.Message, parameters ...string) error {
 	const limit = 10
 	attributes := len(msg.Metadata) + 1 // the marshaler adds the ID

@@ -20,7 +20,8 @@ type disconnector struct {
 // disconnectTimeout limits the wait for the broker to confirm that a connection is closed.
 const disconnectTimeout = time.Second
 
-// disconnect implements [Traits.Disconnect].
+// disconnect closes the subscriber's current connection, and waits until it is closed, so that a later nack cannot
+// reach the broker and discard its message. It remembers the connection for awaitReconnect.
 func (d *disconnector) disconnect() {
 	conn := d.current()
 	if conn == nil || conn.IsClosed() {
@@ -38,7 +39,8 @@ func (d *disconnector) disconnect() {
 	}
 }
 
-// awaitReconnect implements [Traits.AwaitReconnect].
+// awaitReconnect waits, at most for timeout, until the subscriber has replaced the connection that disconnect closed.
+// watermill-amqp reconnects even after Close, so awaitReconnect closes the new connection of a closed subscriber.
 func (d *disconnector) awaitReconnect(timeout time.Duration) {
 	last := d.last.Load()
 	if last == nil {

@@ -15,7 +15,7 @@ type EmptyCounter struct {
 	last  time.Time
 }
 
-// The number of empty messages that can be spurious.
+// The number of empty messages that can be spurious. It is higher for watermill-amqp, which is known to emit them.
 const (
 	maxSpurious     = 10
 	maxSpuriousAMQP = 100

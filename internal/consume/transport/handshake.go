@@ -14,8 +14,12 @@ import (
 // is the additional data that the subscriber saved with the payload, such as the AMQP headers.
 type Decoder func(payload []byte, original string) (*message.Message, error)
 
-// Handshake lets this library's subscribers send information to the router, even through wrappers.
-// It is stored in the context of Subscribe.
+// Handshake lets this library's subscribers send information to the router, even through wrappers. It is stored in the
+// context of Subscribe.
+//
+// The router fills in the callbacks, and a subscriber reaches them through the functions of this package. A function
+// named Offer announces a capability of the subscriber, and returns the router's answer. A function named Report only
+// informs the router. All of them also work without a Handshake.
 type Handshake struct {
 	// OnInbox is called when an inboxstore.Subscriber subscribes. It tells the router which
 	// consumer's stored messages the subscription delivers, and for which topic ("" for all).
@@ -26,26 +30,31 @@ type Handshake struct {
 	// decode. The router keeps the Decoder for replaying them. OnDecoder reports whether the router
 	// wants to receive those messages.
 	OnDecoder func(Decoder) bool
-	// OnRescue is called by [OfferRescue].
+	// OnRescue lets a subscriber move messages near the broker's delivery limit into the inbox; see [OfferRescue].
 	OnRescue func() *Rescue
 	// OnSuspension is called by [OfferSuspension]. Its result, which may be nil, reports without
 	// blocking whether the handler's consumer is paused.
 	OnSuspension func() (paused func() bool)
-	// OnKeyOrder is called by [OfferKeyOrder].
+	// OnKeyOrder returns the function by which a concurrent subscriber must order its deliveries, or nil if the handler
+	// has no ordering keys; see [OfferKeyOrder].
 	OnKeyOrder func() KeyFunc
-	// OnHasOrderingKey is called by [HasOrderingKey].
+	// OnHasOrderingKey reports whether the handler has ordering keys. Package rabbitmq then warns of competing
+	// consumers.
 	OnHasOrderingKey func() bool
-	// OnRecordOrder is called by [OfferRecordOrder].
+	// OnRecordOrder tells the router which partitioned log the subscriber reads, and returns the handler's rules for
+	// its records; see [OfferRecordOrder].
 	OnRecordOrder func(source string) RecordRules
-	// MeterProvider is returned by [MeterProviderIn].
+	// MeterProvider is the router's provider, for the metrics of a subscriber that has none of its own.
 	MeterProvider metric.MeterProvider
-	// OnDefaultInFlight is called by [ReportDefaultInFlight].
+	// OnDefaultInFlight tells the router that the subscriber's in-flight limit is only a default; see
+	// [ReportDefaultInFlight].
 	OnDefaultInFlight func()
-	// OnPolicy is called by [PolicyIn].
+	// OnPolicy returns the handler's policy for warnings, so that Strict and AcceptWarnings also apply to those that
+	// the subscriber logs.
 	OnPolicy func() *logline.Policy
 	// CannotRequeue is like [Traits.CannotRequeue], with the statements of the subscriber's outer wrappers.
 	CannotRequeue func() bool
-	// Interrupt is called by [InterruptIn].
+	// Interrupt returns a context that is canceled when the router stops waiting for the handlers; see [InterruptIn].
 	Interrupt func() context.Context
 
 	pauses *pauses.Cache // see [SharePauses]

@@ -6,8 +6,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 )
 
-// SharePauses returns a context whose [Handshake] also offers the router's cache of pauses. ctx must
-// have a Handshake. Use the result only for a subscriber of the store that cache reads.
+// SharePauses returns a context whose [Handshake] also offers the router's cache of pauses. ctx must have a Handshake.
+// Use the result only for a subscriber of the store that cache reads. The inbox subscriber then sees the same pauses as
+// the handler's stages, and claims no rows for a paused consumer.
 func SharePauses(ctx context.Context, cache *pauses.Cache) context.Context {
 	h := *ctx.Value(handshakeKey{}).(*Handshake) // a copy, so that users of ctx do not get the cache
 	h.pauses = cache

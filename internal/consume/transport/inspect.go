@@ -13,7 +13,11 @@ import (
 	public "github.com/watermill-inbox/watermill-inbox/transport"
 )
 
-// A subscriber and its wrappers form a list of layers, outermost first. A depth is an index in that list.
+// This file derives the [Traits] of a subscriber from three sources: the defaults of its type, the properties that it
+// or the application states, and its unexported settings.
+//
+// A subscriber and its wrappers form a list of layers, outermost first. A depth is an index in that list, so a depth
+// above 0 means that a wrapper could change the behavior of that layer.
 
 // Inspect returns the traits of a subscription to topic, such as its ordering and concurrency.
 // subscribers are the subscriber's wrappers and the subscriber itself, outermost first, as far as
@@ -45,14 +49,19 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 	if t.isOutermost(layers, depth) {
 		depth = 0
 	}
+
+	// Name an unrecognized subscriber after the layer that states its ordering, or else after the outermost layer.
 	if t.Name == "" && len(layers) > 0 {
 		t.Name = telemetry.TypeName(layers[max(s.ordering.depth, 0)])
 	}
+
+	// Parallel opens only one subscription for such a subscriber, so it has no effect on the traits.
 	if t.OneSubscription {
 		subscriptions = 0
 	}
 
-	if _, ok := find[interface{ InOrder() bool }](layers); ok { // as in package rabbitmq
+	// A subscriber with the method InOrder is assumed to hold a delivery as long as that of package rabbitmq can.
+	if _, ok := find[interface{ InOrder() bool }](layers); ok {
 		t.HoldLimit = cmp.Or(t.HoldLimit, longHold)
 	}
 
@@ -97,6 +106,8 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 		}
 	}
 
+	// The candidates before this index are types, or names that a wrapper forwards. The later ones only resemble a
+	// known name.
 	forwarded := len(names)
 
 	// A type that only shares its name with an ordered subscriber keeps that order, which is the safe side.
@@ -163,10 +174,12 @@ func knownName(s message.Subscriber) string {
 	return introspect.TransportName(s)
 }
 
-// setOrdering applies a stated ordering and the effect of wrappers. depth is the result of recognize.
+// setOrdering applies a stated ordering and the effect of wrappers. depth is that of the recognized subscriber, and
+// subscriptions is the number that [Parallel] opens, or 0.
 func (t *Traits) setOrdering(s statedValue[public.Ordering], depth, subscriptions int) {
 	brokerOrders := t.Ordering == Ordered // across all subscriptions
 
+	// A stated ordering replaces the default. It starts as Ordered, and the switch below corrects that for Unordered.
 	if s.value != 0 {
 		t.Ordering = Ordered
 		t.OrderingReason = "stated by the subscriber"
@@ -235,6 +248,7 @@ func (t *Traits) setLimits(s statedProperties, subscriptions int) {
 
 	t.AckDeadline = max(s.deadline.value, 0)
 	if t.AckDeadline > 0 {
+		// A held message must still be handled or nacked before its deadline, so a hold may use only half of it.
 		t.HoldLimit = min(cmp.Or(t.HoldLimit, ShortHold), t.AckDeadline/2)
 	}
 

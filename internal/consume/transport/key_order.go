@@ -9,8 +9,9 @@ import (
 // KeyFunc returns the ordering key of a message, or "" if it has none.
 type KeyFunc func(*message.Message) string
 
-// UnknownKey is the result of a [KeyFunc] for a message that may belong to any key. The subscriber
-// must keep its order with all messages that have a key. No stored key contains a NUL byte.
+// UnknownKey is the result of a [KeyFunc] for a message that may belong to any key. The subscriber must keep its order
+// with all messages that have a key. No stored key contains a NUL byte. The router returns UnknownKey if the
+// application's function for ordering keys panics.
 const UnknownKey = "\x00"
 
 // OfferKeyOrder tells the router that a concurrent subscriber can keep the order of each key. If the
@@ -38,8 +39,11 @@ type RecordRules struct {
 	MessageID func(*message.Message) string
 }
 
-// OfferRecordOrder is [OfferKeyOrder] for a subscriber of a partitioned log, whose message contexts
-// come from introspect.WithRecord. Subscriptions with the same source divide its records among them.
+// OfferRecordOrder is [OfferKeyOrder] for a subscriber of a partitioned log, whose message contexts come from
+// introspect.WithRecord.
+//
+// source names what the subscription consumes, such as a topic in a consumer group. Subscriptions with the same source
+// divide its records among them, so the router rejects two handlers with the same source.
 func OfferRecordOrder(ctx context.Context, source string) RecordRules {
 	if h := handshakeIn(ctx); h != nil && h.OnRecordOrder != nil {
 		return h.OnRecordOrder(source)

@@ -5,8 +5,10 @@ import (
 	"sync"
 )
 
-// KeyQueues has one FIFO queue for each ordering key in use. Only the first element of a queue may
-// run. Elements with an empty key are not queued. The zero value is ready to use.
+// This file has the in-memory queues that let messages run concurrently, but only one at a time for each ordering key.
+
+// KeyQueues has one FIFO queue for each ordering key in use. Only the first element of a queue may run. Elements with
+// an empty key are not queued. The zero value is ready to use. It is not safe for concurrent use.
 type KeyQueues[T any] struct {
 	byKey map[string]*KeyEntry[T] // the last entry of each queue
 }
@@ -100,6 +102,7 @@ func (l *Lanes) Join(key string) (turn <-chan struct{}, leave func()) {
 		return noWait, leave
 	}
 
+	// The message must wait. The lock is still held, so leave cannot try to close the channel before it exists.
 	e.turn.Value = make(chan struct{})
 	return e.turn.Value, leave
 }

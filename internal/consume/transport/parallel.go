@@ -35,6 +35,7 @@ func checkParallel(s message.Subscriber, n int) error {
 	return nil
 }
 
+// isGoChannel reports whether s is recognized as Watermill's GoChannel, and does not merely have a type of that name.
 func isGoChannel(s message.Subscriber) bool {
 	layers, _ := foreignLayers([]message.Subscriber{s})
 	t, _ := recognize("", layers)
@@ -54,6 +55,7 @@ func (p *parallel) Subscribe(ctx context.Context, topic string) (<-chan *message
 		return nil, p.err
 	}
 
+	// Several subscriptions to some brokers disturb each other, so those get only one.
 	traits := Inspect(topic, 0, p.Subscriber)
 	if traits.OneSubscription {
 		return p.Subscriber.Subscribe(ctx, topic)
@@ -100,6 +102,8 @@ func pump(ctx context.Context, in <-chan *message.Message, out chan<- *message.M
 		select {
 		case out <- msg:
 		case <-ctx.Done():
+			// This subscriber's nack would remove the message from its queue. Closing the connection first makes the
+			// broker requeue the message, and the nack then has no effect there.
 			if disconnect != nil {
 				disconnect()
 			}

@@ -15,7 +15,8 @@ const PauseHold = 10 * time.Minute
 // Suspension tells a subscription when to stop consuming, so that the backlog of a paused consumer
 // stays in the broker.
 type Suspension struct {
-	// Safe is set if the broker keeps the backlog while nothing consumes it.
+	// Safe is set if the broker keeps the backlog while nothing consumes it. Otherwise the messages could expire or be
+	// dropped there, so the subscription is never suspended.
 	Safe bool
 	// Requeue is [Traits.Requeue].
 	Requeue func(*message.Message)
@@ -41,10 +42,12 @@ func SuspensionIn(ctx context.Context) *Suspension {
 	return s
 }
 
-// While suspends the subscription until paused returns false.
+// While suspends the subscription until paused returns false. middleware.Chain calls it when it finds a paused message,
+// because it has no router that could report the pause.
 func (s *Suspension) While(paused func() bool) { s.reported.Store(&paused) }
 
-// Active reports whether the subscription should stop consuming.
+// Active reports whether the subscription should stop consuming. It also forgets the function from While once that
+// function returns false.
 func (s *Suspension) Active() bool {
 	if !s.Safe {
 		return false
@@ -60,10 +63,11 @@ func (s *Suspension) Active() bool {
 	return s.routerPaused != nil && s.routerPaused()
 }
 
-// KeepsBacklog reports whether the subscriber reads a log, which has no delivery limit and keeps
-// unacked messages in order.
+// KeepsBacklog reports whether the subscriber reads a log, which has no delivery limit and keeps unacked messages in
+// order. The messages of a paused consumer can then wait in the broker instead of being stored in the inbox.
 func (t *Traits) KeepsBacklog() bool { return t.Partitioned || t.Records || t.Serial }
 
-// NackMayDiscard reports whether a subscriber with this name has a setting with which a nack removes
-// the message from its queue.
+// NackMayDiscard reports whether a subscriber with this name has a setting with which a nack removes the message from
+// its queue. That setting is Consume.NoRequeueOnNack of watermill-amqp. middleware.Chain knows only the subscriber's
+// name, so it must assume that the setting is on.
 func NackMayDiscard(name string) bool { return name == amqpName }

@@ -10,6 +10,9 @@ import (
 	public "github.com/watermill-inbox/watermill-inbox/transport"
 )
 
+// This file finds a way to ask a subscriber or publisher whether its broker is available, for the router's health
+// checks.
+
 // Pinger reports whether the broker of a subscriber or publisher is available.
 type Pinger interface {
 	Ping(ctx context.Context) error
@@ -28,6 +31,8 @@ func SubscriberPinger(config public.Properties, topic string, subscribers ...mes
 			return pingFunc(ping)
 		}
 
+		// Check only this layer, so that its Ping method takes precedence over the stated properties of the layers
+		// inside it.
 		if pinger := firstPinger(layers[i : i+1]); pinger != nil {
 			return pinger
 		}

@@ -15,8 +15,8 @@ import (
 // This file applies the unexported settings of Watermill's subscribers, and chooses the safe side if
 // a setting is unreadable.
 
-// readSettings applies the settings of the recognized subscriber at the given depth. It adds the
-// properties that s does not state to s.
+// readSettings applies the settings of the recognized subscriber at the given depth to t, including the warnings about
+// them. If s does not state the ack deadline or the effect of a nack, readSettings also writes what it finds to s.
 func (t *Traits) readSettings(subscriber message.Subscriber, depth int, s *statedProperties) {
 	t.warn(unsafeSettings(subscriber)...)
 
@@ -106,9 +106,9 @@ func (t *Traits) warn(lines ...logline.Risk) {
 	}
 }
 
-// Split returns the subscriber and the transform inside a
-// message.MessageTransformSubscriberDecorator. A result is nil if it cannot be read. Watermill's
-// router wraps each handler's subscriber in such a decorator.
+// Split returns the subscriber and the transform inside a message.MessageTransformSubscriberDecorator. A result is nil
+// if it cannot be read. Watermill's router wraps each handler's subscriber in such a decorator. Package router takes it
+// apart, to inspect the subscriber inside and to save the decorator's goroutine.
 func Split(decorated message.Subscriber) (inner message.Subscriber, transform func(*message.Message)) {
 	inner, _ = introspect.Wrapped[message.Subscriber](decorated)
 	transform, _ = introspect.Wrapped[func(*message.Message)](decorated)

@@ -14,7 +14,8 @@ const RedeliveredKey = "_watermill_amqp_redelivered"
 // so the result is only a hint.
 func IsMarkedRedelivered(msg *message.Message) bool { return msg.Metadata[RedeliveredKey] == "true" }
 
-// MarkRedelivered sets or removes [RedeliveredKey] in the metadata of msg.
+// MarkRedelivered sets or removes [RedeliveredKey] in the metadata of msg. Removing it matters, because a republished
+// message can carry the key of an earlier delivery.
 func MarkRedelivered(msg *message.Message, redelivered bool) {
 	delete(msg.Metadata, RedeliveredKey)
 	if redelivered && msg.Metadata != nil {
@@ -22,8 +23,9 @@ func MarkRedelivered(msg *message.Message, redelivered bool) {
 	}
 }
 
-// StableMetadata returns a copy of metadata without the entries that differ between the deliveries
-// of one message.
+// StableMetadata returns a copy of metadata without the entries that differ between the deliveries of one message.
+// Those are the redelivery flags and delivery counts of AMQP. Without them, a redelivery compares equal to the stored
+// message.
 func StableMetadata(metadata message.Metadata) message.Metadata {
 	stable := maps.Clone(metadata)
 	for _, key := range []string{RedeliveredKey, "amqp.redelivered", "x-delivery-count", "x-acquired-count"} {
@@ -32,13 +34,16 @@ func StableMetadata(metadata message.Metadata) message.Metadata {
 	return stable
 }
 
-// Resends detects a nacked message that is sent again without a new ack deadline, as watermill-sql does.
+// Resends detects a nacked message that is sent again without a new ack deadline, as watermill-sql does. Such a
+// delivery has less than the whole deadline, so missing it must not count as the handler's failure. Resends is not safe
+// for concurrent use.
 type Resends struct {
 	uuid     string
 	deadline time.Time
 }
 
-// SharesDeadline reports whether msg has the UUID and the deadline of the subscription's previous message.
+// SharesDeadline reports whether msg has the UUID and the deadline of the subscription's previous message. It also
+// records msg as the previous message for the next call.
 func (r *Resends) SharesDeadline(msg *message.Message) bool {
 	deadline, limited := msg.Context().Deadline()
 	same := limited && msg.UUID == r.uuid && deadline.Equal(r.deadline)

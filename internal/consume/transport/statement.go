@@ -12,6 +12,9 @@ import (
 	public "github.com/watermill-inbox/watermill-inbox/transport"
 )
 
+// This file collects the properties that are "stated" for a subscriber, that is, declared explicitly instead of being
+// inferred from its type. A layer is the subscriber or one of its wrappers, and its depth counts from the outermost.
+
 // statedProperties holds the outermost stated value of each property of a subscriber. A property is stated by
 // SubscriberConfig.Transport, by a layer's TransportProperties, or by a method for that property alone.
 type statedProperties struct {
@@ -37,9 +40,12 @@ func (s *statedValue[T]) set(value T, depth int) {
 	*s = statedValue[T]{value: value, depth: depth}
 }
 
-// merge applies a layer that returns own from TransportProperties and method from the property's method.
-// A wrapper that embeds a subscriber of this library inherits both, and may override either. own
-// therefore counts only if it differs from inherited.
+// merge applies one layer's statements of the property. The argument own is the result of the layer's
+// TransportProperties, and method that of the property's own method, such as InOrder. inherited is what an embedded
+// subscriber of this library states. A zero value states nothing.
+//
+// A wrapper that embeds such a subscriber inherits both methods, and may override either. If own equals inherited, the
+// wrapper has not overridden TransportProperties, so the property's method decides.
 func (s *statedValue[T]) merge(depth int, own, method, inherited T) {
 	var none T
 	if own != none && own != inherited {
@@ -49,8 +55,9 @@ func (s *statedValue[T]) merge(depth int, own, method, inherited T) {
 	}
 }
 
-// Inherited holds the properties of a subscriber of this library, whose wrappers may have the methods of
-// [propertyMethods]. The subscriber embeds it, so that it needs no exported method.
+// Inherited holds the properties that a subscriber of this library states itself. With them, [statedValue.merge] can
+// tell whether a wrapper has overridden TransportProperties or merely inherited it. The subscriber embeds Inherited, so
+// that it needs no exported method.
 type Inherited struct {
 	properties *public.Properties // a pointer keeps the subscriber comparable
 }
@@ -73,7 +80,8 @@ func inheritedBy(layer message.Subscriber) public.Properties {
 // inferred from its name, which a subscriber of Watermill may share.
 type Described struct{ subscriber message.Subscriber }
 
-// Describe returns the Described that s embeds.
+// Describe returns the value for the Described that s embeds. The value refers to s, so that [Inspect] can tell s from
+// a wrapper that has inherited the embedded field.
 func Describe(s message.Subscriber) Described { return Described{subscriber: s} }
 
 func (d Described) described() message.Subscriber { return d.subscriber }

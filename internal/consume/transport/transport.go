@@ -21,7 +21,9 @@ const (
 	Unordered Ordering = "unordered"
 )
 
-// Traits describe a subscriber.
+// Traits describe how a subscriber and its broker behave. [Inspect] derives them, and the router uses them to decide
+// how a failed or paused message waits, and which settings to warn about. A property is "stated" if the subscriber or
+// the application declares it, instead of its being inferred from the subscriber's type.
 type Traits struct {
 	// Name is the type of the subscriber inside all wrappers, as far as it is known. It is safe to
 	// log.
@@ -48,7 +50,7 @@ type Traits struct {
 	Partitioned bool
 	// Records is set if the subscriber reads a partitioned log and orders by key; see [OfferRecordOrder].
 	Records bool
-	// Described is set if the subscriber embeds [Described].
+	// Described is set if the subscriber embeds [Described], so that it states all its properties itself.
 	Described bool
 	// Grouped is set if the broker keeps the order of each message group across concurrent deliveries.
 	Grouped bool
@@ -123,7 +125,8 @@ func (t *Traits) Partition(ctx context.Context) (partition int32, found bool) {
 // TimeLimit returns the ack deadline if the subscriber cancels ctx, the context of a new delivery, at that
 // deadline. Otherwise it returns 0, even if the broker redelivers the message after AckDeadline.
 func (t *Traits) TimeLimit(ctx context.Context) time.Duration {
-	limit := max(t.AckDeadline, time.Millisecond) // the setting can be unknown
+	// AckDeadline is 0 if the setting is unknown. A result of 0 would mean "no limit", so use at least 1 ms.
+	limit := max(t.AckDeadline, time.Millisecond)
 
 	if deadline, limited := ctx.Deadline(); limited {
 		return max(limit, time.Until(deadline))

@@ -53,9 +53,11 @@ func Unreadable(err error, consequence string) logline.Risk {
 	return line
 }
 
-// TopologyDiffers reports whether a watermill-amqp publisher uses an exchange and a RabbitMQ subscriber
-// does not, or the reverse. It ignores the publisher of package rabbitmq, which reports unroutable
-// messages. publisher may be nil.
+// TopologyDiffers reports whether a watermill-amqp publisher uses an exchange and a RabbitMQ subscriber does not, or
+// the reverse. It ignores the publisher of package rabbitmq, which reports unroutable messages. publisher may be nil.
+//
+// With different topologies, the published messages may not reach the subscriber's queue, and RabbitMQ can drop them
+// without an error.
 func TopologyDiffers(publisher message.Publisher, subscribers ...message.Subscriber) (bool, error) {
 	publishers := unwrap.Layers(publisher)
 	layers, _ := foreignLayers(subscribers)

@@ -19,8 +19,9 @@ func (w Wrapper) String() string { return telemetry.Component(w.Subscriber) }
 // transparent marks the wrappers that [foreignLayers] omits.
 func (Wrapper) transparent() {}
 
-// Named returns a placeholder for a subscriber of which only the name is known. [Inspect] trusts
-// that name. Only the String method can be called.
+// Named returns a placeholder for a subscriber of which only the name is known. [Inspect] trusts that name. Only the
+// String method can be called. middleware.Chain uses it, because it sees only the subscriber's name in a message's
+// context.
 func Named(name string) message.Subscriber { return named{name: name} }
 
 // named is the result of [Named]. Its Subscriber is nil.
@@ -31,7 +32,8 @@ type named struct {
 
 func (n named) String() string { return n.name }
 
-// Hidden is like [Named], but [Inspect] treats the result as a wrapper that forwards the name.
+// Hidden is like [Named], but [Inspect] treats the result as a wrapper that forwards the name. The router uses it if it
+// learns of a handler only from a message, whose context could name a wrapper as well as the subscriber itself.
 func Hidden(name string) message.Subscriber { return hidden{name: name} }
 
 // hidden is the result of [Hidden]. It has a separate type, so that [knownName] does not trust its name.
@@ -95,7 +97,8 @@ func ForBatches(s message.Subscriber, size int) message.Subscriber {
 	return sized
 }
 
-// UsesDatabase reports whether the publisher, or a publisher that it wraps, accesses a database.
+// UsesDatabase reports whether the publisher, or a publisher that it wraps, accesses a database. The forwarder then
+// uses few workers by default, because each publish takes a connection that the application may need.
 func UsesDatabase(publisher message.Publisher) bool {
 	return slices.ContainsFunc(unwrap.Layers(publisher), func(p message.Publisher) bool {
 		return introspect.UsesDatabase(p)
