@@ -37,8 +37,8 @@ func readWriteGrants(db *database.DB, tables []probedTable) []string {
 // still take effect if they fail.
 func withControlGrants(ctx context.Context, db *database.DB, statements []string) string {
 	absent, _ := absentControlTables(ctx, db)
-	hasMainTables := len(absent) == 0 || minorTables(db.Dialect.Names())[absent[0]] != (minorTable{})
-	if hasMainTables {
+	hasMigration3 := len(absent) == 0 || minorTables(db.Dialect.Names())[absent[0]] != (minorTable{})
+	if hasMigration3 {
 		statements = append(statements, controlGrants(db, absent)...)
 	}
 

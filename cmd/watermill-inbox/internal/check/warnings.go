@@ -56,9 +56,9 @@ func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 		return nil
 	}
 
-	started := false
+	receivedRow := false
 	err := statements.LookEach(ctx, "notices", nil, func(scan sqlrun.Scan) error {
-		started = true
+		receivedRow = true
 		var check, cause, remedy string
 		if err := scan(&check, &cause, &remedy); err != nil {
 			return err
@@ -73,7 +73,7 @@ func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 		return nil
 	})
 	if err != nil {
-		if !started {
+		if !receivedRow {
 			err = fmt.Errorf("cannot read the grants (%w)", err)
 		}
 		found = append(found, fail("access", err.Error(), "check the database log"))

@@ -26,7 +26,7 @@ type controlStore interface {
 // messageBox describes the inbox or the outbox to the commands that work on both.
 type messageBox struct {
 	name           string // "inbox" or "outbox"
-	noun           string // "consumer" or "topic"
+	nameKind       string // "consumer" or "topic"
 	example        string // a consumer or topic for the help
 	allowsPrefixes bool   // whether a pause that ends in * matches a prefix
 	store          func(*database.DB) controlStore
@@ -40,7 +40,7 @@ type messageBox struct {
 
 var inboxBox = messageBox{
 	name:        "inbox",
-	noun:        "consumer",
+	nameKind:    "consumer",
 	example:     "billing",
 	store:       func(db *database.DB) controlStore { return db.Inbox },
 	names:       (*database.DB).Consumers,
@@ -50,7 +50,7 @@ var inboxBox = messageBox{
 
 var outboxBox = messageBox{
 	name:           "outbox",
-	noun:           "topic",
+	nameKind:       "topic",
 	example:        "orders",
 	allowsPrefixes: true,
 	store:          func(db *database.DB) controlStore { return db.Outbox },

@@ -70,7 +70,7 @@ func cancelCommand(app *cli.App, b messageBox) *cobra.Command {
 			"message stays in use until its row is purged. Canceling a canceled message succeeds." + b.amendHelp(),
 		Example: cli.Examples(
 			b.name+" cancel 17", "Cancel message number 17",
-			b.name+" cancel --"+b.noun+" "+b.example+" --id timeout-4711", "Cancel a message by its ID",
+			b.name+" cancel --"+b.nameKind+" "+b.example+" --id timeout-4711", "Cancel a message by its ID",
 		),
 	}
 

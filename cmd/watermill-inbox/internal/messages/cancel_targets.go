@@ -47,25 +47,25 @@ func (s *amendmentSelection) addFlags(cmd *cobra.Command, b messageBox) {
 	cmd.Flags().StringArrayVar(&s.ids, "id", nil, "select a message by its ID instead of its number (repeatable)")
 	cmd.Flags().Var(
 		&onceValue{value: &s.name},
-		b.noun,
-		b.noun+" of the messages that --id selects; required if an ID has several",
+		b.nameKind,
+		b.nameKind+" of the messages that --id selects; required if an ID has several",
 	)
 }
 
 // parse validates the selection, and sets s.seqs from args.
 func (s *amendmentSelection) parse(cmd *cobra.Command, b messageBox, args []string) (err error) {
-	timesNamed := cmd.Flags().Lookup(b.noun).Value.(*onceValue).times
+	timesNamed := cmd.Flags().Lookup(b.nameKind).Value.(*onceValue).times
 	named := timesNamed > 0
 	switch {
 	case len(args) == 0 && len(s.ids) == 0:
 		return cli.Usagef("no messages selected; specify message numbers or --id; see %s --help", cmd.CommandPath())
 	case len(args) > 0 && (len(s.ids) > 0 || named):
 		return cli.Usagef("arguments are message numbers, which cannot be combined with --id or --%s; to select by ID, put --id before each ID",
-			b.noun)
+			b.nameKind)
 	case timesNamed > 1: // the last value would apply to every ID
-		return cli.Usagef("--%s is repeated; run the command once for each %[1]s", b.noun)
+		return cli.Usagef("--%s is repeated; run the command once for each %[1]s", b.nameKind)
 	case named && s.name == "":
-		return cli.Usagef("--%s is empty; set a value, or omit the flag", b.noun)
+		return cli.Usagef("--%s is empty; set a value, or omit the flag", b.nameKind)
 	}
 
 	for _, id := range s.ids {
@@ -123,9 +123,9 @@ func (s *amendmentSelection) targets(
 		switch {
 		case t.name == "" && len(others) > 1:
 			return nil, cli.Usagef("%s has several %ss: %s; choose one with --%s; nothing was changed",
-				t.label(), b.noun, list, b.noun)
+				t.label(), b.nameKind, list, b.nameKind)
 		case t.finding.State == "" && len(others) > 0:
-			app.Notef("%s was not found for %s %q, but exists for %s.", t.label(), b.noun, t.name, list)
+			app.Notef("%s was not found for %s %q, but exists for %s.", t.label(), b.nameKind, t.name, list)
 		}
 	}
 

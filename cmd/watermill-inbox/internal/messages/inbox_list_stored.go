@@ -116,7 +116,7 @@ func (l storedList) read(
 				row = stored
 			}
 
-			s.addListed(row.Seq)
+			s.recordMatch(row.Seq)
 			found = append(found, row)
 			if len(found) == f.Limit {
 				return found, nil

@@ -46,7 +46,7 @@ func inboxReplay(db *database.DB) operation {
 		removesNumber: true,
 		guardsReused:  true,
 		apply:         db.Inbox.ReplayDead,
-		listInbox:     deadPager(db),
+		listInbox:     deadLister(db),
 		changedHint:   pollingHint,
 		pauseHint:     pauseHint(db),
 		refusedHint:   "A dead message cannot be replayed while it is locked by a delivery in progress or while a copy of it is retrying. A replay is also refused if the consumer has a deduplication record with the same ID or idempotency key.",
@@ -65,7 +65,7 @@ func inboxDiscardCommand(app *cli.App) *cobra.Command {
 			accepts:       hasDeadRow,
 			removesNumber: true,
 			apply:         db.Inbox.DiscardDead,
-			listInbox:     deadPager(db),
+			listInbox:     deadLister(db),
 			refusedHint:   lockedHint,
 			cancelHint:    cancelHint("inbox"),
 		}
@@ -94,8 +94,8 @@ func pauseHint(db *database.DB) func(context.Context, map[string]bool) string {
 	}
 }
 
-// deadPager returns a function that lists dead messages.
-func deadPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
+// deadLister returns a function that lists dead messages.
+func deadLister(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
 	return func(ctx context.Context, f inboxstore.DeadFilter) ([]rowStatus, error) {
 		rows, err := db.Inbox.ListDead(ctx, f)
 		return convert(rows, func(row inboxstore.DeadRow) rowStatus {
@@ -110,9 +110,9 @@ func deadPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]
 	}
 }
 
-// waitingPager returns a function that lists retrying messages. If they fill a page, it saves several
+// waitingLister returns a function that lists retrying messages. If they fill a page, it saves several
 // queries per page: it reads the database's clock once, and reports blocked and paused messages as pending.
-func waitingPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
+func waitingLister(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
 	var dbTime, readAt time.Time
 	return func(ctx context.Context, f inboxstore.DeadFilter) ([]rowStatus, error) {
 		rows, err := db.Inbox.ListWaiting(ctx, f)
@@ -160,7 +160,7 @@ Without --failed, this command also applies to replayed messages that were resch
 			wanted:      stateRetrying,
 			accepts:     isDelayed,
 			apply:       db.Inbox.RetryNow,
-			listInbox:   waitingPager(db),
+			listInbox:   waitingLister(db),
 			refusedHint: lockedHint,
 			changedHint: pollingHint,
 			pauseHint:   pauseHint(db),
@@ -199,7 +199,7 @@ To see which messages --all selects, run "inbox list --state waiting".`
 			participle:    "marked as dead",
 			wanted:        stateRetrying,
 			apply:         db.Inbox.GiveUp,
-			listInbox:     waitingPager(db),
+			listInbox:     waitingLister(db),
 			lastPageFirst: true,
 			accepts:       func(s rowStatus) bool { return s.waiting },
 			refusedHint:   lockedHint,

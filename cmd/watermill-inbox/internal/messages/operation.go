@@ -99,7 +99,7 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 	}
 
 	noteFilters(app, cmd)
-	o.search.noteExact()
+	o.search.suggestIgnoreCase()
 
 	total := changedJSON{Asked: selected.asked}
 	if len(seqs) == 0 {

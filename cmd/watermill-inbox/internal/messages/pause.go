@@ -48,7 +48,7 @@ func pauseCommand(app *cli.App, b messageBox) *cobra.Command {
 	long := `Stop a consumer's handlers on every replica within 5 seconds, until "inbox resume". Running handlers
 finish. Messages wait, and use no attempts. The consumer's name includes its service prefix, as in
 shop/billing.`
-	examples := []string{b.name + " pause " + b.example + ` --reason "incident 42"`, "Pause a " + b.noun}
+	examples := []string{b.name + " pause " + b.example + ` --reason "incident 42"`, "Pause a " + b.nameKind}
 	if b.allowsPrefixes {
 		long = `Stop every forwarder from publishing a topic within 5 seconds, until "outbox resume". Producers can
 still add messages. A name that ends in * is a prefix, and * alone pauses all topics.`
@@ -56,8 +56,8 @@ still add messages. A name that ends in * is a prefix, and * alone pauses all to
 	}
 
 	cmd := &cobra.Command{
-		Use:     "pause " + strings.ToUpper(b.noun),
-		Short:   "Pause a " + b.noun + " on every replica",
+		Use:     "pause " + strings.ToUpper(b.nameKind),
+		Short:   "Pause a " + b.nameKind + " on every replica",
 		Args:    b.oneName,
 		Example: cli.Examples(examples...),
 		Long:    long + "\n\nThe pause survives restarts. \"stats\" lists all pauses." + pauseNameHelp + "\n\n" + pauseScopeNote,
@@ -88,7 +88,7 @@ func (b messageBox) pause(ctx context.Context, app *cli.App, db *database.DB, p 
 	result := pauseResultJSON{Name: p.Name}
 	result.Unknown, result.Suggestions = b.warnIfUnknown(ctx, app, db, p.Name)
 
-	if err := app.Confirm(ctx, "pause %s %q on every replica", b.noun, p.Name); err != nil {
+	if err := app.Confirm(ctx, "pause %s %q on every replica", b.nameKind, p.Name); err != nil {
 		return err
 	}
 
@@ -97,14 +97,14 @@ func (b messageBox) pause(ctx context.Context, app *cli.App, db *database.DB, p 
 		return err
 	}
 
-	summary := fmt.Sprintf("%s %q was already paused; the pause is unchanged", b.noun, p.Name)
+	summary := fmt.Sprintf("%s %q was already paused; the pause is unchanged", b.nameKind, p.Name)
 	if changed {
 		result.Changed = 1
-		summary = fmt.Sprintf("%s %q paused", b.noun, p.Name)
+		summary = fmt.Sprintf("%s %q paused", b.nameKind, p.Name)
 	}
 
 	if result.Unknown {
-		summary += ", but the database has no messages for this " + b.noun
+		summary += ", but the database has no messages for this " + b.nameKind
 	}
 
 	app.Audit(b.name+" pause", p.Name, result.Changed)
@@ -118,12 +118,12 @@ func (b messageBox) pause(ctx context.Context, app *cli.App, db *database.DB, p 
 
 func resumeCommand(app *cli.App, b messageBox) *cobra.Command {
 	return app.WithYesFlag(&cobra.Command{
-		Use:   "resume " + strings.ToUpper(b.noun),
-		Short: "End the pause of a " + b.noun,
+		Use:   "resume " + strings.ToUpper(b.nameKind),
+		Short: "End the pause of a " + b.nameKind,
 		Args:  b.oneName,
 		Long: "End a pause on every replica within 5 seconds. Use the exact name of the pause, which \"stats\" shows.\n\n" +
 			"If there is no pause with that name, the command lists the pauses and exits with code 1.",
-		Example: cli.Examples(b.name+" resume "+b.example, "Resume a "+b.noun),
+		Example: cli.Examples(b.name+" resume "+b.example, "Resume a "+b.nameKind),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 				return b.resume(ctx, app, db, args[0])
@@ -149,7 +149,7 @@ func (b messageBox) resume(ctx context.Context, app *cli.App, db *database.DB, n
 
 	i := slices.IndexFunc(pauses, func(p pauseJSON) bool { return p.Name == name })
 	if i >= 0 {
-		if err := app.Confirm(ctx, "resume %s %q, which was %s", b.noun, name, pauses[i].describe()); err != nil {
+		if err := app.Confirm(ctx, "resume %s %q, which was %s", b.nameKind, name, pauses[i].describe()); err != nil {
 			return err
 		}
 
@@ -173,7 +173,7 @@ func (b messageBox) resume(ctx context.Context, app *cli.App, db *database.DB, n
 
 	for _, p := range pauses {
 		if b.matches(p.Name, name) { // such as the pause of a prefix
-			app.Notef("WARNING: %s %q stays paused, because the pause %q matches it.", b.noun, name, p.Name)
+			app.Notef("WARNING: %s %q stays paused, because the pause %q matches it.", b.nameKind, name, p.Name)
 		}
 	}
 
@@ -200,7 +200,7 @@ func (b messageBox) showPauseResult(
 	return result.Pauses, app.Print(result, func(w io.Writer) {
 		output.Row(w, summary)
 		if len(result.Pauses) == 0 {
-			output.Row(w, "no "+b.noun+" is paused")
+			output.Row(w, "no "+b.nameKind+" is paused")
 		}
 		writePauses(w, result.Pauses)
 	})
@@ -213,14 +213,14 @@ func (b messageBox) oneName(cmd *cobra.Command, args []string) error {
 		if b.allowsPrefixes && len(args) > 1 {
 			hint = "; quote a name that contains *, so that the shell does not expand it"
 		}
-		return cli.Usagef("%s requires exactly one %s%s", cmd.CommandPath(), b.noun, hint)
+		return cli.Usagef("%s requires exactly one %s%s", cmd.CommandPath(), b.nameKind, hint)
 	}
 
 	if problem := b.nameProblem(args[0]); problem != "" {
-		if err := cli.RejectJoinedLines("the "+b.noun+" argument", args[0]); err != nil {
+		if err := cli.RejectJoinedLines("the "+b.nameKind+" argument", args[0]); err != nil {
 			return err
 		}
-		return cli.Usagef("the %s argument %s", b.noun, problem)
+		return cli.Usagef("the %s argument %s", b.nameKind, problem)
 	}
 
 	return nil

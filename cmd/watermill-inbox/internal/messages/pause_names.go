@@ -37,7 +37,7 @@ func (b messageBox) warnIfUnknown(
 	wanted := strings.TrimSuffix(pause, "*")
 	names, err := b.names(db, ctx, wanted)
 	if err != nil {
-		app.Notef("WARNING: could not check whether %s %q exists: %v", b.noun, pause, err)
+		app.Notef("WARNING: could not check whether %s %q exists: %v", b.nameKind, pause, err)
 		return false, nil
 	}
 
@@ -54,7 +54,7 @@ func (b messageBox) warnIfUnknown(
 	}
 
 	app.Notef("WARNING: the database has no messages of %s %q. If the name is wrong, this pause stops nothing.",
-		b.noun, pause)
+		b.nameKind, pause)
 	if !b.allowsPrefixes && wanted != pause {
 		app.Notef("A * is not a wildcard in a consumer's name. Pause each consumer separately.")
 	}

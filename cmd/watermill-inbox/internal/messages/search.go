@@ -26,9 +26,9 @@ type searcher struct {
 	reader   *search.Reader
 	progress *cli.Progress
 
-	searched int
-	last     int64   // the number of the last searched row
-	listed   []int64 // the matches of a list, which has at most one page
+	searched    int
+	lastSeq     int64   // the number of the last searched row
+	matchedSeqs []int64 // the matches of a list, which has at most one page
 }
 
 // newSearcher returns nil if q is empty.
@@ -47,10 +47,10 @@ func newSearcher(app *cli.App, db *database.DB, box optional.Box, q search.Query
 }
 
 // matching yields the rows of page that match. seq returns a row's number. An error ends the sequence.
-func matching[Row any](ctx context.Context, s *searcher, page []Row, seq func(Row) int64) iter.Seq2[Row, error] {
+func matching[Row any](ctx context.Context, s *searcher, candidates []Row, seqOf func(Row) int64) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		if s == nil {
-			for _, row := range page {
+			for _, row := range candidates {
 				if !yield(row, nil) {
 					break
 				}
@@ -60,8 +60,8 @@ func matching[Row any](ctx context.Context, s *searcher, page []Row, seq func(Ro
 
 		// The reader yields one message for each row, in order.
 		i := 0
-		for m, err := range s.reader.Messages(ctx, convert(page, seq)) {
-			row := page[i]
+		for m, err := range s.reader.Messages(ctx, convert(candidates, seqOf)) {
+			row := candidates[i]
 			if err != nil {
 				yield(row, err)
 				return
@@ -74,7 +74,7 @@ func matching[Row any](ctx context.Context, s *searcher, page []Row, seq func(Ro
 
 			i++
 			s.searched++
-			s.last = seq(row)
+			s.lastSeq = seqOf(row)
 			s.progress.Report(int64(s.searched), 0)
 		}
 	}
@@ -82,43 +82,43 @@ func matching[Row any](ctx context.Context, s *searcher, page []Row, seq func(Ro
 
 // listMatches returns the first limit matches after the number after. list returns the first limit
 // candidates after a number, and fewer only at the end.
-func listMatches[Row any](ctx context.Context, s *searcher, after int64, limit int, seq func(Row) int64,
-	list func(after int64, limit int) ([]Row, error),
+func listMatches[Row any](ctx context.Context, s *searcher, afterSeq int64, limit int, seqOf func(Row) int64,
+	readCandidates func(afterSeq int64, limit int) ([]Row, error),
 ) (rows []Row, _ error) {
 	if s == nil {
-		return list(after, limit)
+		return readCandidates(afterSeq, limit)
 	}
 
 	for {
-		page, err := list(after, outboxstore.MaxPage)
+		candidates, err := readCandidates(afterSeq, outboxstore.MaxPage)
 		if err != nil {
 			return nil, err
 		}
 
-		for row, err := range matching(ctx, s, page, seq) {
+		for row, err := range matching(ctx, s, candidates, seqOf) {
 			if err != nil {
 				return nil, err
 			}
 
-			s.addListed(seq(row))
+			s.recordMatch(seqOf(row))
 			rows = append(rows, row)
 			if len(rows) == limit {
 				return rows, nil
 			}
 		}
 
-		if len(page) < outboxstore.MaxPage {
+		if len(candidates) < outboxstore.MaxPage {
 			return rows, nil
 		}
 
-		after = seq(page[len(page)-1])
+		afterSeq = seqOf(candidates[len(candidates)-1])
 	}
 }
 
-// addListed records a row of the list's result, for explainList.
-func (s *searcher) addListed(seq int64) {
+// recordMatch records a row of the list's result, for explainList.
+func (s *searcher) recordMatch(seq int64) {
 	if s != nil {
-		s.listed = append(s.listed, seq)
+		s.matchedSeqs = append(s.matchedSeqs, seq)
 	}
 }
 
@@ -133,8 +133,8 @@ func (s *searcher) explainList(ctx context.Context, state string, err error) err
 		return preferInterrupt(ctx, err)
 	}
 
-	s.noteExact()
-	if len(s.listed) == 0 {
+	s.suggestIgnoreCase()
+	if len(s.matchedSeqs) == 0 {
 		s.explainEmpty(state)
 	}
 
@@ -147,14 +147,14 @@ func (s *searcher) explainStop(state string) {
 		return
 	}
 
-	s.noteExact()
-	numbers := strings.Join(convert(s.listed, func(seq int64) string { return strconv.FormatInt(seq, 10) }), ", ")
+	s.suggestIgnoreCase()
+	numbers := strings.Join(convert(s.matchedSeqs, func(seq int64) string { return strconv.FormatInt(seq, 10) }), ", ")
 	s.app.Notef("The search stopped after %s. Numbers of the matches so far: %s. To continue, add --after %d",
-		s.describe(state), cmp.Or(numbers, "none"), s.last)
+		s.describe(state), cmp.Or(numbers, "none"), s.lastSeq)
 }
 
-// noteExact offers --ignore-case after an exact search. A search with matches can also have missed some.
-func (s *searcher) noteExact() {
+// suggestIgnoreCase offers --ignore-case after an exact search. A search with matches can also have missed some.
+func (s *searcher) suggestIgnoreCase() {
 	if s != nil && !s.query.IgnoreCase {
 		s.app.Notef("The search was exact. To ignore letter case, outer spaces and Unicode normalization, add --%s",
 			ignoreCaseFlag)

@@ -87,7 +87,7 @@ func (s Selector) inPauses(ctx context.Context, db *database.DB) (bool, error) {
 	}
 
 	b := inboxBox
-	if s.kind == outboxBox.noun {
+	if s.kind == outboxBox.nameKind {
 		b = outboxBox
 	}
 
@@ -109,8 +109,8 @@ func (s Selector) inOutbox(ctx context.Context, db *database.DB) (bool, error) {
 	case s.kind == "topic":
 		names, err := db.Topics(ctx, s.value)
 		matches := func(name string) bool {
-			isPaused := s.cmd.Name() == "pause" && outboxBox.matches(s.value, name) // a pause can name a prefix
-			return name == s.value || isPaused
+			wouldCover := s.cmd.Name() == "pause" && outboxBox.matches(s.value, name) // a pause can name a prefix
+			return name == s.value || wouldCover
 		}
 		return slices.ContainsFunc(names, matches), err
 	}
@@ -145,7 +145,7 @@ func (s Selector) inInbox(ctx context.Context, app *cli.App, db *database.DB) (b
 	// The other kinds are filters. Look for a match in the list that --state names, or else among the
 	// failed messages.
 	f := inboxstore.DeadFilter{Topic: s.valueOf("topic"), Error: s.valueOf("error"), Group: s.valueOf("group"), Limit: 1}
-	switch state := strings.ToLower(s.flag("state")); state {
+	switch state := strings.ToLower(s.flagValue("state")); state {
 	case statePending, stateBlocked, statePaused, stateScheduled, stateRunning, stateProcessed, stateCanceled, stateEdited, stateAny:
 		return nonEmpty(storedList(state).read(ctx, app, db, f, nil))
 	}
@@ -158,8 +158,8 @@ func (s Selector) inInbox(ctx context.Context, app *cli.App, db *database.DB) (b
 
 // lookup returns the argument of Find, if the selector is an ID, an idempotency key or the tenant of a key.
 func (s Selector) lookup() (inbox.Lookup, bool) {
-	if key := s.flag("key"); key != "" && (s.kind == "key" || s.kind == "tenant") {
-		return inbox.Lookup{IdempotencyKey: key, Tenant: s.flag("tenant")}, true
+	if key := s.flagValue("key"); key != "" && (s.kind == "key" || s.kind == "tenant") {
+		return inbox.Lookup{IdempotencyKey: key, Tenant: s.flagValue("tenant")}, true
 	}
 	return inbox.Lookup{MessageID: s.value}, s.kind == "id"
 }
@@ -172,8 +172,8 @@ func (s Selector) valueOf(kind string) string {
 	return ""
 }
 
-// flag returns the value of another flag of the command, or "".
-func (s Selector) flag(name string) string {
+// flagValue returns the value of another flag of the command, or "".
+func (s Selector) flagValue(name string) string {
 	if flag := s.cmd.Flag(name); flag != nil {
 		return flag.Value.String()
 	}
@@ -193,7 +193,7 @@ func inboxHasTenant(ctx context.Context, db *database.DB, tenant string) (bool, 
 
 	// The counts omit erased messages, and processed messages without stored data.
 	statements := optional.New(db.UnitOfWork, "inbox_erase.sql")
-	scanKey := func(scan sqlrun.Scan) (key inbox.Key, err error) {
+	scanAndSetFound := func(scan sqlrun.Scan) (key inbox.Key, err error) {
 		var owner *string
 		err = scan(&key.Consumer, &key.MessageID, &owner)
 		if owner != nil && *owner == tenant {
@@ -205,7 +205,7 @@ func inboxHasTenant(ctx context.Context, db *database.DB, tenant string) (bool, 
 	var last inbox.Key
 	for !found {
 		args := []any{last.Consumer, last.MessageID, inboxstore.MaxPage}
-		page, err := optional.Query(ctx, statements, "scan_processed", args, scanKey)
+		page, err := optional.Query(ctx, statements, "scan_processed", args, scanAndSetFound)
 		if err != nil {
 			return found, err
 		}

@@ -66,10 +66,10 @@ func (s *httpServer) address() string { return s.listener.Addr().String() }
 
 // serve handles requests until ctx is canceled, then allows one second for a graceful shutdown. If
 // the server stops earlier, serve logs the error.
-func (s *httpServer) serve(ctx context.Context, logger watermill.LoggerAdapter, failed logline.Error) {
-	done := make(chan struct{})
-	stop := context.AfterFunc(ctx, func() {
-		defer close(done)
+func (s *httpServer) serve(ctx context.Context, logger watermill.LoggerAdapter, failureLine logline.Error) {
+	shutdownDone := make(chan struct{})
+	preventShutdown := context.AfterFunc(ctx, func() {
+		defer close(shutdownDone)
 		grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
 		if s.Shutdown(grace) != nil {
@@ -78,10 +78,10 @@ func (s *httpServer) serve(ctx context.Context, logger watermill.LoggerAdapter, 
 	})
 
 	if err := s.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
-		failed.Log(logger, err, nil)
+		failureLine.Log(logger, err, nil)
 	}
 
-	if !stop() {
-		<-done
+	if !preventShutdown() {
+		<-shutdownDone
 	}
 }
