@@ -16,6 +16,9 @@ import (
 //
 // Selectors, search text and the names of existing files are not changed, because the cleaned value could
 // name other data.
+//
+// A selector is an argument that is compared with stored data, such as an ID. The selectors are also returned, so
+// that the caller can reject one that has such characters and matches nothing.
 func cleanArguments(root *cobra.Command, typed []string) (args []string, selectors []messages.Selector, _ error) {
 	args = make([]string, len(typed))
 	for i, arg := range typed {
@@ -64,7 +67,9 @@ type argumentValue struct {
 	text   string
 }
 
-// findValues returns the values on the command line of cmd. No shorthand flag takes a value.
+// findValues returns the flag values and positional arguments among typed, the command line of cmd. It follows
+// cobra's rules, because cobra has not parsed the line yet. No shorthand flag, such as -y, takes a value, so those
+// flags are skipped like unknown ones.
 func findValues(cmd *cobra.Command, typed []string) (values []argumentValue) {
 	commandWords := strings.Count(cmd.CommandPath(), " ")
 

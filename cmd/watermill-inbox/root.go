@@ -44,14 +44,19 @@ func run(ctx context.Context, app *cli.App, args []string) int {
 	err = config.TranslateError(app, cmd, err)
 	_, _ = fmt.Fprintln(app.Stderr, "watermill-inbox: "+app.Secrets.Redact(err.Error()))
 
-	if !started || errors.Is(err, cli.ErrUsage) { // cobra's own errors precede the start of the command
+	// An error before the command has started comes from cobra or the settings, such as an unknown flag. Cobra's
+	// errors do not wrap ErrUsage, but are usage errors too.
+	if !started || errors.Is(err, cli.ErrUsage) {
 		return exitUsage
 	}
 
 	return exitFailed
 }
 
-// execute runs root with cleaned arguments. It checks the selectors once the settings name the database.
+// execute runs root with the typed arguments, after cleanArguments has removed their stray characters. Selectors,
+// the arguments that are compared with stored data, keep those characters, and must be checked against the database
+// instead. That needs the connection string, so execute extends root.PersistentPreRunE to check them after it has
+// loaded the settings.
 func execute(ctx context.Context, app *cli.App, root *cobra.Command, typed []string) (*cobra.Command, error) {
 	args, selectors, err := cleanArguments(root, typed)
 	if err != nil {
@@ -109,7 +114,8 @@ func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 			}
 		}
 
-		if strings.Contains(app.DSN, "://") { // a file name can start or end with a space
+		// Trim only a URL, because the name of a SQLite file can start or end with a space.
+		if strings.Contains(app.DSN, "://") {
 			app.DSN = strings.TrimSpace(app.DSN)
 		}
 

@@ -44,6 +44,9 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 			case slices.ContainsFunc(handlers, func(handler string) bool { return serves(handler, b) }):
 				// A deployed handler receives these messages.
 				continue
+
+			// The user has listed the handlers, so the missing one is certain. Without that list, the cases below
+			// can only look for signs that nothing handles the messages.
 			case len(handlers) > 0:
 				cause += ", and no --handler matches them"
 			case b.Pending > 0 && paused:

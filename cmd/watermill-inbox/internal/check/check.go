@@ -84,6 +84,8 @@ func Command(app *cli.App) *cobra.Command {
 		healthy := true
 		for i, f := range findings {
 			healthy = healthy && f.OK
+
+			// A cause can quote a driver's error, and app.Print does not redact secrets.
 			findings[i].Cause = app.Secrets.Redact(f.Cause)
 		}
 
@@ -102,8 +104,9 @@ func Command(app *cli.App) *cobra.Command {
 	return cmd
 }
 
-// runChecks runs the checks in order. It stops at the first failed database check, because each
-// depends on those before it.
+// runChecks runs the checks in order. It stops at the first failed database check, because each depends on those
+// before it. A warning does not stop it. Neither does a failed check of the retention, which only compares two
+// flags.
 func runChecks(ctx context.Context, app *cli.App, flags retentionFlags, handlers []string) ([]Finding, error) {
 	found := []Finding{checkRetention(flags)}
 

@@ -1,8 +1,5 @@
 package check
 
-// This file checks the optional tables. Those of migration 3 provide the operator controls, such as
-// pausing and canceling. A service runs without any of them, so a problem is only a warning.
-
 import (
 	"cmp"
 	"context"
@@ -14,6 +11,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
+
+// This file checks the optional tables, which the names here call control tables. A service runs without any of
+// them, so a problem is only a warning. The tables of migration 3 provide the operator controls, such as pausing and
+// canceling, and migration 4 adds a table for recurring messages. The tables of migrations 6 to 9 are called minor:
+// each serves one small feature, so a warning names only that feature.
 
 // controlTables returns the tables of migrations 3, 4 and 6 to 9, which a service can run without.
 // They are in the order of their migrations, so the first absent table identifies the first missing migration.
@@ -71,7 +73,9 @@ func minorTables(names dialect.Names) map[string]minorTable {
 	}
 }
 
-// minorEffects describes the effects of missing privileges. It returns "" unless all are on minor tables.
+// minorEffects returns a clause such as ", so EFFECT" for the missing privileges, each of which has the form "SELECT
+// on TABLE". It returns "" unless all of them are on minor tables. The caller then describes the loss of the
+// operator controls instead, which matters more.
 func minorEffects(minor map[string]minorTable, missing []string) string {
 	var effects []string
 	for _, privilege := range missing {
@@ -119,7 +123,8 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 		return cannotCheck(err)
 	}
 
-	// If only minor tables are absent, the privileges on the other tables are still checked.
+	// If migration 3 or 4 is missing, that is the only warning. If only minor tables are absent, unmigrated holds
+	// their warning, and the privileges on the existing tables are still checked.
 	var unmigrated []Finding
 	if len(absent) > 0 {
 		remedy := "run watermill-inbox migrate up"
@@ -142,6 +147,8 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 
 		cause := fmt.Sprintf("migration %d is not applied, so %s", table.migration, table.effect)
 		unmigrated = []Finding{warn(check, cause, remedy)}
+
+		// The remedy for missing privileges applies to the database as it is, so it must not name an absent table.
 		grants = strings.Join(controlGrants(db, absent), "; ") + ";"
 	}
 

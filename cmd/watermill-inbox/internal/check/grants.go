@@ -32,11 +32,15 @@ func readWriteGrants(db *database.DB, tables []probedTable) []string {
 	return []string{"GRANT SELECT, INSERT, UPDATE, DELETE ON " + strings.Join(quoted, ", ") + " TO <role>"}
 }
 
-// withControlGrants joins statements into a script. It appends the grants on the optional
-// tables, unless a table is known to be absent. They come last, so that the other statements
-// still take effect if they fail.
+// withControlGrants joins statements into a script. It appends the grants on the optional tables that exist,
+// including the throttle tables, so that one script fixes all privileges. If migration 3 or 4 is missing, it omits
+// the tables of migration 3 and later. The appended grants come last, so that the required ones still take effect if
+// those fail.
 func withControlGrants(ctx context.Context, db *database.DB, statements []string) string {
 	absent, _ := absentControlTables(ctx, db)
+
+	// absent is in the order of the migrations. If it starts with a minor table, which is one of migrations 6 to 9,
+	// the tables of the earlier migrations exist.
 	hasMigration3 := len(absent) == 0 || minorTables(db.Dialect.Names())[absent[0]] != (minorTable{})
 	if hasMigration3 {
 		statements = append(statements, controlGrants(db, absent)...)
@@ -49,7 +53,7 @@ func withControlGrants(ctx context.Context, db *database.DB, statements []string
 	return strings.Join(statements, "; ") + ";"
 }
 
-// grantStatements returns the SQL that grants a role all required privileges.
+// grantStatements returns the PostgreSQL script that grants a role all privileges that a service needs.
 func grantStatements(ctx context.Context, db *database.DB) string {
 	names := db.Dialect.Names()
 
@@ -59,6 +63,7 @@ func grantStatements(ctx context.Context, db *database.DB) string {
 			writable = append(writable, qualifiedName(names, p.table))
 		}
 		if p.sequence {
+			// PostgreSQL names the sequence of a column TABLE_COLUMN_seq, and the column is seq.
 			sequence := qualifiedName(names, p.table+"_seq_seq")
 			sequenceGrants = append(sequenceGrants, fmt.Sprintf("GRANT USAGE ON SEQUENCE %s TO <role>", sequence))
 		}

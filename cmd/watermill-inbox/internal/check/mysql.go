@@ -19,7 +19,9 @@ const (
 	mysqlStatementLogging = 1665 // ER_BINLOG_STMT_MODE_AND_ROW_ENGINE
 )
 
-// withoutSafeUpdates exempts a statement from sql_safe_updates on MariaDB. On MySQL, a LIMIT does.
+// withoutSafeUpdates is a prefix that only MariaDB executes. A server with sql_safe_updates rejects an UPDATE or
+// DELETE that uses no key, such as those of mysqlProbes. On MariaDB, this prefix exempts the statement. On MySQL,
+// its LIMIT does.
 const withoutSafeUpdates = "/*M! SET STATEMENT sql_safe_updates = 0 FOR */ "
 
 // checkMySQLTransactions detects a read-only replica.
@@ -43,8 +45,9 @@ func checkMySQLTransactions(ctx context.Context, db *database.DB) []Finding {
 	return []Finding{checkBegin(ctx, db)}
 }
 
-// checkCluster passes if the server is a cluster node with the required settings. checkWarnings
-// reports missing settings.
+// checkCluster reports a pass if the server is a Galera or Group Replication node with the required settings. It
+// returns nothing for other servers, and for a node with a wrong setting, about which checkWarnings has already
+// warned.
 func checkCluster(ctx context.Context, db *database.DB) []Finding {
 	if db.Dialect.Name != dialect.MySQL.Name {
 		return nil
@@ -82,7 +85,8 @@ func checkCharsets(app *cli.App) func(context.Context, *database.DB) []Finding {
 	}
 }
 
-// readCharsets opens a separate connection, because this program's pool corrects its character sets.
+// readCharsets returns the character sets of a plain driver connection. It cannot use this program's pool, which is
+// opened through mysqluow: that package corrects the character sets, and would hide the problem.
 func readCharsets(ctx context.Context, app *cli.App) (c mysqlserver.Charsets, err error) {
 	address, err := database.ParseAddress(app)
 	if err != nil {

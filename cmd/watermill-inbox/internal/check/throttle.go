@@ -9,6 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
+// throttleTables returns the tables that "migrate throttle" creates for rate and concurrency limits.
 func throttleTables(names dialect.Names) []probedTable {
 	return []probedTable{
 		{name: names.Stored + "_throttles", column: "consumer"},
@@ -31,6 +32,8 @@ func checkThrottling(ctx context.Context, db *database.DB) []Finding {
 	if err != nil {
 		return cannotCheck(err)
 	}
+
+	// Only throttled consumers need the tables, so their absence is no problem. SQLite has no privileges.
 	if !exists || db.Dialect.Name == dialect.SQLite.Name {
 		return nil
 	}

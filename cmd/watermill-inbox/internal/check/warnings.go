@@ -21,6 +21,8 @@ func warn(check, cause, remedy string) Finding {
 }
 
 // checkWarnings reports the warnings that the router logs at startup.
+//
+// They cover several checks, each under its own name. Only durability is also reported when it passes.
 func checkWarnings(ctx context.Context, db *database.DB) []Finding {
 	const check = "durability"
 	warnings, err := db.UnitOfWork.Warnings(ctx)
@@ -51,6 +53,8 @@ func checkWarnings(ctx context.Context, db *database.DB) []Finding {
 // checkNotices warns about database settings that are risky but may be intentional, such as other
 // roles having access to the messages. The router does not log these warnings at startup.
 func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
+	// The statement "notices" returns a row for each warning, with the check's name, the cause and the remedy. Not
+	// every dialect has it.
 	statements := db.Diagnostics("database.sql")
 	if !statements.Has("notices") {
 		return nil
@@ -73,6 +77,7 @@ func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 		return nil
 	})
 	if err != nil {
+		// An error before the first row means that the query itself has failed, so say what it was for.
 		if !receivedRow {
 			err = fmt.Errorf("cannot read the grants (%w)", err)
 		}

@@ -28,12 +28,15 @@ type App struct {
 	Getenv         func(string) string
 
 	DSN        string
-	ConfigFile string            // path of the settings file
-	Sources    map[string]string // variable or file line that set a flag, by flag name
-	Names      dialect.Names
-	JSON       bool
-	Yes        bool
+	ConfigFile string // path of the settings file
+	// Sources maps a flag's name to the environment variable or file line that set it. config.Load fills it, so that
+	// an error can name the place that the user must correct; see [App.Source].
+	Sources map[string]string
+	Names   dialect.Names
+	JSON    bool
+	Yes     bool
 
+	// Secrets holds the connection strings and passwords that are removed from everything written to Stderr.
 	Secrets secrets.Redactor
 }
 

@@ -8,7 +8,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// ErrUsage marks an invalid command line or setting.
+// ErrUsage marks an invalid command line or setting. The program exits with code 2 for such an error, which tells a
+// script that nothing was changed.
 var ErrUsage = errors.New("usage")
 
 // Usagef returns a formatted error that wraps ErrUsage.
@@ -16,7 +17,8 @@ func Usagef(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrUsage, fmt.Errorf(format, args...))
 }
 
-// ErrReported fails a command that has already printed the reason.
+// ErrReported fails a command that has already printed the reason. The program exits with code 1 and prints nothing
+// more.
 var ErrReported = errors.New("command failed")
 
 // Group returns a command that only holds subcommands. A missing or unknown subcommand is a usage

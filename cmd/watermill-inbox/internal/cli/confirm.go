@@ -17,6 +17,9 @@ func (app *App) WithYesFlag(cmd *cobra.Command) *cobra.Command {
 }
 
 // CanConfirm returns a usage error if --yes is not set and there is no terminal for a prompt.
+//
+// Commands also call it when they have nothing to confirm. A script that lacks --yes then fails on its first run,
+// and not only once there is something to change.
 func (app *App) CanConfirm() error {
 	if !app.Yes && !app.Interactive {
 		return Usagef("--yes is required when standard input is not a terminal; nothing was changed")
@@ -26,6 +29,8 @@ func (app *App) CanConfirm() error {
 
 // Confirm describes an action and prompts for confirmation unless --yes is set. It returns a usage
 // error if the action is not confirmed.
+//
+// format completes the sentence "This will", without a final period.
 func (app *App) Confirm(ctx context.Context, format string, args ...any) error {
 	app.Notef("This will "+format+".", args...)
 	if app.Yes {

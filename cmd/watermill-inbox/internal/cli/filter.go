@@ -6,9 +6,11 @@ import "github.com/spf13/pflag"
 // the last use of the flag applies.
 type Filter struct {
 	pflag.Value
-	// Overridden reports whether the flag was repeated with different values.
+	// Overridden reports whether the flag was repeated with different values. Commands warn about that, because the
+	// user may expect every value to apply.
 	Overridden bool
 
+	// set tells an earlier value on the command line from the flag's default.
 	set bool
 }
 
@@ -26,6 +28,9 @@ func (f *Filter) Set(text string) error {
 }
 
 // MarkFilters wraps the values of the named flags in a [Filter].
+//
+// Commands recognize their filters by that type, in order to print them before a change, and to warn about or reject
+// an empty one.
 func MarkFilters(flags *pflag.FlagSet, names ...string) {
 	for _, name := range names {
 		flag := flags.Lookup(name)

@@ -10,7 +10,8 @@ const byteOrderMark = "\ufeff"
 // HasStray reports whether value contains a carriage return or a byte order mark.
 func HasStray(value string) bool { return strings.ContainsAny(value, "\r"+byteOrderMark) }
 
-// RemoveStray removes byte order marks, and a trailing carriage return with or without a line feed.
+// RemoveStray removes byte order marks, and a trailing carriage return with or without a line feed. A carriage
+// return inside the value stays, so that [RejectJoinedLines] can detect it.
 func RemoveStray(value string) string {
 	value = strings.ReplaceAll(value, byteOrderMark, "")
 	value = strings.TrimSuffix(value, "\r\n")

@@ -51,7 +51,8 @@ func Load(app *cli.App, cmd *cobra.Command) error {
 			err = errors.Join(err, flagErr)
 		}
 
-		// 0 selects the flag's default. The library would otherwise apply its own, which may differ.
+		// The help says that 0 selects the flag's default. The library would replace a 0 with its own default, which
+		// may differ from the one in the help.
 		if flag.Value.Type() == "int" && flag.Value.String() == "0" {
 			_ = flag.Value.Set(flag.DefValue)
 		}
@@ -118,8 +119,9 @@ func isVariableReference(flag *pflag.Flag, value string) bool {
 	return bracedReference.MatchString(value) || (!allowsDollar && bareReference.MatchString(value))
 }
 
-// unexpandedVariableError returns the usage error for a value such as $DSN. This program does not
-// expand variables, so it could otherwise take that text for the name of a SQLite file.
+// unexpandedVariableError returns the usage error for a value such as $DSN. This program does not expand variables,
+// so it could otherwise take that text for the name of a SQLite file. source says where the value came from, and
+// name is the setting's environment variable.
 func unexpandedVariableError(source, name, value string) error {
 	escape := ""
 	if strings.Contains(value, "://") {

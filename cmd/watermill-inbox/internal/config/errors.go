@@ -30,7 +30,9 @@ func TranslateError(app *cli.App, cmd *cobra.Command, err error) error {
 			return field
 		})
 
-		if translated != line { // a field without a flag derives from one that another line names
+		// Keep only the lines that name a flag, because the user cannot set any other field. Such a field derives
+		// from one that has a flag, and that flag's own line reports the cause.
+		if translated != line {
 			lines = append(lines, translated)
 		}
 	}

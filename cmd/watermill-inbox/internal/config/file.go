@@ -34,6 +34,7 @@ func readFile(app *cli.App, root *cobra.Command) (map[string]setting, error) {
 		return nil, cli.Usagef("%s: %w", app.Source("config"), err)
 	}
 
+	// Only the root and its direct subcommands, such as forward, define settings.
 	known := map[string]bool{}
 	for _, cmd := range append(root.Commands(), root) {
 		cmd.Flags().VisitAll(func(flag *pflag.Flag) {
@@ -120,6 +121,8 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 		duplicate := exists && !previous.merged
 
 		switch {
+		// An indented block is an attempt to nest settings. A mapping in braces is more likely an unquoted value,
+		// such as {topic}, for which a case below has the advice.
 		case value.Kind == yaml.MappingNode && value.Style&yaml.FlowStyle == 0:
 			addError(key.Line, "has nested keys; use full flag names at the top level, as in table-inbox: inbox_messages")
 		case !known[name]:

@@ -34,8 +34,9 @@ var (
 // blank matches whitespace and the invisible characters in text copied from web pages.
 const blank = `[\s\p{Zs}\p{Cf}]*`
 
-// normalizeLines corrects unambiguous mistakes: indented settings, separators other than ": ",
-// smart quotes, code fences and leading document markers. It preserves line numbers.
+// normalizeLines corrects unambiguous mistakes in place: indented settings, separators other than ": ", smart
+// quotes, code fences and leading document markers. It rewrites a setting only if its name is in known. A removed
+// line becomes empty, so that errors still have the file's line numbers.
 func normalizeLines(lines []string, known map[string]bool) []string {
 	inSettings := false
 	for i, line := range lines {

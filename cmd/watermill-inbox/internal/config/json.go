@@ -40,6 +40,8 @@ func parseJSON(text string) *yaml.Node {
 			_ = json.Unmarshal(raw, &value.Value)
 		case 'n':
 			value.Tag = "!!null"
+
+		// parseFile rejects lists and maps with the same error, so one kind of node serves for both.
 		case '{', '[':
 			value.Kind = yaml.SequenceNode
 		}
@@ -65,6 +67,8 @@ func yamlEscapes(value string) string {
 		if err := json.Unmarshal([]byte(`"`+sequence+`"`), &text); err != nil {
 			return sequence
 		}
+
+		// YAML's eight-digit escape can express any character.
 		return fmt.Sprintf(`\U%08X`, []rune(text)[0])
 	})
 }

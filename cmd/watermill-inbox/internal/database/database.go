@@ -88,6 +88,8 @@ func With(ctx context.Context, app *cli.App, fn func(context.Context, *DB) error
 func (db *DB) Run(ctx context.Context, fn func(context.Context, *DB) error) error {
 	defer func() { _ = db.Close() }()
 
+	// SQLite opens its file on first use. Connect now, so that a wrong path gets a diagnosis instead of the driver's
+	// bare error from the command's first query.
 	if db.file != "" {
 		if err := db.PingContext(ctx); isCannotOpen(err) {
 			cause, remedy := db.Diagnose(err)
@@ -96,6 +98,9 @@ func (db *DB) Run(ctx context.Context, fn func(context.Context, *DB) error) erro
 	}
 
 	err := fn(ctx, db)
+
+	// An interrupt also causes driver errors, which say nothing about the database. A usage error stays as it is,
+	// because Ctrl-C at a prompt only declines the change.
 	if err != nil && ctx.Err() != nil && !errors.Is(err, cli.ErrUsage) {
 		return fmt.Errorf("interrupted: %w", err)
 	}
@@ -109,6 +114,8 @@ func (db *DB) Run(ctx context.Context, fn func(context.Context, *DB) error) erro
 }
 
 // SchemaVersion returns the version of the tables, or nil if they do not exist or its row is hidden.
+//
+// Row-level security can hide that row from the role; [DB.RowSecurity] tells the two cases apart.
 func (db *DB) SchemaVersion(ctx context.Context) (v *int, err error) {
 	_, err = db.Diagnostics("inbox.sql").LookRow(ctx, "version", nil, &v)
 	if db.Dialect.Classify(err) == dialect.Missing {

@@ -8,15 +8,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Diagnostics returns a runner for the statements of file that examine the database. Its LookRow and
-// LookEach work with every driver, so a diagnosis does not depend on a transaction. Use them only for
-// statements without arguments, which take one round trip and are therefore safe behind a pooler.
+// Diagnostics returns a runner for the statements in the dialect's SQL file that examine the database. The runner's
+// LookRow and LookEach query outside a transaction with every driver, so a diagnosis works even if transactions do
+// not.
+//
+// Use them only for statements without arguments. Such a statement takes one round trip. With arguments, a driver
+// may need two, and outside a transaction a pooler can send those to different connections.
 func (db *DB) Diagnostics(file string) *sqlrun.Runner {
 	pool := directPool{Beginner: uow.SQL(db.DB, uow.Unprepared()), db: db.DB}
 	return sqlrun.New(uow.New(pool, db.Dialect), file)
 }
 
-// directPool is a [uow.Looker] that passes every query to the pool.
+// directPool adds [uow.Looker], the optional interface for queries outside a transaction, to a pool. The runner of
+// Diagnostics needs it for LookRow and LookEach.
 type directPool struct {
 	uow.Beginner
 	db *sql.DB

@@ -49,6 +49,9 @@ func parseMySQLURL(app *cli.App) (Address, error) {
 
 	// Escape slashes, because the driver reads the database name after the last slash.
 	parameters := strings.ReplaceAll(u.RawQuery, "/", "%2F")
+
+	// Parse each parameter alone first, so that the error can name the invalid one. These strings have no password,
+	// so the driver's error is safe to show.
 	for parameter := range strings.SplitSeq(parameters, "&") {
 		if _, err := mysql.ParseDSN("/?" + parameter); err != nil {
 			name, _, _ := strings.Cut(parameter, "=")

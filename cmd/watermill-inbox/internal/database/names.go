@@ -21,8 +21,9 @@ type nameIndex struct {
 	prefix        string // precedes the name in the column
 }
 
-// Consumers returns consumers that have rows in the inbox. The list has duplicates. It is limited,
-// but includes a name that starts with wanted if one exists.
+// Consumers returns consumers that have rows in the inbox. The list has duplicates, and omits names if a table has
+// more than maxNames. wanted is the name or prefix that the caller looks for: if a consumer starts with it, the list
+// includes the first such consumer despite that limit.
 func (db *DB) Consumers(ctx context.Context, wanted string) ([]string, error) {
 	return db.names(ctx, wanted,
 		nameIndex{table: "inbox_messages", column: "consumer"},
@@ -33,7 +34,9 @@ func (db *DB) Consumers(ctx context.Context, wanted string) ([]string, error) {
 
 // Topics is like [DB.Consumers] for the topics of the outbox.
 func (db *DB) Topics(ctx context.Context, wanted string) ([]string, error) {
-	if db.Dialect.Name == dialect.MySQL.Name { // its message table has no index on the topic
+	// On MySQL, the message table has no index on the topic. The table that keeps IDs unique has one: its key for a
+	// message ID consists of "i", the topic, a zero byte and the ID.
+	if db.Dialect.Name == dialect.MySQL.Name {
 		return db.names(ctx, wanted, nameIndex{table: "outbox_messages_ids", column: "identity", prefix: "i"})
 	}
 	return db.names(ctx, wanted, nameIndex{table: "outbox_messages", column: "topic"})
@@ -60,7 +63,9 @@ func (db *DB) names(ctx context.Context, wanted string, indexes ...nameIndex) (n
 
 		name := ""
 		for range maxNames {
-			name, err = db.firstName(ctx, index, name+"\x01") // the first name after this one
+			// Appending the byte 0x01 gives the lowest text that sorts after this name, and on MySQL also after all
+			// its keys, which continue with a zero byte. One query thus skips all rows of the name.
+			name, err = db.firstName(ctx, index, name+"\x01")
 			if err != nil {
 				return nil, err
 			}
@@ -90,6 +95,7 @@ func (db *DB) firstName(ctx context.Context, index nameIndex, from string) (stri
 		return "", err
 	}
 
+	// A value without the prefix lies beyond the names, as MySQL's entries for idempotency keys do.
 	value, ok := strings.CutPrefix(value, index.prefix)
 	if !ok {
 		return "", nil

@@ -19,6 +19,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
+// This file parses PostgreSQL connection strings. Users pass the string of their service, which may be written for
+// lib/pq or for pgx. The two drivers accept different parameters, so the program links both and chooses one for each
+// string.
+
 // connectTimeout applies unless the connection string sets a timeout. The drivers have no default.
 const connectTimeout = 10 * time.Second
 
@@ -60,6 +64,9 @@ func parsePostgresURL(app *cli.App) (Address, error) {
 func parsePostgres(app *cli.App, dsn string) (Address, error) {
 	cfg, err := pq.NewConfig(dsn)
 	if err != nil {
+		// lib/pq has rejected an environment variable, such as PGREQUIRESSL, and not the string. Falling back to pgx
+		// would ignore that variable and the protection that it asks for. Stay with lib/pq, which reports the
+		// problem when it connects.
 		if strings.HasPrefix(err.Error(), "pq: environment variable") {
 			// pgx would ignore a protection such as PGREQUIRESSL. lib/pq reports it when it connects.
 			return Address{driver: "postgres", DSN: dsn, Dialect: dialect.Postgres}, nil
@@ -67,13 +74,15 @@ func parsePostgres(app *cli.App, dsn string) (Address, error) {
 		return parsePgx(app, dsn)
 	}
 
+	// Runtime holds the parameters that lib/pq does not know, and would send to the server.
 	for name := range cfg.Runtime {
 		if strings.HasPrefix(name, "pool_") || slices.Contains(pgxParameters, name) {
 			return parsePgx(app, dsn)
 		}
 	}
 
-	// Without sslmode, lib/pq requires TLS and pgx does not. The weaker default is safe only locally.
+	// Without sslmode, lib/pq requires TLS, whereas pgx falls back to an unencrypted connection. Allow that fallback
+	// only for a server on this machine, where the traffic crosses no network.
 	if cfg.SSLMode == "" && cfg.SSLRootCert == "" && isLocal(cfg) {
 		cfg.SSLMode = pq.SSLModePrefer
 	}

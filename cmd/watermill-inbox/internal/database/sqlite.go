@@ -16,6 +16,7 @@ func parseSQLiteDSN(app *cli.App) (Address, error) {
 	path, parameters, _ := strings.Cut(app.DSN, "?")
 	file := path
 	if !strings.HasPrefix(path, "file:") {
+		// This is more likely a server's connection string in an unsupported format than the name of a file.
 		if strings.Contains(path, "=") {
 			return Address{}, cli.Usagef("%s has an unknown key=value format; use PostgreSQL's host=… dbname=…, a postgres://… or mysql://… URL, or file:… for a SQLite file",
 				app.Source("dsn"))
@@ -32,6 +33,8 @@ func parseSQLiteDSN(app *cli.App) (Address, error) {
 
 	path, _, _ = strings.Cut(path, "#") // SQLite ignores the fragment
 
+	// Unless the user has chosen otherwise, take the write lock when a transaction begins, and wait up to 5 seconds
+	// for it. Commands would otherwise fail whenever the service is writing.
 	if !strings.Contains(parameters, "_txlock=") {
 		parameters += "&_txlock=immediate"
 	}

@@ -15,7 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// parseSeqs parses arguments as sequence numbers.
+// parseSeqs parses arguments as message numbers. Its errors give an argument's position instead of its text, which
+// may be a misplaced connection string.
 func parseSeqs(args []string) ([]int64, error) {
 	seqs := make([]int64, len(args))
 	for i, arg := range args {

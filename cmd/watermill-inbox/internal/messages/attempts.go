@@ -36,6 +36,8 @@ func readAttempts(
 	consumerOrTopic, messageID string,
 ) (list attemptsJSON) {
 	attempts, err := store.Attempts(ctx, consumerOrTopic, messageID)
+
+	// ErrUnsupported means that the optional table of attempts is unavailable, which needs no note.
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		app.Notef("The errors of earlier attempts could not be read: %v", err)
 	}

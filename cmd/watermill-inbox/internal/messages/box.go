@@ -23,10 +23,13 @@ type controlStore interface {
 	erasure.Store
 }
 
-// messageBox describes the inbox or the outbox to the commands that work on both.
+// messageBox describes a box, which is the inbox or the outbox, to the commands that work on both: pause, resume,
+// cancel, reschedule and erase.
 type messageBox struct {
-	name           string // "inbox" or "outbox"
-	nameKind       string // "consumer" or "topic"
+	name string // "inbox" or "outbox"
+	// nameKind is what the box groups its messages by: "consumer" or "topic". It is the word in texts for the user,
+	// and also the name of the flag that takes such a name.
+	nameKind       string
 	example        string // a consumer or topic for the help
 	allowsPrefixes bool   // whether a pause that ends in * matches a prefix
 	store          func(*database.DB) controlStore
@@ -59,6 +62,7 @@ var outboxBox = messageBox{
 	identify:       identifyOutboxRow,
 }
 
+// identifyInboxRow translates a message number into the consumer and message ID that Cancel and Reschedule take.
 func identifyInboxRow(ctx context.Context, db *database.DB, seq int64) (amendmentTarget, error) {
 	row, err := readStoredRow(ctx, db, seq)
 	if err != nil {
@@ -72,6 +76,8 @@ func identifyInboxRow(ctx context.Context, db *database.DB, seq int64) (amendmen
 	return amendmentTarget{seq: seq, name: consumer, id: row.MessageID, original: isOriginal}, nil
 }
 
+// identifyOutboxRow is like identifyInboxRow for a topic and message ID. It lists the first row from seq on, because
+// Read would load the payload. That row has another number if seq does not exist.
 func identifyOutboxRow(ctx context.Context, db *database.DB, seq int64) (amendmentTarget, error) {
 	rows, err := db.Outbox.List(ctx, outboxstore.Filter{After: seq - 1, Limit: 1})
 	if err != nil {

@@ -121,15 +121,19 @@ func runAmendment(
 	})
 }
 
-// isCandidate reports whether the store must decide about t. Passing it the ID of an edited
-// message's original would change the edited message instead.
+// isCandidate reports whether t is passed to the store, which decides whether the change is in time. A message that
+// was not found is not passed. Neither is the saved original version of an edited message: the store selects by ID,
+// which both versions share, so it would change the new version instead.
 func (t amendmentTarget) isCandidate() bool { return t.finding.State != "" && !t.original }
 
-// confirm sets a.due, lists the messages with their states, and asks for confirmation.
+// confirm lists the messages with their states, and asks for confirmation. For reschedule, it also sets a.due to the
+// result of due, so that the stored time is the one that the prompt showed. due is nil for cancel.
 func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []amendmentTarget, due func(now time.Time) time.Time) error {
 	candidates := slices.DeleteFunc(slices.Clone(targets), func(t amendmentTarget) bool { return !t.isCandidate() })
 	if len(candidates) == 0 {
-		return app.CanConfirm() // a script that lacks --yes fails in the same way in every state
+		// There is nothing to confirm. A script that lacks --yes must still fail now, and not only on the day when a
+		// message is found.
+		return app.CanConfirm()
 	}
 
 	for _, t := range candidates {
@@ -194,7 +198,8 @@ func (a *amendment) run(ctx context.Context, app *cli.App, targets []amendmentTa
 	return failure
 }
 
-// apply changes one message and describes its state afterward.
+// apply cancels or reschedules one message, writes the audit line if that changed it, and describes its state
+// afterward.
 func (a *amendment) apply(ctx context.Context, app *cli.App, t amendmentTarget) (j amendmentJSON, changed bool, err error) {
 	before := t.finding.State
 	result := inbox.ChangeResult{State: before}
@@ -244,7 +249,9 @@ func (a *amendment) describe(t amendmentTarget, result inbox.ChangeResult, chang
 		state = "its state is " + string(result.State)
 	}
 
-	// For such a message, the outbox is too late only if a forwarder may have passed it to the broker.
+	// The outbox can answer "too late" for a message that is still waiting to be published (StateStaged), or that is
+	// already canceled. That happens only if a forwarder may have passed the message to the broker. The state alone
+	// would seem to contradict the answer, so the sentence gives that reason.
 	looksUnpublished := result.State == inbox.StateStaged ||
 		(result.State == inbox.StateCanceled && a.verb == "cancel")
 

@@ -15,6 +15,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
+// This file resolves the arguments of cancel and reschedule, which are called amendments, into targets. Users select
+// a message by its number (seq) or its ID, but the stores change it by its consumer or topic and its ID.
+
 // amendmentTarget is a message that cancel or reschedule selected.
 type amendmentTarget struct {
 	seq      int64  // 0 if the message was selected by ID
@@ -85,7 +88,8 @@ func (s *amendmentSelection) parse(cmd *cobra.Command, b messageBox, args []stri
 	return nil
 }
 
-// targets looks up the selected messages.
+// targets returns each selected message once, with its current state. A message that does not exist is returned with
+// an empty state. An ambiguous number or ID is a usage error, which stops the command before it changes anything.
 func (s *amendmentSelection) targets(
 	ctx context.Context,
 	app *cli.App,
@@ -152,8 +156,11 @@ func (t amendmentTarget) rejectIfAlsoID(ctx context.Context, store controlStore)
 		number, t.id)
 }
 
-// lookUp sets t.finding, and prefers one with the given state. It returns the consumers or topics
-// that have the ID. If there is exactly one, it is the default of t.name.
+// lookUp reads the message's current state into t.finding, which is empty if the message is not found. It returns
+// all consumers or topics that have the ID. If t.name is empty and there is exactly one, it also sets t.name.
+//
+// Find can return several findings for one name. lookUp takes one with the state prefer, or else the first. After a
+// change, the caller passes the state that the store reported, so that the description agrees with the result.
 func (t *amendmentTarget) lookUp(ctx context.Context, store controlStore, prefer inbox.State) (names []string, err error) {
 	if t.id == "" {
 		return nil, nil

@@ -22,10 +22,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file implements "inbox edit" and "outbox edit", which send one dead message again with a new payload or
+// metadata. The store retains the original version as a separate row. Both commands share their code, and an editor
+// supplies the parts that differ.
+
 // editor reads and edits dead messages of the inbox or the outbox.
 type editor struct {
-	verb   string    // "replay" or "requeue"
-	resend operation // the same change without an edit; it explains an unchanged row
+	verb string // "replay" or "requeue"
+	// resend is the replay or requeue operation, which sends a message again without an edit. The edit command never
+	// applies it, but borrows its wording and reports, so that both explain a message in the same way.
+	resend operation
 	status func(ctx context.Context, db *database.DB, seq int64) (rowStatus, error)
 	read   func(ctx context.Context, seq int64) (*message.Message, error)
 	edit   func(ctx context.Context, seq int64, edit inbox.Edit) (outboxstore.Changed, error)
@@ -149,13 +155,17 @@ func (f editFlags) changesMetadata() bool { return len(f.set) > 0 || len(f.witho
 
 // editedMetadata returns a copy of stored with --metadata and --without applied.
 func (f editFlags) editedMetadata(stored message.Metadata) (map[string]string, error) {
-	metadata := rowformat.TextMetadata(stored) // the store keeps the bytes of unchanged entries
+	// An edit replaces all metadata, so start with the stored entries, converted to text. For an entry whose text is
+	// not changed, the store keeps the original bytes.
+	metadata := rowformat.TextMetadata(stored)
 	for _, entry := range f.set {
 		key, value, _ := strings.Cut(entry, "=")
 		metadata[key] = value
 	}
 
 	for _, key := range f.without {
+		// Removing an absent key is harmless. But a key with a carriage return or a byte order mark probably comes
+		// from a Windows script, and the key that the user meant would silently stay.
 		if _, found := stored[key]; !found && cli.HasStray(key) {
 			return nil, cli.StrayError("--without", key)
 		}
@@ -204,9 +214,13 @@ func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, sto
 		return cli.Usagef("%w", err)
 	}
 
+	// The read above does not prove that the message is dead. The outbox reads rows in any state, and the broker may
+	// have redelivered a dead inbox message.
 	if !isDead(status) {
 		store.resend.reportSkipped(app, []rowStatus{status}, 1, "nothing was edited")
-		if err := app.CanConfirm(); err != nil { // a script that lacks --yes fails, as it does for a dead message
+
+		// No prompt follows, but a script that lacks --yes gets the same usage error as for a dead message.
+		if err := app.CanConfirm(); err != nil {
 			return err
 		}
 		return showEditResult(app, store, 0)
@@ -246,6 +260,9 @@ func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, sto
 }
 
 // preparePayload returns the bytes that replace the payload old, and reports any conversion.
+//
+// If old is a JSON object or array, edited must be valid JSON, and is converted to plain UTF-8. force stores it as
+// it is.
 func preparePayload(app *cli.App, old, edited []byte, force bool) ([]byte, error) {
 	payload, note, err := jsonedit.Prepare(old, edited, force)
 	if err != nil {

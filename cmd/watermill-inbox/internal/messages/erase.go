@@ -18,6 +18,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
 )
 
+// This file implements erase, which removes the payloads, metadata and error texts of messages from the boxes: the
+// inbox and the outbox. Package erasure does the work. The command runs it twice, first as a dry run whose counts
+// the user confirms.
+//
+// An erasure of a tenant skips two kinds of inbox message, and warns about them. An unattributed message has no
+// known tenant yet. An unverified message has the ID of one of the tenant's outbox messages, but may belong to
+// another tenant.
+
 // erasureJSON is the output of erase. A box is omitted if it was not selected, or not reached.
 type erasureJSON struct {
 	DryRun   bool        `json:"dry_run"`
@@ -161,17 +169,23 @@ func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Eras
 	}
 
 	total := counted.total()
+
+	// The dry run has found no data. The command usually ends here, unless the inbox may have messages to mark.
 	if total == (erasedJSON{}) {
 		if !e.DryRun {
-			if err := app.CanConfirm(); err != nil { // a script that lacks --yes fails with any data
+			// The command may end without a prompt. A script that lacks --yes must still fail now, and not only on
+			// the day when there is data.
+			if err := app.CanConfirm(); err != nil {
 				return err
 			}
 		}
 
-		// Without data, the command can end with the counts as its result. That shows whether --dry-run was set.
+		// If the command ends here, the counts of the dry run are its result. That result must show the user's own
+		// --dry-run, not the one that was set for counting.
 		final := counted
 		final.DryRun = e.DryRun
 
+		// "No data matches" would be wrong if messages were skipped. show warns about those instead.
 		skipsMessages := len(counted.Unverified) > 0 || counted.unattributed() != 0
 		if !skipsMessages {
 			if err := explainNoData(ctx, app, db, boxes, e); err != nil {
@@ -179,7 +193,9 @@ func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Eras
 			}
 		}
 
-		// Only the inbox can have something to erase that the counts omit.
+		// The counts omit processed inbox messages that have only a deduplication record. A real erasure of the
+		// inbox must go on and mark them as erased. "inbox forget" would otherwise delete their records, and a
+		// redelivery would bring the data back. The outbox has no such messages.
 		if e.DryRun || counted.Inbox == nil {
 			return final.show(app)
 		}
@@ -217,6 +233,7 @@ func eraseBoxes(ctx context.Context, db *database.DB, boxes []messageBox, e inbo
 		stores[b.name] = b.store(db)
 	}
 
+	// The store of a box that is not selected is nil, and Erase skips it.
 	r := storeapi.Erase(ctx, stores["inbox"], stores["outbox"], e)
 	return erasureJSON{
 		DryRun:      e.DryRun,
@@ -236,7 +253,9 @@ func newErasedJSON(b *erasure.Box) *erasedJSON {
 	return (*erasedJSON)(&b.EraseResult)
 }
 
-// explainNoData reports that nothing matches e. It fails the command if e has an unknown ID.
+// explainNoData tells the user why the erasure e has found no data. If e names a message ID that the boxes do not
+// have, the ID is probably wrong, and it returns cli.ErrReported. A known message or a tenant without data is not an
+// error.
 func explainNoData(ctx context.Context, app *cli.App, db *database.DB, boxes []messageBox, e inbox.Erasure) error {
 	if e.MessageID == "" {
 		app.Notef("No data matches. It may be processed, erased or purged already. Otherwise check the spelling, and erase messages that were stored without a tenant with --id.")

@@ -130,7 +130,10 @@ func showFailures(app *cli.App, found inbox.Failures) error {
 			last := output.Time(g.Last)
 			if g.Consumer == "" {
 				where = "outbox topic " + g.Topic
-				if g.Failing > g.Uncounted { // the store substitutes due times for the unknown failure times
+
+				// The group has retrying messages that the broker rejected. The outbox does not record when those
+				// failed, and the store reports their due times instead, which would mislead in these columns.
+				if g.Failing > g.Uncounted {
 					first = "-"
 					last = "-"
 				}

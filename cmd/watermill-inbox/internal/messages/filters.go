@@ -46,8 +46,9 @@ func rejectEmptyFilters(cmd *cobra.Command) error {
 	return nil
 }
 
-// warnAboutFilters reports the values that do not apply. Call it after validating the command line,
-// because some commands reject an empty filter.
+// warnAboutFilters warns about filter values that have no effect: an empty value, and a value that a repetition of
+// the flag has replaced. Call it after validating the command line. Some commands reject an empty filter, and must
+// not first announce that they ignore it.
 func warnAboutFilters(app *cli.App, cmd *cobra.Command) {
 	for _, flag := range givenFilters(cmd) {
 		empty := flag.Value.String() == ""
@@ -82,6 +83,7 @@ func describeFilters(cmd *cobra.Command) string {
 			filters = append(filters, fmt.Sprintf("--%s (%s search, text hidden)", flag.Name, searchKind(cmd)))
 
 		case *cli.Filter, *onceValue:
+			// quoteValue quotes strings, so the bare words true and false come only from a boolean flag.
 			switch value := quoteValue(flag); value {
 			case `""`, "false":
 				// The filter does not apply.

@@ -105,6 +105,8 @@ duplicate, so its replay may repeat the message's effect.`,
 		switch {
 		case len(args) > 1:
 			return cli.Usagef("find takes only one message ID; see watermill-inbox find --help")
+
+		// Both an ID and a key were given, or neither.
 		case (len(args) == 1) == (l.IdempotencyKey != ""):
 			return cli.Usagef("specify either a message ID or --key; see watermill-inbox find --help")
 		case len(args) == 1 && l.Tenant != "":

@@ -58,6 +58,8 @@ seconds by default. The messages of a paused consumer wait until it is resumed.`
 }
 
 // addInboxFilterFlags defines the filter flags and returns a function that builds the filter.
+//
+// Call the function only after the command line has been parsed.
 func addInboxFilterFlags(cmd *cobra.Command) func() inboxstore.DeadFilter {
 	var f inboxstore.DeadFilter
 	flags := cmd.Flags()
@@ -71,7 +73,10 @@ func addInboxFilterFlags(cmd *cobra.Command) func() inboxstore.DeadFilter {
 
 	return func() inboxstore.DeadFilter {
 		f.Age = time.Duration(*older)
-		if f.Group == msgstate.GivenUp { // as "failures" displays it
+
+		// A message that was given up before it failed has the placeholder NoError as its stored error. "failures"
+		// displays GivenUp instead, and users copy that text into --group, so translate it back.
+		if f.Group == msgstate.GivenUp {
 			f.Group = msgstate.NoError
 		}
 		return f
@@ -79,6 +84,8 @@ func addInboxFilterFlags(cmd *cobra.Command) func() inboxstore.DeadFilter {
 }
 
 // inboxFilterFlags lists the flags that addInboxFilterFlags and addSearchFlags define.
+//
+// validateSelection uses it to tell whether a bulk change has a filter.
 var inboxFilterFlags = []string{"consumer", "topic", "error", "group", "older-than", payloadFlag, metadataFlag}
 
 // deadJSON is the JSON form of a dead message.

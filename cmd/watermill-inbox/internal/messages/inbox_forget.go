@@ -14,6 +14,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
+// This file implements "inbox forget", which prepares a rebuild: the operator rewinds the broker, so that a consumer
+// handles its messages again and recreates its data. The consumer would skip them as duplicates, so the command
+// deletes its deduplication records. Dead and unfinished messages stay stored; warnAboutStored explains their
+// effect.
+
 // forgetJSON is the output of forget.
 type forgetJSON struct {
 	Consumer  string `json:"consumer"`
@@ -92,7 +97,9 @@ func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string)
 		return fmt.Errorf("%s forgotten; resolve this before the rebuild: %w", count, err)
 	}
 
-	after, err := db.Inbox.Stored(ctx, consumer) // a handler can fail during the prompt, or before a pause takes effect
+	// Count again, because a handler can fail and store a message while the prompt is open, or before a pause takes
+	// effect. The warnings above would not have covered that message.
+	after, err := db.Inbox.Stored(ctx, consumer)
 	if err != nil {
 		return fmt.Errorf("%s forgotten; run the command again to count the stored messages: %w", count, err)
 	}
@@ -135,7 +142,8 @@ func warnAboutForgottenName(
 		return true, suggestNames(app, consumer, names)
 	}
 
-	// Rows of the former name remain after Config.Service has renamed a consumer.
+	// Setting Config.Service renames the consumer billing to shop/billing, and the rows of the former name remain.
+	// The name can therefore exist although the service now records its messages under the longer one.
 	suggestions = withServicePrefix(consumer, names)
 	if len(suggestions) > 0 {
 		app.Notef("WARNING: this does not delete the records of %s. If Config.Service is set, forget that name too.",

@@ -13,7 +13,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// warnAboutStored reports the stored messages that would spoil a rebuild, and how to resolve them.
+// warnAboutStored reports the stored messages that would spoil a rebuild, and how to resolve them. The rebuild can
+// skip a message that is stored as dead. An unfinished message is delivered from the database, independently of the
+// rewound broker, so it can run before older messages.
 func warnAboutStored(app *cli.App, consumer string, stored inboxstore.Stored) {
 	warn := func(n int64, noun, effect string) {
 		if n <= 0 {
@@ -35,6 +37,8 @@ func warnAboutStored(app *cli.App, consumer string, stored inboxstore.Stored) {
 
 	if stored.Dead+stored.Waiting > 0 {
 		app.Notef("If the rebuild will redeliver these messages, delete their stored copies before you start the consumer:")
+
+		// discard deletes only dead messages, so give-up must first mark the waiting ones as dead.
 		if stored.Waiting > 0 {
 			app.Notef("  watermill-inbox inbox give-up --consumer %s", consumerArgument(consumer))
 		}
@@ -52,6 +56,7 @@ func warnAboutStored(app *cli.App, consumer string, stored inboxstore.Stored) {
 	}
 }
 
+// shellWord matches a name that a shell takes literally without quotes.
 var shellWord = regexp.MustCompile(`^[\w./:-]+$`)
 
 // consumerArgument quotes a name for a shell. It returns a placeholder if the name cannot be printed safely.

@@ -17,6 +17,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
+// This file implements "inbox list". Its lists come from three methods of the store:
+//   - ListDead returns the dead messages.
+//   - ListWaiting returns the stored messages that have failed and will be retried, and also those that wait after
+//     a replay, a pause or an earlier message with their ordering key.
+//   - Failing returns failure records. A record has no message number or payload, and is all that the inbox has of
+//     a failed message that the broker will redeliver.
+//
+// inbox_list_stored.go serves the other states. A searcher applies --payload-contains and --metadata, and is nil
+// without those flags.
+
 const inboxStates = "pending, blocked, paused, scheduled, running, retrying, dead, processed, canceled, edited or any"
 
 func inboxListCommand(app *cli.App) *cobra.Command {
@@ -122,7 +132,8 @@ messages without a number, because the inbox does not store their payload or met
 	return cmd
 }
 
-// listInbox returns one page of the rows of list that match f and s.
+// listInbox returns up to f.Limit rows that match f and the search s. list is the store's query, which a search may
+// call several times, and seq returns a row's message number.
 func listInbox[Row any](ctx context.Context, s *searcher, f inboxstore.DeadFilter,
 	list func(context.Context, inboxstore.DeadFilter) ([]Row, error), seq func(Row) int64,
 ) ([]Row, error) {
@@ -180,6 +191,7 @@ func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.D
 
 // suggestOtherState names another value of --state if messages match f that are unfinished, but not dead.
 func suggestOtherState(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter) error {
+	// One row of each list is enough for a hint.
 	f.Limit = 1
 	waiting, err := db.Inbox.ListWaiting(ctx, f)
 	if err != nil {
@@ -255,6 +267,8 @@ func unstoredFailures(
 	f inboxstore.DeadFilter,
 	listed []inboxstore.WaitingRow,
 ) (records []inboxstore.Failing, more bool, err error) {
+	// Failure records have no numbers, so --after does not apply. Read as many as the store allows, because the
+	// records of stored messages are dropped below.
 	f.After = 0
 	f.Limit = inboxstore.MaxPage
 
@@ -322,6 +336,8 @@ func eachWaiting(
 
 // showRetries prints the stored messages in rows, followed by the failed messages in unstored,
 // which the broker will redeliver.
+//
+// If rows has limit entries, it also tells the user how to get the next page.
 func showRetries(
 	ctx context.Context,
 	app *cli.App,

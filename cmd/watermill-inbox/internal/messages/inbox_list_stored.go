@@ -1,8 +1,5 @@
 package messages
 
-// This file implements "inbox list" for the states that the store has no list method for. It reads
-// candidate rows with the library's statements, and confirms the state of each with Find.
-
 import (
 	"context"
 	"encoding/json"
@@ -23,6 +20,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
+
+// This file implements "inbox list" for the states that the store has no list method for. Those states are not
+// stored in a column, so a list narrows its rows in steps, from the cheapest to the most expensive:
+//   - pages reads the rows that can have the state.
+//   - candidates applies the filters, and the state as far as it can be found for a whole page.
+//   - The searcher, unless it is nil, compares payloads and metadata.
+//   - currentFinding calls Find for each remaining row, because a redelivery from the broker may have changed its
+//     state.
+//
+// Rows are held as inbox.Finding, the result type of Find, because that type has the rules that name a state.
 
 // storedList lists the stored inbox messages with a state name, or all of them for stateAny.
 type storedList string
@@ -112,7 +119,10 @@ func (l storedList) read(
 			if !l.includes(row) {
 				continue
 			}
-			if row.Seq == 0 { // Find omits the row, but it is stored
+
+			// Find did not report the row. Only the list of all states gets here, and it shows the row as it is
+			// stored.
+			if row.Seq == 0 {
 				row = stored
 			}
 
@@ -123,7 +133,8 @@ func (l storedList) read(
 			}
 		}
 
-		if s == nil || len(page) == 0 { // otherwise s has reported the progress
+		// A search reports its own progress for each candidate, but is silent for a page without candidates.
+		if s == nil || len(page) == 0 {
 			progress.Report(int64(read), 0)
 		}
 	}
@@ -178,7 +189,8 @@ func tablePages(ctx context.Context, statements *optional.Feature, after int64) 
 	}
 }
 
-// numbers returns the numbers of all rows that can have the list's state. No index has them in order.
+// numbers returns the numbers of all rows that can have the list's state, unsorted. No index has these rows in order
+// of their numbers, so a query cannot read only the next page.
 func (l storedList) numbers(ctx context.Context, db *database.DB) ([]int64, error) {
 	query := func(file, name string, args ...any) ([]int64, error) {
 		return optional.Query(ctx, optional.New(db.UnitOfWork, file), name, args, scanSeq)
@@ -186,6 +198,7 @@ func (l storedList) numbers(ctx context.Context, db *database.DB) ([]int64, erro
 
 	switch l {
 	case stateCanceled:
+		// Cancellations are recorded in a table of migration 3. If that table is unavailable, the list is empty.
 		seqs, err := query("console_marks.sql", "inbox_canceled")
 		return seqs, optional.IgnoreUnsupported(err)
 	case stateEdited:
@@ -194,6 +207,7 @@ func (l storedList) numbers(ctx context.Context, db *database.DB) ([]int64, erro
 		return query("state.sql", "inbox_unfinished", "leased")
 	}
 
+	// Pending, blocked, paused and scheduled rows are all stored as "accepted".
 	return query("state.sql", "inbox_unfinished", "accepted")
 }
 
@@ -224,6 +238,8 @@ func scanStored(scan sqlrun.Scan) (f inbox.Finding, err error) {
 }
 
 // candidates returns the rows of page that match f and have the list's state.
+//
+// It filters page in place, and updates the states of its rows.
 func (l storedList) candidates(
 	ctx context.Context,
 	db *database.DB,
@@ -266,7 +282,8 @@ func currentFinding(ctx context.Context, db *database.DB, row inbox.Finding) (in
 
 	found, err := findWithoutReused(ctx, db.Inbox, l)
 	for _, f := range found {
-		// A finding without a number describes a delivery from the broker.
+		// A finding without a number describes a delivery from the broker, whose state replaces that of the stored
+		// row. The original version of an edited message is only a record, which no delivery changes.
 		supersedes := f.Seq == 0 && row.State != inbox.StateEdited
 		if f.Seq == row.Seq || supersedes {
 			f.Seq = row.Seq

@@ -1,7 +1,5 @@
 package messages
 
-// This file defines the bulk changes of the inbox. runOperation runs them.
-
 import (
 	"context"
 	"fmt"
@@ -17,6 +15,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
+
+// This file defines the bulk changes of the inbox. Each command fills in an operation, which says which rows it
+// accepts, which method of the store changes them, and what to tell the user. runOperation runs it.
 
 func inboxReplayCommand(app *cli.App) *cobra.Command {
 	const long = `Deliver dead messages to their consumer again. The running service handles them. Each message gets
@@ -59,9 +60,11 @@ func inboxDiscardCommand(app *cli.App) *cobra.Command {
 
 	discard := func(db *database.DB) operation {
 		return operation{
-			action:        "permanently delete %s",
-			participle:    "deleted",
-			wanted:        stateDead,
+			action:     "permanently delete %s",
+			participle: "deleted",
+			wanted:     stateDead,
+			// Unlike replay, discard also accepts a dead row whose message the broker has since redelivered, so that
+			// the leftover row can be deleted.
 			accepts:       hasDeadRow,
 			removesNumber: true,
 			apply:         db.Inbox.DiscardDead,
@@ -79,7 +82,9 @@ const lockedHint = "A delivery in progress may have locked the message. Run the 
 
 const pollingHint = "A running service notices the change within about 5 seconds by default."
 
-// pauseHint returns a function that names the paused consumers among the given ones.
+// pauseHint returns the value of operation.pauseHint. After a replay or retry, the usual hint says that the service
+// notices the change within seconds, which would mislead if the consumer is paused. The function returns a line for
+// each of the given consumers that is paused, or "".
 func pauseHint(db *database.DB) func(context.Context, map[string]bool) string {
 	return func(ctx context.Context, consumers map[string]bool) string {
 		pauses, _ := db.Inbox.Pauses(ctx) // the change has committed, so a hint must not fail the command
@@ -110,9 +115,14 @@ func deadLister(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([
 	}
 }
 
-// waitingLister returns a function that lists retrying messages. If they fill a page, it saves several
-// queries per page: it reads the database's clock once, and reports blocked and paused messages as pending.
+// waitingLister returns a function that lists one page of the rows of Store.ListWaiting, for retry and give-up.
+//
+// Exact states cost several queries for each page, which a large selection cannot afford. If the first page is full,
+// the function therefore reads the database's clock only once, and advances that time by the local clock. It then
+// also reports blocked and paused messages as pending. That changes only the words of the prompt, because neither
+// command selects by those states.
 func waitingLister(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
+	// dbTime is the database's time at the local time readAt. Both are zero until a page is full.
 	var dbTime, readAt time.Time
 	return func(ctx context.Context, f inboxstore.DeadFilter) ([]rowStatus, error) {
 		rows, err := db.Inbox.ListWaiting(ctx, f)

@@ -79,6 +79,7 @@ func showNotDead(ctx context.Context, app *cli.App, db *database.DB, seq int64, 
 		return notFound(app, seq)
 	}
 
+	// The store has a separate method for each kind of row that it can read, so try the remaining two in turn.
 	if waiting, err := db.Inbox.ReadWaiting(ctx, seq); err == nil {
 		j := newWaitingJSON(waiting, messageParts{metadata: true, payload: payload})
 		j.AttemptErrors = readAttempts(ctx, app, db.Inbox, j.Consumer, j.MessageID)

@@ -9,15 +9,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
-// readMarks returns the marks of up to one page of rows, by number. A mark records that a row was
-// canceled or erased. It needs the tables of migration 3.
+// readMarks returns the marks of the rows seqs, by number. A mark is a row in a separate table, which records that a
+// message was canceled or erased; the message's own row then only looks processed or published. A message without a
+// mark has no entry in the result. Callers pass at most one page of numbers. The tables of marks need migration 3.
 func readMarks(ctx context.Context, db *database.DB, box optional.Box, seqs []int64) (map[int64]msgrow.Mark, error) {
 	marks := map[int64]msgrow.Mark{}
 	if len(seqs) == 0 {
 		return marks, nil
 	}
 
-	list, _ := json.Marshal(seqs) // cannot fail
+	// inbox_marks and outbox_marks take the numbers as one JSON array. Encoding integers cannot fail.
+	list, _ := json.Marshal(seqs)
 	statements := optional.New(db.UnitOfWork, "console_marks.sql")
 	marked, err := optional.Query(ctx, statements, string(box)+"_marks", []any{string(list)}, msgrow.ScanMarked)
 	for _, m := range marked {

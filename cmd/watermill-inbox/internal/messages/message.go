@@ -53,7 +53,7 @@ type messageParts struct {
 	payload  bool
 }
 
-// newMessageJSON converts an envelope.
+// newMessageJSON converts an envelope. It adds the metadata and the payload only if include selects them.
 func newMessageJSON(e outboxstore.Envelope, include messageParts) messageJSON {
 	m := messageJSON{
 		Topic:          e.Topic,
@@ -130,8 +130,9 @@ func errorCell(text string) string {
 	return output.Truncate(lineBreaks.Replace(text))
 }
 
-// withoutPlaceholder removes the placeholder of an inbox message that has never failed. The state says why
-// such a message waits.
+// withoutPlaceholder returns the last error of a waiting inbox message for display. For a message that has never
+// failed, the store can report a placeholder about its ordering key instead. That text is dropped, because the
+// message's state already says why it waits.
 func withoutPlaceholder(text string) string {
 	if text == msgstate.NoError {
 		return ""

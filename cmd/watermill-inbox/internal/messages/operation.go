@@ -14,6 +14,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file runs the bulk changes: replay, requeue, retry, give-up, republish and discard. Each command describes
+// itself as an operation. runOperation then selects the rows (operation_select.go), asks for confirmation, changes
+// the rows in pages of up to outboxstore.MaxPage, and reports the result (operation_report.go).
+//
+// A selected row is accepted if the operation applies to its state, and skipped otherwise. An accepted row can still
+// stay unchanged, for example because a delivery has locked it. A row's seq is its message number.
+
 // operation is a bulk change of rows that are selected by number or by filter.
 type operation struct {
 	action     string // completes "This will", with %s for the messages
@@ -22,17 +29,20 @@ type operation struct {
 
 	// accepts reports whether the operation applies to a row in its current state.
 	accepts func(rowStatus) bool
-	// removesNumber is true if the operation deletes a row or moves it to a new number, so that the old
-	// number is no longer found.
+	// removesNumber is true if the operation deletes a row or moves it to a new number. findUnchanged then knows
+	// that a row which still has its number was not changed.
 	removesNumber bool
-	// lastPageFirst is true if changing a row can unblock a later row, which a handler could then take.
+	// lastPageFirst makes applyPages start with the highest numbers. give-up needs that: marking a message as dead
+	// unblocks the next one with its ordering key, which a handler could take before its own page is changed.
 	lastPageFirst bool
-	// pagesByNumber is true if list can start after any number.
+	// pagesByNumber is true if list can start after any number. Many rows can then be read with one call of list
+	// instead of a call of read for each. It is false for republish, whose list returns all rows together.
 	pagesByNumber bool
 
 	// search, if not nil, narrows the rows of list.
 	search *searcher
-	// list returns the next page of rows that match the filter.
+	// list returns the next page of rows that match the filter and whose number is greater than the argument, in
+	// ascending order. An empty page ends the list.
 	list func(ctx context.Context, after int64) ([]rowStatus, error)
 	// read returns the status of one row, in any state.
 	read func(ctx context.Context, seq int64) (rowStatus, error)
@@ -52,10 +62,13 @@ type operation struct {
 	// pauseHint, if not nil, returns a text that replaces changedHint, or "" if no consumer is paused.
 	pauseHint func(ctx context.Context, consumers map[string]bool) string
 
-	// failedFlag is the value of --failed, or nil if the command does not have that flag.
+	// failedFlag points to the value of --failed, which limits the operation to rows that have failed. It is nil if
+	// the command does not have that flag.
 	failedFlag *bool
 	// guardsReused is true if the operation skips "reused-" rows unless they are selected by number.
 	// Such a row holds a payload that arrived with the ID of another message.
+	//
+	// Replaying it may repeat that message's effect, so the user must choose each such row.
 	guardsReused bool
 }
 
@@ -102,6 +115,9 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 	o.search.suggestIgnoreCase()
 
 	total := changedJSON{Asked: selected.asked}
+
+	// A selection by filter has left its "reused-" rows out. Report them, and empty selected.reused, so that the
+	// prompt does not warn that they will be replayed.
 	if len(seqs) == 0 {
 		selected.reused, total.Skipped = o.skipReused(app, selected.reused)
 	}
@@ -122,7 +138,10 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 	// Rows were selected, but the operation applies to none of them.
 	if len(selected.seqs) == 0 {
 		o.explainSkipped(app, selected.skipped, "nothing was "+o.participle)
-		if err := app.CanConfirm(); err != nil { // a script that lacks --yes fails in the same way in every state
+
+		// No prompt follows, but --yes is still required. A script that lacks it would otherwise get its usage error
+		// only on the day when a row is accepted.
+		if err := app.CanConfirm(); err != nil {
 			return err
 		}
 		if err := showChanged(app, o, total); err != nil {
@@ -134,7 +153,9 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 	if err := o.confirm(ctx, app, selected); err != nil {
 		return err
 	}
-	defer func() { app.AuditCommand(cmd, total.Changed) }() // also after an error
+
+	// Pages that committed before an error stay changed, so the audit line is written in that case too.
+	defer func() { app.AuditCommand(cmd, total.Changed) }()
 
 	limit := selected.skipped.limit
 	var unchanged []rowStatus
@@ -195,6 +216,8 @@ func (o operation) confirm(ctx context.Context, app *cli.App, selected *selected
 
 // applyPages changes the rows page by page, and reports its progress. It returns the number of changed
 // rows, also after an error, and up to limit unchanged rows.
+//
+// The unchanged rows are for the report, and are not returned after an error.
 func (o operation) applyPages(
 	ctx context.Context,
 	app *cli.App,

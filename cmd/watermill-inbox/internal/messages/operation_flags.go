@@ -18,15 +18,18 @@ func withFailedFlag(failed *bool, cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// asDeletion makes cmd reject empty filters, which other commands ignore, and returns cmd.
+// asDeletion makes cmd reject an empty filter, adds that rule to its help, and returns cmd. Other commands ignore
+// such a filter with a warning. For a deletion, an unset variable in a script would then remove more than was
+// intended.
 func asDeletion(cmd *cobra.Command) *cobra.Command {
 	cmd.Long += "\n\nAn empty filter is rejected, because an unset variable in a script would widen the deletion."
 	cmd.Args = func(cmd *cobra.Command, _ []string) error { return rejectEmptyFilters(cmd) }
 	return cmd
 }
 
-// validateSelection requires message numbers, a filter or --all. Numbers cannot be combined with
-// the other two.
+// validateSelection requires message numbers (seqs), a filter or --all. Numbers cannot be combined with the other
+// two. filters names the command's filter flags, of which the errors suggest the first. A filter with an empty value
+// does not count, because it would select every message.
 func validateSelection(cmd *cobra.Command, filters []string, seqs []int64, all bool) error {
 	filtered := false
 	empty := ""

@@ -13,6 +13,9 @@ import (
 )
 
 // explain returns a sentence that reports the state of an unchanged row, followed by outcome.
+//
+// outcome is a clause such as "nothing was replayed". A row with an empty state does not exist, and needs no
+// outcome.
 func (o operation) explain(row rowStatus, outcome string) string {
 	switch {
 	case row.state == "":
@@ -27,11 +30,14 @@ func (o operation) explain(row rowStatus, outcome string) string {
 }
 
 // alreadyDue reports whether o is a retry command that skips row because it is already due.
+//
+// Only the retry commands have a dueHint. They accept every retrying row whose due time is in the future, so a
+// retrying row that they skip is due.
 func (o operation) alreadyDue(row rowStatus) bool {
 	return o.dueHint != "" && (isHealthyAndDue(row.state) || row.state == stateRetrying)
 }
 
-// reportSkipped explains up to limit rows that the operation does not apply to.
+// reportSkipped is explainSkipped for the edit command, which reads its row itself and has no skippedRows.
 func (o operation) reportSkipped(app *cli.App, rows []rowStatus, limit int, outcome string) {
 	skipped := skippedRows{limit: limit}
 	for _, row := range rows {
@@ -50,7 +56,8 @@ func (o operation) explainSkipped(app *cli.App, skipped skippedRows, outcome str
 		app.Notef("Also skipped: %s.", skipped.rest.describe())
 	}
 
-	// The hints depend only on the states.
+	// Only the states of the remaining rows were recorded. The hints depend on nothing else, so one stand-in row for
+	// each state is enough.
 	rest := convert(skipped.rest.states, func(state string) rowStatus { return rowStatus{state: state} })
 	rows := slices.Concat(skipped.first, rest)
 	if slices.ContainsFunc(rows, o.alreadyDue) {
@@ -77,6 +84,9 @@ func (o operation) noteRenumbering(app *cli.App, rows []rowStatus) {
 
 // reportUnchanged reports the n messages that the store left unchanged after the user confirmed the
 // operation. It prints the state of those in rows, and only a count for the rest.
+//
+// limit is the most rows that the caller has looked for. If rows is shorter than both limit and n, the others no
+// longer look unchanged, which means that another process has changed them.
 func (o operation) reportUnchanged(app *cli.App, rows []rowStatus, n, limit int) {
 	for _, row := range rows {
 		app.Notef("%s", o.explain(row, "it was not "+o.participle))

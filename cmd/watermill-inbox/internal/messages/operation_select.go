@@ -10,13 +10,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 )
 
-// maxReadSingly is the most rows that an operation reads one at a time. It looks for more rows in the
-// pages of its list first.
+// This file reads the rows of a bulk change (an operation) before the prompt, and finds the rows that stayed
+// unchanged afterward. A selected row is accepted if the operation applies to its state, and skipped otherwise. A
+// row's seq is its message number. A "reused-" row holds a payload that arrived with the ID of another message, so
+// its replay may repeat that message's effect.
+
+// maxReadSingly is the number of rows up to which an operation reads each row with its own queries. With more rows,
+// it first looks for them in the pages of its list, which takes far fewer queries.
 const maxReadSingly = 100
 
 // selectedRows summarizes the rows that an operation has selected. It stores only the number of each
 // accepted row, because a filter can match millions.
 type selectedRows struct {
+	// asked counts the accepted and the skipped rows.
 	asked     int
 	seqs      []int64 // the accepted rows, in ascending order
 	accepted  stateTally
@@ -109,6 +115,8 @@ func (o operation) readNumbered(ctx context.Context, seqs []int64, fn func(rowSt
 	// With many numbers, one query for a page of the list replaces a query for each row. A row that the
 	// list omits, for example because of its state, is still read individually.
 	var page []rowStatus // the listed rows from seq on
+
+	// listing stays true until the list has no more rows.
 	listing := o.pagesByNumber && len(seqs) > maxReadSingly
 	for _, seq := range seqs {
 		for len(page) > 0 && page[0].seq < seq {
@@ -139,11 +147,14 @@ func (o operation) readNumbered(ctx context.Context, seqs []int64, fn func(rowSt
 	return nil
 }
 
-// findUnchanged returns up to limit rows of page that the operation did not change. It rereads the
-// rows, because the stores report only a count (changed). It can miss a row that another process
-// changed concurrently.
+// findUnchanged returns up to limit rows of page that the operation did not change, so that the report can name
+// them. The stores return only the number of changed rows, which the caller passes as changed, so findUnchanged
+// reads the rows again. It misses a row that another process has changed meanwhile, because that row looks changed.
 func (o operation) findUnchanged(ctx context.Context, page []int64, changed, limit int) (rows []rowStatus, err error) {
 	limit = min(len(page)-changed, limit)
+
+	// If nothing was changed, the first rows are the answer. Otherwise the few unchanged rows can be anywhere in the
+	// page, and reading a large page row by row would be slow.
 	if limit > 0 && changed > 0 && len(page) > maxReadSingly {
 		page, err = o.stillListed(ctx, page)
 		if err != nil {
@@ -161,7 +172,8 @@ func (o operation) findUnchanged(ctx context.Context, page []int64, changed, lim
 			return nil, err
 		}
 
-		// A changed row has left the accepted states or, if the operation removes rows, no longer exists.
+		// A changed row has left the accepted states or, if the operation removes numbers, no longer exists. A row
+		// that is still accepted, or that still has a number which should be gone, is therefore unchanged.
 		notRemoved := o.removesNumber && row.state != ""
 		if changed == 0 || o.accepts(row) || notRemoved {
 			rows = append(rows, row)
@@ -191,7 +203,8 @@ func (o operation) stillListed(ctx context.Context, page []int64) (seqs []int64,
 			}
 		}
 
-		// Only the matches of a search can span many pages of the list.
+		// The matches of a search can be spread over many pages of the list, so read on until the last number of
+		// page. Without a search, one page of the list is read.
 		if o.search == nil || len(rows) == 0 {
 			return seqs, nil
 		}
@@ -218,7 +231,7 @@ func (s *skippedRows) add(row rowStatus) {
 	}
 }
 
-// stateTally counts rows by state.
+// stateTally counts rows by state, and remembers the first maxListed numbers, for a prompt or a report.
 type stateTally struct {
 	n       int
 	states  []string // in order of appearance

@@ -75,6 +75,8 @@ func addOutboxFilterFlags(cmd *cobra.Command) func() outboxstore.Filter {
 }
 
 // outboxFilterFlags lists the flags that addOutboxFilterFlags and addSearchFlags define.
+//
+// validateSelection uses it to tell whether a bulk change has a filter.
 var outboxFilterFlags = []string{
 	"topic",
 	"tenant",
@@ -118,7 +120,9 @@ func newOutboxJSON(row outboxstore.Row, include messageParts) outboxJSON {
 	}
 
 	j.Erased = row.Erased
-	if row.Canceled && row.State == outboxstore.Forwarded { // a canceled row is stored as forwarded, with a mark
+
+	// A canceled row is stored as forwarded. Only row.Canceled tells it from a row that was published.
+	if row.Canceled && row.State == outboxstore.Forwarded {
 		j.State = stateCanceled
 	}
 	if row.Fault != nil {

@@ -25,6 +25,9 @@ type outboxSelection struct {
 	keep   func(rowStatus) bool // nil keeps all rows
 }
 
+// outboxSelections maps each value of --state to its rows. The table stores fewer states than users see: a blocked,
+// paused or scheduled row is stored as pending, and a canceled row as forwarded. "leased" and "forwarded" are
+// aliases of running and published. The empty stored state selects all rows.
 var outboxSelections = map[string]outboxSelection{
 	stateAny:       {states: []outboxstore.State{""}},
 	statePending:   {states: []outboxstore.State{outboxstore.Pending}}, // the stored state, which scripts rely on
@@ -140,7 +143,9 @@ func (s outboxSelection) list(ctx context.Context, db *database.DB, f outboxstor
 	}
 
 	slices.SortStableFunc(rows, func(a, b outboxRow) int { return cmp.Compare(a.Seq, b.Seq) })
-	rows = slices.CompactFunc(rows, func(a, b outboxRow) bool { return a.Seq == b.Seq }) // claimed between two reads
+
+	// Each state has its own query, so a row that a forwarder claims between two queries appears in both results.
+	rows = slices.CompactFunc(rows, func(a, b outboxRow) bool { return a.Seq == b.Seq })
 	return rows[:min(len(rows), f.Limit)], nil
 }
 

@@ -1,7 +1,5 @@
 package messages
 
-// This file defines the bulk changes of the outbox, except republish. runOperation runs them.
-
 import (
 	"cmp"
 	"context"
@@ -13,6 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
+
+// This file defines the bulk changes of the outbox, except republish. Each command fills in an operation, which says
+// which rows it accepts, which method of the store changes them, and what to tell the user. runOperation runs it.
 
 func outboxRequeueCommand(app *cli.App) *cobra.Command {
 	return outboxOperationCommand(app, "requeue [NUMBER...]", "Queue dead messages for publishing again",
@@ -114,6 +115,9 @@ func outboxOperationCommand(
 				f.State = cmp.Or(o.outboxState, outboxstore.Dead)
 				f.After = after
 				f.Limit = outboxstore.MaxPage
+
+				// A stored state can be wider than the operation's: retry lists the pending rows, but applies only
+				// to those that are not due yet. Passing o.accepts keeps the others out of a selection by filter.
 				rows, err := listOutbox(ctx, db, f, o.accepts)
 				return convert(rows, func(row outboxRow) rowStatus { return row.status }), err
 			}

@@ -63,6 +63,7 @@ narrow. A second run also selects the messages that the first run has sent.`,
 		hasSince := cmd.Flags().Changed("since")
 		hasTopic := cmd.Flags().Changed("topic")
 		switch {
+		// Exactly one of message numbers and --since must be given, and --topic belongs to --since.
 		case byNumber == hasSince, byNumber && hasTopic:
 			return cli.Usagef("specify either message numbers, or --since with an optional --topic; see %s --help",
 				cmd.CommandPath())
@@ -94,7 +95,9 @@ narrow. A second run also selects the messages that the first run has sent.`,
 					return readOutboxStatus(ctx, db, seq)
 				},
 				list: func(ctx context.Context, after int64) ([]rowStatus, error) {
-					if after > 0 { // the first page has all rows
+					// selection.list reads by publication time, so it cannot continue after a number. It returns all
+					// rows in the first call, and the empty result of the second call ends the list.
+					if after > 0 {
 						return nil, nil
 					}
 					return selection.list(ctx, db)
@@ -153,7 +156,9 @@ func (s *publishedSince) includes(row msgrow.Row) bool {
 func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []rowStatus, err error) {
 	statements := optional.New(db.UnitOfWork, "console.sql")
 
-	cursor := msgrow.Row{At: time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)} // after every row
+	// outbox_finished returns the rows before a position, newest first. A position is the time at which a row was
+	// published and the row's number. cursor starts later than every row, and then holds the last row read.
+	cursor := msgrow.Row{At: time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)}
 	for !cursor.At.Before(s.start) {
 		args := []any{
 			string(outboxstore.Forwarded),
@@ -177,6 +182,9 @@ func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []
 		}
 
 		cursor = page[len(page)-1]
+
+		// --since was an age. Publication times come from the database's clock, so the start must too. Reading that
+		// clock takes the ID of an existing message, which the first page provides.
 		if s.start.IsZero() {
 			s.start = databaseTime(ctx, db.Outbox.Find, page[0].MessageID).Add(-s.age)
 		}
@@ -188,6 +196,7 @@ func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []
 			}
 		}
 
+		// A canceled or erased message is also stored as published, and must not be sent. Only its mark shows that.
 		marks, err := readMarks(ctx, db, optional.Outbox, seqs)
 		if err != nil {
 			return nil, err

@@ -41,7 +41,10 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 			}
 
 			j := newOutboxJSON(row, messageParts{metadata: true, payload: payload})
-			if row.State != outboxstore.Edited { // the errors belong to the edited message
+
+			// A row in the state Edited is the saved original version of an edited message. Attempts are looked up
+			// by topic and ID, which both versions share, and they belong to the new version.
+			if row.State != outboxstore.Edited {
 				j.AttemptErrors = readAttempts(ctx, app, db.Outbox, j.Topic, j.MessageID)
 			}
 

@@ -140,6 +140,7 @@ func (b messageBox) resume(ctx context.Context, app *cli.App, db *database.DB, n
 		return err
 	}
 
+	// No prompt follows if the pause does not exist. A script that lacks --yes must fail in that case too.
 	if err := app.CanConfirm(); err != nil {
 		return err
 	}
@@ -172,7 +173,8 @@ func (b messageBox) resume(ctx context.Context, app *cli.App, db *database.DB, n
 	}
 
 	for _, p := range pauses {
-		if b.matches(p.Name, name) { // such as the pause of a prefix
+		// Another pause can still cover the name, as "orders.*" covers "orders.eu".
+		if b.matches(p.Name, name) {
 			app.Notef("WARNING: %s %q stays paused, because the pause %q matches it.", b.nameKind, name, p.Name)
 		}
 	}
@@ -206,7 +208,8 @@ func (b messageBox) showPauseResult(
 	})
 }
 
-// oneName requires one valid name of a pause.
+// oneName requires exactly one argument, which must be valid as the name of a pause: a consumer or a topic. "inbox
+// forget" uses it too.
 func (b messageBox) oneName(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
 		hint := ""
@@ -217,6 +220,7 @@ func (b messageBox) oneName(cmd *cobra.Command, args []string) error {
 	}
 
 	if problem := b.nameProblem(args[0]); problem != "" {
+		// If the name is really a whole list with CR line endings, report that cause instead.
 		if err := cli.RejectJoinedLines("the "+b.nameKind+" argument", args[0]); err != nil {
 			return err
 		}

@@ -42,7 +42,8 @@ func (b messageBox) warnIfUnknown(
 	}
 
 	if slices.ContainsFunc(names, func(name string) bool { return b.matches(pause, name) }) {
-		// Rows of the former name remain after Config.Service has renamed a consumer.
+		// Setting Config.Service renames the consumer billing to shop/billing, and the rows of the former name
+		// remain. The name can therefore exist although a pause of it would stop nothing.
 		if b.name == inboxBox.name {
 			suggestions = withServicePrefix(pause, names)
 		}
@@ -132,6 +133,7 @@ func editDistance(a, b []rune) int {
 	}
 
 	for i := range a {
+		// diagonal is the value that row[j] had before the character a[i] was read.
 		diagonal := row[0]
 		row[0] = i + 1
 		for j := range b {

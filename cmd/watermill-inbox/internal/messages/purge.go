@@ -71,8 +71,8 @@ func outboxPurgeCommand(app *cli.App) *cobra.Command {
 	})
 }
 
-// purgeCommand completes cmd with a flag for each kind, which sets that kind's age. chunk deletes one
-// chunk of rows, and returns their number.
+// purgeCommand completes cmd with its help, its RunE and a flag for each kind, which sets that kind's age. chunk
+// deletes up to database.PurgeChunk rows of each kind, and returns the number of deleted rows.
 func purgeCommand(
 	app *cli.App,
 	cmd *cobra.Command,
@@ -119,8 +119,9 @@ func purgeCommand(
 	return app.WithYesFlag(cmd)
 }
 
-// purgeAll calls chunk until it deletes less than a full chunk. On a busy database, some rows expire
-// during every call.
+// purgeAll calls chunk until it deletes fewer than database.PurgeChunk rows, and then prints the total. It does not
+// wait for a call that deletes nothing: on a busy database, more rows reach their age during every call, so the
+// command would never end. pace delays the calls on SQLite, whose single write lock the service needs too.
 func purgeAll(ctx context.Context, app *cli.App, cmd *cobra.Command, pace *purge.Pace, chunk func() (int64, error)) error {
 	var total int64
 	defer func() { app.AuditCommand(cmd, int(total)) }() // also after an error

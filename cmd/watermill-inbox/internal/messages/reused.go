@@ -1,8 +1,5 @@
 package messages
 
-// This file handles "reused-" rows. Such a row is dead, and holds a payload that arrived with the ID of
-// another message. Its replay may repeat that message's effect, so it must be selected by number.
-
 import (
 	"context"
 	"slices"
@@ -13,6 +10,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 )
 
+// This file handles "reused-" rows. If a payload arrives with the ID of another message, the inbox stores it as a
+// dead row under a new ID that starts with "reused-". The payload may be a duplicate after all, so its replay may
+// repeat the other message's effect. Replay therefore applies to such a row only if the user gives its number.
+
 // reusedRows returns the "reused-" rows among rows, if o treats them specially.
 func (o operation) reusedRows(rows []rowStatus) []rowStatus {
 	if !o.guardsReused {
@@ -22,6 +23,8 @@ func (o operation) reusedRows(rows []rowStatus) []rowStatus {
 }
 
 // skipReused removes the "reused-" rows from a selection by filter, and reports them.
+//
+// It returns the other rows and the number of removed ones, and modifies the slice rows.
 func (o operation) skipReused(app *cli.App, rows []rowStatus) (rest []rowStatus, skipped int) {
 	reused := o.reusedRows(rows)
 	if len(reused) == 0 {
@@ -39,8 +42,9 @@ func (o operation) warnOfReused(app *cli.App, rows []rowStatus) {
 	}
 }
 
-// findWithoutReused looks up a message ID, and omits the "reused-" rows that Find lists with it. Their state
-// is not the message's state.
+// findWithoutReused looks up a message ID. Find also returns the "reused-" rows of payloads that arrived with that
+// ID, and a caller could mistake such a dead row for the message itself, so those rows are omitted. A "reused-" row
+// stays in the result if the lookup names its own ID.
 func findWithoutReused(ctx context.Context, store controlStore, l inbox.Lookup) ([]inbox.Finding, error) {
 	found, err := store.Find(ctx, l)
 	found = slices.DeleteFunc(found, func(f inbox.Finding) bool {

@@ -1,8 +1,5 @@
 package messages
 
-// This file applies --payload-contains and --metadata. A search uses no index: it reads each message
-// that the other filters select, and compares it in this process.
-
 import (
 	"cmp"
 	"context"
@@ -17,7 +14,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// searcher applies a query to rows in order of their numbers. A nil searcher matches every row.
+// This file applies --payload-contains and --metadata, for the list commands and the bulk changes. A search uses no
+// index. The command first selects candidates, which are the rows that pass its other filters. The search then reads
+// the payload and metadata of each candidate, and compares them in this process.
+//
+// A row's seq is what users know as the message number. A list command prints at most --limit matches, but it may
+// have to read many batches of candidates to find them.
+
+// searcher runs the search of one command, and remembers how far it has come, so that an interrupted list command
+// can tell the user where to continue. It must get its candidates in ascending order of seq.
+//
+// A nil searcher stands for a command without search flags, and matches every row. Commands use the same code with
+// and without a search, so the functions that they call check for nil. explainStop, explainEmpty and describe
+// require a searcher that is not nil.
 type searcher struct {
 	app      *cli.App
 	box      optional.Box
@@ -26,9 +35,13 @@ type searcher struct {
 	reader   *search.Reader
 	progress *cli.Progress
 
-	searched    int
-	lastSeq     int64   // the number of the last searched row
-	matchedSeqs []int64 // the matches of a list, which has at most one page
+	// searched counts the candidates that matching has finished with, whether or not they matched.
+	searched int
+	// lastSeq is the seq of the last such candidate. A search can continue after it without missing a match.
+	lastSeq int64
+	// matchedSeqs holds the matches that a list command will print, so it has at most --limit entries. Bulk changes,
+	// which can match millions of rows, leave it empty.
+	matchedSeqs []int64
 }
 
 // newSearcher returns nil if q is empty.
@@ -46,7 +59,12 @@ func newSearcher(app *cli.App, db *database.DB, box optional.Box, q search.Query
 	}
 }
 
-// matching yields the rows of page that match. seq returns a row's number. An error ends the sequence.
+// matching yields the candidates that match the search, or all of them if s is nil. seqOf returns a row's seq. An
+// error ends the sequence.
+//
+// After each candidate, matching updates s.searched and s.lastSeq, and reports the progress on standard error. For a
+// match, that happens only when the caller's loop asks for the next row. If the caller fails while it handles a
+// match, s.lastSeq is therefore still before that row, and a continued search finds the row again.
 func matching[Row any](ctx context.Context, s *searcher, candidates []Row, seqOf func(Row) int64) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		if s == nil {
@@ -58,7 +76,8 @@ func matching[Row any](ctx context.Context, s *searcher, candidates []Row, seqOf
 			return
 		}
 
-		// The reader yields one message for each row, in order.
+		// The reader yields exactly one message for each seq, in the same order, even if the row was deleted
+		// meanwhile. The message m therefore belongs to candidates[i].
 		i := 0
 		for m, err := range s.reader.Messages(ctx, convert(candidates, seqOf)) {
 			row := candidates[i]
@@ -80,8 +99,11 @@ func matching[Row any](ctx context.Context, s *searcher, candidates []Row, seqOf
 	}
 }
 
-// listMatches returns the first limit matches after the number after. list returns the first limit
-// candidates after a number, and fewer only at the end.
+// listMatches returns the rows that a list command prints: the first limit matches whose seq is greater than
+// afterSeq. It also records them in s.
+//
+// readCandidates must return the next limit candidates after afterSeq in ascending order. It may return fewer only
+// if there are no more, because a short result ends the search.
 func listMatches[Row any](ctx context.Context, s *searcher, afterSeq int64, limit int, seqOf func(Row) int64,
 	readCandidates func(afterSeq int64, limit int) ([]Row, error),
 ) (rows []Row, _ error) {
@@ -90,6 +112,7 @@ func listMatches[Row any](ctx context.Context, s *searcher, afterSeq int64, limi
 	}
 
 	for {
+		// Few candidates may match, so read as many as the stores allow, regardless of limit.
 		candidates, err := readCandidates(afterSeq, outboxstore.MaxPage)
 		if err != nil {
 			return nil, err
@@ -115,14 +138,16 @@ func listMatches[Row any](ctx context.Context, s *searcher, afterSeq int64, limi
 	}
 }
 
-// recordMatch records a row of the list's result, for explainList.
+// recordMatch records a row that a list command will print. A command that fails prints no rows, so explainStop
+// reports the recorded ones instead. explainList also uses them to recognize an empty result.
 func (s *searcher) recordMatch(seq int64) {
 	if s != nil {
 		s.matchedSeqs = append(s.matchedSeqs, seq)
 	}
 }
 
-// explainList explains the result of a list, which may have failed with err, and returns the command's error.
+// explainList ends a list command: it prints the notes about the search, and returns the command's error. state is
+// the value of --state, and err is the error with which the command has failed, if any.
 func (s *searcher) explainList(ctx context.Context, state string, err error) error {
 	if s == nil {
 		return err
@@ -143,6 +168,7 @@ func (s *searcher) explainList(ctx context.Context, state string, err error) err
 
 // explainStop reports the matches of a search that has failed or was interrupted, and how to continue it.
 func (s *searcher) explainStop(state string) {
+	// There is no position to continue from yet.
 	if s.searched == 0 {
 		return
 	}
@@ -153,7 +179,9 @@ func (s *searcher) explainStop(state string) {
 		s.describe(state), cmp.Or(numbers, "none"), s.lastSeq)
 }
 
-// suggestIgnoreCase offers --ignore-case after an exact search. A search with matches can also have missed some.
+// suggestIgnoreCase tells the user about --ignore-case, unless that flag is set or there is no search. It does so
+// even if the search had matches: other messages may have the same text in another letter case, and the user could
+// mistake the matches for all of them.
 func (s *searcher) suggestIgnoreCase() {
 	if s != nil && !s.query.IgnoreCase {
 		s.app.Notef("The search was exact. To ignore letter case, outer spaces and Unicode normalization, add --%s",
@@ -176,7 +204,7 @@ func (s *searcher) explainEmpty(state string) {
 	s.app.Notef("%s", s.query.Caveat())
 }
 
-// describe returns a text such as "3 dead inbox messages".
+// describe returns the number of searched messages as a text such as "3 dead inbox messages".
 func (s *searcher) describe(state string) string {
 	if state == stateAny {
 		state = "stored"

@@ -26,7 +26,9 @@ Encrypted or compressed payloads cannot be searched.
 A search uses no index. It reads messages until it has --limit matches, and reports its progress on
 standard error. If you interrupt it, it reports its matches and the value of --after that continues it.`
 
-// searchText holds each value that a search flag was given.
+// searchText is the value of --payload-contains or --metadata. It holds the text of every use of the flag, so that
+// parse can reject a repetition. The text is message data and standard error is often a log, so no error or audit
+// line may quote it.
 type searchText []string
 
 func (*searchText) Type() string { return "string" }
@@ -62,12 +64,15 @@ func (t *searchText) parse(flag string) (string, error) {
 	}
 }
 
-// IsSearchFlag reports whether a flag of cmd takes search text. The --metadata of edit does not.
+// IsSearchFlag reports whether a flag of cmd takes search text. Package main leaves such text as typed, because
+// removing a carriage return would change what the search matches. The edit command also has a --metadata flag,
+// which does not search; the command is recognized by its lack of --payload-contains.
 func IsSearchFlag(cmd *cobra.Command, flag string) bool {
 	return (flag == payloadFlag || flag == metadataFlag) && cmd.Flag(payloadFlag) != nil
 }
 
-// addSearchFlags defines the search flags. The query is valid when cmd runs.
+// addSearchFlags defines the search flags, and sets cmd.PreRunE to validate them and fill the returned query. The
+// query is therefore complete only once cmd.RunE runs.
 func addSearchFlags(cmd *cobra.Command) *search.Query {
 	var payload, metadata searchText
 	cmd.Flags().Var(&payload, payloadFlag,

@@ -1,8 +1,5 @@
 package messages
 
-// This file checks selectors with stray characters, such as the carriage return that a script from
-// Windows adds. Removing them could select other data, so the value must exist as typed.
-
 import (
 	"context"
 	"errors"
@@ -21,19 +18,30 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file checks selectors that have stray characters: the carriage return or byte order mark that a script from
+// Windows adds. The program removes those characters from other arguments, but a cleaned selector could name other
+// data. A selector therefore stays as typed, and the command runs only if the database has that exact value.
+//
+// Package main collects the selectors with [NewSelector], and calls [Selector.Check] before it runs the command.
+
 // Selector is an argument that is compared with stored text, such as an ID or a tenant.
 type Selector struct {
-	cmd    *cobra.Command
-	kind   string // the name of the flag that takes such a value
+	cmd *cobra.Command
+	// kind is one of selectorKinds. It decides where Check looks for the value.
+	kind   string
 	source string // names the argument in errors
 	value  string
 }
 
 // selectorKinds lists the flags that take a selector. A positional argument has the kind that its
 // placeholder in the command's usage line names, such as ID in "find [ID]".
+//
+// "key" is an idempotency key, "error" is a part of the last error, and "group" is an error group as "failures"
+// prints it. "without" is a metadata key that "edit --without" removes.
 var selectorKinds = []string{"id", "key", "tenant", "consumer", "topic", "ordering-key", "error", "group", "without"}
 
-// NewSelector reports whether a value of cmd is a selector. flag is empty for a positional argument.
+// NewSelector describes one value on the command line of cmd, and reports whether that value is a selector. flag is
+// the name of the flag that took the value, or empty for a positional argument.
 func NewSelector(cmd *cobra.Command, flag, value string) (Selector, bool) {
 	s := Selector{cmd: cmd, kind: flag, source: "--" + flag, value: value}
 	if flag == "" {
@@ -48,10 +56,15 @@ func NewSelector(cmd *cobra.Command, flag, value string) (Selector, bool) {
 // Check rejects a value with a carriage return or a byte order mark, unless the database has it. The
 // command would otherwise select nothing, and could report success. Other values cause no query.
 func (s Selector) Check(ctx context.Context, app *cli.App) error {
-	if !cli.HasStray(s.value) || s.kind == "without" { // edit checks that flag against its message
+	// A key of --without must exist in the one message that the edit command changes, not just anywhere in the
+	// database. editFlags.editedMetadata makes that check once the command has read the message.
+	if !cli.HasStray(s.value) || s.kind == "without" {
 		return nil
 	}
-	if len(s.value) > s.maxLength() { // such as a whole list with CR line endings
+
+	// A whole list with CR line endings arrives as one long value. The stores would reject the lookup for its
+	// length, which would hide the real cause from the user.
+	if len(s.value) > s.maxLength() {
 		return cli.StrayError(s.source, s.value)
 	}
 
@@ -59,7 +72,10 @@ func (s Selector) Check(ctx context.Context, app *cli.App) error {
 		paused, pausesErr := s.inPauses(ctx, db)
 		outgoing, outboxErr := s.inOutbox(ctx, db)
 		incoming, inboxErr := s.inInbox(ctx, app, db)
-		if paused || outgoing || incoming { // despite errors, because the role may lack privileges on the other tables
+
+		// One match proves that the value exists. Errors from the other lookups then do not matter: a role that can
+		// run the command may lack privileges on the tables that the command does not use.
+		if paused || outgoing || incoming {
 			return nil
 		}
 
@@ -71,7 +87,9 @@ func (s Selector) Check(ctx context.Context, app *cli.App) error {
 	})
 }
 
-// maxLength returns the most bytes that the stores accept in a lookup or filter for the selector.
+// maxLength returns the most bytes that the stores accept for the selector. IDs, keys and tenants have the limit of
+// an ID. The other kinds go into list filters, where the stores apply one limit to every text field: that of a
+// stored error, even for a topic or a consumer.
 func (s Selector) maxLength() int {
 	if s.kind == "id" || s.kind == "key" || s.kind == "tenant" {
 		return inbox.MaxID
@@ -79,13 +97,14 @@ func (s Selector) maxLength() int {
 	return inboxstore.MaxErrorLength
 }
 
-// inPauses reports whether a pause has the value as its name. It applies only to resume, because a
-// pause can have a name that no message has.
+// inPauses reports whether the command is resume and an existing pause has the value as its name. A pause can have a
+// name that no message has, and without this lookup the user could not end such a pause.
 func (s Selector) inPauses(ctx context.Context, db *database.DB) (bool, error) {
 	if s.cmd.Name() != "resume" {
 		return false, nil
 	}
 
+	// The argument of "inbox resume" has the kind "consumer", and that of "outbox resume" has the kind "topic".
 	b := inboxBox
 	if s.kind == outboxBox.nameKind {
 		b = outboxBox
@@ -109,12 +128,15 @@ func (s Selector) inOutbox(ctx context.Context, db *database.DB) (bool, error) {
 	case s.kind == "topic":
 		names, err := db.Topics(ctx, s.value)
 		matches := func(name string) bool {
-			wouldCover := s.cmd.Name() == "pause" && outboxBox.matches(s.value, name) // a pause can name a prefix
+			// "outbox pause" also accepts a prefix, such as "orders.*". No topic has that name, so the value counts
+			// as found if the new pause would cover an existing topic.
+			wouldCover := s.cmd.Name() == "pause" && outboxBox.matches(s.value, name)
 			return name == s.value || wouldCover
 		}
 		return slices.ContainsFunc(names, matches), err
 	}
 
+	// The remaining kinds are filters. valueOf leaves every field empty except the one of the selector's kind.
 	return nonEmpty(db.Outbox.List(ctx, outboxstore.Filter{
 		Tenant:      s.valueOf("tenant"),
 		OrderingKey: s.valueOf("ordering-key"),
@@ -126,6 +148,7 @@ func (s Selector) inOutbox(ctx context.Context, db *database.DB) (bool, error) {
 
 // inInbox reports whether the selector applies to the inbox and matches something there.
 func (s Selector) inInbox(ctx context.Context, app *cli.App, db *database.DB) (bool, error) {
+	// The --topic of erase names an outbox topic. In other commands, --topic also filters inbox messages.
 	outboxOnly := s.cmd.Parent().Name() == outboxBox.name || (s.cmd.Name() == "erase" && s.kind == "topic")
 	if outboxOnly {
 		return false, nil
@@ -142,14 +165,19 @@ func (s Selector) inInbox(ctx context.Context, app *cli.App, db *database.DB) (b
 		return inboxHasTenant(ctx, db, s.value)
 	}
 
-	// The other kinds are filters. Look for a match in the list that --state names, or else among the
-	// failed messages.
+	// The remaining kinds are topic, error and group; only outbox commands have --ordering-key. valueOf leaves every
+	// field empty except the one of the selector's kind.
 	f := inboxstore.DeadFilter{Topic: s.valueOf("topic"), Error: s.valueOf("error"), Group: s.valueOf("group"), Limit: 1}
+
+	// The inbox has no query that filters messages in all states, so look where the command itself will look. These
+	// are the values of "inbox list --state" that storedList serves, because the store has no list for them.
 	switch state := strings.ToLower(s.flagValue("state")); state {
 	case statePending, stateBlocked, statePaused, stateScheduled, stateRunning, stateProcessed, stateCanceled, stateEdited, stateAny:
 		return nonEmpty(storedList(state).read(ctx, app, db, f, nil))
 	}
 
+	// With any other --state, or without that flag, the command works on the store's own lists: dead messages,
+	// stored messages that wait for a delivery, and the failure records of messages that will be retried.
 	dead, deadErr := db.Inbox.ListDead(ctx, f)
 	waiting, waitingErr := db.Inbox.ListWaiting(ctx, f)
 	failing, failingErr := db.Inbox.Failing(ctx, f)
@@ -157,6 +185,8 @@ func (s Selector) inInbox(ctx context.Context, app *cli.App, db *database.DB) (b
 }
 
 // lookup returns the argument of Find, if the selector is an ID, an idempotency key or the tenant of a key.
+//
+// A key is unique only within its tenant, so the selectors of --key and --tenant both look up the pair.
 func (s Selector) lookup() (inbox.Lookup, bool) {
 	if key := s.flagValue("key"); key != "" && (s.kind == "key" || s.kind == "tenant") {
 		return inbox.Lookup{IdempotencyKey: key, Tenant: s.flagValue("tenant")}, true
@@ -180,10 +210,11 @@ func (s Selector) flagValue(name string) string {
 	return ""
 }
 
+// nonEmpty turns the results of a query into whether it found a row.
 func nonEmpty[T any](rows []T, err error) (bool, error) { return len(rows) > 0, err }
 
-// inboxHasTenant reports whether any inbox row belongs to tenant. It reads the same pages as an
-// erasure of the tenant.
+// inboxHasTenant reports whether an inbox row belongs to tenant. It changes nothing. The inbox's lists cannot filter
+// by tenant, so it counts with a dry run of an erasure, which reads the same rows as "erase --tenant".
 func inboxHasTenant(ctx context.Context, db *database.DB, tenant string) (bool, error) {
 	counts, err := db.Inbox.Erase(ctx, inbox.Erasure{Tenant: tenant, DryRun: true})
 	found := counts.Messages+counts.Errors > 0
@@ -191,8 +222,15 @@ func inboxHasTenant(ctx context.Context, db *database.DB, tenant string) (bool, 
 		return found, err
 	}
 
-	// The counts omit erased messages, and processed messages without stored data.
+	// The counts omit erased messages, and processed messages without stored data. Such a message still has a
+	// deduplication record with its tenant, so scan those records unless the counts have already found something.
+	//
+	// scan_processed returns the next records after a consumer and message ID, in that order. Its columns are the
+	// consumer, the message ID and the tenant, which is NULL unless the message is processed.
 	statements := optional.New(db.UnitOfWork, "inbox_erase.sql")
+
+	// scanAndSetFound sets found if a record has the tenant, which ends the loop below. It returns only the record's
+	// key, from which the next query continues.
 	scanAndSetFound := func(scan sqlrun.Scan) (key inbox.Key, err error) {
 		var owner *string
 		err = scan(&key.Consumer, &key.MessageID, &owner)

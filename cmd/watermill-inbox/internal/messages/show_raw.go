@@ -22,6 +22,8 @@ type payloadReader func(ctx context.Context, app *cli.App, db *database.DB, seq 
 
 // withRawFlags adds --raw and --output to a show command, and returns cmd. With either flag, the
 // command writes only the payload.
+//
+// It wraps cmd.RunE, which must already be set, and replaces cmd.Example. box is "inbox" or "outbox".
 func withRawFlags(app *cli.App, cmd *cobra.Command, box string, read payloadReader) *cobra.Command {
 	var raw bool
 	var file string
@@ -111,6 +113,7 @@ func readInboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq in
 		return nil, fmt.Errorf("read message %d: %w", seq, err)
 	}
 
+	// Read the state before the last attempt, so that a missing or erased message gets an explanation.
 	status, err := readInboxStatus(ctx, db, seq)
 	if err != nil {
 		return nil, fmt.Errorf("read message %d: %w", seq, err)

@@ -1,8 +1,5 @@
 package messages
 
-// This file reads the state of numbered rows. The stored state is not enough: the due time, pauses,
-// ordering keys, marks and redeliveries from the broker also decide what a user sees.
-
 import (
 	"context"
 	"fmt"
@@ -19,6 +16,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
+
+// This file works out the state that users see for a row with a message number (seq). The row's state column is not
+// enough. The due time, pauses and ordering keys decide whether an unclaimed row is scheduled, paused or blocked. A
+// canceled row is stored as finished, and only its mark, a row in a separate table, records the cancellation or an
+// erasure. The broker can also redeliver a stored inbox message, and that delivery's state then takes precedence.
 
 // State names in text output. JSON output uses different names for some of these states.
 const (
@@ -55,7 +57,9 @@ type rowStatus struct {
 	// failed reports whether the row has a failed attempt since it was stored, replayed or requeued.
 	failed bool
 	erased bool
-	reused bool // the row is an inbox row with a "reused-" ID
+	// reused reports whether the row is an inbox row whose ID starts with "reused-". Such a row holds a payload that
+	// arrived with the ID of another message.
+	reused bool
 }
 
 // isHealthyAndDue reports whether a message in this state is unclaimed, is due, and has not failed.
@@ -65,6 +69,9 @@ func isHealthyAndDue(state string) bool {
 
 // describe returns a sentence without a period, such as "Message 2 is scheduled, not dead", where
 // wanted is "dead".
+//
+// wanted is the state that a command requires. If the row has that state, the caller has rejected it because its
+// data was erased.
 func (s rowStatus) describe(wanted string) string {
 	switch s.state {
 	case "":
@@ -87,6 +94,8 @@ type outboxRow struct {
 }
 
 // withOutboxStatus adds the status to each row. It queries the database for blocked and paused rows.
+//
+// It converts the rows to findings, because that type has the rules that name a state.
 func withOutboxStatus(ctx context.Context, db *database.DB, rows ...outboxstore.Row) ([]outboxRow, error) {
 	now := outboxTime(ctx, db, rows...)
 	found := convert(rows, func(row outboxstore.Row) inbox.Finding {
@@ -156,6 +165,9 @@ func waitingStatuses(ctx context.Context, db *database.DB, rows []inboxstore.Wai
 
 // databaseTime returns the database's current time, which find reports when it looks up the message
 // ID. It falls back to the local time.
+//
+// Forwarders and subscribers decide by the database's clock whether a row is due, and this machine's clock may
+// differ. Every finding carries that time, so id can be that of any existing message.
 func databaseTime(
 	ctx context.Context,
 	find func(context.Context, inbox.Lookup) ([]inbox.Finding, error),
@@ -167,8 +179,9 @@ func databaseTime(
 	return time.Now()
 }
 
-// outboxTime returns the current time, for deciding whether rows are due. It reads the database's
-// clock only if a row is unclaimed.
+// outboxTime returns the current time, for deciding whether rows are due. Only the state of an unclaimed row depends
+// on the time, so without such a row it saves the query and uses the local clock. A row that could not be decoded
+// has no Message, and thus no ID for databaseTime.
 func outboxTime(ctx context.Context, db *database.DB, rows ...outboxstore.Row) time.Time {
 	for _, row := range rows {
 		if row.State == outboxstore.Pending && row.Envelope.Message != nil {
@@ -242,6 +255,8 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 		now = found[0].Now
 	}
 
+	// Unlike s.failed, this also covers a row that has an error but no counted attempt. The retry queue holds the
+	// stored messages that came from a broker, which count as waiting even if they have never failed.
 	failedBefore := row.Attempts > 0 || row.LastError != ""
 	s.waiting = row.State != "dead" && (failedBefore || rowformat.IsRetryQueue(row.Queue))
 	s.dead = row.State == "dead"
@@ -249,7 +264,10 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	s.delayed = row.State == "accepted" && failedBefore && row.At.After(now)
 
 	s.state = inbox.Finding{State: msgstate.Of(row.State), Attempts: row.Attempts, At: row.At, Now: now}.StateName()
-	for _, f := range found { // a redelivery from the broker supersedes the stored copy
+
+	// A finding without a number describes a delivery from the broker. If that delivery is running or has processed
+	// the message, its state replaces that of the stored row.
+	for _, f := range found {
 		switch {
 		case f.State == inbox.StateHandled && f.Seq == 0:
 			s.state = stateProcessed
@@ -264,7 +282,8 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	return s, nil
 }
 
-// withMarks updates the status of a finished inbox row if it was canceled or erased.
+// withMarks returns s, the status of a finished inbox row, corrected if the message was canceled or erased. The row
+// itself shows neither, so withMarks takes both facts from Find.
 func withMarks(ctx context.Context, db *database.DB, s rowStatus, row msgrow.Row) (rowStatus, error) {
 	l := inbox.Lookup{MessageID: row.MessageID}
 	if l.Validate() != nil {
@@ -273,6 +292,7 @@ func withMarks(ctx context.Context, db *database.DB, s rowStatus, row msgrow.Row
 
 	found, err := findWithoutReused(ctx, db.Inbox, l)
 	for _, f := range found {
+		// Find can describe a processed message by its consumer's deduplication record instead of by this row.
 		isItsRecord := f.State == inbox.StateHandled && f.Consumer == rowformat.Consumer(row.Queue)
 		if f.Seq == s.seq || isItsRecord {
 			s.erased = f.Erased

@@ -223,7 +223,9 @@ func tolerateUnavailablePauses(ctx context.Context, app *cli.App, db *database.D
 		return err
 	}
 
-	// Without the table there are no pauses. Without the privilege there may be some.
+	// ErrUnsupported does not tell the two causes apart, so query the table directly. If it is missing, there are no
+	// pauses and nothing to say. If the role is denied, there may be pauses that the output omits. Rewrite applies
+	// the configured table names.
 	_, probeErr := db.ExecContext(ctx, db.Dialect.Rewrite("SELECT 1 FROM inbox_schema_pauses WHERE false"))
 	if optional.Denied(probeErr) {
 		app.Notef("Pauses are not shown, because this role cannot read them. Run: watermill-inbox check")

@@ -26,7 +26,9 @@ func readSummary(ctx context.Context, app *cli.App, db *database.DB, consumers [
 	return items
 }
 
-// consoleSummary reads the summary through a console that serves no requests.
+// consoleSummary reads the summary through a web console that serves no requests, so that stats and the console's
+// overview report the same things. console.New returns a *summary.Console, which gives this program the summary
+// without an exported function in package console.
 func consoleSummary(ctx context.Context, db *database.DB, consumers []string) ([]summary.Item, error) {
 	handler, err := console.New(console.Config{
 		Inbox:  db.Inbox,

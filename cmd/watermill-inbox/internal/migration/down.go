@@ -69,6 +69,8 @@ func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int6
 		return err
 	}
 
+	// current is 0 if no migration is recorded, as when another tool created the tables. That does not show that
+	// there is nothing to roll back, so the case is left to migrate.BackTo.
 	if current > 0 && current <= version {
 		app.Notef("Nothing to roll back: the latest applied migration is %d.", current)
 		return nil

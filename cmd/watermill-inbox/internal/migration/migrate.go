@@ -122,7 +122,9 @@ func buildIndexes(ctx context.Context, app *cli.App, db *database.DB) error {
 	return err
 }
 
-// audited runs change, and writes an audit line if the schema version has changed, even after an error.
+// audited runs change, which applies or rolls back migrations, and returns its error. It writes an audit line if the
+// number of the latest applied migration has changed. It does so even after an error, because the migrations before
+// the failed one have taken effect.
 func audited(ctx context.Context, app *cli.App, db *database.DB, action string, change func() error) error {
 	before, _ := migrate.Version(ctx, db.DB, db.Dialect) // change reports an unreadable history
 	err := change()

@@ -74,6 +74,8 @@ apply only its CREATE TABLE statements, then run the statements that "migrate st
 var migrationHeader = regexp.MustCompile(`(?m)^-- (\d+)_\S+\.sql$`)
 
 // migrationsAfter returns the migrations in text whose number is greater than number.
+//
+// text is the output of [migrate.Print], which has the migrations in ascending order.
 func migrationsAfter(text string, number int) string {
 	for _, found := range migrationHeader.FindAllStringSubmatchIndex(text, -1) {
 		headerStart := found[0]

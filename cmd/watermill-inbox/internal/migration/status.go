@@ -17,6 +17,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
+// This file reports the state of the schema, which has two numbers. The schema version, in the table inbox_schema,
+// says which releases can use the tables. The migration number, in the migration history, is that of the latest
+// applied migration. Most migrations add optional tables and leave the version unchanged, so a schema can be
+// compatible without being up to date.
+
 // schemaJSON is the output of migrate up, down and status.
 type schemaJSON struct {
 	Dialect string `json:"dialect"`
@@ -58,6 +63,7 @@ func showVersion(ctx context.Context, app *cli.App, db *database.DB) (current bo
 
 	s.Current = s.Fault == ""
 	if s.Current {
+		// A service's role need not have access to the migration history. The status then omits the number.
 		s.Migration, err = migrate.Version(ctx, db.DB, db.Dialect)
 		if err != nil && database.SQLState(err) != database.InsufficientPrivilege {
 			return false, err
@@ -121,6 +127,8 @@ func schemaProblem(ctx context.Context, db *database.DB) (problem string, err er
 			return "", err
 		}
 
+		// "version" reads the schema version, and "probe" names the columns that the store needs, so it fails if one
+		// is missing.
 		err = db.Inbox.UnitOfWork().CheckSchema(ctx, queries["version"], queries["probe"])
 		if db.Dialect.Classify(err) == dialect.Missing {
 			return "The schema is incompatible with this release: " + err.Error(), nil

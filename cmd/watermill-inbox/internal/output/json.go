@@ -10,7 +10,9 @@ import (
 // rawControl matches the terminal and bidirectional controls that encoding/json does not escape.
 var rawControl = regexp.MustCompile(`[\x{7f}-\x{9f}\x{61c}\x{200e}\x{200f}\x{202a}-\x{202e}\x{2066}-\x{2069}]`)
 
-// JSONWriter makes JSON safe for a terminal without changing its value. Each write must hold whole characters.
+// JSONWriter makes JSON safe for a terminal without changing its value: it rewrites control characters in stored
+// text as \u escapes. Each write must hold whole characters, because a control that is split between two writes is
+// not recognized.
 type JSONWriter struct{ To io.Writer }
 
 func (w JSONWriter) Write(p []byte) (int, error) {

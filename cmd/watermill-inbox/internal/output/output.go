@@ -78,7 +78,8 @@ func Multiline(w io.Writer, name, text string) {
 // literalTab is a tab that does not end a cell of a [tabwriter.Writer].
 var literalTab = string([]byte{tabwriter.Escape, '\t', tabwriter.Escape})
 
-// Line removes the line ending from line and expands its tabs.
+// Line prepares a line of a payload for [Row]. It removes the line ending and expands tabs, both of which Row would
+// show as replacement characters.
 func Line(line string) string {
 	return strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    ")
 }

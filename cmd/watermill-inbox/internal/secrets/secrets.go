@@ -24,6 +24,9 @@ func (r *Redactor) Add(address string) {
 	}
 
 	isServerURL := strings.Contains(address, "://") && !strings.HasPrefix(address, "file:")
+
+	// The address is taken for the path of a SQLite file, which errors should show. It may instead be a server's
+	// address without its scheme, so a password in it is still registered.
 	if !strings.Contains(address, "=") && !isServerURL {
 		if match := bareUserinfo.FindStringSubmatch(address); match != nil {
 			r.secrets = append(r.secrets, match[1])
@@ -34,6 +37,7 @@ func (r *Redactor) Add(address string) {
 	r.secrets = append(r.secrets, address)
 	if u, err := url.Parse(address); err == nil {
 		if password, ok := u.User.Password(); ok {
+			// An error can quote the password decoded, or in either of the encodings of a URL.
 			r.secrets = append(r.secrets, password, url.QueryEscape(password), url.PathEscape(password))
 		}
 		r.secrets = append(r.secrets, u.Query().Get("password"))
@@ -65,6 +69,7 @@ func (r *Redactor) Redact(text string) string {
 		}
 	}
 
+	// The patterns also catch passwords that were never registered, or that an error has truncated.
 	text = userinfo.ReplaceAllString(text, "${1}"+Placeholder+"${2}")
 	text = embeddedUserinfo.ReplaceAllString(text, "${1}"+Placeholder+"@")
 	text = passwordParameter.ReplaceAllString(text, "password="+Placeholder)

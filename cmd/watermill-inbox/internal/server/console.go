@@ -77,6 +77,8 @@ func runConsole(ctx context.Context, app *cli.App, db *database.DB, c ConsoleCon
 
 	// The bound address decides, because --listen can be a host name.
 	loopback := server.listener.Addr().(*net.TCPAddr).IP.IsLoopback()
+
+	// Behind an authenticating proxy, the Host header can be the proxy's public name, so it is not checked.
 	if loopback && c.UserHeader == "" {
 		server.Handler = LoopbackOnly(handler)
 	}
@@ -117,7 +119,8 @@ func (c ConsoleConfig) Access(r *http.Request) console.Access {
 }
 
 // LoopbackOnly rejects requests whose Host header is not a loopback address. This protects a console without
-// authentication from DNS rebinding.
+// authentication from DNS rebinding: a web page can point its own host name at 127.0.0.1, and so reach the console
+// through the user's browser. Such a request still carries the page's host name.
 func LoopbackOnly(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !isLoopback(r.Host) {

@@ -86,6 +86,7 @@ so expose them only to your process supervisor and Prometheus:
 			"forward --amqp-url amqps://rabbit-1,rabbit-2/shop --amqp-credentials-file /run/secrets/rabbitmq", "Connect to a cluster",
 		),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			// Register the broker's passwords first, so that they are redacted from every later error and log line.
 			addBrokerSecrets(app, c.URL)
 
 			topics, err := topicFilter(app, cmd.Flags())
@@ -160,6 +161,8 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 		return err
 	}
 
+	// The topics are not known yet, so only the fixed part of a name can be checked. If that part alone is too long,
+	// no message could be published.
 	for name, pattern := range map[string]string{"exchange": c.Exchange, "routing-key": c.routingKey} {
 		if n := len(strings.ReplaceAll(pattern, TopicPlaceholder, "")); n > MaxNameLength {
 			return cli.Usagef("%s is %d bytes long; the limit is %d (length measured without "+TopicPlaceholder+")",
@@ -195,7 +198,8 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 		return err
 	}
 
-	// On shutdown, the forwarder drains before the purge loop and the HTTP server stop.
+	// background is not canceled with ctx, but only when this function returns. The purge loop and the health and
+	// metrics endpoints therefore keep running while the forwarder finishes its last publishes.
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
 	defer func() {
@@ -212,7 +216,9 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 		logEndpointsListening.Log(logger, watermill.LogFields{"address": server.address()})
 	}
 
-	wg.Go(func() { // reports a wrong address or password even if the outbox is empty
+	// The publisher otherwise connects only when it has a message. Ping it once, so that a wrong address or password
+	// is logged at startup even if the outbox is empty.
+	wg.Go(func() {
 		if err := publisher.Ping(background); err != nil && background.Err() == nil {
 			logBrokerUnavailable.Log(logger, err, nil)
 		}
@@ -238,9 +244,13 @@ func (c ForwardConfig) Publisher() rabbitmq.PublisherConfig {
 		return func(topic string) string { return strings.ReplaceAll(pattern, TopicPlaceholder, topic) }
 	}
 
-	confirmTimeout := c.PublishTimeout // the publisher's default could expire first
+	// The publisher has its own timeout for the broker's confirmation. Its default could expire before a longer
+	// --publish-timeout, so both get the same value.
+	confirmTimeout := c.PublishTimeout
 	if confirmTimeout < time.Millisecond {
-		confirmTimeout = 0 // let the forwarder reject the value, so the error names the right flag
+		// Select the publisher's default. If the value is invalid, NewForwarder rejects it, with an error that
+		// config.TranslateError can attribute to --publish-timeout.
+		confirmTimeout = 0
 	}
 
 	cfg := rabbitmq.PublisherConfig{

@@ -47,6 +47,8 @@ func addBrokerSecrets(app *cli.App, list string) {
 }
 
 // check reads the files once, so that a wrong path or format fails at startup.
+//
+// list is the value of --amqp-url, which can hold several URLs.
 func (b *brokerFiles) check(app *cli.App, list string) error {
 	if b.credentials != "" {
 		if _, _, err := b.readCredentials(context.Background()); err != nil {
@@ -107,8 +109,9 @@ func (b *brokerFiles) checkKeyPair() error {
 	return err
 }
 
-// withoutPath removes the path from a file error, because a secret may have been given in its place.
-// The cause is not wrapped, or it would be classified as a database connection error.
+// withoutPath removes the path from a file error, because the user may have put the secret itself in the flag
+// instead of a path. The result does not wrap the cause. DB.Run could otherwise take the system error for a failed
+// database connection, and advise the user to check the database.
 func withoutPath(err error) error {
 	var pathErr *os.PathError
 	if errors.As(err, &pathErr) {
@@ -131,6 +134,8 @@ func (b *brokerFiles) readCredentials(context.Context) (username, password strin
 
 	text = strings.TrimSpace(text)
 	username, password, _ = strings.Cut(text, ":")
+
+	// A whole URL, such as amqp://user:password@host, also has a colon, and would pass as the user "amqp".
 	isURL := strings.HasPrefix(strings.ToLower(username), "amqp") && strings.HasPrefix(password, "//")
 	if password == "" || isURL || strings.Contains(text, "\n") {
 		return "", "", errors.New("the file must contain one line of the form user:password")

@@ -16,10 +16,13 @@ import (
 type Metrics struct {
 	provider *sdk.MeterProvider
 	Handler  http.Handler
-	stop     func()
+	// stop ends [outboxstore.Store.Observe], which reports the outbox's gauges and saves its activity counts.
+	stop func()
 }
 
-// NewMetrics uses a separate registry, so that only the forwarder's metrics are exposed.
+// NewMetrics starts to observe the outbox, and returns its metrics. Observing also saves the activity counts that
+// the console shows, until Close is called. The metrics have a separate registry, so that only the forwarder's are
+// exposed.
 func NewMetrics(outbox *outboxstore.Store) (*Metrics, error) {
 	registry := prometheus.NewRegistry()
 	reader, err := exporter.New(exporter.WithRegisterer(registry))

@@ -17,6 +17,9 @@ import (
 const purgeInterval = 5 * time.Minute
 
 // purgeLoop periodically deletes outbox messages past their retention, until ctx is canceled.
+//
+// It runs the same loop as a service's router, which a producer that only inserts rows does not have. The loop also
+// reports the purged rows, and the lag: how long the oldest row has outlived its retention.
 func purgeLoop(
 	ctx context.Context,
 	outbox *outboxstore.Store,

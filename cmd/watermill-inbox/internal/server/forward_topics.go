@@ -10,7 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// topicList is the value of a flag that accepts comma-separated topics and can be repeated.
+// topicList is the value of a flag that accepts comma-separated topics and can be repeated. It holds the text of
+// each use unsplit. String joins those texts with commas, and topicFilter splits the result.
 type topicList []string
 
 func (l *topicList) String() string { return strings.Join(*l, ",") }

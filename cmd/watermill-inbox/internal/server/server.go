@@ -62,10 +62,12 @@ func listenError(app *cli.App, address string, err error) error {
 	return fmt.Errorf("%s cannot be used: %v; use a local address and a free port", app.Source("listen"), err)
 }
 
+// address returns the bound address, which has the actual port even if --listen asked for port 0.
 func (s *httpServer) address() string { return s.listener.Addr().String() }
 
-// serve handles requests until ctx is canceled, then allows one second for a graceful shutdown. If
-// the server stops earlier, serve logs the error.
+// serve handles requests until ctx is canceled. Running requests then get one second to finish before their
+// connections are closed. If the server fails earlier, serve logs the error and returns. failureLine is the log line
+// for that error, which differs between the console and the forwarder's endpoints.
 func (s *httpServer) serve(ctx context.Context, logger watermill.LoggerAdapter, failureLine logline.Error) {
 	shutdownDone := make(chan struct{})
 	preventShutdown := context.AfterFunc(ctx, func() {
@@ -81,6 +83,10 @@ func (s *httpServer) serve(ctx context.Context, logger watermill.LoggerAdapter, 
 		failureLine.Log(logger, err, nil)
 	}
 
+	// Serve returns as soon as Shutdown begins, while requests may still be running. preventShutdown returns false
+	// if the function above has already started; wait for it, because the caller closes the database next. It
+	// returns true if Serve failed before ctx was canceled. The function then never runs, so there is nothing to
+	// wait for.
 	if !preventShutdown() {
 		<-shutdownDone
 	}
