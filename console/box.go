@@ -141,7 +141,7 @@ func (b *box) list(ctx context.Context, name string, args ...any) (found []row, 
 			return nil
 		}
 
-		if r.State == withRecord {
+		if r.State == stateWithFailureRecord {
 			r.State = "accepted"
 			r.hasFailureRecord = true
 		}

@@ -20,8 +20,8 @@ const (
 	// changeTime limits how long one request runs an action on all messages that match a filter.
 	// The result page then reports the progress and has a Continue button.
 	changeTime = 15 * time.Second
-	// typedAbove is the most messages that a user can discard or cancel without typing their count.
-	typedAbove = 100
+	// maxWithoutTyping is the most messages that a user can discard or cancel without typing their count.
+	maxWithoutTyping = 100
 	// maxLoggedIDs is the maximum number of message IDs in a log line.
 	maxLoggedIDs = 20
 )
@@ -33,7 +33,7 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 		return
 	}
 
-	o, err := c.parseOrder(r.PostForm)
+	o, err := c.parseWorkOrder(r.PostForm)
 	if err != nil {
 		c.writeError(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
 		return
@@ -53,7 +53,7 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 	// An action that fails may have changed some messages, so its result is logged and shown too.
 	extendWriteDeadline(w)
 	s := newSearcher(c, o.box, o.filter, changeTime, 0)
-	result, err := c.applyOrder(r.Context(), o, s)
+	result, err := c.applyWorkOrder(r.Context(), o, s)
 	c.audit(a, o.Name, o.box, auditFields(o, result), err)
 
 	status := http.StatusOK
@@ -97,7 +97,7 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 }
 
 // auditFields returns the log fields that describe the selection of an order and its result.
-func auditFields(o order, result changeResult) watermill.LogFields {
+func auditFields(o workOrder, result changeResult) watermill.LogFields {
 	fields := watermill.LogFields{"asked": result.Asked, "changed": result.Changed.Changed}
 	if len(o.Seqs) > 0 {
 		fields["numbers"] = fmt.Sprint(o.Seqs)
@@ -113,14 +113,14 @@ func auditFields(o order, result changeResult) watermill.LogFields {
 }
 
 // checkConfirmed returns an error unless the form confirms a discard or a cancellation. The user must have
-// typed the message count if it exceeds typedAbove or if counting was incomplete.
+// typed the message count if it exceeds maxWithoutTyping or if counting was incomplete.
 func checkConfirmed(form url.Values) error {
 	n, err := strconv.Atoi(form.Get("count"))
 	if err != nil {
 		return errors.New("this action requires confirmation; use the button below")
 	}
 
-	many := n > typedAbove || form.Get("more") != ""
+	many := n > maxWithoutTyping || form.Get("more") != ""
 	withoutSeparators := strings.NewReplacer(",", "", ".", "", " ", "", "+", "") // the page shows a count as "10,000+"
 	typed := withoutSeparators.Replace(form.Get("typed"))
 	if many && typed != strconv.Itoa(n) {

@@ -30,9 +30,9 @@ func (d *changeResult) addIDs(rows []row) {
 	}
 }
 
-// applyOrder applies the action in chunks of up to 1,000 messages. An action on all matching messages
+// applyWorkOrder applies the action in chunks of up to 1,000 messages. An action on all matching messages
 // stops after changeTime, or when s reaches a limit.
-func (c *console) applyOrder(ctx context.Context, o order, s *searcher) (changeResult, error) {
+func (c *console) applyWorkOrder(ctx context.Context, o workOrder, s *searcher) (changeResult, error) {
 	if len(o.Seqs) > 0 {
 		return c.applyToSelected(ctx, o)
 	}
@@ -40,7 +40,7 @@ func (c *console) applyOrder(ctx context.Context, o order, s *searcher) (changeR
 }
 
 // applyToSelected applies the action to the messages that the user has selected by number.
-func (c *console) applyToSelected(ctx context.Context, o order) (all changeResult, err error) {
+func (c *console) applyToSelected(ctx context.Context, o workOrder) (all changeResult, err error) {
 	// The stores report only a count. To tell which messages were not changed, the first messages are
 	// read before the action, and compared afterward.
 	seqs := slices.Compact(slices.Sorted(slices.Values(o.Seqs)))
@@ -49,7 +49,7 @@ func (c *console) applyToSelected(ctx context.Context, o order) (all changeResul
 	if err != nil {
 		return all, err
 	}
-	all.addIDs(o.applicable(before))
+	all.addIDs(o.allowedByState(before))
 
 	if o.Name == "cancel" {
 		err = c.cancelEach(ctx, o.box, &all, o.Seqs)
@@ -67,7 +67,7 @@ func (c *console) applyToSelected(ctx context.Context, o order) (all changeResul
 
 // applyToMatching scans the order's list, and applies the action to the confirmed messages that match
 // the filter. If it stops at a limit, the result has the cursor at which to continue.
-func (c *console) applyToMatching(ctx context.Context, o order, s *searcher) (all changeResult, err error) {
+func (c *console) applyToMatching(ctx context.Context, o workOrder, s *searcher) (all changeResult, err error) {
 	deadline := time.Now().Add(changeTime)
 	chunkSize := outboxstore.MaxPage
 	if o.Name == "cancel" {
@@ -116,7 +116,7 @@ func (c *console) applyToMatching(ctx context.Context, o order, s *searcher) (al
 
 // applyChunk applies the action to the messages seqs, and adds the result to all. before holds their
 // rows as the scan has found them.
-func (c *console) applyChunk(ctx context.Context, o order, all *changeResult, seqs []int64, before []row) error {
+func (c *console) applyChunk(ctx context.Context, o workOrder, all *changeResult, seqs []int64, before []row) error {
 	if o.Name == "cancel" {
 		return c.cancelEach(ctx, o.box, all, seqs)
 	}

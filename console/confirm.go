@@ -23,8 +23,8 @@ const (
 	maxListed = 500_000
 )
 
-// orderCount describes the messages that an order applies to.
-type orderCount struct {
+// confirmationCount describes the messages that an order applies to.
+type confirmationCount struct {
 	n      int
 	sample []row // the first messages, at most sampleSize
 	// reused is the number of "reused-" rows that a replay includes if they are selected by number,
@@ -32,11 +32,11 @@ type orderCount struct {
 	reused int
 	next   cursor // where counting stopped, if more messages may match
 
-	listed numberSet // see order.listed; nil for a selection
+	listed numberSet // see workOrder.listed; nil for a selection
 	rest   cursor    // where listing stopped, if before the end
 }
 
-func (t *orderCount) add(rows []row) {
+func (t *confirmationCount) add(rows []row) {
 	t.n += len(rows)
 	t.sample = append(t.sample, rows[:min(len(rows), sampleSize-len(t.sample))]...)
 }
@@ -45,7 +45,7 @@ func (t *orderCount) add(rows []row) {
 //
 // No column records when an unfinished message entered a list, so count lists their numbers beyond
 // the limits of counting. A dead list is ordered by that time, so its newest numbers suffice.
-func (c *console) count(ctx context.Context, o order, s *searcher) (orderCount, error) {
+func (c *console) count(ctx context.Context, o workOrder, s *searcher) (confirmationCount, error) {
 	switch {
 	case len(o.Seqs) > 0:
 		ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
@@ -60,7 +60,7 @@ func (c *console) count(ctx context.Context, o order, s *searcher) (orderCount, 
 
 // countByListing counts unfinished messages without a search. All their numbers must be listed
 // anyway, so that list gives the count.
-func (c *console) countByListing(ctx context.Context, o order) (all orderCount, err error) {
+func (c *console) countByListing(ctx context.Context, o workOrder) (all confirmationCount, err error) {
 	all.rest = o.countFrom
 	err = c.listRest(ctx, o, o.listToScan(nil), &all, all.add)
 
@@ -74,7 +74,7 @@ func (c *console) countByListing(ctx context.Context, o order) (all orderCount, 
 
 // countUpToLimit counts dead messages or the matches of a search, until it reaches a limit of count
 // or time.
-func (c *console) countUpToLimit(ctx context.Context, o order, s *searcher) (all orderCount, err error) {
+func (c *console) countUpToLimit(ctx context.Context, o workOrder, s *searcher) (all confirmationCount, err error) {
 	counting, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 
@@ -84,7 +84,7 @@ func (c *console) countUpToLimit(ctx context.Context, o order, s *searcher) (all
 
 	// Continue where an earlier request stopped without finding a match.
 	f.after = cmp.Or(o.countFrom, f.after)
-	all.reused = o.reusedEarlier
+	all.reused = o.reusedBeforeCountFrom
 
 	var seqs []int64
 	err = c.walk(counting, o.box, t, f, s, func(found []row, end cursor) (bool, error) {
@@ -118,7 +118,7 @@ func (c *console) countUpToLimit(ctx context.Context, o order, s *searcher) (all
 
 // listRest adds the numbers that follow all.rest in the list t to all.listed, and passes their rows to
 // the callback. It ignores the search. A timeout is an error only if there is no progress to report.
-func (c *console) listRest(ctx context.Context, o order, t tab, all *orderCount, each func([]row)) error {
+func (c *console) listRest(ctx context.Context, o workOrder, t tab, all *confirmationCount, each func([]row)) error {
 	ctx, cancel := context.WithTimeout(ctx, max(changeTime, c.cfg.Timeout))
 	defer cancel()
 
@@ -152,7 +152,7 @@ func appendNumbers(seqs []int64, rows []row) []int64 {
 }
 
 // countSelected describes the messages that the user has selected by number.
-func (o order) countSelected(ctx context.Context) (all orderCount, err error) {
+func (o workOrder) countSelected(ctx context.Context) (all confirmationCount, err error) {
 	seqs := o.Seqs
 	if o.Name != "replay" { // a replay must find every "reused-" row
 		seqs = seqs[:min(len(seqs), sampleSize)]
@@ -163,7 +163,7 @@ func (o order) countSelected(ctx context.Context) (all orderCount, err error) {
 		return all, err
 	}
 
-	rows = o.applicable(rows)
+	rows = o.allowedByState(rows)
 	all.add(rows)
 	if len(o.Seqs) > sampleSize { // only a selection that fits the sample is counted by its current states
 		all.n = len(o.Seqs)
@@ -175,7 +175,7 @@ func (o order) countSelected(ctx context.Context) (all orderCount, err error) {
 
 // serveConfirm serves the confirmation page of an action.
 func (c *console) serveConfirm(w http.ResponseWriter, r *http.Request, a Access) {
-	o, err := c.parseOrder(r.URL.Query())
+	o, err := c.parseWorkOrder(r.URL.Query())
 	if err != nil {
 		c.writeError(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
 		return
@@ -190,7 +190,7 @@ func (c *console) serveConfirm(w http.ResponseWriter, r *http.Request, a Access)
 
 // writeConfirmation renders the confirmation page, with the number of affected messages and a sample. If
 // fault is not nil, the page shows it as the reason why the previous confirmation was rejected.
-func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Access, o order, fault error) {
+func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Access, o workOrder, rejection error) {
 	extendWriteDeadline(w)
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 	defer cancel()
@@ -231,7 +231,7 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 	switch {
 	case all.n == 0 && more: // the page offers to continue searching
 		o.countFrom = all.next
-		o.reusedEarlier = all.reused
+		o.reusedBeforeCountFrom = all.reused
 	case all.n == 0: // there is nothing to confirm
 	case len(o.Seqs) == 0: // restrict the action to the messages that are in the list now
 		o.listed = all.listed
@@ -253,7 +253,7 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 	}
 
 	status := http.StatusOK
-	if fault != nil {
+	if rejection != nil {
 		status = http.StatusBadRequest
 	}
 
@@ -265,8 +265,8 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 		"Count":     all.n,
 		"More":      more,
 		"First":     all.sample,
-		"Typed":     o.Destructive && (all.n > typedAbove || more),
-		"Fault":     fault,
+		"Typed":     o.Destructive && (all.n > maxWithoutTyping || more),
+		"Fault":     rejection,
 		"Tab":       t,
 		"Cut":       cut && len(o.Seqs) == 0,
 		"Listed":    len(o.listed),

@@ -87,7 +87,7 @@ func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, A
 
 		// If the store changed nothing, the page gives the message's current state as the reason.
 		var result changeResult
-		asOrder := order{action: action{Done: "edited", state: "dead"}, box: b}
+		asOrder := workOrder{action: action{Done: "edited", state: "dead"}, box: b}
 		c.explainUnchanged(r.Context(), asOrder, &result, []int64{seq}, nil, changed)
 
 		c.writePage(w, r, a, "edited", "Edit a message", map[string]any{

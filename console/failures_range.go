@@ -9,9 +9,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
 )
 
-// groupedInRange is the most rows that each scan of readFailuresInRange reads. It is lower than the limit of
+// maxGroupedRows is the most rows that each scan of readFailuresInRange reads. It is lower than the limit of
 // FailureGroups, because the list statements cost more per row.
-const groupedInRange = 2_000
+const maxGroupedRows = 2_000
 
 // readFailuresInRange is like readFailures, for a filter with a time range, which the stores'
 // FailureGroups do not support. It uses the scans of the lists, so a group, its list and its actions
@@ -31,7 +31,7 @@ func (c *console) readFailuresInRange(ctx context.Context, f filter) (found fail
 	}
 
 	if c.out != nil && f.Consumer == "" {
-		found.out, err = c.withPublishErrors(ctx, found.out, f, groupedInRange)
+		found.out, err = c.withPublishErrors(ctx, found.out, f, maxGroupedRows)
 		if err != nil {
 			return failureGroups{}, err
 		}
@@ -45,7 +45,7 @@ func (c *console) groupScans(ctx context.Context, b *box, f filter, retrying ...
 	f.after = cursor{}
 	var groups fingerprint.Groups
 	for i, scan := range slices.Concat([]listScan{scanFinished("dead")}, retrying) {
-		rows, end, err := scan(c, ctx, b, f, groupedInRange)
+		rows, end, err := scan(c, ctx, b, f, maxGroupedRows)
 		if err != nil {
 			return found, err
 		}

@@ -82,7 +82,7 @@ func parseFilter(v url.Values, now time.Time) (f filter, err error) {
 		return f, err
 	}
 
-	if limit := now.Add(-f.older); f.older > 0 && f.period.tooEarly(limit) {
+	if limit := now.Add(-f.older); f.older > 0 && f.period.startsAfter(limit) {
 		return f, fmt.Errorf(`"From" (%s) is later than "Older than" allows (%s); clear one of them`,
 			utc(f.period.from), utc(limit))
 	}

@@ -111,7 +111,7 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			"Page":     p,
 			"Late":     late,
 			"Cut":      cut,
-			"Actions":  confirmReused(c.offeredActions(b, t, a), p.Rows...),
+			"Actions":  withReusedWarning(c.offeredActions(b, t, a), p.Rows...),
 			"Links":    pageLinksOf(f, r.URL.Query()[earlierPages], p),
 			"Counts":   counts,
 			"Search":   s,

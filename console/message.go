@@ -88,7 +88,7 @@ func (c *console) messageHandler(b *box) func(http.ResponseWriter, *http.Request
 			"Box":      b.name,
 			"Message":  d,
 			"Findings": p.findings,
-			"Actions":  confirmReused(actions, d.row),
+			"Actions":  withReusedWarning(actions, d.row),
 			"Raw":      c.cfg.Payload == nil,
 			"State":    d.label(p.findings),
 			"CopyID":   copyID(d.MessageID),

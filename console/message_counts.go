@@ -88,7 +88,7 @@ func (c *console) readInboxCounts(ctx context.Context) ([]messageCounts, error) 
 	}
 
 	// After an error, the counts are still shown, with their backlog alerts.
-	if err := c.in.throttles.mark(ctx, all); err != nil && ctx.Err() == nil {
+	if err := c.in.throttles.setThrottles(ctx, all); err != nil && ctx.Err() == nil {
 		logReadFailed.Log(c.cfg.Logger, err, nil)
 	}
 

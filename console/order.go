@@ -14,13 +14,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// order is a user's request to apply an action to a set of messages. It has nothing to do with the
+// workOrder is a user's request to apply an action to a set of messages. It has nothing to do with the
 // ordering of messages.
 //
 // The server retains no state between requests. The order travels in URLs and form fields from a list
 // to the confirmation page, then to the request that runs the action, and then to each request that
-// continues it. parseOrder and Form convert it.
-type order struct {
+// continues it. parseWorkOrder and Form convert it.
+type workOrder struct {
 	action
 	box     *box
 	filter  filter
@@ -37,12 +37,12 @@ type order struct {
 	rest   cursor
 
 	// A confirmation page can take several requests to find its first match.
-	countFrom     cursor // no message before this cursor counts
-	reusedEarlier int    // the matching "reused-" rows before countFrom
+	countFrom             cursor // no message before this cursor counts
+	reusedBeforeCountFrom int    // the matching "reused-" rows before countFrom
 }
 
-// parseOrder is the inverse of [order.Form]. It also reads the totals that a Continue button submits.
-func (c *console) parseOrder(v url.Values) (o order, err error) {
+// parseWorkOrder is the inverse of [workOrder.Form]. It also reads the totals that a Continue button submits.
+func (c *console) parseWorkOrder(v url.Values) (o workOrder, err error) {
 	known := false
 	o.action, known = c.lookupAction(v.Get("box"), v.Get("action"), v.Get("state"))
 	if !known {
@@ -130,13 +130,13 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 	o.Asked, _ = strconv.Atoi(v.Get("asked")) // only displayed, so an invalid value can be 0
 	o.Changed, _ = strconv.Atoi(v.Get("changed"))
 	o.Skipped, _ = strconv.Atoi(v.Get("skipped"))
-	o.reusedEarlier, _ = strconv.Atoi(v.Get("reused"))
+	o.reusedBeforeCountFrom, _ = strconv.Atoi(v.Get("reused"))
 
 	return o, nil
 }
 
 // Form returns the order as form fields.
-func (o order) Form() url.Values {
+func (o workOrder) Form() url.Values {
 	v := o.filter.Form()
 	v.Set("box", o.box.name)
 	v.Set("action", o.Name)
@@ -150,7 +150,7 @@ func (o order) Form() url.Values {
 
 	if !o.countFrom.isZero() {
 		v.Set("count-from", o.countFrom.String())
-		v.Set("reused", strconv.Itoa(o.reusedEarlier))
+		v.Set("reused", strconv.Itoa(o.reusedBeforeCountFrom))
 	}
 
 	if o.listed != nil {
@@ -171,11 +171,11 @@ func (o order) Form() url.Values {
 }
 
 // Query returns the order as a query string.
-func (o order) Query() template.URL { return template.URL(o.Form().Encode()) }
+func (o workOrder) Query() template.URL { return template.URL(o.Form().Encode()) }
 
 // Rest returns the query string of a new confirmation for the part of the list that o does not cover.
 // It returns "" if o covers the whole list.
-func (o order) Rest() template.URL {
+func (o workOrder) Rest() template.URL {
 	if o.rest.isZero() || o.Dead() {
 		return ""
 	}
@@ -183,16 +183,16 @@ func (o order) Rest() template.URL {
 }
 
 // allows reports whether the user has the permissions for the action and for its filter.
-func (o order) allows(a Access) bool { return o.permission(a) && o.filter.allows(a) }
+func (o workOrder) allows(a Access) bool { return o.permission(a) && o.filter.allows(a) }
 
 // Box returns "inbox" or "outbox".
-func (o order) Box() string { return o.box.name }
+func (o workOrder) Box() string { return o.box.name }
 
 // Dead reports whether the order applies to dead messages.
-func (o order) Dead() bool { return o.state == "dead" }
+func (o workOrder) Dead() bool { return o.state == "dead" }
 
 // Describe returns the phrase that identifies the messages on the confirmation page.
-func (o order) Describe() string {
+func (o workOrder) Describe() string {
 	if len(o.Seqs) > 0 {
 		return "selected in the " + o.box.name
 	}
@@ -229,20 +229,20 @@ func (o order) Describe() string {
 }
 
 // Back returns the relative URL of the list that the order applies to.
-func (o order) Back() template.URL { return template.URL(o.box.name) + "?" + o.filter.Query() }
+func (o workOrder) Back() template.URL { return template.URL(o.box.name) + "?" + o.filter.Query() }
 
-// applicable returns the rows whose current state allows the action.
-func (o order) applicable(rows []row) []row {
+// allowedByState returns the rows whose current state allows the action.
+func (o workOrder) allowedByState(rows []row) []row {
 	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !o.appliesToMessage(messageDetail{row: r}) })
 }
 
 // taken removes the rows that the action does not apply to, and those that were not confirmed.
-func (o order) taken(rows []row) []row {
+func (o workOrder) taken(rows []row) []row {
 	return slices.DeleteFunc(rows, func(r row) bool { return !o.appliesToRow(r) || !o.confirmed(r) })
 }
 
 // confirmed reports whether r was in the list when the confirmation page was loaded.
-func (o order) confirmed(r row) bool {
+func (o workOrder) confirmed(r row) bool {
 	switch {
 	case o.Last > 0 && r.Seq > o.Last:
 		return false
@@ -262,7 +262,7 @@ func (o order) confirmed(r row) bool {
 // messages that died, or became old enough, after the user saw the count. With a time range, it
 // also skips retrying messages that entered the range by failing again. For pending messages, it
 // skips those that became due after the user saw the count.
-func (o order) settled() filter {
+func (o workOrder) settled() filter {
 	f := o.filter
 	if o.Dead() {
 		f.older += time.Since(o.At)
@@ -270,7 +270,7 @@ func (o order) settled() filter {
 
 	// The filter's now is the time of the confirmation.
 	endsAtConfirmation := o.state == "pending" || (o.state == "retrying" && f.period.isSet())
-	if endsAtConfirmation && !f.period.tooLate(f.period.now) {
+	if endsAtConfirmation && !f.period.endsBefore(f.period.now) {
 		f.period.to = f.period.now
 	}
 

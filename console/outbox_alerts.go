@@ -16,8 +16,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// publishedRead is how many finished rows are examined for the last published one.
-const publishedRead = 100
+// maxPublishedRows is how many finished rows are examined for the last published one.
+const maxPublishedRows = 100
 
 // outboxChecks runs the queries that can refute an alert about the outbox. They run only while such
 // an alert is raised. If a query fails, the alert remains.
@@ -124,7 +124,7 @@ func (c *console) forwarderProcess(ctx context.Context, heartbeats []activity.He
 		err = scan(&at)
 		return at, err
 	}
-	last, _ := c.outboxChecks.published.read(ctx, c, "last_published", publishedRead, scanTime)
+	last, _ := c.outboxChecks.published.read(ctx, c, "last_published", maxPublishedRows, scanTime)
 
 	if len(last) > 0 && last[0].UTC().After(active) {
 		active = last[0].UTC()
@@ -137,7 +137,7 @@ func (c *console) forwarderProcess(ctx context.Context, heartbeats []activity.He
 func (c *console) withPublishErrors(ctx context.Context, found inbox.Failures, f filter, limit int) (inbox.Failures, error) {
 	selects := func(failure fingerprint.Failure, _ time.Time) bool {
 		inTopic := f.Topic == "" || f.Topic == failure.Topic
-		return inTopic && !f.period.tooEarly(failure.Last) && !f.period.tooLate(failure.Last)
+		return inTopic && !f.period.startsAfter(failure.Last) && !f.period.endsBefore(failure.Last)
 	}
 
 	return c.outboxChecks.errors.AddTo(uow.Detach(ctx), found, limit, selects)

@@ -10,8 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
-// missingFor is how long a missing table is remembered. Checking for it takes a transaction.
-const missingFor = 2 * time.Minute
+// missingTableTTL is how long a missing table is remembered. Checking for it takes a transaction.
+const missingTableTTL = 2 * time.Minute
 
 // pausesView holds the pauses of the inbox or the outbox. The overview shows each with its user,
 // time and reason. Lists and message pages show those that apply to them. A pause made by another
@@ -78,7 +78,7 @@ func (c *console) readPauses(ctx context.Context, b *box) pausesView {
 		changes: changes,
 	}
 	if missing {
-		v.expires = time.Now().Add(missingFor)
+		v.expires = time.Now().Add(missingTableTTL)
 	}
 
 	c.pauses.views[b] = v

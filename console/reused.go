@@ -31,8 +31,8 @@ func (a action) withoutReused(rows []row) (rest []row, skipped int) {
 	return rest, len(rows) - len(rest)
 }
 
-// confirmReused makes Replay ask for confirmation if the page shows a "reused-" row.
-func confirmReused(actions []action, rows ...row) []action {
+// withReusedWarning makes Replay ask for confirmation if the page shows a "reused-" row.
+func withReusedWarning(actions []action, rows ...row) []action {
 	for i, a := range actions {
 		if a.reusedIn(rows...) > 0 {
 			actions[i].Warning = msgstate.ReusedRisk

@@ -24,13 +24,13 @@ type row struct {
 
 // State values that the queries in console.sql compute for a listed row. They are never stored.
 const (
-	// failureRecord marks a row of the query inbox_failed. Such a row comes from the table that
+	// stateFailureRecord marks a row of the query inbox_failed. Such a row comes from the table that
 	// records failed deliveries, so the message itself may not be stored.
-	failureRecord = "failing"
-	// withRecord marks an unclaimed message in inbox_stored that also has a row in the table of
+	stateFailureRecord = "failing"
+	// stateWithFailureRecord marks an unclaimed message in inbox_stored that also has a row in the table of
 	// failed deliveries. The retrying list reads both tables, and uses this mark to show the
 	// message only once.
-	withRecord = "recorded"
+	stateWithFailureRecord = "recorded"
 )
 
 // messageDetail is a stored message with all the columns that the message page shows.
@@ -42,7 +42,7 @@ type messageDetail struct {
 // cursor returns the cursor that continues the list after r.
 func (r row) cursor() cursor {
 	// The list of failure records is ordered by consumer and ID, even for messages that have a number.
-	if r.Seq != 0 && r.State != failureRecord {
+	if r.Seq != 0 && r.State != stateFailureRecord {
 		return cursor{at: r.At, seq: r.Seq, part: r.part}
 	}
 	return cursor{at: r.At, consumer: r.Queue, id: r.MessageID}
@@ -51,7 +51,7 @@ func (r row) cursor() cursor {
 // decodeOriginal decodes a row that holds the saved original of an edited message. owner is the consumer or
 // topic, who is the user who made the edit, and text is the last error before the edit. For any
 // other row, copied is false.
-func (r row) decodeOriginal() (owner, who, text string, copied bool) {
+func (r row) decodeOriginal() (owner, who, text string, isOriginal bool) {
 	name := cmp.Or(r.Queue, r.Topic)
 	if r.State != "processed" && r.State != "forwarded" {
 		return name, "", r.LastError, false
@@ -79,13 +79,13 @@ func (r row) TopicName() string {
 
 // IsOriginal reports whether the row is the original of an edited message.
 func (r row) IsOriginal() bool {
-	_, _, _, copied := r.decodeOriginal()
-	return copied
+	_, _, _, isOriginal := r.decodeOriginal()
+	return isOriginal
 }
 
 // Text returns the last error. For the original of an edited message, it also names the editor.
 func (r row) Text() string {
-	if _, who, text, copied := r.decodeOriginal(); copied {
+	if _, who, text, isOriginal := r.decodeOriginal(); isOriginal {
 		return fmt.Sprintf("edited by %s; last error before the edit: %s", editorName(who), text)
 	}
 	return msgstate.DisplayError(r.LastError)

@@ -59,7 +59,7 @@ func scanFinished(state string) listScan {
 		found, end, err := b.list(ctx, b.name+"_finished",
 			state, f.Consumer, f.Topic, f.errorSubstring(), f.older.Microseconds(),
 			from.at.UnixMicro(), from.seq, rows)
-		return f.period.descending(found, end, err)
+		return f.period.limitDescending(found, end, err)
 	}
 }
 
@@ -72,13 +72,13 @@ const (
 // scanUnfinished returns the scan of the messages whose state column has the value state, in order of
 // their due time. An unclaimed message has the value "accepted" in the inbox, and "pending" in the
 // outbox. A claimed message has "leased".
-func scanUnfinished(state string, later bool) listScan {
+func scanUnfinished(state string, dueInFuture bool) listScan {
 	return func(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
 		from := f.startCursor(f.period.from)
 		found, end, err := b.list(ctx, b.name+"_open",
-			state, f.Consumer, f.Topic, f.errorSubstring(), later,
+			state, f.Consumer, f.Topic, f.errorSubstring(), dueInFuture,
 			from.at.UnixMicro(), from.seq, rows, rowformat.RetrySuffix)
-		return f.period.ascending(found, end, err)
+		return f.period.limitAscending(found, end, err)
 	}
 }
 
@@ -120,7 +120,7 @@ func (b *box) scanNotYetDue(ctx context.Context, f filter, rows int) ([]row, cur
 	found, end, err := b.list(ctx, b.name+"_open",
 		state, f.Consumer, f.Topic, f.errorSubstring(), notYetDue,
 		from.at.UnixMicro(), from.seq, rows, suffix)
-	return f.period.ascending(found, end, err)
+	return f.period.limitAscending(found, end, err)
 }
 
 // scanRetrying returns the scan that lists retrying messages. No index covers all of them, so it reads
@@ -137,16 +137,16 @@ func scanRetrying(state string, first ...listScan) listScan {
 
 // scanStoredRetries returns the scan of the failed messages that have no failure record. later selects
 // those that are not yet due, instead of those that are.
-func scanStoredRetries(state string, later bool) listScan {
+func scanStoredRetries(state string, dueInFuture bool) listScan {
 	return func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
 		dueTimes, canMatch := f.period.dueTimes()
-		skipped := f.skipDue && !later
+		skipped := f.skipDue && !dueInFuture
 		if !canMatch || skipped {
 			return nil, cursor{}, nil
 		}
 		f.period = dueTimes
 
-		scan := scanUnfinished(state, later)
+		scan := scanUnfinished(state, dueInFuture)
 		found, end, err := scan(c, ctx, b, f, rows)
 		if err != nil {
 			return nil, cursor{}, err
@@ -192,7 +192,7 @@ func (c *console) scanFailureRecords(ctx context.Context, b *box, f filter, rows
 	found, end, err := b.list(ctx, "inbox_failed",
 		f.Consumer, f.Topic, f.errorSubstring(), f.older.Microseconds(),
 		from.at.UnixMicro(), from.consumer, from.id, rows)
-	return f.period.descending(found, end, err)
+	return f.period.limitDescending(found, end, err)
 }
 
 // scanProcessed scans the inbox rows of the messages that were processed in the last 24 hours, latest
@@ -209,7 +209,7 @@ func (c *console) scanProcessed(ctx context.Context, b *box, f filter, rows int)
 
 	from := f.startCursor(f.period.descendingStart())
 	found, end, err := b.list(ctx, "inbox_handled", f.Consumer, from.at.UnixMicro(), from.consumer, from.id, rows)
-	return f.period.descending(found, end, err)
+	return f.period.limitDescending(found, end, err)
 }
 
 // walk scans a list in steps of growing size. It passes the matching rows and the cursor of every

@@ -13,8 +13,8 @@ import (
 // This file lets two actions on all matching messages, Replay and Give up, scan in order of the message
 // numbers instead of in the order of their lists.
 
-// byNumber is the part of a cursor that continues a scan in order of the message numbers.
-const byNumber = 1
+// byNumberPart is the part of a cursor that continues a scan in order of the message numbers.
+const byNumberPart = 1
 
 // listToScan returns the list that an action on all matching messages scans. That is the list that the
 // user saw, with two exceptions, which scan by number:
@@ -24,9 +24,9 @@ const byNumber = 1
 //   - Give up on retrying messages. Their list is ordered by the last failure, so it would miss the
 //     messages that fail again meanwhile. A search and a time range accept that, because the scan by
 //     number cannot apply all of their filters.
-func (o order) listToScan(s *searcher) tab {
+func (o workOrder) listToScan(s *searcher) tab {
 	t, _ := tabOf(o.box, o.state)
-	scan := &numberScan{order: o, search: s}
+	scan := &numberScan{workOrder: o, search: s}
 	switch {
 	case o.Name == "replay":
 		t.scan = func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
@@ -53,15 +53,15 @@ func (o order) listToScan(s *searcher) tab {
 // The stores read until a page is full. To stay within its row limit, a search therefore applies the
 // topic, error and age filters to each page afterward.
 type numberScan struct {
-	order  order
-	search *searcher
-	diedBy time.Time // the age filter of a search, by the database's clock
+	workOrder workOrder
+	search    *searcher
+	diedBy    time.Time // the age filter of a search, by the database's clock
 }
 
 // storeFilter returns the store's filter for the page after the cursor of f.
 func (n *numberScan) storeFilter(f filter, age time.Duration, rows int) inboxstore.DeadFilter {
 	page := inboxstore.DeadFilter{Consumer: f.Consumer, Limit: rows}
-	if f.after.part == byNumber { // another cursor is from an earlier release
+	if f.after.part == byNumberPart { // another cursor is from an earlier release
 		page.After = f.after.seq
 	}
 
@@ -99,7 +99,7 @@ func (n *numberScan) retrying(ctx context.Context, c *console, f filter, rows in
 
 // dead scans the dead messages.
 func (n *numberScan) dead(ctx context.Context, c *console, b *box, f filter, rows int) (found []row, end cursor, err error) {
-	age := max(0, n.order.settled().older)
+	age := max(0, n.workOrder.settled().older)
 	if n.search != nil && n.diedBy.IsZero() {
 		now, err := b.contents.Now(ctx)
 		if err != nil {
@@ -178,7 +178,7 @@ func (n *numberScan) row(e outboxstore.Envelope, r msgrow.Row) row {
 	n.search.countMetadata(e.Message.Metadata)
 	r.Topic = e.Topic
 	r.MessageID = e.Message.UUID
-	return row{Row: r, part: byNumber}
+	return row{Row: r, part: byNumberPart}
 }
 
 // pageEnd returns the cursor after a full page. An earlier release continues at the cursor's time, so
@@ -187,5 +187,5 @@ func pageEnd(f filter, page []row, limit int) cursor {
 	if len(page) < limit {
 		return cursor{}
 	}
-	return cursor{at: f.period.descendingStart(), seq: page[limit-1].Seq, part: byNumber}
+	return cursor{at: f.period.descendingStart(), seq: page[limit-1].Seq, part: byNumberPart}
 }

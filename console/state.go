@@ -72,7 +72,7 @@ func (r row) isRetrying() bool { return r.finding().StateName() == "retrying" }
 // due returns the due time of an unfinished message. It is zero for a failed message that only the
 // broker holds.
 func (r row) due() time.Time {
-	if r.State == failureRecord {
+	if r.State == stateFailureRecord {
 		return r.Until
 	}
 	return r.At

@@ -61,9 +61,9 @@ type throttlesCache struct {
 	installed atomic.Bool // the last read succeeded; pages also use this field
 }
 
-// mark sets Throttle for the consumers whose messages wait for a limit. It runs no query if no message
+// setThrottles sets Throttle for the consumers whose messages wait for a limit. It runs no query if no message
 // is pending.
-func (c *throttlesCache) mark(ctx context.Context, all []messageCounts) (err error) {
+func (c *throttlesCache) setThrottles(ctx context.Context, all []messageCounts) (err error) {
 	if !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Pending.N > 0 }) {
 		return nil
 	}
@@ -74,7 +74,7 @@ func (c *throttlesCache) mark(ctx context.Context, all []messageCounts) (err err
 
 		switch {
 		case errors.Is(err, errors.ErrUnsupported):
-			c.expires = time.Now().Add(missingFor)
+			c.expires = time.Now().Add(missingTableTTL)
 		case err != nil:
 			return err
 		default:

@@ -155,8 +155,8 @@ func (s timeRange) String() string {
 	return "from " + utc(s.from) + " to " + utc(s.to)
 }
 
-func (s timeRange) tooEarly(at time.Time) bool { return !s.from.IsZero() && at.Before(s.from) }
-func (s timeRange) tooLate(at time.Time) bool  { return !s.to.IsZero() && at.After(s.to) }
+func (s timeRange) startsAfter(at time.Time) bool { return !s.from.IsZero() && at.Before(s.from) }
+func (s timeRange) endsBefore(at time.Time) bool  { return !s.to.IsZero() && at.After(s.to) }
 
 // descendingStart returns the initial cursor time of a descending list, whose statement excludes the cursor.
 func (s timeRange) descendingStart() time.Time {
@@ -166,18 +166,18 @@ func (s timeRange) descendingStart() time.Time {
 	return s.to.Add(time.Microsecond)
 }
 
-// ascending restricts the result of one scan to the range. It ends the list once the scan has
+// limitAscending restricts the result of one scan to the range. It ends the list once the scan has
 // passed the range, so the statements need no argument for that bound.
-func (s timeRange) ascending(found []row, end cursor, err error) ([]row, cursor, error) {
-	if s.tooLate(end.at) {
+func (s timeRange) limitAscending(found []row, end cursor, err error) ([]row, cursor, error) {
+	if s.endsBefore(end.at) {
 		end = cursor{}
 	}
 	return s.within(found), end, err
 }
 
-// descending is like ascending, for a list that starts with the latest time.
-func (s timeRange) descending(found []row, end cursor, err error) ([]row, cursor, error) {
-	if s.tooEarly(end.at) {
+// limitDescending is like limitAscending, for a list that starts with the latest time.
+func (s timeRange) limitDescending(found []row, end cursor, err error) ([]row, cursor, error) {
+	if s.startsAfter(end.at) {
 		end = cursor{}
 	}
 	return s.within(found), end, err
@@ -185,15 +185,15 @@ func (s timeRange) descending(found []row, end cursor, err error) ([]row, cursor
 
 // within removes the rows that are outside the range.
 func (s timeRange) within(rows []row) []row {
-	return slices.DeleteFunc(rows, func(r row) bool { return s.tooEarly(r.At) || s.tooLate(r.At) })
+	return slices.DeleteFunc(rows, func(r row) bool { return s.startsAfter(r.At) || s.endsBefore(r.At) })
 }
 
 // dueTimes converts a range of failure times to a range of due times, for retrying messages that
 // have no failure record. As in the stores' FailureGroups, such a message counts as having failed
 // at its due time, or now if that is earlier. ok is false if no message can match.
 func (s timeRange) dueTimes() (due timeRange, ok bool) {
-	if !s.tooLate(s.now) {
+	if !s.endsBefore(s.now) {
 		s.to = time.Time{}
 	}
-	return s, !s.tooEarly(s.now)
+	return s, !s.startsAfter(s.now)
 }

@@ -21,7 +21,7 @@ const maxInspected = 2 * pageSize
 // their rows from before the action. It can miss some, for example after a concurrent change, a
 // read error or too many reads. The result page shows only a count for those.
 func (c *console) explainUnchanged(
-	ctx context.Context, o order, all *changeResult, seqs []int64, before []row, result outboxstore.Changed,
+	ctx context.Context, o workOrder, all *changeResult, seqs []int64, before []row, result outboxstore.Changed,
 ) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
@@ -55,7 +55,7 @@ func (c *console) explainUnchanged(
 // message, it compares only the state.
 func sameState(before, after row) bool {
 	// A failure record is compared as the stored message that it stands for.
-	if before.State == failureRecord {
+	if before.State == stateFailureRecord {
 		before.At = before.due()
 		before.State = "accepted"
 	}

@@ -28,7 +28,7 @@ func (d Dialect) Load(file string) (Queries, error) {
 		d.keepCustomPurges(queries)
 	}
 
-	available := func(name string) bool { return queries[name] != "" || d.replaces(file, name) }
+	available := func(name string) bool { return queries[name] != "" || d.hasReplacement(file, name) }
 
 	var missing []string
 	for _, names := range strings.Fields(expected.required) {

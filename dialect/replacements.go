@@ -32,8 +32,8 @@ var replacements = []replacement{
 	{file: "activity.sql", older: "purge", name: "delete_counts"},
 }
 
-// replaces reports whether the dialect has a replacement for a statement.
-func (d Dialect) replaces(file, name string) bool {
+// hasReplacement reports whether the dialect has a replacement for a statement.
+func (d Dialect) hasReplacement(file, name string) bool {
 	i := slices.IndexFunc(replacements, func(r replacement) bool { return r.file == file && r.older == name })
 	if i < 0 {
 		return false

@@ -55,7 +55,7 @@ func (f Finding) describe() string {
 				f.Consumer, formatTime(f.Until))
 		}
 		if f.Attempts > 0 {
-			text += fmt.Sprintf("; failed %s: %s", formatTimes(f.Attempts), f.reason())
+			text += fmt.Sprintf("; failed %s: %s", formatAttempts(f.Attempts), f.reason())
 		}
 
 		return text
@@ -65,24 +65,24 @@ func (f Finding) describe() string {
 			return f.describeWaiting("for consumer " + f.Consumer)
 		}
 		return fmt.Sprintf("retrying in consumer %s (#%d), next attempt %s; failed %s: %s",
-			f.Consumer, f.Seq, f.due(), formatTimes(f.Attempts), f.reason())
+			f.Consumer, f.Seq, f.due(), formatAttempts(f.Attempts), f.reason())
 
 	case StateFailing:
 		return fmt.Sprintf("retrying in consumer %s through broker redelivery, last attempt at %s; failed %s: %s",
-			f.Consumer, formatTime(f.At), formatTimes(f.Attempts), f.reason())
+			f.Consumer, formatTime(f.At), formatAttempts(f.Attempts), f.reason())
 
 	case StateDead:
 		if f.Consumer == "" {
 			return fmt.Sprintf("dead in the outbox for topic %s (#%d) since %s; rejected %s: %s",
-				f.Topic, f.Seq, formatTime(f.At), formatTimes(f.Attempts), f.reason())
+				f.Topic, f.Seq, formatTime(f.At), formatAttempts(f.Attempts), f.reason())
 		}
 		return fmt.Sprintf("dead in consumer %s (#%d) since %s; failed %s: %s",
-			f.Consumer, f.Seq, formatTime(f.At), formatTimes(f.Attempts), f.reason())
+			f.Consumer, f.Seq, formatTime(f.At), formatAttempts(f.Attempts), f.reason())
 
 	case StateStaged:
 		if f.Attempts > 0 {
 			return fmt.Sprintf("retrying in the outbox for topic %s (#%d), next attempt %s; rejected %s: %s",
-				f.Topic, f.Seq, f.due(), formatTimes(f.Attempts), f.reason())
+				f.Topic, f.Seq, f.due(), formatAttempts(f.Attempts), f.reason())
 		}
 		return f.describeWaiting("in the outbox for topic " + f.Topic)
 
@@ -143,7 +143,7 @@ func (f Finding) reason() string {
 
 func formatTime(at time.Time) string { return at.UTC().Format(time.RFC3339) }
 
-func formatTimes(n int) string {
+func formatAttempts(n int) string {
 	if n == 1 {
 		return "once"
 	}

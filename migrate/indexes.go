@@ -237,7 +237,7 @@ func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 func buildIfSmall(ctx context.Context, db *sql.DB, s session, d dialect.Dialect, table string, statements []string) error {
 	query := fmt.Sprintf(`SELECT count(*) <= %d FROM (SELECT 1 FROM %s LIMIT %d) AS t`, smallTableRows, table, smallTableRows+1)
 	var args []any
-	if isPostgres(d) {
+	if treatedAsPostgres(d) {
 		query = `SELECT coalesce(sum(pg_table_size(relid)), pg_table_size($1::text::regclass)) <= $2::bigint
 			FROM pg_partition_tree(pg_partition_root($1::text::regclass))`
 		args = []any{table, smallTableBytes}
@@ -284,7 +284,7 @@ func alterIndex(ctx context.Context, db *sql.DB, d dialect.Dialect, statement st
 	switch {
 	case d.Name == dialect.Postgres.Name:
 		return execWithoutTimeouts(ctx, db, statement) // writers do not queue behind a concurrent build
-	case isPostgres(d): // a compatible server may lack pg_settings
+	case treatedAsPostgres(d): // a compatible server may lack pg_settings
 		return run(db)
 	}
 	return withLockTimeout(ctx, db, d, run)

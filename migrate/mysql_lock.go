@@ -21,7 +21,7 @@ type sessionLock struct {
 }
 
 const (
-	lockName         = `SHA2(CONCAT('watermill-inbox ', COALESCE(NULLIF(?, ''), DATABASE(), ''), ' ', ?), 224)`
+	lockNameSQL      = `SHA2(CONCAT('watermill-inbox ', COALESCE(NULLIF(?, ''), DATABASE(), ''), ' ', ?), 224)`
 	lockWait         = 5 * time.Minute // services that start together wait for each other
 	lockPollInterval = 100 * time.Millisecond
 )
@@ -58,9 +58,9 @@ func poll(ctx context.Context, try func() (done bool, err error)) error {
 func (l *sessionLock) SessionLock(ctx context.Context, conn *sql.Conn) error {
 	l.cluster = clusterLockOf(ctx, l.db, conn, l.Names)
 	err := poll(ctx, func() (bool, error) {
-		var got sql.NullBool // NULL means an error, such as a deadlock with another lock of this connection
-		err := conn.QueryRowContext(ctx, `SELECT GET_LOCK(`+lockName+`, 0)`, l.Schema, l.Version).Scan(&got)
-		return got.Bool, err
+		var acquired sql.NullBool // NULL means an error, such as a deadlock with another lock of this connection
+		err := conn.QueryRowContext(ctx, `SELECT GET_LOCK(`+lockNameSQL+`, 0)`, l.Schema, l.Version).Scan(&acquired)
+		return acquired.Bool, err
 	})
 	if errors.Is(err, errLockWait) {
 		return fmt.Errorf("%w; find that process with SHOW PROCESSLIST", err)
@@ -83,7 +83,7 @@ func (l *sessionLock) SessionLock(ctx context.Context, conn *sql.Conn) error {
 
 // SessionUnlock releases the named lock and, if there is one, the [clusterLock].
 func (l *sessionLock) SessionUnlock(ctx context.Context, conn *sql.Conn) error {
-	_, err := conn.ExecContext(ctx, `DO RELEASE_LOCK(`+lockName+`)`, l.Schema, l.Version)
+	_, err := conn.ExecContext(ctx, `DO RELEASE_LOCK(`+lockNameSQL+`)`, l.Schema, l.Version)
 	if l.cluster != nil {
 		l.cluster.unlock(ctx, conn)
 	}

@@ -43,8 +43,8 @@ func withLockTimeout(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func
 	return tx.Commit()
 }
 
-// isPostgres is also true for a custom dialect with another name, such as that of a compatible server.
-func isPostgres(d dialect.Dialect) bool {
+// treatedAsPostgres is also true for a custom dialect with another name, such as that of a compatible server.
+func treatedAsPostgres(d dialect.Dialect) bool {
 	return d.Name != dialect.SQLite.Name && d.Name != dialect.MySQL.Name
 }
 
