@@ -54,6 +54,8 @@ func (c *console) requirePermission(permitted permission, next func(http.Respons
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		access := c.cfg.Access(r)
 		if !permitted(access) {
+			// Only a POST can change something, so only its denial is logged. The log names the change by its
+			// path.
 			tried := ""
 			if r.Method == http.MethodPost {
 				tried = r.URL.Path

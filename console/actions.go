@@ -9,6 +9,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file defines the actions that the buttons of lists and message pages run. An action only names an
+// operation; a [workOrder] adds the messages to apply it to. The templates call the exported methods.
+
 // action is an operation, such as replay or discard, on inbox or outbox messages.
 type action struct {
 	Name, Label string // the form value and the button text
@@ -24,6 +27,9 @@ type action struct {
 
 // appliesToRow reports whether the action applies to r, a row from the list that offers the action. For
 // example, "Retry now" skips a message that is already due or that only the broker holds.
+//
+// It relies on the list for the row's state. [action.appliesToMessage] also checks that state, for a message that
+// was read by its number.
 func (a action) appliesToRow(r row) bool {
 	// A message without a number is not stored, and a row without a queue belongs to the outbox.
 	switch a.state {
@@ -98,6 +104,8 @@ func (c *console) lookupAction(box, name, state string) (a action, known bool) {
 		return a, known && (inInbox || inOutbox)
 	}
 
+	// Earlier releases had one list, "delayed", for all messages that are not yet due. A form without one of the
+	// newer states keeps that scope.
 	if state != "retrying" && state != "scheduled" {
 		state = "delayed"
 	}
@@ -105,6 +113,8 @@ func (c *console) lookupAction(box, name, state string) (a action, known bool) {
 	switch {
 	case inInbox:
 		a, known = c.inboxActions(state)[name]
+
+		// A scheduled inbox message has not failed, so it can be neither retried nor given up.
 		return a, known && a.state != "scheduled"
 	case inOutbox:
 		a, known = c.outboxActions(state)[name]
@@ -202,6 +212,7 @@ func (c *console) outboxActions(state string) map[string]action {
 
 // offeredActions returns the actions of a tab that the user has permission for.
 func (c *console) offeredActions(b *box, t tab, a Access) (actions []action) {
+	// No tab names "cancel", because lookupAction derives from the state whether a list has that action.
 	for _, name := range slices.Concat(t.actions, []string{"cancel"}) {
 		if candidate, ok := c.lookupAction(b.name, name, t.State); ok && candidate.permission(a) {
 			actions = append(actions, candidate)

@@ -9,6 +9,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
+// Activity is the number of processed, failed and dead messages per minute or hour, which services record in a
+// table of migration 3. This file reads and caches it for the totals and bar charts of the overview.
+
 // activityRange is a time range that the overview offers.
 type activityRange struct {
 	Param, Label, Period string
@@ -43,7 +46,9 @@ func newActivityRow(s activity.Series) activityRow {
 		Bars:       barChartOf(s.Periods),
 		activeAt:   s.LastActive,
 	}
-	if now := time.Now(); row.LastActive.After(now) { // the database's clock is ahead
+
+	// If the database's clock is ahead, the page would show the last activity as a future time.
+	if now := time.Now(); row.LastActive.After(now) {
 		row.LastActive = now
 	}
 
@@ -76,8 +81,11 @@ func newActivityCache() *activityCache {
 	}
 }
 
-// view returns the activity in the boxes of owner. It queries the database if the cached view has
-// expired.
+// view returns the activity of the inbox and the outbox of owner in the range r. If the cached view has expired,
+// it queries the database and caches the result. A missing table is not an error, but sets Missing.
+//
+// The semaphore is a channel instead of a mutex, so that a request can time out while it waits for another
+// request's query.
 func (c *activityCache) view(ctx context.Context, r activityRange, owner *console) (activityView, error) {
 	select {
 	case c.reading <- struct{}{}:

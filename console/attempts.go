@@ -16,7 +16,9 @@ type attemptsView struct {
 // readAttempts returns the errors of a message's last attempts.
 func (c *console) readAttempts(ctx context.Context, b *box, d messageDetail) ([]inbox.Attempt, error) {
 	switch {
-	case d.IsOriginal(): // the errors belong to the edited message
+	// An edit saves the former content as a separate row, the original, under the same message ID. The errors
+	// that are stored for that ID belong to the edited message.
+	case d.IsOriginal():
 		return nil, nil
 	case b == c.in:
 		return c.cfg.Inbox.Attempts(ctx, d.Consumer(), d.MessageID)
@@ -34,6 +36,8 @@ func (c *console) attemptsView(ctx context.Context, d messageDetail, list []inbo
 
 	missing := errors.Is(err, errors.ErrUnsupported)
 	unread := err != nil && !missing
+
+	// A timeout or a disconnected client is not a database error, so it is not logged.
 	if unread && ctx.Err() == nil {
 		logReadFailed.Log(c.cfg.Logger, err, nil)
 	}

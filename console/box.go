@@ -15,6 +15,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// A box is the inbox or the outbox. Their statements in console.sql differ in the prefix of the name, as in
+// inbox_row and outbox_row, but have the same arguments and columns. The rest of the package therefore reads both
+// through one type. Changes go through the stores instead. A message's number is its seq column.
+
 // box reads the rows of either the inbox or the outbox.
 type box struct {
 	name string // inbox or outbox
@@ -72,6 +76,8 @@ func (b *box) read(ctx context.Context, name string, args []any, each func(scan 
 		return run(ctx)
 	}
 
+	// The request's context may carry a transaction of the application, which the console's queries must not
+	// join.
 	ctx = uow.Detach(ctx)
 	inTransaction := func() error { return b.work.Do(ctx, b.db.WithoutScans(run), uow.ReadOnly(), uow.Retry(1)) }
 	if b.db.HasSettings() {
@@ -85,7 +91,9 @@ func (b *box) read(ctx context.Context, name string, args []any, each func(scan 
 		return each(scan)
 	})
 
-	if started { // the caller cannot discard the rows that it has received
+	// The fallback would call each again for the rows that it has already received, and the caller would get them
+	// twice.
+	if started {
 		return err
 	}
 
@@ -95,6 +103,9 @@ func (b *box) read(ctx context.Context, name string, args []any, each func(scan 
 // share runs fn, which may read both boxes, so that its queries share one read-only transaction; see
 // [sqlrun.Runner.Share]. It begins no transaction if the boxes have separate units of work, because
 // these may use the same pool of one connection.
+//
+// With such a pool, a query of the second box would wait for the connection that the transaction of the first box
+// holds. fn can run twice, because Share repeats it without a transaction after some failures.
 func (c *console) share(ctx context.Context, fn func(context.Context) error) error {
 	if c.in != nil && c.out != nil && c.in.work != c.out.work {
 		return fn(ctx)
@@ -110,6 +121,7 @@ func (c *console) eachBox(ctx context.Context, fn func(context.Context, *box) er
 				continue
 			}
 
+			// If c.share has begun a transaction, this call joins it. Otherwise each box gets a separate one.
 			err := b.db.Share(ctx, func(ctx context.Context) error { return fn(ctx, b) })
 			if err != nil {
 				return err
@@ -141,6 +153,8 @@ func (b *box) list(ctx context.Context, name string, args ...any) (found []row, 
 			return nil
 		}
 
+		// The statement reports a failure record in the state column. Move that fact to a field, and restore the
+		// stored state.
 		if r.State == stateWithFailureRecord {
 			r.State = "accepted"
 			r.hasFailureRecord = true
@@ -158,7 +172,9 @@ const (
 	withoutPayload = false
 )
 
-// readMessage returns the message with the number seq, or errMessageNotFound.
+// readMessage returns the message with the number seq, or errMessageNotFound. The payload is read only if the
+// last argument is withPayload. A second query finds out whether the message was canceled or erased. The metadata
+// of an inbox message is returned without the library's internal entry.
 func (b *box) readMessage(ctx context.Context, seq int64, payload bool) (d messageDetail, err error) {
 	found := false
 	err = b.read(ctx, b.name+"_row", []any{seq, payload}, func(scan func(...any) error) (err error) {

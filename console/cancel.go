@@ -12,6 +12,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
 
+// The console identifies a message by its number, but the stores cancel and reschedule by consumer or topic and
+// message ID. This file translates between the two, and explains to the user why a message was not changed. A
+// change is "in time" if it comes before the message's delivery or publishing can have started.
+
 // cancelAction returns the action that cancels the messages of a list, and reports whether the list
 // has that action. It has no apply function, because the stores cancel by ID; see cancelEach.
 func cancelAction(box, state string) (action, bool) {
@@ -43,7 +47,9 @@ func (d messageDetail) Cancelable() bool {
 	return cancelable(inInbox, d.ActionState()) || onlyClaimed
 }
 
-// cancelEach cancels each message in its own transaction, and adds the results to all.
+// cancelEach cancels each message in its own transaction, and adds the results to all. It ignores repeated
+// numbers, and stops at the first error. Only the first maxInspected messages that were not canceled get an
+// explanation.
 func (c *console) cancelEach(ctx context.Context, b *box, all *changeResult, seqs []int64) error {
 	for _, seq := range slices.Compact(slices.Sorted(slices.Values(seqs))) {
 		all.Asked++

@@ -68,9 +68,12 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 	o.Skipped += result.Skipped
 	o.filter.after = result.next
 
-	// A retried message can fail again before the user continues, and must not be retried twice.
+	// A retried message can fail again before the user continues, and then reappears later in the list. Removing
+	// it from the confirmed numbers keeps the next request from retrying it twice.
 	if o.listed != nil {
 		o.listed = slices.DeleteFunc(o.listed, func(seq int64) bool { return result.seen[seq] })
+
+		// No confirmed message is left, so there is nothing to continue.
 		if len(o.listed) == 0 {
 			result.next = cursor{}
 		}
@@ -112,8 +115,9 @@ func auditFields(o workOrder, result changeResult) watermill.LogFields {
 	return fields
 }
 
-// checkConfirmed returns an error unless the form confirms a discard or a cancellation. The user must have
-// typed the message count if it exceeds maxWithoutTyping or if counting was incomplete.
+// checkConfirmed returns an error unless the form confirms a discard or a cancellation. Only the confirmation
+// page sends the field "count", and it adds "more" if counting stopped at a limit. In that case, or if the count
+// exceeds maxWithoutTyping, the user must also have typed the count into the field "typed".
 func checkConfirmed(form url.Values) error {
 	n, err := strconv.Atoi(form.Get("count"))
 	if err != nil {

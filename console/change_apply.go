@@ -9,6 +9,10 @@ import (
 )
 
 // This file applies an action, such as Replay or Discard, to the messages that a user has confirmed.
+//
+// The stores change messages by number, and report only how many they were asked to change and how many they
+// changed. An action on all matching messages therefore scans the list for the numbers, and passes them on in
+// chunks.
 
 // changeResult is the result of one request.
 type changeResult struct {
@@ -30,8 +34,9 @@ func (d *changeResult) addIDs(rows []row) {
 	}
 }
 
-// applyWorkOrder applies the action in chunks of up to 1,000 messages. An action on all matching messages
-// stops after changeTime, or when s reaches a limit.
+// applyWorkOrder runs the action of o in chunks of up to 1,000 messages. s searches payloads and metadata, and is
+// nil if the filter has no search. An action on all matching messages stops after changeTime, or when s reaches a
+// limit. After an error, the result still counts the changes that were committed.
 func (c *console) applyWorkOrder(ctx context.Context, o workOrder, s *searcher) (changeResult, error) {
 	if len(o.Seqs) > 0 {
 		return c.applyToSelected(ctx, o)
@@ -52,6 +57,8 @@ func (c *console) applyToSelected(ctx context.Context, o workOrder) (all changeR
 	all.addIDs(o.allowedByState(before))
 
 	if o.Name == "cancel" {
+		// Cancel has no store method for numbers. cancelEach gets a result for each message, so it needs no
+		// comparison.
 		err = c.cancelEach(ctx, o.box, &all, o.Seqs)
 		return all, err
 	}
@@ -76,11 +83,14 @@ func (c *console) applyToMatching(ctx context.Context, o workOrder, s *searcher)
 
 	all.seen = map[int64]bool{}
 	err = c.walk(ctx, o.box, o.listToScan(s), o.settled(), s, func(found []row, end cursor) (bool, error) {
+		// Keep the confirmed rows that the action can change, and that this request has not reached before.
 		rest := slices.DeleteFunc(o.taken(found), func(r row) bool { return all.seen[r.Seq] })
 		for len(rest) > 0 {
 			chunk := rest[:min(len(rest), chunkSize)]
 			rest = rest[len(chunk):]
 
+			// A replay skips the dead messages that arrived with another message's ID, because it might repeat
+			// that message's effect.
 			rows, skipped := o.withoutReused(chunk)
 			all.Skipped += skipped
 			all.addIDs(rows)
@@ -88,6 +98,9 @@ func (c *console) applyToMatching(ctx context.Context, o workOrder, s *searcher)
 			seqs := make([]int64, len(rows))
 			for i, r := range rows {
 				seqs[i] = r.Seq
+
+				// Dead messages need no entry. A discarded message is gone, and a replayed message gets a new
+				// number, which the order does not cover.
 				if !o.Dead() {
 					all.seen[r.Seq] = true
 				}

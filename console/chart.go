@@ -38,6 +38,7 @@ func polylinePoints(points []chartPoint, now time.Time, value func(chartPoint) f
 	return strings.TrimSpace(out.String())
 }
 
+// depthOf and oldestOf select the value that a chart draws from each point.
 func depthOf(p chartPoint) float64  { return float64(p.depth) }
 func oldestOf(p chartPoint) float64 { return p.oldest.Truncate(time.Second).Seconds() }
 

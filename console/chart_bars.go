@@ -8,6 +8,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 )
 
+// This file draws the overview's bar charts of processed, failed and dead messages. It writes SVG path data, in
+// which M moves to a point, h and v draw horizontal and vertical lines, l draws a diagonal, and z closes a shape.
+// Upper-case commands take absolute coordinates, and the y axis points down.
+
 // The layout of an activity chart, in SVG user units. now.html repeats the size and the axis.
 const (
 	barsWidth  = 300
@@ -30,6 +34,7 @@ func barChartOf(periods []activity.Counts) (b barChart) {
 		b.Peak = max(b.Peak, counts[activity.Processed], counts[activity.Failed])
 	}
 
+	// Peak describes a single period, but a bar can sum several. The scale therefore needs a separate maximum.
 	periods = barCounts(periods)
 	var longest int64
 	for _, counts := range periods {

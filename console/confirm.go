@@ -11,6 +11,11 @@ import (
 
 // This file serves the confirmation page. The page counts the messages that an action would change,
 // and lists their numbers in its form, so that the action skips messages that arrive later.
+//
+// This file keeps counting and listing apart. Counting gives the number that the user sees, and may stop early
+// with a lower bound. Listing records message numbers in [workOrder.listed]. A searcher, s, compares payloads and
+// metadata, and is nil if the filter has no search. A "reused-" row is a dead message that arrived with the ID of
+// another message, so that its replay may repeat that message's effect.
 
 const (
 	// countTime is how long the confirmation page counts dead messages. It counts for longer if it
@@ -36,6 +41,7 @@ type confirmationCount struct {
 	rest   cursor    // where listing stopped, if before the end
 }
 
+// add counts rows, and fills the sample from them.
 func (t *confirmationCount) add(rows []row) {
 	t.n += len(rows)
 	t.sample = append(t.sample, rows[:min(len(rows), sampleSize-len(t.sample))]...)
@@ -43,8 +49,10 @@ func (t *confirmationCount) add(rows []row) {
 
 // count describes the messages that o applies to now. It applies its own time limits.
 //
-// No column records when an unfinished message entered a list, so count lists their numbers beyond
-// the limits of counting. A dead list is ordered by that time, so its newest numbers suffice.
+// No column records when an unfinished message entered a list, so only its number can later show that the user
+// confirmed it. count therefore continues to list such numbers after counting has stopped. The dead list is
+// ordered by the time of death, so only its newest numbers are listed. They exclude a message that died before
+// the page was loaded, but whose transaction committed afterward.
 func (c *console) count(ctx context.Context, o workOrder, s *searcher) (confirmationCount, error) {
 	switch {
 	case len(o.Seqs) > 0:
@@ -66,6 +74,7 @@ func (c *console) countByListing(ctx context.Context, o workOrder) (all confirma
 
 	all.n = len(all.listed) // a scan can find a message twice, so the number of rows may be higher
 	if all.n == 0 {
+		// If listing stopped before it found a message, the page offers to continue from there.
 		all.next = all.rest
 	}
 
@@ -94,12 +103,15 @@ func (c *console) countUpToLimit(ctx context.Context, o workOrder, s *searcher) 
 		all.reused += skipped
 		all.next = end
 
-		// A search has its own time limit.
+		// countTime applies only after the first match, because the page has nothing to confirm without one. It
+		// does not apply to a search, which has its own time limit.
 		hasTime := all.n == 0 || s != nil || time.Since(began) < countTime
 		return all.n < maxCounted && hasTime, nil
 	})
 
 	more := !all.next.isZero()
+
+	// A search that times out after some progress is not an error. The page reports its count as incomplete.
 	searchCanContinue := s != nil && more && timedOut(counting, err)
 	if err != nil && !searchCanContinue {
 		return all, err
@@ -111,7 +123,8 @@ func (c *console) countUpToLimit(ctx context.Context, o workOrder, s *searcher) 
 		return all, nil
 	}
 
-	// The content of a number never changes, so the action can search the rest later.
+	// A search of unfinished messages has stopped early. List the remaining numbers without searching them. The
+	// content of a number never changes, so the action gets the same matches when it searches them later.
 	err = c.listRest(ctx, o, t, &all, func([]row) {})
 	return all, err
 }
@@ -154,7 +167,10 @@ func appendNumbers(seqs []int64, rows []row) []int64 {
 // countSelected describes the messages that the user has selected by number.
 func (o workOrder) countSelected(ctx context.Context) (all confirmationCount, err error) {
 	seqs := o.Seqs
-	if o.Name != "replay" { // a replay must find every "reused-" row
+
+	// Reading the sample is enough, except for a replay, whose page must warn of every "reused-" row in the
+	// selection.
+	if o.Name != "replay" {
 		seqs = seqs[:min(len(seqs), sampleSize)]
 	}
 
@@ -165,7 +181,9 @@ func (o workOrder) countSelected(ctx context.Context) (all confirmationCount, er
 
 	rows = o.allowedByState(rows)
 	all.add(rows)
-	if len(o.Seqs) > sampleSize { // only a selection that fits the sample is counted by its current states
+
+	// A larger selection may not have been read in full, so it counts whole, whatever the states of its messages.
+	if len(o.Seqs) > sampleSize {
 		all.n = len(o.Seqs)
 	}
 	all.reused = o.reusedIn(rows...)
@@ -189,7 +207,7 @@ func (c *console) serveConfirm(w http.ResponseWriter, r *http.Request, a Access)
 }
 
 // writeConfirmation renders the confirmation page, with the number of affected messages and a sample. If
-// fault is not nil, the page shows it as the reason why the previous confirmation was rejected.
+// rejection is not nil, the page shows it as the reason why the previous confirmation was rejected.
 func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Access, o workOrder, rejection error) {
 	extendWriteDeadline(w)
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
@@ -220,6 +238,9 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 	defer cancel()
 
 	t, _ := tabOf(o.box, o.state)
+
+	// Without the indexes of migration 5, a list can omit messages. The action would omit them too, so the page
+	// warns.
 	cut, err := c.listMayBeCut(ctx, o.box, t, o.filter)
 	if err != nil {
 		c.writeQueryError(ctx, w, r, a, err)

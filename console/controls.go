@@ -11,6 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
+// This file has what the handlers that change something share: access to either store, the audit log, and the
+// result and error pages.
+
 // controls is the set of operator controls that both stores have. name is a consumer in the inbox,
 // and a topic in the outbox.
 type controls interface {
@@ -29,7 +32,9 @@ func (c *console) controls(b *box) controls {
 	return c.cfg.Outbox
 }
 
-// audit logs a change, which may have failed with err, and invalidates the caches.
+// audit writes the audit log line of a change, which may have failed with err. It also invalidates the cached
+// counts, failure groups and pauses, so that the next page shows the change. It does so after an error too,
+// because a part of the change may have been committed.
 func (c *console) audit(a Access, action string, b *box, fields watermill.LogFields, err error) {
 	c.sampler.invalidate()
 	fields = fields.Add(watermill.LogFields{"user": a.User, "action": action, "box": b.name})

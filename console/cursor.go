@@ -26,6 +26,7 @@ func (p cursor) isZero() bool { return p == cursor{} }
 // String encodes the cursor for the "after" query parameter. The form is MICROS.SEQ or, without a
 // message number, MICROS.0:CONSUMER:ID. The prefix pPART- names a later scan of a chain.
 func (p cursor) String() string {
+	// p is a copy, so clearing its part only makes the recursive call format the remaining fields.
 	if part := p.part; part != 0 {
 		p.part = 0
 		return fmt.Sprintf("p%d-%s", part, p.String())
@@ -56,6 +57,9 @@ func parseCursor(text string) (p cursor, err error) {
 		return p, errInvalidForm
 	}
 	p.at = time.UnixMicro(micros).UTC()
+
+	// The text comes from a URL, and its values become query arguments. Reject a time or a name that a database
+	// might reject, so that the user gets a validation error instead of a database error.
 	if year := p.at.Year(); year < 1 || year > 9999 {
 		return p, errInvalidForm
 	}

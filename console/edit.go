@@ -18,6 +18,9 @@ import (
 
 // This file saves the edit of a dead message. edit_form.go builds the form, and edit_reload.go handles
 // a form that is submitted twice.
+//
+// An edit stores the former content as a separate row, the original, and queues the changed message under a new
+// number. The form's URL has the message ID too, so a request for the old number can still report on the message.
 
 // editHandler returns the handler that replays or requeues a dead message with a new payload or metadata.
 func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
@@ -30,6 +33,9 @@ func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, A
 		defer cancel()
 
 		seq, d, err := b.readRequested(ctx, r)
+
+		// The message has been edited, replayed or discarded since the form was loaded, perhaps by this same
+		// form.
 		if errors.Is(err, errMessageNotFound) && hasMessageID(r) {
 			c.writeOutdatedEdit(w, r, a, b, http.StatusNotFound)
 			return
@@ -58,6 +64,8 @@ func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			return
 		}
 
+		// An edit has its own log events, so it does not use c.audit, and must invalidate the cached counts
+		// itself.
 		c.sampler.invalidate()
 		fields := watermill.LogFields{
 			"user":         a.User,
@@ -108,6 +116,8 @@ func (c *console) prepareEdit(d messageDetail, r *http.Request, a Access) (chang
 		return inbox.Edit{}, "", err
 	}
 
+	// If the stored payload is JSON, the new one must be valid JSON too, unless the user has turned the check
+	// off. A message that is no longer dead skips the check, because the store will not change it.
 	if change.Payload != nil && d.State == "dead" {
 		change.Payload, note, err = jsonedit.Prepare(d.Payload, change.Payload, skipsJSONCheck(r))
 		if err != nil {
@@ -124,6 +134,9 @@ func (c *console) prepareEdit(d messageDetail, r *http.Request, a Access) (chang
 
 // parseEdit returns the changes that the form makes to d. Browsers submit line endings as CRLF, so
 // they are converted to LF unless the original payload contains CRLF.
+//
+// A field that is absent or equals the stored content stays nil in the result, which leaves that content
+// unchanged. With Config.Payload, the user cannot see the stored payload, so a submitted payload is ignored.
 func (c *console) parseEdit(d messageDetail, r *http.Request, a Access) (m inbox.Edit, err error) {
 	m.By = a.User
 	if m.By == "" {

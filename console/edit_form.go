@@ -23,11 +23,15 @@ type editForm struct {
 // editForm returns the form with the stored content of d.
 func (c *console) editForm(d messageDetail) editForm {
 	form := editForm{URL: editURL(d)}
-	if m := limitMetadata(decodeMetadata(d.Metadata)); m.Omitted == 0 { // saving a part would delete the rest
+
+	// An edit replaces all of the metadata. If the form showed only some entries, saving it would delete the
+	// others.
+	if m := limitMetadata(decodeMetadata(d.Metadata)); m.Omitted == 0 {
 		form.Metadata = asJSON(m.Entries)
 		form.MetadataEditable = true
 	}
 
+	// Config.Payload may redact secrets, which a field with the stored payload would reveal.
 	if payload := string(d.Payload); c.cfg.Payload == nil && isEditable(payload) {
 		form.Payload = payload
 		form.Editable = true
@@ -44,6 +48,8 @@ func skipsJSONCheck(r *http.Request) bool { return r.PostForm.Get("force") == "1
 // the user's changes are not lost.
 func (c *console) rejectEdit(w http.ResponseWriter, r *http.Request, a Access, b *box, d messageDetail, problem error) {
 	const title = "Nothing was changed."
+
+	// Only a dead message can be edited, so the form is of no use for any other.
 	if d.State != "dead" {
 		c.writeError(w, r, a, http.StatusBadRequest, title, problem.Error())
 		return

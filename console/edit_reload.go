@@ -16,7 +16,9 @@ import (
 
 // editURL returns the relative URL to which the edit form of d is submitted.
 func editURL(d messageDetail) template.URL {
-	// Only other programs store longer names, and these must not make the form's URL too long to submit.
+	// The identity is the query string with the message ID and the consumer or topic. Only a row that another
+	// program has written can exceed this limit. Its identity is omitted, because the URL could be too long to
+	// submit.
 	const maxIdentity = 4 << 10
 	page, identity, _ := strings.Cut(string(d.URL()), "?")
 	if len(identity) > maxIdentity {
@@ -54,6 +56,8 @@ func (c *console) isGone(ctx context.Context, b *box, seq int64) bool {
 // writeOutdatedEdit responds to an edit of a number that no longer exists with the message's current state.
 // It does not redirect: the form may be stale instead of resubmitted, and then the user must learn
 // that the edit was not saved.
+//
+// The message is looked up by the ID in the URL. If that ID is invalid, the page shows no state.
 func (c *console) writeOutdatedEdit(w http.ResponseWriter, r *http.Request, a Access, b *box, status int) {
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 	defer cancel()

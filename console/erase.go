@@ -20,6 +20,9 @@ import (
 
 // This file serves the three steps of an erasure: the form, a dry run that asks for confirmation, and
 // the erasure itself.
+//
+// An erasure removes the payloads, metadata and error texts of the messages with an ID or a tenant. That includes
+// their originals, the rows that hold a message's content from before an edit.
 
 // eraseWord is the text that a user types to confirm an erasure.
 const eraseWord = "erase"
@@ -33,6 +36,7 @@ type erasure struct{ inbox.Erasure }
 func erasureOf(d messageDetail) erasure {
 	e := inbox.Erasure{MessageID: d.MessageID, Consumer: d.Consumer()}
 	if e.Consumer == "" {
+		// The stored topic of an original has a suffix, which decodeOriginal removes.
 		e.Topic, _, _, _ = d.decodeOriginal()
 	}
 
@@ -126,7 +130,8 @@ func (c *console) serveEraseDryRun(w http.ResponseWriter, r *http.Request, a Acc
 	e.DryRun = true
 	all := c.eraseAll(r.Context(), a, e)
 
-	// A pasted value may have surrounding spaces, but so may a real one.
+	// A pasted value may have surrounding spaces, but so may a real one. The trimmed values are therefore tried
+	// only if the exact ones find nothing. The confirmation form then has the values that found the messages.
 	trimmed := e
 	trimmed.MessageID = strings.TrimSpace(e.MessageID)
 	trimmed.Tenant = strings.TrimSpace(e.Tenant)
@@ -188,7 +193,9 @@ func (c *console) readErasure(w http.ResponseWriter, r *http.Request, a Access) 
 	return e, true
 }
 
-// eraseAll runs an erasure or a dry run in the selected boxes, and logs the changes.
+// eraseAll runs an erasure or a dry run in the selected boxes. Unless it is a dry run, it also writes an audit
+// line for each box and invalidates the caches. Errors are returned in the result, by box, so that the page can
+// show what was erased before a failure.
 func (c *console) eraseAll(ctx context.Context, a Access, e erasure) (all erasureResults) {
 	var in, out erasing.Store // nil for a box that is not selected
 	if c.in != nil && e.Topic == "" {

@@ -13,6 +13,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// A failure group is the set of dead and retrying messages of one consumer or outbox topic whose errors differ
+// only in details such as numbers and IDs. The stores build the groups from a limited number of rows, the read
+// limit.
+
 // failureGroups holds the failure groups of the inbox and the outbox. On the Failures page, Replay,
 // Requeue and Discard apply to a group's dead messages, and "Retry now" applies to its retrying
 // messages.
@@ -33,6 +37,7 @@ func (c *console) readFailures(ctx context.Context, f filter) (found failureGrou
 	}
 
 	outbox := runInBackground(func() (err error) {
+		// Outbox messages have no consumer, so a filter by consumer excludes them all.
 		if c.out != nil && f.Consumer == "" {
 			found.out, err = c.cfg.Outbox.FailureGroups(ctx, outboxstore.Filter{Topic: f.Topic})
 		}

@@ -13,10 +13,12 @@ import (
 // FailureGroups, because the list statements cost more per row.
 const maxGroupedRows = 2_000
 
-// readFailuresInRange is like readFailures, for a filter with a time range, which the stores'
-// FailureGroups do not support. It uses the scans of the lists, so a group, its list and its actions
-// agree on the range.
-// A group's first failure is then the earliest last failure among its messages.
+// readFailuresInRange is like readFailures, for a filter with a time range, which the stores' FailureGroups do
+// not support. It builds the groups (messages with similar errors) from the scans that the lists use, so a group,
+// its list and its actions agree on the range.
+//
+// A listed row has only the time of its last failure. A group's first failure is therefore the earliest of those
+// times, although a message may have failed before.
 func (c *console) readFailuresInRange(ctx context.Context, f filter) (found failureGroups, err error) {
 	err = c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {
 		if b == c.in {
@@ -30,6 +32,8 @@ func (c *console) readFailuresInRange(ctx context.Context, f filter) (found fail
 		return failureGroups{}, err
 	}
 
+	// The scans miss outbox messages whose publish errors did not count as attempts, as during a broker outage,
+	// because those errors are in a separate table. A filter by consumer excludes the outbox.
 	if c.out != nil && f.Consumer == "" {
 		found.out, err = c.withPublishErrors(ctx, found.out, f, maxGroupedRows)
 		if err != nil {
@@ -40,7 +44,8 @@ func (c *console) readFailuresInRange(ctx context.Context, f filter) (found fail
 	return found, nil
 }
 
-// groupScans groups the dead messages of b and the messages that the scans in retrying find.
+// groupScans groups the dead messages of b, and the retrying messages that the given scans find. Each scan runs
+// once, from the start of its list. If one reaches its limit, the result is marked as incomplete.
 func (c *console) groupScans(ctx context.Context, b *box, f filter, retrying ...listScan) (found inbox.Failures, err error) {
 	f.after = cursor{}
 	var groups fingerprint.Groups

@@ -14,6 +14,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// The templates call the exported methods of filter to build the links and forms of a list. A search is the part
+// of a filter that compares payloads or metadata. A tab is the list of one state.
+
 // filter selects the messages of a list or of an action on all matching messages. It is encoded in
 // the URL's query.
 type filter struct {
@@ -82,6 +85,8 @@ func parseFilter(v url.Values, now time.Time) (f filter, err error) {
 		return f, err
 	}
 
+	// "Older than" sets the latest time that can match. A range that starts after that time would always be
+	// empty.
 	if limit := now.Add(-f.older); f.older > 0 && f.period.startsAfter(limit) {
 		return f, fmt.Errorf(`"From" (%s) is later than "Older than" allows (%s); clear one of them`,
 			utc(f.period.from), utc(limit))
@@ -131,8 +136,9 @@ func (f filter) Form() url.Values {
 	return v
 }
 
-// For returns the query string of tab t, with the filters that t supports. It drops the time
-// range between a list of past times and a list of future times.
+// For returns the query string of the link to tab t, with the filters that t supports. It drops the time range if
+// one of the two lists has future times and the other has past times, because the range would not fit the new
+// list.
 func (f filter) For(t tab) template.URL {
 	if inFuture(f.State) != inFuture(t.State) {
 		f.From = ""
@@ -188,10 +194,12 @@ func (f filter) IgnoringCase() template.URL {
 // Continued reports whether the list starts at a cursor.
 func (f filter) Continued() bool { return !f.after.isZero() }
 
-// allows reports whether the user may apply the filter. A match reveals a message's content.
+// allows reports whether the user may apply the filter. A search requires the permission to see payloads, because
+// repeated searches would reveal the content of the messages that match.
 func (f filter) allows(a Access) bool { return !f.Search.Active() || maySeePayloads(a) }
 
-// excludes applies the consumer, topic and error filters to a row whose statement has not.
+// excludes reports whether the consumer, topic or error filter rules out r. It is for the scans whose queries do
+// not apply those filters.
 func (f filter) excludes(r row) bool {
 	otherConsumer := f.Consumer != "" && r.Consumer() != f.Consumer
 	otherTopic := f.Topic != "" && r.TopicName() != f.Topic
@@ -202,9 +210,11 @@ func (f filter) excludes(r row) bool {
 // Period describes the time range in UTC. It is empty if there is none.
 func (f filter) Period() string { return f.period.String() }
 
-// All returns the name of the parameter that applies an action to all matching messages. With a
-// search or a time range it is not "all", so that a replica of an earlier release rejects the request
-// instead of ignoring that filter.
+// All returns the name of the parameter that applies an action to all matching messages.
+//
+// During a deployment, the request can reach a replica of an earlier release, which would ignore a search or a
+// time range, and change too many messages. With those filters, the name is therefore not "all". Such a replica
+// then finds no selection, and rejects the request.
 func (f filter) All() string {
 	if f.Search.Active() {
 		return "all-in-search"

@@ -37,7 +37,8 @@ func (c *console) serveFind(w http.ResponseWriter, r *http.Request, a Access) {
 
 	found, l, err := c.findTyped(ctx, l)
 
-	// Text that is not a valid ID can still be in a payload, so the error page has the offers too.
+	// The page offers links that search payloads and correlation IDs for the same text. Text that is not a valid
+	// ID can still be in a payload, so the error page has those links too.
 	knownID := len(found) > 0 && l.MessageID != ""
 	data["Offers"] = searchOffers(cmp.Or(l.MessageID, l.IdempotencyKey), knownID, a)
 
@@ -58,8 +59,9 @@ func (c *console) serveFind(w http.ResponseWriter, r *http.Request, a Access) {
 	c.writePage(w, r, a, "find", "Find a message", data)
 }
 
-// findTyped runs a lookup that a user has typed. If its message ID is not found, it tries other
-// readings of that text. It also returns the lookup that the page should show.
+// findTyped runs a lookup that a user has typed. If its message ID is not found, it tries that text without
+// surrounding spaces, and then as an idempotency key. It also returns the lookup that the page should show, which
+// is the one that found the message, if any did.
 func (c *console) findTyped(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, inbox.Lookup, error) {
 	found, err := c.readFindings(ctx, l)
 	if err != nil {

@@ -63,7 +63,9 @@ func fold(text string) []segment {
 	return append(segments, segment{Text: text[covered:]})
 }
 
-// findBlocks returns the blocks of text down to maxFoldDepth, ordered by their start.
+// findBlocks returns the blocks of text down to maxFoldDepth, ordered by their start. It omits the top-level
+// value, whose fold would hide the whole payload. The text is validated first, so the loop can rely on balanced
+// brackets.
 func findBlocks(text string) (found []block) {
 	if !json.Valid([]byte(text)) {
 		return nil

@@ -58,6 +58,7 @@ func indent(payload []byte, limit int) (string, bool) {
 				depth--
 			}
 
+			// A line ends after an opening bracket or a comma, and before a closing bracket.
 			if opened != closes || previous == ',' { // an empty array or object stays on its line
 				out.WriteByte('\n')
 				for range depth {
@@ -103,6 +104,8 @@ func limitMetadata(all map[string]string) metadataView {
 
 // trimPartialRune removes an incomplete UTF-8 sequence from the end of truncated text.
 func trimPartialRune(text []byte) []byte {
+	// An incomplete sequence has at most 3 bytes, each of which decodes as an error of size 1. The limit leaves
+	// binary data invalid, so that callers still recognize it as binary.
 	for range utf8.UTFMax - 1 {
 		if r, size := utf8.DecodeLastRune(text); r != utf8.RuneError || size != 1 {
 			break

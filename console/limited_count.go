@@ -23,6 +23,7 @@ func (n limitedCount) String() string {
 	return formatCount(n.N, n.More)
 }
 
+// plus returns the sum, which is a lower bound if either count is. It does not carry over Unknown.
 func (n limitedCount) plus(other limitedCount) limitedCount {
 	return limitedCount{N: n.N + other.N, More: n.More || other.More}
 }

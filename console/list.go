@@ -13,6 +13,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
+// This file serves a list of messages. The page needs its rows, and adds payload previews, counts for the tabs,
+// and pauses as far as time allows. Two further facts about a row take separate queries: its marks say whether it
+// was canceled or erased, and its hold says whether a pause or an ordering key keeps it from starting.
+
 // listHandler returns the handler that lists the messages of b in one state.
 func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
@@ -78,7 +82,10 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			c.writeQueryError(ctx, w, r, a, err)
 			return
 		}
-		if !marksRead { // canceled messages would look published
+
+		// A canceled message is stored as processed or published. Without the marks it would be shown as such, so
+		// show no rows instead.
+		if !marksRead {
 			p = page{}
 		}
 
@@ -95,6 +102,8 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 
 		counts := map[string]string{}
 		for state, n := range c.tabCounts(ctx, b, f, began.Add(countsWait)) {
+			// The counts come from a cache. Correct that of the current tab, so that it does not contradict the
+			// rows below it.
 			if state == t.State && !f.Continued() {
 				wholeList := p.Next == "" && !late && !cut
 				n = n.reconciled(len(p.Rows), wholeList)
@@ -166,10 +175,15 @@ func (c *console) readPageOrTrimmed(ctx context.Context, b *box, t tab, f filter
 	return p, f, err
 }
 
-// listMayBeCut reports whether a list of unfinished messages may be incomplete. Without migration 5,
-// such a list scans only the first 10,000 messages that have an ordering key. They are sorted by that
-// key.
+// listMayBeCut reports whether a list of unfinished messages may be incomplete, so that the page can warn of it.
+// Without the indexes of migration 5, such a list scans only the first 10,000 messages that have an ordering key,
+// in order of that key.
+//
+// The list's query does not report that limit, but the sampler's counts do. Reading them can run a query, and
+// starts the background sampling.
 func (c *console) listMayBeCut(ctx context.Context, b *box, t tab, f filter) (bool, error) {
+	// The tabs of unfinished messages are recognized by their scan limit. The tab "Any state" has the same limit,
+	// but scans by number.
 	listsUnfinished := t.maxScanRows == maxScanUnfinished && t.State != anyState
 	if !listsUnfinished {
 		return false, nil

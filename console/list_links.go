@@ -5,6 +5,9 @@ import (
 	"slices"
 )
 
+// A cursor only leads forward, and the server retains no state. To let a search link back to its earlier matches,
+// each link therefore carries the cursors of the earlier pages that had any.
+
 const (
 	// earlierPages is the URL parameter that holds the cursors of a search's earlier pages with
 	// matches. The cursor of the first page is empty.

@@ -15,8 +15,9 @@ type page struct {
 	Reordered bool // the best matches of a search were moved to the top
 }
 
-// readPage scans the list t until a page is full, the list ends or a limit is reached. After an error,
-// p has the rows and the cursor of the steps that succeeded.
+// readPage scans the list t until a page is full, the list ends or a limit is reached. It scans in steps of one
+// query each; see walk. s is nil unless the filter searches payloads or metadata. After an error, p has the rows
+// and the cursor of the steps that succeeded.
 func (c *console) readPage(ctx context.Context, b *box, t tab, f filter, s *searcher) (p page, err error) {
 	began := time.Now()
 	steps := 0
@@ -32,6 +33,8 @@ func (c *console) readPage(ctx context.Context, b *box, t tab, f filter, s *sear
 			p.Rows = mergeDuplicates(p.Rows)
 		}
 
+		// The extra rows prove that another page follows. That page starts after the last row that this one
+		// shows.
 		if len(p.Rows) > pageSize {
 			p.Rows = p.Rows[:pageSize]
 			p.Next = p.Rows[pageSize-1].cursor().String()
@@ -52,6 +55,7 @@ func (c *console) readPage(ctx context.Context, b *box, t tab, f filter, s *sear
 		return time.Since(began) < pageScanTime && hasStepsLeft, nil
 	})
 
+	// Next has been computed from the list's order, so the rows can now be sorted for display.
 	p.Reordered = wholeWordsFirst(p.Rows)
 	return p, err
 }
@@ -59,6 +63,9 @@ func (c *console) readPage(ctx context.Context, b *box, t tab, f filter, s *sear
 // mergeDuplicates removes duplicates from a retrying list, whose scans can find a message twice. It keeps
 // the first row. If that row has no message number, it copies the number and due time from the
 // duplicate.
+//
+// The list reads the table of failed deliveries first, and the stored messages afterward. A row from the first
+// table can lack the number, without which the page could not offer any action for the message.
 func mergeDuplicates(rows []row) (unique []row) {
 	type identity struct{ consumerOrTopic, messageID string }
 

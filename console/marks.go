@@ -14,6 +14,9 @@ import (
 //
 // The rows must come from one list, so that either all or none of the finished rows have a number.
 // readMarks sets nothing if the database lacks the tables of migration 3.
+//
+// Finished rows with a number are looked up by that number. The inbox's processed list shows deduplication
+// records, which have none, so they are looked up by consumer and message ID.
 func (b *box) readMarks(ctx context.Context, rows []row) error {
 	type name struct {
 		Consumer string `json:"consumer"`
@@ -50,6 +53,8 @@ func (b *box) readMarks(ctx context.Context, rows []row) error {
 
 	for _, m := range marked {
 		for i, r := range rows {
+			// Without a number, Seq is 0 on both sides, and the consumer and ID must match instead. Several
+			// results can match one row, so their flags are combined.
 			sameName := r.Queue == m.Queue && r.MessageID == m.MessageID
 			if r.Seq == m.Seq && (r.Seq != 0 || sameName) {
 				rows[i].Mark = msgrow.Mark{Canceled: r.Canceled || m.Canceled, Erased: r.Erased || m.Erased}

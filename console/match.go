@@ -11,6 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
 )
 
+// This file builds the excerpt that a list shows for each result of a search: the matching text, with a little of
+// the payload on each side.
+
 // matchContext is the most characters that a preview shows on each side of a match.
 const matchContext = 40
 
@@ -44,7 +47,8 @@ func matchOf(found search.Match, entry string) *match {
 		wholeWord: found.WholeWord,
 	}
 
-	// Of the text before the match, the end is shown.
+	// Show the characters that directly precede the match. A byte order mark at the start of the payload is
+	// omitted.
 	line := collapseSpace(bytes.TrimPrefix(before, []byte("\ufeff")))
 	m.Before = string(line[max(0, len(line)-matchContext):])
 	if cutBefore || len(line) > matchContext {

@@ -11,6 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
+// This file serves the page of one stored message, and the download of its payload. The URL names the message by
+// its number, the seq column.
+
 // maxShown is the number of bytes that the console displays of a payload, and of metadata. Larger
 // content cannot be edited in the console.
 const maxShown = 256 << 10
@@ -63,7 +66,10 @@ func (c *console) messageHandler(b *box) func(http.ResponseWriter, *http.Request
 		defer cancel()
 
 		p, err := c.readMessagePage(ctx, r, a, b)
-		if errors.Is(err, errMessageNotFound) { // a replay gives the message a new number
+
+		// A replay gives the message a new number, which outdates its links. They also have the message ID, so
+		// redirect to wherever that message is now.
+		if errors.Is(err, errMessageNotFound) {
 			moved, err := movedURL(ctx, c, b, r)
 			if err != nil {
 				c.writeQueryError(ctx, w, r, a, err)
@@ -96,6 +102,9 @@ func (c *console) messageHandler(b *box) func(http.ResponseWriter, *http.Request
 		if mayErase(a) && !d.Erased {
 			data["Erasure"] = erasureOf(d)
 		}
+
+		// A pause matters only for a message that can still be delivered, which includes a dead one after a
+		// replay.
 		if d.FinishedAt.IsZero() || d.State == "dead" {
 			data["Pauses"] = c.pausesAffecting(ctx, b, d.Consumer(), d.Topic)
 		}
@@ -130,6 +139,7 @@ func (c *console) downloadHandler(b *box) func(http.ResponseWriter, *http.Reques
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 		defer cancel()
 
+		// Config.Payload may redact secrets, which a download of the stored payload would reveal.
 		if c.cfg.Payload != nil {
 			c.writeError(w, r, a, http.StatusForbidden, "Downloads are disabled",
 				"Payloads cannot be downloaded, because Config.Payload is set.")

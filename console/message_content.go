@@ -28,6 +28,8 @@ func withoutHeader(d messageDetail) string {
 		return d.Metadata
 	}
 
+	// Decoding depends on the message's queue. If the row is the original of an edited message, the stored name
+	// has a suffix, which decodeOriginal removes.
 	queue, _, _, _ := d.decodeOriginal()
 	rowformat.Decode(queue, msg) // removes the internal entry
 

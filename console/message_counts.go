@@ -12,6 +12,10 @@ import (
 
 // This file counts the unfinished messages of each consumer and of the outbox. The sampler caches the
 // result for the overview and for the tabs of the lists.
+//
+// Each consumer has two queues: one for accepted messages, and a retry queue for messages from a broker. The
+// counts of dead and retrying messages come from another source, the failure groups, which group failed messages
+// by error. withFailures combines the two sources.
 
 // messageCounts holds the message counts of one consumer or of the outbox.
 type messageCounts struct {
@@ -136,6 +140,9 @@ func (b *box) splitDelayed(ctx context.Context, all []messageCounts) (err error)
 		s := &all[i]
 		split := splits[s.Consumer]
 
+		// Delayed comes from an earlier query, so it can exceed the rows that were read merely because messages
+		// became due in between. The difference therefore makes Scheduled a lower bound only if the read could
+		// reach its limit.
 		mayHaveReachedLimit := !end.isZero() || s.Pending.N+s.Delayed.N+s.Running.N > maxScanUnfinished
 		uncounted := mayHaveReachedLimit && split.read < s.Delayed.N
 		s.Scheduled = limitedCount{N: split.scheduled, More: s.Delayed.More || uncounted}
@@ -159,7 +166,9 @@ func (b *box) readDelayedSplits(ctx context.Context) (map[string]delayedSplit, e
 
 		n.read = n.scheduled + n.failed
 		if rowformat.IsRetryQueue(queue) {
-			n.failed = 0 // the failure groups count these, and omit copies of processed messages
+			// The failure groups already count the messages in a retry queue. Their count is better, because it
+			// omits a message that a redelivery from the broker has processed in the meantime.
+			n.failed = 0
 		}
 
 		consumer := rowformat.Consumer(queue)
@@ -224,6 +233,10 @@ func (b *box) readConsumerCounts(ctx context.Context) (all []messageCounts, err 
 			return err
 		}
 
+		// Two kinds of name in the tables are not real consumers, and get no row in the overview. One holds the
+		// originals of edited messages. A real consumer's name can look like that, so it is skipped only if it
+		// has no unfinished messages. The other holds the records of the hooks that run when a message becomes
+		// dead.
 		_, holdsOriginals := rowformat.OriginalOwner(queue)
 		if holdsOriginals && ofQueue.Pending.N+ofQueue.Delayed.N+ofQueue.Running.N == 0 {
 			return nil // this name holds only originals of edited messages

@@ -45,6 +45,9 @@ func movedURL(ctx context.Context, c *console, b *box, r *http.Request) (templat
 	owner := cmp.Or(v.Get("consumer"), v.Get("topic"))
 	for _, f := range found {
 		sameMessage := boxOf(f) == b.name && f.MessageID == l.MessageID && cmp.Or(f.Consumer, f.Topic) == owner
+
+		// A finding without a number has no page. StateEdited is the saved original of an edit, and not the
+		// message itself.
 		if sameMessage && f.Seq != 0 && f.State != inbox.StateEdited {
 			return messageURL(f), nil
 		}

@@ -7,7 +7,9 @@ import (
 	"slices"
 )
 
-// numberSet is a set of message numbers, in ascending order.
+// numberSet is a set of message numbers, in ascending order. The confirmation page sends one in a form field, so
+// that an action changes only the messages that the user has confirmed. It can have hundreds of thousands of
+// numbers, so its encoding is compact.
 type numberSet []int64
 
 // numberSetOf returns the set of seqs, which it modifies.
@@ -32,7 +34,8 @@ func (n numberSet) String() string {
 	return base64.RawURLEncoding.EncodeToString(data)
 }
 
-// parseNumberSet rejects an empty set, because an order without a set applies to every match.
+// parseNumberSet is the inverse of [numberSet.String]. It rejects an empty set, which would be nil: a [workOrder]
+// with a nil set applies to every matching message.
 func parseNumberSet(text string) (n numberSet, _ error) {
 	data, err := base64.RawURLEncoding.DecodeString(text)
 	if err != nil {

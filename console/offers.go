@@ -9,6 +9,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
 )
 
+// The search box in the page header looks up only message IDs and idempotency keys. A user may have typed
+// something else, such as an order number. The Find page therefore shows offers: links that search the payloads
+// or the correlation IDs of all stored messages for the same text.
+
 // searchOffer holds further searches for text from the header's box.
 type searchOffer struct {
 	Text                 string
@@ -45,6 +49,8 @@ func searchOffers(typed string, knownID bool, a Access) (all []searchOffer) {
 	return all
 }
 
+// searchOfferOf returns the links for text. A link is empty if the user may not search contents, or if the search
+// would be rejected as invalid.
 func searchOfferOf(text string, a Access) searchOffer {
 	link := func(q search.Query) template.URL {
 		f := filter{Search: q}

@@ -14,12 +14,22 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// workOrder is a user's request to apply an action to a set of messages. It has nothing to do with the
-// ordering of messages.
+// This file defines which messages an action, such as Replay or Discard, may change. The user either selects
+// messages by number (the seq column), or asks for all messages that match a filter. In the second case, the list
+// keeps changing while the user reads the confirmation page (confirm.go). The work order therefore records what
+// the list held at that time, and [workOrder.settled] and [workOrder.taken] restrict the action (change_apply.go)
+// to those messages.
 //
-// The server retains no state between requests. The order travels in URLs and form fields from a list
-// to the confirmation page, then to the request that runs the action, and then to each request that
-// continues it. parseWorkOrder and Form convert it.
+// A "reused-" row is a dead inbox message whose payload arrived with the ID of another message. The inbox stores
+// it under a generated ID with that prefix. Its replay may repeat the other message's effect, so a replay of all
+// matching messages skips such rows, and tells the user how many it skipped.
+
+// workOrder is a user's instruction to apply an action to a set of messages. This package calls it an order for
+// short, which has nothing to do with the ordering of messages. The templates call its exported methods.
+//
+// The server retains no state between requests. The order travels in URLs and form fields from a list to the
+// confirmation page, and then to the request that runs the action. If that request stops at a limit, the Continue
+// button of its result page submits the order again. parseWorkOrder and Form convert the order.
 type workOrder struct {
 	action
 	box     *box
@@ -31,14 +41,20 @@ type workOrder struct {
 	Changed int       // messages changed so far
 	Skipped int       // "reused-" rows skipped so far
 
-	// listed, if set, holds the messages that were in the list when the confirmation page was loaded.
-	// rest is the cursor at which that page stopped listing them, if it did not reach the end.
+	// listed, if set, holds the numbers of the messages that were in the list when the confirmation page was
+	// loaded. If the list was too long to record in full, rest is the cursor at which that page stopped.
+	// [workOrder.confirmed] decides whether the action covers the messages after that cursor.
 	listed numberSet
 	rest   cursor
 
-	// A confirmation page can take several requests to find its first match.
-	countFrom             cursor // no message before this cursor counts
-	reusedBeforeCountFrom int    // the matching "reused-" rows before countFrom
+	// countFrom is the cursor at which the confirmation page starts counting. It is set by the link "Continue
+	// searching", which the page shows if it reached a limit before its first match, and by the link of
+	// [workOrder.Rest].
+	countFrom cursor
+
+	// reusedBeforeCountFrom is the number of matching "reused-" rows that earlier requests found before
+	// countFrom. It lets the page report the total.
+	reusedBeforeCountFrom int
 }
 
 // parseWorkOrder is the inverse of [workOrder.Form]. It also reads the totals that a Continue button submits.
@@ -55,6 +71,9 @@ func (c *console) parseWorkOrder(v url.Values) (o workOrder, err error) {
 	}
 
 	o.At = time.Now()
+
+	// A link from a list has neither "at" nor "last". The confirmation page then fixes both, and Form passes them
+	// on to the later requests.
 	if at := v.Get("at"); at != "" {
 		micros, err := strconv.ParseInt(at, 10, 64)
 		if err != nil {
@@ -74,6 +93,8 @@ func (c *console) parseWorkOrder(v url.Values) (o workOrder, err error) {
 		return o, err
 	}
 
+	// The action determines the list. For example, Replay applies to the dead list even if the form names no
+	// state.
 	o.filter.State = o.state
 
 	// A search needs search.sql, which a custom dialect may lack.
@@ -117,6 +138,10 @@ func (c *console) parseWorkOrder(v url.Values) (o workOrder, err error) {
 
 	// An empty selection means all matching messages only if the form says so.
 	if len(o.Seqs) == 0 {
+		// The console's own pages send the parameter that [filter.All] names. That is "all" for most filters, but
+		// a different name with a search or a time range. An earlier release lacks those filters and does not
+		// know that name, so it rejects the request instead of changing too many messages. This release applies
+		// every filter, so it can accept the plain "all" with any of them.
 		if v.Get("all") == "" && v.Get(o.filter.All()) == "" {
 			return o, errors.New("no message is selected")
 		}
@@ -173,8 +198,11 @@ func (o workOrder) Form() url.Values {
 // Query returns the order as a query string.
 func (o workOrder) Query() template.URL { return template.URL(o.Form().Encode()) }
 
-// Rest returns the query string of a new confirmation for the part of the list that o does not cover.
-// It returns "" if o covers the whole list.
+// Rest returns the query string of a new confirmation for the part of the list that o does not cover, because the
+// list was too long to record in o.listed. The result page shows it as the link "Confirm the rest".
+//
+// Rest returns "" if o covers the whole list. That is always so for dead messages: their list is ordered by the
+// time of death, so [workOrder.confirmed] can accept the part after o.rest without knowing its numbers.
 func (o workOrder) Rest() template.URL {
 	if o.rest.isZero() || o.Dead() {
 		return ""
@@ -231,12 +259,20 @@ func (o workOrder) Describe() string {
 // Back returns the relative URL of the list that the order applies to.
 func (o workOrder) Back() template.URL { return template.URL(o.box.name) + "?" + o.filter.Query() }
 
-// allowedByState returns the rows whose current state allows the action.
+// allowedByState returns a copy of rows without the messages whose current state does not allow the action.
+//
+// It is for messages that the user has selected by number. These are read individually, and may have reached any
+// state since the user saw them. For the rows that a scan of the order's list finds, use [workOrder.taken].
 func (o workOrder) allowedByState(rows []row) []row {
 	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !o.appliesToMessage(messageDetail{row: r}) })
 }
 
-// taken removes the rows that the action does not apply to, and those that were not confirmed.
+// taken returns the rows that an action on all matching messages takes, that is, counts or changes. It removes
+// the other rows in place, so the caller must not use the argument afterward.
+//
+// The rows come from a scan of the order's list, so unlike [workOrder.allowedByState], taken need not check their
+// state. It removes the rows of that list that the action cannot change, such as a message that only the broker
+// holds, and those that entered the list after the confirmation page was loaded.
 func (o workOrder) taken(rows []row) []row {
 	return slices.DeleteFunc(rows, func(r row) bool { return !o.appliesToRow(r) || !o.confirmed(r) })
 }
@@ -244,31 +280,39 @@ func (o workOrder) taken(rows []row) []row {
 // confirmed reports whether r was in the list when the confirmation page was loaded.
 func (o workOrder) confirmed(r row) bool {
 	switch {
+	// A higher number means that the message was stored or replayed after the page was loaded.
 	case o.Last > 0 && r.Seq > o.Last:
 		return false
 	case o.listed == nil || o.listed.has(r.Seq):
 		return true
 	}
 
-	// The dead list starts with the newest message, so the unlisted part has only earlier deaths.
+	// The page did not record the message. If it recorded the whole list, the message entered the list later. If
+	// it stopped at o.rest, an unfinished message may or may not have been there, so a second confirmation must
+	// cover it; see [workOrder.Rest].
 	if !o.Dead() || o.rest.isZero() {
 		return false
 	}
+
+	// The dead list starts with the latest death. A message that follows o.rest therefore died before all the
+	// recorded ones, and counts as confirmed.
 	return cmp.Or(r.At.Compare(o.rest.at), cmp.Compare(r.Seq, o.rest.seq)) < 0
 }
 
-// settled returns the filter for an action on all matching messages. For dead messages, it adds the
-// time since the confirmation page was loaded to the minimum age. The action therefore skips
-// messages that died, or became old enough, after the user saw the count. With a time range, it
-// also skips retrying messages that entered the range by failing again. For pending messages, it
-// skips those that became due after the user saw the count.
+// settled returns the order's filter with its time limits fixed at o.At, when the confirmation page was loaded.
+// Both the count and the action scan with this filter, so that the passing of time adds no messages that the user
+// did not confirm.
 func (o workOrder) settled() filter {
 	f := o.filter
 	if o.Dead() {
+		// The query measures the minimum age from the current time. Adding the time since the confirmation
+		// excludes the messages that died, or became old enough, after the user saw the count.
 		f.older += time.Since(o.At)
 	}
 
-	// The filter's now is the time of the confirmation.
+	// A scheduled message enters the pending list when it becomes due, and a retrying message can enter a time
+	// range by failing again. To exclude both, end the range at the confirmation, unless it already ends earlier.
+	// f.period.now is the time of the confirmation, because parseWorkOrder parses the filter relative to o.At.
 	endsAtConfirmation := o.state == "pending" || (o.state == "retrying" && f.period.isSet())
 	if endsAtConfirmation && !f.period.endsBefore(f.period.now) {
 		f.period.to = f.period.now

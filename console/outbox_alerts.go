@@ -16,6 +16,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// The overview's counts can suggest two problems of the outbox that are not real. An old backlog may consist only
+// of paused topics, and a forwarder without a recent heartbeat may still be publishing. This file checks both
+// before the summary raises an alert. It also adds publish errors to the failure groups.
+
 // maxPublishedRows is how many finished rows are examined for the last published one.
 const maxPublishedRows = 100
 
@@ -84,6 +88,7 @@ func (cache *cached[T]) read(
 // unpausedBacklog returns how long the oldest outbox message that no pause holds has been due. oldest is
 // that time for all messages.
 func (c *console) unpausedBacklog(ctx context.Context, oldest time.Duration, paused pausesView) time.Duration {
+	// The query is needed only if there would be an alert, and a pause could explain it.
 	if oldest <= maxBacklog || len(paused.List) == 0 {
 		return oldest
 	}
@@ -99,11 +104,13 @@ func (c *console) unpausedBacklog(ctx context.Context, oldest time.Duration, pau
 
 	var micros int64
 	for _, b := range topics {
+		// A pause also holds the messages that wait behind a paused topic's message with the same ordering key.
 		if !paused.holdsTopic(b.topic) && !paused.holdsTopic(b.head) {
 			micros = max(micros, b.micros)
 		}
 	}
 
+	// The two ages come from separate caches, but a part of the backlog cannot be older than the whole.
 	return time.Duration(min(micros, oldest.Microseconds())) * time.Microsecond
 }
 
@@ -112,8 +119,9 @@ func (v pausesView) holdsTopic(topic string) bool {
 	return slices.ContainsFunc(v.List, func(p inbox.Pause) bool { return storage.OnlyTopics(p.Name).Selects(topic) })
 }
 
-// forwarderProcess returns the state of the outbox's processes. active is its last recorded activity, which
-// omits RunOnce and the earliest releases.
+// forwarderProcess returns the state of the processes that forward the outbox, such as whether their heartbeats
+// have expired. active is the time of the outbox's last recorded activity. Forwarders that use RunOnce, and those
+// of the earliest releases, record none.
 func (c *console) forwarderProcess(ctx context.Context, heartbeats []activity.Heartbeat, active time.Time) summary.Process {
 	if p := summary.Forwarders(heartbeats, active); !p.Expired {
 		return p
@@ -133,7 +141,9 @@ func (c *console) forwarderProcess(ctx context.Context, heartbeats []activity.He
 	return summary.Forwarders(heartbeats, active)
 }
 
-// withPublishErrors adds the outbox messages that f selects and whose errors did not count as rejections.
+// withPublishErrors adds to the groups in found the outbox messages that f selects and whose publish errors did
+// not count as rejections, as during a broker outage. Those errors are in a separate table, of which it reads up
+// to limit rows.
 func (c *console) withPublishErrors(ctx context.Context, found inbox.Failures, f filter, limit int) (inbox.Failures, error) {
 	selects := func(failure fingerprint.Failure, _ time.Time) bool {
 		inTopic := f.Topic == "" || f.Topic == failure.Topic

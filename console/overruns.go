@@ -38,7 +38,8 @@ func (v overrunsView) count(consumer string) (n limitedCount) {
 	return n
 }
 
-// describe names the longest runs of the given rows.
+// describe returns the detail of the summary's item: the longest overruns of the consumers in rows, each with its
+// message and duration.
 func (v overrunsView) describe(rows []consumerRow) string {
 	var names []string
 	for _, o := range v.list {
@@ -59,8 +60,9 @@ func (v overrunsView) describe(rows []consumerRow) string {
 	return strings.Join(names, ", ")
 }
 
-// readWithOverruns returns the heartbeats and the overruns, in one round trip unless a new message
-// must be named.
+// readWithOverruns returns the routers' heartbeats and the overruns. That takes one round trip, plus one for each
+// message whose ID is not yet known. If the table of overruns is missing, it records that in c.overrunsMissing,
+// and reads only the heartbeats for the next minute. The caller holds c.reading.
 func (c *routersCache) readWithOverruns(ctx context.Context) ([]activity.Heartbeat, overrunsView, error) {
 	if c.overruns != nil && time.Since(c.overrunsMissing) > overrunsRecheck {
 		heartbeats, list, err := c.overruns.Read(ctx)

@@ -25,7 +25,9 @@ func (c *console) serveOverview(w http.ResponseWriter, r *http.Request, a Access
 	}
 
 	lines := lineChartsOf(found.sample)
-	var since *time.Time // nil until there is a chart
+
+	// since is the start of the longest chart. It stays nil if there is no chart yet.
+	var since *time.Time
 	for _, line := range lines {
 		if since == nil || line.Since.Before(*since) {
 			since = &line.Since

@@ -40,8 +40,9 @@ func paceOf(boxes ...*box) pace {
 	}
 }
 
-// failuresWith returns how long the overview caches the failure groups. The time is longer if the
-// overview also queries the throttle tables of the inbox, which may be nil.
+// failuresWith returns how long the overview caches the failure groups. inbox may be nil. If it has the throttle
+// tables, the overview queries those too, and reads the groups less often to stay under one round trip per
+// second.
 func (p pace) failuresWith(inbox *box) time.Duration {
 	if inbox != nil && inbox.throttles.installed.Load() {
 		return max(p.failures, 30*time.Second)

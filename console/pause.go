@@ -13,6 +13,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
+// This file serves the requests that pause and resume a consumer or an outbox topic. The name of an outbox pause
+// is a pattern: a topic, or a prefix followed by "*". pauses.go reads the existing pauses for display.
+
 // servePauseForm serves the page that asks for the reason to pause a consumer.
 func (c *console) servePauseForm(w http.ResponseWriter, r *http.Request, a Access) {
 	name := r.URL.Query().Get("name")
@@ -65,6 +68,9 @@ func (c *console) pauseHandler(b *box) func(http.ResponseWriter, *http.Request, 
 }
 
 // lacksTopic reports whether the outbox is known to have no message that the pattern matches.
+//
+// A pause of a mistyped topic succeeds but stops nothing, so the result page warns of it. If the query fails, or
+// a custom dialect lacks it, lacksTopic returns false and there is no warning.
 func (c *console) lacksTopic(ctx context.Context, pattern string) bool {
 	if pattern == "*" || !c.out.hasNextTopic {
 		return false

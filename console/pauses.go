@@ -56,6 +56,8 @@ func (c *console) readPauses(ctx context.Context, b *box) pausesView {
 		return pausesView{Unread: true}
 	}
 
+	// The sampler counts the changes that users make in this console. A cached view is valid only for the count
+	// at which it was read, so a user sees a new pause immediately.
 	_, changes := c.sampler.cached()
 	if known := c.pauses.views[b]; known.changes == changes && time.Now().Before(known.expires) {
 		return known
@@ -99,6 +101,8 @@ func (c *console) pausesAffecting(ctx context.Context, b *box, consumer, topic s
 }
 
 // withPaused returns all, plus an entry for each paused consumer that has no messages.
+//
+// Without the entry, the overview would have no row for that consumer.
 func withPaused(all []messageCounts, paused pausesView) []messageCounts {
 	all = slices.Clip(all) // the sampler shares the array
 	for _, p := range paused.List {

@@ -6,6 +6,9 @@ import (
 	"unicode/utf8"
 )
 
+// This file prepares a payload for the message page. The copy buttons copy what the page shows, which can be
+// truncated or sanitized. Their labels and warnings tell the user when that differs from the stored text.
+
 // copyButton describes the button that copies a displayed text.
 type copyButton struct {
 	Text    string // empty for the payload, which the script reads from its element
@@ -79,6 +82,8 @@ func (c *console) formatPayload(d messageDetail) payloadView {
 		return textView(indented+rest, rest != "")
 	}
 
+	// The payload is not JSON, or is too large when indented, so it is shown as plain text. CRLF becomes LF,
+	// because sanitize would otherwise show a replacement character at the end of each line.
 	shown := strings.ReplaceAll(string(payload), "\r\n", "\n")
 	view := textView(shown+rest, rest != "")
 	if view.Copy.Warning == "" && len(shown) != len(payload) {

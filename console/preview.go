@@ -11,6 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
+// A preview is the line about a message's payload that a list shows in its row. Previews take two steps.
+// readPreviewSources reads the contents, possibly in the list's transaction. buildPreviews formats them after
+// that transaction, because it calls the application's Config.Payload, which may be slow.
+
 const (
 	// previewLength is the most characters in a preview.
 	previewLength = 160
@@ -157,6 +161,7 @@ func (c *console) callPayloadFunc(d messageDetail) (text string, err error) {
 		}
 	}()
 
+	// An inbox message's metadata has an internal entry of the library, which the application must not see.
 	if d.Queue != "" {
 		d.Metadata = withoutHeader(d)
 	}

@@ -13,6 +13,9 @@ import (
 )
 
 // This file gathers the data of the overview, which summary.go also uses to find problems.
+//
+// A failure group is a set of failed messages with similar errors. An overrun is a message that is still running
+// after HandleTimeout. In rows and maps, the outbox has the empty consumer name.
 
 // report holds the data of the overview.
 type report struct {
@@ -50,7 +53,9 @@ func (r consumerRow) Quiet() bool {
 	return messages == 0 && !r.Process.Expired && !r.Process.TimingOut
 }
 
-// unpublished describes the outbox messages whose errors did not count as rejections.
+// unpublished describes the outbox messages that fail to publish without using up attempts, because the broker is
+// unavailable or the error is unclassified. The lists show them as pending or scheduled, so the summary reports
+// them separately.
 type unpublished struct {
 	limitedCount
 	cause string // the error of the largest group
@@ -122,6 +127,7 @@ func (c *console) readReport(ctx context.Context, span activityRange) (r report,
 	r.activity.Ranges = activityRanges
 	r.activity.Unread = activityErr != nil
 
+	// Derive from the routers' heartbeats whether each consumer has a live process.
 	var processes map[string]summary.Process
 	if c.in != nil {
 		lastActive := func(name string) time.Time { return r.activity.byName[name].activeAt }

@@ -81,6 +81,7 @@ func parseDue(input string, now time.Time) (time.Time, error) {
 			`"2026-01-31 16:30 +02:00"; you can also enter "in 2h" or "now"`)
 	}
 
+	// Allow a minute, so that the current time is accepted when it is typed without seconds.
 	if due.Before(now.Add(-time.Minute)) {
 		return due, fmt.Errorf(`the due time %s is in the past; enter a later time, or "now"`, utc(due))
 	}

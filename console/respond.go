@@ -13,12 +13,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// timedOut reports whether a query failed because Config.Timeout expired.
+// timedOut reports whether a query failed because the deadline of ctx expired, which is usually Config.Timeout.
+// It checks ctx instead of err, because drivers report an interrupted query with different errors.
 func timedOut(ctx context.Context, err error) bool {
 	return err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
 }
 
-// writeQueryError responds with the error page for a failed query.
+// writeQueryError responds with the error page for a failed query, and logs the error unless it is a timeout or a
+// missing message. ctx must be the query's context, which shows whether it timed out.
 func (c *console) writeQueryError(ctx context.Context, w http.ResponseWriter, r *http.Request, a Access, err error) {
 	switch {
 	case r.Context().Err() != nil: // the client has disconnected

@@ -9,6 +9,10 @@ import (
 
 // The replay of a "reused-" row may repeat the effect of another message. A replay of all matching
 // messages therefore skips such rows, and a replay by number asks for confirmation.
+//
+// A "reused-" row is a dead inbox message whose payload arrived with the ID of another message. The inbox stores
+// it under a generated ID with that prefix. It may be a separate event, or only a producer's retry, and the
+// library cannot tell which.
 
 // Reused reports whether r is a dead inbox message with a "reused-" ID.
 func (r row) Reused() bool {
@@ -31,7 +35,8 @@ func (a action) withoutReused(rows []row) (rest []row, skipped int) {
 	return rest, len(rows) - len(rest)
 }
 
-// withReusedWarning makes Replay ask for confirmation if the page shows a "reused-" row.
+// withReusedWarning sets a warning on Replay if one of rows is a "reused-" row. An action with a warning asks for
+// confirmation even for a single message. It modifies actions in place, and returns them.
 func withReusedWarning(actions []action, rows ...row) []action {
 	for i, a := range actions {
 		if a.reusedIn(rows...) > 0 {

@@ -10,6 +10,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 )
 
+// Each router periodically writes a heartbeat with its name and consumers. This file reads and caches the
+// heartbeats, from which the overview learns which consumers have a live process. The same query returns the
+// overruns, the messages that are still running after HandleTimeout.
+
 // routersView holds the heartbeats of the routers, newest first.
 type routersView struct {
 	list            []activity.Heartbeat
@@ -26,7 +30,9 @@ func (v routersView) ByName() []activity.Heartbeat {
 	})
 }
 
-// expiredWithoutConsumers returns the names of the expired routers that no row can show.
+// expiredWithoutConsumers returns the names of the routers that have no consumers and whose heartbeats have
+// expired. The overview has a row per consumer, so the summary must name these routers separately. It omits a
+// forwarder without a router, which belongs to the outbox's row.
 func (v routersView) expiredWithoutConsumers() (names []string) {
 	for _, h := range v.ByName() {
 		if !h.Live() && len(h.Consumers) == 0 && !h.Standalone() {
@@ -36,7 +42,7 @@ func (v routersView) expiredWithoutConsumers() (names []string) {
 	return names
 }
 
-// purgeLag returns the largest lag that a live router reports.
+// purgeLag returns the longest time by which a live router reports the purge of expired rows to be behind.
 func (v routersView) purgeLag() (lag time.Duration) {
 	for _, h := range v.list {
 		if h.Live() {
@@ -91,6 +97,8 @@ func (c *console) readRouters(ctx context.Context) routersView {
 		return routersView{Unread: true}
 	}
 
+	// Drop the expired heartbeats that newer ones have replaced, so that a restart does not look like a lost
+	// process.
 	list, _ = activity.SplitObsolete(list)
 	cache.view = routersView{list: list, overruns: overruns, noReports: cache.table.LacksReports(), readAt: time.Now()}
 	cache.expires = time.Now().Add(freshFor)

@@ -49,9 +49,12 @@ func (c *console) handler() http.Handler {
 		})
 	}
 
+	// Any other path gets the console's own error page.
 	mux.Handle("GET /", c.requirePermission(maySee, func(w http.ResponseWriter, r *http.Request, a Access) {
 		c.writeError(w, r, a, http.StatusNotFound, "Page not found", "")
 	}))
+
+	// From the outside in, the wrappers limit the URL, set the headers, and reject changes from other origins.
 	return urllimit.Handler(withProtections(http.NewCrossOriginProtection().Handler(mux)))
 }
 

@@ -9,6 +9,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 )
 
+// One type holds the rows of all lists, from the inbox and the outbox. Some rows are originals: when a user edits
+// a dead message, the store saves the former content as a processed or published row. That row has a suffix on
+// its consumer or topic, and the editor's name at the start of its last error. The methods here undo that
+// encoding for the templates.
+
 // row is a message in a list. Queue is empty for an outbox message, and Seq is 0 for a message that is
 // not stored. State is the value in the database, not the name that the console shows.
 type row struct {
@@ -48,9 +53,9 @@ func (r row) cursor() cursor {
 	return cursor{at: r.At, consumer: r.Queue, id: r.MessageID}
 }
 
-// decodeOriginal decodes a row that holds the saved original of an edited message. owner is the consumer or
-// topic, who is the user who made the edit, and text is the last error before the edit. For any
-// other row, copied is false.
+// decodeOriginal decodes a row that holds the saved original of an edited message. owner is the queue or outbox
+// topic without its suffix, who is the user who made the edit, and text is the last error before the edit. For
+// any other row, isOriginal is false, and owner and text are the stored values.
 func (r row) decodeOriginal() (owner, who, text string, isOriginal bool) {
 	name := cmp.Or(r.Queue, r.Topic)
 	if r.State != "processed" && r.State != "forwarded" {
@@ -65,6 +70,8 @@ func (r row) Consumer() string {
 		return ""
 	}
 	owner, _, _, _ := r.decodeOriginal()
+
+	// The queue is either the consumer's name, or that name with the suffix of its retry queue.
 	return rowformat.Consumer(owner)
 }
 

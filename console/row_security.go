@@ -11,6 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// PostgreSQL's row-level security hides rows without an error. If a policy applies to the console's role, the
+// overview could look healthy although messages are failing. This file detects that, so that the summary can
+// warn.
+
 // rowSecurityView has an entry for each database in which policies may hide rows from the console.
 type rowSecurityView struct {
 	active []rowsecurity.Finding
@@ -77,6 +81,7 @@ func (c *console) readRowSecurity(ctx context.Context) (view rowSecurityView) {
 		}
 	}
 
+	// An incomplete result is not cached, so the next request checks again.
 	if !view.unread {
 		cache.view = view
 		cache.expires = time.Now().Add(c.pace.details)

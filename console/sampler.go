@@ -7,6 +7,11 @@ import (
 	"time"
 )
 
+// The overview needs counts that are expensive to query, and charts of how they changed. A sample is one reading
+// of those counts. Requests reuse the last sample while it is young enough, and a timer takes further samples, so
+// that the charts have points while no page is open. The failure groups (failed messages, grouped by error) are
+// cached beside the counts, but are read only for requests.
+
 const (
 	// freshFor is the shortest time for which the overview caches a result.
 	freshFor = 4 * time.Second
@@ -75,6 +80,8 @@ func newSampler(
 }
 
 // current returns the current sample. It queries the database if the cached counts have reached maxAge.
+//
+// It also records the time of the request, which keeps the background sampling going for another hour.
 func (s *sampler) current(ctx context.Context, maxAge time.Duration) (sample, error) {
 	s.mu.Lock()
 	s.lastRequest = time.Now()
@@ -82,7 +89,9 @@ func (s *sampler) current(ctx context.Context, maxAge time.Duration) (sample, er
 	return s.refresh(ctx, maxAge)
 }
 
-// invalidate invalidates the cache, so that the next request sees a change.
+// invalidate expires the cached counts and failure groups after a user has changed something, so that the next
+// request sees the change. It also increments s.changes, which expires the caches of pauses and outbox checks,
+// and keeps a query that is already running from caching its outdated result.
 func (s *sampler) invalidate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -189,6 +198,8 @@ func (s *sampler) addChartPoints() {
 
 	for _, counts := range s.last.counts {
 		points := s.last.history[counts.Consumer]
+
+		// Requests can refresh the counts more often than the timer does, so limit the density of the points.
 		if n := len(points); n > 0 && s.last.at.Sub(points[n-1].at) < sampleEvery-freshFor {
 			continue
 		}
@@ -223,6 +234,8 @@ func (s *sampler) schedule(pause time.Duration) {
 }
 
 // stop ends the background sampling until the next request.
+//
+// summarize calls it, because its caller needs one summary and no charts.
 func (s *sampler) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

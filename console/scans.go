@@ -13,6 +13,10 @@ import (
 // This file reads the lists of messages. Each statement examines a limited number of rows, whether or
 // not they match the filter, and reports where it stopped. walk repeats it from there, so the cost of
 // a statement does not depend on the size of the table. console.sql documents the statements' arguments.
+//
+// A scan's rows parameter is that limit. A failure record is a row in the inbox's table of failed deliveries. It
+// can exist without a stored message, if the broker redelivers the message. An inbox message from a broker that
+// is stored for later is in its consumer's retry queue, whose name ends in rowformat.RetrySuffix.
 
 const (
 	// pageSize is the number of rows on one page of a list.
@@ -49,6 +53,8 @@ func (f filter) startCursor(first time.Time) cursor {
 // errorSubstring returns the substring that a query looks for in a message's last error. It is f.Error if
 // that is set. Otherwise it is the longest fixed text in f.Group, an error pattern with
 // placeholders for numbers and IDs.
+//
+// The substring only narrows the query. walk compares the whole pattern afterward.
 func (f filter) errorSubstring() string { return cmp.Or(f.Error, fingerprint.Literal(f.Group)) }
 
 // scanFinished returns the scan of the messages whose state column has the value state, which is
@@ -63,7 +69,7 @@ func scanFinished(state string) listScan {
 	}
 }
 
-// The values of the parameter later of the scans of unfinished messages.
+// The values of the parameter dueInFuture of the scans of unfinished messages.
 const (
 	notYetDue  = true
 	alreadyDue = false
@@ -93,8 +99,8 @@ func (c *console) scanScheduled(ctx context.Context, b *box, f filter, rows int)
 	return found, end, nil
 }
 
-// scanRescheduled scans the scheduled messages that came from a broker. They are listed last, because
-// finding them may mean skipping many retrying messages.
+// scanRescheduled scans the scheduled messages that scanScheduled omits: those in a retry queue that have not
+// failed. They are listed last, because finding them may mean skipping many retrying messages.
 func (c *console) scanRescheduled(ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
 	scan := scanUnfinished("accepted", notYetDue)
 	found, end, err := scan(c, ctx, b, f, rows)
@@ -135,10 +141,12 @@ func scanRetrying(state string, first ...listScan) listScan {
 	return chainScans(append(first, scanStoredRetries(state, notYetDue), scanStoredRetries(state, alreadyDue))...)
 }
 
-// scanStoredRetries returns the scan of the failed messages that have no failure record. later selects
-// those that are not yet due, instead of those that are.
+// scanStoredRetries returns the scan of the failed messages that have no failure record; scanFailureRecords lists
+// the others. state is the stored state of an unclaimed message. dueInFuture selects the messages that are not
+// yet due, instead of those that are.
 func scanStoredRetries(state string, dueInFuture bool) listScan {
 	return func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
+		// The time range refers to the last failure, but these rows have only a due time.
 		dueTimes, canMatch := f.period.dueTimes()
 		skipped := f.skipDue && !dueInFuture
 		if !canMatch || skipped {
@@ -214,6 +222,9 @@ func (c *console) scanProcessed(ctx context.Context, b *box, f filter, rows int)
 
 // walk scans a list in steps of growing size. It passes the matching rows and the cursor of every
 // step to the callback, until that returns false or s reaches a limit.
+//
+// The first step is small, because an unfiltered page needs no more. Later steps grow, so that a filter that
+// rarely matches takes few queries. s applies the search of payloads and metadata, and may be nil.
 func (c *console) walk(
 	ctx context.Context, b *box, t tab, f filter, s *searcher,
 	each func(found []row, end cursor) (more bool, err error),
@@ -229,6 +240,8 @@ func (c *console) walk(
 
 		// The statements compare only a fixed part of an error group's pattern, so compare the rest here.
 		found = slices.DeleteFunc(found, func(r row) bool {
+			// The saved original of an edited message is stored as processed or published, although it never was.
+			// Only the list of all states shows it.
 			hiddenOriginal := r.IsOriginal() && t.State != anyState
 			return hiddenOriginal || (f.Group != "" && !fingerprint.Matches(f.Group, r.LastError))
 		})

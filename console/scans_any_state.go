@@ -48,6 +48,8 @@ func (*console) scanAnyState(ctx context.Context, b *box, f filter, rows int) (f
 		found = append(found, r)
 	}
 
+	// A full step means that more rows may follow. The query applies no filter, so the cursor is taken before the
+	// filters remove rows.
 	if len(found) == rows {
 		end = found[rows-1].cursor()
 	}

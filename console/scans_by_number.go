@@ -12,8 +12,12 @@ import (
 
 // This file lets two actions on all matching messages, Replay and Give up, scan in order of the message
 // numbers instead of in the order of their lists.
+//
+// The console's own statements are ordered by time, so these scans read the stores' list methods instead. They
+// convert the results to rows and cursors, so that walk can use them like any other scan.
 
-// byNumberPart is the part of a cursor that continues a scan in order of the message numbers.
+// byNumberPart is the value of cursor.part in the cursors of a scan by number. It tells them apart from the
+// cursors of a scan by time, which an earlier release may have put into the Continue form of the same action.
 const byNumberPart = 1
 
 // listToScan returns the list that an action on all matching messages scans. That is the list that the
@@ -24,6 +28,9 @@ const byNumberPart = 1
 //   - Give up on retrying messages. Their list is ordered by the last failure, so it would miss the
 //     messages that fail again meanwhile. A search and a time range accept that, because the scan by
 //     number cannot apply all of their filters.
+//
+// Replaying the newest message first would reverse the messages of an ordering key. s is the request's search of
+// payloads and metadata, or nil.
 func (o workOrder) listToScan(s *searcher) tab {
 	t, _ := tabOf(o.box, o.state)
 	scan := &numberScan{workOrder: o, search: s}
@@ -61,7 +68,10 @@ type numberScan struct {
 // storeFilter returns the store's filter for the page after the cursor of f.
 func (n *numberScan) storeFilter(f filter, age time.Duration, rows int) inboxstore.DeadFilter {
 	page := inboxstore.DeadFilter{Consumer: f.Consumer, Limit: rows}
-	if f.after.part == byNumberPart { // another cursor is from an earlier release
+
+	// Any other cursor is unset, or is a position by time from an earlier release. The scan then starts at the
+	// lowest number.
+	if f.after.part == byNumberPart {
 		page.After = f.after.seq
 	}
 
@@ -99,7 +109,12 @@ func (n *numberScan) retrying(ctx context.Context, c *console, f filter, rows in
 
 // dead scans the dead messages.
 func (n *numberScan) dead(ctx context.Context, c *console, b *box, f filter, rows int) (found []row, end cursor, err error) {
+	// The minimum age grows with the time since the confirmation, so it is computed again for each page. That
+	// keeps out the messages that died after the user confirmed.
 	age := max(0, n.workOrder.settled().older)
+
+	// A search applies the age filter itself, after the query. The times of death come from the database's clock,
+	// so the limit must too. It is read once per request.
 	if n.search != nil && n.diedBy.IsZero() {
 		now, err := b.contents.Now(ctx)
 		if err != nil {
@@ -181,8 +196,11 @@ func (n *numberScan) row(e outboxstore.Envelope, r msgrow.Row) row {
 	return row{Row: r, part: byNumberPart}
 }
 
-// pageEnd returns the cursor after a full page. An earlier release continues at the cursor's time, so
-// that time must be within the range.
+// pageEnd returns the cursor after a full page, or the zero cursor if the page is the last.
+//
+// A scan by number ignores the cursor's time. During a deployment, though, the Continue request can reach an
+// earlier release, which resumes its scan by time there. The time is therefore the start of that list within the
+// filter's range, so that such a replica skips no message.
 func pageEnd(f filter, page []row, limit int) cursor {
 	if len(page) < limit {
 		return cursor{}

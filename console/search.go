@@ -9,6 +9,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
 )
 
+// A search filters a list by payload or metadata. The list's query cannot do that, so walk (scans.go) lists rows
+// in steps, and the searcher reads and compares their contents. Each request stops at a limit of rows, bytes or
+// time, and returns a cursor from which the user can continue. The methods that walk calls accept a nil searcher,
+// so that it needs no separate path for a list without a search.
+
 const (
 	// searchRows and searchBytes limit the search of one request.
 	searchRows  = 50_000
@@ -56,7 +61,8 @@ func newSearcher(c *console, b *box, f filter, limit time.Duration, displayed in
 	return s
 }
 
-// reserve returns the number of rows that the next step may scan, which is at most rows.
+// reserve returns the number of rows that the next step may scan, which is at most rows, and counts them toward
+// the request's row limit.
 func (s *searcher) reserve(rows int) int {
 	if s != nil {
 		rows = max(1, min(rows, searchStep, searchRows-s.rows))
@@ -82,6 +88,9 @@ func (s *searcher) mustStop() bool { return s.bytes >= searchBytes || time.Now()
 
 // keepMatches returns the matches among the rows of a step, and the cursor that continues the search.
 // It reads at least one message, so every request advances.
+//
+// It modifies rows, and updates the searcher's counts. If it stops within the step, the returned cursor follows
+// the last message that it read, instead of being end.
 func (s *searcher) keepMatches(ctx context.Context, rows []row, end cursor) (matches []row, _ cursor, _ error) {
 	if s == nil {
 		return rows, end, nil
@@ -95,6 +104,8 @@ func (s *searcher) keepMatches(ctx context.Context, rows []row, end cursor) (mat
 	}
 
 	read := 0
+
+	// The loop relies on one result for each number, in the order of seqs, so that m belongs to rows[read].
 	for m, err := range s.reader.Messages(ctx, seqs) {
 		// After a timeout, the next request continues behind the last message that was read.
 		if read > 0 && timedOut(ctx, err) {

@@ -38,8 +38,9 @@ func (d messageDetail) ActionState() string {
 	return d.finding().StateName()
 }
 
-// label returns the state name for the heading of the message page. It prefers the result of Find,
-// which the same page shows.
+// label returns the state name for the heading of the message page. It prefers the message's entry in found, the
+// result of the stores' Find, because only that entry knows whether the message is paused or blocked. The page
+// also shows found, so the two must agree. An erased message keeps the name from ActionState.
 func (d messageDetail) label(found []inbox.Finding) string {
 	for _, f := range found {
 		if f.Seq == d.Seq && f.Consumer == d.Consumer() && !d.Erased {
@@ -49,7 +50,9 @@ func (d messageDetail) label(found []inbox.Finding) string {
 	return d.ActionState()
 }
 
-// readHolds sets Hold in the blocked and paused rows.
+// readHolds sets Hold in the rows that are due but cannot start: "paused" if their consumer or topic is paused,
+// and "blocked" if they wait for an earlier message with the same ordering key. The lists' queries report both as
+// pending.
 func (b *box) readHolds(ctx context.Context, rows []row) error {
 	found := make([]inbox.Finding, len(rows))
 	for i, r := range rows {
@@ -72,6 +75,8 @@ func (r row) isRetrying() bool { return r.finding().StateName() == "retrying" }
 // due returns the due time of an unfinished message. It is zero for a failed message that only the
 // broker holds.
 func (r row) due() time.Time {
+	// In a row from the table of failed deliveries, At is the time of the last failure, and Until is the due
+	// time.
 	if r.State == stateFailureRecord {
 		return r.Until
 	}

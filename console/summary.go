@@ -10,6 +10,9 @@ import (
 )
 
 // This file builds the summary at the top of the overview: the list of what needs attention.
+//
+// The command "watermill-inbox stats" prints the same summary, through summarize. Each row of the report is a
+// consumer, or the outbox if its Consumer is empty.
 
 // maxPurgeLag is the alert threshold in docs/operations/alerts.yml.
 const maxPurgeLag = time.Hour
@@ -29,7 +32,10 @@ func (c *console) summarize(ctx context.Context, consumers []string) ([]summary.
 	r.rows = slices.DeleteFunc(r.rows, func(row consumerRow) bool {
 		return len(consumers) > 0 && row.Consumer != "" && !slices.Contains(consumers, row.Consumer)
 	})
-	for _, name := range consumers { // a misspelled name must not look healthy
+
+	// A requested consumer without a row gets an empty one. The summary then reports its process as unknown, so
+	// that a misspelled name does not look healthy.
+	for _, name := range consumers {
 		if !slices.ContainsFunc(r.rows, func(row consumerRow) bool { return row.Consumer == name }) {
 			r.rows = append(r.rows, consumerRow{messageCounts: messageCounts{Consumer: name}})
 		}
@@ -210,6 +216,7 @@ type totals struct {
 	heartbeat                    time.Duration // the age of the latest heartbeat
 }
 
+// add includes row in the totals. It sums the counts, and keeps the oldest backlog and the latest heartbeat.
 func (t *totals) add(row consumerRow) {
 	t.rows.N++
 	if t.rows.N == 1 || row.Process.Age < t.heartbeat {

@@ -6,6 +6,9 @@ import (
 	"time"
 )
 
+// Each tab above a list shows the number of its messages. The counts come from the sampler's cache, which the
+// overview also uses. They are less important than the list, so the page waits only briefly for them.
+
 // countsWait is how long after the start of its request a list still waits for the tab counts.
 const countsWait = 100 * time.Millisecond
 
@@ -61,9 +64,9 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 	return counts
 }
 
-// refreshCounts updates the sampler's cache. It outlives the request, so that a count that is too
-// slow for this page is ready for the next. Counts can therefore be twice as old as their cache
-// time. Config.Timeout limits the refresh.
+// refreshCounts updates the sampler's counts and failure groups, if they are too old for the tabs. It ignores the
+// cancellation of ctx, so that a count that is too slow for this page is ready for the next. A page can therefore
+// show counts that are twice as old as their cache time. Config.Timeout limits the refresh.
 func (c *console) refreshCounts(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.Timeout)
 	defer cancel()

@@ -8,6 +8,11 @@ import (
 	"time"
 )
 
+// This file defines the lists of the inbox and the outbox: how each is scanned, and which filters and actions it
+// has. A tab's State is the name in URLs. The arguments of its scan are the values of the state column, which can
+// differ: "accepted" (inbox) and "pending" (outbox) mean unclaimed, "leased" means running, and "forwarded" means
+// published.
+
 // tab is the list of the messages in one state.
 type tab struct {
 	State, Label, When string // When is the heading of the time column
@@ -218,7 +223,8 @@ var stateAliases = map[string]string{
 	"paused":  "pending",
 }
 
-// tabOf returns the list of a state, and reports whether the state exists. It ignores letter case.
+// tabOf returns the list of a state, and reports whether the state exists. It ignores letter case. An empty state
+// selects the default tab. For an unknown state, it returns that tab too, with false.
 func tabOf(b *box, state string) (tab, bool) {
 	state = strings.ToLower(state)
 	state = cmp.Or(stateAliases[state], state)

@@ -13,6 +13,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
 )
 
+// Package router/throttle limits how many messages of a consumer start or run, and records the limit that a
+// consumer last reached. This file reads those records, so that the overview reports the waiting messages as
+// throttled, instead of raising an alert about an old backlog.
+
 // throttledFor is how long a consumer counts as throttled after it has reached a limit. While messages
 // wait, claims record the limit several times in this period.
 const throttledFor = 30 * time.Second
@@ -31,8 +35,8 @@ var limitNames = map[string]string{
 	"tenant_rate":    "a tenant’s rate limit",
 }
 
-// item returns the summary's line. Hung handlers also exhaust a concurrency limit, so it shows the
-// last start.
+// item returns the summary's line. A concurrency limit is reached both by a busy consumer and by hung handlers.
+// For such a limit, the line says when a message last started, which tells the two apart.
 func (t *throttle) item() summary.Item {
 	item := summary.Item{
 		Kind:      summary.Throttled,
@@ -63,6 +67,9 @@ type throttlesCache struct {
 
 // setThrottles sets Throttle for the consumers whose messages wait for a limit. It runs no query if no message
 // is pending.
+//
+// It refreshes the cache if that has expired, and records in c.installed whether the throttle tables could be
+// read. Missing tables are not an error.
 func (c *throttlesCache) setThrottles(ctx context.Context, all []messageCounts) (err error) {
 	if !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Pending.N > 0 }) {
 		return nil

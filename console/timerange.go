@@ -155,10 +155,13 @@ func (s timeRange) String() string {
 	return "from " + utc(s.from) + " to " + utc(s.to)
 }
 
+// startsAfter reports whether at is earlier than the range, and endsBefore whether it is later. Each is false if
+// that bound is open.
 func (s timeRange) startsAfter(at time.Time) bool { return !s.from.IsZero() && at.Before(s.from) }
 func (s timeRange) endsBefore(at time.Time) bool  { return !s.to.IsZero() && at.After(s.to) }
 
-// descendingStart returns the initial cursor time of a descending list, whose statement excludes the cursor.
+// descendingStart returns the initial cursor time of a list that starts with the latest time. The list's
+// statement returns only rows before the cursor, but To is inclusive, so the cursor is a microsecond after To.
 func (s timeRange) descendingStart() time.Time {
 	if s.to.IsZero() || s.to.After(endOfTime) {
 		return endOfTime
@@ -192,6 +195,7 @@ func (s timeRange) within(rows []row) []row {
 // have no failure record. As in the stores' FailureGroups, such a message counts as having failed
 // at its due time, or now if that is earlier. ok is false if no message can match.
 func (s timeRange) dueTimes() (due timeRange, ok bool) {
+	// If the range includes the current time, every future due time matches, so the upper bound is removed.
 	if !s.endsBefore(s.now) {
 		s.to = time.Time{}
 	}

@@ -11,6 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// After an action, the result page says why each remaining message was not changed, for example because it had
+// been processed in the meantime. This file works out those sentences.
+
 // maxInspected is the most messages that one request rereads after an action, to tell the user why
 // they were not changed. It is large enough for a fully selected list page.
 const maxInspected = 2 * pageSize
@@ -42,6 +45,8 @@ func (c *console) explainUnchanged(
 		i := slices.IndexFunc(before, func(r row) bool { return r.Seq == seq })
 		existed := i >= 0
 
+		// If the store changed nothing, every message needs a sentence. Otherwise a message counts as unchanged
+		// only if it looks as it did before the action.
 		stillMissing := !existed && !exists
 		stillInState := existed && exists && sameState(before[i], after.row)
 		if result.Changed == 0 || stillMissing || stillInState {
@@ -53,6 +58,9 @@ func (c *console) explainUnchanged(
 
 // sameState reports whether before and after have the same state and the same due time. For a dead
 // message, it compares only the state.
+//
+// The due time matters because "Retry now" changes nothing else. Every action on a dead message changes its state
+// or removes its number.
 func sameState(before, after row) bool {
 	// A failure record is compared as the stored message that it stands for.
 	if before.State == stateFailureRecord {
@@ -96,7 +104,9 @@ func (c *console) actualState(ctx context.Context, b *box, d messageDetail) stri
 	// If the lookup fails, the row's own state is still worth reporting.
 	found, _ := c.cfg.Inbox.Find(ctx, inbox.Lookup{MessageID: d.MessageID, Consumer: d.Consumer()})
 	for _, f := range found {
-		sameMessage := f.MessageID == d.MessageID // Find also returns the "reused-" rows of the message
+		// Find also returns the "reused-" rows, which hold other payloads that arrived with this ID. They have
+		// generated IDs, and their states say nothing about this message.
+		sameMessage := f.MessageID == d.MessageID
 		if sameMessage && (f.State == inbox.StateHandled || f.State == inbox.StateRunning) {
 			return f.StateName()
 		}

@@ -59,6 +59,8 @@ func displayText(value any) string { return sanitize(truncate(fmt.Sprint(value),
 
 // sanitize replaces invalid UTF-8, bidirectional controls, and control characters other than newline
 // and tab. The caller must limit the size of value.
+//
+// Senders control the text, and such characters could hide or reorder what an operator reads.
 func sanitize(value string) string {
 	return strings.Map(func(r rune) rune {
 		if r != '\n' && r != '\t' && (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)) {
@@ -162,6 +164,7 @@ func queryString(pairs ...any) template.URL {
 	return template.URL(v.Encode())
 }
 
+// asJSON formats metadata for the edit form. Encoding a map of strings cannot fail.
 func asJSON(m map[string]string) string {
 	list, _ := json.MarshalIndent(m, "", "  ")
 	return string(list)

@@ -17,7 +17,8 @@ var parsedFiles sync.Map
 // asks for it at startup.
 var unknownNames sync.Map
 
-// cacheKey identifies an entry of parsedFiles. In unknownNames, name is empty.
+// cacheKey identifies an entry of parsedFiles. In unknownNames, name is empty. stepwise is part of the key
+// because a custom dialect can use MySQL's files without being stepwise, and parse then returns different SQL.
 type cacheKey struct {
 	sql      fs.FS
 	name     string
@@ -27,6 +28,7 @@ type cacheKey struct {
 // parseCached is like parse but caches the built-in files, because every store loads several of
 // them. The caller must not modify the result.
 func (d Dialect) parseCached(file string) (Queries, error) {
+	// The files of a custom dialect can change between calls, so they are parsed every time.
 	if !slices.Contains(embeddedSQL, d.SQL) {
 		return d.parse(file)
 	}

@@ -63,6 +63,7 @@ func isNetworkFailure(err error) bool {
 // transaction. This usually means that the caller ignored the earlier error. Both PostgreSQL and
 // package mysqluow reject such statements.
 func Aborted(err error) bool {
+	// Package mysqluow marks its error with this method, and PostgreSQL reports in_failed_sql_transaction.
 	var guard interface{ TransactionAborted() }
 	return errors.As(err, &guard) || introspect.CodeOf(err).SQLState == "25P02"
 }

@@ -41,12 +41,15 @@ func classifyMySQL(err error) Class {
 		return Missing
 
 	case mysqlTableFull:
+		// A full temporary table is the fault of one query. Any other full table means that the server is out of
+		// space.
 		if temporaryTable(err) {
 			return Other
 		}
 		return Infrastructure
 
 	case mysqlForbiddenByOption:
+		// Several server options share this number. Only a read-only server, as after a failover, is an outage.
 		if !ReadOnlyServer(err) {
 			return Other
 		}

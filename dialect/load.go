@@ -9,6 +9,9 @@ import (
 	"strings"
 )
 
+// This file compares a dialect's SQL files with knownFiles, the list of the statements that the library uses. A
+// custom queue is a file that is not in that list, but has the statements of stored.sql.
+
 // Load is like [Dialect.Queries], but returns an error that lists any required statements missing
 // from the file. If an optional file does not exist, Load returns empty Queries and no error.
 func (d Dialect) Load(file string) (Queries, error) {
@@ -24,10 +27,14 @@ func (d Dialect) Load(file string) (Queries, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	// The statements of purge.sql replace older ones in other files. Remove those whose older statement the
+	// dialect has customized, so that the stores keep running the custom SQL.
 	if file == purgeFile {
 		d.keepCustomPurges(queries)
 	}
 
+	// A required statement may be absent if purge.sql has its replacement.
 	available := func(name string) bool { return queries[name] != "" || d.hasReplacement(file, name) }
 
 	var missing []string
@@ -88,6 +95,7 @@ func (d Dialect) findUnknown() (unknown []string) {
 
 		required := strings.FieldsFunc(expected.required, func(r rune) bool { return r == ' ' || r == '|' })
 		for _, name := range slices.Sorted(maps.Keys(queries)) {
+			// Any known statement may have a variant with this suffix, which knownFiles does not list.
 			base := strings.TrimSuffix(name, "_indexed")
 			if !slices.Contains(required, base) && !slices.Contains(expected.optional, base) {
 				unknown = append(unknown, file+": "+name)

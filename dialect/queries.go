@@ -36,6 +36,7 @@ func (d Dialect) Queries(file string) (Queries, error) {
 func (d Dialect) parse(file string) (Queries, error) {
 	parts := map[string]string{}
 	for _, shared := range []string{"planner.sql", "parts.sql"} {
+		// These two optional files are read only to collect their parts.
 		if _, err := d.readFile(shared, parts); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
@@ -111,6 +112,7 @@ func mayBeMisspelledHeading(line string) bool {
 // readFile returns the statements of a file without expanding their references to shared SQL fragments.
 // It adds the fragments that the file defines with "-- part:" to parts.
 func (d Dialect) readFile(file string, parts map[string]string) (Queries, error) {
+	// Validate always fails in this case, and its error tells the user how to set up a dialect.
 	if d.SQL == nil {
 		return nil, d.Validate()
 	}
@@ -155,6 +157,7 @@ var partReference = regexp.MustCompile(`\{([a-z_]+)(?: ([^{}]*))?\}`)
 // expandParts replaces each {NAME} in body with the SQL fragment parts[NAME]. Fragments may refer to
 // other fragments.
 func expandParts(body string, parts map[string]string) (string, error) {
+	// Each round expands one level of references. The limit ends the loop if a part includes itself.
 	const depth = 10
 	var err error
 	for range depth {

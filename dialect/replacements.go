@@ -6,6 +6,10 @@ import (
 	"strings"
 )
 
+// The statements that delete expired rows exist in two generations. Earlier releases had them in several files,
+// such as inbox.sql. The stores now prefer the replacements in purge.sql. This file lets a custom dialect have
+// either generation, and keeps a customized older statement in use.
+
 const purgeFile = "purge.sql"
 
 // replacement names a statement of purge.sql that the stores use instead of an older statement.
@@ -32,7 +36,9 @@ var replacements = []replacement{
 	{file: "activity.sql", older: "purge", name: "delete_counts"},
 }
 
-// hasReplacement reports whether the dialect has a replacement for a statement.
+// hasReplacement reports whether the dialect's purge.sql replaces the statement name of file. [Dialect.Load] then
+// accepts that file without the statement. The replacement counts only if purge.sql also has its required
+// statements.
 func (d Dialect) hasReplacement(file, name string) bool {
 	i := slices.IndexFunc(replacements, func(r replacement) bool { return r.file == file && r.older == name })
 	if i < 0 {
@@ -48,7 +54,9 @@ func (d Dialect) hasReplacement(file, name string) bool {
 // labelComment matches a comment that labels a statement, which does not make it a custom statement.
 var labelComment = regexp.MustCompile(`^/\* [^*]*\*/\s*`)
 
-// keepCustomPurges removes those statements of purge.sql that would replace a custom statement.
+// keepCustomPurges deletes from queries, the statements of purge.sql, each replacement whose older statement the
+// dialect has customized. The stores then fall back to the custom statement. An older statement counts as
+// customized if it differs from that of every built-in dialect.
 func (d Dialect) keepCustomPurges(queries Queries) {
 	if slices.Contains(embeddedSQL, d.SQL) {
 		return
@@ -67,6 +75,8 @@ func (d Dialect) keepCustomPurges(queries Queries) {
 		})
 		if !isBuiltIn {
 			delete(queries, r.name)
+
+			// This statement measures the lag by the built-in rule, which the custom statement may not follow.
 			delete(queries, r.oldest)
 		}
 	}

@@ -8,6 +8,11 @@ import (
 	"unicode"
 )
 
+// MySQL cannot do in one statement what PostgreSQL does with RETURNING and with writes in a WITH clause. A named
+// statement of the MySQL dialect can therefore be a sequence of steps, with the same arguments and result as in
+// the other dialects. This file only parses the steps. The clauses ON DUPLICATE STOP, ON DUPLICATE REPEAT and
+// RETURNING are instructions for the library code that runs them, and are never sent to the server.
+
 // Step is one SQL statement within a multi-step named statement. See [Dialect.Steps].
 type Step struct {
 	// Text is the SQL, with a ? placeholder for each argument.
@@ -137,6 +142,7 @@ func selectsRows(text string) bool {
 		return false
 	}
 
+	// The substring test spares most statements the slower regular expression.
 	intoVariables := strings.Contains(text, "INTO") && intoVariable.MatchString(text)
 	return !intoVariables
 }

@@ -54,6 +54,8 @@ func (n Names) withDefaults() Names {
 	return n
 }
 
+// identifier matches a valid table or schema name. Package migrate puts these names into SQL without escaping
+// them, so the pattern must not allow quotes.
 var identifier = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,39}$`)
 
 func (n Names) validate() error {
@@ -112,6 +114,7 @@ func (n Names) Rewrite(sql string) string { return n.rewrite(sql, quote) }
 // Rewrite is like [Names.Rewrite], but uses the dialect's names and its database's identifier
 // quotes.
 func (d Dialect) Rewrite(sql string) string {
+	// Only MySQL and its copies are stepwise, and MySQL quotes identifiers with backticks.
 	if d.stepwise {
 		return d.names.rewrite(sql, func(name string) string { return "`" + name + "`" })
 	}

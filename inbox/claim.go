@@ -7,6 +7,7 @@ import "context"
 // identifies the row.
 type Claim interface{ String() string }
 
+// keyContext is the context key of a deliveredKey.
 type keyContext struct{}
 
 // deliveredKey is the context value that holds the key and the UUID of the message being delivered.

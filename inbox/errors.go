@@ -54,8 +54,9 @@ func Transient(err error) bool {
 		return true
 	}
 
-	// A part of the error's tree comes from the application. The error is transient only if a match lies
-	// outside that part.
+	// A part of the error's tree comes from the application. The error is transient only if a match lies outside
+	// that part. errors.Is cannot skip a part of the tree, so descend one level at a time, and stop at the
+	// application's error.
 	switch e := err.(type) { //nolint:errorlint // searches the tree outside the application's errors
 	case applicationError:
 		return false
@@ -68,6 +69,7 @@ func Transient(err error) bool {
 	return false
 }
 
-// applicationError is an error that the application has returned to the library. Package internal/consume/pipeline
-// implements it.
+// applicationError marks an error that a handler or an application's middleware has returned. Package
+// internal/consume/pipeline wraps such errors in a type with this method. Without the mark, a handler that
+// returned ErrInFlight from one of its own calls would be redelivered without ever using up an attempt.
 type applicationError interface{ CountsAsAttempt() }

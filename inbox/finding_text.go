@@ -24,7 +24,9 @@ func (f Finding) String() string {
 	return text
 }
 
-// reusedID matches the IDs that package internal/consume/identity generates for a reused message ID.
+// reusedID matches the ID of a "reused-" row. If a second payload arrives with the ID of another message, the
+// inbox can store it as a dead message under such a generated ID. The pattern repeats that of package rowformat,
+// because this package imports only the standard library.
 var reusedID = regexp.MustCompile(`^reused-[0-9A-V]{26}$`)
 
 // describe returns the part of the sentence that depends on the state. An empty Consumer means that
@@ -42,6 +44,8 @@ func (f Finding) describe() string {
 		return fmt.Sprintf("canceled for consumer %s (#%d) at %s; a redelivery is skipped", f.Consumer, f.Seq, formatTime(f.At))
 
 	case StateHandled:
+		// A processed message is normally found through its inbox row, which has no number. A number means that
+		// only the stored message is left, and that does not deduplicate.
 		if f.Seq != 0 {
 			return fmt.Sprintf("processed by consumer %s at %s; a redelivery would be handled again, because the inbox row was deleted",
 				f.Consumer, formatTime(f.At))
@@ -111,7 +115,9 @@ func (f Finding) describe() string {
 // describeWaiting describes an unclaimed message that has no failed attempts.
 func (f Finding) describeWaiting(where string) string {
 	text := fmt.Sprintf("%s %s (#%d), %s", f.StateName(), where, f.Seq, f.due())
-	// A pause also stores messages under generated keys, which are not the reason for the wait.
+
+	// During a pause, messages can be stored under a generated ordering key. The pause is then the reason for the
+	// wait, so the sentence does not mention the key.
 	if f.Blocked && !f.Paused {
 		text += "; it waits for an earlier message with the same ordering key"
 	}

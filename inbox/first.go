@@ -5,6 +5,10 @@ import (
 	"sync"
 )
 
+// A store reports a duplicate only as the outcome [Duplicate]. The middlewares also need to know which earlier
+// message it duplicates, for example to log that ID. The stores' interfaces have no result for that, so the
+// caller puts a [Firsts] into the context, and the store fills it in.
+
 // First identifies the original message of which a delivery is a duplicate. The original is either
 // an earlier delivery with the same ID or another message with the same idempotency key.
 type First struct {

@@ -39,6 +39,8 @@ func BackTo(ctx context.Context, db *sql.DB, d dialect.Dialect, version int64) e
 	if current <= version {
 		return nil
 	}
+
+	// goose would reject an unknown migration too, but only after the indexes below have been dropped.
 	if current > newestKnownVersion(d) {
 		return wrapError("back", explainNewerRelease(goose.ErrVersionNotFound))
 	}

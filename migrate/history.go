@@ -12,6 +12,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
+// The migration tool goose records each applied migration in a history table. This file reads that table without
+// goose, which would create it, and checks that a migration can start. In this package, Dialect.Stepwise
+// identifies the built-in MySQL dialect and its copies. The queries embed table and schema names, which is safe
+// because Dialect.Validate allows only letters, digits and underscores.
+
 // errNoHistory is returned when the tables exist but goose's migration history has no record of them.
 var errNoHistory = errors.New("the tables exist but have no readable migration history, so nothing was changed; if another tool created them, migrate with that tool; otherwise use a user that can read the history table")
 
@@ -85,6 +90,8 @@ func requireHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 
 	// MySQL creates the tables before goose records the migration, which is safe to rerun.
 	if d.Stepwise() {
+		// DDL is not transactional on MySQL, so a crash can leave the tables without goose's record of them. The
+		// history table then shows that goose was at work, and the first migration is safe to rerun.
 		_, hasHistory, err := locateTable(ctx, db, d, d.Names().Version+"_history")
 		if err != nil {
 			return err
@@ -101,6 +108,9 @@ func requireHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 // take the migration lock. That takes the privilege to create the lock table or, once the table exists,
 // to write to it.
 func checkPostgresPrivileges(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
+	// The query returns the schema's name; whether that name is a reserved word; whether the schema exists;
+	// whether the lock table exists or may be created; and whether the role may write to that table, if it
+	// exists.
 	var schema string
 	var reserved, exists, mayCreate, mayLock bool
 	err := db.QueryRowContext(ctx, fmt.Sprintf(`

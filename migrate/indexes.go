@@ -18,6 +18,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
 )
 
+// Indexes are built outside goose, because a build on a large table can take long and block writes. [Up] builds
+// only those that are quick (buildSmall), and [BuildIndexes] builds the rest while services run (buildMissing).
+// Both ask the system catalog what is missing, so they can resume after an interruption, and tolerate another
+// process that builds the same indexes.
+
 // indexFiles are the migrations that only add indexes, by version. Services work without these
 // indexes, and building them must not delay their startup. [Up] therefore always records the
 // migrations as applied, but builds an index only if its table is small and not being written to.
@@ -99,11 +104,11 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	return wrapError("build indexes", engine.Explain(ctx, d, engine.Pool(db), err))
 }
 
-// buildMissing runs the missing statements, one per round. table is the table of the last statement
-// that it ran.
+// buildMissing builds the missing indexes. Each round asks the catalog what is missing, and runs one statement.
+// table is the table of the last statement that it ran, so that the caller can clean up after a failure.
 //
-// The limits on failed rounds start again whenever the number of missing statements reaches a new
-// low. Rounds that wait for another session's lock do not count, so only ctx limits that wait.
+// The limits on failed rounds start again whenever the number of missing statements reaches a new low, because
+// that shows progress. Rounds that wait for another session's lock do not count, so only ctx limits that wait.
 func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table string, lastErr error) {
 	const (
 		maxTries    = 10
@@ -133,6 +138,9 @@ func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table str
 		}
 
 		delay := time.Second
+
+		// Another session may be building an index, and a second build could deadlock with it. Wait and check
+		// again.
 		lockedByOther := slices.ContainsFunc(missing, func(m indexStep) bool { return m.tableLocked })
 		if !lockedByOther {
 			// Run one statement and check again. Another session may have started the next one, and
@@ -219,6 +227,7 @@ func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	// Each table and partition has a separate transaction. Otherwise writes to one would be blocked
 	// while the build waits for another.
 	for table, statements := range byTable {
+		// If an interrupted build has left an invalid index, the table's first statement drops it.
 		if !strings.HasPrefix(statements[0], "CREATE") {
 			continue // leave an interrupted build to BuildIndexes
 		}
@@ -235,6 +244,7 @@ func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 // buildIfSmall runs statements in the session s, unless table is too large. On PostgreSQL, the size of
 // a partition is that of its whole partitioned table.
 func buildIfSmall(ctx context.Context, db *sql.DB, s session, d dialect.Dialect, table string, statements []string) error {
+	// The LIMIT keeps the count cheap on a large table. PostgreSQL can report the size instead.
 	query := fmt.Sprintf(`SELECT count(*) <= %d FROM (SELECT 1 FROM %s LIMIT %d) AS t`, smallTableRows, table, smallTableRows+1)
 	var args []any
 	if treatedAsPostgres(d) {
@@ -256,6 +266,8 @@ func buildIfSmall(ctx context.Context, db *sql.DB, s session, d dialect.Dialect,
 
 	for _, statement := range statements {
 		err := execOnOneNode(ctx, db, s, d, statement, buildStatements)
+
+		// A concurrent change means that another process is building the same index, which is not a failure.
 		if err != nil && !isConcurrentIndexChange(err) {
 			return err
 		}
@@ -279,6 +291,9 @@ func dropIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect, version int
 }
 
 // alterIndex runs a statement that builds or drops an index while services are running.
+//
+// pending lists the statements that have yet to run; see [execOnOneNode]. On MySQL, writers queue behind a
+// statement that waits for its table lock, so that wait is limited.
 func alterIndex(ctx context.Context, db *sql.DB, d dialect.Dialect, statement string, pending pendingStatements) error {
 	run := func(s session) error { return execOnOneNode(ctx, db, s, d, statement, pending) }
 	switch {

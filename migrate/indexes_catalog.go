@@ -32,6 +32,7 @@ func missingIndexes(ctx context.Context, db session, d dialect.Dialect) (missing
 		return nil, err
 	}
 
+	// The index of migration 2 is not passed, because PostgreSQL's statement names it itself.
 	wanted := indexRows(d, indexFiles[costIndexVersion])
 	enabled, err := throttleEnabled(ctx, db, d)
 	if err != nil {
@@ -68,6 +69,9 @@ func dropStatements(ctx context.Context, db session, d dialect.Dialect, version 
 	indexes := indexRows(d, indexFiles[costIndexVersion])
 	err = queryCatalog(ctx, db, d, "drop_indexes", indexes, func(scan func(...any) error) error {
 		var s string
+
+		// Each row has a statement and the number of the migration that added its index. Without that column, the
+		// index can only be that of migration 2.
 		migration := int64(ageIndexVersion)
 
 		err := scan(&s, &migration)

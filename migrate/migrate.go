@@ -43,6 +43,7 @@ func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		}
 
 		return withPostgresLock(ctx, db, d, func() error {
+			// A role that may not create the optional tables is not an error, because services run without them.
 			if _, err := p.Up(ctx); err != nil && !deniedOptionalMigration(err) {
 				return err
 			}
@@ -75,6 +76,8 @@ func retryOnSQLite(ctx context.Context, d dialect.Dialect, fn func() error) erro
 		if err == nil {
 			return nil
 		}
+
+		// Another tool has created the tables. That is not a lost race, so a retry would not help.
 		if errors.Is(err, errNoHistory) {
 			return err
 		}
@@ -132,6 +135,7 @@ func FS(d dialect.Dialect) (fs.FS, error) {
 		return nil, err
 	}
 
+	// MapFS is the standard library's in-memory file system, and works outside tests too.
 	tree := fstest.MapFS{}
 	for _, name := range files {
 		text, err := fs.ReadFile(d.Migrations, name)
@@ -188,7 +192,10 @@ func newProvider(db *sql.DB, d dialect.Dialect) (*goose.Provider, error) {
 		return nil, err
 	}
 
+	// goose's global registry holds the application's own Go migrations, which must not run as a part of these.
 	opts := append(indexMigrations(d), goose.WithDisableGlobalRegistry(true))
+
+	// Stepwise identifies the built-in MySQL dialect and its copies.
 	if d.Stepwise() {
 		p, err := mysqlProvider(db, d, tree, opts)
 		return p, wrapError("prepare", err)

@@ -59,8 +59,12 @@ const (
 	lockWaitTimeout = 1205
 )
 
-// withMetadataLockTimeout implements withLockTimeout for MySQL and MariaDB. It also disables MariaDB's
-// statement timeout, in comments that only MariaDB executes. MySQL's timeout applies only to queries.
+// withMetadataLockTimeout implements withLockTimeout for MySQL and MariaDB. It runs fn on a connection that waits
+// at most a second for a table's metadata lock, because other statements on that table queue behind the wait.
+//
+// It also disables MariaDB's statement timeout, which would end a long index build. That part is in /*M!
+// comments, which only MariaDB executes. MySQL's timeout applies only to queries, so it can stay. The previous
+// values are saved in user variables, and restored afterward.
 func withMetadataLockTimeout(ctx context.Context, db *sql.DB, fn func(session) error) error {
 	conn, err := db.Conn(ctx)
 	if err != nil {
@@ -153,6 +157,7 @@ func ensureHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) (err erro
 		return err
 	}
 
+	// Version 0 is the row with which goose starts every history.
 	return history.Insert(ctx, conn, database.InsertRequest{Version: 0})
 }
 

@@ -12,7 +12,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
 )
 
+// Galera and multi-primary Group Replication accept writes on several nodes. MySQL's named lock (GET_LOCK) is not
+// replicated, so two processes on different nodes could both take it and migrate together. This file adds a lock
+// that all nodes see.
+
 const (
+	// The lock's row expires leaseSeconds after its last renewal.
 	leaseSeconds  = 30
 	leaseRenewal  = 5 * time.Second
 	unlockTimeout = 10 * time.Second
@@ -65,7 +70,8 @@ func execOnOneNode(
 	}
 
 	if l != nil && l.cluster == mysqlserver.MultiPrimary {
-		// Unlock even if lock fails, because a canceled insert may have committed.
+		// Unlock even if lock fails. If ctx is canceled during the insert of the lock's row, the row may have
+		// been committed, and would block other processes until it expires.
 		defer l.unlock(context.WithoutCancel(ctx), conn)
 		if err := l.lock(ctx, conn); err != nil {
 			return fmt.Errorf("lock %s: %w", l.table, err)
@@ -87,6 +93,9 @@ func execOnOneNode(
 // lock acquires the lock by inserting its row through the migration's connection. The insert
 // succeeds only after that connection's node has applied the previous owner's changes, so the
 // migration sees them.
+//
+// It creates the lock's table if necessary. On success, it starts a goroutine that renews the row until unlock is
+// called.
 func (l *clusterLock) lock(ctx context.Context, conn *sql.Conn) error {
 	err := poll(ctx, func() (bool, error) {
 		err := l.insertRow(ctx, conn)
@@ -145,8 +154,9 @@ func (l *clusterLock) renew(ctx context.Context) {
 	}
 }
 
-// unlock deletes the row if this lock owns it. Cancellation closes the migration's connection, so
-// unlock falls back to the pool. If that also fails, the row expires.
+// unlock stops the renewal, and deletes the row if this lock owns it, so it is safe to call after lock has
+// failed. Cancellation closes the migration's connection, so unlock falls back to the pool. If that also fails,
+// the row expires.
 func (l *clusterLock) unlock(ctx context.Context, conn *sql.Conn) {
 	l.stopRenewal()
 	ctx, cancel := context.WithTimeout(ctx, unlockTimeout)
@@ -188,6 +198,8 @@ func execAndCommit(ctx context.Context, db beginner, statement string, args ...a
 
 // unlessConflict returns nil if err is a conflict with another transaction, such as a deadlock or a
 // lock timeout. Otherwise it returns err.
+//
+// Conflicts are expected when several nodes write the lock's row, and a nil error makes poll try again.
 func unlessConflict(err error) error {
 	if class := dialect.MySQL.Classify(err); class == dialect.Retryable || class == dialect.LockTimeout {
 		return nil

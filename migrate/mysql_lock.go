@@ -11,9 +11,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// sessionLock is a MySQL named lock. Its name is derived from the version table and that table's
-// database, which may differ from the connection's default database. The name is hashed to fit the
-// limit of 64 characters.
+// This file keeps two processes from migrating the same tables on MySQL or MariaDB at the same time. It uses a
+// named lock (GET_LOCK), which belongs to a connection, and which the server releases when that connection
+// closes. A named lock covers only one server. If several nodes accept writes, a [clusterLock], which is a row in
+// a table, is taken as well.
+
+// sessionLock is the migration lock. SessionLock and SessionUnlock are exported because they implement goose's
+// lock.SessionLocker: goose calls them around its migrations, with the connection that runs those. This package
+// also calls them for the changes that it makes outside goose.
 type sessionLock struct {
 	dialect.Names
 	db      *sql.DB
@@ -21,6 +26,9 @@ type sessionLock struct {
 }
 
 const (
+	// lockNameSQL is the SQL expression for the lock's name. Its arguments are Names.Schema and Names.Version, so
+	// separate sets of tables have separate locks. An empty schema stands for the connection's default database.
+	// The name is hashed to fit MySQL's limit of 64 characters.
 	lockNameSQL      = `SHA2(CONCAT('watermill-inbox ', COALESCE(NULLIF(?, ''), DATABASE(), ''), ' ', ?), 224)`
 	lockWait         = 5 * time.Minute // services that start together wait for each other
 	lockPollInterval = 100 * time.Millisecond
@@ -58,7 +66,10 @@ func poll(ctx context.Context, try func() (done bool, err error)) error {
 func (l *sessionLock) SessionLock(ctx context.Context, conn *sql.Conn) error {
 	l.cluster = clusterLockOf(ctx, l.db, conn, l.Names)
 	err := poll(ctx, func() (bool, error) {
-		var acquired sql.NullBool // NULL means an error, such as a deadlock with another lock of this connection
+		// With a timeout of 0, GET_LOCK returns 1 if it took the lock, and 0 if another connection holds it. It
+		// returns NULL after an error, such as a deadlock with another lock of this connection. NULL scans as
+		// false, so poll tries again, as it does for 0.
+		var acquired sql.NullBool
 		err := conn.QueryRowContext(ctx, `SELECT GET_LOCK(`+lockNameSQL+`, 0)`, l.Schema, l.Version).Scan(&acquired)
 		return acquired.Bool, err
 	})
@@ -74,7 +85,10 @@ func (l *sessionLock) SessionLock(ctx context.Context, conn *sql.Conn) error {
 	}
 
 	if err := l.cluster.lock(ctx, conn); err != nil {
-		_ = l.SessionUnlock(context.WithoutCancel(ctx), conn) // a canceled insert may have committed
+		// The caller does not unlock after an error, so release the named lock here. This also deletes the
+		// cluster lock's row. If ctx was canceled while that row was being inserted, it may have been committed
+		// despite the error, and would block other processes until it expires.
+		_ = l.SessionUnlock(context.WithoutCancel(ctx), conn)
 		return fmt.Errorf("lock %s: %w", l.cluster.table, err)
 	}
 
@@ -93,8 +107,11 @@ func (l *sessionLock) SessionUnlock(ctx context.Context, conn *sql.Conn) error {
 	return err
 }
 
-// withMySQLLock runs fn while holding the MySQL migration lock. On other databases it only calls fn.
+// withMySQLLock runs fn on a connection that holds the MySQL migration lock. It is for the changes that goose
+// does not run, such as creating the throttle tables. On other databases it only calls fn, with the pool.
 func withMySQLLock(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func(session) error) (err error) {
+	// Stepwise is true only for the built-in MySQL dialect and its copies, so it serves as the test for MySQL.
+	// The name would also match a custom dialect for another server, which may lack named locks.
 	if !d.Stepwise() {
 		return fn(db)
 	}

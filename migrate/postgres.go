@@ -14,6 +14,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
 )
 
+// This file supports index builds on PostgreSQL. CREATE INDEX CONCURRENTLY blocks no writes, but waits for open
+// transactions and can run for long, so a session's timeouts would end it. A build that ends early leaves an
+// invalid index, which writes must maintain although no query uses it.
+
 // timeoutError is the error of a statement that was ended by a timeout that could not be disabled.
 type timeoutError struct {
 	error
@@ -78,9 +82,11 @@ type sessionTimeouts struct {
 	direct bool     // no pooler is in between; always false if names is empty
 }
 
+// readTimeouts returns the timeouts that are set on conn, and whether it is safe to change them. A value that the
+// session has set is later restored as such, and any other value with DEFAULT.
 func readTimeouts(ctx context.Context, conn *sql.Conn) (timeouts sessionTimeouts, err error) {
-	// A pooler makes up the process ID that it tells the driver. The connection is therefore direct if
-	// the server reports the same ID.
+	// A pooler makes up the process ID that it tells the driver. The connection is therefore direct if the server
+	// reports the same ID. If the driver's ID cannot be read, pid stays 0, and the connection counts as pooled.
 	var pid uint32
 	_ = conn.Raw(func(c any) error {
 		pid, _ = introspect.PostgresPID(c)

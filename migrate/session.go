@@ -43,7 +43,9 @@ func withLockTimeout(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func
 	return tx.Commit()
 }
 
-// treatedAsPostgres is also true for a custom dialect with another name, such as that of a compatible server.
+// treatedAsPostgres reports whether this package uses PostgreSQL's SQL to build the dialect's indexes. Unlike a
+// comparison with dialect.Postgres.Name, it is also true for a custom dialect with an unknown name, such as that
+// of a compatible server.
 func treatedAsPostgres(d dialect.Dialect) bool {
 	return d.Name != dialect.SQLite.Name && d.Name != dialect.MySQL.Name
 }

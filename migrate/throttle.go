@@ -12,7 +12,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
 )
 
-// throttleFile may contain only CREATE TABLE and CREATE INDEX statements.
+// The tables for throttling are opt-in, so they are not a numbered migration, and goose's history does not record
+// them. The existence of inbox_stored_throttles is the only sign that a database has opted in.
+
+// throttleFile may contain only CREATE TABLE and CREATE INDEX statements. It is never run as a whole:
+// createThrottleTables extracts the tables, indexRows extracts the indexes, and anything else would be ignored.
 const throttleFile = "optional/throttle.sql"
 
 var createTable = regexp.MustCompile(`(?m)^CREATE TABLE [^;]+`)
@@ -34,6 +38,8 @@ func Throttle(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		return err
 	}
 
+	// Stepwise identifies the built-in MySQL dialect and its copies. locateTable supports only these three
+	// dialects.
 	supported := d.Name == dialect.Postgres.Name || d.Name == dialect.SQLite.Name || d.Stepwise()
 	if !supported {
 		return fmt.Errorf("migrate: throttle: the custom dialect %s is not supported; apply migrations/%s with another tool", d.Name, throttleFile)
@@ -66,7 +72,9 @@ func enableThrottle(ctx context.Context, db *sql.DB, d dialect.Dialect, script s
 		return err
 	}
 
-	if migratedByNewerRelease(ctx, db, d) { // BuildIndexes would build nothing
+	// BuildIndexes builds nothing in a database that a newer release has migrated, so new tables would lack their
+	// indexes. Succeed only if the database has already opted in.
+	if migratedByNewerRelease(ctx, db, d) {
 		enabled, err := throttleEnabled(ctx, db, d)
 		if err != nil {
 			return err
@@ -78,6 +86,7 @@ func enableThrottle(ctx context.Context, db *sql.DB, d dialect.Dialect, script s
 		return errors.New("a newer release has migrated the tables, so nothing was changed; use that release to create the throttle tables")
 	}
 
+	// Each of the two locks does nothing on the other database, so at most one is taken.
 	return withPostgresLock(ctx, db, d, func() error {
 		err := withMySQLLock(ctx, db, d, func(s session) error { return createThrottleTables(ctx, s, d, script) })
 		if err != nil {
@@ -98,6 +107,7 @@ func throttleEnabled(ctx context.Context, s session, d dialect.Dialect) (bool, e
 
 // createThrottleTables runs the CREATE TABLE statements of script, unless the tables exist.
 func createThrottleTables(ctx context.Context, s session, d dialect.Dialect, script string) error {
+	// The rates table is created last, so if it exists, the script has run completely.
 	rates, exists, err := locateTable(ctx, s, d, d.Names().Stored+"_rates")
 	if err != nil {
 		return err
