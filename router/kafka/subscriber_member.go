@@ -62,7 +62,7 @@ type assignment struct {
 	backlogEnd        int64  // the end at the first fetch; earlier records may have been delivered before
 	fetchErr          error  // why fetching fails
 
-	nextRecommit time.Time // when keepOffsets repeats the commit of a quiet partition
+	nextRecommit time.Time // when recommitPeriodically repeats the commit of a quiet partition
 }
 
 // topicID distinguishes a recreated topic from its predecessor. Before Kafka 3.1, it is zero in fetches.
@@ -132,7 +132,7 @@ func (m *member) run() {
 	background.Go(func() { m.commitPeriodically(ctx) })
 	background.Go(func() { m.monitorPeriodically(ctx) })
 	if m.client.OptValue(kgo.ServerSideBalancer) == true { // the group protocol of KIP-848
-		background.Go(func() { m.keepOffsets(ctx) })
+		background.Go(func() { m.recommitPeriodically(ctx) })
 	}
 
 	m.fetch()

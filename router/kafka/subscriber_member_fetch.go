@@ -154,7 +154,7 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 	case isTruncated:
 		// The error can stem from an earlier assignment, so it must not move the position forward.
 		position := max(m.scheduler.position(a.partition).Offset, 0)
-		m.seek(p.Partition, a, min(truncated.ResetTo, position), err)
+		m.seekAfterLoss(p.Partition, a, min(truncated.ResetTo, position), err)
 		err = nil
 	case errors.Is(err, kerr.OffsetOutOfRange):
 		err = m.seekOldest(p.Partition, a)
@@ -207,12 +207,12 @@ func (m *member) seekOldest(number int32, a *assignment) error {
 	if err != nil {
 		return fmt.Errorf("%w; find the oldest offset: %w", kerr.OffsetOutOfRange, err)
 	}
-	m.seek(number, a, oldest[number], kerr.OffsetOutOfRange)
+	m.seekAfterLoss(number, a, oldest[number], kerr.OffsetOutOfRange)
 	return nil
 }
 
-// seek reports that the broker lacks records, and continues at offset.
-func (m *member) seek(number int32, a *assignment, offset int64, cause error) {
+// seekAfterLoss reports that the broker lacks records, and continues at offset.
+func (m *member) seekAfterLoss(number int32, a *assignment, offset int64, cause error) {
 	logOutOfRange.Log(modapi.LoggerOrDefault(m.logger), cause, m.logFields().Add(watermill.LogFields{
 		"partition":     number,
 		"offset":        m.scheduler.position(a.partition).Offset,

@@ -15,12 +15,12 @@ import (
 // recommitInterval is well below one minute, which is the lowest value of the broker's offsets.retention.minutes.
 const recommitInterval = 10 * time.Second
 
-// keepOffsets recommits the offsets of quiet partitions until ctx is canceled.
+// recommitPeriodically recommits the offsets of quiet partitions until ctx is canceled.
 //
 // Kafka deletes the expired offsets of a group that has no members. In a classic group, the retention
 // starts when the last member leaves. Under KIP-848, it starts at each offset's last commit, so even
 // a short restart could lose the offset of a partition that has been quiet for long.
-func (m *member) keepOffsets(ctx context.Context) {
+func (m *member) recommitPeriodically(ctx context.Context) {
 	for sleep(ctx, commitInterval) {
 		err := m.recommit(ctx)
 		if err == nil {

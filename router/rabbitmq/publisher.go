@@ -46,7 +46,7 @@ type Publisher struct {
 	unsupported map[string]unsupportedExchange // exchanges whose type the broker does not support
 	suspects    map[returnKey]bool             // messages that may have caused a channel to close
 	closed      bool
-	inFlight    sync.WaitGroup // the calls that Close waits for
+	calls       sync.WaitGroup // the calls that Close waits for
 }
 
 // NewPublisher returns a publisher. It does not connect to the broker. If the configuration is
@@ -104,7 +104,7 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 	if !p.enter() {
 		return slices.Repeat([]error{outboxstore.Unavailable(ErrClosed)}, len(messages))
 	}
-	defer p.inFlight.Done()
+	defer p.calls.Done()
 
 	errs := make([]error, len(messages))
 	var waits sync.WaitGroup
@@ -245,7 +245,7 @@ func (p *Publisher) enter() bool {
 	if p.closed {
 		return false
 	}
-	p.inFlight.Add(1)
+	p.calls.Add(1)
 	return true
 }
 
@@ -260,7 +260,7 @@ func (p *Publisher) Close() error {
 	stopTimeout := p.connection.startCloseTimeout(p.cfg.ConfirmTimeout)
 	defer stopTimeout()
 
-	p.inFlight.Wait()
+	p.calls.Wait()
 	p.connection.close()
 	return nil
 }

@@ -178,7 +178,7 @@ func (q *subscription) run(c *consumer) {
 // consumeAgain retries with backoff until it has started a new consumer. It returns nil if the
 // subscription ends first.
 func (q *subscription) consumeAgain(delays *backoff.ExponentialBackOff) *consumer {
-	var renewed time.Time
+	var lastRenewal time.Time
 	for q.sleep(delays.NextBackOff()) {
 		c, err := q.consume(q.ctx)
 		q.reportState(c, err)
@@ -194,11 +194,11 @@ func (q *subscription) consumeAgain(delays *backoff.ExponentialBackOff) *consume
 
 		// Reconnect with new credentials at most once per minute. A reconnect interrupts the other
 		// subscriptions on the connection, and Credentials may return a new token on every call.
-		if time.Since(renewed) > time.Minute {
+		if time.Since(lastRenewal) > time.Minute {
 			changed, renewalErr := q.connection.renewIfDenied(q.connection.currentWire(), err)
 			err = errors.Join(err, renewalErr)
 			if changed {
-				renewed = time.Now()
+				lastRenewal = time.Now()
 			}
 		}
 

@@ -56,10 +56,10 @@ func (u queueUser) register(done <-chan struct{}) (others []queueUser) {
 	queueUsers.Lock()
 	defer queueUsers.Unlock()
 
-	for ended, other := range queueUsers.queues {
+	for otherDone, other := range queueUsers.queues {
 		select {
-		case <-ended:
-			delete(queueUsers.queues, ended)
+		case <-otherDone:
+			delete(queueUsers.queues, otherDone)
 		default:
 			if other.queue == u.queue {
 				others = append(others, other)
