@@ -13,6 +13,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/amqpurl"
 )
 
+// This file parses Connection.AmqpURI, which can list several nodes of a cluster. It also keeps the passwords in
+// those addresses out of logs and errors.
+
 // mask replaces a password, as in [url.URL.Redacted].
 const mask = "xxxxx"
 
@@ -40,6 +43,8 @@ func parseNodes(c wmamqp.ConnectionConfig) ([]node, error) {
 			return nil, invalidAddressError(addresses, i) // err can quote the password
 		}
 
+		// The parser accepts a host such as "a,b" and a port that is out of range, which the standard dialer cannot
+		// use. An application's Dial function may give them a meaning, so they are rejected only without one.
 		dialable := !strings.Contains(uri.Host, ",") && isPort(uri.Port)
 		if !dialable && !customDial {
 			return nil, invalidAddressError(addresses, i)
@@ -60,7 +65,8 @@ func parseNodes(c wmamqp.ConnectionConfig) ([]node, error) {
 	return nodes, nil
 }
 
-// splitAddresses returns one URL for each node. list can hold several URLs, each with several hosts.
+// splitAddresses returns one URL for each node. The argument list is Connection.AmqpURI, which can hold several
+// URLs, each with several hosts. customDial is set if the application has its own Dial function.
 func splitAddresses(list string, customDial bool) ([]string, error) {
 	var addresses []string
 	for _, address := range amqpurl.Split(list) {
@@ -134,7 +140,7 @@ func (n node) redactError(err error) error {
 	return redactedError{text: text, err: err}
 }
 
-// redactedError replaces the text of an error.
+// redactedError shows the masked text of an error, while errors.Is and errors.As still find the original.
 type redactedError struct {
 	text string
 	err  error

@@ -34,11 +34,14 @@ var (
 	// hostInPath matches a second address after the host, as in /shop,b:5672/shop or /,amqp:/b/.
 	hostInPath = regexp.MustCompile(`(?i)` + separatorPattern + `(?:amqps?(?::/|//)|(?:[^,;]*@)?(?:` +
 		hostPattern + `:\d+/|` + endpointPattern + `(?:[,;?]|$)))`)
+
+	// hostAndSeparator matches a text that is only a host, an optional port and a separator, such as "a:5672,".
 	hostAndSeparator = regexp.MustCompile(`^` + hostPattern + `(?::\d+)?` + separatorPattern + `$`)
 )
 
-// isMalformedList reports whether an address contains a second address in its password or virtual
-// host. It accepts ambiguous text, because both may contain commas, colons and @.
+// isMalformedList reports whether an address is a mistyped list, whose second address the URL parser would read as
+// part of the password or the virtual host. A real password or virtual host can also contain commas, colons and @,
+// so isMalformedList returns false unless the text clearly looks like an address.
 func isMalformedList(address string) bool {
 	parts := addressParts.FindStringSubmatch(address)
 	if parts == nil {

@@ -14,6 +14,10 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
+// This file manages the AMQP connection of a publisher or subscriber. "The driver" is amqp091-go. Most of its calls
+// take no context, so the only way to interrupt one is to close the TCP connection underneath, which is called the
+// wire (connection_wire.go). The timeouts in this file all work that way.
+
 // redialAfter is the delay after a failed dial. Callers get that dial's error until the delay ends,
 // so that they do not each dial an unavailable broker.
 //
@@ -46,7 +50,7 @@ type connection struct {
 	closed            bool
 	goroutines        sync.WaitGroup // close waits for them
 	watched           chan struct{}  // closed when watch has finished with conn
-	undecodableLosses atomic.Int64   // connections lost to a message that the driver cannot decode
+	undecodableLosses atomic.Int64   // connections lost to an undecodable message; see subscriber_isolate.go
 
 	blocked atomic.Bool // the broker has blocked publishers, because it is low on memory or disk space
 }
@@ -59,6 +63,7 @@ type dialAttempt struct {
 	retryAt time.Time // after a failure, the earliest time for the next dial
 }
 
+// newConnection returns a connection that has not dialed yet. If credentials is nil, it logs in as cfg specifies.
 func newConnection(
 	cfg wmamqp.ConnectionConfig,
 	credentials credentialsFunc,
@@ -119,8 +124,9 @@ func (c *connection) serverVersion() string {
 	return version
 }
 
-// whyClosed returns the reason why a channel was closed, given the Go channel from its NotifyClose.
-// The reason can be received only once; later calls return amqp.ErrClosed.
+// whyClosed returns the reason why an AMQP channel was closed. The argument is the Go channel that was registered
+// with that channel's NotifyClose. The call consumes the reason, so later calls return amqp.ErrClosed, as does a
+// call after a graceful close.
 func whyClosed(closing <-chan *amqp.Error) error {
 	select {
 	case amqpErr := <-closing:
@@ -162,6 +168,9 @@ func (c *connection) open(ctx context.Context) (*amqp.Connection, error) {
 }
 
 // isExpired reports whether the dial has finished and its result should no longer be reused.
+//
+// open asks only when it has no usable connection, so the connection of a successful dial has been lost by then.
+// The error of a failed dial is reused until retryAt.
 func (a *dialAttempt) isExpired() bool {
 	select {
 	case <-a.done:
@@ -171,7 +180,9 @@ func (a *dialAttempt) isExpired() bool {
 	}
 }
 
-// dial connects to the broker and stores the result in the attempt that callers are waiting on.
+// dial connects to the broker, and stores the result in the attempt that the callers of open wait for. After a
+// success, it makes the new connection the current one, resets the backoff and starts [connection.watch]. After a
+// failure, it sets the earliest time of the next dial.
 func (c *connection) dial(a *dialAttempt) {
 	defer close(a.done)
 
@@ -293,8 +304,10 @@ func (c *connection) maxFrameSize() int {
 	return c.conn.Config.FrameSize
 }
 
-// watch records and logs whether the broker is blocking publishers. When the connection ends, watch
-// logs the loss unless Close caused it.
+// watch follows one connection until it ends. It sets c.blocked while the broker blocks publishers, so that Publish
+// fails immediately instead of waiting for its timeout. When the connection is lost, watch logs that unless Close
+// caused it. It also counts a loss that an undecodable message has caused, from which a starting subscription
+// learns that it needs a dedicated connection.
 func (c *connection) watch(broker string, blockings <-chan amqp.Blocking, closing <-chan *amqp.Error) {
 	// The driver closes blockings when the connection ends.
 	for b := range blockings {

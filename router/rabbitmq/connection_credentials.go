@@ -85,6 +85,8 @@ type credentialsError struct{ err error }
 
 func (e credentialsError) Error() string { return "fetch credentials: " + e.err.Error() }
 
+// Is matches whatever the wrapped error matches, except for [outboxstore.ErrRejected] and the errors that wrap it.
+// The type has no Unwrap method, because errors.Is would find a rejection through that method.
 func (e credentialsError) Is(target error) bool {
 	return !errors.Is(target, outboxstore.ErrRejected) && errors.Is(e.err, target)
 }
@@ -107,8 +109,8 @@ func (c *connection) mayHaveExpired(cause error) bool {
 //
 // It reports whether the credentials have changed. The error is that of the Credentials function.
 //
-// rabbitmq_access_denied is logged only if they have changed, so it does not reveal a missing
-// permission.
+// The event rabbitmq_access_denied is logged only if the credentials have changed. A user who merely lacks a
+// permission therefore does not cause that event, unless Credentials keeps returning new values.
 func (c *connection) renewIfDenied(w *wire, cause error) (changed bool, err error) {
 	if !c.mayHaveExpired(cause) {
 		return false, nil
@@ -118,6 +120,8 @@ func (c *connection) renewIfDenied(w *wire, cause error) (changed bool, err erro
 	if err != nil {
 		return false, credentialsError{err: err}
 	}
+
+	// Both logins exist, because mayHaveExpired is true only with a Credentials function.
 	if *current == *w.login {
 		return false, nil
 	}

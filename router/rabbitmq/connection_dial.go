@@ -23,6 +23,7 @@ const (
 	nodeTimeout = 10 * time.Second
 )
 
+// errSlowNode is the reason that is logged for a skipped node whose dial had not finished yet.
 var errSlowNode = errors.New("the node did not respond before another node connected")
 
 // dialResult is the result of dialing one node.
@@ -159,7 +160,8 @@ func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Conn
 
 // dialTimeout returns the timeout for connecting to n, including the handshakes. 0 means no limit.
 //
-// The URL parameter connection_timeout, in milliseconds, replaces the 10 seconds of nodeTimeout.
+// The URL parameter connection_timeout, in milliseconds, replaces the default. The default is nodeTimeout if there
+// are other nodes to try, and otherwise the write timeout.
 func (c *connection) dialTimeout(n node, customDial bool) time.Duration {
 	switch {
 	case customDial && !c.clustered:

@@ -28,6 +28,7 @@ func (w *wire) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
+	// A direct write requires an empty buffer, because p must not overtake bytes that were written earlier.
 	if w.bufferUsers == 0 && len(w.buffer) == 0 {
 		return w.send(p)
 	}
@@ -40,8 +41,10 @@ func (w *wire) Write(p []byte) (int, error) {
 	return len(p), w.flush()
 }
 
-// bufferWrites buffers the writes of all goroutines until flush is called. The caller must not wait for the
-// broker in between, because the request may still be in the buffer.
+// bufferWrites buffers the writes of all goroutines until the returned function is called, which sends the buffer.
+// The publisher uses it to send a batch of messages together. Calls may overlap, and buffering ends with the last.
+//
+// The caller must not wait for the broker in between, because the request may still be in the buffer.
 func (w *wire) bufferWrites() (flush func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -144,6 +144,9 @@ func headersSize(headers amqp.Table) (size int) {
 }
 
 // headerFrameSize returns the size of the frame that carries a message's properties and headers.
+//
+// The publisher compares it with the connection's frame limit. The constants are sizes in bytes from the AMQP wire
+// format. Every property is counted as present, so the result can be slightly too high.
 func headerFrameSize(p amqp.Publishing) int {
 	const (
 		framing             = 8
@@ -195,6 +198,7 @@ func (m Marshaler) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 		}
 	}
 
+	// Marshal fills the message-id property from the UUID, so the property needs a metadata key only if it differs.
 	if storableText(d.MessageId) != id {
 		set(MetadataMessageID, d.MessageId)
 	}

@@ -20,6 +20,8 @@ func marshalerOf(cfg wmamqp.Config) wmamqp.Marshaler {
 		if m == nil {
 			return Marshaler{}
 		}
+
+		// Treat the pointer like the value, which has its own case below.
 		cfg.Marshaler = *m
 		return marshalerOf(cfg)
 	case *wmamqp.CorrelatingMarshaler:
@@ -34,6 +36,9 @@ func marshalerOf(cfg wmamqp.Config) wmamqp.Marshaler {
 		if m.PostprocessPublishing == nil {
 			return own
 		}
+
+		// Only watermill-amqp's marshaler calls the application's PostprocessPublishing, so it must still do the
+		// marshaling.
 		return tolerant{Marshaler: m, unmarshaler: own}
 	}
 

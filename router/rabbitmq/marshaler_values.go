@@ -44,7 +44,7 @@ func headerText(value any) string {
 		return formatTime(v, time.RFC3339Nano)
 	case amqp.Table, []any:
 		written, err := json.Marshal(jsonValue(v))
-		if err != nil { // unexpected: plain returns only values that JSON can encode
+		if err != nil { // unexpected: jsonValue returns only values that JSON can encode
 			return storableText(fmt.Sprint(v))
 		}
 		return storableText(string(written))
@@ -79,7 +79,9 @@ func jsonValue(value any) any {
 	}
 }
 
-// jsonNumber returns original, or a string if its value v is NaN or infinite, which JSON cannot encode.
+// jsonNumber returns a floating-point header value for JSON. The argument original is the float32 or float64, and v
+// is the same number as a float64. NaN and the infinities become strings, because JSON cannot encode them. Other
+// numbers keep their type, because a float32 would be printed with spurious digits after a conversion.
 func jsonNumber(v float64, original any) any {
 	if math.IsNaN(v) || math.IsInf(v, 0) {
 		return headerText(v)
@@ -111,7 +113,8 @@ func parseTime(text string) (time.Time, error) {
 	return time.Parse(time.RFC3339Nano, text)
 }
 
-// fromStorableText reverses storableText.
+// fromStorableText reverses storableText, so that a received binary property, such as a correlation ID, has its
+// original bytes when the message is published again.
 func fromStorableText(text string) string {
 	encoded, hasPrefix := strings.CutPrefix(text, base64Prefix)
 	if !hasPrefix {
@@ -146,6 +149,7 @@ func storableText(s string) string {
 // have a special meaning if the message were republished: a name that starts with "amqp." would
 // become an AMQP property, and CC or BCC would make the broker route extra copies again.
 func metadataKey(name string) string {
+	// The inbox may store the key as text, which cannot hold invalid UTF-8 or a NUL byte in every database.
 	name = strings.ToValidUTF8(name, "?")
 	name = strings.ReplaceAll(name, "\x00", "?")
 

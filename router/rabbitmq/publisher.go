@@ -13,6 +13,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// A publish call divides its messages into batches (publisher_batch.go). It sends them on one channel that all
+// calls share, and waits for the broker's confirmations (publisher_channel.go). If the broker closes that channel
+// without naming the message that caused it, the unconfirmed messages become suspects. Each suspect is later
+// published alone, to find the cause (publisher_suspects.go).
+
 // Publisher publishes messages to RabbitMQ and waits for the broker to confirm them. It connects on
 // first use and reconnects after the connection is lost.
 //
@@ -112,6 +117,7 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 		b := p.nextBatch(topic, messages[next:], errs[next:])
 		unsent := p.send(b)
 
+		// The messages that send has left out begin the next batch.
 		next += b.taken - unsent
 		if next < len(messages) {
 			waits.Go(b.wait) // the next batch may need the slots that this batch holds
@@ -141,6 +147,8 @@ func (p *Publisher) send(b *batch) (unsent int) {
 	}
 	releaseSlots := func() { p.slots.Release(n) }
 
+	// admit waits while a suspect is in flight or, if this batch is a suspect, until no other batch is. The
+	// admission and the slots are held until b.wait has the results.
 	endAdmission := p.admit(b)
 	b.cleanups = append(b.cleanups, releaseSlots, endAdmission)
 

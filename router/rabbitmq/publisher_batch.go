@@ -19,7 +19,7 @@ type batch struct {
 	ctx                  context.Context // the messages' context, limited by ConfirmTimeout
 	exchange, routingKey string
 	publications         []*publication
-	taken                int             // messages taken from the call, including invalid messages
+	taken                int             // how many of the call's messages nextBatch has used, including invalid ones
 	exclusive            bool            // the batch is a single suspect: a message that may have closed a channel before
 	channel              *confirmChannel // nil until the batch is sent
 	cleanups             []func()        // run by finish
@@ -46,6 +46,10 @@ const maxBatch = 64
 // nextBatch builds a batch from the leading messages, and stores encoding errors in results. The
 // batch ends at the size limit, or before a message whose context has a different Done channel. A
 // message that may have made the broker close an AMQP channel earlier gets a batch to itself.
+//
+// results[i] receives the result of messages[i]. nextBatch also starts the batch's ConfirmTimeout, and removes the
+// suspect that it takes from p.suspects. The caller must call wait on the batch to release its resources, even if
+// the batch is empty.
 func (p *Publisher) nextBatch(topic string, messages []*message.Message, results []error) *batch {
 	b := &batch{
 		publisher:  p,
@@ -57,6 +61,8 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 	b.ctx = ctx
 	b.cleanups = append(b.cleanups, cancel)
 
+	// A batch acquires its slots of MaxInFlight together, and holds them until its last confirmation. With at most
+	// a quarter of the slots each, several batches can be in flight.
 	quarterOfSlots := max(1, p.cfg.MaxInFlight/4)
 	size := min(len(messages), maxBatch, quarterOfSlots)
 	b.publications = make([]*publication, 0, size)
@@ -183,7 +189,11 @@ func (b *batch) wait() {
 	}
 }
 
-// outcome returns the result of a message that was sent.
+// outcome returns the result of a message that was sent, classified for the outbox forwarder. It does not wait.
+//
+// If the confirmation is still missing, outcome leaves it with the channel, because the message can yet make the
+// broker close that channel. If the channel has closed, [confirmChannel.closeError] can also record the message as
+// a suspect, or close the connection to renew its credentials.
 func (b *batch) outcome(m *publication) error {
 	select {
 	case <-m.confirmation.Done():

@@ -11,6 +11,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// In confirm mode, the broker acks or nacks each published message. It also acks a message that no queue receives,
+// but first sends that message back if it was published as mandatory. This is called a return. A return has no
+// sequence number, so this file matches it to a message in flight by its returnKey: the message ID, the exchange
+// and the routing key.
+
 // confirmChannel is a channel in confirm mode, with the messages that are in flight on it.
 type confirmChannel struct {
 	*amqp.Channel
@@ -105,12 +110,15 @@ func (c *confirmChannel) addInFlight(b *batch) (unsent int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	// Only the first message waits. A later one would wait while the batch holds keys of its own, and could even
+	// wait for an equal message of the same batch.
 	for c.inFlight[b.publications[0].returnKey] != nil {
 		c.freed.Wait()
 	}
 
 	for i, m := range b.publications {
 		if c.inFlight[m.returnKey] != nil {
+			// Count from the message's position in the call, because b.publications omits the invalid messages.
 			unsent = b.taken - m.index
 			b.publications = b.publications[:i]
 			break
@@ -155,6 +163,8 @@ func (c *confirmChannel) readReturns(returns <-chan amqp.Return) {
 			}
 			c.mu.Unlock()
 
+		// This send is possible only between two returns, so its receiver knows that all earlier returns are
+		// recorded.
 		case c.returnsRead <- struct{}{}:
 		}
 	}
@@ -171,6 +181,9 @@ func (c *confirmChannel) hasReturned(m *publication) bool {
 // keepUnawaited remembers an unconfirmed message whose Publish call has timed out or was canceled.
 // That message can still make the broker close the channel, and the close must not be blamed on
 // another message.
+//
+// [confirmChannel.whyClosed] therefore counts these messages as unconfirmed. keepUnawaited also drops the
+// remembered messages that the broker has acked since, so that the list does not grow indefinitely.
 func (c *confirmChannel) keepUnawaited(confirmed *amqp.DeferredConfirmation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -181,6 +194,8 @@ func (c *confirmChannel) keepUnawaited(confirmed *amqp.DeferredConfirmation) {
 
 // whyClosed returns the number of messages that were unconfirmed when the channel closed, and the
 // reason why it closed. The number includes messages whose callers had stopped waiting.
+//
+// [confirmChannel.closeError] needs the number: if only one message was unconfirmed, no other can be the cause.
 func (c *confirmChannel) whyClosed() (unconfirmed int, cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -11,13 +11,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// declare declares the batch's exchange. It uses a separate channel, because the broker closes the
-// channel if the declaration fails.
+// declare declares the batch's exchange, and records that in p.declared so that later batches skip the step. It
+// uses a separate channel, because the broker closes the channel if the declaration fails. Its errors are
+// classified for the outbox forwarder.
 func (p *Publisher) declare(b *batch) error {
 	p.mu.Lock()
 	cached := p.unsupported[b.exchange]
 	p.mu.Unlock()
 
+	// The broker has recently rejected this exchange's type. Another attempt would make it close the connection
+	// again, and fail the messages for all other exchanges. Without a cached error, until is the zero time.
 	if time.Now().Before(cached.until) {
 		return cached.err
 	}
@@ -49,6 +52,8 @@ func (p *Publisher) handleDeclareError(exchange string, err error) error {
 	err = errors.Join(err, renewalErr)
 
 	name := inbox.Clean(exchange, maxShortString)
+
+	// Unless the broker has rejected the declaration itself, the failure is an outage.
 	if !isChannelException(err) && !isUnsupportedType(err) {
 		return outboxstore.Unavailable(fmt.Errorf("%w: declare exchange %q: %w", ErrConnection, name, err))
 	}

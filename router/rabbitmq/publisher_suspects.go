@@ -52,6 +52,7 @@ func (c *confirmChannel) closeError(b *batch, m *publication) error {
 		return c.rejectionError(b, m, cause)
 	}
 
+	// If the broker's text identifies other messages, this one is not the cause and need not be published alone.
 	if !identifiesMessages(cause.Error()) {
 		b.publisher.addSuspect(m.returnKey)
 	}
@@ -65,7 +66,8 @@ func (c *confirmChannel) closeError(b *batch, m *publication) error {
 func (c *confirmChannel) rejectionError(b *batch, m *publication, cause error) error {
 	err := fmt.Errorf("%w: message of %d bytes to %s: %w", ErrRefused, len(m.publishing.Body), b, cause)
 
-	// The next credentials may be allowed to publish the message.
+	// The Credentials function has returned new credentials, or has failed. The denial may then be due to expired
+	// credentials instead of the message, so it must not count as a rejection.
 	if c.renewed || c.renewalErr != nil {
 		return outboxstore.Busy(errors.Join(err, c.renewalErr))
 	}
@@ -119,7 +121,8 @@ func (p *Publisher) addSuspect(k returnKey) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	// Suspects that are never published again would otherwise accumulate.
+	// Suspects that are never published again would otherwise accumulate. Forgetting one is safe: if it closes the
+	// channel again, it becomes a suspect again.
 	maxSuspects := 10 * p.cfg.MaxInFlight
 	if len(p.suspects) >= maxSuspects {
 		clear(p.suspects)

@@ -28,7 +28,7 @@ type Subscriber struct {
 	inherited
 
 	cfg              SubscriberConfig
-	hasExplicitLimit bool // the in-flight limit was set explicitly
+	hasExplicitLimit bool // the application has set the in-flight limit, so WithBatches keeps it
 	logger           watermill.LoggerAdapter
 	connection       *connection
 
@@ -36,7 +36,7 @@ type Subscriber struct {
 	closed        bool
 	closing       chan struct{}
 	subscriptions sync.WaitGroup
-	dedicated     []*connection                   // of subscriptions that an undecodable message has interrupted
+	dedicated     []*connection                   // each serves one subscription after an undecodable message
 	consumers     map[*subscription]consumerState // for Ping
 }
 
@@ -68,7 +68,9 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 	return s, nil
 }
 
-// inherited is an alias, so that the field that Subscriber embeds is not exported.
+// inherited holds the subscriber's transport properties. The router reads them through an application's wrapper
+// that embeds the subscriber, to tell the properties that the wrapper states from those that it only inherits. It
+// is an alias, so that the field that Subscriber embeds is not exported.
 type inherited = transport.Inherited
 
 var _ message.SubscribeInitializer = (*Subscriber)(nil)
@@ -96,6 +98,9 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	defer func() {
 		if !running {
 			q.cancel()
+
+			// The router delays its handlers until the subscription has searched the queue for messages near the
+			// delivery limit. That search will not happen, so end the delay.
 			q.endScan()
 			q.useSharedConnection()
 			s.subscriptions.Done()
@@ -112,8 +117,9 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	q.warnOfSharedQueue(policy)
 	q.warnOfSettings()
 
-	// If a warning is about to fail the router's startup, do not consume. Prefetched messages would
-	// move closer to the delivery limit.
+	// The policy is the router's rule for warnings about the setup. Under Strict, such a warning fails the router's
+	// startup. Do not consume in that case: the broker would send messages that no handler receives, and their
+	// return would count toward the queue's delivery limit.
 	if policy.Failing() {
 		running = true
 		go q.idleUntilEnd()
@@ -126,7 +132,7 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	}
 
 	running = true
-	q.reportState(first, ErrConnection) // the error applies only if first is nil
+	q.reportState(first, ErrConnection) // first is nil after an undecodable message; Ping fails only then
 
 	go func() {
 		defer s.subscriptions.Done()
@@ -273,6 +279,6 @@ const subscriberWriteTimeout = 30 * time.Second
 // newSubscriberConnection returns a connection that is opened on first use.
 func newSubscriberConnection(cfg SubscriberConfig, logger watermill.LoggerAdapter) *connection {
 	connection := cfg.Connection
-	connection.Reconnect = nil // each subscription has a separate backoff
+	connection.Reconnect = nil // each subscription applies this backoff itself, between its attempts to consume
 	return newConnection(connection, cfg.Credentials, subscriberWriteTimeout, logger)
 }

@@ -92,8 +92,9 @@ func (a *ackBatcher) requeue(tag uint64) {
 	a.forget(tag)
 }
 
-// forget forgets a message that was nacked or rejected. One ack may now cover the queued acks of
-// later messages.
+// forget stops tracking a message that was nacked or rejected, and wakes run, because one ack may now cover the
+// queued acks of later messages. Call it only after the nack is sent. Otherwise such an ack could overtake the
+// nack, and the broker would treat the message as handled.
 func (a *ackBatcher) forget(tag uint64) {
 	a.mu.Lock()
 	delete(a.unsettled, tag)
@@ -180,6 +181,7 @@ func (a *ackBatcher) takeDue(sendAll bool) (upTo uint64, single []uint64, hasDel
 		}
 	}
 
+	// Delayed acks occupy the prefetch window. If too many were delayed, the broker would stop sending messages.
 	if sendAll || 2*len(behind) >= a.inFlightLimit {
 		a.queued = nil
 		return upTo, behind, false
@@ -198,6 +200,9 @@ func (a *ackBatcher) allSettled() bool {
 
 // withhold stops sending acks until release is called. It returns the number of messages that the
 // broker has delivered and that are not yet acked.
+//
+// [consumer.suspend] uses it to let the prefetch window fill, after which the broker sends nothing
+// more. The number includes only the messages that were passed to track.
 func (a *ackBatcher) withhold() (unacked int, release func()) {
 	a.sending.Lock()
 	a.mu.Lock()

@@ -52,6 +52,9 @@ func (c *SubscriberConfig) setDefaults() {
 
 	if c.InFlight == 0 {
 		c.InFlight = defaultInFlight
+
+		// watermill-amqp's ready-made configurations have a prefetch count of 1, so only a higher count shows a
+		// choice of the application.
 		if c.Consume.Qos.PrefetchCount > 1 {
 			c.InFlight = c.Consume.Qos.PrefetchCount
 		}

@@ -20,6 +20,9 @@ import (
 // This file receives messages from the broker and delivers them to the handler. A message is settled
 // when it is acked or nacked; subscriber_settle.go reports that to the broker.
 //
+// A tag is the number that the broker gives each delivery on a channel. The prefetch count is how many unacked
+// messages the broker sends ahead, and a slot is one place in the subscription's limit of concurrent handlers.
+//
 // Three features change the plain path:
 //
 //   - Ordering by key: a message waits for the previous message with its key (subscriber_keys.go).
@@ -75,6 +78,9 @@ type consumer struct {
 }
 
 // consume declares the topology and starts a consumer.
+//
+// During a pause, or while the broker may still hold messages for the consumer of a lost connection, the result has
+// a channel but does not receive yet. Its run method starts receiving when the wait is over.
 func (q *subscription) consume(ctx context.Context) (*consumer, error) {
 	if err := q.subscriber.declare(ctx, q.connection, q.topic, q.queue); err != nil {
 		return nil, err
@@ -200,7 +206,8 @@ func (c *consumer) run() error {
 // nil when the subscription ends, and errSuspended if the AMQP channel must close because of a pause.
 // It returns another error if the broker cancels the consumer or the AMQP channel is lost.
 func (c *consumer) passDeliveries() error {
-	// A subscription's first consumer begins with the messages near the queue's delivery limit.
+	// A subscription's first consumer begins with a scan: it reads the head of the queue, and has the messages near
+	// the delivery limit stored before any handler runs. The other messages that it has read are delivered next.
 	if !c.scanned {
 		others := c.scan()
 		if !c.passAll(others) {
@@ -220,8 +227,14 @@ func (c *consumer) passDeliveries() error {
 		// A paused consumer that may not be canceled closes its channel instead.
 		deliveries := c.deliveries
 		if c.mustCloseToSuspend() && !c.channel.IsClosed() {
+			// A subscription that orders by key does not wait here, because the messages that wait for their key
+			// return only when the channel closes. run gives its running handlers time to finish first.
+			//
+			// The check for a former consumer is reset, because another replica can be the first to resume after
+			// the pause. The next consumer would mistake that replica for its own predecessor, and wait for it to
+			// disappear.
 			if c.ordersByKey() || c.acks.allSettled() {
-				c.formerConsumer = formerConsumerCheck{} // any replica can be the first to resume
+				c.formerConsumer = formerConsumerCheck{}
 				return errSuspended
 			}
 
@@ -279,7 +292,8 @@ func (c *consumer) countSingleFetch() error {
 	return c.restorePrefetch()
 }
 
-// passAll calls pass for each delivery. It returns false if the subscription ends first.
+// passAll calls pass for each delivery. It returns false if the subscription ends first, and then adds the
+// remaining deliveries to c.undeliveredTags, so that stop can requeue them.
 func (c *consumer) passAll(deliveries []amqp.Delivery) bool {
 	for i, d := range deliveries {
 		if !c.pass(d) {
@@ -314,6 +328,9 @@ func (c *consumer) restorePrefetch() error {
 }
 
 // whyDeliveriesEnded returns the reason why the deliveries channel was closed.
+//
+// The consumer's own reasons come first, because the driver reports no cause for a channel that was closed on
+// purpose. If the AMQP channel is still open, the broker has canceled the consumer.
 func (c *consumer) whyDeliveriesEnded() error {
 	if c.closedToSuspend.Load() {
 		return errSuspended
@@ -330,6 +347,10 @@ func (c *consumer) whyDeliveriesEnded() error {
 
 // pass unmarshals a delivery and sends it to the handler once the in-flight limit allows. It
 // returns false if the subscription ends first.
+//
+// It does not wait for the handler: a goroutine reports the ack or nack to the broker. If the subscription orders
+// by key, pass only queues the message behind its key. A message that cannot be unmarshaled is delivered with that
+// error, so that the router can store it, or is rejected if the router does not accept such messages.
 func (c *consumer) pass(d amqp.Delivery) bool {
 	var unreadable *delivery.Unreadable
 	msg, err := c.subscriber.cfg.Marshaler.Unmarshal(d)
@@ -475,7 +496,8 @@ func (c *consumer) notifySettled() <-chan struct{} {
 	return settled
 }
 
-// cancelsAtStop reports whether [consumer.stop] cancels the consumer before the channel closes.
+// cancelsAtStop reports whether [consumer.stop] cancels the consumer and requeues its messages individually.
+// Otherwise stop leaves both to the channel's close, which keeps the order of the messages.
 func (c *consumer) cancelsAtStop() bool {
 	return !c.inOrder() && c.mayCancel()
 }

@@ -21,8 +21,11 @@ type formerConsumerCheck struct {
 // queue with several consumers has no order to keep.
 //
 // A subscription that was the queue's only consumer waits up to a minute if it finds exactly one
-// consumer after a reconnect. It stays ready meanwhile. If that consumer is a competing replica,
+// consumer after a reconnect. Ping succeeds meanwhile. If that consumer is a competing replica,
 // later reconnects do not wait. A restarted process does not wait.
+//
+// The function updates c.formerConsumer: it starts the deadline when a wait begins. When the consumer may start, it
+// clears the deadline and records whether the queue has other consumers, for the check after the next reconnect.
 func (c *consumer) mayHaveFormerConsumer() (bool, error) {
 	if !c.ordersByKey() || c.subscriber.cfg.Queue.Arguments["x-single-active-consumer"] == true {
 		return false, nil
@@ -36,6 +39,8 @@ func (c *consumer) mayHaveFormerConsumer() (bool, error) {
 		return false, err
 	}
 
+	// This consumer has not registered yet. If the subscription was alone before, the one consumer that the broker
+	// counts is therefore probably its own predecessor.
 	if c.formerConsumer.wasOnlyConsumer && queue.Consumers == 1 {
 		if c.formerConsumer.waitUntil.IsZero() {
 			c.formerConsumer.waitUntil = time.Now().Add(formerConsumerTimeout)

@@ -29,7 +29,9 @@ func isUndecodable(why error) bool {
 	return false
 }
 
-// countUndecodableLosses counts the connection losses caused by messages that the driver cannot decode.
+// countUndecodableLosses returns how often the connection was lost because the driver could not decode a message.
+// [subscription.startFirstConsumer] compares the counts before and after a failed start, because the error of the
+// interrupted call need not show that cause.
 func (c *connection) countUndecodableLosses() int64 {
 	c.mu.Lock()
 	conn := c.conn
@@ -69,6 +71,7 @@ func (q *subscription) isolate(why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	// Close has already collected the connections that it must close, so it would miss one that is added later.
 	if !s.closed {
 		q.connection = newSubscriberConnection(s.cfg, s.logger)
 		s.dedicated = append(s.dedicated, q.connection)

@@ -16,7 +16,7 @@ import (
 // If the handler has ordering keys and the in-flight limit is above 1, a subscription delivers
 // different keys concurrently and each key in queue order. Three rules keep that order:
 //
-//   - A message waits in its key's lane until the previous message is acked.
+//   - A message waits in its lane, the in-memory queue of its key, until the previous message is acked.
 //   - A nacked message is delivered again from the process. If it were requeued, the prefetched
 //     messages with its key would overtake it. See [consumer.handleFailure] for the exceptions.
 //   - Waiting messages return to the broker only when the channel closes. That requeues them in
@@ -38,6 +38,10 @@ const (
 func (q *subscription) ordersByKey() bool { return q.keyOf != nil }
 
 // keyedMessage is a message of a subscription that orders by key, from its arrival to its ack.
+//
+// Two terms recur below. A rescue is a delivery that asks the router to store the message in the inbox without
+// handling it, because the broker could soon drop it. A consumer is halted once its waiting messages must no longer
+// start, because its channel is lost or about to close.
 type keyedMessage struct {
 	// template is copied for each delivery. No handler receives it. It is nacked only as a signal to
 	// [subscription.awaitRescued] that the first delivery has ended.
@@ -61,7 +65,12 @@ func (c *consumer) detach(k *keyedMessage) {
 	}
 }
 
-// enqueue adds a message to its lane. The prefetch count limits the number of waiting messages.
+// enqueue adds a message to its lane, and starts a goroutine that delivers it when its turn comes. The prefetch
+// count limits the number of waiting messages.
+//
+// If the message needs a rescue, enqueue marks all earlier messages for a rescue too, because the message may wait
+// behind them. For any other message, enqueue blocks until the pending rescues have ended, and halts the consumer
+// if the channel was lost meanwhile.
 func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unreadable *delivery.Unreadable) {
 	transport.MarkRedelivered(msg, d.Redelivered)
 	k := &keyedMessage{
@@ -71,6 +80,8 @@ func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unreadable *de
 		unreadable:    unreadable,
 		deliveryCount: deliveryCount(d),
 	}
+
+	// The key function is not called for an undecodable message, which keeps the empty key.
 	if unreadable == nil {
 		k.key = c.keyOf(msg)
 	}
@@ -114,6 +125,8 @@ func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unreadable *de
 func (c *consumer) deliverUntilSettled(k *keyedMessage) {
 	for {
 		delay, again := c.deliverOnce(k)
+
+		// This nack does not reach the broker. It tells awaitRescued that the first delivery has ended.
 		k.template.Nack()
 		if !again {
 			return
@@ -205,8 +218,10 @@ func (c *consumer) handleFailure(k *keyedMessage) (again bool) {
 		return false
 	}
 
-	// A policy may name a dead-letter exchange, so let the broker decide. Otherwise the message
-	// would block its key until consumer timeouts exhaust the limit of all prefetched messages.
+	// The failures have used up the delivery limit, and the router cannot store the message. Return it to the
+	// broker, which counts the failure and may have a dead-letter exchange from a policy. If the message stayed
+	// here, it would block its key until a consumer timeout closed the channel. Each such close counts as a
+	// delivery of all prefetched messages, so the broker would finally drop those too.
 	if exhausted && !c.mustStore(k) {
 		c.acks.reject(k.tag, requeue)
 		return false
@@ -215,11 +230,14 @@ func (c *consumer) handleFailure(k *keyedMessage) (again bool) {
 	return true
 }
 
-// mustStore reports whether the router must store the message in the inbox instead of handling it.
+// mustStore reports whether the router must store the message in the inbox instead of handling it. That is so if
+// enqueue or the startup scan has marked it for a rescue. If the handler has an inbox that can store messages, it
+// is also so in two more cases:
 //
-// That is so after 10 minutes without an ack, even if Retry.Aside is off. Without a dead-letter
-// exchange, it is also so when failures have used half of a known delivery limit. To make the limit
-// known, declare the queue's type or set DeliveryLimit.
+//   - The message has been unacked for maxLaneWait, so it risks the broker's consumer timeout. This applies even if
+//     Retry.Aside is off.
+//   - Deliveries and failures have used half of the delivery limit, and the queue has no dead-letter exchange. The
+//     limit must be known, for example from the queue's declared type or from DeliveryLimit.
 func (c *consumer) mustStore(k *keyedMessage) bool {
 	if k.tag <= c.rescueUpTo.Load() {
 		return true

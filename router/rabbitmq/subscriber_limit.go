@@ -24,7 +24,8 @@ const (
 	scanTimeout = time.Second
 )
 
-// deliveryLimit returns the queue's configured delivery limit, which is negative for no limit.
+// deliveryLimit returns the queue's configured delivery limit, which is negative for no limit. The setting
+// DeliveryLimit takes precedence over the queue's argument.
 func (c SubscriberConfig) deliveryLimit() (limit int64, configured bool) {
 	if c.DeliveryLimit != 0 {
 		return int64(c.DeliveryLimit), true
@@ -40,6 +41,10 @@ func (c SubscriberConfig) hasDeadLetterExchange() bool {
 // failureLimit returns how often the broker redelivers a failed message. limited is false unless the
 // queue is known to have a limit. hasDeliveryCount is set if the broker has reported a delivery
 // count, as only a quorum queue does.
+//
+// A subscription that orders by key redelivers failed messages itself, and uses this limit to stop where the broker
+// would. Unlike deliveryLimit, failureLimit ignores a negative DeliveryLimit, which disables only the rescues, and
+// falls back to RabbitMQ's default.
 func (c SubscriberConfig) failureLimit(hasDeliveryCount bool) (limit int64, limited bool) {
 	if c.DeliveryLimit > 0 {
 		return int64(c.DeliveryLimit), true
@@ -55,8 +60,8 @@ func (c SubscriberConfig) failureLimit(hasDeliveryCount bool) (limit int64, limi
 // A queue without a type is treated as a quorum queue, because that may be the virtual host's
 // default.
 //
-// A limit of 6 leaves only four deliveries for the move, and a large prefetch count takes longer to
-// store.
+// The other half of the limit is the reserve for further crashes before the message is stored. A low limit leaves
+// little reserve (four deliveries at a limit of 6), and storing takes longer with a large prefetch count.
 func (c SubscriberConfig) rescueThreshold() int64 {
 	limit, configured := c.deliveryLimit()
 	if !configured {
@@ -85,6 +90,9 @@ func deliveryCount(d amqp.Delivery) int64 {
 // needsRescue reports whether the router must store the delivery in the inbox instead of handling
 // it now. That is so if the message has used half of its delivery limit and the handler has an
 // inbox that can store it.
+//
+// For the consumer's first message near the limit, needsRescue also logs a warning, which says whether such
+// messages are stored or may be dropped. The call can block until the router has set the handler up.
 func (c *consumer) needsRescue(d amqp.Delivery) bool {
 	count := deliveryCount(d)
 	if count == 0 {
@@ -134,6 +142,9 @@ func (c *consumer) scan() (others []amqp.Delivery) {
 	defer c.endScan()
 
 	left := c.readyMessages
+
+	// The other deliveries stay unacked during the scan, so the broker sends nothing once they fill the prefetch
+	// count.
 	for left > 0 && len(others) < c.prefetch() {
 		select {
 		case d, open := <-c.deliveries:
@@ -193,6 +204,8 @@ func (q *subscription) endScan() {
 // awaitRescued waits until the router has acked or nacked all messages that it was asked to store
 // because of the delivery limit, or until the subscription ends. It reports whether there were any
 // such messages.
+//
+// It empties q.rescuing, so each message is awaited only once.
 func (q *subscription) awaitRescued() bool {
 	messages := q.rescuing
 	q.rescuing = nil
@@ -209,7 +222,8 @@ func (q *subscription) awaitRescued() bool {
 	return len(messages) > 0
 }
 
-// trackRescue adds msg to the messages that awaitRescued waits for.
+// trackRescue adds msg to the messages that awaitRescued waits for. It also drops the finished messages from that
+// list, which would otherwise grow until the next call of awaitRescued.
 func (q *subscription) trackRescue(msg *message.Message) {
 	q.rescuing = slices.DeleteFunc(q.rescuing, isSettled)
 	q.rescuing = append(q.rescuing, msg)

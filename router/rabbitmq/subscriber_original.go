@@ -19,6 +19,8 @@ import (
 // type's name, so it must not change.
 type void struct{}
 
+// Headers are interface values, and gob encodes those only if their types are registered. It already knows the
+// basic types.
 func init() {
 	for _, value := range []any{void{}, amqp.Table{}, []any{}, amqp.Decimal{}, time.Time{}} {
 		gob.Register(value)
@@ -28,6 +30,7 @@ func init() {
 // encodeOriginal encodes an AMQP delivery, without its payload, as a string. [Subscriber.unmarshalAgain] uses the
 // string to unmarshal the message again when it is replayed.
 func encodeOriginal(d amqp.Delivery) string {
+	// The Acknowledger is the live AMQP channel, and the row stores the payload separately.
 	d.Acknowledger = nil
 	d.Body = nil
 	d.Headers, _ = replaceNested(d.Headers, nil, void{}).(amqp.Table)
@@ -51,7 +54,9 @@ func encodeOriginal(d amqp.Delivery) string {
 	return written.String()
 }
 
-// replaceNested copies the header value in, replacing from (nil or void{}) with to at any nesting depth.
+// replaceNested returns a copy of its first argument, a header value, in which every occurrence of the second
+// argument is replaced with the third, at any depth of tables and arrays. Encoding replaces nil with void{}, and
+// decoding does the reverse. No other value can be replaced.
 func replaceNested(in, from, to any) any {
 	switch value := in.(type) {
 	case amqp.Table:

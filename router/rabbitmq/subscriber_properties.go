@@ -16,6 +16,9 @@ func (w *window) TransportProperties(string) transport.Properties {
 	return w.properties(w.inFlight)
 }
 
+// properties describes a subscription with the given in-flight limit to the router. Only a limit of 1 keeps the
+// queue's order. The handler's number of attempts is unknown here, so a nack counts as dead-lettering if the broker
+// would dead-letter the message within the default number.
 func (s *Subscriber) properties(inFlight int) transport.Properties {
 	p := transport.Properties{Ordering: transport.Unordered, InFlight: inFlight, Nack: transport.NackRequeues}
 	if inFlight == 1 {

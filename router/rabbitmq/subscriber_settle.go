@@ -25,7 +25,9 @@ type deliveryState struct {
 	givenBack atomic.Bool // the nack comes from GiveBack, and is not a failure
 }
 
-// attach returns the context of the delivery. It must be called only once.
+// attach returns the context for the delivery's message. The context carries info to the router, along with a
+// pointer to r.givenBack, through which [Subscriber.GiveBack] marks its nack. attach must be called only once,
+// because the context is stored in r.
 func (r *deliveryState) attach(ctx context.Context, info delivery.Receipt) context.Context {
 	info.GivenBack = &r.givenBack
 	r.ctx = delivery.ReceiptContext{Context: ctx, Receipt: info}
@@ -93,7 +95,8 @@ func (c *consumer) awaitHandler(msg *message.Message) {
 func (c *consumer) requeueUnhandled(p *unkeyedDelivery) {
 	c.delayRequeue(redeliveryDelay(p.headers))
 
-	// In both cases, the channel's close requeues the message.
+	// Send no nack if the channel's close requeues the message. That is so if the subscription is ending without
+	// canceling its consumer, or if an ordered consumer is paused, whose channel suspendByClosing closes now.
 	if c.requeuesByClosing() {
 		return
 	}
@@ -160,7 +163,8 @@ func (c *consumer) isEnding() bool {
 // or drops the message.
 func (c *consumer) rejectFailed(tag uint64, requeue bool) {
 	if requeue {
-		// This waits only if the subscription is ending.
+		// If the subscription is ending, wait until the AMQP consumer is canceled. The broker could otherwise send
+		// the message straight back to this consumer. At other times, the call does not wait.
 		c.delayRequeue(0)
 		if c.requeuesByClosing() {
 			return

@@ -33,7 +33,7 @@ type subscription struct {
 	lanes          transport.Lanes   // one queue per key; outlives a consumer, as its running handlers do
 	formerConsumer formerConsumerCheck
 
-	mustCheckCompetitors bool // the handler has ordering keys, and the queue's other consumers are not counted yet
+	mustCheckCompetitors bool // the handler has ordering keys, and warnOfCompetingConsumers has not run yet
 	sharesQueue          bool // an earlier subscription in this process consumes the queue
 
 	singleFetchesLeft int  // messages still to be fetched one at a time after an undecodable message
@@ -57,15 +57,19 @@ func (s *Subscriber) newSubscription(ctx context.Context, topic string, inFlight
 		out:        make(chan *message.Message),
 	}
 
+	// Each Offer function announces a feature to the router, and returns the router's side of that feature.
 	q.keepsUnreadable = transport.OfferDecoder(ctx, s.unmarshalAgain)
 	q.suspension = &transport.Suspension{Safe: s.cfg.keepsBacklog(), Requeue: s.GiveBack}
 	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
 	q.rescue = transport.OfferRescue(ctx)
 	q.mustCheckCompetitors = transport.HasOrderingKey(ctx)
 
+	// If the application has not chosen the limit, the router need not count messages from the inbox toward it.
 	if !s.hasExplicitLimit {
 		transport.ReportDefaultInFlight(ctx)
 	}
+
+	// A subscription with a single slot keeps the order of all messages, so it needs no keys.
 	if !q.inOrder() {
 		q.keyOf = transport.OfferKeyOrder(ctx)
 	}
@@ -105,7 +109,9 @@ func (q *subscription) startFirstConsumer() (*consumer, error) {
 	return first, nil
 }
 
-// idleUntilEnd waits for the end of a subscription that does not consume its queue.
+// idleUntilEnd replaces run if the router's startup is about to fail. It consumes nothing, and tells the router not
+// to wait for a scan. When the subscription ends, it cleans up and closes the Go channel that Subscribe has
+// returned.
 func (q *subscription) idleUntilEnd() {
 	defer q.subscriber.subscriptions.Done()
 	q.endScan()
@@ -188,6 +194,8 @@ func (q *subscription) consumeAgain(delays *backoff.ExponentialBackOff) *consume
 			return c
 		}
 
+		// The attempt was interrupted by the end of the subscription, so it is not worth logging. The next sleep
+		// ends the loop.
 		if q.ctx.Err() != nil {
 			continue
 		}

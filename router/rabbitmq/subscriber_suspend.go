@@ -9,18 +9,20 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 )
 
-// While its handler's consumer is paused, a subscription is suspended: it has a channel but no AMQP
+// An operator can pause a handler. Meanwhile, its subscription is suspended: it has a channel but no AMQP
 // consumer. The backlog then stays in the queue.
 //
-// How the AMQP consumer ends depends on the order that the subscription must keep:
+// How the AMQP consumer ends depends on the order that the subscription must keep. An ordered consumer has an
+// in-flight limit of 1. A standby is a consumer that the broker activates when a single active consumer ends.
 //
 //   - An unordered consumer is canceled between two deliveries (suspend).
 //   - An ordered consumer is canceled just before an ack (suspendBeforeAck). If the router returns its
 //     message unhandled, it closes its channel (suspendByClosing).
 //   - A consumer that may not be canceled closes its channel (mustCloseToSuspend).
 
-// fillTimeout limits the wait for a full prefetch window, which a short queue never fills.
-// A message that is published to a nearly empty quorum queue during the cancel can use one delivery.
+// fillTimeout limits the wait for a full prefetch window before a cancel, because a short queue never fills the
+// window. The cancel then proceeds with room in the window. If a message is published at that moment, a quorum
+// queue can take it back and count one delivery for it.
 const fillTimeout = time.Second
 
 // errSuspended ends a consumer that closes its channel to return its messages in order, usually
@@ -28,6 +30,9 @@ const fillTimeout = time.Second
 var errSuspended = errors.New("rabbitmq: the subscription is suspended")
 
 // keepsBacklog reports whether the queue is known to keep its messages while nothing consumes it.
+//
+// The result becomes Suspension.Safe, which tells the router whether stopping the consumer during a pause could
+// lose messages.
 func (c SubscriberConfig) keepsBacklog() bool {
 	has := func(argument string) bool { return c.Queue.Arguments[argument] != nil }
 
@@ -56,7 +61,8 @@ func (q *subscription) mayCancel() bool {
 	return !mayHaveStandby || arguments["x-queue-type"] == "quorum"
 }
 
-// mustCloseToSuspend reports whether c must close its channel, because the subscription is suspended.
+// mustCloseToSuspend reports whether c is still consuming during a pause, and can stop only by closing its channel
+// because it may not be canceled.
 func (c *consumer) mustCloseToSuspend() bool {
 	return !c.mayCancel() && !c.suspended.Load() && c.suspension.Active()
 }
@@ -89,8 +95,9 @@ func (c *consumer) startUnlessSuspended() error {
 	return nil
 }
 
-// suspend cancels an unordered consumer if the subscription is suspended, and passes the prefetched
-// messages on. It returns false if the subscription ends first.
+// suspend cancels an unordered consumer if the subscription is suspended, and otherwise does
+// nothing. It delivers the prefetched messages to the router instead of requeuing them. It returns false if the
+// subscription ends first.
 func (c *consumer) suspend() bool {
 	cancelsForPause := !c.inOrder() && c.mayCancel()
 	if !cancelsForPause || c.suspended.Load() || !c.suspension.Active() {
@@ -163,6 +170,8 @@ func (c *consumer) suspendByClosing() bool {
 
 // resume waits until c may consume, and starts consuming again. It returns false if the
 // subscription ends or the channel is lost.
+//
+// It returns an error in the second case, and if a request to the broker fails.
 func (c *consumer) resume() (bool, error) {
 	for !c.channel.IsClosed() {
 		wait, err := c.mustWait()

@@ -15,7 +15,11 @@ import (
 // the overdue messages and activates the standby, whose next messages overtake those that the former
 // consumer still has. A subscription that orders by key therefore raises the broker's timeout, and
 // closes its channel before a timeout that the application has set.
-// With an in-flight limit of 1, the overdue message is the only one, so the order holds.
+// Closing the channel returns all messages together, which keeps their order.
+//
+// The consumer timeout is how long the broker lets a delivery stay unacked. The standby is the next consumer of a
+// queue with a single active consumer. A subscription with an in-flight limit of 1 needs none of this: the overdue
+// message is its only one, so the order holds.
 
 const (
 	timeoutArgument  = "x-consumer-timeout" // in milliseconds
@@ -38,10 +42,11 @@ func (q *subscription) timeoutReorders() bool {
 	return !closesAtTimeout(q.connection.serverVersion())
 }
 
-// enforcedTimeout returns the consumer timeout that the subscription must apply, or 0. It has no default,
-// because each close counts toward the delivery limit, and the broker's timeout may be much longer.
+// enforcedTimeout returns the consumer timeout that the subscription must apply in place of the broker, or 0 for
+// none. The timeout is x-consumer-timeout, in milliseconds, from Consume.Arguments or else from Queue.Arguments.
 //
-// It is x-consumer-timeout, in milliseconds, of Consume.Arguments or Queue.Arguments.
+// There is no default. The server's own timeout is unknown here and may be much longer than a guess, and each
+// needless close would count toward the delivery limit of all unacked messages.
 func (q *subscription) enforcedTimeout() time.Duration {
 	cfg := q.subscriber.cfg
 	if !q.timeoutReorders() {
@@ -66,11 +71,11 @@ func closesAtTimeout(version string) bool {
 	return major < 4 || (major == 4 && minor < 3)
 }
 
-// consumeArguments returns the arguments of basic.consume. They override a timeout that could change the
-// order. Only quorum queues accept that argument.
+// consumeArguments returns the arguments of basic.consume. If the broker's consumer timeout could change the order,
+// they set x-consumer-timeout to almost 25 days, which overrides the timeout of the server or a policy.
 //
-// If Queue.Arguments declares a quorum queue, the timeout of the server or a policy is thus raised
-// to almost 25 days.
+// Only quorum queues accept that argument. It is therefore set only if Queue.Arguments declares a quorum queue, or
+// if the application already passes the argument itself.
 func (c *consumer) consumeArguments() amqp.Table {
 	cfg := c.subscriber.cfg
 	quorum := cfg.Queue.Arguments["x-queue-type"] == "quorum" || cfg.Consume.Arguments[timeoutArgument] != nil
@@ -86,6 +91,8 @@ func (c *consumer) consumeArguments() amqp.Table {
 
 // watchTimeout closes the channel when a message is overdue, until c.channelGone is closed. It needs a
 // separate goroutine, because [consumer.passDeliveries] blocks while a rescue waits for the database.
+//
+// The returned function waits for that goroutine to end.
 func (c *consumer) watchTimeout() (wait func()) {
 	if c.consumerTimeout == 0 {
 		return func() {}

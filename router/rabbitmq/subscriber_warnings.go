@@ -71,7 +71,11 @@ func (u queueUser) register(done <-chan struct{}) (others []queueUser) {
 	return others
 }
 
-// warnOfSharedQueue logs a warning if another subscription in this process consumes the queue.
+// warnOfSharedQueue registers the subscription in queueUsers, and logs a warning if another subscription in this
+// process consumes the queue. It sets q.sharesQueue for warnOfCompetingConsumers.
+//
+// policy holds the handler's rules for warnings, and is nil without a router. A handler can accept a warning, which
+// suppresses it. Under Strict, a warning that is not accepted fails the router's startup.
 func (q *subscription) warnOfSharedQueue(policy *logline.Policy) {
 	own := queueUser{
 		queue:  queueIDOf(q.subscriber.cfg.Connection.AmqpURI, q.queue),
@@ -97,7 +101,8 @@ func (q *subscription) warnOfSharedQueue(policy *logline.Policy) {
 			continue
 		}
 
-		// The warning must not fail the startup of another router.
+		// The warning must not fail the startup of another router. It is therefore logged only if the other handler
+		// starts together with this one, or has already started.
 		if policy.SharesStartup(other.policy) || other.policy.Started() {
 			logQueueShared.Log(other.logger, other.fields)
 		}

@@ -28,7 +28,8 @@ func (s *Subscriber) buildTopology(channel *amqp.Channel, topic, queue, exchange
 	return s.cfg.TopologyBuilder.BuildTopology(channel, queue, exchange, s.cfg.Config, s.logger)
 }
 
-// declaresQueue reports whether the queue's settings can reach the broker.
+// declaresQueue reports whether the topology builder may declare the queue from the settings in Queue.
+// [ExistingTopology] ignores those settings, so a warning that the queue is not durable would be unfounded.
 func (c SubscriberConfig) declaresQueue() bool {
 	switch c.TopologyBuilder.(type) {
 	case ExistingTopology, *ExistingTopology:
@@ -56,6 +57,8 @@ func (ExistingTopology) ExchangeDeclare(*amqp.Channel, string, wmamqp.Config) er
 func (s *Subscriber) declare(ctx context.Context, c *connection, topic, queue string) error {
 	exchange := s.cfg.Exchange.GenerateName(topic)
 
+	// The default builder calls GenerateRoutingKey to bind the queue to a named exchange, and would panic if it
+	// were nil. A custom builder may not need the function.
 	_, isDefaultBuilder := s.cfg.TopologyBuilder.(*wmamqp.DefaultTopologyBuilder)
 	bindsQueue := isDefaultBuilder && exchange != ""
 	if bindsQueue && s.cfg.QueueBind.GenerateRoutingKey == nil {

@@ -12,12 +12,13 @@ import (
 //
 //	rabbitmq.SubscriberConfig{Config: amqpv3.Config(amqp.NewDurableQueueConfig(url))}
 //
-// Exchanges, queues, bindings and messages are the same as with v3. In particular,
-// QueueBind.GenerateRoutingKey receives the topic, and a topology builder receives v3's parameters.
-// All other settings behave as package rabbitmq documents for v2. Changes to the returned
-// configuration also take effect.
+// The result declares the same exchanges, queues and bindings as cfg does under v3, and sends the same messages.
+// For that purpose, its TopologyBuilder is an adapter that calls the builder of cfg with v3's parameters.
+// The adapter passes the topic to QueueBind.GenerateRoutingKey, as v3 does. A configuration that was
+// written for v2 has no such adapter, so its GenerateRoutingKey receives the queue's name.
 //
-// In v2, GenerateRoutingKey receives the queue name instead of the topic.
+// All other settings behave as package rabbitmq documents for v2. You can change the result before you pass it
+// to package rabbitmq. If you add a queue argument, for example, the topology builder declares the queue with it.
 func Config(cfg v3.Config) v2.Config {
 	return v2.Config{
 		Connection: v2.ConnectionConfig{
@@ -55,12 +56,15 @@ func Config(cfg v3.Config) v2.Config {
 			Qos:             v2.QosConfig(cfg.Consume.Qos),
 			Arguments:       cfg.Consume.Arguments,
 		},
+
+		// The adapter described above. It wraps the default builder of v3 if cfg has no builder.
 		TopologyBuilder: newTopology(cfg),
 	}
 }
 
-// toV3 converts a configuration back to v3, for a topology builder. It leaves Marshaler and
-// TopologyBuilder unset, because their types are specific to each version.
+// toV3 converts a configuration back to v3, because a v3 topology builder takes the configuration as an argument.
+// It leaves Marshaler and TopologyBuilder unset, because their types are specific to each version.
+// [topology.builderConfig] fills them in from the application's original configuration.
 func toV3(cfg v2.Config) v3.Config {
 	return v3.Config{
 		Connection: v3.ConnectionConfig{
@@ -100,9 +104,11 @@ func toV3(cfg v2.Config) v3.Config {
 	}
 }
 
-// marshalerToV2 converts the built-in marshalers of watermill-amqp v3 to their v2 equivalents. Package
-// rabbitmq recognizes only those, and replaces their unmarshaling with its own. A custom marshaler
-// is returned unchanged.
+// marshalerToV2 converts a built-in marshaler of watermill-amqp v3 to its v2 equivalent, with the same settings.
+//
+// The built-in marshalers fail on a header that is not a string, such as a quorum queue's delivery count. Package
+// rabbitmq therefore unmarshals in their place, but it recognizes them only by their v2 types. A custom marshaler
+// is returned unchanged, which is possible because the interface has the same methods in both versions.
 func marshalerToV2(m v3.Marshaler) v2.Marshaler {
 	switch m := m.(type) {
 	case v3.DefaultMarshaler:

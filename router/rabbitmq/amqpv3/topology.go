@@ -11,6 +11,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
+// The two versions of watermill-amqp declare a queue differently. v2 passes the queue's name to
+// QueueBind.GenerateRoutingKey, whereas v3 passes the topic, and gives its topology builder other parameters.
+// Package rabbitmq calls only builders with the interface of v2. [Config] therefore installs this file's adapter,
+// so that a v3 configuration creates the same bindings as under v3.
+
 // topology adapts a v3 topology builder to package rabbitmq.
 type topology struct {
 	builder   v3.TopologyBuilder
@@ -19,6 +24,9 @@ type topology struct {
 
 var _ rabbitmq.TopicTopologyBuilder = topology{}
 
+// newTopology returns the adapter for the topology builder of cfg. If cfg has none, it uses the default builder of
+// v3. Package rabbitmq would otherwise choose the default of v2, which derives the binding key from the queue's
+// name.
 func newTopology(cfg v3.Config) topology {
 	if cfg.TopologyBuilder == nil {
 		cfg.TopologyBuilder = &v3.DefaultTopologyBuilder{}
@@ -26,8 +34,10 @@ func newTopology(cfg v3.Config) topology {
 	return topology{builder: cfg.TopologyBuilder, marshaler: cfg.Marshaler}
 }
 
-// builderConfig returns the v3 configuration for the builder. It is derived from cfg on each call, so
-// that changes to the result of [Config] take effect.
+// builderConfig returns the configuration that the v3 builder receives. cfg is the result of [Config], as package
+// rabbitmq passes it back. The application may have changed that result, for example to add a queue argument, so
+// builderConfig converts cfg instead of retaining the v3 original. Only the marshaler and the builder come from the
+// original, because toV3 does not convert them.
 func (t topology) builderConfig(cfg v2.Config) v3.Config {
 	c := toV3(cfg)
 	c.Marshaler = t.marshaler
@@ -35,7 +45,8 @@ func (t topology) builderConfig(cfg v2.Config) v3.Config {
 	return c
 }
 
-// BuildTopicTopology calls the builder with the same parameters as v3's subscriber does.
+// BuildTopicTopology declares a subscription's exchange, queue and binding. The subscriber of package rabbitmq
+// calls it before it starts a consumer. Like v3's subscriber, it derives the binding key from the topic.
 func (t topology) BuildTopicTopology(channel *amqp.Channel, topic, queueName, exchangeName string, config v2.Config, logger watermill.LoggerAdapter) error {
 	if config.QueueBind.GenerateRoutingKey == nil {
 		return errors.New("QueueBind.GenerateRoutingKey is nil; set it to a function that returns the queue's binding key (return \"\" for a fanout exchange)")
@@ -56,7 +67,8 @@ func (t topology) BuildTopology(channel *amqp.Channel, queueName, exchangeName s
 	return t.BuildTopicTopology(channel, queueName, queueName, exchangeName, config, logger)
 }
 
-// ExchangeDeclare calls the builder's ExchangeDeclare.
+// ExchangeDeclare declares an exchange with the v3 builder. The publisher of package rabbitmq calls it before it
+// first publishes to that exchange.
 func (t topology) ExchangeDeclare(channel *amqp.Channel, exchangeName string, config v2.Config) error {
 	return t.builder.ExchangeDeclare(channel, exchangeName, t.builderConfig(config))
 }
