@@ -42,6 +42,7 @@ func validateTopic(topic string) error {
 		maxLength = 249
 	)
 
+	// TrimLeft stops at the first character that is not allowed, so it leaves nothing of a valid name.
 	hasOtherCharacters := strings.TrimLeft(topic, allowed) != ""
 	if topic == "" || len(topic) > maxLength || hasOtherCharacters {
 		return errors.New("a topic name must consist of 1 to 249 ASCII letters, digits, dots, underscores and hyphens")
@@ -69,8 +70,11 @@ const (
 	askTimeout = 30 * time.Second
 )
 
-// askAny returns the first response to a metadata request, and the index of its sender in brokers. The client
-// itself tries brokers in turn, so a broker that hangs would look like an outage.
+// askAny sends a metadata request, and returns the first response and the index of its sender in brokers, which
+// must not be empty. If all brokers fail, it returns the first error.
+//
+// The client's own Request method tries one broker after another, so a single broker that hangs would use up the
+// timeout and look like an outage. askAny asks the other brokers concurrently instead.
 func askAny(
 	ctx context.Context,
 	brokers []*kgo.Broker,
@@ -129,7 +133,8 @@ func askAny(
 	return nil, 0, firstErr
 }
 
-// allBrokers returns the brokers that the client knows. The seeds are included, because the others may have moved.
+// allBrokers returns the brokers that the client has discovered, and its seeds, which are the configured addresses.
+// The seeds are included, because the discovered brokers may have moved to other addresses.
 func allBrokers(client *kgo.Client) []*kgo.Broker {
 	return append(client.DiscoveredBrokers(), client.SeedBrokers()...)
 }

@@ -137,6 +137,7 @@ func (p *Publisher) Ping(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.Timeout)
 	defer cancel()
 
+	// Wait until the client is limited to a configured address that answers; see [seedChoice].
 	p.seeds.await(ctx)
 	if _, _, err := askAny(ctx, allBrokers(client), noTopics()); err != nil {
 		p.seeds.restore() // the chosen seed broker may be gone
@@ -179,8 +180,10 @@ func (p *Publisher) Close() error {
 	return nil
 }
 
-// replaceClient replaces a client that cannot recover from cause. The records that other calls have in
-// flight are sent again.
+// replaceClient closes a client that cannot recover from the error cause, and gives the publisher a new one.
+// Closing fails the records that other calls have in flight, and [Publisher.prepareRetry] sends those again.
+//
+// Several calls can report the same failure, so replaceClient does nothing if the client was already replaced.
 func (p *Publisher) replaceClient(old *kgo.Client, cause error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

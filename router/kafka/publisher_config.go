@@ -32,7 +32,8 @@ const defaultPublishTimeout = 10 * time.Second
 // defaultMessageMaxBytes is the default of the broker setting message.max.bytes.
 const defaultMessageMaxBytes = 1<<20 + 12
 
-// newClient returns a client that has not connected yet.
+// newClient returns a franz-go client that has not connected yet. A later option overrides an earlier one, so the
+// application's Options come after the defaults.
 func (c PublisherConfig) newClient(logger watermill.LoggerAdapter) (*kgo.Client, error) {
 	defaults := []kgo.Opt{
 		kgo.AllowAutoTopicCreation(), // as in watermill-kafka
@@ -42,19 +43,25 @@ func (c PublisherConfig) newClient(logger watermill.LoggerAdapter) (*kgo.Client,
 		kgo.ProducerBatchMaxBytes(defaultMessageMaxBytes),
 		kgo.ProducerLinger(0),                      // callers wait for each record
 		kgo.MetadataMinAge(250 * time.Millisecond), // finds a new leader well within Timeout
-		// Without this option, records that have timed out would accumulate during an outage.
+		// By default, an idempotent client does not give up on a record that it may have sent. During an outage,
+		// the records of calls that have timed out would then accumulate in the client.
 		kgo.AllowIdempotentProduceCancellation(),
 	}
 	options := slices.Concat(defaultOptions(c.Brokers), defaults, c.Options)
 
-	// Refresh the metadata often, because publishers that count different numbers of partitions send
-	// a key to different partitions. This is invalid if Options has a higher kgo.MetadataMinAge.
+	// A key's partition depends on the number of partitions. After partitions are added, a publisher with old
+	// metadata sends a key to another partition than the other publishers do. A low MetadataMaxAge shortens that
+	// time.
+	//
+	// franz-go rejects a MetadataMaxAge below MetadataMinAge, which the application may have raised in Options. The
+	// default is therefore added only if the options remain valid with it.
 	withFreshMetadata := append([]kgo.Opt{kgo.MetadataMaxAge(metadataMaxAge)}, options...)
 	if kgo.ValidateOpts(withFreshMetadata...) == nil {
 		options = withFreshMetadata
 	}
 
-	// In combination with the defaults, franz-go itself rejects fewer acknowledgments and transactions.
+	// NewClient fails if Options lowers the required acknowledgments or enables transactions, because franz-go
+	// cannot combine those with idempotence and the defaults above. checkPublisherOptions need not check them.
 	client, err := kgo.NewClient(options...)
 	if err != nil {
 		return nil, fmt.Errorf("kafka: PublisherConfig.Brokers or Options is invalid for an idempotent publisher without transactions: %w", err)
@@ -69,6 +76,9 @@ func (c PublisherConfig) newClient(logger watermill.LoggerAdapter) (*kgo.Client,
 }
 
 // checkPublisherOptions returns an error for each option that franz-go accepts, but the publisher does not.
+//
+// A kgo.Opt cannot be inspected, so the values are read from the client. Its OptValue method takes the option's
+// constructor function as the key.
 func checkPublisherOptions(client *kgo.Client) error {
 	forbidden := []struct {
 		name string
@@ -82,6 +92,9 @@ func checkPublisherOptions(client *kgo.Client) error {
 
 	var errs []error
 	for _, option := range forbidden {
+		// The value is a bool for the first two options, and a string for ConsumerGroup. An interface value never
+		// equals a constant of another type, so the two comparisons below mean "true, or a string that is not
+		// empty".
 		value := client.OptValue(option.key)
 		isSet := value != false && value != ""
 		if isSet {

@@ -16,6 +16,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file classifies publish errors for the outbox forwarder. Rejected means that the message itself is at fault,
+// and can finally make it dead. Busy means that only its topic or partition is affected. Unavailable means an
+// outage of the whole cluster.
+
+// errEarlierFailed is the result of a message that was not sent, because it would have overtaken a failed message
+// with its key. It is not a rejection, because this message has no defect.
 var errEarlierFailed = outboxstore.Busy(errors.New("an earlier message with the same key failed"))
 
 // outageCheckTimeout limits the ping that distinguishes an unavailable partition from an outage.
@@ -46,13 +52,16 @@ func (p *Publisher) classify(publications []publication) []error {
 	return errs
 }
 
-// classifyFailure returns pub.err with its class. outage returns an error if no broker responds.
+// classifyFailure returns pub.err with its class. checkOutage pings the cluster, and returns an error if no broker
+// responds. If it assumes an outage without a ping, classifyFailure also gives the client all configured addresses
+// again, as a failed ping does.
 func (p *Publisher) classifyFailure(pub *publication, checkOutage func() error) error {
 	err := pub.err
 	if isClassified(err) {
 		return err
 	}
 
+	// The next case would reject this record too. This one only adds the likely cause to the error.
 	if errors.Is(err, kerr.InvalidRecord) && pub.record.Key == nil {
 		return outboxstore.Rejected(fmt.Errorf("the record has no key, which a compacted topic requires; call outboxstore.SetOrderingKey: %w", err))
 	}
@@ -67,6 +76,7 @@ func (p *Publisher) classifyFailure(pub *publication, checkOutage func() error) 
 			return outboxstore.Busy(fmt.Errorf("%w: %w", ctxErr, err))
 		}
 
+		// The client may be limited to one configured address, whose broker may be the one that is down.
 		p.seeds.restore()
 		return outboxstore.Unavailable(ctxErr)
 	}
@@ -120,7 +130,8 @@ type throttleHook struct {
 	lastLogged time.Time
 }
 
-// OnBrokerThrottle implements [kgo.HookBrokerThrottle].
+// OnBrokerThrottle is called by the client when a broker delays it because of a quota. That can happen for every
+// request, so the line is logged at most once per minute.
 func (h *throttleHook) OnBrokerThrottle(broker kgo.BrokerMetadata, delay time.Duration, _ bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

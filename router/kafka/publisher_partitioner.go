@@ -7,9 +7,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// saramaPartitioner assigns a key to the same partition as sarama's default, which watermill-kafka uses.
-// It assigns records without a key round-robin. A sticky partitioner would keep choosing a stalled
-// partition until its batch is full.
+// saramaPartitioner assigns a key to the same partition as the default of sarama, the client that watermill-kafka
+// uses. A service can therefore switch publishers without reordering a key's records.
+//
+// It assigns records without a key round-robin. franz-go's sticky partitioner stays with one partition until a
+// batch is full, so it would keep choosing a partition that does not respond.
 type saramaPartitioner struct{ next int }
 
 // ForTopic implements [kgo.Partitioner]. The round-robin of each topic starts at a random partition.
@@ -20,6 +22,7 @@ func (*saramaPartitioner) ForTopic(string) kgo.TopicPartitioner {
 // RequiresConsistency makes a record with a key wait for its partition, even if that is unavailable.
 func (*saramaPartitioner) RequiresConsistency(r *kgo.Record) bool { return r.Key != nil }
 
+// Partition returns the index of the record's partition, among n partitions.
 func (p *saramaPartitioner) Partition(r *kgo.Record, n int) int {
 	if r.Key != nil {
 		return saramaHasher(r.Key, n)
@@ -28,6 +31,7 @@ func (p *saramaPartitioner) Partition(r *kgo.Record, n int) int {
 	return p.next
 }
 
+// saramaHasher maps a key to a partition as sarama does, with the 32-bit FNV-1a hash.
 var saramaHasher = kgo.SaramaCompatHasher(func(key []byte) uint32 {
 	h := fnv.New32a()
 	h.Write(key)

@@ -18,6 +18,9 @@ import (
 
 // This file sends a single record and waits for its result. The franz-go client retries most failures
 // itself; prepareRetry handles the others.
+//
+// The client groups the records of a partition into batches, which Kafka accepts or rejects as a whole. A chain is
+// the messages of one publish call that have the same key. They are sent one at a time, to keep their order.
 
 // publication is one message of a publish call.
 type publication struct {
@@ -131,9 +134,12 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 		units = math.MaxInt64
 	}
 
-	// Canceling the context of Produce closes a shared connection, so it has only the deadline. The
-	// client checks the record's own context between requests. The message's context cancels ctx only
-	// during the two waits before Produce.
+	// Canceling the context of Produce can close a connection that other calls share. The message's context
+	// therefore cancels ctx only during the two waits below, and stop cuts that link before Produce. From then on,
+	// ctx ends only at the deadline.
+	//
+	// To stop the retries of a single record, pub.abandon cancels the record's own context instead. The client
+	// checks that context only between requests.
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(pub.msg.Context()), deadline)
 	stop := context.AfterFunc(pub.msg.Context(), cancel)
 	p.seeds.await(ctx)
@@ -155,6 +161,8 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 
 	pub.client.Produce(ctx, &record, func(r *kgo.Record, err error) {
 		if err == nil {
+			// A success proves that the partition works and the topic exists, so later messages get the full
+			// timeout.
 			topic.stalled.Delete(r.Partition)
 			topic.missing.Store(false)
 		}
@@ -165,6 +173,9 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 }
 
 // await waits for the result of a record that has been sent, and sets pub.err if it fails.
+//
+// It sends the record again as long as prepareRetry allows, within the original deadline, and always ends with
+// finishRecord.
 func (p *Publisher) await(pub *publication) {
 	timedOut := false
 	defer func() { p.finishRecord(pub, timedOut) }()
@@ -204,7 +215,8 @@ func (p *Publisher) await(pub *publication) {
 // finishRecord stops the client's retries of a record. If the record has waited in vain, it marks the
 // topic as missing or the partition as stalled, so that later messages fail sooner.
 func (p *Publisher) finishRecord(pub *publication, timedOut bool) {
-	// A late copy of the record could follow the key's next records from another publisher.
+	// After a failure, the outbox can publish the message and its successors from another process. If this client
+	// kept retrying, its copy of the record could arrive after those successors and break their order.
 	if pub.abandon != nil {
 		pub.abandon()
 	}
@@ -231,6 +243,9 @@ func (p *Publisher) finishRecord(pub *publication, timedOut bool) {
 
 // prepareRetry handles the failures that the client does not recover from, and reports whether to send
 // the record again.
+//
+// It can replace the publisher's client. It also notes the kind of failure in pub, which changes the next attempt
+// or prevents a second retry for the same reason.
 func (p *Publisher) prepareRetry(pub *publication, err error) bool {
 	switch {
 	case rejectsBatch(err):
@@ -244,23 +259,27 @@ func (p *Publisher) prepareRetry(pub *publication, err error) bool {
 		return p.isReplaced(pub.client)
 
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		// An older record of the partition has expired or was abandoned.
+		// When a record expires or is abandoned, the client also fails the later records of its partition with
+		// that error. If this record's own time is up, await notices that separately.
 		return true
 
 	case errors.Is(err, kerr.UnknownTopicID):
-		// The topic was deleted or recreated. Purging it from the client would reuse sequence numbers, and
-		// Kafka could then discard new records as duplicates.
+		// The topic was deleted or recreated, and the client still uses its old ID. Purging only the topic from the
+		// client would restart its sequence numbers under the same producer ID. Kafka could then discard new records
+		// as duplicates. A new client gets a new producer ID.
 		p.replaceClient(pub.client, err)
 		return p.isReplaced(pub.client)
 
 	case errors.Is(err, kerr.UnknownTopicOrPartition) && pub.partition.Load() == nil:
-		// The client gives up after about a second, but a busy broker needs longer to create a topic.
+		// The client has not found the topic yet. It gives up after about a second, but a busy broker needs longer
+		// to create a topic. Keep trying, unless an earlier message has already waited for the topic in vain.
 		pub.waitedForTopic = true
 		return !pub.topic.missing.Load()
 
 	case errors.Is(err, kerr.UnknownTopicOrPartition) && !pub.resentAfterUnknownTopic:
-		// The client counts these errors until the partition's next success. After earlier failures, a single
-		// response from before the topic was recreated therefore fails the record.
+		// The client tolerates only a few of these errors, and resets its count at the partition's next success. If
+		// earlier records have used up that allowance while the topic was missing, a single response from before
+		// the topic was recreated fails this record. It therefore gets one more attempt.
 		pub.resentAfterUnknownTopic = true
 		return true
 

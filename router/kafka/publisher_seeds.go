@@ -30,7 +30,8 @@ func newSeedChoice(client *kgo.Client, timeout time.Duration) *seedChoice {
 	}
 }
 
-// await returns when the choice is made or ctx is canceled. The first call starts the search.
+// await returns when the choice is made or ctx is canceled. A single seed needs no choice. The first call starts
+// the search in a goroutine, so that canceling one caller does not end the search for the others.
 func (c *seedChoice) await(ctx context.Context) {
 	if len(c.all) == 1 || isClosed(c.chosen) {
 		return
@@ -61,7 +62,8 @@ func (c *seedChoice) choose() {
 	_, _ = c.client.Request(ctx, &request)
 }
 
-// restore gives the client all seeds again, because the chosen seed may be gone.
+// restore gives the client all seeds again after a failure, because the chosen seed may be gone. The choice is not
+// repeated afterward. While the search is running, restore does nothing, because the search could undo its effect.
 func (c *seedChoice) restore() {
 	if isClosed(c.chosen) {
 		c.restoreOnce.Do(func() { _ = c.client.UpdateSeedBrokers(c.all...) })

@@ -15,7 +15,8 @@ import (
 type topicState struct {
 	// Each record in flight holds one unit. A record that must have a separate batch holds all units.
 	inFlight *semaphore.Weighted
-	// stalled has the partitions that have acknowledged no record since a timeout, and when each mark expires.
+	// stalled maps a partition's number (int32) to the time until which it counts as stalled (time.Time). A
+	// partition is stalled if a record has timed out on it, and it has acknowledged none since.
 	stalled sync.Map
 	// missing is set if the topic did not appear while a message waited. Later messages do not wait for it.
 	missing atomic.Bool
@@ -25,8 +26,9 @@ const (
 	// stalledDivisor shortens the wait for a stalled partition to this fraction of Timeout. Otherwise that
 	// partition's messages would occupy all of a forwarder's workers.
 	stalledDivisor = 40
-	// stalledTimeouts is how long a partition counts as stalled after its last failure, as a multiple of Timeout.
-	// After an outage, the short wait may not suffice to connect.
+	// stalledTimeouts is how long a partition counts as stalled after its last timeout, as a multiple of Timeout.
+	// The state must expire, because after an outage the shortened wait may not suffice to connect, and the success
+	// that would end the state might never come.
 	stalledTimeouts = 5
 )
 
@@ -37,7 +39,7 @@ func (t *topicState) isStalled(partition any) bool {
 	return ok && time.Now().Before(expiry.(time.Time))
 }
 
-// clientAndTopic returns the current client and the state of a topic.
+// clientAndTopic returns the current client and the state of a topic, which it creates on first use.
 func (p *Publisher) clientAndTopic(name string) (*kgo.Client, *topicState) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -48,8 +50,11 @@ func (p *Publisher) clientAndTopic(name string) (*kgo.Client, *topicState) {
 	return p.client, p.topics[name]
 }
 
-// partitionHook reports a record's partition before its result is known. The record's context is the only
-// way to pass a value to a hook.
+// partitionHook tells a publication which partition the client has chosen for its record. The client's result would
+// reveal that too late: the publisher needs the partition while it waits, to shorten the wait for a stalled
+// partition, and after a timeout, to mark the partition as stalled.
+//
+// The record's context is the only way to pass the publication to a hook. The type also serves as the context key.
 type partitionHook struct{}
 
 // withPartitionReport returns a context for a record, with which partitionHook sets pub.partition.

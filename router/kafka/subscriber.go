@@ -44,7 +44,8 @@ type Subscriber struct {
 	options          optionValues
 }
 
-// self is an alias, so that the field that Subscriber embeds is not exported.
+// self tells the router that TransportProperties states all properties of the subscriber, so that the router infers
+// nothing from the type's name. It is an alias, so that the field that Subscriber embeds is not exported.
 type self = modapi.Described
 
 // subscriptionSet holds the running subscriptions of a subscriber, for Close and Ping.
@@ -192,7 +193,8 @@ func (q *subscription) pingMember(ctx context.Context) error {
 	return m.ping(ctx)
 }
 
-// bootstrap is the result of the first contact with a cluster.
+// bootstrap is the result of the first contact with a cluster. The seeds are the configured broker addresses. The
+// cluster's ID becomes part of each commit's metadata.
 type bootstrap struct {
 	cluster   string // the cluster's ID
 	seeds     []string
@@ -200,6 +202,9 @@ type bootstrap struct {
 }
 
 // contact sends a request to the seed brokers, with a client that does not join the group.
+//
+// The client is temporary. contact returns the cluster's ID and the seed that has answered, and discards the rest
+// of the response.
 func (s *Subscriber) contact(ctx context.Context, request kmsg.MetadataRequest) (b bootstrap, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()

@@ -90,6 +90,8 @@ func (q *subscription) pollOnce(pending []pendingAck) []pendingAck {
 			continue
 		}
 
+		// Only a watcher handles a nack or the end of the subscription. The delay after a nack would block the
+		// poller.
 		slow := d.polls == maxAckPolls
 		nacked := d.polls%pollsPerNackCheck == 0 && isClosed(d.nacked)
 		if ending || slow || nacked {
@@ -104,8 +106,11 @@ func (q *subscription) pollOnce(pending []pendingAck) []pendingAck {
 	return kept
 }
 
-// runWatcher waits for the result of d, and then for further deliveries from q.toWatcher. Watchers are
-// reused, because a new goroutine would start with a stack as large as those of the handlers.
+// runWatcher is the body of a watcher. It waits for the result of d and reports it to the scheduler. After an ack,
+// it waits for another delivery from q.toWatcher. After a nack, it waits out the redelivery delay and ends.
+//
+// Watchers are reused, because the Go runtime sizes a new goroutine's stack by the average of the existing stacks.
+// Each new watcher would thus allocate a stack as large as those of the handlers.
 func (q *subscription) runWatcher(d pendingAck) {
 	for {
 		acked := q.awaitAck(d)
@@ -155,6 +160,8 @@ func (q *subscription) redeliver(r *record) {
 	othersWaiting := q.awaitingRedelivery.Add(1) - 1
 	defer q.awaitingRedelivery.Add(-1)
 
+	// Each further InFlight waiting records add one nackDelay. With a fixed delay, many failing records would
+	// occupy all slots with their redeliveries.
 	delay := nackDelay * time.Duration(1+othersWaiting/int64(q.inFlight()))
 	r.nacks++
 

@@ -57,9 +57,11 @@ func (c SubscriberConfig) validate() error {
 	return err
 }
 
+// atStart selects a partition's oldest record.
 var atStart = kgo.NewOffset().AtStart()
 
-// inspectOptions validates Options, and returns the values that a member adapts.
+// inspectOptions rejects the Options that the subscriber cannot work with. It returns the values from which each
+// subscription derives the settings of its own client.
 func (c SubscriberConfig) inspectOptions() (values optionValues, _ error) {
 	// Options are opaque, so their values are read from a client. Its context is canceled, so that it
 	// does not connect.
@@ -98,7 +100,8 @@ type optionValues struct {
 	fetchBytes, partitionBytes int32
 }
 
-// idleClient returns a client that does not join the group.
+// idleClient returns a client that does not join the group, for reading the options and for metadata requests. It
+// still names the group, so that franz-go validates the application's options as those of a group consumer.
 func (c SubscriberConfig) idleClient(ctx context.Context) (*kgo.Client, error) {
 	options := append(c.clientOptions(),
 		kgo.ConsumerGroup(c.ConsumerGroup),

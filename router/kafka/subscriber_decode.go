@@ -31,6 +31,8 @@ func (q *subscription) decode(fetched *kgo.Record) *record {
 		q.decodeMessage(r, fetched)
 	}
 
+	// The size counts toward the scheduler's limits on memory. An Unmarshaler can return a payload that is larger
+	// or smaller than the record's value, so the larger of the two counts.
 	r.size = len(r.Key) + len(r.uuid) + max(len(r.payload), len(fetched.Value))
 	for _, e := range r.metadata {
 		r.size += len(e.key) + len(e.value)
@@ -91,7 +93,9 @@ func (q *subscription) decodeMessage(r *record, fetched *kgo.Record) {
 	r.setMessage(msg)
 }
 
-// retryDecoding runs the unmarshaler again for an unreadable record.
+// retryDecoding runs the Unmarshaler again for an unreadable record, which is one that it has failed to decode.
+// After a success, r holds the decoded message and is no longer unreadable. Its ordering key stays the same,
+// because the scheduler has already queued the record under that key.
 func (q *subscription) retryDecoding(r *record) {
 	msg, err := q.decodeAgain(r.payload, r.unreadable.Original)
 	if err != nil {
@@ -103,6 +107,9 @@ func (q *subscription) retryDecoding(r *record) {
 }
 
 // unmarshal calls the unmarshaler with a copy of r, and gives the message an ID if it has none.
+//
+// A panic becomes an error, so that one record cannot crash the process. The Unmarshaler gets a copy, because its
+// message may retain the record's bytes.
 func (q *subscription) unmarshal(r *kgo.Record) (msg *message.Message, err error) {
 	defer func() {
 		if p := recover(); p != nil {

@@ -18,6 +18,9 @@ var errBufferFull = errors.New("the buffer of decompressed records is full")
 
 // decompressor rejects batches while the buffer is full. franz-go then keeps the partition's earlier
 // batches, and fetches the others again.
+//
+// It wraps the configured decompressor, inner. Rejecting is only the last resort: [member.poll] also lowers the
+// size of the fetches with nextFetchSize, so that the buffer rarely fills.
 type decompressor struct {
 	inner kgo.Decompressor
 
@@ -27,7 +30,8 @@ type decompressor struct {
 	compressedBytes, expandedBytes int64 // the bytes before and after decompression since the last result of nextFetchSize
 }
 
-// Decompress implements [kgo.Decompressor].
+// Decompress is called by the client for each compressed batch that it has fetched. It returns errBufferFull if the
+// buffer is full. Otherwise it adds the batch to the estimate of the buffer and to the counts for nextFetchSize.
 func (d *decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -45,8 +49,12 @@ func (d *decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([
 	return batch, err
 }
 
-// nextFetchSize returns the fetch size that suits the latest batches, or false if there are too few. A broker
-// serves the partitions of a limited fetch in turn, whereas rejections always affect the last partitions.
+// nextFetchSize returns a fetch size, in compressed bytes and at most limit, that suits the compression ratio of
+// the latest batches. It then resets the counts for the next measurement. It returns false, and keeps counting, if
+// too few bytes were decompressed to measure the ratio.
+//
+// Smaller fetches are fairer than rejected batches. A broker serves the partitions of a limited fetch in turn,
+// whereas rejections always affect the last partitions of a response.
 func (d *decompressor) nextFetchSize(limit int32) (size int32, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -12,7 +12,8 @@ import (
 
 // This file turns the records that the scheduler starts into messages, and sends them to the handler.
 
-// dispatch sends the records to the handler, oldest first.
+// dispatch sends the records that may run to the handler, oldest first, until the subscription ends. It starts none
+// while an operator has paused the handler. The end of a pause sends no signal, so dispatch polls for it.
 func (q *subscription) dispatch() {
 	for q.ctx.Err() == nil {
 		if q.suspension.Active() {
@@ -34,6 +35,9 @@ func (q *subscription) dispatch() {
 
 // deliver sends a record to the handler. Before a redelivery of an unreadable record, it runs the
 // Unmarshaler again in the background, because the cause may be temporary.
+//
+// A record is unreadable if the Unmarshaler has failed on it. The goroutine keeps a slow Unmarshaler from delaying
+// the other records.
 func (q *subscription) deliver(r *record) {
 	if r.unreadable != nil && r.nacks > 0 {
 		q.deliveries.Go(func() {
@@ -79,6 +83,10 @@ type deliveredMessage struct {
 }
 
 // newMessage returns the message for r's current slot. It is a copy, because the handler may modify it before a nack.
+//
+// The slot is the delivery's place in the in-flight limit. The scheduler creates one for each delivery, so the
+// message can be stored in it. The context tells the router about the delivery, and the caller must cancel it when
+// the delivery has ended.
 func (r *record) newMessage() (*message.Message, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(r.partition.ctx)
 	d := &r.slot.delivered

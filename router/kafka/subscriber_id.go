@@ -14,8 +14,11 @@ import (
 // A record from a producer that does not use Watermill has no message ID, but the inbox needs one. This
 // file derives an ID from the record. Under watermill-kafka, such a message had an empty UUID.
 
-// setID gives msg the ID of its record, unless that would displace the fallback that the application's
-// MessageID has for an empty UUID. The fallback has identified the message under watermill-kafka.
+// setID sets the UUID of a message that has none to the ID that is derived from its record.
+//
+// The exception is an application whose MessageID function substitutes another value, such as a header, for an
+// empty UUID. Under watermill-kafka, the inbox has stored the message under that value. A derived UUID would change
+// the ID and hide duplicates, so setID leaves the UUID empty.
 func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
 	// needed: MessageID gives no usable ID without the UUID.
 	// replaced: MessageID puts another value in the place of an empty UUID.
@@ -38,8 +41,8 @@ func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
 	// After a switch from another client, a middleware that fills in empty UUIDs stops working, because
 	// the UUID is no longer empty. Leaving it empty is no solution: with a middleware that only adds a
 	// prefix, all such messages would get the same ID and be lost as duplicates. Telling the two apart
-	// takes a second run, which is unsafe if they have side effects. The subscriber therefore only logs
-	// an error.
+	// requires running the middlewares twice, which is unsafe if they have side effects. The subscriber only logs
+	// an error, once.
 	//
 	// Strict does not reject the record, because a reset of the offsets looks like a switch.
 	if needed && q.switchedClients.Load() {

@@ -16,6 +16,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// Kafka divides a topic's partitions among the members of a consumer group, and moves them in a rebalance when
+// members come or go. This file follows those moves through the callbacks of the franz-go client. A partition is
+// revoked if the member may still commit its offset, and lost if the group has already removed the member.
+//
+// A partition's position is the offset that may be committed: that of its oldest unacked record, or else the offset
+// after its last fetched record.
+
 const (
 	commitInterval  = time.Second
 	monitorInterval = 5 * time.Second
@@ -37,13 +44,13 @@ type member struct {
 
 	releasing    sync.Mutex  // held throughout release
 	committing   sync.Mutex  // held from reading the positions to the broker's response
-	topicDeleted atomic.Bool // the topic was recreated on a broker before Kafka 3.1, so the member must end
+	topicDeleted atomic.Bool // set by checkTopic for a recreated topic; ends the member without a commit
 	reseedOnce   sync.Once   // gives the client all seed brokers after the first failure
 
 	mu            sync.Mutex
 	assigned      map[int32]*assignment
-	topicID       topicID              // from the first fetch
-	listedTopicID topicID              // from the first metadata, which has it since Kafka 2.8
+	topicID       topicID              // from the first fetch; written into each commit's metadata
+	listedTopicID topicID              // from the first metadata (Kafka 2.8 and later); for checkTopic
 	joined        bool                 // the group has sent an assignment, which can be empty
 	groupErr      error                // why the member cannot join; cleared by the next assignment
 	commitErr     error                // the result of the latest commit
@@ -55,7 +62,7 @@ type member struct {
 type assignment struct {
 	*partition
 	committed         int64  // the group's offset at the broker, or unknownOffset
-	commitMetadata    string // of the commit from which fetching has started
+	commitMetadata    string // the metadata string of the commit from which fetching has started
 	startedFromCommit bool   // fetching has started from a commit
 	oldest            int64  // the partition's first offset; read only while the position is unknown
 	end               int64  // the high watermark, or unknownOffset
@@ -70,7 +77,9 @@ type topicID [16]byte
 
 func (id topicID) isKnown() bool { return id != topicID{} }
 
-// join gives the subscription a new member. Its client gets the remaining seeds if no broker answers.
+// join creates a member with a new client, which joins the group in the background, and stores it in q.member. The
+// client discovers the cluster through the addresses in seeds. If those are only some of the configured addresses,
+// [member.findTopic] adds the others when no broker answers.
 func (q *subscription) join(seeds ...string) error {
 	// The client's context is separate, because the last commit follows the end of the subscription.
 	ctx, abort := context.WithCancel(context.Background())
@@ -83,6 +92,8 @@ func (q *subscription) join(seeds ...string) error {
 	}
 	m.decompressor.inner = q.options.decompressor
 
+	// The member's decompressor limits the memory for fetched records. It comes first, so a decompressor in the
+	// application's Options replaces it.
 	options := append([]kgo.Opt{kgo.WithDecompressor(&m.decompressor)}, q.cfg.clientOptions()...)
 
 	// Each subscription is a member of the group, so each needs a separate instance ID.
@@ -131,6 +142,8 @@ func (m *member) run() {
 	var background sync.WaitGroup
 	background.Go(func() { m.commitPeriodically(ctx) })
 	background.Go(func() { m.monitorPeriodically(ctx) })
+
+	// Only under this protocol can the offset of a partition without new records expire during a short restart.
 	if m.client.OptValue(kgo.ServerSideBalancer) == true { // the group protocol of KIP-848
 		background.Go(func() { m.recommitPeriodically(ctx) })
 	}
@@ -154,6 +167,8 @@ func (m *member) commitPeriodically(ctx context.Context) {
 	}
 }
 
+// monitorPeriodically runs the health check until ctx is canceled. It first looks the topic up, so that the topic's
+// original ID is known before the topic can be recreated.
 func (m *member) monitorPeriodically(ctx context.Context) {
 	_, _ = m.findTopic(ctx) // notes the topic's ID; monitor reports errors
 
@@ -169,6 +184,7 @@ func (m *member) assignedNumbers() []int32 {
 	return slices.Collect(maps.Keys(m.assignments()))
 }
 
+// assignments returns a copy of m.assigned, which the caller can iterate without the mutex.
 func (m *member) assignments() map[int32]*assignment {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -176,6 +192,9 @@ func (m *member) assignments() map[int32]*assignment {
 }
 
 // onAssigned is the client's callback for partitions that the group has given to this member.
+//
+// It creates their state, and records for Ping that the member has joined. It also records that the topic has
+// existed, so that the subscription does not create the topic again after a deletion.
 func (m *member) onAssigned(_ context.Context, client *kgo.Client, added map[string][]int32) {
 	logAssigned.Log(m.logger, m.logFields().Add(watermill.LogFields{"partitions": fmt.Sprint(added[m.topic])}))
 
@@ -220,7 +239,7 @@ func (m *member) onOffsetsFetched(_ context.Context, _ *kgo.Client, response *km
 
 	for _, topic := range response.Topics {
 		for _, p := range topic.Partitions {
-			// Without an error, franz-go would ignore the partition until the next rebalance.
+			// If this callback returned nil, franz-go would ignore the failed partition until the next rebalance.
 			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
 				return fmt.Errorf("read the offset of partition %d: %w", p.Partition, err)
 			}
@@ -247,7 +266,8 @@ func (m *member) onOffsetsFetched(_ context.Context, _ *kgo.Client, response *km
 func (m *member) onRevoked(_ context.Context, _ *kgo.Client, revoked map[string][]int32) {
 	<-m.created
 
-	// During a pause, the deliveries wait for its end, so they would not finish in time.
+	// While an operator has paused the handler, its deliveries wait for the end of the pause. They would not finish
+	// within the grace period, so they are canceled immediately.
 	grace := m.stepTimeout
 	if m.suspension.Active() {
 		grace = noGrace
@@ -263,7 +283,8 @@ func (m *member) onLost(context.Context, *kgo.Client, map[string][]int32) {
 	m.release(m.assignedNumbers(), noGrace, withoutCommit)
 }
 
-// OnGroupManageError implements [kgo.HookGroupManageError]. Polls also return these errors, but late.
+// OnGroupManageError is called by the client when it fails to join the group or to stay in it. It logs the error,
+// and stores it so that Ping fails until the next assignment. Polls also return these errors, but late.
 func (m *member) OnGroupManageError(err error) {
 	if errors.Is(err, kerr.InconsistentGroupProtocol) {
 		err = fmt.Errorf("the other members use other balancers; stop all replicas before you change kgo.Balancers: %w", err)
@@ -318,7 +339,8 @@ func (m *member) release(numbers []int32, grace time.Duration, commit bool) {
 		m.commit(context.Background())
 	}
 
-	// A commit in progress must not continue under the next assignment.
+	// Wait for a commit in progress. It expects its partitions to stay in m.assigned, and must not continue under
+	// the next assignment.
 	m.committing.Lock()
 	defer m.committing.Unlock()
 

@@ -18,14 +18,17 @@ import (
 const (
 	commitPrefix = "cluster "
 
-	// switchedPrefix makes this package's own commits look foreign until the switch from another client
-	// has been logged. That happens only at the first record without an ID, and a restart before then
-	// would otherwise erase the only sign of the switch.
+	// switchedPrefix makes this package's own commits look foreign. After a switch from another client, setID logs
+	// an error at the first record without a message ID. If the process restarted before that record, its commits
+	// would have overwritten the foreign commit, which is the only sign of the switch. Commits therefore have this
+	// prefix until the error is logged.
 	switchedPrefix = "switched "
 )
 
-// commitMetadata names the topic in a commit. Most brokers store commits by the topic's name, so
-// they would apply a late commit for a deleted topic to its successor.
+// commitMetadata returns the metadata for the member's commits, which identifies the topic by its ID. Most brokers
+// store commits by the topic's name, so they would apply a late commit for a deleted topic to its successor. The
+// metadata lets the next owner detect that. It is empty if the fetches carry no topic ID, as before Kafka 3.1. The
+// caller holds m.mu.
 func (m *member) commitMetadata() string {
 	if !m.topicID.isKnown() {
 		return ""
@@ -60,8 +63,8 @@ func (m *member) isForDeletedTopic(metadata string) bool {
 	return sameCluster && metadata != m.topicMetadata()
 }
 
-// startedFromForeignCommit reports whether a has started from the commit of another client, such as watermill-kafka.
-// The caller holds the mutex.
+// startedFromForeignCommit reports whether the partition's fetching has started from the commit of another client,
+// such as watermill-kafka, or from a commit with switchedPrefix. The caller holds m.mu.
 func (m *member) startedFromForeignCommit(a *assignment) bool {
 	// Without a topic ID, this package's own commits have no metadata either.
 	if !a.startedFromCommit || !m.topicID.isKnown() {
@@ -100,6 +103,9 @@ func (m *member) commit(ctx context.Context) {
 
 // commitPositions sends one commit with the partitions whose positions differ from their committed
 // offsets. The caller holds m.committing.
+//
+// It records the accepted offsets as committed. A position is the offset of a partition's oldest unacked record, or
+// else the offset after its last fetched record.
 func (m *member) commitPositions(ctx context.Context) error {
 	positions := map[int32]kgo.EpochOffset{}
 
@@ -145,6 +151,9 @@ var errTopicReplaced = errors.New("the topic has a new ID, or the group's commit
 
 // checkTopic ends the member if its topic was recreated on a broker before Kafka 3.1. Such a broker serves
 // fetches at the old offsets without an error. The caller holds m.committing.
+//
+// checkTopic only sets m.topicDeleted and logs the deletion. The fetch loop then stops, and the subscription starts
+// a new member. Newer brokers need no check, because they fail a fetch for the old topic ID.
 func (m *member) checkTopic(ctx context.Context) error {
 	if !m.withoutTopicIDs.Load() || m.topicDeleted.Load() {
 		return nil

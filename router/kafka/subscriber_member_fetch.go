@@ -14,6 +14,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 )
 
+// This file polls records from the franz-go client, and passes them to the scheduler, which holds them until they
+// are acked. It also handles fetches that show a deleted topic or an offset that the broker no longer has. A
+// partition's position is the offset that the member would commit now.
+
 // fetch passes records to the scheduler until the subscription ends or the topic is deleted.
 func (m *member) fetch() {
 	for m.ctx.Err() == nil && !m.topicDeleted.Load() {
@@ -22,6 +26,8 @@ func (m *member) fetch() {
 			continue
 		}
 
+		// Enough records are waiting. The scheduler signals when that changes, but a pause sends no signal, so the
+		// wait also has a timeout.
 		if !m.scheduler.needsRecords() {
 			sleepOrWake(m.ctx, modapi.SuspensionTick, m.scheduler.drained)
 			continue
@@ -61,6 +67,7 @@ func (m *member) poll() (exists bool) {
 	for _, fetch := range m.client.PollRecords(ctx, pollRecords) {
 		for _, topic := range fetch.Topics {
 			for _, p := range topic.Partitions {
+				// Until a fetch has revealed the topic's ID, the ID in this response stands in for it.
 				if errors.Is(p.Err, kerr.UnknownTopicID) && m.isDeleted(cmp.Or(m.topicID, topic.TopicID)) {
 					m.client.AllowRebalance()
 					logTopicDeleted.Log(modapi.LoggerOrDefault(m.logger), p.Err, m.logFields())
@@ -120,6 +127,9 @@ func (m *member) isDeleted(id topicID) bool {
 
 // receive records the state of a polled partition, and moves its position if the broker no longer has
 // that offset. It returns the partition's assignment, or nil if the records must be ignored.
+//
+// It also stores the fetch's error for Ping, and notes a broker whose fetches have no topic ID, which enables
+// [member.checkTopic]. If the records follow a commit for a deleted topic, it removes them from p.
 func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 	err := p.Err
 
@@ -138,6 +148,7 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 		}
 	}
 
+	// franz-go reports ErrDataLoss if the broker has truncated its log below the offset that was being fetched.
 	var truncated *kgo.ErrDataLoss
 	isTruncated := errors.As(err, &truncated)
 
@@ -173,6 +184,10 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 
 // noteFetch records the topic's ID and the partition's end. It returns the partition's assignment, or
 // nil, and reports whether the records follow a commit that belongs to a deleted topic.
+//
+// The end at the first fetch is retained as backlogEnd, because a previous owner may have delivered the records
+// before it. If the partition has started from another client's commit, noteFetch also sets m.switchedClients, so
+// that setID can warn of changed message IDs.
 func (m *member) noteFetch(id topicID, p *kgo.FetchPartition) (a *assignment, stale bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -211,7 +226,9 @@ func (m *member) seekOldest(number int32, a *assignment) error {
 	return nil
 }
 
-// seekAfterLoss reports that the broker lacks records, and continues at offset.
+// seekAfterLoss logs that the broker lacks records, and moves both the scheduler and the client to offset. It also
+// forgets the partition's commit. The new position is thus committed in any case, and the metadata of a commit for
+// a deleted topic cannot cause another seek.
 func (m *member) seekAfterLoss(number int32, a *assignment, offset int64, cause error) {
 	logOutOfRange.Log(modapi.LoggerOrDefault(m.logger), cause, m.logFields().Add(watermill.LogFields{
 		"partition":     number,
@@ -249,6 +266,9 @@ func (m *member) schedule(batch fetchedBatch) (size int) {
 		}
 
 		r := m.decode(f)
+
+		// The record existed when fetching began, so a previous owner may have handled it without committing. Kafka
+		// has no flag for a redelivery, so the router gets this hint instead.
 		r.mayRepeat = f.Offset < batch.backlogEnd
 		r.position = kgo.EpochOffset{Epoch: f.LeaderEpoch, Offset: f.Offset}
 		r.arrived = now

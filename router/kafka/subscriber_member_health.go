@@ -13,6 +13,9 @@ import (
 
 // monitor logs an outage, which franz-go retries silently. It also reads the ends of the partitions,
 // which fetches do not show during a pause.
+//
+// It clears the fetch errors of partitions that have recovered, and ends the member if its topic was recreated on a
+// broker before Kafka 3.1.
 func (m *member) monitor(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, maxStepTimeout)
 	defer cancel()
@@ -34,8 +37,9 @@ func (m *member) monitor(ctx context.Context) {
 	m.clearRecovered(ctx, assigned, failing)
 }
 
-// refreshEnds reads the offsets from which the lag is computed. It returns the partitions that have
-// answered, but whose last fetch has failed.
+// refreshEnds reads the offsets from which the lag is computed, and stores them in the assignments: each
+// partition's end, and its oldest offset if it has no position yet. It returns the partitions that have answered,
+// but whose last fetch has failed, as candidates for clearRecovered.
 func (m *member) refreshEnds(ctx context.Context, assigned map[int32]*assignment) (failing []int32) {
 	ends, err := listOffsets(ctx, m.client, m.topic, slices.Collect(maps.Keys(assigned)), highWatermark)
 	if err != nil {
@@ -70,6 +74,8 @@ func (m *member) refreshEnds(ctx context.Context, assigned map[int32]*assignment
 // clearRecovered clears the error of each failing partition that answers and has nothing left to read.
 // Only records would otherwise clear it, because an empty fetch does not show that it has recovered.
 func (m *member) clearRecovered(ctx context.Context, assigned map[int32]*assignment, failing []int32) {
+	// The stable offset ends before any open transaction, whose records the member cannot read yet. A partition
+	// that does not answer is missing from the result, and keeps its error.
 	readable, _ := listOffsets(ctx, m.client, m.topic, failing, stableOffset)
 
 	m.mu.Lock()
@@ -106,7 +112,8 @@ func (m *member) lagBehind(a *assignment, end int64) int64 {
 
 var errNotJoined = errors.New("the subscription has not joined its consumer group yet")
 
-// maxFailedCommits lets readiness pass during a rebalance or a quick change of the group's coordinator.
+// maxFailedCommits is the number of consecutive failed commits at which Ping fails. It is above 1, because a few
+// commits can fail during a rebalance or a quick change of the group's coordinator.
 const maxFailedCommits = 5
 
 // ping returns an error unless the member has joined its group, can read its topic and can commit.

@@ -12,6 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
+// A recommit repeats a partition's stored commit unchanged, so that Kafka does not let it expire. Only a quiet
+// partition needs that: one whose position has not moved since its last commit, so that the regular commits skip
+// it. KIP-848 is Kafka's newer group protocol, in which the broker assigns the partitions.
+
 // recommitInterval is well below one minute, which is the lowest value of the broker's offsets.retention.minutes.
 const recommitInterval = 10 * time.Second
 
@@ -40,7 +44,8 @@ func (m *member) recommitPeriodically(ctx context.Context) {
 
 // recommit repeats the commits that are due, each with its leader epoch and metadata.
 func (m *member) recommit(ctx context.Context) error {
-	// A release waits for this lock, so the member cannot give up a partition or rejoin the group during a recommit.
+	// member.release, which gives up partitions in a rebalance, waits for this lock. The member therefore cannot
+	// hand a partition over or rejoin the group during a recommit, which could overwrite the next owner's commit.
 	m.committing.Lock()
 	defer m.committing.Unlock()
 

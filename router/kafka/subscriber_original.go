@@ -23,6 +23,8 @@ type originalRecord struct {
 	Headers   [][2][]byte `json:"headers"`
 }
 
+// encodeOriginal returns the record as JSON for decodeAgain. It omits the value, which is stored as the message's
+// payload. Header names are encoded as bytes, because JSON strings cannot hold invalid UTF-8.
 func encodeOriginal(r *kgo.Record) string {
 	o := originalRecord{
 		Topic:     r.Topic,

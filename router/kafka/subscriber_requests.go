@@ -11,13 +11,22 @@ import (
 
 // This file holds the subscriber's requests for topics and offsets.
 
-// findTopic returns the topic's ID. It fails unless a broker answers and the topic exists.
+// findTopic requests the topic's metadata, and returns the topic's current ID. It fails unless a broker answers and
+// the topic exists, so it also serves as the member's health check. It has these side effects:
+//
+//   - The request lets the broker create the topic, unless the topic is known to have existed.
+//   - If the topic exists, findTopic sets m.topicExisted, so that a later request does not recreate a deleted
+//     topic.
+//   - It stores the first ID in m.listedTopicID, from which [member.checkTopic] recognizes a recreated topic.
+//   - The first time that no broker answers, it gives the client all configured broker addresses (the seeds).
 func (m *member) findTopic(ctx context.Context) (id topicID, err error) {
 	response, _, err := askAny(ctx, allBrokers(m.client), m.topicRequest())
 	if err != nil {
-		// The client may have started with only one seed, which may be gone. Give it all seeds.
+		// A subscription's first client starts with only the seed that answered during Subscribe, and that broker
+		// may be gone now. UpdateSeedBrokers fails only for a malformed address. Its error is ignored, because
+		// [Subscriber.contact] has created a temporary client from the same addresses during Subscribe.
 		m.reseedOnce.Do(func() {
-			_ = m.client.UpdateSeedBrokers(m.seeds...) // an earlier client has accepted these addresses
+			_ = m.client.UpdateSeedBrokers(m.seeds...)
 		})
 		return id, fmt.Errorf("no broker answers: %w", err)
 	}
@@ -99,7 +108,9 @@ func listOffsets(
 	return offsets, err
 }
 
-// commitOffsets returns the partitions whose positions were committed, and an error if any was not.
+// commitOffsets commits the positions for the client's group, and waits for the response. The function metadata
+// returns the string that Kafka stores with a partition's commit. commitOffsets returns the partitions whose
+// positions were committed, and an error if any was not.
 func commitOffsets(
 	ctx context.Context,
 	client *kgo.Client,
@@ -118,6 +129,7 @@ func commitOffsets(
 		return nil
 	})
 
+	// CommitOffsetsSync reports its result only through this callback, which has run when the call returns.
 	onDone := func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, response *kmsg.OffsetCommitResponse, failure error) {
 		if failure != nil {
 			err = failure
@@ -146,6 +158,9 @@ func acceptedPartitions(response *kmsg.OffsetCommitResponse) (accepted []int32, 
 }
 
 // lacksCommit reports whether the group has no committed offset for at least one of the partitions.
+//
+// [member.checkTopic] passes partitions that had a commit. Kafka deletes commits with their topic, so a missing one
+// shows that the topic was deleted.
 func lacksCommit(ctx context.Context, client *kgo.Client, group, topic string, partitions []int32) (lacks bool, err error) {
 	if len(partitions) == 0 {
 		return false, nil

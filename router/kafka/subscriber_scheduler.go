@@ -19,7 +19,11 @@ import (
 //  3. It is delivered (start).
 //  4. An ack removes it (finish). After a nack (fail), it blocks its key until it is ready again (retry).
 //
-// A partition's offset is committed only up to its oldest unfinished record.
+// A partition's offset is committed only up to its oldest unfinished record. That offset is its position.
+//
+// A slot is a delivery's place in the in-flight limit. The router can free the slot of a message that must wait
+// unacked, and ask for it again later (resuming). It can also stall the message's partition: the other records of
+// that partition are then set aside (parked) until the delivery ends. See subscriber_scheduler_slot.go.
 
 // A partition is not fetched while its unfinished records reach either limit. Finished records take no
 // memory, so a slow record stops its partition only after the records with its key have filled it.
@@ -135,6 +139,9 @@ func (s *scheduler) isLowOnRecords() bool {
 }
 
 // add appends records to a partition. next is the position after them and any transaction markers.
+//
+// A record becomes ready if no earlier record has its key. If the partition reaches its limits, add pauses its
+// fetching. Records for a stopped partition are dropped, because its next owner fetches them again.
 func (s *scheduler) add(p *partition, records []*record, next kgo.EpochOffset) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -182,8 +189,9 @@ func (s *scheduler) seek(p *partition, next kgo.EpochOffset) {
 	p.next = next
 }
 
-// rewind lowers the positions of the unfinished records that lie beyond the offset to. After the broker
-// has truncated its log, new records reuse their offsets, and a commit must not skip those new records.
+// rewind lowers the positions of the unfinished records to at most the given offset. After the broker has truncated
+// its log, new records reuse the offsets of records that are still unfinished here. A commit of such a record's
+// original position would skip the new records before it.
 func (p *partition) rewind(to kgo.EpochOffset) {
 	for r := p.unfinished.newest; r != nil && r.position.Offset > to.Offset; r = r.older {
 		r.position = to
@@ -201,7 +209,10 @@ func (s *scheduler) position(p *partition) kgo.EpochOffset {
 	return p.next
 }
 
-// start returns the oldest record that may run, or nil. The caller must pass it to finish or fail.
+// start returns the oldest record that may run, and gives it a slot. It returns nil if no record is ready or no
+// slot is free. The caller must pass the record to finish or fail.
+//
+// Records of a stalled partition are parked on the way. If few ready records remain, start wakes the fetch loop.
 func (s *scheduler) start() *record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -225,7 +236,8 @@ func (s *scheduler) start() *record {
 	return nil
 }
 
-// finish removes an acked record.
+// finish removes an acked record, which lets the partition's position advance. It frees the record's slot, and
+// makes the next record with its key ready.
 func (s *scheduler) finish(r *record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -238,6 +250,7 @@ func (s *scheduler) finish(r *record) {
 		s.unfinishedBytes -= r.size
 	}
 
+	// Resume fetching only at half of the limits, so that it is not paused and resumed for every record.
 	halfEmpty := p.unfinished.len <= s.maxRecords()/2 && p.unfinishedBytes <= maxPartitionBytes/2
 	if p.full && halfEmpty {
 		p.full = false
@@ -266,7 +279,9 @@ func (s *scheduler) retry(r *record) {
 	s.enqueue(r)
 }
 
-// stop keeps the partition's waiting records from starting. They remain unfinished.
+// stop keeps the partition's waiting records from starting, because the member is giving the partition up. They
+// remain unfinished, so that the last commit does not skip them, but no longer count toward the subscription's
+// limit on memory. stop must be called only once for a partition.
 func (s *scheduler) stop(p *partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -7,6 +7,9 @@ import (
 
 // slot is one delivery's place in the in-flight limit. It implements [modapi.Slot], with which the
 // router lets other records run while a message waits unacked.
+//
+// A slot embeds the scheduler, so mu, running and resuming in its methods are the scheduler's fields. Each delivery
+// of a record has a new slot.
 type slot struct {
 	*scheduler
 	record  *record
@@ -39,18 +42,24 @@ func (l *slot) request() (granted <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if slices.Contains(l.resuming, l) { // the parts of a split message share their slot
+	// A middleware can split a message into several, which share the slot and can each call Resume. They all wait
+	// for the same grant.
+	if slices.Contains(l.resuming, l) {
 		return l.granted
 	}
 
 	l.granted = make(chan struct{})
 
 	deliveryEnded := l.record.slot != l
+
+	// Neither case needs a free slot. A delivery that has ended must not take one, because nothing would release
+	// it.
 	if l.held || deliveryEnded {
 		close(l.granted)
 		return l.granted
 	}
 
+	// A stopped partition gets no slot. Its channel stays open, and Resume returns false.
 	if !l.record.partition.isStopped() {
 		l.resuming = append(l.resuming, l)
 		l.grant()
@@ -96,6 +105,8 @@ func (l *slot) release() {
 
 	p := l.record.partition
 	p.running--
+
+	// member.release waits for idle before it commits the partition's offset and gives the partition up.
 	if p.running == 0 && p.isStopped() {
 		close(p.idle)
 	}

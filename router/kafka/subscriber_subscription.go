@@ -65,6 +65,7 @@ func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscrip
 	ctx, q.suspension = modapi.OfferSuspension(ctx)
 	q.ctx, q.cancel = context.WithCancel(ctx)
 
+	// If the application has not chosen the limit, the router need not count messages from the inbox toward it.
 	if s.cfg.InFlight == 0 || s.limitFromBatches {
 		modapi.ReportDefaultInFlight(ctx)
 	}
@@ -72,7 +73,8 @@ func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscrip
 	return q
 }
 
-// connect finds a broker that answers, and creates the subscription's first member.
+// connect finds a broker that answers, and stores the result in q.bootstrap. Its request lets the broker create a
+// missing topic. It then creates the subscription's first member of the consumer group.
 func (q *subscription) connect() error {
 	var err error
 	q.bootstrap, err = q.contact(q.ctx, q.topicRequest())
@@ -80,7 +82,8 @@ func (q *subscription) connect() error {
 		return err
 	}
 
-	// Pass only the seed that has answered. The client would wait 10 s whenever it chose a silent seed.
+	// The seeds are the configured broker addresses. Pass only the seed that has answered, because the client would
+	// wait 10 s whenever it chose one that does not answer.
 	return q.join(q.answering)
 }
 
@@ -123,6 +126,8 @@ func (q *subscription) run() {
 	}
 
 	q.cancel()
+
+	// The last member has made its final commit, so the goroutines that wait for acks can give up.
 	close(q.ended)
 	q.deliveries.Wait()
 }
