@@ -26,17 +26,17 @@ var buckets = []float64{0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5,
 // meter creates instruments that share one attribute, whose name (such as "consumer") is in label.
 type meter struct {
 	metric.Meter
-	label     string
-	router    []attribute.KeyValue // the router's name, if the provider comes from WithRouter
-	counters  []metric.Int64Counter
-	durations []Duration
-	known     sync.Map // value of the label → *options
+	label          string
+	router         []attribute.KeyValue // the router's name, if the provider comes from WithRouter
+	counters       []metric.Int64Counter
+	durations      []Duration
+	optionsByValue sync.Map // value of the label → *attributeOptions
 
 	placeholder metric.MeterProvider // set if the application has installed no provider yet
 
-	limit  int        // the maximum number of values of the label, besides otherTopics; 0 means unlimited
-	adding sync.Mutex // guards values, and additions to known
-	values int        // how many values of the label have separate series; counted only with a limit
+	limit      int        // the maximum number of values of the label, besides otherTopics; 0 means unlimited
+	adding     sync.Mutex // guards valueCount, and additions to optionsByValue
+	valueCount int        // how many values of the label have separate series; counted only with a limit
 }
 
 // maxTopics limits the topics that have separate series, because a topic's name can contain an ID.
@@ -132,7 +132,7 @@ func (m *meter) enabled(instrument any) func(context.Context) bool {
 // name it initializes every counter to 0. Without that, a series would start at 1, and a rate query
 // would miss the first event.
 func (m *meter) optionsFor(value string) *attributeOptions {
-	if known, ok := m.known.Load(value); ok {
+	if known, ok := m.optionsByValue.Load(value); ok {
 		return known.(*attributeOptions)
 	}
 
@@ -140,16 +140,16 @@ func (m *meter) optionsFor(value string) *attributeOptions {
 	defer m.adding.Unlock()
 
 	// A concurrent call may have added the value meanwhile, and it must count only once toward the limit.
-	_, added := m.known.Load(value)
+	_, added := m.optionsByValue.Load(value)
 	if !added && value != "" && m.limit > 0 {
-		if m.values == m.limit {
+		if m.valueCount == m.limit {
 			value = otherTopics
 		} else {
-			m.values++
+			m.valueCount++
 		}
 	}
 
-	if known, ok := m.known.Load(value); ok {
+	if known, ok := m.optionsByValue.Load(value); ok {
 		return known.(*attributeOptions)
 	}
 
@@ -165,7 +165,7 @@ func (m *meter) optionsFor(value string) *attributeOptions {
 		add:    []metric.AddOption{set},
 		record: []metric.RecordOption{set},
 	}
-	m.known.Store(value, created)
+	m.optionsByValue.Store(value, created)
 	return created
 }
 

@@ -23,13 +23,13 @@ type Source struct {
 	contents   []sourceContent                     // of the messages that are not erased
 }
 
-// uniqueID matches a UUID or a ULID. Other IDs, such as serial numbers, can repeat across producers.
+// uniqueIDPattern matches a UUID or a ULID. Other IDs, such as serial numbers, can repeat across producers.
 // A ULID starts with its time, which distinguishes it from a zero-padded number.
-var uniqueID = regexp.MustCompile(`(?i)^([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|0[1-9][0-9a-hjkmnp-tv-z]{24})$`)
+var uniqueIDPattern = regexp.MustCompile(`(?i)^([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|0[1-9][0-9a-hjkmnp-tv-z]{24})$`)
 
 // NewSource returns an empty Source. readShared runs only if the inbox has a message with the ID.
 func NewSource(id string, readShared func(context.Context) (bool, error)) *Source {
-	return &Source{uniqueID: uniqueID.MatchString(id), readShared: readShared}
+	return &Source{uniqueID: uniqueIDPattern.MatchString(id), readShared: readShared}
 }
 
 // IdentifiesCopy reports whether the ID alone shows that a message is a copy of the loaded source. Another

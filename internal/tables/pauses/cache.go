@@ -25,12 +25,12 @@ type Source = storage.PauseSource
 // A Cache holds the paused names of a store, so that checking a message needs no query. It starts
 // no goroutine, and is safe for concurrent use.
 type Cache struct {
-	timeout timeutil.Timeout
-	source  Source
-	reading chan struct{} // a semaphore that allows one query at a time
-	last    atomic.Pointer[Snapshot]
-	stalled atomic.Pointer[Snapshot]  // the latest snapshot that [Cache.Paused] failed to replace
-	expired atomic.Pointer[time.Time] // the time of the last [Cache.Expire]
+	timeout   timeutil.Timeout
+	source    Source
+	reading   chan struct{} // a semaphore that allows one query at a time
+	last      atomic.Pointer[Snapshot]
+	stalled   atomic.Pointer[Snapshot]  // the latest snapshot that [Cache.Paused] failed to replace
+	expiredAt atomic.Pointer[time.Time] // the time of the last [Cache.Expire]
 }
 
 // A Snapshot is the result of one query. It must not be modified.
@@ -41,10 +41,10 @@ type Snapshot struct {
 	// If it is set, nothing is paused.
 	Unsupported error
 
-	at         time.Time            // when the query began
-	changes    uint64               // the process's counter of pauses and resumes at that time
-	running    map[string]time.Time // when each paused name was last known to be running
-	graceUntil time.Time            // set after a slow query; see Usable
+	at            time.Time            // when the query began
+	changes       uint64               // the process's counter of pauses and resumes at that time
+	lastRunningAt map[string]time.Time // when each paused name was last known to be running
+	graceUntil    time.Time            // set after a slow query; see Usable
 }
 
 // Fresh reports whether s is younger than [MaxAge], and this process has changed no pause since.
@@ -69,7 +69,7 @@ func (c *Cache) Last() *Snapshot { return c.last.Load() }
 // even to deliveries that were already admitted.
 func (c *Cache) Expire() {
 	now := time.Now()
-	c.expired.Store(&now)
+	c.expiredAt.Store(&now)
 	expireCaches()
 }
 
@@ -134,7 +134,7 @@ func (c *Cache) read(ctx context.Context) (*Snapshot, error) {
 // publish stores next and returns it, unless a query that began later has already finished. Queries can
 // overlap, because [Cache.Verify] does not take the semaphore.
 func (c *Cache) publish(next *Snapshot) *Snapshot {
-	next.running = make(map[string]time.Time, len(next.Names))
+	next.lastRunningAt = make(map[string]time.Time, len(next.Names))
 
 	for {
 		last := c.Last()
@@ -143,7 +143,7 @@ func (c *Cache) publish(next *Snapshot) *Snapshot {
 		}
 
 		for _, name := range next.Names {
-			next.running[name] = last.runningAt(name)
+			next.lastRunningAt[name] = last.runningAt(name)
 		}
 
 		if c.last.CompareAndSwap(last, next) {
@@ -154,7 +154,7 @@ func (c *Cache) publish(next *Snapshot) *Snapshot {
 
 // runningAt returns the latest time at which name is known not to have been paused.
 func (s *Snapshot) runningAt(name string) time.Time {
-	if at, paused := s.running[name]; paused {
+	if at, paused := s.lastRunningAt[name]; paused {
 		return at
 	}
 	return s.at

@@ -84,7 +84,7 @@ func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
 	}
 
 	running := c.Last().runningAt(name)
-	expired := c.expired.Load()
+	expired := c.expiredAt.Load()
 
 	// A pause that is found after Cache.Expire also stops the deliveries that were already admitted.
 	recentlyRunning := time.Since(running) < startAge
