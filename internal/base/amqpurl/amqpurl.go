@@ -27,6 +27,7 @@ func Split(list string) []string {
 		separatorStart := match[0]
 		schemeStart := match[2]
 
+		// A separator at the very start of the list has no URL before it.
 		if separatorStart > 0 {
 			urls = append(urls, list[start:separatorStart])
 		}
@@ -37,6 +38,8 @@ func Split(list string) []string {
 		return []string{list[start:]}
 	}
 
+	// Only a list of several URLs loses its trailing separators. A single URL is returned whole, because its
+	// virtual host can end in such a character.
 	return append(urls, strings.TrimRightFunc(list[start:], isSeparator))
 }
 

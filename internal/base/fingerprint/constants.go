@@ -21,11 +21,13 @@ var reasonConstants = func() []string {
 	return all
 }()
 
-// slotBeforeConstant is like [slotAt], for a placeholder that precedes one of the reasonConstants. text
-// is a result of [withoutAddresses].
+// slotBeforeConstant reports which status codes the placeholder text[i] can stand for, if it precedes one of the
+// reasonConstants, as in "# NOT_FOUND". text is the second version of the fingerprint, in which # has replaced each
+// number that [slotAt] did not take for a status code, and e-mail addresses are replaced too.
 //
-// It skips each position in which slotAt could have kept the code of another error with the same
-// text; see [Matches].
+// A fingerprint of this version must not equal an earlier version's fingerprint of a different error, or a saved
+// filter would select both; see [Matches]. The function therefore returns noStatus for each position in which
+// slotAt could have kept the code of another error with the same text.
 func slotBeforeConstant(text []byte, i int) statusSlot {
 	before := text[:i]
 	after := text[i+1:]
@@ -36,7 +38,8 @@ func slotBeforeConstant(text []byte, i int) statusSlot {
 		return noStatus
 	}
 
-	// shorten could cut off a constant that ends this late.
+	// shorten can drop everything after maxCut bytes. A constant that ends this late could be cut off, which would
+	// leave a code without the evidence that this version has added it.
 	mayBeCutOff := i+len("404")+n >= maxCut
 	if followsAddress(before) || mayBeCutOff {
 		return noStatus
@@ -68,8 +71,9 @@ func constantLength(text []byte) int {
 	return n
 }
 
-// followsAddress reports whether an address is in the place of the keyword, or of the qualifier of
-// "code". [slotAfterKeyword] has read the end of that address as a word, as in "ann@example.status".
+// followsAddress reports whether the text before a number ends in a replaced e-mail address, or in such an address
+// and the word "code". [slotAt] ran before addresses were replaced, and may have read the end of the address as a
+// keyword, as in "ann@example.status 404". The fingerprint no longer shows whether it did.
 func followsAddress(before []byte) bool {
 	var buf wordBuffer
 	word, rest := buf.lastWord(before)

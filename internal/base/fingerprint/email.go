@@ -7,8 +7,14 @@ import (
 	"unicode/utf8"
 )
 
+// This file replaces e-mail addresses in a fingerprint, so that errors that differ only in an address form one
+// group. Numbers and IDs have already become the placeholder #, so an address can contain that character. These
+// rules are released, so their results must not change; see Matches.
+
 // withoutAddresses replaces each e-mail address in text, a result of [withoutValues], together with
 // any quotes or angle brackets around it. It updates the offsets of codes.
+//
+// codes holds the positions of the placeholders that may stand for status codes, which a later step restores.
 func withoutAddresses(text []byte, codes []codeCandidate) []byte {
 	var out []byte
 	done := 0 // text[:done] has been copied to out or replaced
@@ -77,6 +83,7 @@ func localLength(text []byte) int {
 // domainLength returns the length of the domain at the start of text, or 0 if there is none. A
 // domain needs a dot, which excludes names such as rabbit@node and module@v#.
 func domainLength(text []byte) int {
+	// An IP address in brackets, as in ann@[10.0.0.1], has already become [#].
 	if literal := "[#]"; bytes.HasPrefix(text, []byte(literal)) {
 		return len(literal)
 	}

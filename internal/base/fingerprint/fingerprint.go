@@ -1,5 +1,9 @@
 // Package fingerprint groups error messages that differ only in numbers, IDs and e-mail addresses.
 // Status codes are not ignored.
+//
+// The fingerprint of an error is its text with placeholders for those values. The lists of failures group messages
+// by it, and the logger uses it to recognize repeated errors. Users also pass a fingerprint as a filter, so those
+// of earlier releases must keep selecting the same errors.
 package fingerprint
 
 import (
@@ -89,7 +93,8 @@ func Matches(group, message string) bool {
 	return false
 }
 
-// shorten limits the length of pattern, the fingerprint of message.
+// shorten returns pattern, the fingerprint of message, with at most maxText bytes. A longer one keeps its start and
+// its end, with a checksum between them.
 func shorten(message string, pattern []byte) string {
 	if message == "" {
 		return Empty
@@ -144,6 +149,7 @@ func Literal(text string) string {
 // in a colon, and any directly following list items that start with "* ".
 func firstLine(text string) string {
 	end := 0
+	// afterHeading is true if the next line belongs to the result in any case, as the first line does.
 	afterHeading := true
 	for line := range strings.Lines(text) {
 		trimmed := strings.TrimSpace(line)

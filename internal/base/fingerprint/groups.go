@@ -16,8 +16,9 @@ type Failure struct {
 	First, Last                       time.Time
 }
 
-// Groups groups failures by consumer and fingerprint. Outbox failures have no consumer and are
-// grouped by topic and fingerprint.
+// Groups summarizes failed messages for the lists of failures. It groups them by consumer and fingerprint, which is
+// the error's text without its numbers and IDs; see [Text]. Outbox failures have no consumer, and are grouped by
+// topic and fingerprint. The zero value is ready to use.
 type Groups struct {
 	groups map[groupKey]*inbox.FailureGroup
 	texts  map[string]string // fingerprints by error message
@@ -78,7 +79,8 @@ func (g *Groups) All() []inbox.FailureGroup {
 	return all
 }
 
-// Join merges the failures of two stores.
+// Join returns the groups of a and b in one list, largest first. It does not combine groups, so a and b must have
+// none in common, as is the case for the inbox and the outbox.
 func Join(a, b inbox.Failures) inbox.Failures {
 	all := inbox.Failures{
 		Groups:      slices.Concat(a.Groups, b.Groups),
@@ -89,6 +91,8 @@ func Join(a, b inbox.Failures) inbox.Failures {
 	return all
 }
 
+// sortLargestFirst sorts groups by their number of messages, and then by their latest failure. The remaining
+// comparisons only make the order independent of a map's.
 func sortLargestFirst(groups []inbox.FailureGroup) {
 	slices.SortFunc(groups, func(a, b inbox.FailureGroup) int {
 		return cmp.Or(

@@ -18,7 +18,8 @@ type codeCandidate struct {
 	value  int
 }
 
-// moveCodes updates the offsets after the removed bytes at start were replaced with added bytes.
+// moveCodes keeps the offsets in codes correct after an edit of the fingerprint. The edit has replaced a number of
+// bytes (removed) at the offset start with another number of bytes (added).
 func moveCodes(codes []codeCandidate, start, removed, added int) {
 	for i := range codes {
 		switch c := &codes[i]; {
@@ -49,8 +50,12 @@ func (s statusSlot) accepts(value int) bool {
 	return 100 <= value && value <= 599
 }
 
-// withStatuses puts the status codes back into text, where classify finds them. Any other value
-// in the position of a status code becomes ##; see [Matches]. It updates the offsets of codes.
+// withStatuses puts the status codes back into text. classify reports whether the placeholder text[i] is in the
+// position of a status code, and codes holds the numbers that placeholders have replaced. withStatuses updates the
+// offsets in codes.
+//
+// Any other value in such a position becomes ##. If it stayed #, the result would equal the previous version's
+// fingerprint, which as a filter also selects the errors with real status codes; see [Matches].
 func withStatuses(text []byte, codes []codeCandidate, classify func(text []byte, i int) statusSlot) []byte {
 	var out []byte
 	done := 0 // text[:done] has been copied to out or replaced
@@ -115,6 +120,8 @@ func slotAt(text []byte, i int) statusSlot {
 }
 
 // slotAfterKeyword classifies a placeholder by the word that introduces it.
+//
+// text is the whole fingerprint, and before and after are its parts on either side of the placeholder.
 func slotAfterKeyword(text, before, after []byte) statusSlot {
 	var buf wordBuffer
 	word, rest := buf.lastWord(before)

@@ -22,6 +22,9 @@ func withoutValues(text string, codes []codeCandidate) ([]byte, []codeCandidate)
 		var n int
 		out, n = appendToken(out, text)
 
+		// Track the numbers that may be status codes, so that withStatuses can restore them. If out still ends in
+		// the last candidate's placeholder, this token has merged into it, so the candidate was only part of a
+		// longer value.
 		last := len(codes) - 1
 		continuesLastCode := last >= 0 && codes[last].offset == len(out)-1 // as in 503.50
 		hasThreeDigits := n == 3 && isDigit(text[0]) && isDigit(text[1]) && isDigit(text[2])
@@ -118,6 +121,7 @@ func valueLength(text string, word int) int {
 	first := text[:word]
 	rest := text[word:]
 
+	// The first group of a UUID has 8 digits, which is also the value of minID.
 	startsWithUUID := word == minID && len(text) >= uuid && isUUID(text[:uuid]) && wordLength(text[uuid:]) == 0
 	if startsWithUUID {
 		return uuid

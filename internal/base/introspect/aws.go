@@ -6,6 +6,10 @@ import (
 	"strings"
 )
 
+// SQS and SNS limit the size and the attributes of a message, and the library checks messages against those limits.
+// That check depends on how the publisher encodes a message, so this file reads whether the application has
+// customized the encoding.
+
 // AWSPublisher describes how a publisher of watermill-aws encodes messages.
 type AWSPublisher struct {
 	Service         string // "SQS" or "SNS"; empty for any other publisher
@@ -33,6 +37,7 @@ func ReadAWSPublisher(publisher any) (p AWSPublisher, err error) {
 
 	if m := r.typeAt("config.Marshaler"); m != (Type{}) {
 		found.CustomMarshaler = m.Package != t.Package
+		// A newer watermill-aws may add a marshaler whose encoding this library does not know.
 		if !found.CustomMarshaler && m.Name != "DefaultMarshalerUnmarshaler" {
 			r.fail("its marshaler " + m.Name + " is unknown")
 		}

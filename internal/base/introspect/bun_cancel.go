@@ -6,6 +6,10 @@ import (
 	"net"
 )
 
+// After a timeout, the PostgreSQL driver of the bun ORM closes its connection without canceling the statement. The
+// server then holds the transaction's locks until that statement ends. Package uow therefore sends the cancel
+// request itself, with the private values that this file reads from the connection.
+
 // CancelTarget holds what a PostgreSQL cancel request needs.
 type CancelTarget struct {
 	PID, Secret uint32

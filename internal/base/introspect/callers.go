@@ -13,6 +13,9 @@ const skipToCaller = 2
 
 // Callers yields this module's functions among the innermost 256 frames of the call stack, innermost
 // first. The names are relative to the module, as in "uow.(*UnitOfWork).Do".
+//
+// Package lostcontext uses them to tell whether a call without a transaction in its context was nevertheless made
+// inside a unit of work.
 func Callers(yield func(function string) bool) {
 	callers := make([]uintptr, 256)
 	n := runtime.Callers(skipToCaller, callers)
@@ -29,8 +32,9 @@ func Callers(yield func(function string) bool) {
 	}
 }
 
-// OnSQLConn reports whether a method of *sql.Conn has made the current call of a driver. database/sql does
-// not tell the driver.
+// OnSQLConn reports whether the current call of a driver comes from a method of *sql.Conn, rather than from a
+// *sql.DB or *sql.Tx. database/sql does not tell the driver, so OnSQLConn searches the nearest frames of the call
+// stack. The dry run of an ambient database uses it to warn of a unit of work that uses a *sql.Conn.
 func OnSQLConn() bool {
 	var callers [16]uintptr
 	n := runtime.Callers(skipToCaller, callers[:])

@@ -112,6 +112,8 @@ func pgxOID(types reflect.Value, typeName string) (uint64, error) {
 		}
 	}
 
+	// Both searches usually find the same type. Different OIDs mean that several names differ only in letter case,
+	// and the upper-case name cannot tell them apart.
 	oids = slices.Compact(oids)
 	if len(oids) != 1 {
 		return 0, fmt.Errorf("pgx has no unique type named %s", typeName)
@@ -121,6 +123,8 @@ func pgxOID(types reflect.Value, typeName string) (uint64, error) {
 }
 
 // wrappedRows returns the first rows in the fields of wrapper, or nil.
+//
+// Wrappers, such as those of tracing libraries, hide the rows of pgx in such a field.
 func wrappedRows(wrapper driver.Rows) driver.Rows {
 	for _, field := range structFields(wrapper) {
 		if rows, ok := nonNil[driver.Rows](field); ok {

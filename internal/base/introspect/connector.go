@@ -5,11 +5,14 @@ import (
 	"reflect"
 )
 
-// Connector returns the connector of a *sql.DB, for which database/sql has no accessor. The field never
-// changes after the pool is opened. A zero DB is enough to check the field's type.
+// Connector returns the connector of a *sql.DB, for which database/sql has no accessor. The library uses it to open
+// connections outside the pool, so that a health check, for example, works while the pool is exhausted. The field
+// never changes after the pool is opened, so it is read without a lock.
 func Connector(db any) (driver.Connector, error) {
 	r := readFields(db)
 
+	// fieldAs does not check the type of a nil field. It is checked here, so that the router can test this function
+	// at startup with a zero sql.DB.
 	field := r.field("connector")
 	if !field.IsValid() || field.Type() != reflect.TypeFor[driver.Connector]() {
 		r.fail("its field connector is not a driver.Connector")

@@ -81,6 +81,8 @@ func fieldAt(v reflect.Value, index []int) (field reflect.Value) {
 }
 
 // CheckContexts returns an error if the contexts of this Go release are unreadable.
+//
+// contextEntries depends on private fields of package context, and would silently find no keys if they changed.
 var CheckContexts = sync.OnceValue(func() error { return checkContexts(context.WithValue) })
 
 // checkContexts hides a key below each kind of standard context, and checks that contextEntries finds it.
@@ -101,7 +103,9 @@ func checkContexts(withValue func(context.Context, any, any) context.Context) er
 	return unreadable(Type{Package: "context", Name: "Context"}, "its keys cannot be listed")
 }
 
-// HasOnlyKeys reports whether ctx only adds values to context.Background, all with keys that known accepts.
+// HasOnlyKeys reports whether ctx only adds values to context.Background, and the function known returns true for
+// all their keys. The router uses it to check that Watermill adds only values that are the same for every message,
+// before it reads those values once and reuses them.
 func HasOnlyKeys(ctx context.Context, known func(key any) bool) bool {
 	for t, key := range contextEntries(ctx, nil) {
 		if !known(key) && t != reflect.TypeOf(context.Background()) {
@@ -113,6 +117,9 @@ func HasOnlyKeys(ctx context.Context, known func(key any) bool) bool {
 
 // CheckValues returns an error if watermill-kafka or watermill-sql has put unexpected values in a
 // message's context. subscription is the context that Subscribe received.
+//
+// Such a value means that the module has changed, so the library may miss a message's transaction or Kafka
+// position.
 func CheckValues(ctx, subscription context.Context) error {
 	if key := SQLTxKey(ctx, subscription); key != nil && !isTx(ctx.Value(key)) {
 		return unreadable(TypeOf(key), fmt.Sprintf("its value has type %T", ctx.Value(key)))
@@ -136,9 +143,12 @@ var dispensablePackages = []string{
 	"go.opentelemetry.io/",
 }
 
-// HasOwnValues reports whether a subscriber or its wrapper has added a value to a message's context
-// that a retry from the inbox would lack. subscription is the context that Subscribe received.
-// It assumes so if the values are unreadable.
+// HasOwnValues reports whether a subscriber or its wrapper has added a value to a message's context that a delivery
+// from the inbox table would lack. The handler could fail without that value, so the router leaves such a message
+// with the broker instead of storing it.
+//
+// subscription is the context that Subscribe received, whose values are ignored. HasOwnValues returns true if the
+// contexts are unreadable.
 func HasOwnValues(ctx, subscription context.Context) bool {
 	for t, key := range contextEntries(ctx, subscription) {
 		owner := t.PkgPath()

@@ -8,6 +8,9 @@ import (
 	"strconv"
 )
 
+// The library must recognize database errors, such as deadlocks and missing tables, but imports no driver. This
+// file therefore finds the database's code by the methods, fields or package of a driver's error type.
+
 // Code is the database's code in an error. The fields of the other databases are zero.
 type Code struct {
 	SQLState string // PostgreSQL
@@ -30,6 +33,7 @@ func CodeOf(failure error) (code Code) {
 	return code
 }
 
+// sqlState returns PostgreSQL's SQLSTATE in failure or in an error that it wraps, or "".
 func sqlState(failure error) string {
 	var server interface{ SQLState() string } // lib/pq and pgx
 	if errors.As(failure, &server) && !IsNil(server) {
@@ -38,6 +42,7 @@ func sqlState(failure error) string {
 
 	var response interface{ Field(code byte) string } // bun
 	if errors.As(failure, &response) && !IsNil(response) {
+		// 'C' identifies the SQLSTATE among the fields of PostgreSQL's error response.
 		return response.Field('C')
 	}
 
@@ -100,6 +105,7 @@ func Within(err error, fn func(error) bool) bool {
 	return Within(errors.Unwrap(err), fn)
 }
 
+// mysqlErrorText captures the number in the text of a MySQL driver's error, as in "Error 1213 (40001): ...".
 var mysqlErrorText = regexp.MustCompile(`^Error ([0-9]{1,5})[ :]`)
 
 // mysqlNumber returns the error number of MySQL in failure or in an error that it wraps, or 0. If the

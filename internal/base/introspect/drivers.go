@@ -6,6 +6,9 @@ import (
 	"strings"
 )
 
+// The library works around the defects of some SQL drivers, but imports none of them. This file recognizes a driver
+// by the import path of its types, also behind wrappers, and lists the defects that apply to it.
+
 // Driver describes the ways in which a SQL driver differs from the others. [CodeOf] reads its errors.
 type Driver struct {
 	// UnsafePrepared is set if the driver keeps a connection after a prepared statement has timed out. The
@@ -85,8 +88,8 @@ func DriverOfConn(conn any) *Driver {
 	return found
 }
 
-// Spell rewrites the connection parameters in a remedy for this driver. The remedy must spell SQLite's
-// parameters as modernc.org/sqlite does.
+// Spell adapts a remedy, the advice in a warning or an error, to this driver. SQLite's drivers spell their
+// connection parameters differently. The remedy must use the spelling of modernc.org/sqlite, which Spell replaces.
 func (d *Driver) Spell(remedy string) string {
 	if d.spelling == nil {
 		return remedy
@@ -98,7 +101,9 @@ func (d *Driver) Spell(remedy string) string {
 // libraries, are unwrapped.
 const maxConnWrappers = 5
 
-// unwrapDriver removes wrappers, which hold an I, until it finds a value of a recognized driver.
+// unwrapDriver returns the recognized driver to which v belongs, and that driver's own value. If v is a wrapper, it
+// follows the first field that implements the interface I, such as driver.Conn. It returns otherDriver and nil if
+// it finds no recognized driver.
 func unwrapDriver[I any](v any) (_ *Driver, inner any) {
 	for range maxConnWrappers + 1 {
 		if found := driverDeclaring(TypeOf(v)); found != otherDriver {

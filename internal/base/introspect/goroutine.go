@@ -9,6 +9,9 @@ import (
 
 // Goroutine returns the ID of the calling goroutine, from the first line of its stack trace. It costs
 // several microseconds.
+//
+// An ambient database needs the ID to tell apart the goroutines that share a transaction, so that their savepoints
+// wait for each other. Go has no API for it.
 func Goroutine() (uint64, error) {
 	var trace [40]byte
 	n := runtime.Stack(trace[:], false)

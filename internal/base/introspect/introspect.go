@@ -1,9 +1,10 @@
-// Package introspect holds all code that depends on the private details of other modules: type
-// identities, unexported fields and function names. It imports none of those modules, because that
-// would add their clients to every program.
+// Package introspect holds all code that depends on the private details of other modules: type identities,
+// unexported fields and function names. It imports none of those modules, because that would add their clients to
+// every program.
 //
-// A probe returns its finding, or an error that matches [ErrUnreadable] if a recognized type has
-// changed. It never panics. Its caller logs the error and assumes the safe answer.
+// A "probe" is a function of this package that reads such a detail. It returns its finding, or an error that
+// matches [ErrUnreadable] if a recognized type has changed. It never panics. Its caller logs the error and assumes
+// the safe answer.
 package introspect
 
 import (
@@ -60,6 +61,7 @@ func (t Type) In(path string) bool {
 			continue
 		}
 
+		// An element such as "v3" is skipped, so that path matches every major version.
 		isMajorVersion := strings.TrimRight(got, "0123456789") == "v"
 		if !isMajorVersion {
 			return false

@@ -10,8 +10,14 @@ import (
 	"sync"
 )
 
+// Watermill's router has no accessor for its middlewares. This file reads its private list, and identifies each
+// middleware by the name and source file of its function.
+
 // CustomMiddlewares returns the function names of the middlewares that a *message.Router applies to a
 // handler, except Watermill's and this library's. newRouter is message.NewRouter, which locates Watermill's source files.
+//
+// The router names them in its warning that a middleware may expect the handler's returned messages, which it does
+// not receive.
 func CustomMiddlewares(router any, handler string, newRouter any) (names []string, err error) {
 	messageDir := sourceDir(runtime.FuncForPC(reflect.ValueOf(newRouter).Pointer()))
 	builtIn := messageDir + "/router/middleware"
@@ -29,6 +35,9 @@ func CustomMiddlewares(router any, handler string, newRouter any) (names []strin
 
 // HasMiddlewares reports whether a *message.Router may apply a middleware to a handler, except those that package
 // router adds. It returns true if the handler or the middlewares are unknown.
+//
+// If there is none, the stages can rely on no middleware changing a message. An unknown case must therefore count
+// as true.
 func HasMiddlewares(router any, handler string) bool {
 	list, err := middlewares(router, handler)
 	if err != nil {

@@ -4,6 +4,9 @@ import "context"
 
 // PGXPoolConnect returns the function with which a *pgxpool.Pool of pgx 5.14 or later opens its connections.
 // Conn is *pgx.Conn. The field never changes after the pool is created.
+//
+// Package pgxuow uses it to connect outside the pool. A pool from pgxpool.New2 has an empty configuration, so only
+// this function knows the server and the credentials.
 func PGXPoolConnect[Conn any](pool any) (func(context.Context) (Conn, error), error) {
 	r := readFields(pool)
 	connect := fieldAs[func(context.Context) (Conn, error)](r, "connect")
@@ -15,6 +18,9 @@ func PGXPoolConnect[Conn any](pool any) (func(context.Context) (Conn, error), er
 
 // HasConnect2OnNotification reports whether a *pgx.ConnConfig holds options for pgx.Connect2 that set
 // OnNotification. Versions before pgx 5.14 have no such options.
+//
+// That callback would receive the notifications that the library waits for, and cannot be removed. Package pgxuow
+// then reads them from the protocol directly.
 func HasConnect2OnNotification(config any) bool {
 	callback, _ := readFields(config).lookup("Connect2Options.OnNotification")
 	return callback.IsValid() && !callback.IsZero()

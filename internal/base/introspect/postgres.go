@@ -10,6 +10,10 @@ import (
 	"strings"
 )
 
+// The library waits for PostgreSQL's notifications (LISTEN) on a connection of the application's driver. This file
+// extracts what that needs. pgx has a method that waits. For lib/pq, the library reads the connection's socket
+// itself.
+
 // PostgresConn holds the parts of a driver's connection that LISTEN needs. database/sql has no interface
 // for them. Importing lib/pq would register the name "postgres", which the application may use for another driver.
 type PostgresConn struct {
@@ -36,6 +40,7 @@ func Postgres(conn any) (*PostgresConn, error) {
 	return nil, nil
 }
 
+// readPQ reads the private fields of a connection of lib/pq.
 func readPQ(conn any) (_ *PostgresConn, err error) {
 	defer recoverAs(&err, conn)
 
@@ -64,11 +69,13 @@ func readPGX(conn any) (_ *PostgresConn, err error) {
 
 	r := readFields(conn)
 	config := r.field("connConfig")
+	// Without that field, the connection may belong to a pgx pool, so it is reported as borrowed.
 	if r.err != nil {
 		return &PostgresConn{Borrowed: true}, r.err
 	}
 
-	// A connection from a pgx pool has no configuration. closesItsConn can record an error.
+	// A connection that is borrowed from a pgx pool has no configuration. Neither has one from stdlib.OpenDB2,
+	// which closesItsConn tells apart. That call can also record an error in r.
 	borrowed := config.IsZero() && !closesItsConn(r)
 	if borrowed {
 		return &PostgresConn{Borrowed: true}, r.err

@@ -7,6 +7,9 @@ import (
 
 // PostgresPID returns the process ID that a connection of lib/pq or pgx received when it was opened.
 // Unlike [Postgres], it also reads a connection that belongs to a pgx pool. It returns 0 if the ID is unknown.
+//
+// Package migrate compares it with the ID that the server reports. A pooler such as PgBouncer makes up the ID that
+// it tells the driver, so equal IDs show that the connection is direct.
 func PostgresPID(conn any) (pid uint32, err error) {
 	defer recoverAs(&err, conn)
 

@@ -14,6 +14,9 @@ var databasePackages = []string{
 
 // UsesDatabase reports whether the publisher or any of its fields has a type from the [databasePackages].
 // It depends on no names of types or fields, so it cannot fail.
+//
+// Each call of such a publisher takes a connection that the application may need, so the forwarder uses fewer
+// workers by default.
 func UsesDatabase(publisher any) bool {
 	v := indirect(reflect.ValueOf(publisher))
 	if v.Kind() == reflect.Struct {
@@ -23,6 +26,7 @@ func UsesDatabase(publisher any) bool {
 				return true
 			}
 
+			// A field's interface type can hide a database type, so the type of its value is checked too.
 			holdsValue := field.Kind() == reflect.Interface && !field.IsNil()
 			if holdsValue && isDatabaseType(field.Elem().Type()) {
 				return true

@@ -5,9 +5,14 @@ import (
 	"slices"
 )
 
-// PublishersDiffer reports whether two unwrapped publishers are known to send the messages of topic to
-// different places or in different formats. It compares only the types of publishers other than those for
-// RabbitMQ, Kafka and GoChannel. Unreadable settings count as a difference.
+// With an outbox, the forwarder's publisher sends a handler's messages, even if the handler was given another
+// publisher. The router uses this file to find out whether that substitution changes where or how the messages are
+// sent.
+
+// PublishersDiffer reports whether two publishers, without their wrappers, are known to send the messages of topic
+// to different places or in different formats. Publishers of different types always differ. Within one type, it
+// compares the settings for RabbitMQ and Kafka, and the identity for GoChannel. Other publishers of one type count
+// as equal. Unreadable settings count as a difference.
 func PublishersDiffer(a, b any, topic string) bool {
 	if !SameType(a, b) {
 		return true
@@ -25,12 +30,14 @@ func PublishersDiffer(a, b any, topic string) bool {
 	return !slices.Equal(first, second)
 }
 
-// destination returns the settings that decide where and how a publisher sends the messages of topic. They
-// can contain a password.
+// destination returns the settings that decide where and how a publisher sends the messages of topic, or nil for a
+// publisher of another transport than RabbitMQ or Kafka. The settings can contain a password, so they must not be
+// logged.
 func destination(publisher any, topic string) (settings []string, err error) {
 	defer recoverAs(&err, publisher)
 
 	r := readFields(publisher)
+	// Watermill's publishers hold their settings in the field config, and this library's in cfg.
 	config := "config"
 	if r.rootType.In(rabbitMQPackage) || r.rootType.In(nativeKafkaPackage) {
 		config = "cfg"
@@ -82,4 +89,5 @@ func marshalerSettings(r *fieldReader, path string) string {
 	return fmt.Sprintf("%#v", settings)
 }
 
+// nativeKafkaPackage is this library's Kafka transport, whereas kafkaPackage is Watermill's.
 const nativeKafkaPackage = "watermill-inbox/router/kafka"

@@ -5,7 +5,9 @@ import (
 	"strings"
 )
 
-// A fieldReader reads the fields of one value. It records the first failure, so a probe checks only once.
+// A fieldReader reads the fields of one value by name, including unexported ones. Another module can rename or
+// retype such a field in any release. The reader's methods then return a zero value and record the first failure in
+// err, so that a caller can read several fields and check only once.
 type fieldReader struct {
 	rootType Type          // the type that errors name
 	root     reflect.Value // where paths start
@@ -78,6 +80,7 @@ func (r *fieldReader) string(path string) string {
 	return ""
 }
 
+// Unlike bool and string, int accepts several kinds: signed integers of any size.
 func (r *fieldReader) int(path string) int64 {
 	if v := indirect(r.field(path)); v.CanInt() {
 		return v.Int()

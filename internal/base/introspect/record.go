@@ -6,6 +6,10 @@ import (
 	"time"
 )
 
+// This file carries the position of a Kafka record in a message's context. watermill-kafka stores each field under
+// a separate context key, which is an integer of an unexported type. This library's subscriber stores one [Record]
+// instead, and answers the lookups of those keys from it.
+
 // Record describes the record of a partitioned log from which a message was decoded.
 type Record struct {
 	Partition int32
@@ -58,7 +62,8 @@ type RecordContext struct {
 	Record Record
 }
 
-// Value implements [context.Context].
+// Value returns the whole record for the key of [RecordIn], and one of its fields for a key of watermill-kafka. It
+// passes any other key to the parent context.
 func (c *RecordContext) Value(key any) any {
 	if key == (recordKey{}) {
 		return &c.Record

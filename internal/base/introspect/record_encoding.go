@@ -14,7 +14,9 @@ import (
 //
 // The text is a URL query from the numbers of watermill-kafka's context keys to "TYPE VALUE".
 
-// IsSavedRecord reports whether a result of [SaveKafkaValues] describes the record of [RecordIn].
+// IsSavedRecord reports whether encoded, a result of [SaveKafkaValues], has the partition, offset and timestamp of
+// the record in ctx. The inbox uses it to tell a redelivery of a stored record from another record with the same
+// message ID. It returns false if either record is unknown.
 func IsSavedRecord(ctx context.Context, encoded string) bool {
 	r := RecordIn(ctx)
 	saved := RecordIn(WithKafkaValues(context.Background(), encoded))
@@ -32,6 +34,7 @@ func SaveKafkaValues(ctx context.Context) string {
 		return r.encode()
 	}
 
+	// The context has no Record, so any values come from watermill-kafka's own subscriber.
 	saved := url.Values{}
 	for key, value := range kafkaValues(ctx) {
 		name := strconv.FormatInt(key, 10)
@@ -89,6 +92,8 @@ type savedKafkaContext struct {
 	saved url.Values
 }
 
+// Value builds a Record for the key of RecordIn, and decodes one field for a key of watermill-kafka. It passes any
+// other key to the parent context.
 func (c savedKafkaContext) Value(key any) any {
 	if key == (recordKey{}) {
 		r := new(Record)

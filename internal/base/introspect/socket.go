@@ -6,6 +6,10 @@ import (
 	"reflect"
 )
 
+// A connection is half-open if its peer has disappeared without closing it, and a driver's call on it can then
+// hang. The library ends such a call by closing the socket, which the drivers do not expose. This file finds that
+// socket.
+
 // Socket returns the network connection in a connection of lib/pq, pgx or go-sql-driver/mysql, which can be
 // wrapped. It returns nil for other drivers. It reads only fields that do not change after connecting.
 func Socket(conn any) (_ net.Conn, err error) {
@@ -21,7 +25,8 @@ func Socket(conn any) (_ net.Conn, err error) {
 	return socket, r.err
 }
 
-// InnermostConn removes TLS and the wrappers of custom dialers from conn.
+// InnermostConn removes TLS and the wrappers of custom dialers from conn, so that the caller reaches the operating
+// system's socket. It follows the first field of each wrapper that holds a net.Conn.
 func InnermostConn(conn net.Conn) net.Conn {
 	for range maxConnWrappers {
 		for _, field := range structFields(conn) {

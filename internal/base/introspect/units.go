@@ -16,7 +16,8 @@ import (
 // runningUnits counts the calls of [CallInUnit] in the process. Without any, no stack needs to be read.
 var runningUnits atomic.Int64
 
-// CallInUnit calls fn in a frame that [Enclosing] recognizes. handler is set for the transaction of a handler.
+// CallInUnit calls fn, the callback of a unit of work, in a stack frame that [Enclosing] recognizes. handler is set
+// for the transaction of a message handler.
 func CallInUnit(ctx context.Context, handler bool, fn func(context.Context) error) error {
 	runningUnits.Add(1)
 	defer runningUnits.Add(-1)
@@ -53,6 +54,9 @@ func frameOf(call func(context.Context, func(context.Context) error) error) uint
 
 // Enclosing reports whether this goroutine is running the callback of a unit of work, and whether one
 // of those units belongs to a handler.
+//
+// A statement or a publish whose context has no transaction would commit separately from that unit of work. Callers
+// use Enclosing to detect that mistake. It cannot see a unit of work on another goroutine.
 func Enclosing() (unit, handler bool) {
 	if runningUnits.Load() == 0 {
 		return false, false
@@ -80,8 +84,9 @@ var libraryPrefixes = []string{
 	"github.com/XSAM/otelsql", "github.com/ThreeDotsLabs/watermill",
 }
 
-// CallSite returns the file and line of the application's calls, innermost first, up to the enclosing
-// unit of work. Any of them may be the call that replaced the context.
+// CallSite returns the file and line of the application's calls, innermost first, up to the enclosing unit of work.
+// Errors and warnings about a lost context include the result. It lists several calls, because any of them may be
+// the one that replaced the context.
 func CallSite() string {
 	const maxSites = 16
 

@@ -2,7 +2,12 @@ package introspect
 
 import "reflect"
 
+// These helpers inspect values of any type. They are here because the linter allows package reflect only in this
+// package.
+
 // IsNil reports whether v is nil or a nil pointer.
+//
+// Unlike v == nil, it also detects a nil pointer inside an interface.
 func IsNil(v any) bool {
 	value := reflect.ValueOf(v)
 	return !value.IsValid() || (value.Kind() == reflect.Pointer && value.IsNil())
@@ -14,7 +19,9 @@ func Comparable(v any) bool { return reflect.ValueOf(v).Comparable() }
 // SameType reports whether a and b have the same dynamic type, which can be unnamed.
 func SameType(a, b any) bool { return reflect.TypeOf(a) == reflect.TypeOf(b) }
 
-// Address returns the pointer in v, or nil if v is not a pointer. The result must not be dereferenced.
+// Address returns the pointer in v, or nil if v is not a pointer. Package uow uses it to identify a driver's
+// connection or transaction, whose type it does not know. The result is not really a *byte, so it must not be
+// dereferenced.
 func Address(v any) *byte {
 	if value := reflect.ValueOf(v); value.Kind() == reflect.Pointer {
 		return (*byte)(value.UnsafePointer())

@@ -50,6 +50,8 @@ var deadlineFields = map[string]string{
 
 // AckDeadline returns the time after which a subscriber or its broker stops waiting for an ack, or 0 if
 // the subscriber has no such setting.
+//
+// A delivery that runs longer is canceled or delivered again, so the router must know that limit.
 func AckDeadline(subscriber any) (time.Duration, error) {
 	field, ok := deadlineFields[TransportName(subscriber)]
 	if !ok {
@@ -68,7 +70,8 @@ func AckDeadline(subscriber any) (time.Duration, error) {
 	return time.Duration(v.Int()), nil
 }
 
-// A Setting is an unsafe setting of a publisher or subscriber.
+// A Setting is a setting of a publisher or subscriber with which messages can be lost or stop flowing. The router
+// logs a warning for each that [UnsafeSettings] finds.
 type Setting int
 
 // These are the results of [UnsafeSettings].
@@ -125,6 +128,7 @@ func UnsafeSettings(v any) (found []Setting, errs []error) {
 		add(KafkaNewestOffset, initialOffset == kafkaOffsetNewest)
 
 	case "nats.Publisher", "nats.Subscriber":
+		// Core NATS is NATS without JetStream. It neither stores nor redelivers messages.
 		core := r.bool("config.JetStream.Disabled")
 		add(NATSCore, core)
 
@@ -171,6 +175,8 @@ func hasManualAck(options reflect.Value) bool {
 }
 
 // limitsReconnects reports whether the *nats.Conn in the field conn eventually stops reconnecting.
+//
+// A negative MaxReconnect means no limit.
 func limitsReconnects(r *fieldReader, conn string) bool {
 	return r.int(conn+".Opts.MaxReconnect") >= 0 || !r.bool(conn+".Opts.AllowReconnect")
 }

@@ -5,8 +5,13 @@ import (
 	"time"
 )
 
+// This file reads the private configuration of watermill-amqp's publishers and subscribers. The router uses the
+// findings to warn of unsafe setups, and to decide how it can return a message to the broker.
+
 // AMQPNack reports whether a watermill-amqp subscriber has NoRequeueOnNack, and if so, whether its
 // queue has a dead-letter exchange.
+//
+// With NoRequeueOnNack and without such an exchange, the broker discards a nacked message.
 func AMQPNack(subscriber any) (noRequeue, hasExchange bool, err error) {
 	r := readFields(subscriber)
 	noRequeue = r.bool("config.Consume.NoRequeueOnNack")
@@ -14,8 +19,9 @@ func AMQPNack(subscriber any) (noRequeue, hasExchange bool, err error) {
 	return noRequeue, hasExchange, r.err
 }
 
-// AMQPQueue reports whether a watermill-amqp subscriber declares a queue that is not durable, and whether
-// that queue delivers to several consumers at a time.
+// AMQPQueue describes the queue of a watermill-amqp subscriber. transient is true if the subscriber declares a
+// queue that is not durable, so a broker restart loses its messages. competing is true unless the queue has a
+// single active consumer, so that several consumers can receive its messages concurrently.
 func AMQPQueue(subscriber any) (transient, competing bool, err error) {
 	r := readFields(subscriber)
 
@@ -46,6 +52,8 @@ func queueArgument(r *fieldReader, name string) reflect.Value {
 
 // AMQPUsesExchange reports whether a publisher or subscriber of watermill-amqp or of package rabbitmq
 // declares an exchange.
+//
+// If only one of a publisher and its subscriber does, the messages may never reach the queue.
 func AMQPUsesExchange(v any) (bool, error) {
 	r := readFields(v)
 	config := "config"
@@ -63,6 +71,9 @@ type AMQPConn interface {
 }
 
 // AMQPConnection returns a function that returns the subscriber's current connection, or nil.
+//
+// If a nack would not requeue a message, the router closes that connection instead, which makes the broker requeue
+// it. The result is a function because the subscriber replaces its connection when it reconnects.
 func AMQPConnection(subscriber any) (current func() AMQPConn, err error) {
 	method := reflect.ValueOf(subscriber).MethodByName("Connection")
 	returnsConn := isGetter(method) &&

@@ -3,6 +3,8 @@ package introspect
 import "log/slog"
 
 // SlogLogger returns the logger inside Watermill's slog adapter, or nil for other adapters.
+//
+// Watermill's logger interface has no warning level, so package logline needs that logger to write warnings.
 func SlogLogger(adapter any) (*slog.Logger, error) {
 	t := TypeOf(adapter)
 	if !t.Is("ThreeDotsLabs/watermill", "SlogLoggerAdapter") {
@@ -16,6 +18,8 @@ func SlogLogger(adapter any) (*slog.Logger, error) {
 
 // DelayConfig returns the configuration of a publisher from Watermill's delay.NewPublisher. Config must
 // be delay.PublisherConfig. found is false for other publishers.
+//
+// A handler's messages go to the outbox instead of that publisher, so the router must apply its default delay.
 func DelayConfig[Config any](publisher any) (cfg Config, found bool, err error) {
 	cfg, found = Wrapped[Config](publisher)
 	if t := TypeOf(publisher); !found && t.In("watermill/components/delay") {
@@ -24,15 +28,17 @@ func DelayConfig[Config any](publisher any) (cfg Config, found bool, err error) 
 	return cfg, found, err
 }
 
-// IsSubscriberDecorator reports whether v is Watermill's transform or metrics decorator. Both pass on each
-// message as it arrives. A renamed decorator counts as an application's wrapper.
+// IsSubscriberDecorator reports whether v is Watermill's transform or metrics decorator. Both deliver each message
+// as it arrives, so the ordering and the nacks of the wrapped subscriber still apply. If Watermill renames a
+// decorator, it counts as an application's wrapper, about which nothing is assumed.
 func IsSubscriberDecorator(v any) bool {
 	t := TypeOf(v)
 	return t.Is("watermill/message", "messageTransformSubscriberDecorator") ||
 		t.Is(metricsPackage, "SubscriberPrometheusMetricsDecorator")
 }
 
-// IsMetricsPublisher reports whether v is Watermill's metrics decorator, which does not encode messages.
+// IsMetricsPublisher reports whether v is Watermill's metrics decorator. Unlike an unknown wrapper, it is known not
+// to change messages, so bypassing it loses only metrics.
 func IsMetricsPublisher(v any) bool {
 	return TypeOf(v).Is(metricsPackage, "PublisherPrometheusMetricsDecorator")
 }

@@ -58,7 +58,8 @@ func kafkaValues(ctx context.Context) iter.Seq2[int64, any] {
 	}
 }
 
-// Partition returns the Kafka partition from a message's context.
+// Partition returns the partition that watermill-kafka has put in a message's context. The router uses found to
+// tell that the message comes from a partitioned log. Partition does not see a record from [WithRecord].
 func Partition(ctx context.Context) (partition int32, found bool) {
 	for key, value := range kafkaValues(ctx) {
 		if key == kafkaPartition {
@@ -70,6 +71,8 @@ func Partition(ctx context.Context) (partition int32, found bool) {
 }
 
 // WatermillRecord returns the record that watermill-kafka has put in ctx, or nil.
+//
+// [RecordIn] is the equivalent for this library's Kafka subscriber and for stored messages.
 func WatermillRecord(ctx context.Context) (r *Record) {
 	for _, value := range kafkaValues(ctx) {
 		if r == nil {

@@ -13,8 +13,11 @@ import (
 // IsSQLTxKey reports whether key is a context key of watermill-sql, which delivers its transaction in the context.
 func IsSQLTxKey(key any) bool { return TypeOf(key).In(sqlPackage) }
 
-// SQLTxKey returns the key of watermill-sql's transaction in ctx, or nil. If no value of watermill-sql
-// looks like a transaction, it returns the key of another value. It ignores the values of ancestor, which may be nil.
+// SQLTxKey returns the key under which watermill-sql has put its transaction in ctx, or nil. It ignores the values
+// that ctx inherits from ancestor, which may be nil.
+//
+// If watermill-sql has added values but none looks like a transaction, SQLTxKey returns the key of one of them.
+// [CheckValues] can then report that the module has changed, instead of assuming that there is no transaction.
 func SQLTxKey(ctx, ancestor context.Context) (found any) {
 	for _, key := range contextEntries(ctx, ancestor) {
 		if !IsSQLTxKey(key) {
@@ -53,6 +56,9 @@ func StandardTx(tx any) *sql.Tx {
 }
 
 // BelongsTo reports whether tx, a *sql.Tx, comes from pool. Either may be nil.
+//
+// The router lets a handler join watermill-sql's transaction automatically only in that case, because only a shared
+// pool proves that the inbox is in the subscriber's database.
 func BelongsTo(tx any, pool *sql.DB) (bool, error) {
 	r := readFields(tx)
 	db := fieldAs[*sql.DB](r, "db")
@@ -89,5 +95,6 @@ func SQLQueueFetchesBatches(subscriber any) (bool, error) {
 	}
 
 	n := r.int(size)
+	// Only an explicit 1 is safe, because 0 selects the schema's default batch size.
 	return n != 1, r.err
 }

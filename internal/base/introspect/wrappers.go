@@ -7,6 +7,10 @@ import (
 	"sync"
 )
 
+// Applications wrap stores, subscribers and publishers, for example to add logging. A wrapper hides the type and
+// the optional methods of the value inside it. This file finds that value, and decides whether the library may call
+// it directly.
+
 // Unwrap calls the Unwrap method of v, which can have any result type. inner is the zero T if the
 // result is nil or is not a T.
 func Unwrap[T any](v T) (inner T, hasMethod bool) {
@@ -26,6 +30,9 @@ func isGetter(m reflect.Value) bool {
 }
 
 // Embeds reports whether v is a struct, or points to a struct, that embeds an implementation of I.
+//
+// Such a wrapper inherits the methods of I, and an inherited method skips any logic that the wrapper adds to its
+// other methods.
 func Embeds[I any](v any) bool {
 	s := reflect.Indirect(reflect.ValueOf(v))
 	if s.Kind() != reflect.Struct {
@@ -114,6 +121,7 @@ func Wrapped[T any](v any) (none T, ok bool) {
 			matches = append(matches, field)
 		case pointer.Type().AssignableTo(want):
 			matches = append(matches, pointer)
+		// A mutex suggests that the wrapper replaces its wrapped value at run time.
 		case t.Implements(lockerType), pointer.Type().Implements(lockerType):
 			return none, false
 		case (t.Kind() == reflect.Map || t.Kind() == reflect.Slice) && t.Elem().AssignableTo(want):

@@ -8,6 +8,9 @@ import (
 	"unicode/utf8"
 )
 
+// Editors and shells, especially on Windows, save text as UTF-16 or with a byte order mark. Go's JSON decoder
+// accepts neither, so this file converts an edited payload to plain UTF-8.
+
 const (
 	bom      = "\ufeff"
 	saveUTF8 = "save the file as UTF-8"
@@ -32,6 +35,7 @@ func decode(data []byte) (text []byte, note string, p *problem) {
 	text = bytes.TrimLeft(data, bom)
 	for i := 0; i < len(text); {
 		r, size := utf8.DecodeRune(text[i:])
+		// A size of 1 distinguishes an invalid byte from a correctly encoded U+FFFD.
 		if r == utf8.RuneError && size == 1 {
 			cause := fmt.Sprintf(
 				"byte 0x%02X is not valid UTF-8, so the text may be in a code page such as Windows-1252", text[i])

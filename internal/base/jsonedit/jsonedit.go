@@ -30,6 +30,7 @@ func Applies(payload []byte) bool {
 // JSON with something else.
 func Prepare(old, edited []byte, force bool) (payload []byte, note string, err error) {
 	switch {
+	// A valid edit needs no conversion. If the old payload is not JSON, the new one need not be either.
 	case isValidJSON(edited) || !isValidJSON(old):
 		return edited, "", nil
 	case force:

@@ -2,6 +2,9 @@ package jsonedit
 
 import "strings"
 
+// This file finds where invalid JSON first breaks the grammar, and what the grammar expected there. The function
+// explain turns that into advice for the operator. Package json still decides whether a payload is valid.
+
 // grammarPlace is a position in the grammar of JSON.
 type grammarPlace int
 
@@ -98,7 +101,8 @@ func (p *parser) value(depth int) bool {
 	return p.number()
 }
 
-// list consumes the rest of an object or array, up to and including the bracket end.
+// list consumes the rest of an object or array. end is its closing bracket, and the function element consumes one
+// member.
 func (p *parser) list(end string, element func() bool) bool {
 	p.acceptRun(space)
 	if p.accept(end) {

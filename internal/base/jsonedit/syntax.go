@@ -29,7 +29,8 @@ func checkSyntax(text []byte) *problem {
 	return explain(text, at, in)
 }
 
-// explain names the mistake at text[at]. It quotes at most one character, because payloads may hold
+// explain describes the mistake at text[at] and its fix, for the operator. The last argument is the place in the
+// grammar at which [locate] has stopped. The result quotes at most one character, because payloads may hold
 // secrets.
 func explain(text []byte, at int, in grammarPlace) *problem {
 	r, _ := utf8.DecodeRune(text[at:])

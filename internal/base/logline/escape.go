@@ -40,6 +40,7 @@ func safeFields(logger watermill.LoggerAdapter, fields watermill.LogFields) wate
 		}
 
 		if hasControls(text) {
+			// The caller's map must not change. It is cloned only here, so that ordinary lines allocate nothing.
 			safe = maps.Clone(safe)
 			safe[name] = escape(text)
 		}
@@ -59,6 +60,7 @@ func safeError(logger watermill.LoggerAdapter, err error) error {
 	return err
 }
 
+// escapedError replaces the text of an error, and still lets a logger inspect the cause with errors.Is.
 type escapedError struct {
 	text  string
 	cause error
@@ -76,6 +78,7 @@ func isControl(r rune) bool {
 	return r > unicode.MaxLatin1 && unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
 }
 
+// hasControls reports whether text needs escaping: it has a control character or invalid UTF-8.
 func hasControls(text string) bool {
 	return strings.ContainsFunc(text, isControl) || !utf8.ValidString(text)
 }
@@ -98,6 +101,7 @@ func escape(text string) string {
 // them too.
 
 func (l policyLogger) Error(msg string, err error, fields watermill.LogFields) {
+	// Watermill's lines about a failed delivery are demoted or summarized instead of being written directly.
 	if logFailedDelivery(l, msg, err, fields) {
 		return
 	}

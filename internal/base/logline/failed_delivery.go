@@ -18,8 +18,9 @@ type loggedError struct{ error }
 
 func (l loggedError) Unwrap() error { return l.error }
 
-// logFailedDelivery writes the lines that Watermill's router logs for each failed delivery. It reports
-// false for any other line.
+// logFailedDelivery takes over the lines that Watermill's router logs for each failed delivery, which it recognizes
+// by their text. A line that only repeats another is written at debug level. The others are written as errors, and
+// are summarized if they recur. For any other message, logFailedDelivery writes nothing and returns false.
 func logFailedDelivery(logger watermill.LoggerAdapter, message string, err error, fields watermill.LogFields) bool {
 	var repeatsAnotherLine bool
 	switch message {

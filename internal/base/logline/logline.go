@@ -62,6 +62,9 @@ type Info line
 type Debug line
 
 // Log writes the line with err and fields.
+//
+// Like the other Log methods, it escapes control characters and then writes to the application's logger. It
+// bypasses the router's wrapper (withoutPolicy), which would escape the line again.
 func (l Error) Log(logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
 	withoutPolicy(logger).Error(l.Message, safeError(logger, err), safeFields(logger, line(l).with(fields)))
 }

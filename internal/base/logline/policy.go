@@ -8,6 +8,10 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 )
 
+// A risk is a warning about an unsafe setup. An application can accept a risk by its event name, which makes it an
+// ordinary info line. Under Config.Strict, any other risk that is logged during startup fails that startup. Risks
+// are logged in many packages, so the router's policy travels inside the logger that they all receive.
+
 // Policy decides how a router treats each [Risk], and records the risks that are logged during its
 // startup. The router attaches it to the loggers that it passes to other packages. A logger without a
 // policy neither accepts nor rejects a risk.
@@ -23,7 +27,8 @@ type Policy struct {
 	errs    []error  // an error for each recorded risk, if Strict is set
 }
 
-// Accepting returns a policy for one handler that also accepts events. It shares the startup of p.
+// Accepting returns a policy for one handler, which accepts the given events in addition to those of p. It records
+// its risks in the router's policy, so they still fail the router's startup.
 func (p *Policy) Accepting(events []string) *Policy {
 	return &Policy{
 		Strict:   p.Strict,
@@ -33,6 +38,8 @@ func (p *Policy) Accepting(events []string) *Policy {
 }
 
 // SharesStartup reports whether p and other record their risks together. Either may be nil.
+//
+// A warning that concerns two subscribers uses it to avoid failing the startup of another router.
 func (p *Policy) SharesStartup(other *Policy) bool {
 	return p != nil && other != nil && p.root() == other.root()
 }
@@ -76,6 +83,8 @@ func (p *Policy) Started() bool {
 }
 
 // Failing reports whether [Policy.EndStartup] will return errors. p may be nil.
+//
+// A subscriber checks it so that it does not take messages from the broker for a router that is about to fail.
 func (p *Policy) Failing() bool {
 	if p == nil {
 		return false
@@ -133,7 +142,7 @@ func policyOf(logger watermill.LoggerAdapter) *Policy {
 	return l.policy
 }
 
-// withoutPolicy returns logger without its policy.
+// withoutPolicy returns the application's logger inside a policyLogger, or logger itself if it is not wrapped.
 func withoutPolicy(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
 	if l, ok := logger.(policyLogger); ok {
 		return l.LoggerAdapter

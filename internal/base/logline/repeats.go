@@ -11,6 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
 )
 
+// During an outage, every delivery fails with nearly the same error, which would flood the log. This file groups
+// similar lines, logs the first few of each group, and then replaces the rest with one periodic summary: the latest
+// line, with a count.
+
 const (
 	// repeatsLogged is how many lines of one group are logged before the group is summarized.
 	repeatsLogged = 10
@@ -64,6 +68,8 @@ func Summarizing(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
 }
 
 // Flush logs the summaries that are not due yet.
+//
+// It also resets all groups. A router or forwarder calls it at shutdown, so that the last counts are not lost.
 func Flush(logger watermill.LoggerAdapter) {
 	r := repeatsOf(logger)
 	if r == nil {
@@ -80,6 +86,7 @@ func Flush(logger watermill.LoggerAdapter) {
 	}
 }
 
+// repeatsOf returns the counts that logger carries, or nil if it does not come from [Summarizing].
 func repeatsOf(logger watermill.LoggerAdapter) *repeats {
 	l, _ := logger.(policyLogger)
 	return l.repeats
@@ -127,8 +134,9 @@ func logAsDebug(logger watermill.LoggerAdapter, message string, err error, field
 	withoutPolicy(logger).Debug(message, safeFields(logger, fields.Add(watermill.LogFields{"error": fmt.Sprint(err)})))
 }
 
-// admit reports whether a line is logged now at its usual level. Otherwise it counts the line, and calls
-// summary at the end of the period, unless a later line has replaced it. A nil r admits every line.
+// admit counts a line in its group, and reports whether the caller should log it now at its usual level. If not,
+// admit keeps the function summary, and starts the group's timer unless it is running. At the end of the period,
+// the timer calls the summary of the latest such line. A nil r admits every line.
 func (r *repeats) admit(event string, err error, fields watermill.LogFields, summary func(count int)) bool {
 	if r == nil {
 		return true
@@ -158,7 +166,8 @@ func (r *repeats) admit(event string, err error, fields watermill.LogFields, sum
 	return false
 }
 
-// currentGroup returns the current group of key. The caller holds r.mu.
+// currentGroup returns the group of key. It starts a new group if there is none or the previous one has ended, and
+// may delete other ended groups to make room. The caller holds r.mu.
 func (r *repeats) currentGroup(key groupKey, now time.Time) *repeatGroup {
 	ended := func(_ groupKey, g *repeatGroup) bool {
 		return g.count == 0 && !now.Before(g.until)
@@ -202,6 +211,7 @@ func (r *repeats) summarize(g *repeatGroup) {
 	g.timer = nil
 	r.mu.Unlock()
 
+	// The application's logger is called without the lock, because it can be slow.
 	if count > 0 {
 		latest(count)
 	}

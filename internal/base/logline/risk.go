@@ -22,7 +22,8 @@ type Risk line
 // Config.Strict must keep starting. Its event must be listed in [RiskEvents].
 type Advisory line
 
-// Log writes the line with fields. During a router's startup, its [Policy] also records the risk.
+// Log writes the line with fields. During a router's startup, the logger's [Policy] also records a risk that the
+// application has not accepted, which fails that startup under Config.Strict.
 func (l Risk) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
 	if policy := policyOf(logger); !policy.Accepts(l.Event) {
 		policy.record(l, fields)
@@ -30,7 +31,8 @@ func (l Risk) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
 	Advisory(l).Log(logger, fields)
 }
 
-// Log writes the line with fields.
+// Log writes the line with fields, as a warning. If the application has accepted the event, the line is written at
+// info level instead. If the application has set no logger, a warning goes to slog's default logger.
 func (l Advisory) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
 	all := safeFields(logger, line(l).with(fields))
 	if policyOf(logger).Accepts(l.Event) {
@@ -56,6 +58,8 @@ func (l Advisory) Log(logger watermill.LoggerAdapter, fields watermill.LogFields
 }
 
 // If returns l if there is evidence that the setup is unsafe, and otherwise l as an [Advisory].
+//
+// Config.Strict thus rejects a setup that is known to be unsafe, and only warns of one that might be.
 func (l Risk) If(evidence bool) Line {
 	if evidence {
 		return l

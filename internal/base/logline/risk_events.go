@@ -2,6 +2,8 @@ package logline
 
 // RiskEvents lists the event of every [Risk] and [Advisory], sorted. A router cannot collect them from the
 // declarations, because a program need not import every package. tests/docs checks the list.
+//
+// These are the names that an application can list in AcceptWarnings.
 var RiskEvents = []string{
 	"ambient_limit_misplaced",
 	"aws_deduplication_id_missing",

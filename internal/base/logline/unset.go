@@ -6,7 +6,8 @@ import "github.com/ThreeDotsLabs/watermill"
 // default logger. An application that passes watermill.NopLogger gets no lines at all.
 type Unset struct{ watermill.NopLogger }
 
-// With implements watermill.LoggerAdapter.
+// With returns u, and discards the fields. The embedded NopLogger's method would return a NopLogger, so a derived
+// logger would no longer be recognized as Unset, and would lose its warnings.
 func (u Unset) With(watermill.LogFields) watermill.LoggerAdapter { return u }
 
 // OrDefault returns logger, or slog's default logger if logger is [Unset].
@@ -20,6 +21,8 @@ func OrDefault(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
 }
 
 // Discards reports whether logger discards ordinary lines.
+//
+// Callers use it to skip the work of escaping or grouping a line that is never written.
 func Discards(logger watermill.LoggerAdapter) bool {
 	switch withoutPolicy(logger).(type) {
 	case Unset, watermill.NopLogger:

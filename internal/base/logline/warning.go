@@ -44,7 +44,9 @@ func warnFunc(logger watermill.LoggerAdapter) func(string, watermill.LogFields) 
 	return nil
 }
 
-// CheckWarningLevel logs [Unreadable] if logger has a warning level that cannot be reached.
+// CheckWarningLevel logs [Unreadable] if logger is Watermill's slog adapter, but a change in Watermill hides the
+// *slog.Logger inside it. warnFunc ignores that error, because it runs for every warning, so the router calls
+// CheckWarningLevel at startup to report it once.
 func CheckWarningLevel(logger watermill.LoggerAdapter) {
 	if warnFunc(logger) == nil {
 		_, err := introspect.SlogLogger(withoutPolicy(logger))

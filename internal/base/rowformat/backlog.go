@@ -5,20 +5,25 @@ import (
 	"strings"
 )
 
+// While a consumer is paused, the router can store its broker messages in the retry queue. Those messages are its
+// "paused backlog". They share a generated ordering key, so that they are delivered in their original order after
+// the resume.
+
 // BacklogKeyPrefix starts every result of [BacklogKey]. The statement inbox_blocked repeats it.
 const BacklogKeyPrefix = "(paused backlog of "
 
-// BacklogKey returns the ordering key under which a pause stores the messages of a subscriber that
-// delivers one message at a time, but lets later messages overtake a failed one. A message loses
-// this key when it fails or is rescheduled.
+// BacklogKey returns the ordering key of a topic's paused backlog. It is for a subscriber that delivers one message
+// at a time, but lets later messages overtake a failed one. To preserve that behavior, a message loses this key
+// when it fails or is rescheduled.
 func BacklogKey(topic string) string {
 	const limit = 200 // every database can store the result
 	quoted := strconv.QuoteToASCII(topic)
 	return BacklogKeyPrefix + quoted[:min(len(quoted), limit)] + ")"
 }
 
-// CanBlock reports whether a message with this stored ordering key can be described as blocked. A
-// paused backlog only determines the order of delivery: a message that fails leaves it.
+// CanBlock reports whether operators should see a message with this stored ordering key as blocked while an earlier
+// message has the same key. That excludes the key of a paused backlog: a message that fails loses that key, so it
+// never holds up the others.
 func CanBlock(orderingKey string) bool {
 	return orderingKey != "" && !strings.HasPrefix(orderingKey, BacklogKeyPrefix)
 }

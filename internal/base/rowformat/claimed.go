@@ -1,6 +1,9 @@
 package rowformat
 
-// ClaimedSuffix ends the lease owner of a row in inbox_stored until the start of its delivery is
-// recorded. Earlier releases do not check a lease before the start. Their leases lack the suffix, so
-// they count as started.
+// ClaimedSuffix ends the lease owner of a row in inbox_stored from its claim until the start of its delivery is
+// recorded. While the suffix is there, no handler has seen the message, so an operator can still cancel or
+// reschedule it by ending the lease. The subscriber notices that when it tries to record the start.
+//
+// Earlier releases start a delivery without checking the lease again, so their leases must not be ended that way.
+// Those leases lack the suffix, so they count as started.
 const ClaimedSuffix = " (claimed)"

@@ -9,6 +9,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
+// The inbox deduplicates messages per consumer name. Setting Config.Service changes a handler's default name from
+// "Handler" to "Service/Handler", and the inbox would then no longer recognize the messages that were processed
+// before. A consumer therefore also has a "former" name, whose inbox rows still count.
+
 // Naming contains the inputs that determine a consumer's name.
 type Naming struct {
 	// Explicit is a consumer name that overrides the default name and gets no service prefix. It
@@ -46,6 +50,9 @@ func ResolveConsumer(s Naming) (name, former string) {
 
 // MayBelongTo reports whether name could be the current or former default consumer name of one of
 // the service's handlers.
+//
+// Services can share the tables. At startup, the router uses MayBelongTo to tell a backlog that has lost its
+// handler from a backlog of another service.
 func MayBelongTo(name string, s Naming) bool {
 	hasServicePrefix := s.Service != "" && strings.HasPrefix(name, s.Service+"/")
 	mayPredateService := !s.NewService && !strings.Contains(name, "/")
@@ -65,6 +72,8 @@ func ConsumerProblem(name string) string {
 func ImplicitOrderingKey(scope string) string { return "(" + scope + ")" }
 
 // StorableKey returns key, or its hash if the database cannot store the key.
+//
+// Equal keys have equal hashes, so a long or binary key still orders or deduplicates the same messages.
 func StorableKey(key string) string {
 	if inbox.TextFault(key, inbox.MaxID) != "" {
 		sum := sha256.Sum256([]byte(key))

@@ -8,6 +8,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
+// The dead hook is the application's OnDead function, which runs when a message becomes dead. A replayed message
+// can die again, and the hook's effect, such as a refund, must not repeat. The hook is therefore deduplicated like
+// a handler: it commits with an inbox row, under a consumer name that this file derives.
+
 // deadHookPrefix has the form of a service prefix on purpose. The purge statements keep the inbox
 // row of "service/name" while "name" has a dead or retrying message with the same ID or idempotency
 // key. The record of a dead hook therefore outlives its dead message.

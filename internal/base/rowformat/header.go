@@ -88,6 +88,7 @@ func Decode(queue string, msg *message.Message) Origin {
 	}
 
 	switch {
+	// Headers of row format 1 have no Row to check, and record their origin only in Accepted.
 	case h.Row == "" && IsRetryQueue(queue): // row format 1
 		h.Broker = !h.Accepted
 	case h.Row != rowName(queue, msg.UUID): // the header was copied from another message
@@ -97,6 +98,7 @@ func Decode(queue string, msg *message.Message) Origin {
 	msg.UUID = string(h.UUID)
 	delete(msg.Metadata, headerKey)
 
+	// The header has the exact metadata only if the text form could not represent it.
 	if h.Metadata != nil {
 		exact := make(map[string]string, len(h.Metadata))
 		for _, entry := range h.Metadata {
@@ -128,6 +130,9 @@ func Decode(queue string, msg *message.Message) Origin {
 
 // ReservedEntry returns the key of a metadata entry of msg that [Decode] would mistake for the
 // library's own header if msg were stored in queue. It returns "" if there is none.
+//
+// Accept rejects such a message, because Decode would let that entry replace the message's UUID, metadata and
+// origin.
 func ReservedEntry(queue string, msg *message.Message) string {
 	encoded, found := msg.Metadata[headerKey]
 	if !found {

@@ -8,6 +8,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
+// An intake is a handler from throttle.Intake. It receives a broker's message under its own consumer name, and
+// stores the message for a throttled consumer, which handles it later. The stored row's delivery header records the
+// intake's identity of the message. When the message dies or is replayed, the inbox uses that record to release or
+// restore the intake's inbox row, so that a dead message can pass the intake again.
+//
+// The dead hook is the application's OnDead function. An inbox row records that it has run, so that it runs only
+// once.
+
 // Intake identifies a message as a handler of throttle.Intake received it. The intake's consumer has an inbox row
 // with this identity, except while the message is dead; see also [Intake.Retained].
 type Intake struct {
@@ -67,7 +75,8 @@ func (in *Intake) ScopedKey(service string, earlier int) string {
 	return StorableKey("(" + scope + ") " + in.IdempotencyKey)
 }
 
-// PayloadDigest returns the value of [Intake.Digest].
+// PayloadDigest returns the value of [Intake.Digest]. The inbox compares digests to tell a redelivery from a
+// different message with the same ID. Rows store the result, so its length must not change.
 func PayloadDigest(payload []byte) []byte {
 	sum := sha256.Sum256(payload)
 	return sum[:12]

@@ -7,6 +7,13 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
+// A stored message is delivered again from its row, without the broker's subscriber and its context. An [Origin] is
+// stored in the row's metadata, and holds what that later delivery must know about the first one. Its JSON names
+// are a storage format, and must not change.
+//
+// A "subscriber decorator" is Watermill's wrapper that can change a message before any middleware sees it. The
+// "parts" of a message are the messages into which an application's middleware splits it.
+
 // Origin describes how a message entered the inbox. The zero value means that Accept stored it.
 type Origin struct {
 	// Broker is set if the message was delivered by a broker rather than stored by Accept.
@@ -65,8 +72,10 @@ type Origin struct {
 	Parts string `json:"parts,omitempty"`
 	// FromAccepted is set if the row holds the remaining parts of a message that Accept stored under DeliveredID.
 	FromAccepted bool `json:"from_accepted,omitempty"`
-	// PassedOn is set if the application's middlewares have passed the message on in a failed run or a
-	// probe. They may then mistake its next delivery for a duplicate.
+	// PassedOn is set if the application's middlewares have already let the message through to the next stage,
+	// although it was not processed. That happens in a failed run, and in a probe, which runs the middlewares
+	// without the handler to learn the message's ID. A deduplicating middleware may remember the message and drop
+	// its next delivery, so an ack from the middlewares does not prove that the message was processed.
 	PassedOn bool `json:"probed,omitempty"`
 	// KeyFromMessage is set if the idempotency key is unconfirmed, but was computed from the message
 	// alone and no middleware is known to change keys. A cancellation then covers the key.
@@ -77,12 +86,15 @@ type Origin struct {
 	// AckDeadlineMillis is set if the broker's subscriber cancels deliveries at an ack deadline. The
 	// message's retries then have a time limit too.
 	AckDeadlineMillis int64 `json:"ack_deadline_ms,omitempty"`
-	// Intake is set if throttle.Intake has stored the message.
+	// Intake is set if throttle.Intake, the handler that stores a broker's messages for a throttled consumer, has
+	// stored the message.
 	Intake *Intake `json:"intake,omitempty"`
 }
 
 // AddedMetadata returns the metadata entries that subscriber decorators added to a message, encoded
 // as a URL query. original and decorated are the metadata before and after the decorators ran.
+//
+// The result is stored as [Origin.AddedMetadata], so that [Origin.RestoreAdded] can give a retry the same values.
 func AddedMetadata(original, decorated message.Metadata) string {
 	added := url.Values{}
 	for key, value := range decorated {

@@ -20,7 +20,8 @@ func OriginalSuffix(n int) string { return fmt.Sprintf("%s %d)", OriginalMark, n
 // of the unedited message has this line at the start of its last_error column.
 func EditorLine(editor string) string { return editor + "\n" }
 
-// OriginalOwner removes an [OriginalSuffix] from name and reports whether there was one.
+// OriginalOwner returns the consumer or topic to which a saved original belongs, by removing the [OriginalSuffix]
+// from name. If name has no such suffix, it returns name and false.
 func OriginalOwner(name string) (owner string, ok bool) {
 	at := strings.LastIndex(name, OriginalMark+" ")
 	if at < 0 {
@@ -51,5 +52,6 @@ func ParseOriginal(name, text string) (owner, editor, lastError string, ok bool)
 	return owner, editor, lastError, true
 }
 
-// UnnamedEditor is stored as the editor of a message if the console does not know its user's name.
+// UnnamedEditor is stored as the editor of a message if the console does not know its user's name. Existing rows
+// contain this text.
 const UnnamedEditor = "somebody at the operator's page"

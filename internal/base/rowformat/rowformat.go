@@ -33,6 +33,12 @@ import (
 	"strings"
 )
 
+// Terms that the list of formats uses: A "marker" is an inbox row with a reserved message ID, which records a fact
+// about a consumer. The "delivery header" is a metadata entry that the library adds to a stored message. A
+// "stripped" row is what remains of a canceled or erased message without its content. A "reused-" row holds a
+// payload that arrived with the ID of another message. An "intake" is a handler that stores a broker's messages for
+// a throttled consumer.
+
 // RetrySuffix is appended to the consumer column of rows in a retry queue. A retry queue holds
 // messages from a broker that are retrying, blocked by an earlier message, or being replayed.
 const RetrySuffix = " (waits for its next try)"
@@ -50,13 +56,16 @@ func Consumer(queue string) string { return strings.TrimSuffix(queue, RetrySuffi
 // current name.
 const RenameMarker = "(since then the consumer has this name)"
 
-// SplitMarker is the message ID of the inbox row that records that a consumer's middleware has given a
-// message's own ID to one of its parts. Like a [RenameMarker], the row is never purged. It belongs to the
-// [DeadHookConsumer], so that it does not count as a message under a consumer's former name.
+// SplitMarker is the message ID of the inbox row that records that a consumer's middleware splits messages, and has
+// given one of the resulting parts the ID of the whole message. An inbox row with that ID then does not prove that
+// the whole message was processed.
+//
+// Like a [RenameMarker], the row is never purged. It belongs to the [DeadHookConsumer], so that it does not count
+// as a message under a consumer's former name.
 const SplitMarker = "(the consumer splits messages)"
 
-// IsReused reports whether id is the generated ID of a row whose payload arrived with the ID of another
-// message. A replay by filter skips such a row.
+// IsReused reports whether id is the generated ID of a row whose payload arrived with the ID of another message.
+// That payload may be a duplicate, whose replay would repeat an effect, so a replay by filter skips such a row.
 func IsReused(id string) bool { return reusedPattern.MatchString(id) }
 
 var reusedPattern = regexp.MustCompile(`^reused-[0-9A-V]{26}$`)

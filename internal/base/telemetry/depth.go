@@ -12,6 +12,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 )
 
+// OpenTelemetry reads a gauge by calling a callback during each collection. The values of the backlog gauges come
+// from a database query, which can be slow or hang. The query therefore runs in the background, and the callback
+// reports its cached result.
+
 // Depth is the size and age of a queue's backlog.
 //
 // # Backlog gauges
@@ -64,6 +68,7 @@ func Observe(provider metric.MeterProvider, queue string, query func(context.Con
 		metric.WithDescription("How long the oldest unclaimed message has been due, or 0 if no unclaimed message is due. Retries that are due are included."))
 
 	instruments := []metric.Observable{depth, oldest}
+	// Only the inbox reports pauses here. The outbox pauses topics, which ObservePausedTopics reports.
 	var paused metric.Int64ObservableGauge
 	if queue == Stored {
 		paused, _ = m.Int64ObservableGauge("watermill_inbox.paused", metric.WithUnit("{consumer}"),

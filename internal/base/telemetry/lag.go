@@ -7,7 +7,9 @@ import (
 	"go.opentelemetry.io/otel/metric"
 )
 
-// ObserveLag reports the lag of a subscription's partitions until stop is called. lag must not block.
+// ObserveLag reports the lag of a Kafka subscription until stop is called. The function lag returns the number of
+// unfinished records by partition. It must not block, because it runs during each collection of metrics, without
+// the cache that [Observe] has.
 func ObserveLag(provider metric.MeterProvider, group, topic string, lag func() map[int32]int64) (stop func()) {
 	m := newMeter(provider, "")
 	gauge, _ := m.Int64ObservableGauge("watermill_inbox.kafka.lag", metric.WithUnit("{record}"),

@@ -55,7 +55,9 @@ type attributeOptions struct {
 	record []metric.RecordOption
 }
 
-// newMeter returns a meter of provider. A nil provider means OpenTelemetry's global provider.
+// newMeter returns a meter of provider. A nil provider means OpenTelemetry's global provider. label is the name of
+// the attribute that distinguishes the series, such as "consumer", or "" if there is none. If provider comes from
+// [WithRouter], every measurement also gets the router's name.
 func newMeter(provider metric.MeterProvider, label string) *meter {
 	m := &meter{Meter: orGlobal(provider).Meter(Scope), label: label}
 	if named, ok := provider.(routerProvider); ok {
@@ -63,8 +65,8 @@ func newMeter(provider metric.MeterProvider, label string) *meter {
 		provider = named.provider
 	}
 
-	// Until the application installs a provider, OpenTelemetry returns one of this private type, which
-	// forwards to the provider that is installed later.
+	// Until the application installs a provider, OpenTelemetry returns a placeholder of this private type, which
+	// forwards to the provider that is installed later. The method enabled uses it to skip measurements until then.
 	provider = orGlobal(provider)
 	if TypeName(provider) == "global.meterProvider" {
 		m.placeholder = provider
@@ -73,6 +75,7 @@ func newMeter(provider metric.MeterProvider, label string) *meter {
 	return m
 }
 
+// orGlobal returns provider, or OpenTelemetry's global provider if it is nil.
 func orGlobal(provider metric.MeterProvider) metric.MeterProvider {
 	if provider == nil {
 		return otel.GetMeterProvider()
@@ -88,12 +91,14 @@ func (m *meter) attributes(own ...attribute.KeyValue) metric.MeasurementOption {
 // Creating an instrument fails only for an invalid name, and still returns a usable instrument, so
 // the errors below are ignored.
 
+// counter creates a counter, and registers it so that optionsFor starts its series at 0.
 func (m *meter) counter(name, unit, description string) Counter {
 	instrument, _ := m.Int64Counter(name, metric.WithUnit(unit), metric.WithDescription(description))
 	m.counters = append(m.counters, instrument)
 	return Counter{meter: m, instrument: instrument, enabled: m.enabled(instrument)}
 }
 
+// duration creates a histogram, and registers it so that Timed considers it.
 func (m *meter) duration(name, description string) Duration {
 	instrument, _ := m.Float64Histogram(name,
 		metric.WithUnit("s"),
@@ -128,9 +133,11 @@ func (m *meter) enabled(instrument any) func(context.Context) bool {
 	return func(context.Context) bool { return wanted }
 }
 
-// optionsFor returns the attribute options for a consumer or topic name. An empty name is omitted. For a new
-// name it initializes every counter to 0. Without that, a series would start at 1, and a rate query
-// would miss the first event.
+// optionsFor returns the cached attribute options for a consumer or topic name. An empty name is omitted. Once the
+// meter has reached its limit, all further names share the options of otherTopics.
+//
+// For a new name, optionsFor also initializes every counter to 0. Without that, a series would start at 1, and a
+// rate query would miss the first event.
 func (m *meter) optionsFor(value string) *attributeOptions {
 	if known, ok := m.optionsByValue.Load(value); ok {
 		return known.(*attributeOptions)
@@ -183,6 +190,8 @@ func (m *meter) Timed(ctx context.Context) bool {
 }
 
 // Now returns the current time if any histogram is recorded, and the zero time otherwise.
+//
+// Pass the result to [Duration.Since]. A delivery then does not read the clock while metrics are off.
 func (m *meter) Now(ctx context.Context) time.Time {
 	if m.Timed(ctx) {
 		return time.Now()
@@ -199,12 +208,14 @@ type Counter struct {
 }
 
 // A Listener receives the arguments of [Counter.Add], even if no meter provider records them.
+//
+// The activity counts that the console shows are collected this way, so they work without OpenTelemetry.
 type Listener func(n int64, of string)
 
 // Listen sets the counter's listener. Call it before the counter is used.
 func (c *Counter) Listen(l Listener) { c.listener = l }
 
-// Add counts n events.
+// Add counts n events, and passes them to the listener, if any. The last argument names their consumer or topic.
 func (c Counter) Add(ctx context.Context, n int64, of string) {
 	if c.listener != nil {
 		c.listener(n, of)

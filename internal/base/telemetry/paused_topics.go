@@ -7,8 +7,8 @@ import (
 	"go.opentelemetry.io/otel/metric"
 )
 
-// ObservePausedTopics reports the names that list returns as the outbox's "paused" gauge, until stop
-// is called. It calls list in the same way as [Observe] calls query.
+// ObservePausedTopics reports the names that list returns as the outbox's "paused" gauge, until stop is called.
+// list queries the database, so it runs in the background and its result is cached, as in [Observe].
 func ObservePausedTopics(provider metric.MeterProvider, list func(context.Context) ([]string, error)) (stop func()) {
 	m := newMeter(provider, "")
 	paused, _ := m.Int64ObservableGauge(Outbox+"paused", metric.WithUnit("{topic}"),
@@ -23,6 +23,8 @@ func ObservePausedTopics(provider metric.MeterProvider, list func(context.Contex
 
 		topics := map[string]int64{}
 		for i, name := range names {
+			// A topic's name can contain an ID, so the number of series is limited. Further topics share one
+			// series.
 			if i >= maxTopics {
 				name = otherTopics
 			}

@@ -112,6 +112,7 @@ func (t *Tracer) startWithoutProvider(
 ) (context.Context, trace.Span) {
 	now := time.Since(t.created)
 	idle := now < time.Duration(t.idleUntil.Load())
+	// A message with a trace context always goes to the tracer. Only a span without a parent is skipped.
 	if idle && !trace.SpanContextFromContext(ctx).IsValid() {
 		return ctx, unrecorded
 	}
@@ -129,6 +130,7 @@ func (t *Tracer) startWithoutProvider(
 	return ctx, span
 }
 
+// unrecorded is the span that startWithoutProvider returns while it skips spans. It does nothing.
 var unrecorded trace.Span = noop.Span{}
 
 func (t *Tracer) name(topic string) string {

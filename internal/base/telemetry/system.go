@@ -20,8 +20,9 @@ var systems = map[string]string{
 	"nats": "nats", "jetstream": "jetstream", "redisstream": "redisstream", "sql": "sql",
 }
 
-// System returns the messaging.system attribute for a subscriber or publisher, given the [Component]
-// names of its layers, outermost first. Without a well-known value, it returns the first package name.
+// System returns the messaging.system attribute for a subscriber or publisher. layers holds the [Component] names
+// of that value and of the values that it wraps, outermost first, such as "amqp.Subscriber". The first layer from a
+// known transport decides. If there is none, System returns the package name of the outermost layer.
 func System(layers ...string) (system string) {
 	for _, layer := range layers {
 		name, _, _ := strings.Cut(layer, ".")

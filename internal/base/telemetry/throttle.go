@@ -7,10 +7,14 @@ import (
 	"go.opentelemetry.io/otel/metric"
 )
 
-// NewThrottled returns a function that counts a reached limit of a throttled consumer. limits lists the
-// possible names, whose series start at 0.
+// NewThrottled returns a function that counts one claim of a throttled consumer that had to leave due messages
+// waiting. That function takes the name of the limit that was reached, which must be one of limits.
+//
+// The series of each limit starts at 0, because a rate query would miss the first event of a series that starts at
+// 1.
 func NewThrottled(provider metric.MeterProvider, consumer string, limits ...string) func(ctx context.Context, limit string) {
 	m := newMeter(provider, "consumer")
+	// The instrument is used directly, because Counter.Add cannot set the second attribute, "limit".
 	counter := m.counter("watermill_inbox.stored.throttled", "{claim}",
 		"Claims of a throttled consumer that left due messages waiting for a limit: running, rate, tenant_running or tenant_rate.").instrument
 

@@ -47,6 +47,7 @@ type Handler interface {
 	Paused() bool
 }
 
+// key is the context key of the hook of type T. Each hook type thus has a separate key.
 type key[T any] struct{}
 
 // With returns a context that carries hook.
@@ -55,6 +56,8 @@ func With[T any](ctx context.Context, hook T) context.Context {
 }
 
 // In returns the hook of type T in ctx, or nil.
+//
+// Production code calls it with [Driver], [Step] or [Handler], and uses real timers and polling if it gets nil.
 func In[T any](ctx context.Context) T {
 	hook, _ := ctx.Value(key[T]{}).(T)
 	return hook

@@ -9,6 +9,7 @@ import (
 // Sleep waits for d, and reports whether it has elapsed. It returns early if ctx is canceled or a
 // signal arrives. It accepts up to two signals, which may be nil.
 func Sleep(ctx context.Context, d time.Duration, signals ...<-chan struct{}) bool {
+	// A select needs a fixed number of cases. A missing signal stays nil, and a nil channel is never ready.
 	var s [2]<-chan struct{}
 	copy(s[:], signals)
 
@@ -23,13 +24,15 @@ func Sleep(ctx context.Context, d time.Duration, signals ...<-chan struct{}) boo
 	return false
 }
 
-// Throttle sleeps for the time elapsed since began.
-// SQLite has a single writer, so a purge without pauses between its chunks would starve other writers.
+// Throttle sleeps for as long as the work that started at began has taken, so that a loop works at most half of the
+// time. SQLite has a single writer, so a purge without delays between its chunks would starve other writers.
 func Throttle(ctx context.Context, began time.Time) { Sleep(ctx, time.Since(began)) }
 
 // AfterConflict sleeps before a retry and returns false if ctx is canceled first. The backoff doubles from
 // 10 ms to 1 s. The actual delay is a random 50–100% of that, so that conflicting transactions do
 // not retry in lockstep.
+//
+// try selects the backoff: 0 gives 10 ms, and each further try doubles it.
 func AfterConflict(ctx context.Context, try int) bool {
 	doublings := min(try, 10) // a larger shift could overflow
 	delay := min(10*time.Millisecond<<doublings, time.Second)

@@ -6,12 +6,14 @@ import (
 	"time"
 )
 
-// Timeout limits the calls of a recurring job, such as claims, polls, reads of pauses and purges. The
-// limit is one minute or twice the duration of the previous call, whichever is longer, so a slow job
-// eventually finishes. The zero value is ready to use.
+// Timeout limits the calls of a recurring job, such as claims, polls, reads of pauses and purges, so that one call
+// that hangs cannot stop the job permanently. A fixed limit would cancel every call of a job that is merely slow.
+// The limit is therefore one minute or twice the duration of the previous call, whichever is longer. The zero value
+// is ready to use.
 type Timeout struct{ previous atomic.Int64 }
 
-// Start returns the context for one call. Call done when that call returns.
+// Start returns the context for one call. Call done when that call returns. It releases the context, and records
+// the call's duration for the next limit.
 func (t *Timeout) Start(ctx context.Context) (_ context.Context, done func()) {
 	began := time.Now()
 	limit := max(time.Minute, 2*time.Duration(t.previous.Load()))

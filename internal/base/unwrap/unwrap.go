@@ -7,10 +7,15 @@ const maxDepth = 16 // stops cycles
 
 // Layers returns v and the values that it wraps, outermost first. It follows a wrapper's Unwrap
 // method, or else the result of [introspect.Wrapped]. T must be an interface type.
+//
+// Use it to inspect the wrapped values, for example to recognize a transport. Use [As] to call a wrapped store.
 func Layers[T any](v T) []T { return walk(v, func(T) bool { return true }) }
 
-// As returns store as an I. If store does not implement I, As returns the first wrapped store that
-// does. It looks only inside wrappers that have an Unwrap method or are safe to bypass.
+// As finds an optional interface I, such as support for pauses, that an application's wrapper may hide. It returns
+// store if that implements I, and otherwise the first wrapped store that does.
+//
+// Calls on the result bypass the wrappers. Unlike [Layers], As therefore looks only inside a wrapper that has an
+// Unwrap method, or that [introspect.PassesThrough] finds safe to bypass.
 func As[I, T any](store T) (found I, ok bool) {
 	for _, layer := range walk(store, introspect.PassesThrough[T]) {
 		found, ok = any(layer).(I)

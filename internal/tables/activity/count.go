@@ -15,6 +15,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file counts events in memory, for the activity that the console shows. Each unit of work has one recorder,
+// which [Start] creates and which later writes the counts to the database.
+
 // Kind is an index into [Counts].
 type Kind int
 
@@ -43,8 +46,9 @@ func (c Counts) Plus(other Counts) Counts {
 // maxNames limits the memory of a process whose consumer names come from external input.
 const maxNames = 2000
 
-// Count counts n events of a consumer, or of the outbox if name is empty. It does not block or read
-// the clock. It does nothing unless [Start] has been called for work, which may be nil.
+// Count counts n events of the consumer name, or of the outbox if name is empty, and schedules a write of the
+// counts. It runs for every message, so it does not wait for the database. It does nothing unless [Start] has been
+// called for the unit of work, which may be nil.
 func Count(work *uow.UnitOfWork, name string, kind Kind, n int64) {
 	found, ok := recorders.Load(work)
 	if !ok {
@@ -60,6 +64,8 @@ func Count(work *uow.UnitOfWork, name string, kind Kind, n int64) {
 
 // WorkOf returns the unit of work of a store, or of the store that it wraps. It returns nil if
 // there is none.
+//
+// The unit of work is the key by which [Count] finds a store's recorder.
 func WorkOf[T any](store T) *uow.UnitOfWork {
 	for _, layer := range unwrap.Layers(store) {
 		if s, ok := any(layer).(interface{ UnitOfWork() *uow.UnitOfWork }); ok {
@@ -69,7 +75,7 @@ func WorkOf[T any](store T) *uow.UnitOfWork {
 	return nil
 }
 
-// boxOf returns the box of a name that was passed to [Count].
+// boxOf returns whether a name that was passed to [Count] belongs to the inbox or the outbox.
 func boxOf(name string) optional.Box {
 	if name == "" {
 		return optional.Outbox
@@ -86,6 +92,7 @@ type tallies struct {
 	byName atomic.Pointer[map[string]*tally]
 }
 
+// all returns the current map, which must not be modified. It is nil before the first count.
 func (ts *tallies) all() map[string]*tally {
 	if all := ts.byName.Load(); all != nil {
 		return *all
@@ -93,8 +100,9 @@ func (ts *tallies) all() map[string]*tally {
 	return nil
 }
 
-// of returns the counters of a name, or nil if there are too many names or the name is invalid. A
-// name that the database rejects would fail every write.
+// of returns the counters of a name, and adds them if the name is new. It returns nil if there are too many names
+// or the name is invalid. All names are written in one statement, so a name that the database rejects would fail
+// every write.
 func (ts *tallies) of(name string) *tally {
 	known := ts.all()
 	if t := known[name]; t != nil {

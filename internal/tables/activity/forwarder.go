@@ -8,8 +8,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// StartStandalone writes the heartbeats of a forwarder without a router, until stop is called. They
-// need migration 8, because a heartbeat without a report would describe a router.
+// StartStandalone writes the heartbeats of a forwarder without a router, until stop is called. The console uses
+// them to show whether any process publishes the outbox.
+//
+// Only the [Report] that accompanies a heartbeat says that it comes from such a forwarder, and migration 8 adds the
+// table of reports. Without that migration nothing is written, because readers would take the heartbeat for a
+// router's.
 func StartStandalone(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
 	reporter := Reporter{
 		Work:       work,

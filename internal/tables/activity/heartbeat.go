@@ -18,6 +18,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// A heartbeat is a row that a process renews every period (10 seconds), with the names of its running consumers.
+// The console and the stats command read these rows to tell whether a consumer or the outbox has a live process. A
+// [Report] is an addition to a heartbeat, in a separate table. Neither affects the delivery of messages.
+
 const (
 	// firstHeartbeat delays the first write, so that a process in a crash loop does not look alive.
 	firstHeartbeat = 5 * time.Second
@@ -38,7 +42,8 @@ type Reporter struct {
 	Started func(context.Context) bool
 	// Consumers returns the sorted names of the running consumers. It is not called concurrently.
 	Consumers func() []string
-	// PurgeLag may be nil.
+	// PurgeLag measures how far the oldest deletable row is past its retention. The heartbeats carry its latest
+	// result. It may be nil.
 	PurgeLag func(context.Context) (time.Duration, error)
 	// Forwards is true if the router runs an outbox forwarder.
 	Forwards bool
@@ -95,8 +100,8 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 			savedReport = nil
 		}
 
-		// The heartbeat may expire before this write ends. Another router may then delete it together
-		// with its report.
+		// After a long gap, the heartbeat may expire before this write ends. Another router may then delete the
+		// heartbeat together with its report, so this write includes the report even if it is unchanged.
 		if time.Since(lastWrite) > Expiry-period {
 			savedReport = nil
 		}
@@ -133,8 +138,8 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 			// A timeout is retried immediately, because busy handlers may free a connection only briefly.
 			wait = max(0, period-time.Since(began))
 
-			// A transaction on a half-open connection may still lock the row, so the next write uses
-			// a new one.
+			// The failed write may have locked the row, and if its connection is half-open, the server keeps that
+			// lock. The next write would wait for it, so clearing the ID makes that write insert a new row.
 			if progress.sent.Load() {
 				h.ID = ""
 			}
@@ -164,7 +169,8 @@ func (r Reporter) measurePurgeLag(ctx context.Context, lag *atomic.Int64) {
 	}
 }
 
-// withDeadline calls fn with a timeout. It abandons fn if the driver ignores the cancellation.
+// withDeadline calls fn with a context that times out. Some drivers ignore that while the server does not respond.
+// withDeadline then returns context.DeadlineExceeded after a further stopGrace, and leaves fn running.
 func withDeadline(ctx context.Context, timeout time.Duration, fn func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

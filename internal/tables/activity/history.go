@@ -17,6 +17,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file keeps the errors of each message's last attempts, so that operators can see more than the latest one.
+// The entries are written in the transaction that stores the failure. They are only informative, so a failure to
+// write one must not fail or delay that transaction. A "box" is the inbox or the outbox.
+
 const (
 	// maxAttempts is the number of errors that are kept per message.
 	maxAttempts = 10
@@ -68,8 +72,10 @@ type Failure struct {
 	Number                             int
 }
 
-// RecordFailure adds f in the transaction of ctx, and reports whether it did. If wanted is not nil,
-// it must return true first. RecordFailure returns an error only if the transaction is lost.
+// RecordFailure adds f in the transaction of ctx, and reports whether it did. If wanted is not nil, it runs first,
+// in the same savepoint, and f is added only if it returns true.
+//
+// RecordFailure returns an error only if the database has rolled back the caller's whole transaction.
 func (h *History) RecordFailure(
 	ctx context.Context,
 	f Failure,
@@ -93,8 +99,9 @@ func (h *History) RecordFailure(
 	return succeeded && isWanted, err
 }
 
-// RecordRejections adds the last errors of outbox rows that the transaction of ctx has rejected. It
-// returns an error only if the transaction is lost.
+// RecordRejections adds an entry for each of the outbox rows seqs. The statement copies the error from the row, so
+// the transaction of ctx must already have stored the rejections. RecordRejections returns an error only if the
+// database has rolled back that whole transaction.
 func (h *History) RecordRejections(ctx context.Context, seqs []int64) error {
 	_, err := h.record(ctx, func(ctx context.Context, tx optional.Tx) error {
 		return h.add(ctx, tx, "record_rejections", sqlrun.JSON(seqs))
@@ -104,6 +111,8 @@ func (h *History) RecordRejections(ctx context.Context, seqs []int64) error {
 
 // record calls fn in a savepoint and reports whether it succeeded. It hides the error unless the
 // database has rolled back the whole transaction, as MySQL does after a deadlock.
+//
+// A failure also starts the recordBackoff, during which record returns false without calling fn.
 func (h *History) record(ctx context.Context, fn func(context.Context, optional.Tx) error) (bool, error) {
 	failedAt := h.failedAt.Load()
 	if failedAt != nil && time.Since(*failedAt) < recordBackoff {
@@ -129,7 +138,8 @@ func (h *History) record(ctx context.Context, fn func(context.Context, optional.
 	return false, nil
 }
 
-// add runs a statement that adds entries, and deletes the entries that exceed the limit.
+// add runs a statement that adds entries, and then deletes all but the newest maxAttempts entries of the affected
+// messages. The statement takes args, followed by maxAttempts.
 func (h *History) add(ctx context.Context, tx optional.Tx, statement string, args ...any) error {
 	if _, err := tx.Exec(ctx, h.beforeRecord); err != nil {
 		return err
@@ -200,8 +210,9 @@ func (h *History) Purge(ctx context.Context, dead time.Duration, chunk int) erro
 		h.purge(ctx, h.counts, countsRetention, chunk, h.deleteCounts, Hour.Minutes),
 	}
 
-	// The counts have rows for each minute and for each hour. The statement of purge.sql takes the length
-	// of that period as an argument, so it needs a second call.
+	// The counts have rows for each minute and for each hour. The statement of purge.sql deletes only the rows of
+	// one period length, in minutes. The call above passed Hour.Minutes (1), and this one passes Day.Minutes (60).
+	// The fallback for dialects without purge.sql takes no length, so it runs only once.
 	if h.deleteCounts != sqlrun.Skip {
 		errs = append(errs, h.purge(ctx, h.counts, countsRetention, chunk, h.deleteCounts, Day.Minutes))
 	}

@@ -19,6 +19,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// Go cannot stop a handler that ignores its canceled context, so such a handler can run long after HandleTimeout.
+// This file stores a row for each such delivery, an "overrun", so that the console's summary can report it from
+// another process.
+
 const (
 	// firstOverrunWrite delays the first write, so that none is needed for a handler that returns as soon
 	// as its context is canceled.
@@ -47,7 +51,9 @@ func NewOverruns(work *uow.UnitOfWork) *Overruns {
 	return &Overruns{feature: optional.New(work, "overruns.sql")}
 }
 
-// Report keeps o in the table until ctx is canceled. After a crash, the row expires like a heartbeat.
+// Report stores o and renews its row every period, with the current running time. It blocks until ctx is canceled,
+// and then deletes the row. After a crash, the row expires like a heartbeat. The first write also deletes some of
+// the expired rows that crashed processes have left.
 func (t *Overruns) Report(ctx context.Context, o Overrun, logger watermill.LoggerAdapter) {
 	id := rand.Text()
 	began := time.Now().Add(-o.Running)
@@ -62,6 +68,8 @@ func (t *Overruns) Report(ctx context.Context, o Overrun, logger watermill.Logge
 		err := withDeadline(ctx, period, func(ctx context.Context) error {
 			return t.Write(ctx, id, current, prune)
 		})
+		// The table is unavailable, so nothing was written. The loop continues, because migration 9 may still be
+		// applied.
 		if errors.Is(err, errors.ErrUnsupported) {
 			continue
 		}

@@ -14,6 +14,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// A rejection is a publish failure that is attributed to the message, and the outbox row stores its error. Other
+// failures, such as an unavailable broker, do not count as rejections. This file keeps their errors in a separate
+// table, so that the list of failures can show operators why those messages are not published.
+
 const publishErrorsFile = "outbox_errors.sql"
 
 // A PublishError is a failed attempt to publish an outbox row that did not count as a rejection.
@@ -47,6 +51,8 @@ func (p *PublishErrors) Record(ctx context.Context, errs []PublishError) error {
 }
 
 // Forget deletes the obsolete errors among those of the given rows. A missing table is not an error.
+//
+// An erasure calls it for the rows that it has erased, because an error's text can contain their data.
 func (p *PublishErrors) Forget(ctx context.Context, seqs []int64) error {
 	if len(seqs) == 0 {
 		return nil
@@ -54,8 +60,9 @@ func (p *PublishErrors) Forget(ctx context.Context, seqs []int64) error {
 	return optional.IgnoreUnsupported(p.exec(ctx, "purge", seqs))
 }
 
-// ForgetObsolete deletes all obsolete errors, including those of rows that were discarded or got a new
-// number. Unlike Purge, it uses the transaction of ctx. A missing table is not an error.
+// ForgetObsolete deletes all obsolete errors. An erasure needs that, because a row that was discarded or requeued
+// has left its error under a row number that no longer leads to the message. Unlike Purge, ForgetObsolete reads the
+// whole table, and uses the transaction of ctx. A missing table is not an error.
 func (p *PublishErrors) ForgetObsolete(ctx context.Context) error {
 	const page = 1000
 
@@ -97,20 +104,23 @@ func (p *PublishErrors) exec(ctx context.Context, statement string, values any) 
 	return p.feature.Exec(ctx, statement, []any{sqlrun.JSON(values)}, uow.At(sql.LevelReadCommitted))
 }
 
-// Purge deletes obsolete errors; see [optional.Sweeper.Sweep].
+// Purge examines the next page of errors, and deletes the obsolete ones. chunk is the number of rows that the
+// outbox's purge deletes per call, and last is true for its final call of a series; see [optional.Sweeper.Sweep].
 func (p *PublishErrors) Purge(ctx context.Context, chunk int, last bool) error {
 	return p.sweeper.Sweep(ctx, p.feature, chunk, last)
 }
 
-// AddTo returns found with the failing rows that keep selects. keep also receives the database's
-// time. AddTo examines up to limit errors. A missing table is not an error.
+// AddTo adds this table's errors to found, the failure groups that the outbox has built from its own rows, and
+// returns the result. It examines the errors of up to limit rows, and includes those for which keep returns true.
+// keep also receives the database's time. A missing table is not an error.
 func (p *PublishErrors) AddTo(
 	ctx context.Context,
 	found inbox.Failures,
 	limit int,
 	keep func(f fingerprint.Failure, now time.Time) bool,
 ) (inbox.Failures, error) {
-	// Every row repeats these two values.
+	// Every row ends with the same two values: the database's time, and the number of errors that the statement has
+	// examined. That number includes obsolete errors, so only it shows whether the limit was reached.
 	var now storage.Time
 	var examined int
 

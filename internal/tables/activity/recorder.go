@@ -14,6 +14,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file writes the counts that [Count] collects in memory. The first count after a write starts a timer, and
+// the timer writes all counts in one statement. Messages therefore never wait for the database, and an idle process
+// runs no statement.
+
 const (
 	// period is the time from a count until it is written, and the timeout of that write. It is also the
 	// interval of the heartbeats.
@@ -60,8 +64,9 @@ type countsSnapshot struct {
 	at     time.Time
 }
 
-// Start records the counts of work until stop is called. Calls for the same unit of work share
-// their writes. logger may be nil; the first other one receives the warning about a failed write.
+// Start makes [Count] and [TimedOut] take effect for the given unit of work, until stop is called. Calls for the
+// same unit of work share one recorder. logger may be nil. The first logger that is not nil receives the warning
+// about a failed write.
 //
 // stop writes the remaining counts. It returns within about a second, even if the database hangs.
 func Start(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
@@ -93,7 +98,9 @@ func Start(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
 	return sync.OnceFunc(r.stop)
 }
 
-// Accompany calls [Start], and makes *stop also end that recording.
+// Accompany calls [Start], and replaces *stop with a function that calls the original and then ends the recording.
+// The stores' Observe methods defer it with the address of their result, so that one stop function ends both their
+// gauges and the recording.
 func Accompany(work *uow.UnitOfWork, stop *func()) {
 	stopOther := *stop
 	stopRecording := Start(work, nil)
@@ -119,6 +126,7 @@ func (r *recorder) schedule() {
 	lifecycleMu.Lock()
 	defer lifecycleMu.Unlock()
 
+	// After the last stop, no timer may start, because nothing would stop it or wait for its write.
 	if r.users > 0 {
 		r.ticks.Add(1)
 		r.timer = time.AfterFunc(period, r.tick)
@@ -155,8 +163,9 @@ func (r *recorder) tick() {
 	}
 }
 
-// flush writes the counts, if there are any. It keeps them after an error. It drops them if the
-// table is unavailable, because they would otherwise appear as a spike after the migration.
+// flush moves the counts from the tallies to r.unsaved, and writes them if there are any. After an error, they stay
+// there for the next flush. If the table is unavailable, flush drops them and returns nil, because they would
+// otherwise appear as a spike after the migration.
 func (r *recorder) flush(timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(r.ctx, timeout)
 	defer cancel()
@@ -205,7 +214,8 @@ func (r *recorder) stop() {
 		}
 	}
 
-	// A router stops several users in turn. Only the first waits for a database that hangs.
+	// A router stops several users of the recorder in turn. If the database hangs, each write would delay the
+	// shutdown by StopTimeout, so the write is skipped if another stop has recently failed.
 	write := time.Since(r.stopFailedAt) > period
 	lifecycleMu.Unlock()
 

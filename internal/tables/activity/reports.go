@@ -12,6 +12,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
+// A heartbeat is the row that a process renews to show that it is alive. Its report holds further facts about the
+// process, in a table that migration 8 adds. A database can have the heartbeats without that table, so heartbeats
+// are read and written without reports while it is unavailable.
+
 const (
 	reportsFile = "reports.sql"
 
@@ -27,6 +31,7 @@ type Report struct {
 	Timeouts   []string // the consumers whose deliveries keep timing out before their handler, sorted
 }
 
+// equal reports whether other has the same content. other is nil if no report has been stored yet.
 func (r *Report) equal(other *Report) bool {
 	return other != nil &&
 		r.Forwards == other.Forwards &&
@@ -46,8 +51,8 @@ func (r *Routers) LacksReports() bool {
 	return at != nil && time.Since(*at) < reportsRecheck
 }
 
-// withReports calls fn unless the table of reports was recently unavailable. It remembers if fn finds
-// the table unavailable.
+// withReports calls fn, which uses the table of reports. If fn finds that table unavailable, withReports remembers
+// that for reportsRecheck, and meanwhile returns [errors.ErrUnsupported] without calling fn.
 func (r *Routers) withReports(fn func() error) error {
 	if r.LacksReports() {
 		return errors.ErrUnsupported
@@ -98,7 +103,9 @@ func (r *Routers) writeReport(ctx context.Context, h Heartbeat) error {
 	})
 }
 
-// deleteOrphans deletes the reports without a heartbeat, including those that an earlier release left.
+// deleteOrphans deletes a limited number of reports that have no heartbeat. Those remain after deleteObsolete, and
+// after an earlier release, which does not know the reports, has deleted heartbeats. The statement lock_orphans
+// skips locked rows, so routers that prune concurrently do not wait for each other.
 func (r *Routers) deleteOrphans(ctx context.Context) error {
 	lockAndDelete := func(ctx context.Context, tx optional.Tx) error {
 		ids, err := sqlrun.All(ctx, tx.Runner, "lock_orphans", []any{2 * pruneChunk}, sqlrun.Column[string])

@@ -15,6 +15,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file stores heartbeats: the rows that each router renews every period to show that it is alive. A heartbeat
+// that is no longer renewed is "expired". It is retained, so that the console can report the consumers that have
+// lost their process. It becomes "obsolete", and is deleted, once other routers have taken over its work or it
+// exceeds the limits on expired heartbeats.
+
 const (
 	heartbeatFile = "heartbeat.sql"
 
@@ -31,7 +36,7 @@ const (
 	pruneChunk = 50
 )
 
-// A Heartbeat is the last report of a router. Name consists of the router's Config.Service and
+// A Heartbeat is the row that one router has last written. Name consists of the router's Config.Service and
 // Config.Name.
 type Heartbeat struct {
 	ID, Name, Host string
@@ -90,7 +95,9 @@ func (r *Routers) Write(ctx context.Context, h Heartbeat, prune bool) error {
 	return r.write(ctx, h, prune, new(writeProgress))
 }
 
-// writeProgress records how far a write has got, for a caller that may abandon it.
+// writeProgress records how far a write has got. After a failure, the heartbeat loop reads sent to decide whether
+// the row may still be locked. After a success, it reads reported to decide whether the report must be written
+// again. The fields are atomic, because the loop can abandon a write that is still running.
 type writeProgress struct {
 	sent     atomic.Bool // a statement that locks a row may have been sent
 	reported atomic.Bool // the transaction includes the report
@@ -98,7 +105,8 @@ type writeProgress struct {
 
 // write is like [Routers.Write], and records in progress how far it has got.
 func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, progress *writeProgress) error {
-	// Without its report, the heartbeat of a standalone forwarder would describe a router.
+	// Only the report says that a heartbeat comes from a forwarder without a router. Without the report, readers
+	// would take it for a router's, so nothing is written.
 	if h.Standalone() && r.LacksReports() {
 		return errors.ErrUnsupported
 	}
@@ -142,7 +150,8 @@ func (r *Routers) deleteObsolete(ctx context.Context, tx optional.Tx) error {
 		return nil
 	}
 
-	// Whether an expired heartbeat is obsolete also depends on the reports.
+	// Whether an expired heartbeat is obsolete also depends on the reports, so the heartbeats are read again with
+	// them. The first read omits them, because they are not needed while every heartbeat is live.
 	all, err = r.ReadWithReports(ctx)
 	if err != nil {
 		return err
@@ -167,10 +176,15 @@ func (r *Routers) deleteObsolete(ctx context.Context, tx optional.Tx) error {
 	return r.deleteOrphans(ctx)
 }
 
-// SplitObsolete splits heartbeats, which must be sorted newest first. An expired heartbeat is obsolete
-// if newer ones have its name and all its consumers, as after a restart, or if it exceeds the limits.
-// The heartbeat of a forwarder also needs a newer forwarder, which may have any name if the expired
-// one was standalone.
+// SplitObsolete separates the heartbeats that still inform an operator from those that can be deleted. all must be
+// sorted newest first. A live heartbeat is always current.
+//
+// An expired heartbeat is obsolete if it is replaced, as after a restart: a newer heartbeat has its name, and newer
+// heartbeats have all its consumers. If its process ran a forwarder, a newer process must possibly run one too. For
+// a forwarder without a router, that newer forwarder is enough, whatever its name.
+//
+// An expired heartbeat is also obsolete if it is older than expiredRetention, or if maxExpired newer ones are
+// retained.
 func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
 	// These variables describe the heartbeats in current, which are all newer than the next one.
 	names := map[string]bool{}

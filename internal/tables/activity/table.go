@@ -11,6 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file stores the numbers of processed, failed and dead messages that the console's overview shows. A "name"
+// is a consumer, or is empty for the outbox. Each name has a row per minute and a row per hour, to which all
+// processes add their counts.
+
 const countsFile = "activity.sql"
 
 // Table stores the counts of all processes.
@@ -22,6 +26,8 @@ func NewTable(work *uow.UnitOfWork) *Table {
 }
 
 // add adds the counts of each name to the rows of the minute and the hour in which they were taken.
+//
+// It sends the age of the counts instead of a time, so that only the database's clock selects the rows.
 func (t *Table) add(ctx context.Context, snapshots map[string]countsSnapshot) error {
 	type entry struct {
 		Box       optional.Box `json:"box"`

@@ -10,6 +10,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// A timeout that starts when a message is delivered can expire while the message still waits for its handler. This
+// file tracks such timeouts in memory. The consumers that keep having them are listed in the [Report] of the
+// router's heartbeat, from which the console's summary warns the operator.
+
 // A consumer is reported after minTimeouts timeouts that are at most maxTimeoutGap apart. The report ends
 // if none has occurred for twice the longest gap, and at least for timeoutsEnd.
 const (
@@ -33,6 +37,8 @@ func TimedOut(work *uow.UnitOfWork, consumer string) {
 }
 
 // timingOut returns the sorted names of the consumers whose deliveries keep timing out.
+//
+// The heartbeat loop calls it for each report. It also forgets the series of timeouts that have ended.
 func timingOut(work *uow.UnitOfWork) []string {
 	if found, ok := recorders.Load(work); ok {
 		return found.(*recorder).timeouts.consumers()
@@ -46,6 +52,7 @@ type timeouts struct {
 	series map[string]timeoutSeries
 }
 
+// timeoutSeries describes consecutive timeouts of one consumer that are close enough to count as one problem.
 type timeoutSeries struct {
 	count int
 	last  time.Time
@@ -54,6 +61,8 @@ type timeoutSeries struct {
 
 // ended reports whether the series is over, so that another timeout starts a new one. The zero value has ended.
 func (s timeoutSeries) ended() bool {
+	// A series that is too short to be reported stays open for maxTimeoutGap. A reported series ends once the
+	// consumer has been free of timeouts for clearly longer than the gaps between them.
 	if s.count < minTimeouts {
 		return time.Since(s.last) > maxTimeoutGap
 	}

@@ -1,4 +1,8 @@
 // Package erasure erases message data in both the inbox and the outbox, for the CLI and the console.
+//
+// The tenant of an outbox message is not sent to the broker, so a consumer often stores that message without a
+// tenant. Such an inbox message is a "copy", and the outbox message is its "source". Neither store can find the
+// copies alone, so [Run] passes the sources from the outbox to the inbox.
 package erasure
 
 import (
@@ -17,11 +21,11 @@ type Store interface {
 	UnitOfWork() *uow.UnitOfWork
 }
 
-// Inbox is like the inbox's Erase, but also erases the copies of sources. It returns the messages that
-// it could not verify as copies.
+// Inbox is like the inbox's Erase, but also erases the copies of sources. It also returns the unverified messages:
+// those that have the ID of a source, but were kept because nothing proves that they are copies.
 type Inbox func(ctx context.Context, e inbox.Erasure, sources Sources) (inbox.EraseResult, []Message, error)
 
-// Outbox is the outbox's part of an erasure.
+// Outbox holds the operations of the outbox store that [Run] needs.
 type Outbox struct {
 	// Erase is like the outbox's Erase, but does not log.
 	Erase func(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error)
@@ -92,13 +96,15 @@ func Run(ctx context.Context, in Inbox, out *Outbox, e inbox.Erasure) Result {
 		return r
 	}
 
-	// A repeated erasure needs the outbox's payloads to recognize the remaining copies.
+	// The inbox has failed, so copies may remain in it, and the operator must repeat the erasure. That erasure
+	// recognizes copies by the outbox's payloads, so the outbox must stay intact until then.
 	if len(sources) > 0 && r.Err() != nil {
 		r.NotReached = slices.Insert(r.NotReached, 0, "the outbox, until the inbox is erased")
 		return r
 	}
 
-	// Messages may have been added to the outbox while the inbox was erased.
+	// Messages may have been added to the outbox while the inbox was erased. They are read now, before their
+	// payloads are gone, so that the second pass over the inbox recognizes their copies.
 	if needsSources && !e.DryRun {
 		if err := out.ReadSources(ctx, e, sources); err != nil {
 			r.Outbox = &Box{Err: err}
@@ -135,7 +141,8 @@ func (r *Result) eraseInbox(ctx context.Context, in Inbox, e inbox.Erasure, sour
 	})
 }
 
-// notReached describes the places that can still hold the data after e has run on the selected stores.
+// notReached describes, for the operator, the places that can still hold the data after e has run. The arguments in
+// and out report whether the inbox and the outbox, respectively, are part of the erasure.
 func notReached(in, out bool, e inbox.Erasure) (places []string) {
 	switch {
 	case !in:

@@ -11,8 +11,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// WarnOfRowSecurity logs a warning if policies may have hidden rows from an erasure. It uses log/slog,
-// because a store has no logger.
+// PostgreSQL's row-level security policies hide rows from a role without any error. An erasure can then succeed and
+// still leave data behind. The functions in this file tell the operator about that possibility.
+
+// WarnOfRowSecurity logs a warning if policies may have hidden rows from an erasure. The stores' Erase methods call
+// it. A store has no logger, so the warning goes to logline.Unset, which passes it to slog's default logger.
 func WarnOfRowSecurity(ctx context.Context, work *uow.UnitOfWork) {
 	if active := findRowSecurity(ctx, work); active.Found() {
 		fields := active.Fields()
@@ -21,7 +24,9 @@ func WarnOfRowSecurity(ctx context.Context, work *uow.UnitOfWork) {
 	}
 }
 
-// AddRowSecurity adds the row-level security of the stores to r. It skips a nil or invalid store.
+// AddRowSecurity queries the database of each store for active policies. It adds the findings to r.RowSecurity,
+// once if both stores have the same finding, and then lists the hidden rows in r.NotReached. It skips a nil or
+// invalid store.
 func (r *Result) AddRowSecurity(ctx context.Context, stores ...Store) {
 	for _, store := range stores {
 		if store == nil || store.UnitOfWork().Validate() != nil {
@@ -39,7 +44,8 @@ func (r *Result) AddRowSecurity(ctx context.Context, stores ...Store) {
 	}
 }
 
-// findRowSecurity ignores errors, because a check that only warns must not fail a completed erasure.
+// findRowSecurity queries the database for policies that apply to the library's tables. It ignores errors, because
+// a check that only warns must not fail a completed erasure.
 func findRowSecurity(ctx context.Context, work *uow.UnitOfWork) rowsecurity.Finding {
 	active, _ := backend.Of(work).RowSecurity(optional.Apart(ctx, work))
 	return active

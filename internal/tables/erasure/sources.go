@@ -7,13 +7,21 @@ import (
 	"slices"
 )
 
+// This file lets an erasure by tenant find the tenant's data in inbox messages that have no tenant. The tenant of
+// an outbox message is not sent to the broker, so a consumer that receives the message often stores it without one.
+// Such an inbox message is a "copy", and the outbox message is its "source".
+//
+// The outbox fills [Sources] before it is erased. The inbox then compares its messages with the source of the same
+// ID. It must not mistake another producer's message for a copy, because an erasure cannot be undone.
+
 // Sources holds a tenant's outbox messages by message ID.
 type Sources map[string]*Source
 
 // Source describes a tenant's outbox messages with one ID. The ID alone does not identify their
 // copies, because other tenants and producers can use it too.
 type Source struct {
-	// Erased is set if a message is already erased, so that its copies cannot be verified.
+	// Erased is set if one of these outbox messages is already erased. Its payload is gone, so its copies cannot be
+	// verified by comparing payloads.
 	Erased bool
 	// Shared is set by Load if the outbox also has the ID for a message that is not the tenant's.
 	Shared bool
@@ -27,16 +35,28 @@ type Source struct {
 // A ULID starts with its time, which distinguishes it from a zero-padded number.
 var uniqueIDPattern = regexp.MustCompile(`(?i)^([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|0[1-9][0-9a-hjkmnp-tv-z]{24})$`)
 
-// NewSource returns an empty Source. readShared runs only if the inbox has a message with the ID.
+// NewSource returns a Source for the message ID id, without any messages yet. readShared queries the outbox for the
+// value of [Source.Shared]. That costs a query per ID, so it is left to [Source.Load], which the inbox calls only
+// for the IDs that it has too.
 func NewSource(id string, readShared func(context.Context) (bool, error)) *Source {
 	return &Source{uniqueID: uniqueIDPattern.MatchString(id), readShared: readShared}
 }
 
-// IdentifiesCopy reports whether the ID alone shows that a message is a copy of the loaded source. Another
-// producer can use the same serial number, and a rebuild must not skip its message.
+// IdentifiesCopy reports whether an inbox message without a tenant can be taken for a copy by its ID alone. Call
+// [Source.Load] first.
+//
+// The inbox asks this for a processed message that has left no payload to compare. It records a copy as erased,
+// which matters in a rebuild: an operator makes a consumer forget its processed messages and handle them again, and
+// only canceled and erased messages are still skipped. If an unrelated message with the same serial number were
+// recorded as erased, the rebuild would wrongly omit it. The ID must therefore be globally unique, and the outbox
+// must have it only for this tenant.
 func (s *Source) IdentifiesCopy() bool { return !s.Shared && s.uniqueID }
 
-// Load sets Shared. Call it before Matches, outside a transaction. s may be nil.
+// Load queries the outbox and sets Shared, on which Matches and IdentifiesCopy depend. After one success, further
+// calls do nothing. s may be nil, which stands for an ID that the tenant's outbox messages do not have.
+//
+// Call Load before the inbox's transaction begins. The query runs in the outbox's unit of work, which need not be
+// the inbox's. Within that transaction, it could need a second connection while the first is still held.
 func (s *Source) Load(ctx context.Context) (err error) {
 	if s == nil || s.readShared == nil {
 		return nil
@@ -51,20 +71,28 @@ func (s *Source) Load(ctx context.Context) (err error) {
 	return nil
 }
 
+// sourceContent is what Matches compares of one outbox message. It holds the payload's hash, so that the tenant's
+// payloads need not all stay in memory.
 type sourceContent struct {
 	topic  string
 	digest [sha256.Size]byte
 }
 
-// Add records a message that is not erased.
+// Add records the topic and payload of an outbox message that is not erased, so that Matches recognizes its copies.
 func (s *Source) Add(topic string, payload []byte) {
 	s.contents = append(s.contents, sourceContent{topic: topic, digest: sha256.Sum256(payload)})
 }
 
-// Matches reports whether an inbox message with the source's ID is a copy. A broker can deliver a
-// message under another topic, so the topic is compared only if the ID and payload are ambiguous.
-// They are ambiguous if the payload is empty, or the ID is shared or is neither a UUID nor a ULID.
-// The topic of a webhook's message, or of one accepted without a topic, is its consumer's name.
+// Matches reports whether an inbox message with the source's ID, and the given topic and payload, is a copy. Call
+// [Source.Load] first.
+//
+// The payload must always be equal. The topic normally need not be, because a broker can deliver a message under
+// another topic. It must be equal too if an unrelated message could have the same ID and payload: if the payload is
+// empty, the ID is shared, or the ID is neither a UUID nor a ULID.
+//
+// A message that arrived by webhook, or that was accepted without a topic, is stored with its consumer's name as
+// the topic. Where topics are compared, such a message therefore matches only if that name equals the outbox topic.
+// Otherwise the inbox keeps the message, and lists it as unverified for the operator to check.
 func (s *Source) Matches(topic string, payload []byte) bool {
 	digest := sha256.Sum256(payload)
 	ambiguous := !s.uniqueID || s.Shared || len(payload) == 0

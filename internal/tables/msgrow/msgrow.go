@@ -51,7 +51,8 @@ func ScanDetails(scan sqlrun.Scan) (r Row, d Details, err error) {
 	d.OccurredAt = occurred.UTC()
 	d.FinishedAt = finished.UTC()
 
-	// The Unix epoch in this column is not a time. It means that the purge has stripped the row.
+	// When a canceled or erased message expires, the purge "strips" its row: it removes the content, and sets the
+	// finish time to the Unix epoch. That value is not a real time, so it is reported as unknown.
 	if d.FinishedAt.Unix() == 0 {
 		d.FinishedAt = time.Time{}
 	}
@@ -59,8 +60,8 @@ func ScanDetails(scan sqlrun.Scan) (r Row, d Details, err error) {
 	return r, d, err
 }
 
-// Mark records that a message was canceled or erased. The stored state of such a message is
-// processed or forwarded.
+// Mark records that a message was canceled or erased. The state column of such a message says processed or
+// forwarded, so only its mark, a row in a separate table, shows that it was not delivered normally.
 type Mark struct{ Canceled, Erased bool }
 
 // Marked identifies a message that has a mark.

@@ -8,8 +8,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Apart returns the context for work that should use separate transactions. It keeps the
-// transaction of ctx if a second one would wait for it: on SQLite, and on a pool of one connection.
+// Apart returns a context without the transaction of ctx, so that the caller's statements run in separate
+// transactions and cannot abort that one.
+//
+// It returns ctx unchanged if a second transaction would wait for the first, which cannot end until the caller
+// returns. That is the case on SQLite, which has a single writer, and on a pool of one connection.
 func Apart(ctx context.Context, work *uow.UnitOfWork) context.Context {
 	if !InTransaction(ctx, work) {
 		return uow.Detach(ctx)

@@ -11,7 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// IgnoreUnsupported returns nil if err reports an unavailable feature, and otherwise err.
+// IgnoreUnsupported returns nil if err reports that a [Feature] lacks its table, privileges or SQL file, and
+// otherwise err. Callers use it where a missing table only means that there is nothing to read or delete.
 func IgnoreUnsupported(err error) error {
 	if errors.Is(err, errors.ErrUnsupported) {
 		return nil
@@ -29,12 +30,16 @@ type Sweeper struct {
 	done  atomic.Bool  // whether the current series of purges has reached the last page
 }
 
-// Sweep examines the next page of marks, with the statements "sweep" and "purge" of f. A page is ten
-// times as large as chunk, the number of rows that a purge deletes, so the marks cannot accumulate.
-// A missing table is not an error.
+// Sweep examines the next page of marks, deletes those whose rows are gone, and remembers where the page ended. It
+// uses separate transactions. A missing table is not an error.
 //
-// last is true for the last call of a series of purges. Only that call starts again after the last
-// page, so that the other calls do not reread the marks.
+// f must have two statements. "sweep" returns a page of sequence numbers in order, each with whether its row is
+// gone. "purge" deletes the marks with the given numbers.
+//
+// A store calls Sweep after each chunk of its purge, and chunk is the number of rows in that chunk. A page is ten
+// times as large, so the marks cannot accumulate. The store purges chunks until one is not full, which is a
+// "series", and sets last for that final call. Once a call has reached the end of the marks, the following calls do
+// nothing until the final one, so that a long series does not read the marks again and again.
 func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, last bool) error {
 	if s.done.Load() && !last {
 		return nil

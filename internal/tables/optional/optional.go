@@ -85,6 +85,8 @@ func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) er
 		return fn(ctx, tx)
 	}
 
+	// The transaction of Share is the library's, and already has the planner settings. Any other transaction in ctx
+	// may be the application's, so Borrowed restores the settings afterward.
 	switch {
 	case db.Sharing(ctx):
 		return f.classify(run(ctx))
@@ -105,6 +107,8 @@ func (f *Feature) Exec(ctx context.Context, name string, args []any, opts ...uow
 }
 
 // Require is like [Tx.Require], in a read-only transaction if ctx carries none.
+//
+// It lets a caller fail before it starts work that needs the feature's tables.
 func (f *Feature) Require(ctx context.Context) error {
 	return f.Do(ctx, func(ctx context.Context, tx Tx) error { return tx.Require(ctx) }, uow.ReadOnly())
 }
@@ -126,7 +130,8 @@ func Peek[T any](
 	return query(ctx, f, small, name, args, convert)
 }
 
-// query implements [Query] and [Peek]. It returns no rows with an error.
+// query implements [Query] and [Peek]. small is true if a scan of the whole table is acceptable. If query fails, it
+// discards the rows that it has read.
 func query[T any](
 	ctx context.Context, f *Feature, small bool, name string, args []any, convert func(sqlrun.Scan) (T, error),
 ) (all []T, err error) {
@@ -154,6 +159,8 @@ func query[T any](
 	if needsSettings || InTransaction(ctx, f.work) || f.unavailable.Load() {
 		err = inTransaction()
 	} else {
+		// Read in one round trip, without a transaction. If the driver cannot do that, or the error is retryable,
+		// Fallback repeats the read in a transaction.
 		err = db.LookEach(ctx, name, args, collect)
 		err = db.Fallback(sqlrun.IfRetryable, err, inTransaction)
 		err = f.classify(err)
@@ -169,7 +176,10 @@ func query[T any](
 type Tx struct{ *sqlrun.Runner }
 
 // Require runs the statement "available", if the dialect has it, and fails if that reports false.
-// Call it where a table in the wrong schema would not make the other statements fail.
+//
+// A missing table normally makes a statement fail anyway. However, PostgreSQL's search_path can find a table of the
+// same name that belongs to another inbox or outbox. The other statements would then succeed on the wrong table, so
+// call Require where "available" checks the table's schema.
 func (t Tx) Require(ctx context.Context) error {
 	if !t.Has("available") {
 		return nil
@@ -192,7 +202,9 @@ var errNoTables = unavailableError{
 	error: errors.New("the tables of migration 3 are missing, or this role cannot read them; " + remedy),
 }
 
-// classify converts the error for a missing table or privilege, and remembers the result.
+// classify converts the error for a missing table or privilege to one that matches [errors.ErrUnsupported], and
+// returns any other error unchanged. It sets f.unavailable after such an error, so that the next call checks the
+// tables first, and clears the flag after a success.
 func (f *Feature) classify(err error) error {
 	if err == nil {
 		f.unavailable.Store(false)
@@ -210,8 +222,9 @@ func (f *Feature) classify(err error) error {
 	return err
 }
 
-// isMissingTable reports whether err is about a missing table. The dialect's Classify function may not know
-// the driver's errors, and an unrecognized error would stop all handlers and forwarders.
+// isMissingTable reports whether err is about a missing table. A custom dialect's Classify function may not know
+// the driver's errors, so those of the built-in dialects are asked too. If the error went unrecognized, every read
+// of the pauses would fail, which would stop all handlers and forwarders.
 func (f *Feature) isMissingTable(err error) bool {
 	classifiers := []func(error) dialect.Class{f.work.Class, dialect.Postgres.Classify, dialect.MySQL.Classify}
 	for _, classify := range classifiers {

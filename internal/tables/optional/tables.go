@@ -9,13 +9,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A Table is a table that a service can run without. Name is its default name.
+// A Table is a table that a service can run without, at the cost of a feature such as pausing. Name is its default
+// name, which the dialect's Rewrite maps to the configured one.
 type Table struct {
 	Name   string
 	column string // a column for the statements of Check
 }
 
-// Tables returns the tables for a service with an inbox, an outbox or recurring messages.
+// Tables returns the optional tables that a service uses, so that the caller can [Table.Check] them. The arguments
+// report whether the service has an inbox, an outbox and recurring messages.
 func Tables(inbox, outbox, recurring bool) []Table {
 	tables := []Table{
 		{Name: "inbox_schema_pauses", column: "box"},
@@ -71,6 +73,7 @@ func (t Table) Check(ctx context.Context, work *uow.UnitOfWork) error {
 		return nil
 	}
 
+	// This Feature has no SQL file. It only provides isMissingTable, which needs the unit of work.
 	feature := &Feature{work: work}
 	if Denied(err) || feature.isMissingTable(err) {
 		return unavailableError{error: err}

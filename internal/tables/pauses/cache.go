@@ -10,6 +10,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
+// An operator pauses a consumer or an outbox topic by adding its name to a table, possibly from another process.
+// This file caches that list as a [Snapshot]. A cache is refreshed by whichever caller finds it outdated. The
+// checks that a delivery makes against it are in check.go.
+
 // MaxAge is how long a [Cache] uses the list that it has read. It leaves time to stop the work in
 // progress within the 5 s in which a pause must take effect.
 const MaxAge = 2 * time.Second
@@ -17,6 +21,7 @@ const MaxAge = 2 * time.Second
 // changes counts the pauses and resumes in this process, which expire every cache immediately.
 var changes atomic.Uint64
 
+// expireCaches makes every snapshot in this process outdated, because each holds the counter's earlier value.
 func expireCaches() { changes.Add(1) }
 
 // Source is a store that supports pauses.
@@ -65,8 +70,11 @@ func NewCache(source Source) *Cache {
 // Last returns the latest snapshot without a query.
 func (c *Cache) Last() *Snapshot { return c.last.Load() }
 
-// Expire makes the next check query the store. If that query finds a pause, it applies immediately,
-// even to deliveries that were already admitted.
+// Expire makes the next check of every cache in this process query its store. If that query finds a pause in c,
+// [Cache.MayStart] applies it immediately, even to deliveries that have already passed [Cache.Paused].
+//
+// The router calls Expire when a renamed consumer is paused under its former name. That pause may just have been
+// copied to the new name, and no handler may start before the router has read it.
 func (c *Cache) Expire() {
 	now := time.Now()
 	c.expiredAt.Store(&now)
@@ -108,7 +116,8 @@ func (c *Cache) refresh(ctx context.Context, valid func(*Snapshot) bool) (*Snaps
 	return c.read(ctx)
 }
 
-// read queries the store. If the query fails, it returns the previous snapshot and the error.
+// read queries the store, and makes the result the cache's latest snapshot. If the query fails, it returns the
+// previous snapshot and the error.
 func (c *Cache) read(ctx context.Context) (*Snapshot, error) {
 	next := &Snapshot{at: time.Now(), changes: changes.Load()}
 	list, err := c.source.Pauses(ctx)
@@ -142,6 +151,8 @@ func (c *Cache) publish(next *Snapshot) *Snapshot {
 			return last
 		}
 
+		// Each paused name inherits the time at which it was last seen running. Cache.MayStart uses that time to
+		// limit how long after a pause a handler can still start.
 		for _, name := range next.Names {
 			next.lastRunningAt[name] = last.runningAt(name)
 		}

@@ -38,9 +38,11 @@ func (s *Snapshot) trusted() bool {
 	return s.changes == changes.Load() && time.Since(s.at) < trustedAge
 }
 
-// Paused reports whether name is known to be paused. If the snapshot is outdated and the store does
-// not answer promptly, it returns the last known state, so only [Cache.MayStart] can allow a handler
-// to start.
+// Paused reports whether name is known to be paused. A delivery for which it returns false is "admitted".
+//
+// If the snapshot is outdated, Paused queries the store, outside the transaction of ctx. If the store does not
+// answer promptly, Paused returns the last known state, and remembers the failure so that later deliveries do not
+// wait too. A result of false can therefore be wrong, and only [Cache.MayStart] can allow a handler to start.
 func (c *Cache) Paused(ctx context.Context, name string) bool {
 	last := c.Last()
 	paused := last.Has(name)
@@ -71,9 +73,12 @@ func (c *Cache) Paused(ctx context.Context, name string) bool {
 	return current.Has(name)
 }
 
-// MayStart reports whether a delivery that [Cache.Paused] has admitted may start its handler. It may
-// do so shortly after a pause, because stopping it would return an error to the application's
-// middlewares. MayStart queries the store like [Cache.Verify].
+// MayStart reports whether a delivery that [Cache.Paused] has admitted may start its handler. It queries the store
+// like [Cache.Verify].
+//
+// An admitted delivery is already inside the application's middlewares, which would see an error if it were
+// stopped. MayStart therefore still returns true for a paused consumer that was seen running less than startAge
+// ago.
 func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
 	paused, err := c.Verify(ctx, name)
 	if err != nil {
@@ -95,6 +100,8 @@ func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
 // Verify reports whether name is paused. If the snapshot is outdated, Verify queries the store in
 // the transaction of ctx, if there is one. It does not wait for a query of [Cache.Current], which
 // may be waiting for that transaction's connection.
+//
+// The result of the query also becomes the cache's latest snapshot.
 func (c *Cache) Verify(ctx context.Context, name string) (paused bool, err error) {
 	last := c.Last()
 	if !last.trusted() {

@@ -18,7 +18,8 @@ type Memory struct {
 	renamed map[string]bool // the names that were passed to Rename
 }
 
-// Pause is like [Table.Pause].
+// Pause adds p when the transaction of ctx commits, or immediately if there is none. An existing pause is left
+// unchanged. changed reports whether the name was not paused at the time of the call.
 func (m *Memory) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
 	p = cleanPause(p)
 	p.Since = time.Now().UTC()
@@ -33,7 +34,8 @@ func (m *Memory) Pause(ctx context.Context, p inbox.Pause) (changed bool, err er
 	return changed, nil
 }
 
-// Resume is like [Table.Resume].
+// Resume removes a pause, at the same point at which [Memory.Pause] adds one. changed reports whether the name was
+// paused at the time of the call.
 func (m *Memory) Resume(ctx context.Context, name string) (changed bool, err error) {
 	changed = m.has(name)
 	m.change(ctx, func() {
@@ -44,14 +46,16 @@ func (m *Memory) Resume(ctx context.Context, name string) (changed bool, err err
 	return changed, nil
 }
 
-// Pauses is like [Table.Pauses].
+// Pauses returns a copy of the committed pauses, sorted by name.
 func (m *Memory) Pauses(context.Context) ([]inbox.Pause, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Clone(m.list), nil
 }
 
-// Rename is like [Table.Copy], but only the first call with a name has an effect.
+// Rename pauses name if former is paused, so that renaming a consumer does not resume it; see [Table.Copy]. Only
+// the first call with a name has an effect. The pause of former remains, so a later call would otherwise pause a
+// consumer again that an operator has resumed.
 func (m *Memory) Rename(former, name string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -75,7 +79,9 @@ func (m *Memory) Rename(former, name string) {
 	}
 }
 
-// change calls apply when the transaction of ctx commits, or immediately if there is none.
+// change calls apply with m.mu held, and then expires this process's caches. It does so when the transaction of ctx
+// commits, so that a rollback leaves the list unchanged, as it would leave a table. If AfterCommit cannot register
+// the call, as without a transaction, change makes it immediately.
 func (m *Memory) change(ctx context.Context, apply func()) {
 	locked := func() {
 		defer expireCaches()

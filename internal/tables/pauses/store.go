@@ -12,7 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Table stores the pauses of one box in the database. The caller validates the names.
+// Table stores the pauses of one box in the database: paused consumers for the inbox, or paused topics for the
+// outbox. The caller validates the names. The table is optional, so the methods return an error that matches
+// errors.ErrUnsupported if it is missing.
 type Table struct {
 	feature *optional.Feature
 	box     string
@@ -67,6 +69,8 @@ func (t *Table) Resume(ctx context.Context, name string) (changed bool, err erro
 }
 
 // Copy pauses name if former is paused, with the same operator and reason.
+//
+// The inbox calls it when a consumer gets a new name, so that the rename does not resume the consumer.
 func (t *Table) Copy(ctx context.Context, former, name string) error {
 	list, err := t.Pauses(ctx)
 	if err != nil {
@@ -100,6 +104,7 @@ func cleanPause(p inbox.Pause) inbox.Pause {
 	return p
 }
 
-// expireAtCommit makes this process apply a change immediately. The commit of a joined transaction
-// cannot be observed, so the caches then expire by age, as in other processes.
+// expireAtCommit expires this process's caches when the transaction of ctx commits, so that the process applies a
+// pause or resume immediately. AfterCommit fails for a transaction that the application commits itself. That error
+// is ignored, because the caches then expire by age, as they do in other processes.
 func expireAtCommit(ctx context.Context) { _ = uow.AfterCommit(ctx, expireCaches) }

@@ -1,8 +1,9 @@
 // Package purge deletes expired rows in chunks, and measures how far the deletion is behind.
 //
-// A deleted row stays in its indexes until the database's vacuum removes it, and protected rows stay
-// for longer. Each chunk therefore starts where the previous chunk ended. The statements are in the
-// dialect's purge.sql.
+// A deleted row stays in its indexes until the database's vacuum removes it. Some expired rows are also protected
+// from the purge, such as the inbox rows that a dead message still needs. A search from the oldest row would pass
+// all of those again for every chunk, so each chunk starts where the previous chunk ended. The statements are in
+// the dialect's purge.sql.
 package purge
 
 import (
@@ -12,8 +13,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// File is the dialect's file with the purge statements. Give it a separate runner, which then has no
-// statements if a custom dialect inherits the file without its parts.
+// File is the dialect's file with the purge statements. Load it into a separate sqlrun.Runner. A custom dialect can
+// inherit the file but lack the SQL fragments ("parts") that it includes. Loading then fails, which would make a
+// shared runner fail all its other statements too. A separate runner merely has no statements.
 const File = "purge.sql"
 
 // A Cursor is a position in the order in which rows expire. The zero value precedes all rows.
@@ -33,8 +35,11 @@ type Chunk struct {
 	cutoff int64 // rows before this time have expired; 0 until the database's clock is read
 }
 
-// Delete runs a statement that deletes a chunk, and returns the number of rows. args follow the
-// three arguments that all such statements take: the cutoff, the limit and the start time.
+// Delete runs a statement that deletes a chunk, and returns the number of rows. args follow the three arguments
+// that all such statements take: the cutoff, the limit and the start time.
+//
+// The statement must return each deleted row's [Cursor], as its time and sequence number. Delete sets c.Next from
+// those. The first call on c also reads the database's clock, and fixes the cutoff for all further calls on c.
 func (c *Chunk) Delete(ctx context.Context, db *sqlrun.Runner, name string, args ...any) (int64, error) {
 	return c.Scan(ctx, db, name, args, nil, func(Cursor) {})
 }

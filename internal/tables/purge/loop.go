@@ -18,13 +18,15 @@ import (
 // A Loop periodically purges the inbox or the outbox.
 type Loop struct {
 	Every time.Duration
+	// Chunk is the limit of rows with which Purge was configured. A call that deletes fewer ends a series of
+	// chunks.
 	Chunk int
 	Pace  *Pace
 	// Enabled reports whether the store is purged at present. Nil means always.
 	Enabled func() bool
 	// Purge calls the store's Purge method.
 	Purge func(context.Context) (int64, error)
-	// Lag measures the store's lag; see [Lag].
+	// Lag measures how far the store's oldest deletable row is past its retention; see [Series.Lag].
 	Lag func(context.Context) (time.Duration, error)
 	// Failed receives the error that ended a series of chunks.
 	Failed func(error)
@@ -48,6 +50,8 @@ func (l Loop) Run(ctx context.Context) error {
 	}
 	markComplete()
 
+	// overdue returns the time since the last complete purge, minus the longest interval. The gauge reports at
+	// least that, so that a purge that keeps failing is visible even if Lag fails too.
 	overdue := func() time.Duration {
 		return max(0, time.Since(*completedAt.Load())-l.Every-jitter)
 	}
@@ -117,6 +121,8 @@ func NewPace(work *uow.UnitOfWork) *Pace {
 }
 
 // Do calls chunk and returns its result, which reports whether another chunk follows.
+//
+// If the pace is limited and another chunk follows, Do first sleeps for as long as the chunk took.
 func (p *Pace) Do(ctx context.Context, chunk func() (more bool)) bool {
 	if p.unlimited {
 		return chunk()

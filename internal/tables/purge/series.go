@@ -9,6 +9,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
+// A store's Purge method deletes one chunk per call, and is called again while the chunks are full. Those calls are
+// a "series". This file carries a cursor for each kind of row from one call to the next, so that a chunk does not
+// search the part of the index that the previous chunks have emptied.
+
 // restPeriod is how long a kind without expired rows is skipped while other kinds have full chunks.
 const restPeriod = time.Second
 
@@ -57,7 +61,8 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 		Chunk
 	}
 
-	// resumed collects the tasks that started at a cursor, prepared for a second run from the start.
+	// run deletes one chunk for each task, and adds to total. A task that started at a cursor has not seen the rows
+	// before that cursor, so run also adds it to resumed, prepared for a second run from the start.
 	var resumed []task
 	run := func(tasks []task) error {
 		for _, t := range tasks {
@@ -78,8 +83,8 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 		return nil
 	}
 
-	// A kind rests if it has recently run out of expired rows. It runs only if the series would
-	// otherwise end.
+	// A kind rests if it has recently run out of expired rows, because querying it with every chunk of another kind
+	// would find almost nothing. A resting kind still runs before the series ends.
 	var busy, resting []task
 	for _, kind := range kinds {
 		if kind.Age <= 0 {
@@ -143,10 +148,11 @@ func (s *Series) progressOf(kind string) progress {
 // Retention holds the retention periods of both stores.
 type Retention struct{ Processed, Stored, Forwarded, Dead time.Duration }
 
-// A Probe measures a store's lag.
+// A Probe measures a store's purge lag under the given retention periods; see [Series.Lag].
 type Probe func(context.Context, Retention) (time.Duration, error)
 
-// For returns a function that measures the lag for keep. That function returns 0 if p is nil.
+// For binds p to the retention periods in keep, which gives the form that [Loop.Lag] needs. p is nil for a store
+// that cannot measure its lag, and the returned function then reports 0.
 func (p Probe) For(keep Retention) func(context.Context) (time.Duration, error) {
 	return func(ctx context.Context) (time.Duration, error) {
 		if p == nil {
@@ -159,6 +165,7 @@ func (p Probe) For(keep Retention) func(context.Context) (time.Duration, error) 
 // Lag returns how far the oldest deletable row is past its retention, or 0 if it finds no such row.
 // It reads in a new transaction, and starts at the cursors.
 func (s *Series) Lag(ctx context.Context, db *sqlrun.Runner, kinds []Kind) (lag time.Duration, err error) {
+	// db runs purge.sql. A custom dialect without that file cannot measure the lag.
 	if !db.Has("clock") {
 		return 0, nil
 	}

@@ -7,6 +7,9 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
+// This file supports the case-insensitive search, which compares the folded forms of the search text and a payload.
+// A "character" here is a rune together with the combining marks that follow it, such as "e" and an accent.
+
 // maxCached limits folder.characters.
 const maxCached = 8192
 
@@ -58,7 +61,8 @@ func (f *folder) fold(text []byte) []byte {
 			}
 		}
 
-		// The rune may belong to the previous character, so convert that again.
+		// The rune may be a mark that combines with the previous character, whose folded form is already in out.
+		// Remove that form, and convert whole characters from there until the rune is consumed.
 		out = out[:lastOut]
 		for last <= i {
 			folded, size := f.character(text[last:])
@@ -76,6 +80,8 @@ func (f *folder) fold(text []byte) []byte {
 
 // sourceRange returns the part of text that produced the bytes from start to end of its folded form.
 // It extends the part to whole characters.
+//
+// [Matcher.Locate] needs it to show a match in the original payload, because folding changes lengths.
 func (f *folder) sourceRange(text []byte, start, end int) (from, to int) {
 	// The loop advances through both forms: to is the offset in text, and folded the offset in the result.
 	for folded := 0; folded < end && to < len(text); {
@@ -134,7 +140,7 @@ func (f *folder) startsCharacterCached(r rune) bool {
 	return startsCharacter(r)
 }
 
-// lookup returns the cached properties of r, which must be below U+10000.
+// lookup returns the properties of r, which must be below U+10000. It computes and caches them on first use.
 func (f *folder) lookup(r rune) *foldedRune {
 	page := &f.runes[r>>8]
 	if *page == nil {
@@ -152,11 +158,14 @@ func (f *folder) lookup(r rune) *foldedRune {
 // startsCharacter reports whether r is not a mark or another part of the previous character.
 func startsCharacter(r rune) bool { return norm.NFKC.PropertiesString(string(r)).BoundaryBefore() }
 
+// foldString returns the folded form of text, without a cache. It decomposes the text first, because a
+// compatibility character such as ℡ can stand for capital letters, which case folding must see.
 func foldString(text string) string {
 	return norm.NFKC.String(cases.Fold().String(norm.NFKD.String(text)))
 }
 
-// plainLength returns the number of leading ASCII bytes that no combining mark can follow.
+// plainLength returns the number of leading ASCII bytes that are whole characters. It excludes the last one before
+// a non-ASCII rune, because that rune may be a combining mark that belongs to it.
 func plainLength(text []byte) int {
 	for i, c := range text {
 		if c >= utf8.RuneSelf {

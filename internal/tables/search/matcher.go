@@ -8,6 +8,9 @@ import (
 	"unicode/utf8"
 )
 
+// This file compares one message with a query. The "folded" form of a text has no differences of letter case or
+// Unicode normalization. A "spelling" of a JSON payload is the same value with other white space or escapes.
+
 // A Matcher compares messages with a valid [Query]. It is not safe for concurrent use.
 type Matcher struct {
 	query  Query
@@ -78,13 +81,15 @@ func (m *Matcher) MatchesPayload(payload []byte) bool {
 	return found
 }
 
-// matchingSpelling returns payload, or the first other spelling of it that contains the text.
+// matchingSpelling returns payload if it contains the query's text, and otherwise the first other spelling of it
+// that does. found is false if there is none.
 func (m *Matcher) matchingSpelling(payload []byte) (_ []byte, found bool) {
 	if m.contains(payload) {
 		return payload, true
 	}
 
-	// The spellings differ only in escapes, and in the white space around JSON's punctuation.
+	// The spellings differ only in escapes, and in the white space around JSON's punctuation. If the payload has no
+	// escape and the search text has no such punctuation, parsing the payload cannot produce a match.
 	const syntax = ":,[]{}"
 	spellingMatters := bytes.ContainsRune(payload, '\\') ||
 		bytes.ContainsAny(m.text, syntax) ||

@@ -16,6 +16,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// A search has two steps. The caller first lists the numbers (seqs) of candidate messages, with one of its own
+// lists or with [Reader.Newest]. [Reader.Messages] then reads their contents, which the caller passes to a
+// [Matcher].
+
 // A statement reads at most batchRows messages. It stops after the message that reaches batchBytes.
 const (
 	batchRows  = 250
@@ -75,6 +79,8 @@ func (r *Reader) Messages(ctx context.Context, seqs []int64) iter.Seq2[Message, 
 	return func(yield func(Message, error) bool) {
 		var batch map[int64]Message
 		for i, seq := range seqs {
+			// The statement returns a row even for a message that no longer exists. A number is therefore missing
+			// from the batch only if the batch ended before it, and the next batch starts there.
 			if _, read := batch[seq]; !read {
 				end := min(len(seqs), i+batchRows)
 
@@ -115,6 +121,7 @@ func (r *Reader) readBatch(ctx context.Context, seqs []int64) (map[int64]Message
 // Newest lists up to limit messages in any state whose numbers are below before, highest number first.
 func (r *Reader) Newest(ctx context.Context, before int64, limit int) ([]msgrow.Row, error) {
 	args := []any{before, limit}
+	// Use the read-only transaction of sqlrun.Runner.Share if there is one, which saves beginning another.
 	if r.db.Sharing(ctx) {
 		return sqlrun.All(ctx, r.db, r.box+"_newest", args, msgrow.Scan)
 	}

@@ -5,7 +5,9 @@ import (
 	"encoding/json"
 )
 
-// spelling is a way to write a JSON value.
+// spelling is a way to write a JSON value. An operator may search for text as another encoder or the console wrote
+// it, so [Matcher.MatchesPayload] also tries the payload in each spelling. A decoded spelling is only for that
+// comparison, and need not be valid JSON.
 type spelling struct {
 	spaced  bool // a space follows the colon of each key
 	decoded bool // strings have no escapes

@@ -11,6 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file runs statements without a transaction, which saves the round trips for BEGIN and COMMIT. A read of that
+// kind is called a "look". Not every driver adapter supports it, so callers must be able to use a transaction
+// instead.
+
 // LookEach is like [Runner.Each], but takes one round trip outside any transaction, without planner
 // settings. It returns [errors.ErrUnsupported] if the driver cannot do that; see [Runner.Fallback].
 func (r *Runner) LookEach(ctx context.Context, name string, args []any, fn func(Scan) error) error {
@@ -30,7 +34,8 @@ func (r *Runner) LookRow(ctx context.Context, name string, args []any, dest ...a
 	return sqlrows.First(rows, dest...)
 }
 
-// look runs a statement outside any transaction. Unlike in a transaction, [Skip] is unsupported.
+// look runs a statement outside any transaction. For [Skip], the name of a statement that the dialect lacks, it
+// returns [errors.ErrUnsupported] instead of no rows, so that [Runner.Fallback] runs the caller's alternative.
 func (r *Runner) look(ctx context.Context, name string, args []any) (uow.Rows, error) {
 	if r.err != nil {
 		return nil, r.err
@@ -44,8 +49,12 @@ func (r *Runner) look(ctx context.Context, name string, args []any) (uow.Rows, e
 	})
 }
 
-// Autocommit is like [Runner.LookEach] for a write, which runs at the server's default isolation level.
-// After an error, the write may have committed. Calls with different labels share no cached plan.
+// Autocommit is like [Runner.LookEach] for a write, which runs at the server's default isolation level. It returns
+// [errors.ErrUnsupported], without running anything, if the dialect lacks the statement or the connection cannot
+// commit it that way. After any other error, the write may have committed.
+//
+// label is appended to the SQL as a comment. Prepared statements are cached by their text, so a new label makes the
+// server plan the statement again. The outbox uses that to abandon a plan that was made for a small table.
 func (r *Runner) Autocommit(ctx context.Context, name, label string, args []any, fn func(Scan) error) error {
 	if !r.Has(name) || !backend.Of(r.work).CanAutocommit(ctx) {
 		return errors.ErrUnsupported
@@ -75,8 +84,9 @@ const (
 	IfFailed
 )
 
-// Fallback returns err, the result of LookEach or LookRow, unless rule selects it. Then Fallback calls
-// again, which repeats the read in a transaction. The first read may have returned some rows.
+// Fallback completes a call of LookEach or LookRow, whose result is err. If rule selects that error, Fallback
+// returns the result of the function again, which must repeat the read in a transaction. Otherwise it returns err.
+// The failed read may have delivered some rows, which that function must discard.
 func (r *Runner) Fallback(rule Rule, err error, again func() error) error {
 	if err == nil {
 		return nil

@@ -12,6 +12,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file has two ways to keep statements on their indexes. It changes PostgreSQL's planner settings for a
+// transaction, so that table scans are disabled. It also replaces a statement with its "_indexed" variant if the
+// optional indexes of migration 5 exist.
+
 // IndexedSuffix ends the name of a statement that replaces another once the indexes of migration 5
 // exist. Both statements have the same arguments and results.
 const IndexedSuffix = "_indexed"
@@ -83,7 +87,8 @@ func (r *Runner) changeSettings(ctx context.Context, statement string) (previous
 	return previous, current != "", err
 }
 
-// Restore restores the settings that [Runner.UseIndexesIfSmall] has returned.
+// Restore sets the planner settings in the transaction of ctx back to previous, a result of
+// [Runner.UseIndexesIfSmall], so that the application's statements are planned as usual. It does nothing for "".
 func (r *Runner) Restore(ctx context.Context, previous string) error {
 	if previous == "" {
 		return nil
@@ -91,9 +96,12 @@ func (r *Runner) Restore(ctx context.Context, previous string) error {
 	return r.plannerRow(ctx, r.planner.sql["restore_settings"], []any{previous}, new(string))
 }
 
-// UseIndexesIfSmall disables table scans in the transaction of ctx if the named statement, such as
-// before_fence, finds a small table. On large tables it saves the round trip. It returns the previous
-// settings, or "" if it has changed none. The dialect may lack the statement.
+// UseIndexesIfSmall disables table scans in the transaction of ctx, but only while the tables are small. On large
+// tables the planner chooses the index anyway, so the round trip is saved. It returns the previous settings for
+// [Runner.Restore], or "" if it has changed none.
+//
+// name is the statement that measures the tables, such as before_fence. Its finding is cached in the runner. If the
+// dialect lacks the statement, nothing is changed.
 func (r *Runner) UseIndexesIfSmall(ctx context.Context, name string) (previous string, err error) {
 	if !r.HasSettings() || !r.Has(name) {
 		return "", nil
@@ -170,8 +178,8 @@ func (r *Runner) Borrowed(fn func(context.Context) error) func(context.Context) 
 	}
 }
 
-// Indexed reports whether the indexes of migration 5 exist. It may run a query, in the transaction
-// of ctx if there is one.
+// Indexed reports whether the indexes of migration 5 exist. It caches the answer. Once that has expired, Indexed
+// runs a query, in the transaction of ctx if there is one.
 func (r *Runner) Indexed(ctx context.Context) (indexed bool, err error) {
 	if r.planner.sql["has_indexes"] == "" {
 		return false, nil
@@ -204,8 +212,9 @@ func (r *Runner) Indexed(ctx context.Context) (indexed bool, err error) {
 	return indexed, nil
 }
 
-// LacksIndexes reports whether the dialect can use the indexes of migration 5, and they are known to
-// be missing.
+// LacksIndexes reports whether the dialect can use the indexes of migration 5, and they are known to be missing. It
+// is not the negation of [Runner.Indexed]: it returns false after an error and for a dialect without such indexes,
+// so that the router's startup warns only if a migration would help. It uses a separate transaction.
 func (r *Runner) LacksIndexes(ctx context.Context) bool {
 	if r.planner.sql["has_indexes"] == "" {
 		return false
@@ -246,10 +255,12 @@ func runVariant[T any](
 	return run(r.sql[name])
 }
 
-// Dropped reports whether err means that a statement names an index which no longer exists, as after
-// a down migration. [Runner.Indexed] then reports false. Only statements for MySQL and SQLite name
-// indexes, and there the error leaves the transaction usable. If it occurs after the first step of a
-// MySQL statement, the commit fails, and the next call succeeds.
+// Dropped reports whether err means that a statement names an index which no longer exists, as after a down
+// migration. If so, it also caches that the indexes are missing, so that [Runner.Indexed] reports false.
+//
+// The caller can then run the plain statement in the same transaction. Only statements for MySQL and SQLite name
+// indexes, and there the error leaves the transaction usable. The exception is a MySQL statement that consists of
+// several steps: if a step after the first has the error, the commit fails, and only the next call succeeds.
 func (r *Runner) Dropped(err error) bool {
 	if err == nil {
 		return false

@@ -31,6 +31,8 @@ func (r *Runner) Share(ctx context.Context, fn func(context.Context) error) erro
 		return fn(ctx)
 	}
 
+	// finished is true if fn has succeeded, so that any error comes from the commit. final is true if fn has failed
+	// with an error that a second call would only repeat.
 	var finished, final bool
 	err := r.work.Do(ctx, r.WithoutScans(func(ctx context.Context) error {
 		err := fn(context.WithValue(ctx, sharedKey{}, r.work))
@@ -72,6 +74,8 @@ func (r *Runner) isFinal(err error) bool {
 }
 
 // Sharing reports whether ctx carries a transaction that [Runner.Share] began.
+//
+// The context key alone is not enough, because it remains in a context whose transaction was detached or has ended.
 func (r *Runner) Sharing(ctx context.Context) bool {
 	if ctx.Value(sharedKey{}) != r.work {
 		return false
@@ -82,6 +86,8 @@ func (r *Runner) Sharing(ctx context.Context) bool {
 }
 
 // Detach is like [uow.Detach], but keeps a transaction that [Runner.Share] began.
+//
+// A read can thus stay out of the application's transaction, and still share the library's.
 func (r *Runner) Detach(ctx context.Context) context.Context {
 	if r.Sharing(ctx) {
 		return ctx

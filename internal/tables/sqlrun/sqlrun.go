@@ -19,8 +19,9 @@ import (
 // failure or a busy database.
 const Retries = 5
 
-// Skip is the name of a statement that does nothing, returns no rows and never fails.
-// Only the Look methods differ: they return [errors.ErrUnsupported] for it.
+// Skip is the name of a statement that does nothing, returns no rows and never fails. [Runner.Choose] returns it if
+// a custom dialect lacks a statement, so that callers need no special case. Only LookEach and LookRow differ: they
+// return [errors.ErrUnsupported] for it.
 const Skip = ""
 
 // Scan copies the columns of the current row into dest.
@@ -28,7 +29,8 @@ type Scan = sqlrows.Scan
 
 // A Runner runs statements by name. It is safe for concurrent use.
 type Runner struct {
-	// TrustIndexes, if longer than the default, is how long the indexes are assumed to remain once they exist.
+	// TrustIndexes extends how long [Runner.Indexed] caches that the indexes of migration 5 exist, if it exceeds
+	// the default of 10 seconds. The console sets it, so that an open page does not check them at every refresh.
 	TrustIndexes time.Duration
 
 	work    *uow.UnitOfWork
@@ -56,6 +58,8 @@ func New(work *uow.UnitOfWork, files ...string) *Runner {
 }
 
 // Failed returns a runner whose statements and transactions fail with err.
+//
+// It lets a constructor that returns no error report the problem when the runner is first used.
 func Failed(err error) *Runner { return &Runner{err: err} }
 
 // Err returns the error that makes the runner unusable, or nil.
@@ -129,6 +133,8 @@ func (r *Runner) Run(ctx context.Context, name string, args ...any) error {
 
 // Setup is like [Runner.Run] for the first statement of a transaction of the library. If the driver
 // allows it, the statement is sent with the next one, which then returns its error.
+//
+// That saves a round trip.
 func (r *Runner) Setup(ctx context.Context, name string) error {
 	// A statement with an index variant is not deferred, because only Run chooses between the two.
 	mayDefer := r.err == nil && r.Has(name) && !r.Has(name+IndexedSuffix)
@@ -165,6 +171,7 @@ func (r *Runner) query(ctx context.Context, name string, args []any) (uow.Rows, 
 	})
 }
 
+// conn returns the connection of the transaction in ctx. It fails if there is none or the runner is unusable.
 func (r *Runner) conn(ctx context.Context) (uow.Conn, error) {
 	if r.err != nil {
 		return nil, r.err

@@ -9,6 +9,8 @@ import (
 
 // JSON encodes a statement's argument, such as a list of rows. value must consist of strings, integers
 // and booleans, which always encode. JSON panics for a value that does not.
+//
+// The statements take lists as one JSON argument, so their text does not depend on the length of a list.
 func JSON(value any) string {
 	text, err := json.Marshal(value)
 	if err != nil {
@@ -35,7 +37,7 @@ func All[T any](
 	return all, err
 }
 
-// OwnAll is like [All], in a new transaction; see [Runner.Own]. It returns no rows with an error.
+// OwnAll is like [All], in a new transaction; see [Runner.Own]. If it fails, it discards the rows that it has read.
 func OwnAll[T any](
 	ctx context.Context, r *Runner, name string, args []any, convert func(Scan) (T, error), opts ...uow.Option,
 ) (all []T, err error) {

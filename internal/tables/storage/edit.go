@@ -7,10 +7,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
 
+// An operator can edit the payload or metadata of a dead message. The inbox and the outbox both save the original
+// version first, as another row in the same table, and share that procedure here.
+
 // EditStatements are a store's statements for editing a dead message.
 type EditStatements struct {
-	// Keep copies the message under a suffix, and affects no row if that suffix is in use. Edit replaces
-	// the payload and the metadata, each unless its argument is NULL.
+	// Keep names the statement that saves the original. Its arguments are the row number, a suffix for the consumer
+	// or topic, and the line that names the editor. It affects no row if that suffix is in use.
+	//
+	// Edit names the statement that changes the row. Its arguments are the row number, the payload and the
+	// metadata. A NULL leaves that column unchanged.
 	Keep, Edit string
 	// Exec runs a statement in the transaction that locks the message. It returns the row count.
 	Exec func(statement string, args ...any) (int64, error)
@@ -20,6 +26,8 @@ type EditStatements struct {
 // consumer or topic gets the first unused suffix of the series " (as it was 1)", " (as it was 2)"
 // and so on. text encodes strings for the database; see [RetryEscaped].
 func (s EditStatements) Apply(seq int64, e inbox.Edit, text func(string) string) error {
+	// Each earlier edit has used one suffix, so try them in order until one is free. The caller has locked the row,
+	// so the row cannot disappear and leave Keep with nothing to copy.
 	for n := 1; ; n++ {
 		kept, err := s.Exec(s.Keep, seq, rowformat.OriginalSuffix(n), text(rowformat.EditorLine(e.By)))
 		if err != nil {

@@ -11,6 +11,10 @@ import (
 // RetryEscaped calls write with a text function that returns its argument unchanged. If the write
 // fails because the database's encoding, such as LATIN1, cannot represent a character, it calls
 // write again with [EscapeASCII].
+//
+// write must pass its free-form strings, such as error texts, through the text function. They are then stored in a
+// less readable form instead of failing the write. PostgreSQL aborts a transaction after the error, so write must
+// use its own transaction or savepoint.
 func RetryEscaped(write func(text func(string) string) error) error {
 	const untranslatable = "22P05" // PostgreSQL's untranslatable_character
 

@@ -5,6 +5,10 @@ import (
 	"time"
 )
 
+// A claim leases the next due rows of a queue for delivery. A throttled consumer must lease only the rows that its
+// rate and concurrency limits allow. The types in this file let package router/throttle take over that decision,
+// although the stores cannot import it. The queue receives the gate in [Options].
+
 // A Gate replaces the claims of one SQL inbox queue in one subscription. It decides which rows are leased,
 // and when. Package router/throttle implements it. Its methods are not called concurrently.
 type Gate interface {
@@ -16,21 +20,27 @@ type Gate interface {
 
 // GateClaim holds the arguments of [Gate.Claim].
 type GateClaim struct {
+	// Owner names the claiming process, Receipt is the lease token, and Lease is the duration of the lease.
 	Owner, Receipt string
 	Lease          time.Duration
 	// Workers is the number of free workers, which limits the rows to deliver.
 	Workers int
-	// Mark moves the queue's mark, where its next search resumes, to the database's time now. Call it before
-	// each search. from is the earliest due time of the rows that were added since the previous call. It is
-	// only a hint, so full periodically requests a search of all rows. Times are in microseconds.
+	// Mark tells the gate which rows can be new since its previous search, so that it need not read older index
+	// entries again. The queue's "mark" is the time at which its next search resumes. Call Mark before each search,
+	// with the database's current time, to which it advances the mark.
+	//
+	// from is the earliest due time of the rows that were added since the previous call. A row that commits late
+	// can be older, so full is periodically true to request a search of all rows. Times are in microseconds.
 	Mark func(now int64) (from int64, full bool)
 	// Read decodes a leased row, which has the required columns of the statement claim_bounded.
 	Read func(scan func(dest ...any) error) (seq int64, err error)
-	// Expired is [Options.Expired]. The subscriber ends the leases of those rows without delivering them.
+	// Expired must be called for each row whose expired lease the claim has taken over; see [Options.Expired]. The
+	// subscriber ends the leases of those rows without delivering them.
 	Expired func(seq int64, started bool)
 }
 
-// Pace is the timing of a claim. Between its two times, a new message or a finished delivery causes the claim.
+// Pace tells the queue when to run the next claim. Between Earliest and Latest, the claim runs as soon as a message
+// arrives or a delivery finishes.
 type Pace struct {
 	Earliest time.Time // the claim waits at least until then
 	Latest   time.Time // the claim runs by then without any event; zero if the queue's poll is enough

@@ -7,6 +7,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
+// The forwarder claims (leases) rows from an outboxstore.Source, and later completes, releases or rejects them. The
+// inbox's queues run on the same forwarder. A "cursor" is the position at which a store's next claim resumes its
+// search, so a row that becomes claimable behind a cursor is missed until the cursor is rewound.
+
 // Options are the internal arguments of one call to an outboxstore.Source. They travel in the context
 // because applications wrap that interface, so its methods cannot get more parameters. All methods
 // share the type, because a wrapper may call one method with the context of another.
@@ -18,11 +22,11 @@ type Options struct {
 	// The following fields apply to Claim. A row that a claim excludes still blocks the later rows
 	// with its ordering key.
 
-	// Speculative is true if no commit or notification has announced rows, so the claim is likely to
-	// find none.
+	// Speculative is true if no commit or notification has announced rows, so the claim is likely to find none. The
+	// store can then check with a cheap read before it begins a transaction.
 	Speculative bool
-	// FormerFilter is the filter of the forwarder's previous claim. It is nil unless a pause or resume
-	// has changed the filter since.
+	// FormerFilter is the filter of the forwarder's previous claim. It is nil unless a pause or resume has changed
+	// the filter since. Cursors belong to a filter, so the store then drops them and searches all rows.
 	FormerFilter *TopicFilter
 	// Unpaused is set by a forwarder that cannot read the pauses, because a wrapper hides the store's
 	// Pauses method. The store passes itself, and receives the topics that are not paused.
@@ -31,7 +35,9 @@ type Options struct {
 	// Topic limits a SQL inbox queue to the rows of one topic, and the rows that any handler of the
 	// consumer can receive. A dialect with only the older claim statement ignores it.
 	Topic string
-	// Limits restricts the rows of an in-memory inbox queue, by ordering key.
+	// Limits restricts the rows of an in-memory inbox queue, by ordering key. It keeps an accepted message from
+	// overtaking one with the same key in the consumer's retry queue. The SQL stores do that in their claim
+	// statement.
 	Limits map[string]ClaimLimit
 	// Expired, if set, is called for each row of a SQL inbox queue whose expired lease the claim has taken over.
 	// started is true if the start of that delivery was recorded.
@@ -47,7 +53,7 @@ type Options struct {
 	// EndedKeys lists the ordering keys of the leases that end, so that filtered claims find the next
 	// rows of those keys without a search.
 	EndedKeys []string
-	// Unclaim makes Release undo the attempts that the claims have counted.
+	// Unclaim makes Release undo the attempt that each claim has counted when it leased its row.
 	Unclaim bool
 	// Abort, if set, is canceled at the forwarder's shutdown deadline. It ends a write that ignores
 	// ordinary cancellation, so that an unresponsive database cannot block shutdown.
@@ -92,6 +98,8 @@ func TakeOptions(ctx context.Context) (context.Context, Options) {
 }
 
 // WithoutOptions returns a context that carries no options.
+//
+// The options describe one call, and would otherwise also apply to any store that is called with a derived context.
 func WithoutOptions(ctx context.Context) context.Context {
 	if ctx.Value(optionsKey{}) == nil {
 		return ctx

@@ -17,7 +17,7 @@ func (t Time) UTC() time.Time { return t.t }
 // latestTime is the latest time that JSON can encode.
 var latestTime = time.Date(9999, 12, 31, 23, 59, 59, 999_999_000, time.UTC)
 
-// Scan implements sql.Scanner.
+// Scan implements sql.Scanner. It never fails, for the reason that [Time] gives.
 func (t *Time) Scan(value any) error {
 	t.t = time.Time{}
 	switch v := value.(type) {
@@ -35,6 +35,7 @@ func (t *Time) Scan(value any) error {
 		t.t = parseTime(v)
 	}
 
+	// The time may be written as JSON, and one year outside the supported range would fail the whole document.
 	if t.t.Year() < 1 {
 		t.t = time.Time{}
 	}

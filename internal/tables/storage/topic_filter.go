@@ -19,6 +19,7 @@ type TopicFilter struct {
 	fault   string // why the filter is invalid
 }
 
+// separator joins the patterns in a field of TopicFilter. A valid topic name cannot contain it.
 const separator = "\x00"
 
 // OnlyTopics returns a filter that selects the topics that match a pattern.
@@ -46,6 +47,8 @@ func newTopicFilter(only, except []string) TopicFilter {
 		return slices.ContainsFunc(except, func(excluded string) bool { return covers(excluded, pattern) })
 	})
 
+	// "*" makes the other patterns in only redundant. Without exceptions, this result is the zero value, which is
+	// how All recognizes it.
 	if slices.Contains(only, "*") {
 		return TopicFilter{except: joinPatterns(except)}
 	}
@@ -132,6 +135,8 @@ func (f TopicFilter) Patterns() (only, except []string) {
 }
 
 // And returns a filter that selects the topics that both f and g select.
+//
+// A claim uses it to combine a forwarder's topics with those that are not paused.
 func (f TopicFilter) And(g TopicFilter) TopicFilter {
 	onlyF, exceptF := f.Patterns()
 	onlyG, exceptG := g.Patterns()

@@ -6,6 +6,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 )
 
+// This file derives from heartbeats whether a consumer or the outbox has a running process. A heartbeat is a row
+// that a router renews periodically, and it expires when the renewals stop. Its optional report says whether the
+// router runs a forwarder, and which consumers keep timing out.
+
 // Process describes the routers of one consumer, or the forwarders of the outbox. The zero value means
 // that their state is unknown: earlier releases and plain Watermill routers write no heartbeat.
 type Process struct {
@@ -18,6 +22,9 @@ type Process struct {
 
 // Processes returns the state of each consumer in heartbeats, which must be sorted newest first.
 // lastActive returns when a consumer last handled a message, on the database's clock.
+//
+// A consumer whose latest heartbeat has expired is not reported as Expired if it has handled a message since,
+// because a process that writes no heartbeats must then be running it.
 func Processes(heartbeats []activity.Heartbeat, lastActive func(consumer string) time.Time) map[string]Process {
 	all := map[string]Process{}
 	for _, h := range heartbeats {
@@ -38,6 +45,7 @@ func Processes(heartbeats []activity.Heartbeat, lastActive func(consumer string)
 	}
 
 	for _, h := range heartbeats {
+		// Only the reports of live routers describe current timeouts.
 		if !h.Live() || h.Report == nil {
 			continue
 		}

@@ -69,8 +69,9 @@ func (i Item) Where() string {
 	return strings.Join(names, ", ")
 }
 
-// Console is the handler that console.New returns. It gives the CLI the overview's summary without an
-// exported function in package console. The stats command uses no cached counts.
+// Console is the handler that console.New returns, as an http.Handler. The CLI's stats command converts it back to
+// this type to get the overview's summary, so package console need not export a function for that. The stats
+// command uses no cached counts.
 type Console struct {
 	http.Handler
 	// Summary covers the outbox and the given consumers, or all consumers if there are none.
