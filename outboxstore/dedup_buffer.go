@@ -54,9 +54,9 @@ func noteAmendment(a amendment) {
 	}
 }
 
-// outputOf returns the buffer for the messages that are staged with ctx. It returns nil if they must
+// openBuffer returns the buffer for the messages that are staged with ctx. It returns nil if they must
 // be inserted immediately.
-func (d *sqlDedup) outputOf(ctx *output.Context) *sharedOutput {
+func (d *sqlDedup) openBuffer(ctx *output.Context) *sharedOutput {
 	if !d.sql.canBuffer {
 		return nil
 	}

@@ -131,7 +131,7 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 		warning.Log(cfg.Logger, watermill.LogFields{"publisher": "outbox"})
 	}
 
-	of := ofOutbox
+	of := outboxSubject
 	of.system = transport.PublisherSystem(publisher)
 
 	f := newForwarder(source, publish, cfg, of)
@@ -170,7 +170,7 @@ func newForwarder(source Source, deliver Deliver, cfg ForwarderConfig, of subjec
 		tracer:   telemetry.NewTracer(of.span, of.kind),
 		breakers: outage.NewBreakers(cfg.outage()),
 		paused:   newPausedTopics(cfg),
-		refill:   refillOf(of, cfg.Batch),
+		refill:   refillThresholdsFor(of, cfg.Batch),
 	}
 	f.forwarderHandle = backend.New(forwarderAPI{forwarder: f})
 

@@ -18,8 +18,8 @@ const maxDatabaseBackoff = 5 * time.Second
 // that is about twice a minute.
 type failureStreak int
 
-// failed counts a failure, logs line unless the streak is long, and returns the delay before the retry.
-func (t *failureStreak) failed(f *Forwarder, line logline.Error, err error) (backoff time.Duration) {
+// recordFailure counts a failure, logs line unless the streak is long, and returns the delay before the retry.
+func (t *failureStreak) recordFailure(f *Forwarder, line logline.Error, err error) (backoff time.Duration) {
 	high := min(maxDatabaseBackoff, f.cfg.MaxPause)
 	backoff = outage.Backoff(min(time.Second, high), high, int(*t))
 	*t++
@@ -35,8 +35,8 @@ func (t *failureStreak) failed(f *Forwarder, line logline.Error, err error) (bac
 	return backoff
 }
 
-// recovered ends the streak after a success, and logs line if there were failures.
-func (t *failureStreak) recovered(f *Forwarder, line logline.Info) {
+// recordSuccess ends the streak after a success, and logs line if there were failures.
+func (t *failureStreak) recordSuccess(f *Forwarder, line logline.Info) {
 	if *t > 0 {
 		f.logInfo(line, watermill.LogFields{"failures": int(*t)})
 	}

@@ -44,12 +44,12 @@ func (r *forwarderRun) fetch(ctx context.Context) {
 		speculative = false
 		if err != nil {
 			if ctx.Err() == nil {
-				backoff := failures.failed(r.f, logClaimFailed, err)
+				backoff := failures.recordFailure(r.f, logClaimFailed, err)
 				timeutil.Sleep(ctx, backoff)
 			}
 			continue
 		}
-		failures.recovered(r.f, logClaimRecovered)
+		failures.recordSuccess(r.f, logClaimRecovered)
 
 		reachedLimit := len(items) == limit
 		maxRows = cfg.Batch
@@ -101,10 +101,10 @@ type refillThresholds struct {
 	minWrite int // this many published rows are written without waiting for more
 }
 
-// refillOf returns the thresholds for a claim size. A forwarder uses large steps, which save
+// refillThresholdsFor returns the thresholds for a claim size. A forwarder uses large steps, which save
 // statements. An inbox subscriber uses smaller ones, because its shared transactions shrink when
 // messages run short. Its handlers usually store the results, so most writes need no statement.
-func refillOf(of subject, batch int) refillThresholds {
+func refillThresholdsFor(of subject, batch int) refillThresholds {
 	if of.consumer == "" {
 		return refillThresholds{maxHeld: 2 * batch, minClaim: batch, minWrite: (batch + 1) / 2}
 	}

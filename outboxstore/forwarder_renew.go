@@ -28,10 +28,10 @@ func (r *forwarderRun) renewLeases(ctx context.Context) {
 		r.resolveOverdueSuspects()
 
 		if err := r.renew(ctx); err != nil {
-			failures.failed(r.f, logLeaseRenewalFailed, err)
+			failures.recordFailure(r.f, logLeaseRenewalFailed, err)
 			wait = cfg.Lease / 8
 		} else {
-			failures.recovered(r.f, logLeaseRenewalRecovered)
+			failures.recordSuccess(r.f, logLeaseRenewalRecovered)
 			wait = cfg.Lease / 4
 		}
 	}

@@ -26,7 +26,7 @@ type subject struct {
 	kind     trace.SpanKind
 }
 
-var ofOutbox = subject{
+var outboxSubject = subject{
 	noun:    "Outbox",
 	metrics: telemetry.Outbox,
 	label:   "topic",
@@ -34,7 +34,7 @@ var ofOutbox = subject{
 	kind:    trace.SpanKindProducer,
 }
 
-func ofConsumer(name string) subject {
+func consumerSubject(name string) subject {
 	return subject{
 		noun:     "Inbox",
 		metrics:  telemetry.Stored,

@@ -76,7 +76,7 @@ func (r *forwarderRun) worker(publishing context.Context, stop context.CancelFun
 			r.publishLane(publishing, entry.rows)
 		}
 
-		if !r.keepWorker() {
+		if !r.applyWorkerLimit() {
 			break
 		}
 	}

@@ -72,9 +72,9 @@ func (r *forwarderRun) startWorkers() {
 	}
 }
 
-// keepWorker applies a changed worker limit after a worker has finished an entry. It returns false
+// applyWorkerLimit applies a changed worker limit after a worker has finished an entry. It returns false
 // if that worker must exit.
-func (r *forwarderRun) keepWorker() bool {
+func (r *forwarderRun) applyWorkerLimit() bool {
 	if r.f.optionalWorkers == 0 {
 		return true // the limit is fixed, and hundreds of workers may compete for the lock
 	}

@@ -45,11 +45,11 @@ func (r *forwarderRun) writeOutcomes(ctx context.Context) {
 
 		for r.hasUnwritten() && ctx.Err() == nil {
 			if err := r.flush(ctx); err != nil {
-				backoff := failures.failed(r.f, logOutcomeWriteFailed, err)
+				backoff := failures.recordFailure(r.f, logOutcomeWriteFailed, err)
 				timeutil.Sleep(ctx, backoff)
 				continue
 			}
-			failures.recovered(r.f, logOutcomeWriteRecovered)
+			failures.recordSuccess(r.f, logOutcomeWriteRecovered)
 		}
 	}
 }

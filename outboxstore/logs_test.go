@@ -14,8 +14,8 @@ func TestLogLinesNameTheirQueue(t *testing.T) {
 		noun, event string
 		consumer    any
 	}{
-		{ofOutbox, "Outbox", "outbox", nil},
-		{ofConsumer("billing"), "Inbox", "inbox", "billing"},
+		{outboxSubject, "Outbox", "outbox", nil},
+		{consumerSubject("billing"), "Inbox", "inbox", "billing"},
 	} {
 		logger := watermill.NewCaptureLogger()
 		f := &Forwarder{cfg: ForwarderConfig{Logger: logger}, subject: c.of}

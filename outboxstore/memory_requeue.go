@@ -13,7 +13,7 @@ import (
 
 // Requeue makes dead rows pending again. See [Store.Requeue].
 func (m *Memory) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
-	changed, err := m.operate(ctx, seqs, func(row *memoryRow) {
+	changed, err := m.changeDeadRows(ctx, seqs, func(row *memoryRow) {
 		// A new sequence number moves the row behind the others of its ordering key.
 		delete(m.rows, row.seq)
 		m.seq++
@@ -45,7 +45,7 @@ func (m *Memory) RequeueAll(ctx context.Context, filter Filter) (Changed, error)
 
 // Discard deletes dead rows. See [Store.Discard].
 func (m *Memory) Discard(ctx context.Context, seqs ...int64) (Changed, error) {
-	return m.operate(ctx, seqs, m.remove)
+	return m.changeDeadRows(ctx, seqs, m.remove)
 }
 
 // DiscardAll deletes one page of the dead rows that match filter. See [Store.DiscardAll].
@@ -53,8 +53,8 @@ func (m *Memory) DiscardAll(ctx context.Context, filter Filter) (Changed, error)
 	return applyToDeadPage(ctx, filter, m.List, m.Discard)
 }
 
-// operate applies fn to each of the given rows that is dead.
-func (m *Memory) operate(ctx context.Context, seqs []int64, fn func(row *memoryRow)) (Changed, error) {
+// changeDeadRows applies fn to each of the given rows that is dead.
+func (m *Memory) changeDeadRows(ctx context.Context, seqs []int64, fn func(row *memoryRow)) (Changed, error) {
 	seqs = distinct(seqs)
 	changed := Changed{Asked: len(seqs)}
 	if err := m.checkUsable(ctx); err != nil {

@@ -263,7 +263,7 @@ func (x *eraser) erase(ctx context.Context, candidates []erasableRow) (moved []e
 
 		var erased []erasableRow
 		write := func(ctx context.Context, tx optional.Tx) (err error) {
-			erased, gone, err = x.write(ctx, tx, rows)
+			erased, gone, err = x.lockAndErase(ctx, tx, rows)
 			return err
 		}
 
@@ -312,8 +312,8 @@ func (x *eraser) read(ctx context.Context, tx optional.Tx, candidates []erasable
 	return selected, gone, nil
 }
 
-// write locks the candidates, and erases those that are still selected.
-func (x *eraser) write(ctx context.Context, tx optional.Tx, candidates []erasableRow) (erased, gone []erasableRow, err error) {
+// lockAndErase locks the candidates, and erases those that are still selected.
+func (x *eraser) lockAndErase(ctx context.Context, tx optional.Tx, candidates []erasableRow) (erased, gone []erasableRow, err error) {
 	if x.operator.eraseLocks {
 		timeout := lockTimeout(x.operator.table.limits.lockWait)
 		if _, err := tx.Exec(ctx, "lock", timeout, sqlrun.JSON(seqsOf(candidates))); err != nil {

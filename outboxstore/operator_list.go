@@ -123,7 +123,7 @@ func (o *sqlOperator) list(ctx context.Context, filter Filter) ([]Row, error) {
 		return nil, wrap("list", err)
 	}
 
-	if err := o.markRows(ctx, rows); err != nil {
+	if err := o.loadMarks(ctx, rows); err != nil {
 		return nil, wrap("list", err)
 	}
 
@@ -145,7 +145,7 @@ func (o *sqlOperator) read(ctx context.Context, seq int64) (Row, error) {
 		return Row{}, wrap("read", err)
 	}
 
-	if err := o.markRows(ctx, rows); err != nil {
+	if err := o.loadMarks(ctx, rows); err != nil {
 		return Row{}, wrap("read", err)
 	}
 
@@ -157,8 +157,8 @@ func (o *sqlOperator) read(ctx context.Context, seq int64) (Row, error) {
 	return rows[0], nil
 }
 
-// markRows sets the fields Canceled and Erased, which are stored in a separate table.
-func (o *sqlOperator) markRows(ctx context.Context, rows []Row) error {
+// loadMarks sets the fields Canceled and Erased, which are stored in a separate table.
+func (o *sqlOperator) loadMarks(ctx context.Context, rows []Row) error {
 	finished := func(r *Row) (int64, bool) { return r.Seq, r.State == Forwarded || r.State == Edited }
 
 	return applyMarks(uow.Detach(ctx), o.marks, rows, finished, func(r *Row, m mark) {

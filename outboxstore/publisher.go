@@ -69,7 +69,7 @@ func (s *Store) Stage(ctx context.Context, topic string, messages ...*message.Me
 	// In a shared transaction on this outbox, the messages of all handlers can be inserted together.
 	sharedCtx, isShared := ctx.(*output.Context)
 	if isShared && sharedCtx.Shared.Outbox == any(s) && s.Validate() == nil {
-		if buffer := s.dedup.outputOf(sharedCtx); buffer != nil {
+		if buffer := s.dedup.openBuffer(sharedCtx); buffer != nil {
 			return buffer.add(ctx, all)
 		}
 	}
@@ -124,7 +124,7 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	}
 
 	if p.autoCommit && len(all) > 0 && !slices.ContainsFunc(all, p.inTransaction) {
-		return p.commit(topic, all)
+		return p.commitUnlessContextLost(topic, all)
 	}
 
 	to, err := p.destinations(topic, all)
@@ -306,9 +306,9 @@ func (p publisher) inTransaction(e Envelope) bool {
 	return backend.Of(p.store.UnitOfWork()).HasAnyTransaction(ctx) || collectorOf(ctx, p.store.UnitOfWork()) != nil
 }
 
-// commit inserts messages whose contexts have no transaction, in one new transaction. It fails if the
+// commitUnlessContextLost inserts messages whose contexts have no transaction, in one new transaction. It fails if the
 // caller runs in a handler or a Do callback and has only lost its context, except in a dry run.
-func (p publisher) commit(topic string, all []Envelope) error {
+func (p publisher) commitUnlessContextLost(topic string, all []Envelope) error {
 	mayBeLost := func(e Envelope) bool { return lostcontext.Possible(e.Message.Context()) }
 	contextLost := slices.ContainsFunc(all, mayBeLost) && lostcontext.InUnitOfWork()
 	if !contextLost {

@@ -68,21 +68,21 @@ func (c *claim) run(ctx context.Context) error {
 	// general statement prepared, in case that row has an ordering key.
 	onlyKeylessSoFar := c.pos.Expected > 0 && !c.pos.Keyed
 	if onlyKeylessSoFar && c.queue.sql.keyless.name != sqlrun.Skip {
-		complete, err := c.claimKeyless(ctx)
+		searchedAll, err := c.claimKeyless(ctx)
 		if err != nil {
 			return err
 		}
-		if complete {
+		if searchedAll {
 			return nil
 		}
 	}
 
 	if c.pos.Sparse { // an earlier scan has found that most keys are not due
-		complete, err := c.claimDueKeys(ctx)
+		searchedAll, err := c.claimDueKeys(ctx)
 		if err != nil {
 			return err
 		}
-		if complete || c.filled() {
+		if searchedAll || c.filled() {
 			return nil
 		}
 	}
@@ -107,11 +107,11 @@ func (c *claim) scanKeys(ctx context.Context) error {
 		// time keeps scheduled messages from delaying the others.
 		reachedLastKey := stopped == ""
 		if !reachedLastKey && c.canFindByDueTime && !triedDueKeys {
-			complete, err := c.claimDueKeys(ctx)
+			searchedAll, err := c.claimDueKeys(ctx)
 			if err != nil {
 				return err
 			}
-			if complete || c.filled() {
+			if searchedAll || c.filled() {
 				return nil
 			}
 			triedDueKeys = true
@@ -156,7 +156,7 @@ func (c *claim) finish() {
 // claimKeyless leases rows with a statement that is cheaper because it does not handle ordering keys.
 // If an unfinished row has a key, it leases nothing and reports false. The scan then stops using
 // that statement.
-func (c *claim) claimKeyless(ctx context.Context) (complete bool, err error) {
+func (c *claim) claimKeyless(ctx context.Context) (searchedAll bool, err error) {
 	found, err := c.lease(ctx, c.queue.sql.keyless, c.pos)
 	if err != nil {
 		return false, err
@@ -198,7 +198,7 @@ func (c *claim) claimNextKeys(ctx context.Context) (stopped string, err error) {
 
 // claimDueKeys leases rows without an ordering key, and those of the keys that have a due row. It
 // reports whether it has seen all such keys.
-func (c *claim) claimDueKeys(ctx context.Context) (complete bool, err error) {
+func (c *claim) claimDueKeys(ctx context.Context) (searchedAll bool, err error) {
 	pos := c.pos
 	pos.KeysFrom = cursor.NoKeyMark
 
@@ -208,9 +208,9 @@ func (c *claim) claimDueKeys(ctx context.Context) (complete bool, err error) {
 		return false, err
 	}
 
-	complete = !indexDropped && found.stopped == ""
-	c.scan.SeenByDueTime(cursorRows(found.rows), complete, time.Now())
-	return complete, nil
+	searchedAll = !indexDropped && found.stopped == ""
+	c.scan.SeenByDueTime(cursorRows(found.rows), searchedAll, time.Now())
+	return searchedAll, nil
 }
 
 // claimResult is the result of one claim statement.

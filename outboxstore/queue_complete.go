@@ -81,10 +81,10 @@ func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []
 
 	name, label := q.completion.next(statement, time.Now())
 	if name == sqlrun.Skip || len(list) > maxAutocommit {
-		return q.settle(ctx, opts, change.op, list, inTransaction)
+		return q.writeUncanceled(ctx, opts, change.op, list, inTransaction)
 	}
 
-	return q.settle(ctx, opts, change.op, list, func(ctx context.Context) (changed []int64, err error) {
+	return q.writeUncanceled(ctx, opts, change.op, list, func(ctx context.Context) (changed []int64, err error) {
 		autocommitErr := q.db.Autocommit(ctx, name, label, []any{sqlrun.JSON(list)}, appendSeq(&changed))
 		if errors.Is(autocommitErr, errors.ErrUnsupported) {
 			return inTransaction(ctx)

@@ -138,7 +138,7 @@ type leaseChange struct {
 // change runs a statement that releases, renews or rejects the leased rows in list, and returns the
 // number of rows changed. The statement's arguments are list, as JSON, followed by more.
 func (q *sqlQueue) change(ctx context.Context, opts storage.Options, c leaseChange, list []wireLease, more ...any) (int, error) {
-	return q.settle(ctx, opts, c.op, list, func(ctx context.Context) ([]int64, error) {
+	return q.writeUncanceled(ctx, opts, c.op, list, func(ctx context.Context) ([]int64, error) {
 		args := append([]any{sqlrun.JSON(list)}, more...)
 		return q.write(ctx, c, list, args)
 	})
@@ -171,14 +171,14 @@ func appendSeq(seqs *[]int64) func(sqlrun.Scan) error {
 	}
 }
 
-// settleTimeout is the timeout for a write that ignores the cancellation of the caller's context.
-const settleTimeout = 10 * time.Second
+// uncanceledWriteTimeout is the timeout for a write that ignores the cancellation of the caller's context.
+const uncanceledWriteTimeout = 10 * time.Second
 
-// settle calls write for the leases in list, and ignores the cancellation of ctx. It is used to record
+// writeUncanceled calls write for the leases in list, and ignores the cancellation of ctx. It is used to record
 // publish results, which must be written even during shutdown. A message whose publication is not
 // recorded is published again, and a lease that is not released blocks its row until it expires.
 // Canceling opts.Abort, which may be nil, ends the write.
-func (q *sqlQueue) settle(
+func (q *sqlQueue) writeUncanceled(
 	ctx context.Context, opts storage.Options, op string, list []wireLease,
 	write func(context.Context) ([]int64, error),
 ) (int, error) {
@@ -186,7 +186,7 @@ func (q *sqlQueue) settle(
 		return 0, nil
 	}
 
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), uncanceledWriteTimeout)
 	defer cancel()
 
 	if opts.Abort != nil {

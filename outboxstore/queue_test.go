@@ -15,7 +15,7 @@ import (
 // stored.sql must stay in sync.
 func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 	asOutbox := strings.NewReplacer("inbox_stored", "outbox_messages", "'accepted'", "'pending'")
-	ofConsumer := regexp.MustCompile(`([a-z]\.)?consumer = [$?]11(::text)? AND |consumer, | AND \(\((LENGTH\()?[$?]12(?s:.*?)\) IS TRUE\)`)
+	consumerSubject := regexp.MustCompile(`([a-z]\.)?consumer = [$?]11(::text)? AND |consumer, | AND \(\((LENGTH\()?[$?]12(?s:.*?)\) IS TRUE\)`)
 	inOrder := regexp.MustCompile(`(?s) OR \(o\.attempt.*?false\)\)| AND (\(IF\(NOT EXISTS|\(\(SELECT CASE WHEN).*?IS NOT TRUE\)`)
 	emptyPart := regexp.MustCompile(`(\S) +\)`)                                                                                                              // the spaces before the filters of a claim, which are empty in the outbox
 	keysAfter := regexp.MustCompile(`(?s)\(SELECT (''|CAST\(\$11 AS BINARY\)) AS (nothing|queue) UNION.*?y\.lane > (CONCAT\()?(walk\.\w+)(, a\.nothing\))?`) // MySQL
@@ -43,7 +43,7 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 			outbox[name] = keysAfter.ReplaceAllString(outbox[name], "$4")
 			stored[name] = keysAfter.ReplaceAllString(stored[name], "$4")
 			one := strings.Fields(emptyPart.ReplaceAllString(outbox[name], "$1)"))
-			plain := ofConsumer.ReplaceAllString(asOutbox.Replace(inOrder.ReplaceAllString(stored[name], "")), "")
+			plain := consumerSubject.ReplaceAllString(asOutbox.Replace(inOrder.ReplaceAllString(stored[name], "")), "")
 			plain = strings.ReplaceAll(plain, "$13", "$11") // the mark
 
 			other := strings.Fields(emptyPart.ReplaceAllString(plain, "$1)"))

@@ -113,7 +113,7 @@ func NewConsumer(source Source, consumer string, deliver Deliver, cfg ForwarderC
 		return nil, err
 	}
 
-	return newForwarder(source, deliver, cfg, ofConsumer(consumer)), nil
+	return newForwarder(source, deliver, cfg, consumerSubject(consumer)), nil
 }
 
 // CheckEnvelopes validates envelopes as Append does, without writing them, and returns the errors

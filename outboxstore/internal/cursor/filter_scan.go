@@ -108,7 +108,7 @@ func (s *FilterScan) Next(now time.Time) FilterPosition {
 	overdue := now.Sub(s.searchAt) >= FullEvery
 	p.Search = allowed && (queueIsShort || overdue)
 	if p.Search {
-		p.KeysFrom = s.keys.next(now)
+		p.KeysFrom = s.keys.beginSearch(now)
 	}
 
 	n := min(len(s.queue), MaxKeys)

@@ -30,8 +30,8 @@ type keyMark struct {
 	stoppedAt      string // the key at which the search without a mark has stopped, or ""
 }
 
-// next returns the mark for a search that is about to begin, or NoKeyMark.
-func (m *keyMark) next(now time.Time) int64 {
+// beginSearch returns the mark for a search that is about to begin, or NoKeyMark.
+func (m *keyMark) beginSearch(now time.Time) int64 {
 	if m.seq > 0 && now.Before(m.expires) {
 		return m.seq
 	}

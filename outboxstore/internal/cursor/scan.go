@@ -89,7 +89,7 @@ func (s *Scan) next(now time.Time) Position {
 		From:     s.mark - markLag.Microseconds(),
 		Full:     s.mark == 0 || periodic,
 		periodic: periodic,
-		KeysFrom: s.keys.next(now),
+		KeysFrom: s.keys.beginSearch(now),
 		Expected: s.lastFound,
 		Keyed:    s.sawKeys,
 		Sparse:   now.Before(s.sparseUntil),

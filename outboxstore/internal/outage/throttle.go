@@ -145,10 +145,10 @@ func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Durat
 
 	failed, _ := th.history(row)
 	switch {
-	case failed && t.retryGate.closed(now):
+	case failed && t.retryGate.isDelaying(now):
 		delay = th.cfg.RetryDelay(row)
 
-	case !failed && t.untriedGate.closed(now) && !th.reserved(row):
+	case !failed && t.untriedGate.isDelaying(now) && !th.reserved(row):
 		clearIfFull(th.untried, maxRows)
 
 		// Schedule the untried rows one after another, spaced so that their publish calls occupy
@@ -227,7 +227,7 @@ type failureGate struct {
 // rows published so far.
 func (g *failureGate) recordFailure(started, now time.Time, published int64, maxBackoff time.Duration) {
 	minBackoff := min(time.Second, maxBackoff)
-	if g.closed(now) {
+	if g.isDelaying(now) {
 		return
 	}
 
@@ -259,4 +259,4 @@ func (g *failureGate) recordFailure(started, now time.Time, published int64, max
 	g.published = published
 }
 
-func (g *failureGate) closed(now time.Time) bool { return now.Before(g.until) }
+func (g *failureGate) isDelaying(now time.Time) bool { return now.Before(g.until) }
