@@ -12,6 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
+// This file contains Append, which inserts messages into the outbox or into an inbox queue. Its steps are in
+// dedup_insert.go. A mark is the record that a stored row was canceled or erased; see [mark].
+
 // sqlDedup appends messages, and detects duplicates and conflicts.
 type sqlDedup struct {
 	db       *sqlrun.Runner
@@ -70,10 +73,15 @@ type Result struct {
 	// published. An erased payload is not compared.
 	Conflict bool
 
+	// mark says whether the stored row of a duplicate was canceled or erased. [stage] reads it, so that its
+	// ErrConflict can name a cancellation as the cause.
 	mark mark
 }
 
 // applyMark adjusts the result for a duplicate of a canceled or erased message.
+//
+// A duplicate of a canceled message is always a conflict, because neither message will be published. An erased row has
+// lost its payload, so a different payload is no conflict there.
 func (r *Result) applyMark(m mark) {
 	r.mark = m
 
@@ -106,6 +114,8 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 	return s.dedup.append(ctx, envelopes)
 }
 
+// append implements [Store.Append] in the transaction of ctx. If it inserts a row, it also registers a commit hook
+// that wakes the forwarders.
 func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, error) {
 	if _, err := d.db.Work().Conn(ctx); err != nil {
 		lostcontext.Report(ctx, d.db.Work(), err) // logs the call site if the caller has lost its context
@@ -144,12 +154,15 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 	}
 	b.resolveRepeats()
 
-	// The stored row of a duplicate may be canceled or erased, which changes whether it is a conflict.
+	// The stored row of a duplicate may be canceled or erased, which changes whether it is a conflict. If no envelope
+	// collided with a stored row, all duplicates refer to rows of this call, and the query for marks is saved.
 	mayHaveMark := func(r *Result) (int64, bool) { return r.Seq, b.collided && r.Outcome == AlreadyEnqueued }
 	if err := applyMarks(ctx, d.marks, b.results, mayHaveMark, (*Result).applyMark); err != nil {
 		return nil, wrap("append", err)
 	}
 
+	// Claims resume where the last one stopped, which may be past the new rows when they commit. Move those positions
+	// back after the commit, or the rows would wait for the next search of the whole table.
 	rewindKeys := d.ordering.rewindKeys(b.results)
 	if err := d.ordering.wakeAfterCommit(ctx, b.envelopes, b.due, rewindKeys); err != nil {
 		return nil, err
@@ -158,8 +171,9 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 	return b.results, nil
 }
 
-// check validates envelopes. The inbox validates a message before it adds a delivery header, because that header
-// must not count toward the limits.
+// check validates envelopes, except for a single inbox message that has a delivery header. That header is a metadata
+// entry in which the inbox records the message's origin. The inbox validates a message before it adds the header. A
+// second validation would count the header toward the size limit, and could reject a valid message.
 func (d *sqlDedup) check(envelopes []Envelope) error {
 	singleInboxMessage := !d.table.isOutbox() && len(envelopes) == 1 && envelopes[0].Message != nil
 	if singleInboxMessage && rowformat.ReservedEntry(*d.table.scope, envelopes[0].Message) != "" {

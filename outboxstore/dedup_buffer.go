@@ -12,6 +12,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file saves insert statements in a shared transaction, in which one transaction handles several messages. The
+// messages that the handlers return are buffered, and the middleware flushes the buffer between handlers or before the
+// commit.
+//
+// Buffering must not change the result. Whenever it might have, Flush fails. The middleware then rolls back and runs
+// the handlers again without a buffer, so the errors below do not fail a message.
+
 // sharedOutput buffers the messages that the handlers of a shared transaction return, so that they are
 // inserted together. It implements [output.Buffer].
 //
@@ -40,7 +47,9 @@ var (
 // can cancel a message through any Store and any context.
 var sharedOutputs sync.Map
 
-// noteAmendment makes Flush fail for each buffer that holds the message of a.
+// noteAmendment is called before a message is canceled or rescheduled. A buffered message is not in the table yet, so
+// the amendment would miss it, and Flush would later insert it unchanged. noteAmendment therefore makes Flush fail for
+// every buffer that holds a message with the amendment's topic and ID.
 func noteAmendment(a amendment) {
 	isAmended := func(e Envelope) bool { return e.Topic == a.topic && e.Message.UUID == a.id }
 
@@ -54,8 +63,9 @@ func noteAmendment(a amendment) {
 	}
 }
 
-// openBuffer returns the buffer for the messages that are staged with ctx. It returns nil if they must
-// be inserted immediately.
+// openBuffer returns the buffer of the shared transaction in ctx. The first call creates the buffer, stores it in
+// ctx.Shared, and lists it in [sharedOutputs] until the transaction ends. The result is nil if buffering is
+// unsupported or unsafe, and the caller then inserts the messages immediately.
 func (d *sqlDedup) openBuffer(ctx *output.Context) *sharedOutput {
 	if !d.sql.canBuffer {
 		return nil
@@ -63,7 +73,8 @@ func (d *sqlDedup) openBuffer(ctx *output.Context) *sharedOutput {
 
 	tx := ctx.Shared.Transaction
 
-	// A later handler may change search_path, which must not affect the choice of the table.
+	// An unqualified table name depends on search_path, which a later handler may change before the flush. Buffer only
+	// if the name is qualified, and with the same schema for this handler as for the flush.
 	schema := d.outboxSchema(ctx)
 	if schema == "" || schema != d.outboxSchema(tx) {
 		return nil
@@ -73,7 +84,8 @@ func (d *sqlDedup) openBuffer(ctx *output.Context) *sharedOutput {
 		return o
 	}
 
-	// Flush reports a failed check, because an insert without the buffer would not need one.
+	// A failed check is not the fault of this handler's message, because an insert without the buffer needs no check.
+	// Store the error for Flush, whose failure makes the handlers run again without a buffer.
 	unmodified, checkErr := d.unmodified(ctx, schema)
 	if checkErr == nil && !unmodified {
 		return nil
@@ -100,6 +112,8 @@ const tableCheckValid = time.Second
 
 // unmodified reports whether the outbox table in schema is as the migrations created it. Otherwise an
 // insert may depend on transaction settings, such as SET LOCAL, which a later handler can change.
+//
+// A trigger or a row-level security policy is such a modification. The answer is cached for [tableCheckValid].
 func (d *sqlDedup) unmodified(ctx context.Context, schema string) (bool, error) {
 	cached, _ := d.tableChecks.Load(schema)
 	if check, ok := cached.(tableCheck); ok && time.Now().Before(check.until) {
@@ -174,7 +188,8 @@ func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
 
 	o.envelopes = append(o.envelopes, envelopes...)
 
-	// Flush reports a failed reservation, because an insert without the buffer would not need one.
+	// A failed reservation is not the fault of this handler's message, because an insert without the buffer needs
+	// none. Leave the error for Flush.
 	if o.err == nil {
 		o.err = reserveErr
 	}
@@ -182,14 +197,16 @@ func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
 	return nil
 }
 
-// Full implements [output.Buffer].
+// Full reports whether the middleware must flush before the next handler runs. That is the case when the buffer fills
+// one insert statement, or when Flush is certain to fail, so that further handlers would run in vain.
 func (o *sharedOutput) Full() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.err != nil || len(o.envelopes) >= chunkRows || o.bytes >= chunkBytes
 }
 
-// Flush implements [output.Buffer].
+// Flush inserts the buffered messages and empties the buffer. It fails if the result could differ from inserting each
+// message when its handler returned it. The caller must then roll back.
 func (o *sharedOutput) Flush() error {
 	o.mu.Lock()
 	envelopes := o.envelopes
@@ -204,7 +221,9 @@ func (o *sharedOutput) Flush() error {
 		return err
 	}
 
-	// Every insert draws a sequence number, so this also detects inserts by triggers and plain SQL.
+	// Messages of an ordering key are published in sequence order. A row that this transaction inserted after a keyed
+	// message was buffered has a lower number than that message will get, and could overtake it. Every insert draws a
+	// number, even by a trigger or plain SQL, so the last number drawn must still be the reserved one.
 	if reservedSeq != 0 {
 		var last int64
 		err := o.dedup.db.Each(o.tx, "last_number", nil, func(scan sqlrun.Scan) error { return scan(&last) })

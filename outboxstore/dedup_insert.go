@@ -15,6 +15,9 @@ import (
 // envelopes first. The insert skips duplicates, so Append then reads the rows that caused those.
 
 // appendBatch holds the state of one Append call. A slot is an envelope's index in the call's arguments.
+//
+// An identity is a key by which duplicates are detected: a message ID or an idempotency key. The in-memory outbox uses
+// appendBatch too.
 type appendBatch struct {
 	envelopes   []Envelope
 	byTopic     bool             // whether the topic is part of a message's identity
@@ -184,6 +187,8 @@ func (d *sqlDedup) reserveSeqs(ctx context.Context, rows []wireRow) error {
 // insertChunk inserts rows with one statement and records the results of the new rows.
 func (d *sqlDedup) insertChunk(ctx context.Context, b *appendBatch, rows []wireRow) error {
 	encode := d.sql.insertMany
+
+	// The statement for a single row is cheaper, but has no argument for a reserved sequence number.
 	if len(rows) == 1 && rows[0].Seq == nil {
 		encode = d.sql.insertOne
 	}
@@ -206,6 +211,8 @@ func (d *sqlDedup) insertChunk(ctx context.Context, b *appendBatch, rows []wireR
 	}
 
 	return d.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
+		// The statement returns one row. Its second column exists only so that the statement restores the
+		// transaction's lock timeout, and its value is not needed.
 		var inserted, restoredLockTimeout *string
 		if err := scan(&inserted, &restoredLockTimeout); err != nil {
 			return err
@@ -221,8 +228,8 @@ func (d *sqlDedup) insertChunk(ctx context.Context, b *appendBatch, rows []wireR
 // lockTimeout formats d as the lock timeout argument of a statement.
 func lockTimeout(d time.Duration) string { return fmt.Sprintf("%dms", d.Milliseconds()) }
 
-// recordInserted records the results of newly inserted rows. fresh is a JSON array of [seq, topic, id,
-// due] arrays.
+// recordInserted records the results and due times of newly inserted rows. inserted is a JSON array of [seq, topic,
+// id, due] arrays. The statement does not return slots, so each row is matched to its envelope by topic and ID.
 func (b *appendBatch) recordInserted(inserted string) error {
 	var rows []insertedRow
 	if err := json.Unmarshal([]byte(inserted), &rows); err != nil {
@@ -270,6 +277,10 @@ func (d *sqlDedup) findDuplicates(ctx context.Context, b *appendBatch, collided 
 		}
 
 		list := sqlrun.JSON(wanted)
+
+		// In an inbox queue, the conflict may be with an inbox row that an unfinished delivery left, and whose lease
+		// has expired. This statement deletes such rows, so that find returns nothing and the next insert succeeds.
+		// Run does nothing if the dialect has no such statement.
 		if err := d.db.Run(ctx, d.sql.beforeFind, d.table.scoped(list)...); err != nil {
 			return nil, err
 		}
@@ -306,6 +317,8 @@ func (b *appendBatch) recordDuplicate(i int, e Envelope, seq int64) {
 
 // resolveRepeats sets the results of the envelopes that duplicate an earlier envelope of the same Append
 // call.
+//
+// It must run after the inserts, because a repeat refers to the row that the earlier envelope inserted or matched.
 func (b *appendBatch) resolveRepeats() {
 	for i, first := range b.duplicateOf {
 		b.recordDuplicate(i, b.results[first].Envelope, b.results[first].Seq)

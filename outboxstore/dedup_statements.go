@@ -2,18 +2,26 @@ package outboxstore
 
 import "github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 
+// This file chooses the insert statement for a dialect, and builds its arguments. There are four variants. Payloads
+// travel as one binary argument or as hexadecimal text, and each form has a cheaper statement for a single row. The
+// order of the arguments is that of the statement's parameters in the dialect's outbox.sql or stored.sql.
+
 // dedupStatements describes how a dialect appends rows.
 type dedupStatements struct {
 	insertOne  insertEncoder // for one row without a reserved sequence number
 	insertMany insertEncoder
 	concurrent bool   // the database has concurrent writers, and can reserve sequence numbers
 	ledger     string // inserts the deduplication records, if they need a separate statement
-	beforeFind string // precedes the statement find
-	canBuffer  bool   // the messages of a shared transaction can be inserted together; see [sharedOutput]
+
+	// beforeFind runs before duplicates are looked up. In an inbox queue, it deletes conflicting inbox rows whose
+	// lease has expired. Like ledger, it is [sqlrun.Skip] if the dialect has no such statement.
+	beforeFind string
+	canBuffer  bool // the messages of a shared transaction can be inserted together; see [sharedOutput]
 }
 
-// chooseDedupStatements prefers a hexadecimal statement to its binary variant, because a custom dialect
-// may have added it to a built-in file.
+// chooseDedupStatements selects the statements that the dialect of t has. A custom dialect may add its own append or
+// append_one to a copy of a built-in file, which still contains the binary variants. The hexadecimal statements
+// therefore take precedence, because the customization would otherwise be ignored.
 func chooseDedupStatements(t *sqlTable) dedupStatements {
 	s := dedupStatements{
 		insertMany: insertBinary,
@@ -43,11 +51,14 @@ func chooseDedupStatements(t *sqlTable) dedupStatements {
 // timeout. payloads is an additional last argument. It is nil if args contain the payloads in hexadecimal.
 type insertEncoder func(t *sqlTable, timeout string, rows []wireRow) (statement string, args []any, payloads []byte, err error)
 
+// insertBinary encodes any number of rows as a JSON list, with their payloads concatenated in a separate argument.
 func insertBinary(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
+	// joinPayloads sets the offsets that the JSON contains, so it must run first.
 	payloads := joinPayloads(rows)
 	return "append_binary", t.scoped(timeout, sqlrun.JSON(rows)), payloads, nil
 }
 
+// insertOneBinary encodes a single row as one argument per column, which saves the database from parsing JSON.
 func insertOneBinary(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	r := &rows[0]
 	args := make([]any, 0, 13) // with room for the queue name and the payload
@@ -58,11 +69,13 @@ func insertOneBinary(t *sqlTable, timeout string, rows []wireRow) (string, []any
 	return "append_one_binary", t.scoped(args...), joinPayloads(rows), nil
 }
 
+// insertHex is like insertBinary, but puts each payload into the JSON list, in hexadecimal.
 func insertHex(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	list, err := encodeHexList(rows)
 	return "append", t.scoped(timeout, list), nil, err
 }
 
+// insertOneHex is like insertOneBinary, but passes the payload in hexadecimal, as the seventh argument.
 func insertOneHex(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	r := &rows[0]
 	args := t.scoped(

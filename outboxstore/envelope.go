@@ -113,6 +113,7 @@ func (e *Envelope) identities(topic string) []identity {
 // deadlocks between concurrent calls that append the same messages. A row with an idempotency key
 // is sorted by that key, because its duplicates usually have different IDs.
 func compareInsertOrder(a, b []identity) int {
+	// The last identity is the idempotency key if there is one, and otherwise the message ID.
 	x := a[len(a)-1]
 	y := b[len(b)-1]
 	return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.scope, y.scope), cmp.Compare(x.value, y.value))
@@ -166,8 +167,11 @@ func FromMessage(topic string, msg *message.Message) Envelope {
 	return e
 }
 
-// options returns the fields of e that can be attached to a message. keyInherited is true if the
-// idempotency key was copied from the message's row in the inbox. Publishers ignore such a key.
+// options returns the fields of e that can be attached to a message, which are all but Topic and Message.
+//
+// keyInherited is true if the idempotency key was copied from the message's row in the inbox. Such a key is unique
+// only within one consumer, so the outbox's publisher drops it. SetOrderingKey and SetDueAt preserve the flag.
+// SetDetails and SetIdempotencyKey clear it, because the application has then chosen the key.
 func (e Envelope) options(keyInherited bool) delivery.Options {
 	e.Topic = ""
 	e.Message = nil

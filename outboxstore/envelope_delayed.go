@@ -45,8 +45,12 @@ func withDelays(ctx context.Context, envelopes []Envelope) []Envelope {
 	return envelopes
 }
 
-// withDelay returns e with a delay from the message's context, or else from ctx, in its metadata. An
-// explicit DueAt takes precedence over any delay. An inherited DueAt is cleared if there is a delay.
+// withDelay returns e with a delay from the message's context, or else from ctx, in its metadata. It copies the
+// message before it changes the metadata.
+//
+// A DueAt that the application has set takes precedence over any delay. DueAt can also be inherited: a message that
+// was delivered from a stored row carries that row's due time, which has passed. If such a message is published again
+// with a delay, withDelay clears DueAt, which would otherwise hide the delay.
 func (e Envelope) withDelay(ctx context.Context) (_ Envelope, changed bool) {
 	if e.Message == nil {
 		return e, false
@@ -72,7 +76,9 @@ func (e Envelope) withDelay(ctx context.Context) (_ Envelope, changed bool) {
 		return e, changed
 	}
 
-	// DueAt is inherited. Clear it for an invalid delay too, which validation rejects only without a DueAt.
+	// DueAt is inherited, so clear it if a delay is still ahead. Also clear it if the delay is malformed. Validation
+	// checks the delay only when DueAt is zero, so the message would otherwise be published immediately, without an
+	// error.
 	_, valid := parseDelay(e.Message)
 	if !valid || !delayedDueAt(e.Message).IsZero() {
 		e.DueAt = time.Time{}
@@ -101,6 +107,8 @@ func (e *Envelope) dueAt() time.Time {
 }
 
 // parseDelay returns the due time in the metadata of msg, or the zero time if there is none.
+//
+// valid is false if the text is not an RFC 3339 time, or if its year is above 9999, the limit for all stored times.
 func parseDelay(msg *message.Message) (until time.Time, valid bool) {
 	text := strings.TrimSpace(msg.Metadata[delayedUntil])
 	if text == "" {
@@ -135,7 +143,8 @@ func delayedDueAt(msg *message.Message) time.Time {
 		return time.Time{}
 	}
 
-	// Recover sub-second precision from the duration of the delay, if it ends within that second.
+	// A delay that was set just now ends at about now plus its duration. If that time falls within the second after
+	// until, use it, so that the message is not published up to a second early.
 	duration, err := time.ParseDuration(msg.Metadata[delayedFor])
 	if err != nil {
 		return until
@@ -173,7 +182,7 @@ func redelayEncoded(metadata string, due time.Time) string {
 		return ""
 	}
 
-	// A duration can contain "µ", which is escaped for the same reason.
+	// A duration can contain "µ". Write it as a JSON escape, because the database's encoding may lack that character.
 	for key, text := range delayMetadata(due) {
 		fields[key] = json.RawMessage(`"` + strings.ReplaceAll(text, "µ", `\u00b5`) + `"`)
 	}
@@ -185,6 +194,7 @@ func redelayEncoded(metadata string, due time.Time) string {
 		return ""
 	}
 
+	// Preserve the trailing whitespace that tells a nil payload from an empty one; see [payloadSuffix].
 	_, suffix := cutPayloadSuffix(metadata)
 	return strings.TrimSpace(out.String()) + suffix
 }

@@ -39,6 +39,8 @@ func MaxPayload(bytes int) Option { return func(l *limits) { l.payload = bytes }
 // millisecond. Defaults to [DefaultLockWait].
 func LockWait(d time.Duration) Option { return func(l *limits) { l.lockWait = d } }
 
+// limits holds the settings that an [Option] can change. Store and Memory validate envelopes against them before any
+// write, so that an invalid message leaves the caller's transaction usable.
 type limits struct {
 	owner    string // the package name used in error messages
 	payload  int
@@ -47,6 +49,7 @@ type limits struct {
 
 var defaultLimits = limits{owner: "outboxstore", payload: DefaultMaxPayload, lockWait: DefaultLockWait}
 
+// with returns a copy of l with the options applied.
 func (l limits) with(opts []Option) limits {
 	for _, opt := range opts {
 		opt(&l)
@@ -54,6 +57,7 @@ func (l limits) with(opts []Option) limits {
 	return l
 }
 
+// validate checks the settings themselves. [limits.check] checks envelopes against them.
 func (l limits) validate() error {
 	var errs []error
 	if l.payload < 1 || l.payload > 256<<20 {
@@ -167,6 +171,7 @@ func metadataFault(metadata map[string]string) string {
 	for key, value := range metadata {
 		total += len(key) + len(value)
 		for _, text := range []string{key, value} {
+			// Passing the text's own length checks only its characters. The size limit applies to the total, below.
 			if fault := inbox.TextFault(text, len(text)); fault != "" {
 				bad = append(bad, fmt.Sprintf("at key %q %s", inbox.Clean(key, 64), fault))
 			}
@@ -177,6 +182,7 @@ func metadataFault(metadata map[string]string) string {
 		return fmt.Sprintf("has %d bytes, at most %d are allowed", total, MaxMetadata)
 	}
 
+	// Map order is random, so sort to get the same error text each time.
 	sort.Strings(bad)
 	return strings.Join(bad, ", ")
 }

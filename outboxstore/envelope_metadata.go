@@ -12,11 +12,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
+// This file adds tracing metadata to a message when it is stored. The forwarder publishes the message later, without
+// the producer's context, so whatever links the message to its cause must be saved in the row.
+
 // storedMetadata returns the metadata to store for msg: its own, the trace context, and the
 // correlation ID of the message that is being handled. It does not modify msg.
 func storedMetadata(ctx context.Context, msg *message.Message) map[string]string {
 	metadata := withTraceContext(ctx, msg)
 
+	// Prefer the message's own context. If that does not come from a handler, use the context of the Append call.
 	id, handling := delivery.CorrelationID(msg.Context())
 	if !handling {
 		id, _ = delivery.CorrelationID(ctx)
@@ -29,7 +33,9 @@ func storedMetadata(ctx context.Context, msg *message.Message) map[string]string
 	maps.Copy(correlated, metadata)
 	correlated[delivery.CorrelationKey] = id
 
-	if metadataFault(correlated) != "" { // another service's bad ID must not fail the handler
+	// The correlation ID comes from an incoming message, and may be too long or contain bytes that cannot be stored.
+	// That must not fail the handler, so store the message without the ID.
+	if metadataFault(correlated) != "" {
 		return metadata
 	}
 

@@ -79,6 +79,8 @@ func encodeHex(payload []byte) string {
 	return text.String()
 }
 
+// writeHex appends payload to text in hexadecimal. It encodes through a small buffer, to avoid allocating a temporary
+// copy of a large payload.
 func writeHex(text *strings.Builder, payload []byte) {
 	var buffer [512]byte
 	for chunk := range slices.Chunk(payload, hex.DecodedLen(len(buffer))) {

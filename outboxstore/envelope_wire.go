@@ -45,6 +45,8 @@ type wireIdentity struct {
 	Key    *string `json:"key"`
 }
 
+// encodeRow converts e to a row to insert. metadata is the already encoded JSON. The caller sets the fields that
+// depend on the other rows of the statement: N, Place, Seq, Start and Size.
 func encodeRow(e *Envelope, metadata string) wireRow {
 	return wireRow{
 		Topic:    e.Topic,
@@ -140,6 +142,7 @@ func (r *messageColumns) envelope() (Envelope, error) {
 	return e, nil
 }
 
+// nilIfEmpty converts an optional text to a statement's argument, in which an unset value is NULL.
 func nilIfEmpty(text string) *string {
 	if text == "" {
 		return nil
@@ -155,6 +158,8 @@ func emptyIfNil(text *string) string {
 	return *text
 }
 
+// micros returns t in microseconds since the Unix epoch, as the statements take times, or nil (NULL) for the zero
+// time.
 func micros(t time.Time) *int64 {
 	if t.IsZero() {
 		return nil

@@ -20,6 +20,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file creates a Forwarder, and contains RunOnce. Run is in forwarder_run.go. Both track their leased rows in a
+// [session]. The same type also delivers the inbox's queues, with a handler in place of the broker.
+
 // Source is the outbox interface that a [Forwarder] uses. [Store] and [Memory] implement it. See
 // [Store] for the documentation of each method.
 //
@@ -50,19 +53,30 @@ type Source interface {
 type Forwarder struct {
 	forwarderHandle
 
-	source         Source
-	deliver        Deliver       // calls the broker's publisher, or the handler of an inbox queue
-	eachPublisher  EachPublisher // nil unless the publisher implements EachPublisher
-	cfg            ForwarderConfig
-	subject        subject
-	metrics        *telemetry.Queue
-	tracer         *telemetry.Tracer
-	running        atomic.Bool
-	failingSession atomic.Pointer[session] // the session that last reported an outage
-	breakers       *outage.Breakers
-	paused         *pausedTopics
-	errorLog       *errorLog    // nil for an inbox queue
-	gate           storage.Gate // nil unless the consumer is throttled
+	source        Source
+	deliver       Deliver       // calls the broker's publisher, or the handler of an inbox queue
+	eachPublisher EachPublisher // nil unless the publisher implements EachPublisher
+	cfg           ForwarderConfig
+
+	// subject holds the names for logs, metrics and spans, which differ between the outbox and an inbox queue.
+	subject subject
+	metrics *telemetry.Queue
+	tracer  *telemetry.Tracer
+	running atomic.Bool
+
+	// failingSession is the session that last reported a broker outage. The router's health check reaches that
+	// session's outage detector through it; see [Forwarder.outageError].
+	failingSession atomic.Pointer[session]
+
+	// breakers delays the rows of topics whose destination is busy. It outlasts a session, so that the backoff
+	// continues across calls of RunOnce.
+	breakers *outage.Breakers
+	paused   *pausedTopics
+	errorLog *errorLog // nil for an inbox queue
+
+	// gate applies the rate and concurrency limits of a throttled consumer, by deciding when and what to claim. It is
+	// nil for any other forwarder.
+	gate storage.Gate
 
 	refill          refillThresholds
 	sqlOutbox       bool // the source is a SQL outbox, so each write of results costs a commit
@@ -84,6 +98,8 @@ func (a forwarderAPI) RunInRouter(ctx context.Context) error {
 }
 
 // Outage returns the last publish error if the forwarder considers its broker unavailable, and otherwise nil.
+//
+// The router's health check reports this error.
 func (a forwarderAPI) Outage() error { return a.forwarder.outageError() }
 
 // ErrRunning is returned by [Forwarder.Run] if the forwarder is already running.
@@ -143,6 +159,7 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	f.errorLog = newErrorLog(work, cfg.Logger)
 	f.countActivity()
 
+	// If a wrapper hides the Pauses method, the store supplies it during the first claim; see [pausedTopics.adopt].
 	if store, ok := source.(pauses.Source); ok {
 		f.paused.use(store)
 	}
@@ -158,6 +175,8 @@ func (f *Forwarder) validate() error {
 	return nil
 }
 
+// newForwarder builds the part of a forwarder that the outbox and the inbox's queues share. cfg must already have its
+// defaults and be valid.
 func newForwarder(source Source, deliver Deliver, cfg ForwarderConfig, of subject) *Forwarder {
 	cfg.Logger = logline.Summarizing(cfg.Logger)
 
@@ -174,6 +193,7 @@ func newForwarder(source Source, deliver Deliver, cfg ForwarderConfig, of subjec
 	}
 	f.forwarderHandle = backend.New(forwarderAPI{forwarder: f})
 
+	// Export a consumer's counters as 0 before its first message.
 	f.metrics.Announce(of.consumer)
 	return f
 }
@@ -202,6 +222,7 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 
 	s := newSession(ctx, f) // only this goroutine uses s, so it can read s without the lock
 
+	// A speculative claim may stop after a cheap check for rows. RunOnce always runs the real claim.
 	const speculative = false
 	items, err := s.claim(ctx, f.cfg.Batch, f.cfg.Batch, speculative)
 	if err != nil {
@@ -231,6 +252,8 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 		s.publishFirst(context.WithoutCancel(ctx), lane)
 	}
 
+	// No further publish can show whether the message or the broker caused an unclassified error, so decide those
+	// failures now. Then release the rows that were not tried, and write all results.
 	s.resolveSuspects()
 	s.releaseAll()
 	flushErr := s.flush(ctx)

@@ -19,6 +19,9 @@ const maxDatabaseBackoff = 5 * time.Second
 type failureStreak int
 
 // recordFailure counts a failure, logs line unless the streak is long, and returns the delay before the retry.
+//
+// The delay starts at about a second and doubles with each failure. ForwarderConfig.MaxPause can lower both its start
+// and its limit.
 func (t *failureStreak) recordFailure(f *Forwarder, line logline.Error, err error) (backoff time.Duration) {
 	high := min(maxDatabaseBackoff, f.cfg.MaxPause)
 	backoff = outage.Backoff(min(time.Second, high), high, int(*t))

@@ -44,6 +44,7 @@ func Unavailable(err error) error { return classify(err, ErrUnavailable) }
 // nil.
 func Busy(err error) error { return classify(err, ErrBusy) }
 
+// classify returns an error that has the text of err, and matches both err and class in errors.Is.
 func classify(err, class error) error {
 	if err == nil {
 		return nil
@@ -82,6 +83,8 @@ func (f ClassifierFunc) Classify(err error) error {
 
 // classOf returns the class that err matches: [ErrRejected], [ErrBusy] or [ErrUnavailable]. It
 // returns nil if err is nil or unclassified.
+//
+// If err matches several classes, the first in this order wins, as in [session.recordResult].
 func classOf(err error) error {
 	for _, class := range []error{ErrRejected, ErrBusy, ErrUnavailable} {
 		if errors.Is(err, class) {
@@ -107,6 +110,8 @@ func (f *Forwarder) applyClassify(ctx context.Context, c Claimed, err error) (re
 		return err
 	}
 
+	// The classifier is application code. If it panics, treat the error as unclassified instead of stopping the
+	// forwarder.
 	defer func() {
 		if p := recover(); p != nil {
 			logClassifyPanicked.Log(f.cfg.Logger, fmt.Errorf("%v\n%s", p, debug.Stack()), f.logFields(c))

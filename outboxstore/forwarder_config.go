@@ -79,6 +79,8 @@ type ForwarderConfig struct {
 	MeterProvider metric.MeterProvider
 }
 
+// setDefaults fills in the unset fields, except for MaxRejections. That stays 0, because the retry policies below
+// treat the default limit differently from an explicit limit of the same value.
 func (c *ForwarderConfig) setDefaults() {
 	if c.Owner == "" {
 		host, _ := os.Hostname()
@@ -126,6 +128,7 @@ func (c *ForwarderConfig) setDefaults() {
 	}
 }
 
+// validate returns all errors in c, joined. It expects setDefaults to have run.
 func (c ForwarderConfig) validate() error {
 	var errs []error
 	fault := func(format string, args ...any) {
@@ -192,6 +195,9 @@ type retryPolicy struct {
 // number of the row's earlier unclassified errors, which do not count toward the default limit.
 func (c ForwarderConfig) rejectedPolicy(unclassified int) retryPolicy {
 	p := retryPolicy{low: c.MinRetry, high: c.MaxRetry, limit: c.MaxRejections}
+
+	// A row's stored count includes its unclassified errors. Raise the limit by their number, or a long partial outage
+	// would use up the default limit, and the first real rejection would make the row dead.
 	if p.limit == 0 {
 		p.limit = defaultMaxRejections + unclassified
 		p.exempt = unclassified
@@ -204,6 +210,7 @@ func (c ForwarderConfig) rejectedPolicy(unclassified int) retryPolicy {
 // The table stores a count but not the time of the first failure, so the default limit is the
 // number of retries that fit into [unclassifiedWindow]. That is about 360 with the default backoff.
 func (c ForwarderConfig) unclassifiedPolicy() retryPolicy {
+	// An explicit limit applies to all errors alike.
 	if c.MaxRejections != 0 {
 		return c.rejectedPolicy(0)
 	}

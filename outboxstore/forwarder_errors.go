@@ -49,7 +49,8 @@ func newErrorLog(work *uow.UnitOfWork, logger watermill.LoggerAdapter) *errorLog
 	return &errorLog{table: activity.NewPublishErrors(work), logger: logger, added: newWakeSignal()}
 }
 
-// add collects the error of a row, unless the row already stores that of a rejection.
+// add buffers the publish error of row c, and wakes the goroutine that saves it. It skips a row that has been rejected
+// before, because FailureGroups already reports that row with the error of its rejection.
 func (l *errorLog) add(c Claimed, err error) {
 	if l == nil || c.Rejections > 0 {
 		return
@@ -62,7 +63,7 @@ func (l *errorLog) add(c Claimed, err error) {
 		l.unsaved = map[int64]activity.PublishError{}
 	}
 
-	// FailureGroups reads a limited number of rows, and the same limit applies to this buffer.
+	// Limit the buffer during a large outage. An unfiltered FailureGroups call reads no more rows than this anyway.
 	if len(l.unsaved) < FailuresRead {
 		text := cmp.Or(inbox.Clean(err.Error(), MaxErrorLength), "the publisher returned an empty error")
 		l.unsaved[c.Lease.Seq] = activity.PublishError{Seq: c.Lease.Seq, Attempt: c.Attempt, Error: text}
@@ -77,6 +78,8 @@ func (l *errorLog) start(ctx context.Context) (stop func()) {
 		return func() {}
 	}
 
+	// Only stop ends the goroutine, because publish calls can still fail during the shutdown that follows the
+	// cancellation of ctx.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var saving sync.WaitGroup
 	saving.Go(func() {
@@ -106,7 +109,7 @@ func (l *errorLog) start(ctx context.Context) (stop func()) {
 	}
 }
 
-// save writes the collected errors, even if ctx is canceled.
+// save empties the buffer and writes its errors, even if ctx is canceled. After a failed write, it drops the rest.
 func (l *errorLog) save(ctx context.Context) {
 	if l == nil {
 		return

@@ -11,7 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 )
 
-// This file contains the forwarder's claim loop: when it claims, and how many rows.
+// This file contains the forwarder's claim loop: when it claims, and how many rows. The loop runs ahead of the
+// workers, so that they do not wait for the database. It is limited by the number and size of the rows that are leased
+// and whose results are not yet written.
 
 // fetch claims rows and queues them for the workers until ctx is canceled.
 func (r *forwarderRun) fetch(ctx context.Context) {
@@ -19,6 +21,8 @@ func (r *forwarderRun) fetch(ctx context.Context) {
 	maxRows := cfg.Batch
 
 	idleClaims := 0 // the more there are, the longer the wait for the next poll
+
+	// The inbox polls once for all of its queues and wakes this loop, so skip the quick polls at startup.
 	if r.sourcePolls {
 		idleClaims = quickPolls // the inbox's shared poll covers the startup
 	}
@@ -38,7 +42,10 @@ func (r *forwarderRun) fetch(ctx context.Context) {
 		limit = min(limit, maxRows)
 
 		claimCtx, endClaim := timeout.Start(ctx)
-		r.unblocked.clear() // this claim sees every outcome that is written by now
+
+		// The signal says that a written result has unblocked an ordering key. The claim below sees all results
+		// written so far, so an older signal would only cause a needless second claim.
+		r.unblocked.clear()
 		items, err := r.claim(claimCtx, limit, perKey, speculative)
 		endClaim()
 		speculative = false
@@ -65,7 +72,8 @@ func (r *forwarderRun) fetch(ctx context.Context) {
 			idleClaims = 0
 			r.lastClaimKeys = distinctKeys(items)
 
-			// Postpone the extra claim that follows a notification, if one is pending; see recheckAfter.
+			// A notification schedules one extra claim, for rows that a resumed scan skips; see [recheckAfter]. While
+			// claims find rows, the scan may keep resuming, so postpone that claim until the queue is quiet.
 			if wasPending := r.recheck.Stop(); wasPending {
 				r.recheck.Reset(recheckAfter)
 			}
@@ -73,6 +81,8 @@ func (r *forwarderRun) fetch(ctx context.Context) {
 
 		workersBusy := r.enqueue(ctx, items)
 		if len(items) > 0 {
+			// The standby decides which replicas claim after a notification. Tell it that this one has found rows, and
+			// whether they must wait for a worker.
 			r.standby.Claimed(workersBusy)
 		}
 
@@ -113,6 +123,9 @@ func refillThresholdsFor(of subject, batch int) refillThresholds {
 
 // nextClaim returns the row limits for the next claim. A limit of 0 means that the caller must not claim
 // yet, and should ask again after wait or when leased rows have been finished.
+//
+// limit is the total number of rows, and perKey the number for one ordering key. During a broker outage, nextClaim
+// also advances the outage detector: it starts the backoff, and allows publishing again when that has passed.
 func (r *forwarderRun) nextClaim() (limit, perKey int, wait time.Duration) {
 	cfg := r.f.cfg
 	r.mu.Lock()
@@ -158,6 +171,9 @@ func totalAndLargestBytes(items iter.Seq[*leasedItem]) (total, largest int64) {
 
 // distinctKeys returns the number of distinct ordering keys in items, or len(items) if any item has
 // no ordering key.
+//
+// [forwarderRun.nextClaim] divides Batch by the result to give each key its share of the next claim. Rows without a
+// key can fill a claim by themselves, so the keys then need no larger share.
 func distinctKeys(items []*leasedItem) int {
 	keys := map[string]bool{}
 	for _, it := range items {

@@ -30,6 +30,7 @@ func OnlyTopics(names ...string) TopicFilter { return TopicFilter(storage.OnlyTo
 // ExceptTopics returns a filter that selects every topic except the named ones.
 func ExceptTopics(names ...string) TopicFilter { return TopicFilter(storage.ExceptTopics(names...)) }
 
+// filter converts f to the internal type, whose methods are not part of the public API.
 func (f TopicFilter) filter() storage.TopicFilter { return storage.TopicFilter(f) }
 
 var errDialectCannotFilter = errors.New("outboxstore: ForwarderConfig.Topics and router.Config.Routes require the statements " +
@@ -43,6 +44,7 @@ func checkFilterSupport(source Source) error {
 		return nil
 	}
 
+	// Memory filters in Go, whichever dialect its unit of work has.
 	if _, isMemory := source.(*Memory); isMemory {
 		return nil
 	}
@@ -83,9 +85,11 @@ func (s *session) endedKeys(leases []Lease) []string {
 	return keys
 }
 
-// excludes reports whether the filter of a claim excludes a claimed row, which means that the
-// source has ignored the filter. It logs that at most once a minute. The caller must hold s.mu. The
-// claim of such a row counts as an attempt, but not as a rejection.
+// excludes reports whether the claim that returned row c should have excluded its topic. That happens if a custom
+// Source ignores the filter, or if a wrapper does not pass on the context that carries it. The caller then releases
+// the row, which would otherwise go to the wrong broker or be published during a pause.
+//
+// excludes logs a warning at most once a minute. The caller must hold s.mu.
 func (s *session) excludes(filter storage.TopicFilter, c Claimed) bool {
 	if filter.Selects(c.Envelope.Topic) {
 		return false

@@ -9,10 +9,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 )
 
-// This file reports publish results to the policy in package outage, and applies its decisions to
-// the leased rows. A lane is a list of rows that must be published in order, so a failure or delay
-// of its first row also releases the others.
+// This file reports publish results to the policy in package outage, and applies its decisions to the leased rows. The
+// aim is that an outage neither makes healthy messages dead nor delays the topics that still work. Three parts decide:
+//
+//   - The detector (s.broker) stops all publishing while the broker is unavailable. It trips each time that it begins
+//     such a stop.
+//   - The breakers (s.f.breakers) delay a topic whose destination is busy. An open breaker lets no row through.
+//   - The throttle (s.throttle) delays rows that are likely to fail again while other rows succeed.
+//
+// A lane is a list of rows that must be published in order, so a failure or delay of its first row also releases the
+// others. A release or rejection is only buffered here; [session.flush] writes it.
 
+// outage returns the settings that package outage needs, which cannot import this package.
 func (c ForwarderConfig) outage() outage.Config {
 	return outage.Config{
 		MinRetry:    c.MinRetry,
@@ -23,6 +31,7 @@ func (c ForwarderConfig) outage() outage.Config {
 	}
 }
 
+// outageRow returns the facts about the row on which package outage bases its decisions.
 func (it *leasedItem) outageRow() outage.Row {
 	c := &it.claimed
 	return outage.Row{Seq: c.Lease.Seq, Topic: c.Envelope.Topic, Attempt: c.Attempt, Rejections: c.Rejections}
@@ -81,6 +90,9 @@ func (s *session) handleBusy(lane []*leasedItem, err error, now time.Time) {
 
 // handlePartitionBusy is like [session.handleBusy], but leaves the topic's breaker closed, so that the other
 // partitions continue.
+//
+// Without a breaker, the throttle limits the calls for the rows that keep failing. started is when the publish call
+// began.
 func (s *session) handlePartitionBusy(lane []*leasedItem, err error, started, now time.Time) {
 	c := lane[0].claimed
 	row := lane[0].outageRow()
@@ -97,6 +109,9 @@ func (s *session) handlePartitionBusy(lane []*leasedItem, err error, started, no
 }
 
 // handleUnavailable handles an [ErrUnavailable] failure of the first of the given rows.
+//
+// It releases all the rows without counting a rejection, stops publishing, and makes the health check report the
+// outage.
 func (s *session) handleUnavailable(lane []*leasedItem, err error, now time.Time) {
 	c := lane[0].claimed
 	s.f.count(s.f.metrics.Unavailable, c)
@@ -136,6 +151,9 @@ func (s *session) handleUnclassified(lane []*leasedItem, err error, started, now
 
 	row := lane[0].outageRow()
 	failure := s.throttle.Failed(row, started, now)
+
+	// If this failure starts an outage, or an outage began during the call, the broker explains it. The suspects are
+	// then released without a rejection.
 	tripped := s.broker.Unclassified(row.Seq, err, failure, now)
 	if tripped {
 		s.brokerDown(err, tripped)
@@ -143,12 +161,15 @@ func (s *session) handleUnclassified(lane []*leasedItem, err error, started, now
 		s.releaseSuspects()
 	}
 
+	// Let the health check find this session; see [Forwarder.outageError].
 	if s.broker.Readiness(now) != nil {
 		s.f.failingSession.Store(s)
 	}
 }
 
 // brokerResponded records that the broker responded, which ends an outage.
+//
+// Even a rejection is a response. After an outage, it logs the recovery and wakes the claim loop from its backoff.
 func (s *session) brokerResponded() {
 	if recovered := s.broker.Responded(); recovered {
 		logBrokerRecovered.Log(s.f.cfg.Logger, nil)
@@ -211,6 +232,8 @@ func (s *session) resolveSuspects() {
 	s.resolveSuspectsLocked()
 }
 
+// resolveSuspectsLocked implements [session.resolveSuspects] for a caller that holds s.mu. If a suspect remains
+// unexplained, it also sets s.brokerErr, so that RunOnce reports the failure.
 func (s *session) resolveSuspectsLocked() {
 	s.rejectSuspects()
 
@@ -250,7 +273,8 @@ func (f *Forwarder) outageError() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	// A retry that has not returned yet must not count as a recovery; see [outage.Detector.Readiness].
+	// The detector assumes a recovery if no publish has failed by the time that a retry was due. A retry that hangs
+	// has not failed yet either. Pass the start of the oldest running call, so that the outage is still reported.
 	oldestCall := time.Now()
 	for _, it := range s.held {
 		if it.isPublishing() && it.startedAt.Before(oldestCall) {

@@ -56,8 +56,10 @@ func messageOf(e Envelope) *message.Message {
 	return m
 }
 
-// subscribedQueue is the source of an inboxstore.Subscriber. The subscriber's deliver function sets the message's
-// context, and waits for the handler.
+// subscribedQueue identifies the source of an inboxstore.Subscriber. Its method is never called.
+//
+// The subscriber's deliver function sets the message's context, and returns only when the handler is done.
+// [Forwarder.publish] therefore need not attach a context to the message, nor keep the context alive after the call.
 type subscribedQueue interface{ Subscribed() }
 
 // publish passes one row to the publisher. The message's context is canceled if the call exceeds
@@ -128,6 +130,7 @@ func (r *forwarderRun) publishGroup(publishing context.Context, group []*leasedI
 	r.beginEntry()
 	defer r.endEntry()
 
+	// All rows of a group have the same topic, so the first row shows whether they are paused.
 	if r.mustStop() || r.releaseIfPaused(group[0]) {
 		r.releaseQueued(group)
 		return
@@ -165,6 +168,8 @@ func (r *forwarderRun) publishGroup(publishing context.Context, group []*leasedI
 	errs := r.f.eachPublisher.PublishEach(group[0].claimed.Envelope.Topic, messages...)
 
 	for i := range group {
+		// A missing result must not count as a success, because the message might be lost. Treat it as an unclassified
+		// error.
 		err := errNoResult
 		if i < len(errs) {
 			err = r.f.applyClassify(publishing, group[i].claimed, errs[i])

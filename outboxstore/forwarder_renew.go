@@ -25,6 +25,8 @@ func (r *forwarderRun) renewLeases(ctx context.Context) {
 			return
 		}
 
+		// A row that failed with an unclassified error stays leased until other results explain the failure. This loop
+		// would renew such a lease indefinitely, so it also enforces the time limit for that decision.
 		r.resolveOverdueSuspects()
 
 		if err := r.renew(ctx); err != nil {
@@ -40,9 +42,13 @@ func (r *forwarderRun) renewLeases(ctx context.Context) {
 // renew extends the leases of this forwarder's rows, including those whose result is not written
 // yet. It skips a row whose publish call has exceeded PublishTimeout. Because that call may never
 // return, renew also releases the rows that must be published after that row.
+//
+// The lease of the skipped row then expires, so another forwarder can publish it. renew also stops tracking the queued
+// rows whose leases were lost, and returns a [*LeaseLostError] if any lease was lost.
 func (s *session) renew(ctx context.Context) error {
 	ctx = connpool.ForLease(ctx, s.f.cfg.Lease) // a full connection pool must not let the leases expire
 
+	// A renewal and a write of results lock the same rows in different orders, and could deadlock if they overlapped.
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 

@@ -18,6 +18,9 @@ const rowSecurityRetry = 10 * time.Second
 // warnOfRowSecurity logs a warning if PostgreSQL's row-level security may hide messages from the
 // forwarder. It repeats the check while the database is unavailable. It does not log errors, because
 // the claims report those of the database.
+//
+// A hidden row causes no error: claims simply do not find it, and it is never published. A forwarder without a router
+// runs this check once, in the background, when it starts.
 func (f *Forwarder) warnOfRowSecurity(ctx context.Context) {
 	for {
 		active, err := backend.Of(activity.WorkOf(f.source)).RowSecurity(uow.Detach(ctx))

@@ -46,6 +46,7 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	stopActivity := f.recordActivity()
 	defer stopActivity()
 
+	// The error log saves publish errors that do not count as rejections, so that operators can see them.
 	stopErrorLog := f.errorLog.start(ctx)
 	defer stopErrorLog()
 
@@ -59,6 +60,8 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 		queue:       make(chan queueEntry, 2*f.cfg.Batch),
 		workersIdle: newWakeSignal(),
 	}
+
+	// The store signals a commit to only one of its forwarders, which then wakes the others, its peers.
 	leavePeers := r.joinPeers()
 	defer leavePeers()
 
@@ -106,7 +109,8 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	r.stopQueue()
 	r.drain(drainEnd, abortPublishing)
 
-	// Buffer an outcome for each remaining row, and write all outcomes.
+	// Buffer an outcome for each remaining row, and write all outcomes. Suspects are rows whose unclassified error has
+	// not yet been attributed to the message or the broker.
 	r.resolveSuspects()
 	r.releaseAll()
 	stopMaintaining()
@@ -137,7 +141,10 @@ type forwarderRun struct {
 	queue       chan queueEntry // rows for the workers; claim limits keep it from filling unless leases are lost
 	workersIdle wakeSignal      // signaled when no worker is publishing
 
-	workers     sync.WaitGroup
+	workers sync.WaitGroup
+
+	// startWorker starts one worker goroutine. It is a closure so that its callers need not carry the contexts of the
+	// shutdown stages.
 	startWorker func()
 	sourcePolls bool // the source polls on behalf of this run; see [watchedQueue]
 
@@ -171,6 +178,8 @@ func (r *forwarderRun) drain(end time.Time, abort context.CancelFunc) {
 		close(done)
 	}()
 
+	// The first round waits for the calls to finish. The second gives canceled calls time to return, so that their
+	// rows can be released. A publisher may ignore the cancellation, so Run does not wait longer.
 	const waitAfterAbort = time.Second
 	for _, wait := range []time.Duration{time.Until(end), waitAfterAbort} {
 		timer := time.NewTimer(max(0, wait))

@@ -19,16 +19,23 @@ import (
 
 // leasedItem is a row that this process has leased.
 type leasedItem struct {
-	claimed         Claimed
-	bytes           int64         // size of payload and metadata when it was claimed
-	dueAt           time.Time     // when the row became due, on the local clock
-	leaseUntil      time.Time     // the earliest time at which the lease can expire, on the local clock
-	publishedBefore int64         // the session's count of published rows when this row was claimed
-	startedAt       time.Time     // when publishing began; zero unless the row is being published
-	followers       []*leasedItem // the later rows with the same ordering key
-	tried           bool          // publishing has begun under this lease
-	done            bool          // published, failed, released, lost, or blocked by a failed row
+	claimed    Claimed
+	bytes      int64     // size of payload and metadata when it was claimed
+	dueAt      time.Time // when the row became due, on the local clock
+	leaseUntil time.Time // the earliest time at which the lease can expire, on the local clock
 
+	// publishedBefore is the session's count of published rows when this row was claimed. If the count has grown when
+	// the row fails, the broker works, and the message is blamed; see [session.rejectSuspects].
+	publishedBefore int64
+	startedAt       time.Time // when publishing began; zero unless the row is being published
+
+	// followers holds the later rows of the lane. If this row's publish call hangs, [session.renew] releases them, so
+	// that their leases are not renewed indefinitely.
+	followers []*leasedItem
+	tried     bool // publishing has begun under this lease
+	done      bool // published, failed, released, lost, or blocked by a failed row
+
+	// Unclaiming is a release that also undoes the attempt that the claim has counted.
 	unclaimed bool // released by [session.unclaim] because of a pause; it must not be released again
 }
 
@@ -41,19 +48,27 @@ func (it *leasedItem) isPublishing() bool { return !it.startedAt.IsZero() }
 // session is the state of one Run or RunOnce call: the leased rows and their outcomes. It is shared
 // between goroutines and guarded by mu.
 type session struct {
-	f           *Forwarder
-	peers       *forwarderPeers // nil in RunOnce and for an inbox queue
-	standby     *notify.Standby // nil in RunOnce
+	f *Forwarder
+
+	// peers are the forwarders of the same store, which wake each other. It is nil in RunOnce and for an inbox queue.
+	peers *forwarderPeers
+
+	// standby decides whether this replica claims after a notification. It is nil in RunOnce.
+	standby     *notify.Standby
 	recheck     *time.Timer     // nil in RunOnce; see recheckAfter
 	abortWrites context.Context // canceled at the shutdown deadline; nil in RunOnce
 
-	mu               sync.Mutex
-	held             map[int64]*leasedItem // leased rows by Seq, kept until their outcome is written
-	unwritten        outcomeBuffer         // outcomes not yet written
-	published        int64                 // number of rows published so far
-	suspects         []suspicion           // failures that may be due to the message or to the broker
-	broker           *outage.Detector
-	brokerErr        error // the error that stopped publishing; nil once the broker responds
+	mu        sync.Mutex
+	held      map[int64]*leasedItem // leased rows by Seq, kept until their outcome is written
+	unwritten outcomeBuffer         // outcomes not yet written
+	published int64                 // number of rows published so far
+	suspects  []suspicion           // failures that may be due to the message or to the broker
+
+	// broker decides whether the whole broker is unavailable.
+	broker    *outage.Detector
+	brokerErr error // the error that stopped publishing; nil once the broker responds
+
+	// throttle delays the rows that are likely to fail during a partial outage.
 	throttle         *outage.Throttle
 	runCtx           context.Context // canceled when the drain begins, before publish calls are canceled
 	renewedAt        time.Time       // when the leases were last claimed or renewed
@@ -126,7 +141,10 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 	}
 
 	items := make([]*leasedItem, 0, len(claimed))
-	blocked := map[string]bool{} // ordering keys with an earlier row that is not among the items
+
+	// blocked holds the ordering keys of the rows that this loop releases. The later rows of those keys must be
+	// released too. The empty key is never blocked, because rows without a key are independent.
+	blocked := map[string]bool{}
 	for _, c := range claimed {
 		key := c.Envelope.OrderingKey
 		if earlier := s.held[c.Lease.Seq]; earlier != nil && earlier.isPublishing() {
@@ -137,6 +155,9 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 			// The delay starts short and grows with the running call's duration, because a row of
 			// an inbox queue can also be reclaimed just before its delivery returns.
 			delay := min(max(time.Since(earlier.startedAt), writeAllowance), s.f.cfg.Lease/4)
+
+			// Nothing else announces the row when its delay ends. Claim again then, allowing time for the release to
+			// be written.
 			time.AfterFunc(delay+2*writeAllowance, s.claimNow.signal)
 			s.unwritten.release = append(s.unwritten.release, Release{Lease: c.Lease, Delay: delay})
 
@@ -198,6 +219,7 @@ func (s *session) publishFirst(ctx context.Context, lane []*leasedItem) bool {
 		return false
 	}
 
+	// No retry can repair metadata that cannot be decoded. A dead row does not block its key, so the lane continues.
 	if fault := it.claimed.Fault; fault != nil {
 		s.markDead(it, fault)
 		return true
@@ -233,6 +255,10 @@ func (s *session) markPublishing(it *leasedItem) bool {
 
 // recordResult records err as the result of publishing lane[0], and reports whether that row was
 // published. After a failure, the later rows in lane are withheld to preserve their order.
+//
+// It buffers the row's completion, rejection or release, except after an unclassified error, which stays undecided;
+// see [suspicion]. It also updates the metrics, the worker limit and the outage state. ctx is that of
+// [session.publishFirst].
 func (s *session) recordResult(ctx context.Context, lane []*leasedItem, err error) (goOn bool) {
 	it := lane[0]
 	s.mu.Lock()
@@ -267,6 +293,7 @@ func (s *session) recordResult(ctx context.Context, lane []*leasedItem, err erro
 		s.brokerResponded()
 		s.reject(lane, err, s.f.cfg.rejectedPolicy(it.claimed.unclassified))
 
+	// This error is a narrower form of ErrBusy, so it must be tested first.
 	case errors.Is(err, delivery.ErrPartitionUnavailable):
 		s.brokerResponded()
 		s.handlePartitionBusy(lane, err, started, now)

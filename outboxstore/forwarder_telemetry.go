@@ -115,6 +115,7 @@ func (f *Forwarder) measure(it *leasedItem, err error) {
 	ctx := context.Background()
 	of := f.subject.labelValue(it.claimed)
 
+	// Save reading the clock for each message if no histogram is recorded.
 	if !f.metrics.Timed(ctx) {
 		return
 	}
@@ -148,7 +149,8 @@ func (f *Forwarder) countActivity() {
 	f.metrics.Dead.Listen(count(activity.Dead))
 }
 
-// recordActivity records this process's activity counts while an outbox forwarder runs.
+// recordActivity starts saving the counts of [Forwarder.countActivity] to the database, where the console reads them,
+// until stop is called. It does nothing for an inbox queue, whose forwarder does not count activity.
 func (f *Forwarder) recordActivity() (stop func()) {
 	if f.servesInbox() {
 		return func() {}
@@ -184,6 +186,8 @@ func (f *Forwarder) startSpan(ctx context.Context, c Claimed) (context.Context, 
 	ctx, span := f.tracer.Start(ctx, c.Envelope.Message.Metadata, func() (string, []attribute.KeyValue) {
 		return c.Envelope.Topic, f.subject.attributes(c)
 	})
+
+	// Without tracing, or if the span is not sampled, skip building the attributes of its outcome.
 	if !span.IsRecording() {
 		return ctx, func(string, error) { span.End() }
 	}

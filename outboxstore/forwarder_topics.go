@@ -15,8 +15,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file applies paused topics to a forwarder. Claims exclude those topics, and rows that were
-// claimed before the pause are released without counting an attempt.
+// This file applies paused topics to a forwarder. An operator stores a pause in the database, and each forwarder reads
+// the pauses through a cache that expires after a few seconds. Claims exclude the paused topics.
+//
+// Rows that were claimed before the pause are unclaimed: released in a way that also undoes the attempt that their
+// claim has counted. A message that was never passed to a publisher then stays cancelable.
 
 // pausedTopics tracks the pauses that apply to one forwarder; see [Store.Pause]. It reports no
 // pauses until it has a store, which is always the case for an inbox queue.
@@ -56,7 +59,8 @@ func (p *pausedTopics) cached() (state *pauseState, usable bool) {
 	return state, state.snapshot.Usable()
 }
 
-// current returns the pauses, and reads them if the last state has expired.
+// current returns the pauses. If the last state has expired, it reads them from the store, logs each pause and resume
+// since that state, and stores the new state in p.last.
 func (p *pausedTopics) current(ctx context.Context) (*pauseState, error) {
 	if state, usable := p.cached(); usable {
 		return state, nil
@@ -92,6 +96,8 @@ func (p *pausedTopics) current(ctx context.Context) (*pauseState, error) {
 	return state, nil
 }
 
+// logChanges logs the pauses that began or ended between two states. It also warns when the pauses become unreadable,
+// for example without their table, because the forwarder then ignores them.
 func (p *pausedTopics) logChanges(before, after *pauseState) {
 	wasUnreadable := before.snapshot != nil && before.snapshot.Unsupported != nil
 	if err := after.snapshot.Unsupported; err != nil && !wasUnreadable {
@@ -118,6 +124,8 @@ func (s *pauseState) isPaused(it *leasedItem) bool {
 
 // claimRows calls the source's Claim method for the topics that are not paused. It also returns the
 // pauses that applied to the claim.
+//
+// It records those pauses in atLastClaim, from which the next claim and [forwarderRun.watchPauses] detect a change.
 func (f *Forwarder) claimRows(ctx context.Context, request ClaimRequest, speculative bool) ([]Claimed, *pauseState, error) {
 	p := f.paused
 	state, err := p.current(ctx)
@@ -132,7 +140,8 @@ func (f *Forwarder) claimRows(ctx context.Context, request ClaimRequest, specula
 		opts.Unpaused = p.adopt
 	}
 
-	// After a pause or resume, the store must drop its scan positions, which belong to a filter.
+	// The store remembers for each filter where its claims stopped. After a pause or resume, a position from earlier
+	// use of the filter is outdated, so tell the store to drop the positions and search all rows.
 	if before := p.atLastClaim.Load().filter; before != state.filter {
 		opts.FormerFilter = &before
 	}
@@ -204,7 +213,9 @@ func (s *session) releaseIfPaused(it *leasedItem) bool {
 // unclaim releases the queued rows that match, and the later rows of their ordering keys. Their
 // claims are not counted as attempts. The caller must hold s.mu.
 func (s *session) unclaim(match func(*leasedItem) bool) {
-	firstMatches := map[string]int64{} // Seq of the first matching row of each ordering key
+	// A later row of a key may have a topic that is not paused, but must not overtake the paused row. The first loop
+	// therefore finds the lowest matching Seq of each key, and the second also releases the rows after it.
+	firstMatches := map[string]int64{}
 	firstMatchOfKey := func(it *leasedItem) int64 {
 		if seq, found := firstMatches[it.claimed.Envelope.OrderingKey]; found {
 			return seq
@@ -254,6 +265,7 @@ func (r *forwarderRun) watchPauses(ctx context.Context) {
 			r.mu.Unlock()
 		}
 
+		// No commit announces the rows of a resumed topic, so wake the claim loop.
 		if state.filter != p.atLastClaim.Load().filter {
 			r.claimNow.signal()
 		}

@@ -26,11 +26,14 @@ type watchedQueue interface {
 	Watch(ctx context.Context, standby *notify.Standby, notified, wake func()) (stop func(), polled bool)
 }
 
-// recheckAfter is the time from the last notification to one more claim. The claim that directly
-// follows a notification may resume an earlier scan, and then skips backdated or replayed rows. By
-// this time, the scan's marks have expired; see [cursor.FullEvery]. This claim also covers the
-// notifications that a forwarder on standby has skipped. A claim that finds rows postpones it,
-// because the marks of a busy queue can last longer.
+// recheckAfter is the time from the last notification to one extra claim.
+//
+// The claim that directly follows a notification may resume at the due time where the last claim stopped. It then
+// skips a new row with an earlier due time, such as a backdated or replayed one. After [cursor.FullEvery], a claim
+// searches all due times again, so the extra claim finds that row. It also covers the notifications that this
+// forwarder has left to other replicas.
+//
+// A claim that finds rows postpones the extra claim, because a busy queue can search all due times less often.
 const recheckAfter = cursor.FullEvery * 5 / 4
 
 // watch makes the commits of other processes wake the forwarder, until stop is called.
@@ -54,6 +57,9 @@ func (r *forwarderRun) watch(ctx context.Context) (stop func()) {
 }
 
 // subscribe calls notified for each notification about the forwarder's queue, until stop is called.
+//
+// It sets r.sourcePolls if the inbox polls for this queue. A custom Source without a unit of work gets no
+// notifications.
 func (r *forwarderRun) subscribe(ctx context.Context, notified func()) (stop func()) {
 	if queue, ok := r.f.source.(watchedQueue); ok && r.f.servesInbox() {
 		stop, r.sourcePolls = queue.Watch(ctx, r.standby, notified, r.claimNow.signal)
@@ -72,7 +78,10 @@ func (r *forwarderRun) subscribe(ctx context.Context, notified func()) (stop fun
 		Standby: r.standby,
 		Logger:  r.f.cfg.Logger,
 	}
-	if r.f.cfg.Topics.filter().All() { // otherwise another process may forward the store's rows
+
+	// With Local set, a commit on this store wakes this forwarder directly and sends no notification. A forwarder with
+	// a filter must not set it, because the new rows may be for a forwarder in another process.
+	if r.f.cfg.Topics.filter().All() {
 		w.Local = r.f.source.Wake()
 	}
 
@@ -161,7 +170,11 @@ func (s *session) wakePeers() {
 	}
 }
 
-// awaitRows waits until new rows may be due, for at most d. It reports whether a signal has announced them.
+// awaitRows waits until new rows may be due, for at most d. If it receives the store's wake signal, it also wakes the
+// store's other forwarders, which cannot receive the same signal.
+//
+// announced is true after that signal or claimNow. It is false after a poll interval or an unblocked ordering key,
+// when there may well be no row, so that the next claim can begin with a cheap check.
 func (s *session) awaitRows(ctx context.Context, d time.Duration) (announced bool) {
 	select {
 	case <-s.f.source.Wake():

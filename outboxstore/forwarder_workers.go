@@ -8,7 +8,9 @@ import (
 	"slices"
 )
 
-// This file distributes claimed rows among the worker goroutines.
+// This file distributes claimed rows among the worker goroutines. The claim loop splits the rows into entries, and
+// each worker takes one entry at a time from a channel. All claimed rows of an ordering key go into one entry, called
+// a lane, so that a single worker publishes them in order.
 
 // queueEntry is a list of rows that one worker publishes.
 type queueEntry struct {
@@ -44,7 +46,10 @@ func (r *forwarderRun) enqueue(ctx context.Context, items []*leasedItem) (busy b
 
 // worker publishes queued entries until the queue is closed. If the publisher panics, worker stops
 // Run.
+//
+// publishing is canceled when the graceful shutdown times out. stop ends the claim loop, which begins that shutdown.
 func (r *forwarderRun) worker(publishing context.Context, stop context.CancelFunc) {
+	// recover returns nil after runtime.Goexit, so only this flag tells that from a normal return.
 	returned := false
 	defer func() {
 		if returned {
@@ -155,6 +160,9 @@ func (r *forwarderRun) splitIntoEntries(items []*leasedItem) (entries []queueEnt
 
 		if at, found := filling[key]; found && len(entries[at].rows) < maxRows {
 			entries[at].rows = append(entries[at].rows, it)
+
+			// An entry becomes a group only with its second row. A single row is published with an ordinary Publish
+			// call.
 			entries[at].isGroup = key.orderingKey == ""
 			continue
 		}
@@ -172,6 +180,9 @@ func (r *forwarderRun) splitIntoEntries(items []*leasedItem) (entries []queueEnt
 // other rows are published first. It selects the entries whose first row has failed
 // with [ErrUnavailable] at least twice. It merges them into one final entry, ordered from fewest to
 // most failures.
+//
+// A message can itself cause that error, and each such error stops all publishing. If its row were tried first after
+// every backoff, no other row would be published. Merging the entries makes one worker try these rows in turn.
 func (r *forwarderRun) deprioritize(entries []queueEntry) []queueEntry {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -26,8 +26,11 @@ const slowCallDivisor = 30
 // exceeds that limit, and each refusal can count as a rejection of the message.
 const successesPerWorker = 64
 
-// chooseWorkers adapts an unset Workers to the publisher. It returns how many of the workers may
-// run only while publish calls succeed quickly. Call it before setDefaults.
+// chooseWorkers returns the number of optional workers: those above minDefaultWorkers, which run only while publish
+// calls succeed quickly. There are none if the application has set Workers. There are also none for a publisher that
+// writes to a database, for which chooseWorkers sets c.Workers to the minimum.
+//
+// Call it before setDefaults, after which an unset Workers can no longer be recognized.
 func (c *ForwarderConfig) chooseWorkers(publisher message.Publisher) (optional int) {
 	if c.Workers != 0 {
 		return 0
@@ -74,6 +77,9 @@ func (r *forwarderRun) startWorkers() {
 
 // applyWorkerLimit applies a changed worker limit after a worker has finished an entry. It returns false
 // if that worker must exit.
+//
+// If the limit has fallen, it removes the calling worker from the count. If the limit has risen, it starts more
+// workers.
 func (r *forwarderRun) applyWorkerLimit() bool {
 	if r.f.optionalWorkers == 0 {
 		return true // the limit is fixed, and hundreds of workers may compete for the lock

@@ -72,8 +72,10 @@ func (r *forwarderRun) shouldLinger() bool {
 	return r.f.sqlOutbox && r.delaysNothing()
 }
 
-// delaysNothing reports whether all leased rows are published and keep no other row from
-// being claimed. A row with an ordering key blocks that key in every process. The caller must hold r.mu.
+// delaysNothing reports whether postponing the write of the buffered results holds up no other message. That requires
+// all leased rows to be published, because a rejected or released row is waiting for its retry. None may have an
+// ordering key, which stays blocked in every process until the write. Their size must also leave room for the next
+// claim. The caller must hold r.mu.
 func (r *forwarderRun) delaysNothing() bool {
 	published := len(r.unwritten.complete)
 	allPublished := len(r.held) == published && r.unwritten.count() == published
@@ -96,7 +98,10 @@ type outcomeBuffer struct {
 	complete []Lease
 	reject   []Rejection
 	release  []Release
-	unclaim  []Release // releases that also undo the attempt; see [session.unclaim]
+
+	// unclaim holds releases that also undo the attempt that the claim has counted. They are for rows that were not
+	// passed to the publisher, for example because of a pause.
+	unclaim []Release
 }
 
 func (o *outcomeBuffer) count() int {
@@ -177,8 +182,8 @@ func (s *session) writeRejections(ctx context.Context, opts storage.Options, rej
 	return nil
 }
 
-// writeReleases ends leases without a result. If that fails, it returns the releases to buffer,
-// which s.mu guards.
+// writeReleases ends leases without a result. If that fails, it puts the releases back at the front of *buffer, for
+// the next flush. buffer points to the list in s.unwritten from which they came: release or unclaim.
 func (s *session) writeReleases(ctx context.Context, opts storage.Options, releases []Release, buffer *[]Release) error {
 	if len(releases) == 0 {
 		return nil
@@ -234,6 +239,8 @@ func (s *session) lowestDueAndSeq(leases []Lease) (due, seq int64) {
 
 // forgetWritten stops tracking rows after their result was written to the table or their lease was lost.
 // It then wakes the claim loop, which may be waiting for room or for an ordering key.
+//
+// It logs and counts the leases in lost, which may be nil. op names the write in that log line.
 func (s *session) forgetWritten(op string, leases []Lease, lost *LeaseLostError) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,8 +13,11 @@ import (
 // This file connects a [storage.Gate] to a forwarder and to its queue. A gate applies the rate and
 // concurrency limits of a throttled consumer: it decides when the forwarder claims, and which rows.
 
-// SetGate passes all claims to gate. The forwarder then leases a row only for a free worker, because a
-// leased row counts as running. Call it before the forwarder runs.
+// SetGate makes gate run all claims of the forwarder. The inbox's subscriber calls it for a throttled consumer, before
+// the forwarder runs.
+//
+// It also stops the forwarder from claiming ahead of its workers. The gate counts every leased row as running, so a
+// row that waited for a worker would use up the concurrency limit.
 func (a forwarderAPI) SetGate(gate storage.Gate) {
 	a.forwarder.gate = gate
 	a.forwarder.refill = refillThresholds{maxHeld: a.forwarder.cfg.Workers, minClaim: 1, minWrite: 1}
@@ -33,6 +36,7 @@ func (r *forwarderRun) awaitGate(ctx context.Context) {
 		return
 	}
 
+	// Without a latest time, wait as long as an idle forwarder does.
 	wait := r.pollAfter(quickPolls)
 	if !pace.Latest.IsZero() {
 		wait = time.Until(pace.Latest)
@@ -42,9 +46,14 @@ func (r *forwarderRun) awaitGate(ctx context.Context) {
 
 // claimAtGate is [Store.Claim] for a throttled consumer. The gate runs the statements. This function
 // tells it where the last search stopped, and decodes the rows that it leases.
+//
+// marks holds the queue's mark: the due time from which the next search looks for new rows.
 func claimAtGate(ctx context.Context, request ClaimRequest, marks *cursor.Scan, opts storage.Options) ([]Claimed, error) {
 	receipt := rand.Text()
-	read := map[int64]Claimed{} // can include the rows of a transaction that was rolled back
+
+	// The gate calls Read for each row that it leases, even in a transaction that is then rolled back. Only the rows
+	// in its final result, seqs, are returned.
+	read := map[int64]Claimed{}
 	var pos cursor.Position
 	var began time.Time
 
@@ -74,6 +83,8 @@ func claimAtGate(ctx context.Context, request ClaimRequest, marks *cursor.Scan, 
 	}
 
 	foundRows := len(seqs) > 0
+
+	// Report the duration, so that slow searches of all rows run less often.
 	marks.Finish(pos, time.Since(began), foundRows, time.Now())
 
 	rows := make([]Claimed, len(seqs))

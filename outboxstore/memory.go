@@ -53,8 +53,13 @@ type memoryRow struct {
 	finished            time.Time // when the row was published or became dead
 
 	mark
-	original    bool        // the row is the original of an edited message
-	errorErased bool        // lastError was not empty before the row was erased
+
+	// original is true for the copy that Edit saves of a message before it changes it.
+	original bool
+
+	// errorErased is true if an erasure has cleared a nonempty lastError. The error showed that the message had
+	// reached a publisher, so Cancel must still report that it is too late; see [memoryRow.untried].
+	errorErased bool
 	lock        *memoryLock // set while a Cancel or Reschedule of the row is uncommitted
 
 	awaitsFirstAppend bool          // the row cannot be claimed yet; see Memory.firstAppends
@@ -146,7 +151,8 @@ func (m *Memory) Observe(provider metric.MeterProvider) (stop func()) {
 	return observe(provider, m.Stats, m)
 }
 
-// remove deletes a row. The caller must hold m.mu.
+// remove deletes a row and frees its message ID and idempotency key for reuse. It leaves an index entry that points to
+// another row. The caller must hold m.mu.
 func (m *Memory) remove(row *memoryRow) {
 	delete(m.rows, row.seq)
 	for _, id := range row.envelope.identities(row.envelope.Topic) {

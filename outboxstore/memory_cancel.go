@@ -12,6 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file implements Cancel and Reschedule for Memory. Either request is called an amendment. Memory imitates a
+// database's row lock: an amendment is only recorded while its transaction is open, and changes the row on commit.
+
 // Cancel withdraws a pending or scheduled message. See [Store.Cancel].
 func (m *Memory) Cancel(ctx context.Context, topic, messageID string) (inbox.ChangeResult, error) {
 	return amend(ctx, m, m.Validate(), amendment{topic: topic, id: messageID, cancel: true})
@@ -45,8 +48,9 @@ func (m *Memory) amendRow(ctx context.Context, a amendment) (result inbox.Change
 	return result, err
 }
 
-// retryWhileLocked calls try with m.mu held. If try returns a lock, it waits for its release and calls
-// try again.
+// retryWhileLocked calls try with m.mu held. If try returns another transaction's row lock, retryWhileLocked waits
+// without m.mu until that lock is released, and calls try again. It gives up after LockWait in total, as a database
+// would.
 func (m *Memory) retryWhileLocked(ctx context.Context, try func() (*memoryLock, error)) error {
 	timeout := time.NewTimer(m.limits.lockWait)
 	defer timeout.Stop()
@@ -105,8 +109,11 @@ func (m *Memory) tryAmend(ctx context.Context, a *amendment) (result inbox.Chang
 	return a.applied(), nil, nil
 }
 
-// endAmendment records the outcome of a. Transaction hooks do not run in the order of their
-// registration, so the committed amendments are applied together, after the last hook.
+// endAmendment is the hook that runs when the transaction or savepoint of amendment a ends. It drops an amendment that
+// was rolled back.
+//
+// Hooks do not run in the order of their registration, but a later amendment must override an earlier one. The last
+// hook of the row therefore applies all committed amendments in order, unlocks the row, and wakes the forwarders.
 func (m *Memory) endAmendment(row *memoryRow, a *amendment, committed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -125,6 +132,7 @@ func (m *Memory) endAmendment(row *memoryRow, a *amendment, committed bool) {
 
 	for _, a := range lock.amendments {
 		if a.cancel {
+			// As in the SQL store, a canceled row has the state of a published one, and only its mark differs.
 			row.finish(Forwarded, now)
 			row.canceled = true
 			continue
@@ -144,9 +152,12 @@ func (m *Memory) endAmendment(row *memoryRow, a *amendment, committed bool) {
 }
 
 // untried reports whether the row was never passed to a publisher.
+//
+// Only such a row can be amended. Requeue resets the attempts but keeps the error, so the error is checked too.
 func (r *memoryRow) untried() bool { return r.attempt == 0 && r.lastError == "" && !r.errorErased }
 
-// markFor returns the row's mark as the transaction conn sees it.
+// markFor returns whether the row is canceled or erased, as the transaction conn sees it. A transaction sees its own
+// uncommitted cancellation, and other transactions do not.
 func (r *memoryRow) markFor(conn uow.Conn) mark {
 	m := r.mark
 	if r.lock != nil && r.lock.conn == conn {

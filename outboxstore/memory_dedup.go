@@ -13,6 +13,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file implements Append for Memory, and imitates a database's transactions. A new row enters the unique indexes
+// immediately, so that a concurrent duplicate waits for it. It stays invisible to claims until a hook runs at the end
+// of its transaction, which reveals or removes the row.
+
 // AppendOwn inserts envelopes in a new transaction. See [Store.AppendOwn].
 func (m *Memory) AppendOwn(ctx context.Context, envelopes ...Envelope) (results []Result, err error) {
 	if err := m.Validate(); err != nil {
@@ -60,7 +64,11 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 	seqs := map[int]int64{} // by the index of the envelope
 
 	m.mu.Lock()
-	if introspect.Comparable(conn) { // a custom driver's Conn may be unusable as a key
+
+	// Find the transaction's first Append call. Commit hooks run in reverse order, so a claim between two hooks could
+	// lease a later message before an earlier one is visible. The first call's hook runs last, and reveals all rows
+	// together. This is skipped for a custom Conn that would panic as a map key.
+	if introspect.Comparable(conn) {
 		call.first = cmp.Or(m.firstAppends[conn], call)
 		m.firstAppends[conn] = call.first
 	}
@@ -182,6 +190,9 @@ func (m *Memory) tryPut(ctx context.Context, b *appendBatch, i int, seq int64, c
 }
 
 // endAppend makes the rows of one Append call visible on commit, or removes them on rollback.
+//
+// The hook of a transaction's first call also lets claims see the rows of the later calls. endAppend then wakes the
+// transactions that wait on a duplicate, and the forwarders if any row may have become claimable.
 func (m *Memory) endAppend(call *memoryAppend, committed bool) {
 	m.mu.Lock()
 

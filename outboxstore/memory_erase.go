@@ -38,6 +38,7 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.Erase
 			}
 
 			if !e.DryRun {
+				// Another call has an uncommitted Cancel or Reschedule of the row. Wait for it, as a database would.
 				if row.lock != nil {
 					return row.lock, nil
 				}
@@ -68,8 +69,9 @@ func (r *memoryRow) erase() {
 	e.Source = ""
 	e.OrderingKey = ""
 
-	// Two facts in the error text must remain: that the message was passed to a publisher, and, in the
-	// first line of an edited message's original, the editor's name.
+	// The error text can contain personal data, so it is cleared, but two facts in it must remain. errorErased records
+	// that the message was passed to a publisher, so that Cancel does not claim to be in time. The saved original of
+	// an edited message keeps the editor's name, which is the first line of its error text.
 	editor, _, _ := strings.Cut(r.lastError, "\n")
 	r.erased = true
 	r.errorErased = r.lastError != ""
@@ -78,6 +80,7 @@ func (r *memoryRow) erase() {
 		r.lastError = rowformat.EditorLine(editor)
 	}
 
+	// A message without its payload must not be published. A canceled row has the state of a published one.
 	if r.state != Forwarded {
 		r.finish(Forwarded, time.Now())
 		r.canceled = true

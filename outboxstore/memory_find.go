@@ -62,12 +62,13 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 		markFinding(&found[i], row.mark)
 	}
 
+	// Add why each unfinished message is waiting, such as a paused topic or an earlier row of its ordering key.
 	msgstate.Explain(found, paused, m.isBlocked)
 	return found, nil
 }
 
-// isBlocked reports whether an earlier row with the ordering key of f is unfinished. The caller holds
-// the lock.
+// isBlocked reports whether an earlier, committed row with the ordering key of f is unfinished. The caller must hold
+// m.mu.
 func (m *Memory) isBlocked(f inbox.Finding) bool {
 	key := m.rows[f.Seq].envelope.OrderingKey
 	if key == "" {

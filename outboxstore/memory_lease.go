@@ -11,6 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
+// This file implements claims and lease operations for Memory. It repeats the rules of the SQL statements in Go, and
+// shares their argument type, [wireLease]. A receipt is a lease token.
+
 // Claim leases the oldest due rows. See [Store.Claim].
 func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, error) {
 	if err := request.validate(); err != nil {
@@ -65,6 +68,9 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 }
 
 // claimableRows returns the rows that can be leased, in claim order. The caller must hold m.mu.
+//
+// It returns at most perKey rows of each ordering key. limits is set only by the in-memory inbox; see
+// [memoryRow.withinLimit].
 func (m *Memory) claimableRows(now time.Time, perKey int, limits map[string]storage.ClaimLimit, filter storage.TopicFilter) []*memoryRow {
 	claimable := func(row *memoryRow) bool {
 		return row.isFree(now) && row.withinLimit(limits) && filter.Selects(row.envelope.Topic)
@@ -95,6 +101,7 @@ func (m *Memory) claimableRows(now time.Time, perKey int, limits map[string]stor
 	// Take each key's rows in sequence order, up to the first that cannot be claimed.
 	slices.SortFunc(keyed, func(a, b *memoryRow) int { return cmp.Compare(a.seq, b.seq) })
 
+	// A lane is the run of rows that this claim takes from one ordering key.
 	type lane struct {
 		rows   int
 		closed bool      // a row of this key cannot be claimed, so later rows cannot be either
@@ -147,8 +154,11 @@ func (r *memoryRow) isFree(now time.Time) bool {
 	return isDue || leaseExpired
 }
 
-// withinLimit reports whether the limit that the inbox has set for the row's ordering key, if any,
-// allows a claim.
+// withinLimit reports whether the limit for the row's ordering key, if any, allows a claim.
+//
+// The in-memory inbox stores accepted messages in a Memory, but keeps a consumer's retries elsewhere. It passes a
+// limit for each key that has a retry, so that accepted messages do not overtake that retry. A row passes if it is not
+// behind the retry in sequence, and was either claimed before or is due no later than the retry.
 func (r *memoryRow) withinLimit(limits map[string]storage.ClaimLimit) bool {
 	limit, limited := limits[r.envelope.OrderingKey]
 	if !limited {
@@ -178,6 +188,7 @@ func (m *Memory) Release(ctx context.Context, releases []Release) (int, error) {
 	}
 
 	return m.change("release", list, func(row *memoryRow, l wireLease, now time.Time) {
+		// The forwarder can ask to undo the claim's attempt, for a row that it never passed to the publisher.
 		row.attempt -= unusedClaims(opts)
 		row.endLease(l, now)
 	})
@@ -214,6 +225,8 @@ func (m *Memory) Reject(_ context.Context, rejections []Rejection) (int, error) 
 }
 
 // change applies fn to each row in list whose lease token is still current.
+//
+// It returns the number of rows changed, and a [*LeaseLostError] for the others, in which op names the operation.
 func (m *Memory) change(op string, list []wireLease, fn func(row *memoryRow, l wireLease, now time.Time)) (int, error) {
 	if err := m.Validate(); err != nil {
 		return 0, err

@@ -70,6 +70,8 @@ func (m *Memory) list(ctx context.Context, f Filter) ([]Row, error) {
 }
 
 // row returns a copy of r in its exported form.
+//
+// If r is the saved original of an edited message, the result has the state [Edited] and the message's real topic.
 func (r *memoryRow) row() Row {
 	row := Row{
 		Seq:        r.seq,

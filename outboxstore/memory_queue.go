@@ -6,7 +6,11 @@ import (
 	"slices"
 )
 
-// This file contains the Memory methods that package inboxstore uses. See store_scope.go.
+// This file contains the Memory methods for package inboxstore, whose in-memory store keeps each consumer's accepted
+// messages in a Memory. It calls CompleteIn to finish a message in the handler's transaction, and Take to remove a
+// canceled message from its queue. store_scope.go has the counterparts for the SQL store.
+//
+// The methods are deprecated only for applications.
 
 // CompleteIn deletes a leased row when the transaction of ctx commits. It returns false if the
 // caller has lost the lease. Until the transaction ends, the row is locked: claims skip it, and
@@ -31,6 +35,7 @@ func (m *Memory) CompleteIn(ctx context.Context, lease Lease) (bool, error) {
 		return false, nil
 	}
 
+	// Imitate a row lock. While openTx is set, no claim can take the row over, even if its lease expires.
 	row.openTx = conn
 	row.ended = make(chan struct{})
 

@@ -54,6 +54,8 @@ func (m *Memory) DiscardAll(ctx context.Context, filter Filter) (Changed, error)
 }
 
 // changeDeadRows applies fn to each of the given rows that is dead.
+//
+// fn runs with m.mu held. The rows are visited in sequence order, so requeued rows keep their relative order.
 func (m *Memory) changeDeadRows(ctx context.Context, seqs []int64, fn func(row *memoryRow)) (Changed, error) {
 	seqs = distinct(seqs)
 	changed := Changed{Asked: len(seqs)}
@@ -120,6 +122,7 @@ func (m *Memory) Edit(ctx context.Context, seq int64, change inbox.Edit) (Change
 		return Changed{Asked: 1}, nil
 	}
 
+	// Save the unedited version first, so that operators can still read it.
 	m.saveOriginal(row, change.By)
 
 	row.envelope = row.envelope.copy()

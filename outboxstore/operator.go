@@ -17,7 +17,10 @@ type sqlOperator struct {
 	table    *sqlTable
 	ordering *sqlOrdering
 
-	// These are nil in an inbox queue.
+	// These are nil in an inbox queue. They use tables that a database may lack. marks runs the statements that
+	// cancel, reschedule and republish, and reads which rows are canceled or erased. erasures runs those of Erase.
+	// publishErrors holds the errors that did not count as rejections. states explains to Find why a message is
+	// waiting.
 	marks, erasures *optional.Feature
 	publishErrors   *activity.PublishErrors
 	states          *msgstate.Reader
@@ -31,6 +34,7 @@ type sqlOperator struct {
 	canReadPayloads bool   // an erasure can compare payloads with their copies in the inbox
 }
 
+// newSQLOperator checks once which statements the dialect has. "staged" in a statement's name means an outbox row.
 func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables) sqlOperator {
 	db := table.db
 	o := sqlOperator{
@@ -45,6 +49,7 @@ func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables
 		canEdit:       db.Has("edit_staged"),
 	}
 
+	// The inbox store has its own operator commands, and may create a queue for every message, so skip the rest.
 	if !table.isOutbox() {
 		return o
 	}
@@ -57,6 +62,9 @@ func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables
 	o.canReadPayloads = o.erasures.Has("payloads")
 
 	o.canRepublish = o.marks.Has("lock_published", "unpublish")
+
+	// On MySQL at Repeatable Read, only the locking read find_latest sees a row's newest version. A dialect without
+	// that statement uses the plain find.
 	o.findLatest = o.marks.Choose("find_latest", "find")
 
 	return o

@@ -109,7 +109,9 @@ func (a amendment) applied() inbox.ChangeResult {
 // resultIfUnchangeable returns the result for a message that can no longer be changed. It returns false if the
 // message can be changed. untried means that it was never passed to a publisher.
 func (a amendment) resultIfUnchangeable(state State, untried, canceled bool) (inbox.ChangeResult, bool) {
-	if canceled { // Erase also cancels messages that may have reached the broker
+	// Repeating a Cancel is in time again, but a canceled message cannot be rescheduled. Erase also cancels messages
+	// that may have reached the broker, so the row must be untried too.
+	if canceled {
 		return inbox.ChangeResult{InTime: a.cancel && untried, State: inbox.StateCanceled}, true
 	}
 
@@ -118,8 +120,8 @@ func (a amendment) resultIfUnchangeable(state State, untried, canceled bool) (in
 	return inbox.ChangeResult{State: found}, !changeable
 }
 
-// amend applies a to the stored message, or else to the message that is buffered in ctx. storeErr is the
-// store's validation error.
+// amend implements Cancel and Reschedule for Store and Memory. It applies a to the stored message, or else to the
+// message that [Store.Collect] has buffered in ctx. storeErr is the store's validation error.
 func amend(ctx context.Context, store appender, storeErr error, a amendment) (result inbox.ChangeResult, err error) {
 	if storeErr != nil {
 		return result, storeErr
@@ -137,6 +139,8 @@ func amend(ctx context.Context, store appender, storeErr error, a amendment) (re
 	}
 
 	if c := collectorOf(ctx, store.UnitOfWork()); c != nil {
+		// A change to the buffer takes effect when the handler's work commits, without using the database now. Report
+		// it to the middleware that tracks whether the handler has had any effect.
 		txmark.NoteEffect(ctx)
 		result = c.amend(ctx, a, result)
 	}
@@ -144,10 +148,13 @@ func amend(ctx context.Context, store appender, storeErr error, a amendment) (re
 	return result, nil
 }
 
+// amendRow applies a to the table only. It is part of [appender], so that code shared with Memory can call it.
 func (s *Store) amendRow(ctx context.Context, a amendment) (inbox.ChangeResult, error) {
 	return s.operator.amend(ctx, a)
 }
 
+// amend applies a in a savepoint of the transaction of ctx, or in a new transaction. If it is too late for the change,
+// amend rolls back to release any row lock, and returns the result without an error.
 func (o *sqlOperator) amend(ctx context.Context, a amendment) (result inbox.ChangeResult, err error) {
 	err = o.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		if err := tx.Require(ctx); err != nil {
@@ -189,7 +196,10 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 		)
 
 		statement := "find"
-		if try > 1 { // the transaction's snapshot is probably outdated
+
+		// Twice the row looked changeable but the update missed it. The transaction probably reads an old snapshot,
+		// and would get the same answer again, so read the newest version of the row.
+		if try > 1 {
 			statement = o.findLatest
 		}
 
@@ -212,7 +222,7 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 			args = append(args, timeutil.DueMicros(a.due), newMetadata)
 		}
 
-		// The statement changes the row only if it is still pending and untried.
+		// The statement changes the row only if it is still pending and untried. Its first column is NULL otherwise.
 		var changedSeq *int64
 		var ignored string
 		if _, err := tx.Row(ctx, a.op(), args, &changedSeq, &ignored); err != nil {
@@ -227,8 +237,9 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 	return inbox.ChangeResult{State: inbox.StatePublishing}, nil // forwarders keep claiming the row
 }
 
-// afterAmendment marks a canceled row, and makes this store's forwarders notice the change after the
-// commit.
+// afterAmendment completes a successful change of row seq, whose ordering key is key, or nil. A canceled row has the
+// state of a published one, so it gets a mark that tells the two apart. If the change can make a row claimable, this
+// store's forwarders are woken after the commit.
 func (o *sqlOperator) afterAmendment(ctx context.Context, tx optional.Tx, a amendment, seq int64, key *string) error {
 	if !a.cancel {
 		rescheduled := []Envelope{{Topic: a.topic, OrderingKey: emptyIfNil(key)}}

@@ -12,6 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file implements Edit, with which an operator repairs a dead message. One transaction saves a copy of the row
+// (the original), changes the row, and requeues it. In the statements' names, "staged" means an outbox row.
+
 // Edit describes a change to a dead message. See [Store.Edit].
 type Edit = inbox.Edit
 
@@ -57,6 +60,8 @@ func (o *sqlOperator) edit(ctx context.Context, seq int64, m Edit) (Changed, err
 
 // editAndRequeue locks row seq, saves its original, applies m and requeues the row, in the transaction
 // of ctx. It returns the number of rows requeued, which is 0 if the row is not dead.
+//
+// escape converts text for a database whose encoding cannot represent it; see [storage.RetryEscaped].
 func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, m Edit, escape func(string) string) (int, error) {
 	locked, err := o.db.Exec(ctx, "hold_dead_staged", seq)
 	if err != nil {
@@ -66,7 +71,8 @@ func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, m Edit, esc
 		return 0, nil
 	}
 
-	// Read the suffix before the edit, which can replace the metadata that holds it.
+	// Trailing whitespace in the metadata, the suffix, records whether a payload without bytes is nil or empty. The
+	// edit can replace the metadata, so compute the suffixed text now, and write it after the edit.
 	suffixed, err := o.suffixedMetadata(ctx, seq, m)
 	if err != nil {
 		return 0, err
@@ -97,6 +103,7 @@ func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, m Edit, esc
 // suffixedMetadata returns the metadata that the locked dead row seq must have after edit m, or "" if the
 // row needs no suffix. The suffix tells a nil payload from an empty one; see [payloadSuffix].
 func (o *sqlOperator) suffixedMetadata(ctx context.Context, seq int64, m Edit) (string, error) {
+	// A payload with bytes needs no suffix.
 	if len(m.Payload) > 0 {
 		return "", nil
 	}
@@ -110,6 +117,8 @@ func (o *sqlOperator) suffixedMetadata(ctx context.Context, seq int64, m Edit) (
 	if err != nil {
 		return "", err
 	}
+
+	// The list statement returns the next dead row if this one is missing.
 	if r.seq != seq {
 		return "", nil
 	}

@@ -17,6 +17,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file implements Erase. It first collects candidates, the rows with the given message ID or tenant. It then
+// reads them in batches, and locks and erases those that match the whole request.
+//
+// An erased row remains, without its data, so that duplicates are still detected. Its mark, a record in a separate
+// table, says that it was erased or canceled. A row has moved if a concurrent requeue gave it a new sequence number.
+
 // Erasure is the argument of [Store.Erase].
 // The alias is for programs in which a variable named inbox hides the package.
 type Erasure = inbox.Erasure
@@ -49,6 +55,7 @@ func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, 
 	return result, nil
 }
 
+// erase is Erase without the warning about row-level security. An erasure that covers both stores calls it directly.
 func (s *Store) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
 	if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
 		return inbox.EraseResult{}, err
@@ -58,6 +65,8 @@ func (s *Store) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, 
 
 func (o *sqlOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
 	x := &eraser{operator: o, Erasure: e, caller: ctx}
+
+	// Use short, separate transactions, unless they would wait for the caller's, as on SQLite.
 	err := x.run(optional.Apart(ctx, o.db.Work()))
 
 	// Canceled rows may have unblocked ordering keys, even if the erasure then failed.
@@ -80,7 +89,9 @@ type eraser struct {
 	inbox.Erasure
 	operator *sqlOperator
 	result   inbox.EraseResult
-	caller   context.Context // may carry a transaction
+
+	// caller is the context that was passed to Erase. Its transaction, if any, is used for rows that it has locked.
+	caller context.Context
 }
 
 // erasableRow holds the fields by which an erasure selects a row.
@@ -141,7 +152,9 @@ func (x *eraser) run(ctx context.Context) error {
 		return err
 	}
 
-	// A row that was discarded or got a new number has left its errors under the old number.
+	// Publish errors are stored by sequence number, and their text can contain personal data. A row that was discarded
+	// or requeued has left errors under its old number, which the steps above cannot find, so delete all obsolete
+	// errors.
 	if !x.DryRun {
 		if err := x.operator.publishErrors.ForgetObsolete(ctx); err != nil {
 			return err
@@ -194,7 +207,8 @@ func (x *eraser) eraseByTenant(ctx context.Context) error {
 		return err
 	}
 
-	// Canceling a message unblocks the later messages of its ordering key, so those come first.
+	// Erase the newest rows first. Canceling a row unblocks the next row of its ordering key, which a forwarder could
+	// otherwise publish before the erasure reaches it.
 	slices.Reverse(candidates)
 	moved, err := x.erase(ctx, candidates)
 	if err != nil {
@@ -274,7 +288,10 @@ func (x *eraser) erase(ctx context.Context, candidates []erasableRow) (moved []e
 		work := x.operator.db.Work()
 		if work.Class(err) == dialect.LockTimeout && optional.InTransaction(x.caller, work) {
 			err = x.operator.erasures.Do(x.caller, write)
-			gone = nil // outside that transaction, the rows would be found again
+
+			// Report no rows as moved. The caller's changes are uncommitted, so a lookup outside its transaction would
+			// find the same rows again, and eraseByID would never end.
+			gone = nil
 		}
 		if err != nil {
 			return nil, err
@@ -326,6 +343,8 @@ func (x *eraser) lockAndErase(ctx context.Context, tx optional.Tx, candidates []
 		return nil, nil, err
 	}
 
+	// Unpublished rows are canceled, because a message must not be published without its data. Rows that were already
+	// canceled belong to the same list, so that their new mark still says so.
 	var canceled, published []int64
 	for _, r := range erased {
 		if r.canceled || State(r.state) != Forwarded {

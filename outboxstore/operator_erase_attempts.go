@@ -8,6 +8,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file is the last step of Erase. The attempt history stores the error texts of a message's rejections, which can
+// contain personal data. It is keyed by topic and message ID, so an erasure by tenant must walk through all of it.
+// Each transaction covers a limited range of IDs, to stay short.
+
 // eraseAttempts deletes the selected entries of the attempt history. They can outlive their messages, so
 // it does not depend on the rows that were erased.
 func (x *eraser) eraseAttempts(ctx context.Context) error {
@@ -59,6 +63,9 @@ func (x *eraser) eraseAttemptsOfTopic(ctx context.Context, topic string) error {
 }
 
 // eraseAttemptsBetween deletes the selected attempts whose message IDs are in the given closed range.
+//
+// It adds their number to x.result.Errors. It counts them first, which serves a dry run, and saves a write transaction
+// for a range without matches.
 func (x *eraser) eraseAttemptsBetween(ctx context.Context, topic, first, last string) error {
 	args := []any{topic, first, last, x.Tenant}
 

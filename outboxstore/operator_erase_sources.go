@@ -13,9 +13,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file serves an erasure that covers both stores. The inbox can hold copies of outbox messages,
-// and recognizes them by their IDs, topics and payloads. The functions here only read those.
+// This file serves an erasure that covers both stores. If a service consumes its own outbox messages, the inbox can
+// hold copies of them, which must be erased too. A source describes the outbox messages with one ID: their topics and
+// payloads. The inbox compares its rows with the sources, because the ID alone could belong to an unrelated message.
+//
+// Nothing here changes the database. The sources must be read before the outbox is erased, which removes the payloads.
 
+// readSources adds the messages that e selects to sources, a map by message ID. [New] exposes it to package erasure.
 func (s *Store) readSources(ctx context.Context, e inbox.Erasure, sources erasure.Sources) error {
 	if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
 		return err
@@ -52,6 +56,7 @@ func (x *eraser) readSources(ctx context.Context, sources erasure.Sources) error
 	return nil
 }
 
+// sourceRows returns the candidates: the rows with the erasure's message ID or, without one, those of its tenant.
 func (x *eraser) sourceRows(ctx context.Context) ([]erasableRow, error) {
 	if x.MessageID != "" {
 		return x.idRows(ctx, x.MessageID)
@@ -66,7 +71,10 @@ func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure
 
 	err := tx.Each(ctx, "read", []any{list}, func(scan sqlrun.Scan) error {
 		var r erasableRow
-		var erased bool // selectedBy would skip an erased row
+
+		// Leave r.erased false, because selectedBy skips erased rows. A row that an earlier call has erased can still
+		// have copies in the inbox, so it must become a source too.
+		var erased bool
 		err := scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.original, &r.canceled, &erased)
 		if err != nil {
 			return err

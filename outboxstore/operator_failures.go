@@ -44,6 +44,9 @@ func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.F
 	return s.operator.failureGroups(ctx, filter)
 }
 
+// failureGroups groups the failures from two places: the rows that were rejected, and the separate table of publish
+// errors that did not count as rejections. A group's pattern is its error text with placeholders for the variable
+// parts.
 func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found inbox.Failures, err error) {
 	if !o.canGroup {
 		return found, o.errNoFile("FailureGroups", "failures.sql")
@@ -58,6 +61,7 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 
 	attempted := false // an unfinished row has been attempted
 	err = o.db.Read(ctx, func(ctx context.Context) error {
+		// The transaction may be retried, so discard the results of an earlier try.
 		found = inbox.Failures{}
 		var groups fingerprint.Groups
 
@@ -70,8 +74,9 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 			f.First = since.UTC()
 			f.Last = since.UTC()
 
-			// A row without an error text is not a message. It reports that an unfinished row has been
-			// attempted, or that the statement has reached its limit of dead or retrying rows.
+			// The statement refused returns the rejected rows, and also signals in extra rows that have no error text.
+			// With the sequence number 1, such a row means that some unfinished row has been attempted. Otherwise it
+			// means that the statement has reached its limit of dead or retrying rows.
 			const attemptedSeq = 1
 			switch {
 			case text == nil && f.Seq == attemptedSeq:
@@ -106,6 +111,8 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 }
 
 // selectsFailure applies the fields of f that FailureGroups uses.
+//
+// It filters the uncounted publish errors in Go, as the statement's arguments filter the rejected rows.
 func (f Filter) selectsFailure(failure fingerprint.Failure, now time.Time) bool {
 	if f.Topic != "" && f.Topic != failure.Topic {
 		return false

@@ -28,6 +28,8 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 	return s.operator.find(ctx, l)
 }
 
+// find reads the matching rows, and then adds what other tables know: whether a row was canceled or erased (its mark),
+// and why an unfinished row is waiting.
 func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
 	ctx = o.db.Detach(ctx)
 
@@ -51,6 +53,8 @@ func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding
 	return found, nil
 }
 
+// markFinding applies a row's mark to f. A canceled row is stored as published, so Find would otherwise report that
+// its message was sent.
 func markFinding(f *inbox.Finding, m mark) {
 	f.Erased = m.erased
 	if m.canceled {
@@ -58,7 +62,8 @@ func markFinding(f *inbox.Finding, m mark) {
 	}
 }
 
-// findRows is like Find, but does not read the marks, and uses a transaction in ctx.
+// findRows returns the matching rows as the outbox table stores them, so a canceled row appears as published. Unlike
+// find, it uses the transaction of ctx if there is one. Erase also calls it, to look up rows by message ID.
 func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
 	if !o.canFind {
 		return nil, o.errNoFile("Find", "find.sql")
@@ -90,6 +95,7 @@ func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Fin
 	return found, nil
 }
 
+// scanFinding reads a row of find_staged or find_staged_key, which return the same columns.
 func scanFinding(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	var state string
 	var due, finished, until, now storage.Time

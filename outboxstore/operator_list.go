@@ -139,6 +139,7 @@ func (s *Store) Read(ctx context.Context, seq int64) (Row, error) {
 	return s.operator.read(ctx, seq)
 }
 
+// read has no statement of its own. It lists a page of one row that starts at seq.
 func (o *sqlOperator) read(ctx context.Context, seq int64) (Row, error) {
 	rows, err := o.page(ctx, Filter{After: seq - 1, Limit: 1}, withPayloads)
 	if err != nil {
@@ -158,6 +159,8 @@ func (o *sqlOperator) read(ctx context.Context, seq int64) (Row, error) {
 }
 
 // loadMarks sets the fields Canceled and Erased, which are stored in a separate table.
+//
+// That record is the row's mark. Only rows that are stored as published can have one, so no others are looked up.
 func (o *sqlOperator) loadMarks(ctx context.Context, rows []Row) error {
 	finished := func(r *Row) (int64, bool) { return r.Seq, r.State == Forwarded || r.State == Edited }
 
@@ -173,12 +176,13 @@ const (
 	withoutPayloads = false
 )
 
-// page returns the rows that the database selects for f, without their marks.
-// page requires a prepared filter.
+// page returns the rows that the list statement selects for f, without setting Canceled and Erased. payload says
+// whether to read the payloads. f.Limit must be set; see [Filter.prepare].
 func (o *sqlOperator) page(ctx context.Context, f Filter, payload bool) (found []Row, err error) {
 	return sqlrun.OwnAll(ctx, o.db, "list", f.listArgs(payload), scanRow, uow.At(sql.LevelReadCommitted), uow.ReadOnly())
 }
 
+// scanRow reads a row of the list statement: the [messageColumns], followed by seven columns about the row's state.
 func scanRow(scan sqlrun.Scan) (Row, error) {
 	var r messageColumns
 	var row Row

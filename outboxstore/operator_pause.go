@@ -52,6 +52,9 @@ func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 
 // validatePauses is like [Store.validateOutbox], but also fails if the dialect cannot exclude topics
 // from a claim.
+//
+// Forwarders could not obey a pause with such a dialect. Resume does not make this check, so a stored pause can always
+// be removed.
 func (s *Store) validatePauses() error {
 	if err := s.validateOutbox(); err != nil {
 		return err

@@ -26,6 +26,8 @@ func (s *Store) Republish(ctx context.Context, seqs ...int64) (Changed, error) {
 	return s.operator.republish(ctx, seqs)
 }
 
+// republish runs one transaction per page, and wakes the forwarders after each page that changed rows. After an error,
+// the result counts the pages that have committed.
 func (o *sqlOperator) republish(ctx context.Context, seqs []int64) (Changed, error) {
 	ctx = uow.Detach(ctx)
 	seqs = distinct(seqs)
@@ -72,8 +74,12 @@ func (o *sqlOperator) republishPage(ctx context.Context, tx optional.Tx, seqs []
 	return len(published), execList(ctx, tx, "unpublish", published)
 }
 
-// lockPublished locks and returns those rows that can be republished. It reads the marks after it
-// has the locks, so that it sees an erasure that it had to wait for.
+// lockPublished locks the published rows among seqs, and returns those that can be republished. Canceled and erased
+// rows have the same state as published ones, and differ only by a mark in a separate table. Republishing them would
+// send a withdrawn or empty message, so they are left out.
+//
+// The marks are read after the locks are taken. If the lock had to wait for a concurrent erasure, that erasure's mark
+// is then visible.
 func lockPublished(ctx context.Context, tx optional.Tx, seqs []int64) (published []int64, err error) {
 	list := sqlrun.JSON(seqs)
 	published, err = sqlrun.All(ctx, tx.Runner, "lock_published", []any{list}, sqlrun.Column[int64])

@@ -14,8 +14,8 @@ import (
 // requested, and Changed is the number of rows that were changed.
 type Changed struct {
 	Asked, Changed int
-	// Skipped is the number of "reused-" rows that the inbox's ReplayAllDead left dead. Asked does
-	// not include them. For other operations, Skipped is 0.
+	// Skipped is the number of "reused-" rows that the inbox's ReplayAllDead left dead. Such a row holds a payload
+	// that arrived with the ID of another message. Asked does not include them. For other operations, Skipped is 0.
 	Skipped int `json:",omitempty"`
 }
 
@@ -82,6 +82,9 @@ func (o *sqlOperator) retryNow(ctx context.Context, seqs []int64) (Changed, erro
 }
 
 // operate runs a statement on the given rows, in one transaction per [MaxPage] rows.
+//
+// The statement takes a JSON array of sequence numbers, skips the rows in the wrong state, and returns one number for
+// each row that it changed. After an error, the result counts the pages that have committed.
 func (o *sqlOperator) operate(ctx context.Context, statement string, seqs []int64) (Changed, error) {
 	seqs = distinct(seqs)
 	total := Changed{Asked: len(seqs)}
@@ -99,6 +102,8 @@ func (o *sqlOperator) operate(ctx context.Context, statement string, seqs []int6
 }
 
 // applyToDeadPage applies operation to one page of the dead rows that match filter.
+//
+// Store and Memory share it, and pass their own methods as list and operation.
 func applyToDeadPage(
 	ctx context.Context, filter Filter,
 	list func(context.Context, Filter) ([]Row, error), operation func(context.Context, ...int64) (Changed, error),

@@ -11,6 +11,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file tells the forwarders about rows that have become claimable. A claim does not read the index from its
+// start, but resumes at a cursor, where the last claim stopped. A row that appears behind the cursor would wait for
+// the next periodic search of all rows. Rewinding the cursor prevents that delay.
+//
+// Rewinds run after the commit. A claim before the commit cannot see the row, and would advance the cursor again.
+
 // sqlOrdering records where claims resume. When rows or ordering keys become claimable, it rewinds
 // those cursors and wakes the forwarders. The claim statements enforce the order within a key.
 type sqlOrdering struct {
@@ -30,8 +36,8 @@ func newSQLOrdering(table *sqlTable) sqlOrdering {
 
 // afterCommit calls rewind and wakes the forwarders after the transaction of ctx commits.
 //
-// A joined transaction has no commit hook, so rewind is never called. Forwarders then find the rows
-// through repeated notifications, or by polling.
+// A joined transaction, which the application has begun and commits itself, has no commit hook. rewind is then never
+// called. Forwarders find the rows through notifications that are repeated for a short time, or by polling.
 func (o *sqlOrdering) afterCommit(ctx context.Context, rewind func()) error {
 	err := o.work.AfterEnd(ctx, func(committed bool) {
 		if !committed {
@@ -66,6 +72,9 @@ func (o *sqlOrdering) wakeEverywhere(ctx context.Context) {
 // wakeAfterCommit wakes this store's forwarders after the transaction commits. It also rewinds the
 // claim scan to the earliest time in due, the due times of the new rows, so that the next claim
 // does not skip a backdated row. updates run before the wake-up.
+//
+// Due times are in microseconds. If due is empty, no row was added, and nothing happens. The topics and ordering keys
+// of envelopes select the cursors of filtered claims to update.
 func (o *sqlOrdering) wakeAfterCommit(ctx context.Context, envelopes []Envelope, due []int64, updates ...func()) error {
 	if len(due) == 0 {
 		return nil
@@ -97,6 +106,9 @@ func (o *sqlOrdering) rewindKeys(results []Result) func() {
 
 // rewindFiltered returns the functions that make filtered claims find the appended envelopes. Call
 // them after the commit. earliest is their earliest due time.
+//
+// Each topic filter has its own cursor, which is updated only for the topics that it selects. A row without an
+// ordering key rewinds it. For a row with a key, the key is queued instead, so that the claim need not search for it.
 func (o *sqlOrdering) rewindFiltered(envelopes []Envelope, earliest int64) (updates []func()) {
 	for _, scan := range o.cursors.Filtered() {
 		var keys []string

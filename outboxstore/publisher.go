@@ -18,6 +18,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file adapts the outbox to Watermill's Publisher interface. Publish has no context parameter, so each message's
+// context decides where the message is written.
+//
+// A context is lost if code inside a handler or a Do callback publishes a message without that context. Committing
+// such a message separately would break atomicity, so Publish fails. The exception is a dry run ([uow.DryRun]), in
+// which an application looks for such mistakes: Publish logs the call, and commits the message separately.
+
 // PublisherConfig configures the publisher returned by [Store.Publisher].
 type PublisherConfig struct {
 	// Describe is an optional function that can change a message's envelope before it is stored,
@@ -110,7 +117,8 @@ func newPublisher(store appender, cfg []PublisherConfig) publisher {
 // has a transaction, or a buffer from [Store.Collect], in its context. Consecutive messages of the
 // same transaction are appended in one call.
 func (p publisher) Publish(topic string, messages ...*message.Message) error {
-	// The reply to a failed command may be buffered elsewhere; see [delivery.CollectErrorReply].
+	// The reply to a failed command must be sent although the handler's writes are rolled back. If its context has a
+	// buffer for such replies, move it there. The buffer's owner inserts it after discarding those writes.
 	if slices.ContainsFunc(messages, delivery.IsErrorReply) {
 		messages = slices.DeleteFunc(slices.Clone(messages), func(msg *message.Message) bool {
 			collected := delivery.CollectErrorReply(topic, msg)
@@ -218,6 +226,8 @@ func (p publisher) write(to destination, group []Envelope) error {
 	var err error
 	switch {
 	case to.buffer != nil:
+		// Buffering does not use the database, so report it to the middleware that tracks whether the handler has had
+		// any effect.
 		txmark.NoteEffect(ctx)
 		err = to.buffer.add(group)
 	case to.conn != nil:
@@ -238,8 +248,9 @@ func (p publisher) write(to destination, group []Envelope) error {
 	return err
 }
 
-// groupContext returns the context with which to insert first and the messages after it. They must not
-// inherit its delay or its tenant.
+// groupContext returns the context for inserting a group of messages: that of the first message, without its delay and
+// its inherited tenant. Append applies those two values of its context to every message that lacks its own, so they
+// would spread from the first message to the others. The first message still gets them from its own context.
 func groupContext(first Envelope) context.Context {
 	return delivery.WithoutTenant(output.WithoutDelay(first.Message.Context()))
 }
@@ -288,7 +299,9 @@ func stage(ctx context.Context, store appender, all []Envelope) error {
 				ErrConflict, all[i].Topic, all[i].Message.UUID, r.Seq)
 		}
 
-		// With the same idempotency key but another ID, a different payload is an ordinary duplicate.
+		// Two cases are conflicts: the same topic and ID with another payload, and the same idempotency key with
+		// another topic. With the same key and topic but another ID, a different payload is an ordinary duplicate. A
+		// new row is neither case, because its result holds the caller's own envelope.
 		sameTopic := r.Envelope.Topic == all[i].Topic
 		sameID := sameTopic && r.Envelope.Message.UUID == all[i].Message.UUID
 		if (r.Conflict && sameID) || !sameTopic {
@@ -324,13 +337,15 @@ func (p publisher) commitUnlessContextLost(topic string, all []Envelope) error {
 	return err
 }
 
-// commitSeparately commits messages in a dry run.
+// commitSeparately commits messages in a new transaction during a dry run, whichever transaction their contexts carry.
+// It ignores the cancellation of those contexts, because the handler may already have returned.
 func (p publisher) commitSeparately(all []Envelope) error {
 	ctx, cancel := lostcontext.Separate(groupContext(all[0]))
 	defer cancel()
 	return p.commitIn(ctx, all)
 }
 
+// commitIn inserts the messages in one transaction, which it begins with ctx and retries after a transient conflict.
 func (p publisher) commitIn(ctx context.Context, all []Envelope) error {
 	return p.store.UnitOfWork().Do(ctx, func(ctx context.Context) error {
 		return stage(ctx, p.store, all)

@@ -45,9 +45,12 @@ func (s *Store) Collect(ctx context.Context) (collecting context.Context, stage 
 	return collect(ctx, s)
 }
 
+// collect implements Collect for Store and Memory.
 func collect(ctx context.Context, store appender) (context.Context, func(ctx context.Context) error) {
 	c := &collector{work: store.UnitOfWork()}
 	stageAll := func(ctx context.Context) error {
+		// Publish has already copied each message's delay into its metadata. Hide any delay in ctx, which would
+		// otherwise apply to the other messages.
 		return stageBuffered(output.WithoutDelay(ctx), store, c.end())
 	}
 	return context.WithValue(ctx, collectorKey{}, c), stageAll
@@ -98,8 +101,12 @@ func (c *collector) end() []bufferedEntry {
 	return c.buffer
 }
 
-// amend applies a to the buffered messages. stored is the result for the outbox table, which takes
-// precedence: a buffered message with the same ID is a duplicate.
+// amend applies a cancellation or rescheduling to the buffered messages, and returns the result for the caller. stored
+// is the result of the same request on the outbox table. It takes precedence if the table has the message, because a
+// buffered message with the same ID is then only a duplicate.
+//
+// Otherwise amend appends a to the buffer, and [stageBuffered] repeats it after inserting the message. A canceled
+// message thus gets a canceled row, as it would without the buffer.
 func (c *collector) amend(ctx context.Context, a amendment, stored inbox.ChangeResult) inbox.ChangeResult {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -166,8 +173,9 @@ func stageBuffered(ctx context.Context, store appender, buffer []bufferedEntry) 
 			return fmt.Errorf("outboxstore: %s: %w", a.op(), err)
 		}
 
-		// The handler was told that it was in time, so it must not commit otherwise. The state is
-		// empty if the message was skipped because its idempotency key is a duplicate.
+		// The handler was told that its change was in time. If another transaction has meanwhile added the same
+		// message and it is too late, fail, so that the handler's work does not commit on a false answer. An empty
+		// state is harmless: the message was never inserted, because its idempotency key is a duplicate.
 		if !result.InTime && result.State != "" {
 			return fmt.Errorf("outboxstore: %s: another transaction has added the buffered message %q of topic %q, and its state is already %s", a.op(), a.id, a.topic, result.State)
 		}

@@ -20,32 +20,46 @@ type sqlQueue struct {
 // queueStatements describes how a dialect claims and completes rows. A custom dialect can lack newer
 // statements, so the store chooses among them once.
 type queueStatements struct {
-	// The statements of a [claim]. They take the same arguments. Only nextKeys is required.
+	// The statements of a [claim]. They take the same arguments. nextKeys, which is required, scans the ordering keys
+	// in sorted order. dueKeys finds the keys by due time, for a queue in which most keys are not due. keyless is a
+	// cheaper statement for a queue without ordering keys.
 	nextKeys, dueKeys, keyless claimStatement
 	bounded                    bool // they take MaxBytes and, in an inbox queue, a topic
-	marked                     bool // they take a key mark, and return the next one in their last column
 
-	beforeClaim  bool // the statement before_claim must precede a claim
-	beforeOne    bool // before_claim_one replaces it for a single row
-	claimable    bool // the statement claimable can precede a speculative claim
+	// marked is true if they take a key mark, a sequence number below which they ignore rows with an ordering key.
+	// Their last column then gives the next mark.
+	marked bool
+
+	// beforeClaim is true if the statement before_claim, which makes the planner use indexes, must precede a claim.
+	beforeClaim bool
+	beforeOne   bool // before_claim_one replaces it for a single row
+
+	// claimable is true if the dialect has the statement of that name: a cheap read that can spare a poll its
+	// transaction.
+	claimable    bool
 	canFilter    bool // a claim can have a topic filter
 	markedSearch bool // such a claim searches with claimable_keys_marked
 
 	complete, remove completeStatement // remove deletes the published rows instead of retaining them
 }
 
+// claimStatement names a statement that leases rows, and says how to read its result.
 type claimStatement struct {
 	name           string // [sqlrun.Skip] if the dialect lacks the statement
 	returnsExpired bool   // it returns the column lease_expired, which custom dialects can lack
 	singleRow      string // its variant for a single row, or [sqlrun.Skip]
 }
 
+// completeStatement names the statements that record rows as published. name runs in a transaction. small and large
+// complete a few rows without one, on a small and a large table.
 type completeStatement struct {
 	name         string
 	byClaim      bool   // it takes rows grouped by lease token; in older dialects, it takes a token per row
 	small, large string // see [completion]; [sqlrun.Skip] if the dialect lacks them
 }
 
+// chooseQueueStatements selects the newest form of each statement that the dialect of t has. Variants are found by a
+// suffix on the name, such as "_one".
 func chooseQueueStatements(t *sqlTable) *queueStatements {
 	claim := func(names ...string) claimStatement {
 		name := t.db.Choose(names...)

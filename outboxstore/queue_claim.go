@@ -134,6 +134,9 @@ func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter stora
 
 	scan := q.cursors.OfTopic(opts.Topic)
 	c := &claim{queue: q, remaining: request, topic: opts.Topic, scan: scan, pos: scan.Next(time.Now())}
+
+	// A speculative claim is a poll that nothing has prompted, so it usually finds no row. A cheap read can show that
+	// without a transaction.
 	if opts.Speculative && c.findsNothing(ctx) {
 		return nil, nil
 	}
@@ -151,6 +154,8 @@ func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter stora
 
 	sortClaimed(c.rows)
 
+	// Tell the inbox which rows were taken over from an expired lease, and whether their handler had started. It uses
+	// that to detect a message that keeps crashing the process.
 	for i := range c.rows {
 		if expired := c.rows[i].leaseExpired; expired >= expiredBeforeStart && opts.Expired != nil {
 			started := expired >= expiredAfterStart
@@ -238,6 +243,7 @@ func sortClaimed(rows []Claimed) {
 	})
 }
 
+// cursorRows returns the fields of the claimed rows from which package cursor computes where the next claim resumes.
 func cursorRows(claimed []Claimed) []cursor.Row {
 	rows := make([]cursor.Row, len(claimed))
 	for i := range claimed {
@@ -249,6 +255,9 @@ func cursorRows(claimed []Claimed) []cursor.Row {
 
 // bytes returns the size of the row's payload and metadata. If the store recorded no size, it
 // measures the message.
+//
+// The recorded size is preferred, because a wrapper may have changed the message since the store applied MaxBytes. A
+// custom Source records none.
 func (c *Claimed) bytes() int64 {
 	msg := c.Envelope.Message
 	if c.storedBytes > 0 || msg == nil {
@@ -275,8 +284,8 @@ func (r *ClaimRequest) filledBy(rows []Claimed) bool {
 	return len(rows) >= r.Limit || totalBytes(rows) >= r.MaxBytes
 }
 
-// prepareClaim sets the planner options of a claim's transaction, if the dialect has any. It must
-// precede the other statements.
+// prepareClaim makes the planner use indexes in the claim's transaction, if the dialect needs that. With outdated
+// statistics, PostgreSQL could otherwise scan the whole table. It must precede the other statements.
 func (q *sqlQueue) prepareClaim(ctx context.Context) error {
 	if !q.sql.beforeClaim {
 		return nil

@@ -13,6 +13,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file runs a claim without a topic filter. Package cursor tells it where to start, in a [cursor.Position]:
+//
+//   - A full claim searches all due times and expired leases. Other claims resume where earlier ones stopped.
+//   - The key mark (KeysFrom) is a sequence number below which the scan of the ordering keys ignores rows. Only a scan
+//     without a mark can establish the next one.
+//   - Shortcuts are cheaper statements for a queue without a backlog. If one is not enough, the general statement
+//     runs.
+
 // claim is one call of [Store.Claim] without a topic filter. It may run several statements.
 //
 // It finds ordering keys by scanning them in sorted order, which passes any number of blocked rows
@@ -48,6 +56,8 @@ func (c *claim) findsNothing(ctx context.Context) bool {
 		return false
 	}
 
+	// Expected is the size of the last nonempty claim. If that reached the limit per key, more rows are probably
+	// waiting, and the read would only add a round trip.
 	if mayHaveLeftRows := c.pos.Expected >= c.remaining.PerKey; mayHaveLeftRows {
 		return false
 	}
@@ -64,8 +74,9 @@ func (c *claim) findsNothing(ctx context.Context) bool {
 // run leases rows into c.rows. It tries the cheaper statements first, if earlier claims suggest that
 // they are enough, and then scans the ordering keys.
 func (c *claim) run(ctx context.Context) error {
-	// The keyless statement is used only after a first row has arrived. Until then, polls keep the
-	// general statement prepared, in case that row has an ordering key.
+	// Use the cheaper keyless statement if claims have found rows, and none had an ordering key. Before the first row,
+	// nothing is known about keys. Polls then run the general statement, so that it is already prepared if that row
+	// has a key.
 	onlyKeylessSoFar := c.pos.Expected > 0 && !c.pos.Keyed
 	if onlyKeylessSoFar && c.queue.sql.keyless.name != sqlrun.Skip {
 		searchedAll, err := c.claimKeyless(ctx)
@@ -126,6 +137,7 @@ func (c *claim) scanKeys(ctx context.Context) error {
 			return nil
 		}
 
+		// Both are "" if this statement has scanned from the first key to the last.
 		if scannedAllKeys := c.pos.AfterKey == stopped; scannedAllKeys {
 			return nil
 		}
@@ -141,8 +153,9 @@ func (c *claim) finish() {
 	if c.pos.Full && c.remaining.Limit <= 0 {
 		c.scan.ResumeAfter(cursorRows(c.rows))
 
-		// If every row was claimed before, more leases may have expired. Only a full claim finds those,
-		// so a long cooldown after a slow claim would delay each batch of them.
+		// A slow full claim postpones the next one in proportion to its duration. If every row here had been claimed
+		// before, more expired leases may be waiting, which only a full claim finds. Report a capped duration, so that
+		// the next full claim follows after the normal interval.
 		anyFirstAttempt := slices.ContainsFunc(c.rows, func(row Claimed) bool { return row.Attempt == 1 })
 		if !anyFirstAttempt {
 			took = min(took, cursor.SlowClaim)
@@ -200,6 +213,8 @@ func (c *claim) claimNextKeys(ctx context.Context) (stopped string, err error) {
 // reports whether it has seen all such keys.
 func (c *claim) claimDueKeys(ctx context.Context) (searchedAll bool, err error) {
 	pos := c.pos
+
+	// This statement finds keys by due time, and does not use the key mark.
 	pos.KeysFrom = cursor.NoKeyMark
 
 	found, err := c.lease(ctx, c.queue.sql.dueKeys, pos)
@@ -226,6 +241,8 @@ type claimResult struct {
 
 // lease runs a claim statement in a transaction of its own, and adds its rows to c. If the previous
 // claim found a single row, lease first tries the statement's cheaper variant for that case.
+//
+// It also subtracts the rows from the limits in c.remaining.
 func (c *claim) lease(ctx context.Context, statement claimStatement, pos cursor.Position) (found claimResult, err error) {
 	err = c.queue.db.OwnPlain(ctx, func(ctx context.Context) (err error) {
 		c.prepared = false // this is a new transaction
@@ -322,6 +339,8 @@ func (c *claim) prepareOnce(ctx context.Context) error {
 }
 
 // query runs a claim statement and reads its result.
+//
+// It adds the statement's duration to c.took. receipt is the lease token that args contain.
 func (c *claim) query(ctx context.Context, statement claimStatement, args []any, receipt string) (found claimResult, err error) {
 	var row claimedRow
 	dest := row.dest()
@@ -338,6 +357,7 @@ func (c *claim) query(ctx context.Context, statement claimStatement, args []any,
 			return err
 		}
 
+		// Keep a nonempty value, whichever result row carries it.
 		found.stopped = max(found.stopped, emptyIfNil(row.stopped))
 
 		if row.seq != nil { // a statement that leases nothing returns one row of NULLs

@@ -28,6 +28,10 @@ func (q *sqlQueue) claimTopics(ctx context.Context, request ClaimRequest, filter
 	}
 
 	scan := q.cursors.OfFilter(filter)
+
+	// One transaction examines a limited number of ordering keys. If it leases nothing although keys remain, continue
+	// with those, so that the forwarder does not wait for its next poll. The limit on rounds caps the cost of one
+	// call.
 	for range cursor.MaxSegments {
 		c := &topicClaim{filter: scan.Encoded(encodeFilter), pos: scan.Next(time.Now())}
 		err := q.db.OwnPlain(ctx, func(ctx context.Context) error {
@@ -126,7 +130,9 @@ func (q *sqlQueue) searchKeys(ctx context.Context, c *topicClaim) error {
 // leaseTopicRows leases due rows of the selected topics: those without an ordering key, and those of
 // the keys that were queued or that the search has found. It stores them in c.claimed.
 func (q *sqlQueue) leaseTopicRows(ctx context.Context, request ClaimRequest, c *topicClaim) error {
-	// Keys are hex-encoded, because a row written by another program may contain arbitrary bytes.
+	// Keys are hex-encoded, because a row written by another program may contain arbitrary bytes. The list is not nil,
+	// so that it encodes as a JSON array. The statement also requires a number greater than its length, len(keys) + 1
+	// below.
 	keys := []string{}
 	for _, key := range c.pos.Keys(c.result.Found) {
 		keys = append(keys, hex.EncodeToString([]byte(key)))
@@ -190,6 +196,8 @@ func encodeFilter(filter storage.TopicFilter) string {
 	only, except := filter.Patterns()
 	excluded := add(except, false)
 	selected := add(only, true)
+
+	// A topic is selected if it matches no excluded pattern and at least one selected pattern.
 	regexp := "^(?!" + excluded + ")(?:" + selected + ")"
 
 	return sqlrun.JSON(map[string]any{"patterns": patterns, "regexp": regexp})

@@ -15,15 +15,17 @@ import (
 // statements for that cost more per row.
 const maxAutocommit = 8
 
-// completion selects the statement that completes a few rows in one round trip.
+// completion selects the statement that completes a few rows in one round trip, without a transaction.
 //
-// Such a statement runs without planner settings, so PostgreSQL may cache a table scan while the table is
-// small. Small and large tables therefore have separate statements, which change nothing at another size.
-// Whenever a statement misses a row, the store changes to the other.
+// Without a transaction, the library cannot apply its planner settings. PostgreSQL may then cache a table scan while
+// the table is small, and keep using it when the table is large. There are therefore two statements, one for small
+// tables and one for large tables. Each checks the table's size, and updates no row if the size is wrong. That is a
+// miss: a transaction completes the rows instead, and the store switches to the other statement.
 //
-// After a miss, the statement for large tables may have been planned for a small table. It therefore has a
-// random label, which is never used again. Each label costs a prepared statement, so the wait for the next
-// label doubles. The store uses transactions meanwhile.
+// If the statement for large tables misses, it may just have been planned for a small table, and that plan must not be
+// used again. The statement therefore carries a label, a random text that gives it a separate cached plan. The store
+// draws a new label whenever it switches to this statement. A label costs a prepared statement, so the wait before a
+// new one may be used doubles each time. The store uses transactions meanwhile.
 type completion struct {
 	mu        sync.Mutex
 	label     string // empty while the statement for small tables is in use
@@ -31,7 +33,8 @@ type completion struct {
 	notBefore time.Time // when the label may be used
 }
 
-// next returns the statement to use, or [sqlrun.Skip].
+// next returns the variant of the given statement to run without a transaction, and its label. It returns
+// [sqlrun.Skip] if the caller must use a transaction.
 func (c *completion) next(of completeStatement, now time.Time) (name, label string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -86,6 +89,8 @@ func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []
 
 	return q.writeUncanceled(ctx, opts, change.op, list, func(ctx context.Context) (changed []int64, err error) {
 		autocommitErr := q.db.Autocommit(ctx, name, label, []any{sqlrun.JSON(list)}, appendSeq(&changed))
+
+		// This connection cannot run a statement outside a transaction.
 		if errors.Is(autocommitErr, errors.ErrUnsupported) {
 			return inTransaction(ctx)
 		}
@@ -104,7 +109,8 @@ func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []
 			return rest, nil
 		}
 
-		// The failed statement may have committed, so the missing leases are not known to be lost.
+		// The transaction has not found all leases. The failed statement may have committed and completed those rows,
+		// so return its error instead of reporting the leases as lost.
 		if autocommitErr != nil {
 			return nil, autocommitErr
 		}

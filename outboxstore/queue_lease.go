@@ -76,7 +76,9 @@ func (s *Store) Release(ctx context.Context, releases []Release) (int, error) {
 }
 
 func (q *sqlQueue) release(ctx context.Context, opts storage.Options, releases []Release) (int, error) {
-	if len(releases) == 0 { // the inbox omits the messages whose retry it has stored
+	// The inbox removes from the list the messages whose retry it has stored itself, which can leave it empty. Return
+	// early, because the rewind below would be needless.
+	if len(releases) == 0 {
 		return 0, nil
 	}
 
@@ -100,6 +102,9 @@ func (q *sqlQueue) release(ctx context.Context, opts storage.Options, releases [
 }
 
 // unusedClaims returns the number that a release subtracts from a row's attempts.
+//
+// Every claim counts an attempt. The forwarder sets Unclaim for rows that it never passed to the publisher, because
+// [Store.Cancel] accepts only a row without attempts.
 func unusedClaims(opts storage.Options) int {
 	if opts.Unclaim {
 		return 1
@@ -178,6 +183,9 @@ const uncanceledWriteTimeout = 10 * time.Second
 // publish results, which must be written even during shutdown. A message whose publication is not
 // recorded is published again, and a lease that is not released blocks its row until it expires.
 // Canceling opts.Abort, which may be nil, ends the write.
+//
+// write returns the sequence numbers of the rows that it changed. The other leases in list are reported in a
+// [*LeaseLostError]. After a successful write, the ordering keys in opts.EndedKeys are queued for filtered claims.
 func (q *sqlQueue) writeUncanceled(
 	ctx context.Context, opts storage.Options, op string, list []wireLease,
 	write func(context.Context) ([]int64, error),
@@ -229,6 +237,7 @@ func lostLeasesError(op string, list []wireLease, changed []int64) error {
 		}
 	}
 
+	// The lengths also differ if list names a row twice, although no lease was lost.
 	if len(e.Lost) == 0 {
 		return nil
 	}

@@ -36,6 +36,7 @@ func (s *Store) Stats(ctx context.Context) (Stats, error) {
 	return s.queue.stats(ctx)
 }
 
+// stats runs the statement of that name. It returns the three counts, and the age in microseconds or NULL.
 func (q *sqlQueue) stats(ctx context.Context) (Stats, error) {
 	var stats Stats
 	var age sql.NullInt64
@@ -60,10 +61,14 @@ func (q *sqlQueue) stats(ctx context.Context) (Stats, error) {
 // Until stop is called, Observe also saves the activity counts that the console shows, as
 // [Forwarder.Run] does. It writes them every 10 seconds if there are any.
 func (s *Store) Observe(provider metric.MeterProvider) (stop func()) {
-	defer activity.Accompany(s.UnitOfWork(), &stop) // deferred, because it wraps the result
+	// Accompany starts saving the activity counts, and wraps stop so that it ends that too. It is deferred because
+	// stop is set only by the return statement.
+	defer activity.Accompany(s.UnitOfWork(), &stop)
 	return observe(provider, s.Stats, s)
 }
 
+// observe registers the gauges of Observe for Store and Memory: the backlog from stats, and the paused topics of
+// store.
 func observe(provider metric.MeterProvider, stats func(context.Context) (Stats, error), store pauses.Source) (stop func()) {
 	stopDepth := telemetry.Observe(provider, telemetry.Outbox, func(ctx context.Context) ([]telemetry.Depth, error) {
 		current, err := stats(ctx)

@@ -10,6 +10,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
+// This file implements Purge. One call deletes a chunk, a limited number of rows, to keep its transactions short.
+// Callers repeat the call until it deletes less than a chunk, and those calls form a series. Within a series, each
+// call resumes where the previous one ended.
+
 // sqlRetention deletes expired rows, and the records that refer to them.
 type sqlRetention struct {
 	db           *sqlrun.Runner
@@ -92,6 +96,8 @@ func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 	return s.retention.purge(ctx, policy)
 }
 
+// purge deletes one chunk each of used sequence numbers, published rows and dead rows. It then cleans up the optional
+// tables. The result counts only the published and dead rows.
 func (r *sqlRetention) purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 	if err := purge.Numbers(ctx, r.db, r.purgeNumbers, policy.chunk()); err != nil {
 		return 0, wrap("purge sequence numbers", err)
@@ -112,6 +118,9 @@ func (r *sqlRetention) purge(ctx context.Context, policy PurgePolicy) (int64, er
 
 // purgeOptional deletes the next page of records whose rows are gone. last is true for the last call of
 // a series of purges. Only that call deletes expired activity counts and attempt errors.
+//
+// Those records are in tables that a database may lack: the marks of canceled and erased rows, the counts of
+// unclassified errors, and the saved publish errors.
 func (r *sqlRetention) purgeOptional(ctx context.Context, policy PurgePolicy, last bool) error {
 	if err := r.marksSweeper.Sweep(ctx, r.extra.marks, policy.chunk(), last); err != nil {
 		return wrap("purge marks", err)
@@ -133,6 +142,8 @@ func (r *sqlRetention) purgeOptional(ctx context.Context, policy PurgePolicy, la
 	return wrap("purge history", err)
 }
 
+// purgeKinds describes the published and the dead rows to package purge, which tracks the series. For each state, it
+// gives the function that deletes a chunk, and the statement that finds the oldest row for [sqlRetention.lag].
 func (r *sqlRetention) purgeKinds(policy PurgePolicy) (kinds []purge.Kind) {
 	for _, kind := range policy.kinds() {
 		state := string(kind.state)
@@ -150,6 +161,9 @@ func (r *sqlRetention) purgeKinds(policy PurgePolicy) (kinds []purge.Kind) {
 }
 
 // purgeChunk deletes expired rows in the given state, in a separate transaction.
+//
+// The statement delete_outbox resumes at the chunk's position. A dialect without it uses the older statement purge,
+// which takes no position.
 func (r *sqlRetention) purgeChunk(ctx context.Context, c *purge.Chunk, state string) (deleted int64, err error) {
 	err = r.db.Own(ctx, func(ctx context.Context) (err error) {
 		if r.resumes {
@@ -163,6 +177,8 @@ func (r *sqlRetention) purgeChunk(ctx context.Context, c *purge.Chunk, state str
 }
 
 // lag returns how far the oldest deletable row is past its retention.
+//
+// The purge lag gauge and the console report it, to show that purging does not keep up.
 func (r *sqlRetention) lag(ctx context.Context, keep purge.Retention) (time.Duration, error) {
 	policy := PurgePolicy{Forwarded: keep.Forwarded, Dead: keep.Dead}
 	return r.series.Lag(ctx, r.purgeSQL, r.purgeKinds(policy))

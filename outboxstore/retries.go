@@ -38,7 +38,9 @@ type Rejection struct {
 	// another process too.
 	Hold bool
 
-	unclassified bool // the error is exempt from the default limit of 5
+	// unclassified is true if the publisher did not say that the message was at fault. The store counts such
+	// rejections separately, so that the forwarder can exempt them from the default limit of 5.
+	unclassified bool
 }
 
 // Reject records a rejection for each row and returns the number of rows changed. A row that
@@ -91,7 +93,9 @@ func wireRejections(rejections []Rejection) []wireLease {
 	return list
 }
 
-// record updates the counts and the history of the rows that the transaction of ctx has rejected.
+// record runs in the transaction of the reject statement. list holds all requested rejections, and rejected the
+// sequence numbers of those whose lease was still valid. For those rows, record updates the count of unclassified
+// errors, and adds the error to the history that [Store.Attempts] returns. It does nothing in an inbox queue.
 func (r *sqlRetries) record(ctx context.Context, list []wireLease, rejected []int64) error {
 	if r.history == nil || len(rejected) == 0 {
 		return nil

@@ -60,7 +60,10 @@ func (r *sqlRetries) readUnclassified(ctx context.Context, claimed []Claimed) {
 
 	for i := range claimed {
 		n := counts[claimed[i].Lease.Seq]
-		if n <= claimed[i].Rejections { // a higher count predates a reset of the row
+
+		// A valid count cannot exceed the row's rejections. A higher one is left from before the row's rejections were
+		// reset, for example by Republish, and is ignored.
+		if n <= claimed[i].Rejections {
 			claimed[i].unclassified = n
 		}
 	}
@@ -88,6 +91,9 @@ func (r *sqlRetries) countUnclassified(ctx context.Context, list []wireLease, re
 		}
 		return execList(ctx, tx, "add", seqs)
 	})
+
+	// The counts are optional, so a missing table or another failure must not prevent the rejection. But if the whole
+	// transaction was rolled back, the rejection is lost too, and the caller must know.
 	if errors.Is(err, uow.ErrRollbackOnly) {
 		return err
 	}

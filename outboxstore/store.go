@@ -45,6 +45,8 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	table := newSQLTable(db, defaultLimits.with(opts), nil)
 	s := newStore(table, chooseQueueStatements(&table), newOptionalTables(work), table.validate())
 
+	// Give other packages of the library the purge lag for monitoring, and the steps of an erasure that covers both
+	// stores.
 	s.handle = storeapi.Outbox{
 		PurgeLag: s.retention.lag,
 		Erase:    &erasure.Outbox{Erase: s.erase, ReadSources: s.readSources},
@@ -57,6 +59,8 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 //
 // The inbox may call [Store.Scope] for every message. The components are therefore values, their
 // constructors allocate nothing for an inbox queue, and all scopes share queueSQL.
+//
+// fault is the configuration error that Validate will return, or nil. A scope is the Store of one inbox queue.
 func newStore(table sqlTable, queueSQL *queueStatements, extra optionalTables, fault error) *Store {
 	s := &Store{table: table, configErr: fault}
 	s.ordering = newSQLOrdering(&s.table)
@@ -113,6 +117,8 @@ func (s *Store) Check(ctx context.Context) error {
 }
 
 // validateOutbox is like Validate, but also fails for an inbox queue.
+//
+// The inbox's queues are Stores too, but lack the tables for commands such as Cancel, Erase and Pause.
 func (s *Store) validateOutbox() error {
 	if err := s.Validate(); err != nil {
 		return err

@@ -9,9 +9,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// mark records that a row in the state [Forwarded] was canceled or erased. A canceled row has that
-// state so that no release publishes it. Only its mark, in a table of migration 3, distinguishes it
-// from a published row.
+// mark records that a row in the state [Forwarded] was canceled or erased. A canceled row has that state so that no
+// version of this library publishes it, not even one that predates Cancel. Only its mark, in a table of migration 3,
+// distinguishes it from a published row.
 type mark struct{ canceled, erased bool }
 
 // readMarks returns the marks of the given rows, read in the transaction of ctx if there is one. It
@@ -37,8 +37,9 @@ func readMarks(ctx context.Context, table *optional.Feature, seqs []int64) (map[
 	return marks, err
 }
 
-// applyMarks calls apply for each item that has a mark. seq returns the item's sequence number, and
-// whether it can have a mark.
+// applyMarks reads the marks of items in one query, and calls apply for each item that has one. Append, Find and List
+// use it on their different result types. seq returns an item's sequence number, and whether the item can have a mark.
+// If none can, no query runs.
 func applyMarks[T any](
 	ctx context.Context, table *optional.Feature, items []T,
 	seq func(*T) (int64, bool), apply func(*T, mark),

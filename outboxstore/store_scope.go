@@ -68,6 +68,8 @@ func (s *Store) Scope(name string) *Store {
 	table := s.table
 	table.scope = &name
 	queue := newStore(table, s.queue.sql, optionalTables{}, fault)
+
+	// Expose the sending side of the queue's wake channel to the inbox store. [Store.Wake] only allows receiving.
 	queue.handle = storeapi.Outbox{Wake: queue.ordering.wake}.Handle()
 
 	return queue

@@ -26,6 +26,8 @@ func newSQLTable(db *sqlrun.Runner, limits limits, scope *string) sqlTable {
 	return sqlTable{db: db, limits: limits, scope: scope, sequenced: db.Has("behind")}
 }
 
+// validate returns the table's configuration errors. An invalid unit of work is reported alone, because it has no
+// dialect whose statements could be checked.
 func (t *sqlTable) validate() error {
 	if err := t.db.Work().Validate(); err != nil {
 		return err
@@ -41,6 +43,7 @@ func (t *sqlTable) validate() error {
 
 func (t *sqlTable) isOutbox() bool { return t.scope == nil }
 
+// name returns the default name of the table, for error messages. The dialect's Names can rewrite it.
 func (t *sqlTable) name() string {
 	if t.scope != nil {
 		return "inbox_stored"
@@ -75,6 +78,8 @@ func (t *sqlTable) explainSeqConflict(err error) error {
 	return fmt.Errorf("%w; %w", t.errStaleSequence(), err)
 }
 
+// errStaleSequence returns the error for a PostgreSQL sequence that issues numbers already in use, with the command
+// that repairs it. Logical replication copies rows but does not advance the sequence.
 func (t *sqlTable) errStaleSequence() error {
 	table := t.db.Work().Dialect().Names().Rewrite(t.name())
 	return fmt.Errorf("the sequence of %[1]s is behind the table's rows, which can happen after logical replication; as the table's owner, run: SELECT setval(pg_get_serial_sequence('%[1]s', 'seq'), (SELECT max(seq) FROM %[1]s))", table)

@@ -1,6 +1,7 @@
 package outboxstore
 
-// wakeSignal is a notification channel that buffers at most one signal.
+// wakeSignal is a channel that tells one goroutine to check for work. It buffers one signal, so a signal that is sent
+// while the receiver is busy is not lost. Further signals merge with it, because one check covers them all.
 type wakeSignal chan struct{}
 
 func newWakeSignal() wakeSignal { return make(wakeSignal, 1) }
@@ -13,7 +14,8 @@ func (w wakeSignal) signal() {
 	}
 }
 
-// clear discards a buffered signal.
+// clear discards a buffered signal. A receiver calls it just before it checks for work anyway, to avoid a second
+// check.
 func (w wakeSignal) clear() {
 	select {
 	case <-w:

@@ -69,6 +69,8 @@ type Set struct {
 }
 
 // OfTopic returns the scan of an inbox queue's topic, or of all rows if topic is empty.
+//
+// It creates the scan on first use.
 func (s *Set) OfTopic(topic string) *Scan {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -84,6 +86,8 @@ func (s *Set) OfTopic(topic string) *Scan {
 }
 
 // OfFilter returns the scan of a topic filter.
+//
+// It creates the scan on first use, and the set retains it until [Set.Forget].
 func (s *Set) OfFilter(filter storage.TopicFilter) *FilterScan {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -115,6 +119,9 @@ func (s *Set) Restart() {
 }
 
 // Rewind calls [Scan.Rewind] for every topic. It does not affect a [FilterScan].
+//
+// The store calls it when rows become claimable at a due time that the claims may already have passed. A due of 0
+// forces a full claim.
 func (s *Set) Rewind(due int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -135,8 +142,9 @@ func (s *Set) RewindKeys(seq int64) {
 	}
 }
 
-// Enqueue queues the ordering keys for every filter, because the next row of a key can
-// have any topic.
+// Enqueue makes the next filtered claims examine the given ordering keys without searching for them. The store calls
+// it when a row of each key has finished, which unblocks the key's next row. That row can have any topic, so the keys
+// are queued for every filter.
 func (s *Set) Enqueue(keys []string) {
 	if len(keys) == 0 {
 		return
@@ -165,6 +173,9 @@ func (s *Set) Released(filter storage.TopicFilter, due, seq int64) {
 
 // Forget drops the scan positions of the filters, so that their next claims search all rows. It also
 // keeps the filters of past pauses from accumulating.
+//
+// The store calls it when a pause or resume changes a forwarder's filter. The unfiltered scans are rewound too,
+// because the forwarder may return to one whose position is from before the pause.
 func (s *Set) Forget(filters ...storage.TopicFilter) {
 	s.Rewind(0)
 

@@ -9,6 +9,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
+// This file plans the claims of a forwarder with a topic filter. The store calls [FilterScan.Next] before each claim
+// and [FilterScan.Finish] after it. Two things are timed separately:
+//
+//   - A full claim reads all due times of the rows without an ordering key. Other claims start near the mark, the due
+//     time that earlier claims have reached.
+//   - A search finds the ordering keys that have a claimable row. A cooldown is the wait after a slow search.
+
 const (
 	// cheapSearch is the duration below which a search for ordering keys needs no cooldown.
 	cheapSearch = 10 * time.Millisecond
@@ -79,6 +86,8 @@ func (p FilterPosition) Keys(found []string) []string {
 }
 
 // Selects reports whether the filter selects topic.
+//
+// The store uses it to rewind only the scans that can claim a newly appended row.
 func (s *FilterScan) Selects(topic string) bool { return s.filter.Selects(topic) }
 
 // Encoded returns the filter as a statement's argument. Only the first call runs encode.
@@ -87,7 +96,9 @@ func (s *FilterScan) Encoded(encode func(storage.TopicFilter) string) string {
 	return s.encoded
 }
 
-// Next returns the parameters of the next claim, and removes its keys from the queue.
+// Next returns the parameters of the next claim, and removes that claim's keys from the queue. It also begins
+// recording the rewinds that happen during the claim. The caller must then call Finish or, if the claim fails,
+// Restart, because the removed keys would otherwise be forgotten.
 func (s *FilterScan) Next(now time.Time) FilterPosition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -100,7 +111,8 @@ func (s *FilterScan) Next(now time.Time) FilterPosition {
 
 	s.rewound = math.MaxInt64 // Finish applies the rewinds that happen during this claim
 
-	// A concurrent Finish may have set searchAt after the caller read now, which is not a cooldown.
+	// Outside a cooldown, searchAt is the time of the last search. A concurrent Finish may have set it after the
+	// caller read now, so compare the times only during a cooldown.
 	allowed := !s.cooling || !now.Before(s.searchAt)
 
 	// While the queue has enough work, search only often enough that no key is starved.
@@ -195,7 +207,9 @@ func (s *FilterScan) finishSearch(p FilterPosition, r FilterResult, now time.Tim
 		s.keys.set(r.Oldest, now.Add(max(FullEvery, cooldown(r.SearchTook))))
 	}
 
-	// A new mark may make the next search cheap, so cool down only if that has failed before.
+	// A slow search normally starts a cooldown. If this search has just set a key mark, the next one can skip the rows
+	// below the mark and may be cheap, so it gets one chance. If searches were already slow with a mark, cool down
+	// anyway.
 	tookLong := r.SearchTook >= cheapSearch
 	markMayHelp := setsMark && s.keys.seq > 0 && !s.searchesAreSlow
 	s.searchesAreSlow = tookLong && !markMayHelp

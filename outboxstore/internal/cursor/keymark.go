@@ -30,7 +30,8 @@ type keyMark struct {
 	stoppedAt      string // the key at which the search without a mark has stopped, or ""
 }
 
-// beginSearch returns the mark for a search that is about to begin, or NoKeyMark.
+// beginSearch returns the mark for a search that is about to begin. If the mark has expired, it drops the mark and
+// returns NoKeyMark. That search reads all sequence numbers, and its result sets the next mark.
 func (m *keyMark) beginSearch(now time.Time) int64 {
 	if m.seq > 0 && now.Before(m.expires) {
 		return m.seq
@@ -45,7 +46,8 @@ func (m *keyMark) beginSearch(now time.Time) int64 {
 	return NoKeyMark
 }
 
-// seen records the rows of a claim.
+// seen records the highest sequence number among the rows of a claim. [keyMark.set] places the mark near it if no
+// unfinished row has an ordering key. An empty claim changes nothing.
 func (m *keyMark) seen(rows []Row) {
 	for i := range rows {
 		if seq := rows[i].Seq; i == 0 || seq > m.highestClaimed {
@@ -66,8 +68,12 @@ func (m *keyMark) set(oldest int64, expires time.Time) {
 	m.expires = expires
 }
 
-// searched records a search without a mark, from the key after to the key stopped. Each is "" at its end of the
-// index. Consecutive searches count together, because a claim stops early while the queue has a backlog.
+// searched records a search without a mark. The search began behind the key in the parameter after, or at the first
+// key if that is "". It ended at the key stopped, or at the last key if that is "". oldest is the lowest sequence
+// number of the unfinished rows that it found, or 0.
+//
+// A mark is valid only when all keys have been searched, but a claim stops early while the queue has a backlog.
+// Consecutive searches therefore count together, and the one that reaches the last key sets the mark.
 func (m *keyMark) searched(after, stopped string, oldest int64, expires time.Time) {
 	consecutive := after == "" || after == m.stoppedAt
 	m.stoppedAt = ""
@@ -90,6 +96,8 @@ func (m *keyMark) searched(after, stopped string, oldest int64, expires time.Tim
 }
 
 // rewind makes the next search include the given sequence number. If seq is 0, it drops the mark.
+//
+// It also remembers seq, so that a search that is already running cannot set a mark above it.
 func (m *keyMark) rewind(seq int64) {
 	m.seq = min(m.seq, seq)
 	m.rewound = min(m.rewound, seq)

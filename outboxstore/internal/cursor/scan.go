@@ -6,6 +6,12 @@ import (
 	"time"
 )
 
+// This file plans the claims without a topic filter. The store calls [Scan.Next] before a claim, reports the rows of
+// each statement to one of the Seen methods, and calls [Scan.Finish] at the end.
+//
+// The mark is the due time near which a claim starts reading the rows without an ordering key. A full claim ignores
+// it. Rows with a key are found by scanning the keys in sorted order, with a separate [keyMark].
+
 // Scan records where earlier claims stopped, so that the next claim can resume there instead of
 // scanning the index from the start. Resuming can skip rows, such as those committed late or by
 // another process. A periodic full claim, which searches all due times, finds them; see
@@ -46,14 +52,18 @@ type Position struct {
 }
 
 // Next returns the position of a claim that is about to begin.
+//
+// It also applies pending rewinds and, if a periodic full claim is due, records that this claim is that one. Call it
+// only for a claim that will run.
 func (s *Scan) Next(now time.Time) Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.next(now)
 }
 
-// NextAt is [Scan.Next] for a claim that tracks the rows that it leaves behind. It moves the mark to clock,
-// the database's time.
+// NextAt is [Scan.Next] for the claim of a throttled consumer. Such a claim leaves due rows behind and tracks them
+// itself, so it needs the mark only to find rows added since its last search. NextAt therefore moves the mark to
+// clock, the database's current time, instead of to the last claimed row.
 func (s *Scan) NextAt(now time.Time, clock int64) Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,6 +135,9 @@ func (s *Scan) Finish(p Position, took time.Duration, found bool, now time.Time)
 }
 
 // SuspendShortcuts turns off [Position.Shortcuts] until the next periodic full claim.
+//
+// The store calls it when blocked or scheduled rows have defeated the statement for a single row. Those rows remain,
+// so each further claim would run that statement in vain before the general one.
 func (s *Scan) SuspendShortcuts() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,6 +146,8 @@ func (s *Scan) SuspendShortcuts() {
 
 // Seen records the result of a scan of the ordering keys. stopped is the last key scanned, or "" if
 // the scan reached the end.
+//
+// The next claim resumes after that key, so that every key gets its turn. Seen also advances the mark past rows.
 func (s *Scan) Seen(rows []Row, stopped string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -142,6 +157,8 @@ func (s *Scan) Seen(rows []Row, stopped string) {
 
 // SeenKeyless records the result of claim_keyless, the statement for a queue without ordering keys.
 // keyed is true if that statement has found an unfinished row with a key.
+//
+// From then on, [Position.Keyed] keeps claims from using that statement.
 func (s *Scan) SeenKeyless(rows []Row, keyed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -149,8 +166,9 @@ func (s *Scan) SeenKeyless(rows []Row, keyed bool) {
 	s.advance(rows)
 }
 
-// SeenByDueTime records the result of claim_due_keys. If that statement has not seen all due rows,
-// the next claim starts with the scan of the keys, so that no key is starved.
+// SeenByDueTime records the result of claim_due_keys, the statement that finds ordering keys by due time. complete is
+// true if that statement has seen all due rows, and claims then keep starting with it for [sparseFor]. Otherwise the
+// next claim starts with the scan of the keys, so that no key is starved.
 func (s *Scan) SeenByDueTime(rows []Row, complete bool, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -180,6 +198,8 @@ func (s *Scan) ResumeAfter(rows []Row) {
 	defer s.mu.Unlock()
 
 	keyless := slices.IndexFunc(rows, func(r Row) bool { return r.Key == "" })
+
+	// The mark applies only to rows without an ordering key.
 	if keyless < 0 {
 		return
 	}
@@ -206,6 +226,8 @@ func (s *Scan) Rewind(due int64) {
 	defer s.mu.Unlock()
 
 	s.mark = min(s.mark, due)
+
+	// A running claim may advance the mark again when it ends. Remember the rewind, so that [Scan.next] repeats it.
 	if s.rewound == 0 || due < s.rewound {
 		s.rewound = due
 	}

@@ -6,6 +6,10 @@ import (
 	"time"
 )
 
+// This file handles topics whose publisher reports a busy destination. Such a failure opens the topic's breaker for a
+// backoff. The publish calls that follow the backoff are probes: they test whether the destination accepts messages
+// again. A success closes the breaker, and another failure, called a trip, opens it for longer.
+
 // Breakers holds a circuit breaker for each topic whose destination is busy, for example because a
 // queue is full. While a breaker is open, the topic's claimed rows are deferred: released with a
 // delay and without a publish call. Trying each row would slow down the other topics.
@@ -87,6 +91,8 @@ func (b *Breakers) Open(topic string, now time.Time) (log bool) {
 
 // MayDefer reports whether the topic has been busy since its last successful publish. If not,
 // [Breakers.IsOpen] is false at any time.
+//
+// The forwarder calls it first, to avoid reading the clock for each message of a healthy topic.
 func (b *Breakers) MayDefer(topic string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -109,6 +115,8 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 	defer b.mu.Unlock()
 
 	clearIfFull(b.deferredAttempts, maxRows)
+
+	// Record that this attempt too has ended only in a deferral; see [Breakers.OnlyDeferred].
 	if b.onlyDeferred(row) {
 		b.deferredAttempts[row.Seq] = row.Attempt
 	}
@@ -123,6 +131,10 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 	t.deferred++
 
 	tried := t.rows.record(row.Seq, failed, now.Add(wait+b.yield))
+
+	// The delays decide which rows probe the topic next. If one row always came first and its own queue stayed full,
+	// the topic's other rows would never be tried. A stalled topic therefore varies the order. If only one row was
+	// deferred, its stored attempts measure the stall, because they also survive a restart.
 	stalled := t.trips > stalledAfter
 	backlogStalled := t.deferredSeveral && stalled
 	loneRowStalled := !t.deferredSeveral && row.Attempt > stalledAfter
@@ -136,6 +148,7 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 		// helps a forwarder that restarts often, such as a scheduled job.
 		wait += rand.N(2 * b.cfg.WriteLinger)
 	case t.deferredSeveral && failed:
+		// The topic is not stalled yet, so the row that has just failed falls only slightly behind the others.
 		wait += b.cfg.MinRetry
 	}
 
@@ -155,6 +168,8 @@ func (b *Breakers) Published(row Row) {
 
 // OnlyDeferred reports whether the row is on its first claim, or was released after each earlier
 // claim only because this forwarder found its topic busy.
+//
+// Such a row cannot have made the publisher panic, so the forwarder may publish it in one call with other rows.
 func (b *Breakers) OnlyDeferred(row Row) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -45,6 +45,8 @@ func NewDetector(cfg Config) *Detector {
 
 // Responded records that the broker accepted or rejected a message, or reported a busy destination.
 // It reports whether that has ended an outage.
+//
+// It resets the failure count, the backoff and the readiness error. The penalties of individual rows remain.
 func (d *Detector) Responded() (recovered bool) {
 	if len(d.interrupted) > maxInterrupted {
 		clear(d.interrupted)
@@ -54,11 +56,13 @@ func (d *Detector) Responded() (recovered bool) {
 	return recovered
 }
 
-// Forget drops the failures of a row that was published.
+// Forget drops the failure count of a row that was published, because its [Detector.Penalty] is no longer needed.
 func (d *Detector) Forget(seq int64) { delete(d.interrupted, seq) }
 
 // Unavailable records that the publisher reported an outage. It reports whether the detector went
 // down as a result.
+//
+// It also counts the failure toward the [Detector.Penalty] of row seq, and makes [Detector.Readiness] return err.
 func (d *Detector) Unavailable(seq int64, err error, now time.Time) (tripped bool) {
 	d.interrupted[seq]++
 	d.failReadiness(err, now)
@@ -67,6 +71,9 @@ func (d *Detector) Unavailable(seq int64, err error, now time.Time) (tripped boo
 
 // Unclassified records an error that either the message or the broker may have caused. It reports
 // whether the detector went down as a result.
+//
+// failure is the result of [Throttle.Failed] for the same error. An error that it calls expected does not count toward
+// an outage.
 func (d *Detector) Unclassified(seq int64, err error, failure Failure, now time.Time) (tripped bool) {
 	if !failure.Expected {
 		d.firstFailure = failure.First
@@ -106,6 +113,8 @@ func (d *Detector) Trips() int { return d.trips }
 func (d *Detector) ClaimDelay(now time.Time) time.Duration {
 	if d.down {
 		if d.backoffEnd.IsZero() {
+			// The backoff doubles with each trip after the first, not counting the trips that got the shortest backoff
+			// below.
 			steps := d.trips - 1 - d.shortBackoffs
 
 			// If the most recent failure was that row's first, the apparent outage may be just a
@@ -144,6 +153,8 @@ func (d *Detector) Penalty(seq int64) int {
 // The forwarder learns of a recovery only by publishing, and another process may publish all
 // remaining rows. Readiness therefore also recovers if no publish fails again by the time that a
 // retry is due, unless that retry has not returned yet.
+//
+// The router's health check reports the result.
 func (d *Detector) Readiness(oldestCall time.Time) error {
 	if oldestCall.Before(d.retryBy) {
 		return d.cause

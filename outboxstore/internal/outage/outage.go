@@ -45,6 +45,8 @@ const (
 )
 
 // RetryDelay returns the backoff of a row that is retried without counting a rejection.
+//
+// Such a row has no count of failures, so the delay grows with the number of its claims.
 func (c Config) RetryDelay(row Row) time.Duration { return c.backoff(row.Attempt - 1) }
 
 // MaxPartialBackoff returns the maximum backoff for a busy topic or a row with unclassified errors.
@@ -54,6 +56,7 @@ func (c Config) MaxPartialBackoff() time.Duration {
 	return max(c.MinRetry, min(c.MaxBackoff, c.MaxRetry))
 }
 
+// backoff returns the delay during an outage: about a second, doubled steps times, up to MaxBackoff.
 func (c Config) backoff(steps int) time.Duration {
 	return Backoff(min(time.Second, c.MaxBackoff), c.MaxBackoff, steps)
 }
@@ -75,8 +78,9 @@ func Backoff(low, high time.Duration, steps int) time.Duration {
 	return min(high, d-jitter+rand.N(2*jitter+1))
 }
 
-// clearIfFull limits a map whose entries are safe to forget. Entries accumulate when another
-// forwarder publishes their rows.
+// clearIfFull empties m if it has reached limit. An entry is normally removed when this forwarder publishes its row,
+// so the entries of rows that other forwarders publish would accumulate. The maps only tune delays and the order of
+// retries, so forgetting them loses no message.
 func clearIfFull[K comparable, V any](m map[K]V, limit int) {
 	if len(m) >= limit {
 		clear(m)

@@ -2,6 +2,14 @@ package outage
 
 import "time"
 
+// This file uses these terms:
+//
+//   - An untried row has no recorded failure.
+//   - A known row has failed, and other rows were published afterward, which suggests that the broker is not the
+//     cause.
+//   - An expected failure is one that a partial outage explains. Only those count toward closing a gate.
+//   - A gate delays rows while it is closed. This is the opposite of [Breakers], which delay rows while they are open.
+
 // Throttle limits the publish calls for rows that are likely to fail with an unclassified error.
 // Such rows accumulate during a partial outage, in which only some topics or messages fail. If each
 // were tried whenever it became due, they would occupy the workers and look like an outage of the
@@ -82,6 +90,8 @@ func (th *Throttle) Published(row Row, now time.Time) {
 }
 
 // Failed records an unclassified error of a publish call that began at started.
+//
+// It may close one of the topic's gates. The caller passes the result to [Detector.Unclassified].
 func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 	clearIfFull(th.successesAtFailure, maxRows)
 	maxBackoff := th.cfg.MaxBackoff
@@ -100,6 +110,9 @@ func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 
 	_, recorded := th.successesAtFailure[row.Seq]
 	failedBefore, known := th.history(row)
+
+	// A new kind of failure means that this topic no longer shows that the broker works. The failure of a known row
+	// says nothing new.
 	if !known {
 		delete(th.healthy, row.Topic)
 	}
@@ -114,6 +127,8 @@ func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 	switch {
 	case expected && failedBefore:
 		t.retryGate.recordFailure(started, now, th.successes, maxBackoff)
+
+	// A row with a reservation has already been spaced out, so its failure does not count toward closing the gate.
 	case expected && !th.reserved(row):
 		t.untriedGate.recordFailure(started, now, th.successes, min(time.Second, maxBackoff))
 	}
@@ -130,6 +145,8 @@ func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 
 // MayDelay reports whether the topic has recorded failures. If not, [Throttle.Delay] delays none of
 // its rows.
+//
+// The forwarder calls it first, to avoid reading the clock for each message of a healthy topic.
 func (th *Throttle) MayDelay(topic string) bool { return th.topics[topic] != nil }
 
 // Delay reports whether the row must be released without a publish call, and if so, its delay.
@@ -137,6 +154,9 @@ func (th *Throttle) MayDelay(topic string) bool { return th.topics[topic] != nil
 //
 // A burst of untried rows gets about half of the workers. With 8 workers and 300 ms per failed
 // call, 100 failing rows delay the healthy rows of their topic by up to about 8 s.
+//
+// Delay assumes that the caller releases a throttled row: it reserves the row's place among the delayed rows, and may
+// give an untried row its reservation.
 func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Duration, throttled bool) {
 	t, found := th.topics[row.Topic]
 	if !found {
@@ -227,6 +247,8 @@ type failureGate struct {
 // rows published so far.
 func (g *failureGate) recordFailure(started, now time.Time, published int64, maxBackoff time.Duration) {
 	minBackoff := min(time.Second, maxBackoff)
+
+	// Calls that were already running when the gate closed must not extend the delay.
 	if g.isDelaying(now) {
 		return
 	}
@@ -259,4 +281,5 @@ func (g *failureGate) recordFailure(started, now time.Time, published int64, max
 	g.published = published
 }
 
+// isDelaying reports whether the gate is closed.
 func (g *failureGate) isDelaying(now time.Time) bool { return now.Before(g.until) }
