@@ -162,7 +162,7 @@ type attemptsStage struct {
 	cfg         AttemptsConfig
 	application *pipeline.Application // nil outside a pipeline
 	metrics     *telemetry.Inbox
-	warned      sync.Map // see isFirstWarning
+	warned      sync.Map // see claimFirstWarning
 
 	ids       identity.Resolver // identifies a message before the application's middlewares
 	consumers *consumers        // see strategyChooser
@@ -213,7 +213,7 @@ func (a *attemptsStage) ReportAmbiguousID(next message.HandlerFunc) message.Hand
 
 		consumer := a.cfg.Consumer(msg)
 		about := watermill.LogFields{"consumer": consumer}
-		if a.isFirstWarning(identity.LogIDAmbiguous.Event, consumer) {
+		if a.claimFirstWarning(identity.LogIDAmbiguous.Event, consumer) {
 			identity.LogIDAmbiguous.Log(a.cfg.Logger, about)
 		}
 
@@ -225,8 +225,8 @@ func (a *attemptsStage) ReportAmbiguousID(next message.HandlerFunc) message.Hand
 	}
 }
 
-// isFirstWarning records that event is logged for the consumer, and reports whether it is the first time.
-func (a *attemptsStage) isFirstWarning(event, consumer string) bool {
+// claimFirstWarning records that event is logged for the consumer, and reports whether it is the first time.
+func (a *attemptsStage) claimFirstWarning(event, consumer string) bool {
 	_, logged := a.warned.LoadOrStore([2]string{event, consumer}, true)
 	return !logged
 }

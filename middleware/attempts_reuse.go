@@ -42,7 +42,7 @@ func warnOfReuse(j *job) { j.logReusedID(j.record.Delivery.Entry().Key) }
 
 // logReusedID logs the warning once per consumer.
 func (a *attemptsStage) logReusedID(key inbox.Key) {
-	if a.isFirstWarning(logIDReused.Event, key.Consumer) {
+	if a.claimFirstWarning(logIDReused.Event, key.Consumer) {
 		logIDReused.Log(a.cfg.Logger, keyFields(key))
 	}
 }

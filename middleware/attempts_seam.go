@@ -112,7 +112,7 @@ func (s *strategyChooser) beforeWaiting() {
 
 func (s *strategyChooser) warnOfProvisionalKey() {
 	key := s.executor.record.Key
-	if s.executor.isFirstWarning(identity.LogKeyProvisional.Event, key.Consumer) {
+	if s.executor.claimFirstWarning(identity.LogKeyProvisional.Event, key.Consumer) {
 		identity.LogKeyProvisional.Log(s.executor.cfg.Logger, keyFields(key))
 	}
 }

@@ -150,22 +150,22 @@ var (
 // handle inserts the message's inbox row, and calls next unless that row already exists. Its frame is on the stack
 // while the handler runs, so the other steps are separate methods.
 func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc) (produced []*message.Message, err error) {
-	h, err := i.begin(msg)
+	run, err := i.begin(msg)
 	if err != nil {
 		return nil, err
 	}
-	if h == nil { // the message is a duplicate
+	if run == nil { // the message is a duplicate
 		return nil, nil
 	}
-	defer h.countFailure()
+	defer run.countFailure()
 
 	// An intake of package throttle needs to know whether the handler has done anything else.
-	effects := delivery.In(h.ctx).Effects()
+	effects := delivery.In(run.ctx).Effects()
 	effects.Begin()
-	produced, h.handlerErr = next(msg)
+	produced, run.handlerErr = next(msg)
 	effects.End(len(produced) > 0)
 
-	if err := h.complete(msg); err != nil {
+	if err := run.complete(msg); err != nil {
 		return nil, err
 	}
 	return produced, nil
@@ -174,29 +174,29 @@ func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc)
 // begin inserts the inbox row of msg, and registers the callbacks for the end of the transaction.
 // It returns nil and no error if the message is a duplicate.
 func (i *inboxMiddleware) begin(msg *message.Message) (*inboxRun, error) {
-	h, err := i.newHandling(msg)
+	run, err := i.newRun(msg)
 	if err != nil {
 		return nil, err
 	}
 
-	firstsCtx, firsts := inbox.WithFirsts(h.ctx)
-	outcome, err := i.store.TryBegin(firstsCtx, h.key)
-	h.phaseStart = i.metrics.Stage.Since(h.ctx, h.phaseStart, h.key.Consumer)
+	firstsCtx, firsts := inbox.WithFirsts(run.ctx)
+	outcome, err := i.store.TryBegin(firstsCtx, run.key)
+	run.phaseStart = i.metrics.Stage.Since(run.ctx, run.phaseStart, run.key.Consumer)
 	if err != nil {
 		return nil, wrapInsertError(err)
 	}
 	if outcome == inbox.Duplicate || outcome == inbox.InFlight {
-		return nil, h.reject(msg, outcome, firsts)
+		return nil, run.skipOrNack(msg, outcome, firsts)
 	}
 
-	msg.SetContext(withTenant(h.ctx, h.key))
+	msg.SetContext(withTenant(run.ctx, run.key))
 
 	// A missing transaction is not an error, because inboxstore.Disabled needs none.
-	_ = uow.Confirm(h.ctx, h.confirm)
-	err = uow.AfterCommit(h.ctx, h.committed)
-	h.joined = errors.Is(err, uow.ErrJoined)
+	_ = uow.Confirm(run.ctx, run.confirm)
+	err = uow.AfterCommit(run.ctx, run.committed)
+	run.joined = errors.Is(err, uow.ErrJoined)
 
-	return h, nil
+	return run, nil
 }
 
 // wrapInsertError marks a failure to insert the inbox row as [inbox.ErrStore], so that it counts as no attempt.
@@ -207,37 +207,37 @@ func wrapInsertError(err error) error {
 	return fmt.Errorf("%w: %w", inbox.ErrStore, err)
 }
 
-// newHandling identifies the message. It fails if the message is spurious, or if the inbox cannot store its key.
-func (i *inboxMiddleware) newHandling(msg *message.Message) (*inboxRun, error) {
-	h := &inboxRun{inboxMiddleware: i, ctx: msg.Context(), key: keyOf(msg, i.cfg), handlerErr: errUnfinished}
-	if isSpurious(msg, h.key) {
+// newRun identifies the message. It fails if the message is spurious, or if the inbox cannot store its key.
+func (i *inboxMiddleware) newRun(msg *message.Message) (*inboxRun, error) {
+	run := &inboxRun{inboxMiddleware: i, ctx: msg.Context(), key: keyOf(msg, i.cfg), handlerErr: errUnfinished}
+	if isSpurious(msg, run.key) {
 		return nil, inbox.ErrPhantom
 	}
 
-	if err := h.key.Validate(); err != nil {
+	if err := run.key.Validate(); err != nil {
 		return nil, unusableKey{err}
 	}
 
-	h.phaseStart = i.metrics.Now(h.ctx)
-	return h, nil
+	run.phaseStart = i.metrics.Now(run.ctx)
+	return run, nil
 }
 
-// reject returns the result of a delivery whose inbox row already exists: nil for a duplicate, and an
+// skipOrNack returns the result of a delivery whose inbox row already exists: nil for a duplicate, and an
 // [inFlightError] if another delivery is handling the message.
-func (h *inboxRun) reject(msg *message.Message, outcome inbox.Outcome, firsts *inbox.Firsts) error {
+func (run *inboxRun) skipOrNack(msg *message.Message, outcome inbox.Outcome, firsts *inbox.Firsts) error {
 	if outcome == inbox.Duplicate {
-		reportDuplicate(msg, h.metrics, h.key, firsts, h.cfg.Logger)
+		reportDuplicate(msg, run.metrics, run.key, firsts, run.cfg.Logger)
 		return nil
 	}
 
-	h.metrics.InFlight.Add(h.ctx, 1, h.key.Consumer)
+	run.metrics.InFlight.Add(run.ctx, 1, run.key.Consumer)
 
 	// An accepted message is in flight only if its lease is lost. A nack then causes no redelivery,
 	// and needs no delay.
-	if h.key.Claim != nil {
+	if run.key.Claim != nil {
 		return inFlightError{error: inbox.ErrInFlight, hold: 0}
 	}
-	return inFlightError{error: inbox.ErrInFlight, hold: h.lockWait()}
+	return inFlightError{error: inbox.ErrInFlight, hold: run.lockWait()}
 }
 
 // inFlightError marks an [inbox.ErrInFlight] that the inbox returned for this delivery, to
@@ -273,29 +273,29 @@ type inboxRun struct {
 var errUnfinished = errors.New("the handler panicked")
 
 // countFailure updates the metric of failed runs. It is deferred, so that it also counts a panic.
-func (h *inboxRun) countFailure() {
-	if h.handlerErr != nil && !isPaused(h.handlerErr) {
-		h.metrics.Failed.Add(h.ctx, 1, h.key.Consumer)
+func (run *inboxRun) countFailure() {
+	if run.handlerErr != nil && !isPaused(run.handlerErr) {
+		run.metrics.Failed.Add(run.ctx, 1, run.key.Consumer)
 	}
 }
 
 // complete runs the steps between the handler's return and the commit.
-func (h *inboxRun) complete(msg *message.Message) error {
-	h.phaseStart = h.metrics.Handler.Since(h.ctx, h.phaseStart, h.key.Consumer) // the commit phase starts here
-	if h.handlerErr != nil {
-		return h.handlerErr
+func (run *inboxRun) complete(msg *message.Message) error {
+	run.phaseStart = run.metrics.Handler.Since(run.ctx, run.phaseStart, run.key.Consumer) // the commit phase starts here
+	if run.handlerErr != nil {
+		return run.handlerErr
 	}
 
-	if err := beforeCommit(h.ctx, h.key); err != nil {
+	if err := beforeCommit(run.ctx, run.key); err != nil {
 		return err
 	}
 
-	if err := h.store.Complete(h.ctx, h.key); err != nil {
+	if err := run.store.Complete(run.ctx, run.key); err != nil {
 		return fmt.Errorf("inbox: complete: %w", pipeline.AfterSuccess(err))
 	}
 
-	if h.joined {
-		h.countJoined(msg)
+	if run.joined {
+		run.countJoined(msg)
 	}
 
 	return nil
@@ -322,8 +322,8 @@ func beforeCommit(ctx context.Context, key inbox.Key) error {
 
 // countJoined counts the message as handled when its joined work succeeds. The library cannot
 // observe the commit of the transaction's owner.
-func (h *inboxRun) countJoined(msg *message.Message) {
-	count := func() { h.metrics.Handled.Add(h.ctx, 1, h.key.Consumer) }
+func (run *inboxRun) countJoined(msg *message.Message) {
+	count := func() { run.metrics.Handled.Add(run.ctx, 1, run.key.Consumer) }
 	if d := delivery.Of(msg); d != nil {
 		if pending := d.AfterJoin.Load(); pending != nil {
 			*pending = append(*pending, count)
@@ -334,15 +334,15 @@ func (h *inboxRun) countJoined(msg *message.Message) {
 }
 
 // confirm is the [uow.Confirm] callback of the run; see [inboxMiddleware.confirmCommit].
-func (h *inboxRun) confirm(ctx context.Context) (bool, error) {
-	return h.confirmCommit(ctx, h.handlerErr, h.key)
+func (run *inboxRun) confirm(ctx context.Context) (bool, error) {
+	return run.confirmCommit(ctx, run.handlerErr, run.key)
 }
 
 // committed runs after the commit, and counts the message as handled.
-func (h *inboxRun) committed() {
-	if h.handlerErr == nil { // otherwise the handler committed and then failed
-		h.metrics.Commit.Since(h.ctx, h.phaseStart, h.key.Consumer)
-		h.metrics.Handled.Add(h.ctx, 1, h.key.Consumer)
+func (run *inboxRun) committed() {
+	if run.handlerErr == nil { // otherwise the handler committed and then failed
+		run.metrics.Commit.Since(run.ctx, run.phaseStart, run.key.Consumer)
+		run.metrics.Handled.Add(run.ctx, 1, run.key.Consumer)
 	}
 }
 

@@ -368,13 +368,13 @@ func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 
 	_, err = h.unitOfWork.handle(msg, nil, func(msg *message.Message) (_ []*message.Message, err error) {
 		ctx := msg.Context()
-		mine := h.lease // of an earlier try, if there was one
+		earlierLease := h.lease // of an earlier try, if there was one
 		firstsCtx, firsts := inbox.WithFirsts(ctx)
 		h.firsts = firsts
 
 		outcome, h.lease, err = h.store.TakeLease(firstsCtx, h.key, h.duration)
 		if err != nil {
-			h.lease = mine
+			h.lease = earlierLease
 			return nil, fmt.Errorf("%w: %w", inbox.ErrStore, err)
 		}
 		if outcome != inbox.InFlight {
@@ -382,10 +382,10 @@ func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 		}
 
 		// The message is leased. If the earlier try's token renews that lease, it belongs to this delivery.
-		if mine.Receipt != "" {
-			if err := h.store.RenewLease(ctx, h.key, mine, h.duration); err == nil {
+		if earlierLease.Receipt != "" {
+			if err := h.store.RenewLease(ctx, h.key, earlierLease, h.duration); err == nil {
 				outcome = inbox.Fresh
-				h.lease = mine
+				h.lease = earlierLease
 				return nil, nil
 			}
 		}

@@ -37,7 +37,7 @@ func (h *hold) renew(ctx context.Context, lose context.CancelCauseFunc) (stop fu
 	renewing, cancel := context.WithCancel(ctx)
 	var beating sync.WaitGroup
 	beating.Go(func() {
-		valid := time.Now() // start of the last successful renewal, on the monotonic clock
+		renewedAt := time.Now() // start of the last successful renewal, on the monotonic clock
 		beat := time.NewTicker(max(h.duration/4, time.Millisecond))
 		defer beat.Stop()
 
@@ -51,14 +51,14 @@ func (h *hold) renew(ctx context.Context, lose context.CancelCauseFunc) (stop fu
 			at := time.Now()
 			err := h.renewOnce(ctx)
 			if err == nil {
-				valid = at
+				renewedAt = at
 				continue
 			}
 
 			// Unless the store reports the loss, a failed renewal is repeated until the lease expires.
 			// It is repeated after that too if the database is only busy.
 			if !errors.Is(err, inbox.ErrLeaseLost) {
-				hasExpired := time.Since(valid) >= h.duration
+				hasExpired := time.Since(renewedAt) >= h.duration
 				if !hasExpired || h.isBusy(renewing, err) {
 					continue
 				}

@@ -99,16 +99,16 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		next = blameHandler(next)
-		staging := next
+		withOutbox := next
 		if cfg.Outbox != nil {
-			staging = Outbox(cfg.Outbox)(next)
+			withOutbox = Outbox(cfg.Outbox)(next)
 		}
 		if store == nil {
-			return UnitOfWork(work, cfg.UnitOfWork)(staging)
+			return UnitOfWork(work, cfg.UnitOfWork)(withOutbox)
 		}
 
 		u := &unitOfWork{work: work, cfg: cfg.UnitOfWork, runsHandler: true}
-		alone := Inbox(store, cfg.Inbox)(staging)
+		alone := Inbox(store, cfg.Inbox)(withOutbox)
 
 		_, isDisabled := store.(interface{ RemembersNothing() }) // as inboxstore.Disabled does
 		if isDisabled || cfg.MaxMessages == 1 {

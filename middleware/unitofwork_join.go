@@ -139,7 +139,7 @@ func (u *unitOfWork) handleJoined(
 		// A conflict needs a new transaction, so the subscriber's transaction must end.
 		return nil, u.rollBack(msg, with, ran, err)
 
-	case u.unjoinable(err):
+	case u.leavesTxUnusable(err):
 		err = u.rollBack(msg, with, ran, err)
 		if ran {
 			err = spoiledError{err}
@@ -148,8 +148,8 @@ func (u *unitOfWork) handleJoined(
 
 	case workCtx.Err() != nil && ctx.Err() == nil:
 		// Only the early cancellation has occurred; the delivery's own deadline is still ahead.
-		handBack := hadTimeToStart && with.Interrupt != nil
-		u.delayNack(delivered, handBack)
+		nackEarly := hadTimeToStart && with.Interrupt != nil
+		u.delayNack(delivered, nackEarly)
 		return nil, fmt.Errorf("%w: the context is canceled shortly before the delivery's deadline, because the subscriber may commit the joined transaction at that deadline; raise the subscriber's ack deadline: %w",
 			deadlineError(ctx, ran, err), err)
 
@@ -224,12 +224,12 @@ const lastSecond = time.Second
 // delayNack delays a nack until the delivery's deadline, or until shutdown. If the nack came sooner, the
 // subscriber would redeliver the message with too little time left to handle it.
 //
-// If handBack is set, hold returns one second before the deadline. This is for a joined transaction
+// If nackEarly is set, hold returns one second before the deadline. This is for a joined transaction
 // that is not safe for concurrent use: the nack must arrive before the subscriber uses that
 // transaction at the deadline. The resulting redelivery is too late to start the handler, so it
 // does not touch the transaction.
-func (u *unitOfWork) delayNack(ctx context.Context, handBack bool) {
-	if deadline, bounded := ctx.Deadline(); bounded && handBack {
+func (u *unitOfWork) delayNack(ctx context.Context, nackEarly bool) {
+	if deadline, bounded := ctx.Deadline(); bounded && nackEarly {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-lastSecond))
 		defer cancel()
@@ -241,9 +241,9 @@ func (u *unitOfWork) delayNack(ctx context.Context, handBack bool) {
 	}
 }
 
-// unjoinable reports whether err leaves the subscriber's transaction unusable, so that redelivering
+// leavesTxUnusable reports whether err leaves the subscriber's transaction unusable, so that redelivering
 // the message in the same transaction cannot succeed.
-func (u *unitOfWork) unjoinable(err error) bool {
+func (u *unitOfWork) leavesTxUnusable(err error) bool {
 	var op *uow.OpError
 	if !errors.As(err, &op) || op.Work != u.work || op.Op != "join" {
 		return false
