@@ -109,10 +109,13 @@ func init() { pipeline.NewAttempts = newPipelineAttempts }
 func newPipelineAttempts(store FailureStore, cfg AttemptsConfig, application pipeline.Application) pipeline.Attempts {
 	a := newAttempts(store, cfg)
 	a.application = &application
+
+	// Without middlewares, a message keeps the identity with which it was delivered.
 	a.ids.Final = application.None
 	return a
 }
 
+// newAttempts applies the defaults, and finds out which optional operations the store supports.
 func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 	cfg.setDefaults()
 	cfg.Max = cmp.Or(cfg.Max, DefaultAttempts)
@@ -181,13 +184,16 @@ type attemptsStage struct {
 
 	// The remaining fields are what this process remembers about messages between their deliveries.
 	backoffs        unackedBackoffs
-	unackedFailures failureCounts      // the attempts of failed messages that remain in their broker
-	nacks           failureCounts      // the uncounted failures that handlers have caused
-	lostLeases      failureCounts      // the leases that leased handlers have lost
-	unfinished      timedDeliveries    // the running deliveries that have an ack deadline
-	turns           copyTurns          // the running deliveries under CountBeforeStart
-	overdue         overdueMessages    // the messages that were stored after their ack deadline
-	summaries       delivery.Summaries // a cache that saves lookups of ordering keys
+	unackedFailures failureCounts   // the attempts of failed messages that remain in their broker
+	nacks           failureCounts   // the uncounted failures that handlers have caused
+	lostLeases      failureCounts   // the leases that leased handlers have lost
+	unfinished      timedDeliveries // the running deliveries that have an ack deadline
+	turns           copyTurns       // the running deliveries under CountBeforeStart
+	overdue         overdueMessages // the messages that were stored after their ack deadline
+
+	// summaries caches which IDs and ordering keys have stored messages, which saves a lookup per delivery. A delivery
+	// that may have stored a message must invalidate it, or a later message could overtake that message.
+	summaries delivery.Summaries
 }
 
 // Handle implements [pipeline.Attempts]. It runs one delivery, and then restores the context of msg.
@@ -225,7 +231,8 @@ func (a *attemptsStage) ReportAmbiguousID(next message.HandlerFunc) message.Hand
 	}
 }
 
-// claimFirstWarning records that event is logged for the consumer, and reports whether it is the first time.
+// claimFirstWarning returns true only in its first call for an event and a consumer. The caller then logs the warning,
+// which would otherwise repeat for every message.
 func (a *attemptsStage) claimFirstWarning(event, consumer string) bool {
 	_, logged := a.warned.LoadOrStore([2]string{event, consumer}, true)
 	return !logged

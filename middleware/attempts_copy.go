@@ -44,6 +44,7 @@ func (a *attemptsStage) dropCopy(msg *message.Message) error {
 		return nil
 	}
 
+	// A row that has failed is dropped, and so is a row that was stored only to wait for its first run.
 	if !d.Stored.Failed {
 		onlyWaited, err := d.Stored.OnlyWaited()
 		if err != nil {
@@ -54,6 +55,7 @@ func (a *attemptsStage) dropCopy(msg *message.Message) error {
 		}
 	}
 
+	// [executor.afterRun] reads this flag, and acks the delivery as a duplicate whatever the middlewares return.
 	d.Stored.Dropped.Store(true)
 	return errCopy
 }

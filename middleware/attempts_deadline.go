@@ -102,7 +102,8 @@ func (e *ackDeadline) awaitEarlier(holdUntil time.Time) bool {
 
 // await waits for one earlier delivery. It returns false if this delivery is interrupted.
 func (e *ackDeadline) await(earlier *timedDelivery, holdUntil time.Time) bool {
-	// This wait is limited, so that a handler that never returns does not block its message.
+	// This wait is limited, so that a handler that never returns does not block its message. It takes at most half of
+	// this delivery's remaining time, which leaves the other half for the handler.
 	wait := time.Until(holdUntil)
 	if end, ok := e.ctx.Deadline(); ok {
 		wait = min(wait, time.Until(end)/2)
@@ -126,11 +127,12 @@ func (e *ackDeadline) await(earlier *timedDelivery, holdUntil time.Time) bool {
 	default:
 	}
 
+	// [ackDeadline.matchOverdue] needs this fact to recognize the delivery as a repetition of the expired delivery.
 	e.timed.followsTimeout = e.timed.followsTimeout || earlier.delivery.MissedAckDeadline()
 	return true
 }
 
-// leave undoes awaitEarlier.
+// leave unregisters the delivery that awaitEarlier has registered, and wakes the redeliveries that wait for it.
 func (e *ackDeadline) leave() { e.unfinished.remove(messageKey(e.record.Key), e.timed) }
 
 // setFailing records whether this delivery is storing a failure, for which its redelivery must wait.
@@ -152,6 +154,8 @@ func (e *ackDeadline) mayBeRedeliveryOf(earlier *delivery.Delivery) bool {
 		return false
 	}
 
+	// If the ID is missing, or a middleware changes IDs, equal content does not prove that the messages are the same.
+	// The delivery then waits only if the earlier deadline has expired, which makes the broker redeliver.
 	hasRealID := e.record.Key.MessageID != "" && !e.record.Changes.ID.Load()
 	return hasRealID || earlier.MissedAckDeadline()
 }

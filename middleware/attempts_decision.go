@@ -11,6 +11,17 @@ import (
 )
 
 // This file decides what a failed delivery means. It reads no state and writes none.
+//
+// Its terms:
+//
+//   - A delivery is held if it stays unacked in this process during its backoff. It is crowded if that wait delays
+//     other messages.
+//   - An advance count is the failure that CountBeforeStart records before the handler runs, in case of a crash.
+//   - A copy is a broker's delivery of a message that the retry queue already stores.
+//   - An excused failure does not increase the message's count of attempts.
+//   - A doubt is a reason to suspect that the handler's work is done, or that the handler has not caused the
+//     failure. The message is retried as usual, but becomes dead without the dead hook, whose compensation could be
+//     wrong.
 
 // A failure holds the facts about a failed delivery.
 type failure struct {
@@ -157,12 +168,14 @@ func decide(p deliveryPolicy, f failure) disposition {
 	case expired: // another message may have caused the crashes
 		return f.dead(logDeadAfterCrashes, noCount, runHook).inDoubt(delivery.DoubtExpired)
 	case swallowed:
+		// The ack ends the retries of a stored message, so it is kept as dead instead of being lost.
 		return f.dead(logDeadSwallowed, countAttempt, runHook)
 	case dropped:
 		return f.dead(logDeadSwallowed, noCount, skipHook)
 	case reused:
 		return f.dead(deadReusedLine(), noCount, skipHook)
 	case hookFailed:
+		// The message cannot become dead until its hook succeeds, so it is retried without a limit.
 		return withBackoffAction(disposition{
 			count:  countAttempt,
 			queue:  f.mayQueue(p.Aside || f.source != fromBroker),
@@ -218,7 +231,9 @@ func decideAttempt(p deliveryPolicy, f failure) (d disposition) {
 
 	d.queue = f.mayQueue(p.Aside)
 
-	// The failure of a crowded delivery is already written, so the grace period must not excuse it again.
+	// An error that requests a retry delay is excused during the grace period, so that short requested delays do not
+	// use up the attempts. A crowded delivery has already written its failure, and is only moving to the retry queue
+	// now, so the grace period does not apply again.
 	d.excuseInGrace = requested > 0 && !f.crowded
 
 	// A broker can redeliver a message before its backoff has elapsed: if the message stays unacked and moves to
@@ -231,6 +246,8 @@ func decideAttempt(p deliveryPolicy, f failure) (d disposition) {
 	mayComeEarly := unacked || overlaps || errors.Is(f.cause, delivery.ErrAckDeadline)
 	followsSchedule := len(p.Pauses) > 0 && requested == 0
 	written := f.counted && f.advanceCount == 0 // an earlier write has decided whether this failure counts
+
+	// Counting such an early delivery would make the message dead before its schedule has ended.
 	d.excuseIfEarly = followsSchedule && !written && mayComeEarly
 
 	return withBackoffAction(d)
@@ -275,20 +292,28 @@ func decideTransient(p deliveryPolicy, f failure) (d disposition) {
 	return d
 }
 
-// decideLostLease makes a message back off from its second lost lease, because each run repeats its remote calls.
-// f.counted is set, so the store records the error without increasing the count. A new record starts at one attempt.
+// decideLostLease decides about a leased handler that has lost its lease. The first loss only nacks the delivery. From
+// the second, the message backs off, because each run repeats the handler's remote calls.
+//
+// A lost lease must not make a message dead. The caller therefore sets f.counted, so that countAttempt records the
+// error without increasing an existing count. A message without a failure record gets a count of 1.
 func decideLostLease(p deliveryPolicy, f failure) disposition {
 	if f.lostLeases < 2 {
 		return disposition{action: nack}
 	}
 
 	d := disposition{count: countAttempt, wait: p.unlimitedBackoff(f.lostLeases - 1), jitter: around}
-	if p.CountBeforeStart && p.MaxAttempts == 1 { // the next delivery would take the record for a crash
+
+	// With these settings, the next delivery would take a count of 1 for a crash in the only attempt, and mark the
+	// message as dead. Nothing is recorded then.
+	if p.CountBeforeStart && p.MaxAttempts == 1 {
 		d.count = noCount
 	}
 
 	// An accepted message has lost the lease on its row, so this delivery cannot reschedule it.
 	d.queue = f.source != fromAccept && f.mayQueue(p.Aside || f.source != fromBroker)
+
+	// Only a broker's delivery is held. A stored message that cannot be rescheduled is nacked.
 	if !d.queue && f.source != fromBroker {
 		return d
 	}

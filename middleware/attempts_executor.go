@@ -14,6 +14,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
+// A stored message is one that the inbox delivers from its own table, instead of a broker. An advance count is the
+// failure that CountBeforeStart records before the handler runs, so that a crash counts as an attempt. A sighting is
+// the record of one delivery in [identity.Payloads], which detects an ID that arrives with different payloads.
+
 // executor runs one delivery in [Attempts]. This file has the steps before and after the handler, and
 // attempts_executor_failure.go the steps after a failure. There, [decide] chooses the outcome, the writer stores it,
 // and the executor waits if necessary.
@@ -49,6 +53,9 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 	j.policy = j.newPolicy()
 
 	d := j.record.Delivery
+
+	// The inbox store calls [attemptsStage.ReportReusedID] through this field, if an intake of package throttle
+	// finds that its ID belongs to another payload.
 	if d.Reuse == nil {
 		d.Reuse = a
 	}
@@ -138,7 +145,8 @@ func (e *executor) run() (_ []*message.Message, err error) {
 			return produced, err
 		}
 
-		// The delivery is acked, because the message is either finished or stored.
+		// The delivery is acked, because the message is either finished or stored. If that ack is too late, the broker
+		// redelivers the message, and noteOverdue lets that redelivery be recognized.
 		e.deadline.noteOverdue(e.rowID)
 		e.unackedFailures.forget(e.record.Key)
 		return produced, nil
@@ -234,7 +242,9 @@ func (e *executor) afterRun(
 	outcome, cause := d.Outcome()
 	switch {
 	case outcome == delivery.Unknown && (e.record.Details.PassedOn || d.Result().PassedOn):
-		// A middleware has skipped the handler, although it passed the message on in an earlier run.
+		// A middleware has skipped the handler, although it passed the message on in an earlier run that did not
+		// process it. A deduplicating middleware does that, and an ack would lose the message. It becomes dead
+		// instead.
 		_, err = e.settle(e.strategy.Failed(e.ctx), e.failure(dropped, errDropped, notCounted))
 		return nil, err
 
@@ -243,6 +253,7 @@ func (e *executor) afterRun(
 		d.Report(delivery.Filtered, nil)
 
 	case outcome != delivery.Failed:
+		// The message is finished. A copy in the retry queue would keep blocking its ordering key.
 		e.queuer.retireCopy()
 
 	case d.Stored != nil:
@@ -305,7 +316,8 @@ func (e *executor) begin() (counted, ok bool, err error) {
 
 	advanceCount, isCopy := e.writer.countBeforeStart()
 
-	// The crash of a copy is not counted, so its redelivery is left to the stored message.
+	// The retry queue already has this message, so the delivery has no advance count. If it crashed the process, the
+	// broker could redeliver it indefinitely. A redelivery is therefore acked, and the stored message runs instead.
 	if isCopy && transport.IsMarkedRedelivered(e.msg) && e.canStore() {
 		if kept := e.queuer.forceStore(e.ctx, e.record, e.policy.OrderingKey); kept {
 			return false, false, nil

@@ -18,6 +18,10 @@ import (
 //
 // These methods return the error of the delivery: nil acks it, errRetryDue runs the handler again, and any other
 // error nacks it.
+//
+// An advance count is the failure that CountBeforeStart records before the handler runs. The strategy chooses the ID
+// and key of the row that stores the message, which is called naming the row. To hold a delivery is to keep it unacked
+// during its backoff.
 
 // failure returns the facts about a failed delivery that are known before any query. counted is set if
 // CountBeforeStart has counted the delivery.
@@ -54,6 +58,7 @@ func (e *executor) afterError(s identity.Sighting, cause error, counted bool) er
 	e.record.Delivery.Report(delivery.Failed, cause)
 	defer e.summaries.Invalidate() // a run that outlasts the delivery can overwrite that outcome
 
+	// If a middleware has split a stored message, the chooser may store the failure itself, in a separate row.
 	if done, err := e.chooser.afterError(cause); done {
 		return err
 	}
@@ -84,6 +89,7 @@ func (e *executor) afterError(s identity.Sighting, cause error, counted bool) er
 		return err
 	}
 
+	// Under Config.Strict, keep this payload even if another payload with its ID has succeeded meanwhile.
 	if e.keeper != nil {
 		return e.keeper.keepFailed(e, s, r)
 	}
@@ -137,6 +143,8 @@ func (e *executor) afterTransient(f failure) error {
 // failure cannot be written, the delivery is nacked, and the next delivery waits out the backoff.
 func (e *executor) afterLostLease(f failure) error {
 	f.kind = leaseLost
+
+	// A lost lease is no attempt. With this flag, the store records the error without increasing the count.
 	f.counted = true
 	f.lostLeases = e.lostLeases.get(e.record.Key) + 1
 	e.lostLeases.set(e.record.Key, f.lostLeases)
@@ -207,6 +215,7 @@ func (e *executor) settleRun(r identity.Record, f failure) (identity.Record, err
 		f.badID = !identity.ValidID(r.Key.MessageID)
 	}
 
+	// The check costs a query, so it runs only if the failure would count.
 	if decide(e.policy, f).count == countAttempt {
 		var firsts *inbox.Firsts
 		isKnown := func(key inbox.Key) bool {
@@ -245,6 +254,7 @@ func (e *executor) settle(r identity.Record, f failure) (identity.Record, error)
 // carryOut acts on a decision whose writes are done. It returns nil if the delivery can be acked. Otherwise it holds
 // the delivery, or starts the backoff of its redelivery and returns the cause.
 func (e *executor) carryOut(res writtenFailure) error {
+	// The retry queue has not taken the message, so the hold must not end with another try to move it there.
 	if res.queueFailed {
 		e.holder.stayUnacked()
 	}
@@ -264,7 +274,8 @@ func (e *executor) carryOut(res writtenFailure) error {
 	case nack, holdUnacked: // the message stays in its source; see below
 	}
 
-	// Attempt needs this count in a joined transaction, whose snapshot can predate the write.
+	// Remember the count for [Attempt]. A subscriber can redeliver the message in the same joined transaction, whose
+	// snapshot does not show the count that was just written.
 	if res.count == countAttempt {
 		e.unackedFailures.set(key, res.attempts)
 	}
@@ -330,6 +341,8 @@ func (e *executor) moveToRetryQueue(res writtenFailure) bool {
 	if err != nil {
 		return false
 	}
+
+	// The write has succeeded without storing the message, so the delivery must stay unacked.
 	if moved.rowID == "" {
 		return false
 	}

@@ -9,7 +9,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// holder keeps a delivery unacked while it waits.
+// holder keeps a delivery unacked while it waits, for example for its backoff or for an earlier message with its
+// ordering key. Such a wait is called a hold. It ends early at the hold limit, at shutdown, or if the delivery is
+// crowded, which means that it delays other messages. A crowded message usually moves to the retry queue.
 type holder struct {
 	*job
 	// until is when the delivery must stop waiting, so that the broker's ack timeout does not expire.
@@ -18,8 +20,9 @@ type holder struct {
 	crowded <-chan struct{}
 }
 
-// newHolder starts the hold limit. A run after [pipeline.ErrNackDue] keeps the limit of the previous run,
-// because the message has stayed unacked.
+// newHolder starts the hold limit of a delivery. After [pipeline.ErrNackDue], the pipeline runs the same unacked
+// message again. The broker's ack timeout has kept running, so newHolder takes the previous run's limit from
+// Delivery.HoldUntil, and clears that field.
 func newHolder(j *job) holder {
 	d := j.record.Delivery
 	h := holder{job: j, until: d.HoldUntil, crowded: j.policy.Crowded}
@@ -36,6 +39,9 @@ func (h *holder) stayUnacked() { h.crowded = nil }
 
 // awaitBackoff waits out the backoff that an earlier delivery started, and reports whether the handler
 // may run.
+//
+// It also returns true if the wait is crowded, so that the handler runs early instead of delaying other messages. If
+// the earlier delivery could not move to the retry queue, this delivery stays unacked too; see stayUnacked.
 func (h *holder) awaitBackoff() bool {
 	left, inPlace := h.backoffs.remaining(h.record.Key)
 	if inPlace {
@@ -44,7 +50,8 @@ func (h *holder) awaitBackoff() bool {
 	return left <= 0 || h.wait(left) != holdInterrupted
 }
 
-// backOff is like wait, but the message's next delivery waits out the rest of delay.
+// backOff is like wait, but also records the end of the backoff in memory. If the wait ends early, the message's next
+// delivery finds that record in awaitBackoff, and waits out the rest of delay.
 func (h *holder) backOff(delay time.Duration) holdResult {
 	inPlace := h.crowded == nil
 	h.backoffs.begin(h.record.Key, delay, inPlace)
@@ -94,7 +101,8 @@ func (h *holder) wait(delay time.Duration) (end holdResult) {
 func (h *holder) retryWhileRowLeased(call func() error) error {
 	const firstPoll = 5 * time.Millisecond
 
-	// This wait does not end if it delays other messages. The copy leaves h unchanged for later waits.
+	// The message already has a row, so it cannot move to the retry queue, and crowding must not end this wait.
+	// Changing a copy of the holder leaves h unchanged for later waits.
 	unacked := *h
 	unacked.stayUnacked()
 

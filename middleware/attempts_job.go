@@ -89,8 +89,9 @@ func (j *job) isIdentified() bool {
 	return j.record.Key.Validate() == nil && delivery.UnreadableIn(j.ctx) == nil
 }
 
-// deliversStored reports whether the handler's settings make sure that the consumer's stored messages are delivered;
-// see [delivery.Details.SkipsStored].
+// deliversStored reports whether the handler's settings ensure that the consumer's stored messages are delivered. A
+// broker's copy of a stored message is normally acked without counting, because the stored message will run. Without
+// that assurance, the store applies this rule only to a row that is leased or not due yet.
 func (j *job) deliversStored() bool {
 	d := j.record.Delivery
 	if fromRouter := d.Subscription != nil; fromRouter {
@@ -129,7 +130,8 @@ func (j *job) countsBeforeStart() bool {
 	return j.policy.CountBeforeStart && hasLimit && j.isIdentified()
 }
 
-// isKnownDuplicate reports whether key is known to be processed or accepted, under the consumer's current or former name.
+// isKnownDuplicate reports whether key is known to be processed or accepted, under the consumer's current or former
+// name. A failed lookup counts as "not known", because a duplicate is acked, and a wrong ack would lose the message.
 func (j *job) isKnownDuplicate(ctx context.Context, key inbox.Key) bool {
 	if j.isInJoinedTx(ctx, key) {
 		return true
@@ -168,6 +170,7 @@ func (j *job) isInJoinedTx(ctx context.Context, key inbox.Key) (found bool) {
 	return found
 }
 
+// errLookupOnly rolls back the savepoint of [job.isInJoinedTx].
 var errLookupOnly = errors.New("the savepoint only looks for an inbox row")
 
 // isConfirmedKeyKnown reports whether the key with which the message has reached the inbox stage is processed
@@ -197,6 +200,9 @@ func (j *job) isRejectedDuplicate() bool {
 
 // stateOf returns StateHandled or StateCanceled if the ID of key has that state, and otherwise "". An
 // erased message counts as canceled.
+//
+// The query runs outside any transaction, and continues after the delivery's context is canceled. The result is also
+// "" for a custom store that cannot look messages up.
 func (j *job) stateOf(key inbox.Key) (state inbox.State, _ error) {
 	if j.finder == nil {
 		return "", nil

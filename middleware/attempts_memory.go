@@ -17,6 +17,7 @@ type unackedBackoffs struct {
 	ends bounded.Map[inbox.Key, backoffEnd]
 }
 
+// maxBackoffs limits the size of unackedBackoffs. A message whose entry is evicted is retried early.
 const maxBackoffs = 10_000
 
 type backoffEnd struct {
@@ -40,6 +41,8 @@ func (p *unackedBackoffs) beginInPlace(key inbox.Key, wait time.Duration) {
 
 // remaining returns the remaining backoff of a message. inPlace is true if the message must wait
 // unacked, because it cannot be moved to the retry queue.
+//
+// It deletes a backoff that has ended, unless a concurrent delivery has begun a new backoff.
 func (p *unackedBackoffs) remaining(key inbox.Key) (left time.Duration, inPlace bool) {
 	end, found := p.ends.Get(messageKey(key))
 	if !found {
@@ -56,8 +59,9 @@ func (p *unackedBackoffs) remaining(key inbox.Key) (left time.Duration, inPlace 
 
 func (p *unackedBackoffs) clear(key inbox.Key) { p.ends.Delete(messageKey(key)) }
 
-// failureCounts remembers the failure counts that this process has recorded for messages that are
-// still in their broker.
+// failureCounts holds one number per message between its deliveries in this process, and returns 0 for an unknown
+// message. [attemptsStage] uses it for counts that the store lacks, such as nacks, or that a joined transaction cannot
+// see.
 type failureCounts struct{ counts bounded.Map[inbox.Key, int] }
 
 func (f *failureCounts) get(key inbox.Key) int {

@@ -61,7 +61,8 @@ type finder interface {
 
 type attemptKey struct{}
 
-// attemptContext is the context that [Attempts] passes on. It caches the attempt number.
+// attemptContext is the context that [Attempts] passes on. Through it, [Attempt] and executorOf find the delivery's
+// executor from inside the application's middlewares. It also caches the attempt number.
 type attemptContext struct {
 	context.Context
 	executor *executor
@@ -105,8 +106,12 @@ func (c *attemptContext) get(ctx context.Context) (int, error) {
 		return 0, fmt.Errorf("attempt: the inbox store has no Find method to read the failure count: %w. %s", errors.ErrUnsupported, pipeline.UnwrapRemedy)
 	}
 
-	ctx = txmark.Unobserved(ctx) // reading the count is no effect of the handler
+	// The library records whether a handler uses the database, to know if an intake of package throttle can safely run
+	// again. This query is the library's own, so it is hidden from that record.
+	ctx = txmark.Unobserved(ctx)
 	failures := 0
+
+	// If a middleware changes the message's ID, earlier failures can be counted under either ID.
 	for _, id := range e.chooser.countedIDs(c.queued) {
 		countOnly := delivery.WithStoreOptions(ctx, delivery.FindOptions{FailureCountOnly: true})
 		found, err := e.finder.Find(countOnly, inbox.Lookup{Consumer: r.Key.Consumer, MessageID: id})

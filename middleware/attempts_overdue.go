@@ -18,6 +18,7 @@ import (
 // [ackDeadline.keepOverdue] acks that redelivery without running the handler, which would exceed the deadline again.
 // Another message can have the same ID, so the process also remembers digests of the overdue message.
 
+// maxOverdue limits the memory of overdueMessages. The redelivery of a forgotten message is handled like any other.
 const maxOverdue = 1000
 
 // overdueMessages holds the latest maxOverdue overdue messages.
@@ -86,6 +87,10 @@ func (e *ackDeadline) noteOverdue(rowID string) {
 }
 
 // keepOverdue reports whether the delivery repeats an overdue message that the inbox still stores.
+//
+// The caller then acks the delivery without running the handler, and keepOverdue reports its outcome as blocked. It
+// waits out an unavailable database. It also records whether the ack will be in time, which tells matchOverdue whether
+// to expect another redelivery.
 func (e *ackDeadline) keepOverdue() (kept bool, err error) {
 	matches := e.matchOverdue()
 	if len(matches) == 0 {

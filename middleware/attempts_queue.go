@@ -14,6 +14,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 )
 
+// This file stores messages that have not failed in this delivery. Its terms:
+//
+//   - A message is blocked if the inbox holds an earlier, unprocessed message with its ordering key. Those earlier
+//     messages are its lane.
+//   - The backlog consists of the messages without an ordering key that a pause has moved from one subscription to
+//     the inbox. They share a generated key, so that later messages do not overtake them.
+//   - A rescue stores a message that its broker would soon discard because of a delivery limit.
+//   - To name a row is to choose the ID and key under which a message is stored; see [identity.Strategy].
+
 // Postponer is a retry queue: it stores failed messages until their delayed retry is due. It is an
 // optional extension of [FailureStore]. The stores of package inboxstore implement it.
 type Postponer interface {
@@ -63,7 +72,8 @@ func (q *queuer) storeIfBlocked() (kept bool, err error) {
 		key, backlog = q.pendingBacklog()
 	}
 
-	// With KeepIdentical, the lookup also finds out whether the inbox already stores this message.
+	// KeepIdentical is set for a redelivery from a subscriber that orders by key. If the inbox already stores that
+	// message, later messages may have run, so it must not run now. It needs the lookup even without an ordering key.
 	needsLookup := key != "" || d.KeepIdentical
 	if !needsLookup || !q.canStore() || q.summaryRulesOut(key) {
 		return false, nil
@@ -73,11 +83,14 @@ func (q *queuer) storeIfBlocked() (kept bool, err error) {
 	}
 
 	implicit := q.policy.ordered && key == d.Hold.Key // the application has set no ordering key
+
+	// A log line about ordering keys would confuse an application that has set none.
 	line := logOrderingLookupFailed
 	if implicit || q.policy.OrderingKey == "" {
 		line = logDatabaseUnavailable
 	}
 
+	// KeepFirst acks a redelivery whose stored copy is first in its lane, so that the copy keeps its full backoff.
 	hasRecordKey := q.record.Details.RecordKeys.Record != ""
 	how := delivery.Queueing{
 		KeepFirst: q.policy.ordered || backlog || d.KeepFirst,
@@ -87,7 +100,8 @@ func (q *queuer) storeIfBlocked() (kept bool, err error) {
 	kept, err = q.storeOrWait(key, how, line)
 
 	if kept {
-		// If a whole topic or partition waits in the inbox, delay the ack.
+		// If a whole topic or partition waits in the inbox, every later message is stored too. Delaying the ack keeps
+		// the broker's backlog from moving into the database.
 		if implicit || backlog || q.isMerged() {
 			q.ackDelayKey = key
 		}
@@ -166,6 +180,7 @@ func (q *queuer) tryBehind(
 		return kept, named, err
 	}
 
+	// The check uses the delivered ID, so it is skipped if the message may be stored under an ID from the middlewares.
 	if !q.chooser.mayBeStored() {
 		check := how
 		check.Check = true
@@ -204,7 +219,8 @@ func (q *queuer) behind(ctx context.Context, r identity.Record, key string, how 
 	return kept, err
 }
 
-// retireCopy deletes the stored copy that the delivery has run instead of, if there is one.
+// retireCopy deletes the message's copy from the retry queue, if the lookup has found one. It is called after the
+// broker's delivery has finished the message. The copy would otherwise keep blocking its ordering key.
 func (q *queuer) retireCopy() {
 	if q.copyID != "" {
 		key := q.record.Key
@@ -213,7 +229,11 @@ func (q *queuer) retireCopy() {
 	}
 }
 
-// summaryRulesOut reports whether a recent summary of the stored messages makes the lookup unnecessary.
+// summaryRulesOut reports whether a summary of the consumer's stored messages shows that nothing blocks this message,
+// so that its lookup is unnecessary. A summary lists the stored IDs and ordering keys. It is valid for the messages
+// that arrived before it was read, so one query serves a subscriber's whole buffer.
+//
+// If a new summary is due, summaryRulesOut reads it from the store, and caches it for the other deliveries.
 func (q *queuer) summaryRulesOut(key string) bool {
 	d := q.record.Delivery
 	if d.Hold.Arrived.IsZero() || q.policy.ordered || q.lanes == nil {
@@ -264,6 +284,8 @@ func (q *queuer) isMerged() bool {
 
 // pendingBacklog returns the ordering key of the messages that a pause has moved from the subscription to the inbox.
 // If none is left, it records that, so that later deliveries skip this query.
+//
+// If the query fails, the backlog counts as pending, so that the message cannot overtake it.
 func (q *queuer) pendingBacklog() (key string, pending bool) {
 	key = rowformat.BacklogKey(q.record.Topic)
 
@@ -277,6 +299,8 @@ func (q *queuer) pendingBacklog() (key string, pending bool) {
 
 // joinBacklog returns the ordering key of a paused or rescued message. A message without a key joins its
 // subscription's paused backlog, if the subscription has an order.
+//
+// In that case, joinBacklog marks the backlog as pending, so that later deliveries queue behind it.
 func (q *queuer) joinBacklog() (key string) {
 	d := q.record.Delivery
 	if q.policy.OrderingKey != "" || !d.Hold.Backlog.Ordered() || d.Stored != nil {

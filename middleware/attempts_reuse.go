@@ -20,6 +20,10 @@ import (
 // others as duplicates. Every consumer gets a warning, and Config.Strict adds a [payloadKeeper].
 //
 // [identity.Payloads] detects the reuse. A sighting is its record of one delivery.
+//
+// A success supersedes a failed message if it processes another payload under that message's ID. The store would then
+// treat the failed message as a duplicate, and its payload would be lost. The keeper therefore moves it to a dead row
+// with a generated ID, where an operator can replay or discard it.
 
 // warnIfReused logs a warning if the ID of a delivery that has returned err belongs to another payload.
 func warnIfReused(j *job, s identity.Sighting, err error) {
@@ -38,6 +42,7 @@ func warnIfReused(j *job, s identity.Sighting, err error) {
 	}
 }
 
+// warnOfReuse logs the warning for the key with which the message of j was delivered.
 func warnOfReuse(j *job) { j.logReusedID(j.record.Delivery.Entry().Key) }
 
 // logReusedID logs the warning once per consumer.
@@ -146,6 +151,8 @@ func (k *payloadKeeper) keepFailed(e *executor, s identity.Sighting, r identity.
 }
 
 // maySupersede reports whether the success of d could hide a failed message with its ID.
+//
+// [executor.call] uses it to spare all other deliveries the query for that failed message.
 func (k *payloadKeeper) maySupersede(d *delivery.Delivery, s identity.Sighting) bool {
 	suspect := s.Contested
 	if d.Stored != nil { // only a separate row can have another payload
@@ -214,6 +221,8 @@ func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.H
 		const attempts = 1
 		err := k.moveCopy(ctx, deadOf(r, cause, attempts), details)
 		moved.Store(err == nil)
+
+		// The error does not fail the run if the move is needless, or if the handler has ended the transaction.
 		if err != nil && !pipeline.MayCommitDespite(err) {
 			return fmt.Errorf("store the superseded message: %w", err)
 		}
@@ -269,7 +278,10 @@ func (k *payloadKeeper) mayHaveCommitted(e *executor, s identity.Sighting) bool 
 	}
 
 	err := e.untilAvailable(lookUp)
-	if err != nil { // an ack timeout must not end the retries
+
+	// untilAvailable gives up when the delivery is canceled, for example by an ack timeout. The answer is still needed
+	// to keep the superseded message, so the retries continue with a separate timeout.
+	if err != nil {
 		ctx, cancel := e.storeContext(e.record)
 		defer cancel()
 		err = retryLookup(ctx, e.policy.Ending, e.logUnavailable, lookUp)

@@ -14,6 +14,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware/internal/rewriting"
 )
 
+// A part is one of several messages that a middleware passes on for a single delivery. The watcher observes each run
+// for parts and changed IDs. A consumer is marked, in memory and in the store, once a part has had the ID of its whole
+// message. A processed ID then no longer proves that the whole message is processed.
+
 // strategyChooser chooses the [identity.Strategy] of a delivery, which names the row of a stored message. It is the
 // seam between this package and package rewriting, which supports middlewares that change IDs or split a message
 // into parts. No other file uses that package.
@@ -27,6 +31,7 @@ type strategyChooser struct {
 	watches  bool // watcher is set
 }
 
+// consumers is an alias, so that attempts.go need not import package rewriting.
 type consumers = rewriting.Consumers
 
 func newConsumers(store FailureStore, cfg AttemptsConfig) *consumers {
@@ -76,7 +81,9 @@ func (s *strategyChooser) choose() (plain bool) {
 	return false
 }
 
-// run calls next, which runs the application's middlewares and the handler.
+// run calls next, which runs the application's middlewares and the handler. It then updates the strategy with what the
+// watcher has seen. If the middlewares have changed a stored message's tenant or idempotency key, it records that for
+// the consumer, and warns.
 func (s *strategyChooser) run(next message.HandlerFunc) ([]*message.Message, error) {
 	if !s.watches {
 		return next(s.executor.msg)
@@ -110,6 +117,8 @@ func (s *strategyChooser) beforeWaiting() {
 	}
 }
 
+// warnOfProvisionalKey warns, once per consumer, that messages are stored with a tenant or idempotency key that was
+// computed before the application's middlewares.
 func (s *strategyChooser) warnOfProvisionalKey() {
 	key := s.executor.record.Key
 	if s.executor.claimFirstWarning(identity.LogKeyProvisional.Event, key.Consumer) {
@@ -156,14 +165,19 @@ func (s *strategyChooser) afterSwallowed(cause error) (done bool, err error) {
 	return moved, nil
 }
 
-// mayBeStored reports whether a redelivery may already be stored under an ID from the middlewares. A whole backlog
-// may repeat, so SkipStored checks such messages without probes.
+// mayBeStored reports whether a redelivery may already be stored under an ID that the middlewares give it.
+// [queuer.tryBehind] must then name the row before its lookup, which needs a probe.
+//
+// It returns false if the subscriber reports only that the message may repeat. That can apply to a whole backlog, so
+// [attemptsStage.SkipStored] checks those messages during their ordinary run instead.
 func (s *strategyChooser) mayBeStored() bool {
 	r := &s.executor.record
 	return r.Delivery.KeepIdentical && r.Changes.ID.Load() && !delivery.ReceiptIn(s.executor.ctx).MayRepeat
 }
 
-// isWhole reports whether a run that has passed the inbox stage has covered the whole message.
+// isWhole reports whether a run that has passed the inbox stage has covered the whole message. If not, a later part
+// may still be unprocessed, so a failed delivery must not be acked as a duplicate. It can query the store for the
+// mark.
 func (s *strategyChooser) isWhole() bool { return !s.watches || !s.watcher.MayHaveParts() }
 
 // countedIDs returns the IDs under which earlier failures of a running message can be counted.
@@ -232,7 +246,7 @@ func skipsHandler(msg *message.Message) bool {
 	return d != nil && d.Probe != nil && delivery.Of(msg) != nil
 }
 
-// realDelivery returns d, or the delivery for which d is a probe.
+// realDelivery returns d, or the delivery for which d is a probe. It lets a middleware call [Attempt] during a probe.
 func realDelivery(d *delivery.Delivery) *delivery.Delivery {
 	if d.Probe != nil {
 		return d.Probe.Of

@@ -10,8 +10,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 )
 
-// copyTurns lets the copies of a message run one at a time under CountBeforeStart. A copy that waited for the inbox row
-// instead would already be counted, and the other copies would take that count for a crash.
+// copyTurns lets concurrent deliveries of the same message, called copies, run one at a time under CountBeforeStart.
+//
+// That setting counts a failure before the handler runs, and removes it after a success. Concurrent copies would each
+// add such a count and then wait for the inbox row. Their sum could exceed the limit of attempts, which looks like a
+// series of crashes. A copy therefore waits here for its turn, before it is counted.
 type copyTurns struct {
 	taken sync.Map // by turnKey; each value is a channel that is closed at the end of the turn
 }

@@ -15,6 +15,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 )
 
+// An advance count is the failure that CountBeforeStart records before the handler runs. A copy is a broker's delivery
+// of a message that the retry queue already stores. The failure of a copy is excused, which means that it is not
+// counted, because the stored message has its own schedule.
+//
+// Options that the store's exported methods have no argument for travel in the context, as [delivery.Details].
+
 // storeWriter makes the writes of [Attempts]: failure counts, delayed retries and dead messages. Except for queue,
 // they continue after the delivery's context is canceled.
 type storeWriter struct {
@@ -31,8 +37,9 @@ type writtenFailure struct {
 	randomID bool            // record has a generated ID that a redelivery would not get
 }
 
-// withFreeID calls write for r. While another message has the row with its ID, it calls write again for the record
-// that apart returns, which has another ID. It returns the last record.
+// withFreeID calls write for r. If a different message has the row with that ID, the store returns
+// [delivery.ErrIDTaken] instead of replacing the row. withFreeID then calls the function apart, which returns the
+// record with another ID, and repeats the write with its second argument set. It returns the last record.
 func withFreeID(
 	r identity.Record,
 	apart func(r identity.Record, taken error) identity.Record,
@@ -147,7 +154,8 @@ func (w storeWriter) postpone(r identity.Record, f failure) (res writtenFailure,
 		return writtenFailure{failure: f, record: r}, err
 	}
 
-	// The write has followed the decision for f as it was before, so read that decision first.
+	// Postpone has counted the failure if the decision before the write said so. That decision depends on f.attempts,
+	// so it is read before f.attempts changes.
 	f.counted = decide(w.policy, f).count == countAttempt
 	f.attempts = attempts
 
@@ -185,6 +193,8 @@ func (w storeWriter) writeCount(r identity.Record, f failure, count func(context
 		r.Details.SkipsStored = !w.deliversStored()
 	}
 
+	// The store limits the count that it returns to this delivery's advance count. A higher count would include copies
+	// that have arrived since.
 	if f.counted {
 		r.Details.Number = f.advanceCount
 	}
@@ -218,6 +228,7 @@ func (w storeWriter) excuseCopy(r identity.Record, f failure) writtenFailure {
 	d := decide(w.policy, f)
 	if d.count == takeBack {
 		w.writeOrLog("take back", func(ctx context.Context) error {
+			// KeepRecord leaves a count of 1 in place, because that count belongs to the stored message.
 			ctx = delivery.WithStoreOptions(ctx, delivery.Details{KeepRecord: true})
 			return w.store.Uncount(ctx, r.Key.Consumer, r.Key.MessageID)
 		})
@@ -400,6 +411,7 @@ func (w storeWriter) deadHook(mode hookMode) delivery.DeadHook {
 	case w.cfg.OnDead == nil, mode == skipHook:
 		return nil
 	case mode == recordHook:
+		// The store records this empty hook as done, so that the real hook does not run after a replay either.
 		return func(context.Context, inbox.Dead) error { return nil }
 	}
 	return delivery.DeadHook(w.cfg.OnDead)
@@ -427,6 +439,10 @@ func (w storeWriter) queue(
 	how delivery.Queueing,
 ) (_ identity.Record, kept, hasCopy bool, err error) {
 	d := r.Delivery
+
+	// A redelivery from a subscriber that orders by key is acked if the inbox stores the same message. watermill-kafka
+	// may have replaced such a subscriber, and then receives the records that were acked ahead of the committed offset
+	// again. OnlyAhead applies the rule to just those records.
 	how.OnlyAhead = !d.KeepIdentical && d.Hold.Partitioned
 	how.KeepIdentical = d.KeepIdentical || how.OnlyAhead
 
@@ -483,7 +499,7 @@ func (w storeWriter) countBeforeStart() (n int, isCopy bool) {
 	return n, false
 }
 
-// uncount reverts countBeforeStart.
+// uncount reverts the advance count of countBeforeStart, for a delivery that has turned out to be no attempt.
 func (w storeWriter) uncount() {
 	key := w.record.Key
 	w.writeOrLog("take back", func(ctx context.Context) error {
@@ -499,6 +515,8 @@ func (w storeWriter) forget(key inbox.Key) {
 }
 
 // forgetDeliveredID resets the failure count of the delivered ID, if the message is stored under another ID.
+//
+// The message's row has its own count. A leftover count would be charged to the next message with the delivered ID.
 func (w storeWriter) forgetDeliveredID(stored identity.Record) {
 	if id := w.record.Key.MessageID; id != stored.Key.MessageID && identity.ValidID(id) {
 		w.forget(w.record.Key)

@@ -153,6 +153,9 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 		if named, bare := err.(BatchError); bare && named[0] != nil { //nolint:errorlint // see above
 			err = named[0] // the log and the dead row describe this message, not a batch
 		}
+
+		// The handler's error counts as an attempt even if it resembles a transient error of the library. The
+		// exception is a nack, which [batcher.call] has marked as excused.
 		return produced, pipeline.BlameUnexcused(err)
 	}
 
@@ -198,7 +201,10 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 		asDelivered: delivery.Capture(msg),
 		answered:    make(chan struct{}),
 	}
-	m.queued = time.Now().Add(b.cfg.Wait) // Wait recurs in every delivery, so it must not make a message too late
+
+	// [lateStartGuard] does not start a handler whose message has spent most of its timeout in the queue. Every
+	// redelivery would wait for cfg.Wait again and be rejected again, so the time in the queue starts after that wait.
+	m.queued = time.Now().Add(b.cfg.Wait)
 
 	if isSpurious(msg, m.key) {
 		return nil, inbox.ErrPhantom
@@ -220,7 +226,8 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 		return nil, nil
 	}
 
-	// The leader continues when done is closed.
+	// The leader waits until done is closed. That normally happens when this function returns, but a message that only
+	// waits for its timeout calls yield earlier; see [txRunner.awaitTimeout].
 	m.yield = sync.OnceFunc(func() { close(done) })
 	defer m.yield()
 
@@ -266,7 +273,7 @@ func (b *batcher) stopGathering() {
 	}
 }
 
-// lead handles batches until the queue is empty.
+// lead is the leader's goroutine. It handles batches until the queue is empty; join then starts a new leader.
 func (b *batcher) lead() {
 	more := false
 	for {

@@ -17,6 +17,9 @@ import (
 )
 
 // This file runs the transaction of one batch, in the leader's goroutine; see [batcher].
+//
+// A member is a message of the batch. The goroutine that delivers it waits until the leader replies that the message
+// is finished, or releases it to be handled in a separate transaction.
 
 // ErrBatchOutput is returned if a [BatchFunc] returns messages but has no outbox. Watermill cannot
 // publish those messages, because they do not belong to a single delivery.
@@ -156,6 +159,7 @@ func (t *batchTx) begin(ctx context.Context) (err error) {
 
 // call runs the batch handler and inserts the returned messages into the outbox.
 func (t *batchTx) call(ctx context.Context) error {
+	// The guard learns how long the handler takes, so that it does not start a message with too little time left.
 	defer t.b.startGuard.recordTogether(t.members[0], time.Now())
 
 	// If the handler ends the transaction itself, this callback finds out whether it has committed.
@@ -181,6 +185,8 @@ func (t *batchTx) call(ctx context.Context) error {
 		contexts[i] = m.msg.Context()
 	}
 
+	// Outgoing messages inherit the tenant of their context. The batch's output belongs to no single message, so it
+	// gets a tenant only if all messages agree.
 	ctx = delivery.WithTenant(ctx, commonTenant(t.fresh))
 
 	var produced []*message.Message
@@ -201,8 +207,11 @@ func (t *batchTx) call(ctx context.Context) error {
 	return handlerErr
 }
 
-// beginEffects calls [delivery.Effects.Begin] for all messages. That includes duplicates, because the batch's context
-// has the delivery of the first message.
+// beginEffects starts to record whether the handler has effects, such as writes or output, besides calling
+// throttle.Intake. Such effects must not be repeated, so the inbox rows then stay even if the throttled messages die.
+//
+// It includes the duplicates. The batch's context has the delivery of the first message, which may be a duplicate, and
+// effects with that context are recorded there.
 func (t *batchTx) beginEffects() {
 	for _, m := range t.members {
 		delivery.In(m.ctx).Effects().Begin()
@@ -229,6 +238,8 @@ func commonTenant(members []*member) string {
 }
 
 // claimsOf returns, by message ID, the leases of the members that the inbox delivers.
+//
+// The store needs them to check that this process still has the lease of each stored message.
 func claimsOf(members []*member) map[string]inbox.Claim {
 	claims := map[string]inbox.Claim{}
 	for _, m := range members {
@@ -249,6 +260,7 @@ func (b *batcher) call(ctx context.Context, messages []*message.Message) ([]*mes
 		return nil, ErrBatchOutput
 	}
 
+	// A message that the handler has nacked fails the batch. Excuse keeps the nack from counting as an attempt.
 	for i, msg := range messages {
 		if err := unlessNacked(msg, nil); err != nil {
 			return nil, BatchError{i: pipeline.Excuse(err)}

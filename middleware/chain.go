@@ -226,11 +226,13 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	), nil
 }
 
-// redelivery holds the messages of a subscriber whose nack may discard them. If the broker's ack
-// timeout expires meanwhile, the broker requeues the message.
+// redelivery returns the settings of the stage that keeps a failed message unacked, and delivers it again in the
+// process, if the subscriber's nack may discard it. If the broker's ack timeout expires meanwhile, the broker requeues
+// the message.
 //
-// A handler's own nack reaches the broker after Policy.Hold. The handler may be waiting for a later
-// message, and a chain cannot tell whether the subscriber requeues.
+// Two cases are nacked nevertheless. A message that arrives during the backoff of an earlier delivery shows that the
+// broker does requeue. A handler's own nack reaches the broker after Policy.Hold, because the handler may be waiting
+// for a later message, and a chain cannot tell whether the subscriber requeues.
 func (c ChainConfig) redelivery() pipeline.Redelivery {
 	return pipeline.Redelivery{
 		Discards: func(ctx context.Context, first, latest error) bool {
@@ -269,7 +271,9 @@ func beginDelivery(
 				route.Handler = onDead
 			}
 
-			mayRepeat := delivery.ReceiptIn(ctx).MayRepeat && delivery.In(ctx) == nil // not an inherited receipt
+			// A subscriber can report that the message may have been delivered before. KeepIdentical then acks it if
+			// the inbox already stores it. If ctx has an earlier delivery, the report belongs to that delivery.
+			mayRepeat := delivery.ReceiptIn(ctx).MayRepeat && delivery.In(ctx) == nil
 			delivery.Begin(msg, delivery.Pipeline{
 				Route:         route,
 				HasInbox:      true,
@@ -285,7 +289,8 @@ func beginDelivery(
 // deliveryConsumer returns the consumer name that beginDelivery has determined.
 func deliveryConsumer(msg *message.Message) string { return delivery.RouteIn(msg.Context()).Consumer }
 
-// requireDelivery fails a message whose context was dropped by an application's middleware.
+// requireDelivery fails a message whose context was dropped by an application's middleware. The inner stages find the
+// consumer name through that context, and report their outcome through it.
 func requireDelivery(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		if delivery.In(msg.Context()) == nil {
@@ -317,6 +322,7 @@ func (c *ChainConfig) setDefaults() {
 
 // warnOfSkippedDeadHook logs a warning if failed messages can bypass OnDead.
 func (c ChainConfig) warnOfSkippedDeadHook() {
+	// Only the stores of package inboxstore run dead hooks, and their Find method identifies them.
 	_, recognized := unwrap.As[finder](c.Inbox)
 	if c.OnDead == nil {
 		return

@@ -42,6 +42,8 @@ func (c ChainConfig) pausePlan(msg *message.Message, cache *pauses.Cache) pipeli
 	consumer := c.Consumer(msg)
 	name := message.SubscriberNameFromCtx(ctx)
 	traits := transport.Inspect("", DefaultAttempts, transport.Named(name))
+
+	// Safe means that the message can wait in its broker during the pause, so it need not be stored.
 	plan := pipeline.PausePlan{Hold: cmp.Or(c.Policy.Hold, defaultHold), Safe: traits.KeepsBacklog()}
 
 	// Only Policy.Aside shows that an inbox subscriber delivers stored messages.
@@ -62,6 +64,7 @@ func (c ChainConfig) pausePlan(msg *message.Message, cache *pauses.Cache) pipeli
 	case transport.NackMayDiscard(name):
 		plan.Hold = 0 // no limit, so the message is never nacked
 	case traits.Serial, c.Transaction.Joiner != nil:
+		// The subscriber may keep a transaction open while the message is unacked, so the hold is short.
 		plan.Hold = min(plan.Hold, transport.TransactionHold)
 	case traits.Ordering == transport.Unknown && c.Policy.Hold == 0 && ctx.Done() != nil:
 		plan.Hold = 0 // each nack could count toward a delivery limit
@@ -86,6 +89,9 @@ func (c ChainConfig) backlogs() *chainBacklogs {
 }
 
 // hold returns the settings that keep a pause from reordering the subscription of msg. c may be nil.
+//
+// The first call for a handler creates its backlog. Each call can also record whether msg overlaps the previous
+// message, because a subscription with concurrent messages has no order to keep.
 func (c *chainBacklogs) hold(msg *message.Message) delivery.Hold {
 	if c == nil || delivery.StoredOf(msg) != nil {
 		return delivery.Hold{}

@@ -58,7 +58,9 @@ import (
 // prefix. The console lists these records, but Find reports one only if you name its consumer.
 type DeadHook func(ctx context.Context, dead inbox.Dead) error
 
-// timedHook gives a dead hook its whole timeout, however long its transaction has waited to begin.
+// timedHook gives a dead hook its whole timeout. [storeWriter.writeWithRetries] cancels the write of a dead message
+// after countTimeout, which includes the wait for a connection. Without timedHook, that wait would shorten the hook's
+// time.
 type timedHook struct {
 	hook        delivery.DeadHook
 	transaction *time.Timer // cancels the hook's transaction

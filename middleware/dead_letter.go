@@ -84,7 +84,9 @@ func restoreOriginal(msg *message.Message, d *delivery.Delivery) {
 	maps.Copy(msg.Metadata, added)
 }
 
-// intakePublisher gives a message from an intake the UUID and the topic that it had there, so that it can be requeued.
+// intakePublisher publishes the dead letter of a throttled message. An intake is a handler that has received the
+// message from a broker, and has stored it for a throttled consumer. The stored message can have another UUID and
+// topic. The dead letter gets the original UUID and topic back, so that a requeue sends it to the intake again.
 type intakePublisher struct{ message.Publisher }
 
 func (p intakePublisher) Publish(topic string, messages ...*message.Message) error {

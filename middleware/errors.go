@@ -22,7 +22,9 @@ import (
 // errNacked is the error of a run whose handler has nacked the message and returned nil.
 var errNacked = pipeline.ErrNacked
 
-// blameHandler makes every error of the handler count as an attempt; see [pipeline.Blame].
+// blameHandler is a middleware that makes the handler's errors count as attempts. A handler can get a transient error
+// from its own calls, such as inbox.ErrInFlight from Erase. The outer stages would take that error for their own, and
+// redeliver the message indefinitely. Only errors that a stage has marked with [pipeline.Excuse] stay transient.
 var blameHandler = pipeline.MapError(pipeline.BlameUnexcused)
 
 // unlessNacked returns the error of a run whose handler has returned err. A run that has nacked msg fails even
@@ -56,6 +58,9 @@ func withReadableText(err error) (readable error) {
 // expiredError returns the error for a delivery whose context was canceled before its handler started.
 // If the cause was a timeout, expiredError also logs it with the message's ID. Without that log line, a
 // message that times out on every redelivery would go unnoticed.
+//
+// For a timeout, it also updates the activity that the console shows, and marks the delivery's failure as logged. The
+// argument when completes the error's text, and says what the delivery was waiting for.
 func (c *UnitOfWorkConfig) expiredError(work *uow.UnitOfWork, msg *message.Message, when string, err error) error {
 	err = fmt.Errorf("%w %s: %w", inbox.ErrInterrupted, when, err)
 	if !errors.Is(msg.Context().Err(), context.DeadlineExceeded) {

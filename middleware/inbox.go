@@ -83,9 +83,11 @@ func (c InboxConfig) functions() identity.Functions {
 	return f
 }
 
-// keyOf returns the deduplication key of msg, after the application's middlewares.
+// keyOf returns the deduplication key of msg. Call it only after the application's middlewares, because it also
+// records the key in the delivery as confirmed. If the run fails, [Attempts] stores the message with that key.
 func keyOf(msg *message.Message, cfg InboxConfig) inbox.Key { return cfg.functions().Key(msg) }
 
+// defaultConsumer is the default for [InboxConfig.Consumer].
 func defaultConsumer(msg *message.Message) string {
 	return delivery.Consumer(msg, message.HandlerNameFromCtx(msg.Context()))
 }
@@ -159,7 +161,9 @@ func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc)
 	}
 	defer run.countFailure()
 
-	// An intake of package throttle needs to know whether the handler has done anything else.
+	// Record whether the handler does anything besides calling throttle.Intake, which stores the message for a
+	// throttled consumer. If the message dies there, the library frees this inbox row so that the message can pass the
+	// handler again. The row must stay if that run would repeat other effects, such as writes or output.
 	effects := delivery.In(run.ctx).Effects()
 	effects.Begin()
 	produced, run.handlerErr = next(msg)
@@ -179,6 +183,7 @@ func (i *inboxMiddleware) begin(msg *message.Message) (*inboxRun, error) {
 		return nil, err
 	}
 
+	// If the message is a duplicate, the store notes in firsts which message came first, for the log line.
 	firstsCtx, firsts := inbox.WithFirsts(run.ctx)
 	outcome, err := i.store.TryBegin(firstsCtx, run.key)
 	run.phaseStart = i.metrics.Stage.Since(run.ctx, run.phaseStart, run.key.Consumer)
@@ -191,7 +196,8 @@ func (i *inboxMiddleware) begin(msg *message.Message) (*inboxRun, error) {
 
 	msg.SetContext(withTenant(run.ctx, run.key))
 
-	// A missing transaction is not an error, because inboxstore.Disabled needs none.
+	// If the handler ends the transaction itself, the unit of work calls confirm to learn whether it has committed.
+	// The error for a missing transaction is ignored, because inboxstore.Disabled needs no transaction.
 	_ = uow.Confirm(run.ctx, run.confirm)
 	err = uow.AfterCommit(run.ctx, run.committed)
 	run.joined = errors.Is(err, uow.ErrJoined)
@@ -207,7 +213,8 @@ func wrapInsertError(err error) error {
 	return fmt.Errorf("%w: %w", inbox.ErrStore, err)
 }
 
-// newRun identifies the message. It fails if the message is spurious, or if the inbox cannot store its key.
+// newRun identifies the message, records its key in the delivery, and returns the state for one run of its handler. It
+// fails if the message is spurious (see isSpurious), or if the inbox cannot store its key.
 func (i *inboxMiddleware) newRun(msg *message.Message) (*inboxRun, error) {
 	run := &inboxRun{inboxMiddleware: i, ctx: msg.Context(), key: keyOf(msg, i.cfg), handlerErr: errUnfinished}
 	if isSpurious(msg, run.key) {
@@ -222,8 +229,9 @@ func (i *inboxMiddleware) newRun(msg *message.Message) (*inboxRun, error) {
 	return run, nil
 }
 
-// skipOrNack returns the result of a delivery whose inbox row already exists: nil for a duplicate, and an
-// [inFlightError] if another delivery is handling the message.
+// skipOrNack returns the result of a delivery whose inbox row already exists, and counts it in the metrics. For a
+// duplicate, it records that outcome in the delivery and returns nil. If another delivery is handling the message, it
+// returns an [inFlightError].
 func (run *inboxRun) skipOrNack(msg *message.Message, outcome inbox.Outcome, firsts *inbox.Firsts) error {
 	if outcome == inbox.Duplicate {
 		reportDuplicate(msg, run.metrics, run.key, firsts, run.cfg.Logger)
@@ -280,6 +288,9 @@ func (run *inboxRun) countFailure() {
 }
 
 // complete runs the steps between the handler's return and the commit.
+//
+// The handler has succeeded before these steps, so their errors pass [pipeline.AfterSuccess]. It marks an error that
+// shows an unusable transaction, so that the dead hook does not compensate for work that may be done.
 func (run *inboxRun) complete(msg *message.Message) error {
 	run.phaseStart = run.metrics.Handler.Since(run.ctx, run.phaseStart, run.key.Consumer) // the commit phase starts here
 	if run.handlerErr != nil {
@@ -301,9 +312,12 @@ func (run *inboxRun) complete(msg *message.Message) error {
 	return nil
 }
 
-// beforeCommit makes the writes that other stages have registered for the transaction that marks key as processed;
-// see [delivery.Effects.BeforeCommit] and [delivery.Delivery.BeforeCommit]. ctx has the transaction and the values
-// of the delivery's context.
+// beforeCommit makes the writes that must commit together with the inbox row of key. ctx has the transaction and the
+// values of the delivery's context. Other stages have registered these writes:
+//
+//   - An intake of package throttle retains its inbox row if the handler has had other effects.
+//   - [Attempts] stores a message that this commit would hide or lose: another payload with the same ID, or the
+//     remaining parts of a message that a middleware has split.
 func beforeCommit(ctx context.Context, key inbox.Key) error {
 	d := delivery.In(ctx)
 	if d == nil {
@@ -320,8 +334,9 @@ func beforeCommit(ctx context.Context, key inbox.Key) error {
 	return nil
 }
 
-// countJoined counts the message as handled when its joined work succeeds. The library cannot
-// observe the commit of the transaction's owner.
+// countJoined counts a message as handled whose handler runs in the subscriber's transaction. The library cannot
+// observe the commit of that transaction. The count therefore waits in AfterJoin, whose functions
+// [unitOfWork.handleJoined] calls once the handler's savepoint has succeeded. Without that list, it counts now.
 func (run *inboxRun) countJoined(msg *message.Message) {
 	count := func() { run.metrics.Handled.Add(run.ctx, 1, run.key.Consumer) }
 	if d := delivery.Of(msg); d != nil {
@@ -333,7 +348,8 @@ func (run *inboxRun) countJoined(msg *message.Message) {
 	count()
 }
 
-// confirm is the [uow.Confirm] callback of the run; see [inboxMiddleware.confirmCommit].
+// confirm reports whether a handler that has ended its transaction itself has committed it. It is the run's
+// [uow.Confirm] callback.
 func (run *inboxRun) confirm(ctx context.Context) (bool, error) {
 	return run.confirmCommit(ctx, run.handlerErr, run.key)
 }

@@ -66,10 +66,13 @@ func SeenFormerly(store Seer, cfg InboxConfig, look func(*message.Message) bool,
 			ctx := msg.Context()
 			key := keyOf(msg, cfg)
 
+			// If a middleware reruns a failed handler with a canceled context, the lookup would fail as an
+			// interruption, which counts no attempt. Return the earlier failure instead.
 			if err := canceledRerun(msg); err != nil {
 				return nil, err
 			}
 
+			// An invalid key cannot have been processed, and a later stage rejects it.
 			if key.Validate() != nil || !look(msg) {
 				return next(msg)
 			}

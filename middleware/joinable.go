@@ -60,6 +60,7 @@ func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message
 	j.mu.Lock()
 	defer j.mu.Unlock()
 
+	// Close has already called the functions in j.stops, so this subscription must stop itself.
 	if j.closed {
 		stop()
 	}
@@ -80,8 +81,8 @@ func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message
 		if last := j.leave(); last {
 			_ = j.closeOnce() // lets the subscriber commit the acks
 		} else {
-			// Other subscriptions still use the subscriber, so it stays open. Cancel only this
-			// subscription, after a delay.
+			// Other subscriptions still use the subscriber, so it stays open, and only this subscription is canceled.
+			// The delay gives the subscriber time to commit the last ack.
 			timer := time.AfterFunc(j.timeout/4, end)
 			defer timer.Stop()
 		}

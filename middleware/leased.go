@@ -24,6 +24,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// In this file, a claim is the lease that an inbox subscriber has on an accepted message, which is one that the
+// application has stored with Accept. key.Claim is set only for such a message. Any other message gets its own lease.
+
 // LeaseStore is an [InboxStore] that can lease messages, for [Leased]. Its lease methods run in the
 // unit of work of ctx. The stores of package inboxstore implement it.
 //
@@ -227,6 +230,8 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	timeout := h.watchTimeout(ctx, msg)
 	defer timeout.stop()
 
+	// Record whether the handler does anything besides calling throttle.Intake. If it does, its inbox row must stay
+	// when the throttled message dies, because another run would repeat those effects.
 	effects := delivery.In(ctx).Effects()
 	effects.Begin()
 
@@ -259,6 +264,8 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	}
 	if err != nil {
 		h.metrics.Failed.Add(ctx, 1, h.key.Consumer)
+
+		// A timeout during a database outage does not count as an attempt.
 		return nil, h.excuseTimeout(ctx, timeout, err)
 	}
 
@@ -269,6 +276,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	msg.SetContext(ctx)
 
 	insertOutgoing := func(ctx context.Context) error {
+		// Finish makes the writes that the handler's calls have deferred until the message is marked as processed.
 		if err := handling.Finish(ctx); err != nil {
 			return err
 		}
@@ -310,6 +318,9 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 // afterTimelySuccess returns the run's error if the handler has returned nil in time, and complete has then failed
 // with err. Only a rejection of the handler's work, such as an invalid outgoing message, may run the dead hook.
 // A timeout or a problem of the database says nothing about that work.
+//
+// Such an error becomes a [delivery.UnrecordedError], with which the message is retried as usual, but dies without the
+// hook. No rollback undoes a leased handler's effects, so a compensation would undo a success.
 func (h *hold) afterTimelySuccess(err error) error {
 	if inbox.Transient(err) {
 		return err
@@ -331,6 +342,9 @@ func (h *hold) afterTimelySuccess(err error) error {
 
 // refused counts and logs a lease that was lost after the handler started. The handler's external
 // effects may happen twice.
+//
+// It returns the run's error. If an outage has caused the loss, that error includes errRenewalOutage, so that
+// [Attempts] does not make the message back off.
 func (h *hold) refused(err error) error {
 	h.metrics.LeaseLost.Add(context.Background(), 1, h.key.Consumer)
 	logLeaseLost.Log(h.cfg.Inbox.Logger, keyFields(h.key).Add(watermill.LogFields{

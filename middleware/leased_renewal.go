@@ -16,8 +16,13 @@ import (
 )
 
 // This file renews and releases the lease of a [hold], which is one run of a leased handler.
+//
+// A lease reserves a message for one delivery, and its token proves the ownership to the store. An accepted message
+// (one stored with Accept) already has the lease of the inbox subscriber that delivers it. That lease is called a
+// claim, and this file only checks it.
 
-// errRenewalOutage accompanies an [inbox.ErrLeaseLost] that says nothing about the message.
+// errRenewalOutage accompanies an [inbox.ErrLeaseLost] whose cause was an unavailable database. [Attempts] makes a
+// message back off if it keeps losing its lease, but ignores these losses, which say nothing about the message.
 var errRenewalOutage = errors.New("the database was unavailable")
 
 // renew extends the lease every quarter of its duration, until stop is called or ctx is canceled.
@@ -30,6 +35,7 @@ func (h *hold) renew(ctx context.Context, lose context.CancelCauseFunc) (stop fu
 		return h.watchClaim(ctx, claim, lose)
 	}
 	if h.key.Claim != nil {
+		// This claim offers no way to check it, so the final transaction detects a loss.
 		return func() {}
 	}
 
@@ -130,9 +136,11 @@ const (
 	releaseRetry   = 100 * time.Millisecond // the delay before a retry
 )
 
-// release releases the lease, and reports whether the store shows that it was already lost. It waits for a busy
-// database until the lease expires, because the next run would take the lease for that of another delivery, and the
-// failure would not count.
+// release releases the lease after a failed run, and reports whether the store shows that the lease was already lost.
+//
+// If the lease remained, the next run would find the message in flight, as if another delivery had it. That error
+// counts no attempt, and would replace the handler's failure. release therefore retries while the database is only
+// busy, until the lease expires.
 func (h *hold) release(ctx context.Context) (lost bool) {
 	if h.key.Claim != nil { // this writes nothing, but tells the inbox that the handler failed
 		_ = h.store.ReleaseLease(ctx, h.key, h.lease)

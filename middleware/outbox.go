@@ -59,7 +59,12 @@ func RefuseOutput(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// withTenant returns the context for a run of the message with key. Outgoing messages inherit its tenant.
+// withTenant returns ctx with the tenant of key, which identifies the incoming message. Each handler mode calls it to
+// build the handler's context.
+//
+// The stores read that tenant when the handler inserts an outgoing message that has neither a tenant nor an
+// idempotency key, and store the message under it. Without the tenant, erasing a tenant's data would miss those
+// messages.
 func withTenant(ctx context.Context, key inbox.Key) context.Context {
 	if key.Tenant == "" {
 		return ctx
@@ -79,8 +84,19 @@ func insertOutput(ctx context.Context, outbox Stager, produced []*message.Messag
 		return ErrNoPublishTopic
 	}
 
-	txmark.NoteEffect(ctx) // output is an effect of the handler; see delivery.Effects
+	// Record that the handler has produced output. The inbox stage cannot see that in the handler's result, because
+	// the messages go to the outbox instead.
+	//
+	// The record matters if the handler has also called throttle.Intake, which stores the message for a throttled
+	// consumer. If the message dies there, the library normally frees this handler's inbox row, so that the message
+	// can pass the handler again. That run would repeat the output, so the record makes the row stay.
+	txmark.NoteEffect(ctx)
 
-	// The outgoing messages must not inherit a delay from the context of the incoming message.
+	// WithoutDelay keeps the outgoing messages from inheriting a delay from the context of the incoming message.
+	//
+	// AfterSuccess only classifies the insert's error. The handler has returned nil, but it may have left the
+	// transaction unusable, for example by ignoring a failed statement. Such a handler has often found its work
+	// already done, so AfterSuccess marks the error to keep the dead hook from compensating for that work. Any other
+	// error, such as that of an invalid outgoing message, is returned unchanged.
 	return pipeline.AfterSuccess(outbox.Stage(output.WithoutDelay(ctx), topic, produced...))
 }

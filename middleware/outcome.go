@@ -17,6 +17,8 @@ import (
 // reportDuplicate records that a delivery is skipped as a duplicate. It sets the delivery's outcome,
 // increments the metric, marks the span and logs the reason at debug level. Every middleware that
 // skips duplicates must call it.
+//
+// firsts says which earlier message makes this one a duplicate, for the log line. It may be nil.
 func reportDuplicate(
 	msg *message.Message,
 	metrics *telemetry.Inbox,

@@ -48,7 +48,9 @@ func ShouldRetry(params middleware.RetryParams) bool {
 // reach a poison queue outside the breaker even during an outage. [DeadLetter] has neither limit.
 func ShouldDeadLetter(err error) bool { return isFailure(err) && !pipeline.IsBareCancel(err) }
 
-// isFailure is [ShouldDeadLetter] for an error that has passed [Interrupted].
+// isFailure is the filter of [DeadLetter]. Unlike [ShouldDeadLetter], it accepts a bare context.Canceled.
+// [Interrupted] has already made the errors of a canceled delivery transient, so any other cancellation is a real
+// failure.
 func isFailure(err error) bool {
 	return !inbox.Transient(err) && !errors.Is(err, delivery.ErrAckDeadline)
 }
@@ -139,7 +141,8 @@ type RetryPolicy struct {
 	Ending <-chan struct{}
 }
 
-// scheduled returns the entry of Pauses for the given number of failed deliveries, which can be 0.
+// scheduled returns the entry of Pauses for the given number of failed deliveries, which can be 0. Pauses must not be
+// empty.
 func (p RetryPolicy) scheduled(attempts int) time.Duration {
 	position := min(max(attempts, 1), len(p.Pauses)) // the last entry repeats
 	return p.Pauses[position-1]
@@ -161,6 +164,9 @@ func (p RetryPolicy) grace() (total time.Duration) {
 
 // earliest returns the minimum total backoff of a message that has failed the given number of
 // times. It sums that many delays of the schedule, each reduced by the maximum jitter of 20%.
+//
+// If less time has passed since the message's first failure, the broker has redelivered it early. The store then does
+// not count the new failure, so that the message does not become dead before its schedule has ended.
 func (p RetryPolicy) earliest(attempts int) (total time.Duration) {
 	for _, delay := range p.Pauses[:min(attempts, len(p.Pauses))] {
 		total += delay - delay/5

@@ -74,8 +74,8 @@ type member struct {
 // message in a separate transaction, and then close the channel.
 type answer chan struct{}
 
-// release tells the goroutine that is waiting with the queued message to handle it in a separate
-// transaction.
+// release tells the goroutine that is waiting with the queued message to handle it in a separate transaction. That
+// goroutine closes the returned channel when the leader may continue.
 func (m *member) release() answer {
 	done := make(answer)
 	m.reply(done)
@@ -140,6 +140,9 @@ func runIsolated(transaction func(result *error)) error {
 
 // runCommitHooks runs the handler's after-commit hooks. It runs in the message's goroutine, so that a slow
 // or panicking hook does not affect other messages.
+//
+// It also cancels the context of the handler's run, unless Watermill must still publish the run's messages. It does
+// nothing if the handler has not run in a committed shared transaction.
 func (m *member) runCommitHooks() {
 	if m.loan == nil {
 		return

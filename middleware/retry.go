@@ -77,13 +77,16 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 		for try := 1; ctx.Err() == nil; try++ {
 			msg.SetContext(ctx) // the previous try may have left a canceled context
 			original.Restore(msg)
+
+			// Clear the previous try's outcome, which would remain if a middleware skipped the handler in this try.
 			d.Report(delivery.Unknown, nil)
 
 			abandoned := d.Result().AbandonedBy
 			produced, err := next(msg)
 
-			// On MySQL, a canceled statement of the previous try can still hold its locks. A try that has
-			// only waited for those locks is repeated, because the handler has not run.
+			// On MySQL, a canceled statement of the previous try can keep running and hold its locks. A try that has
+			// only waited for those locks returns that earlier try's error, which is abandoned. The handler has not
+			// run, so the try does not count.
 			if abandoned != nil && errors.Is(err, abandoned) {
 				try--
 			}
@@ -132,6 +135,7 @@ func markPermanent(next message.HandlerFunc, permanent func(error) bool) message
 			return produced, nil
 		}
 
+		// Marking the error again hides a backoff.PermanentError inside it; see hiddenPermanentError.
 		if IsPermanent(err) {
 			return produced, Permanent(err)
 		}

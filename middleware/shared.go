@@ -17,6 +17,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file has the queue of [Shared], and decides how many transactions run. A queued message is a [member]. A
+// [leader] is a goroutine that takes members from the queue, and runs their handlers in one transaction; see
+// shared_transaction.go. To release a member is to have its own goroutine handle it in a separate transaction.
+
 // SharedConfig configures [Shared].
 type SharedConfig struct {
 	// MaxMessages is the maximum number of messages in a shared transaction, from 1 to 1,000.
@@ -181,6 +185,9 @@ func (s *sharer) isDriverSafe(m *member) bool {
 		return state == driverSafe
 	}
 
+	// There are two hazards. With a driver that mixes rows, a result set that one handler leaves open corrupts the
+	// next handler's results. An unguarded MySQL pool keeps running statements after a deadlock has rolled back the
+	// transaction, so a handler that ignored the deadlock would lose the writes of the other messages.
 	mixes, mixesErr := s.work.MixesRows(m.ctx)
 	unguarded, unguardedErr := s.work.Unguarded(m.ctx)
 	if mixesErr != nil || unguardedErr != nil {
@@ -262,6 +269,7 @@ func (s *sharer) handleSeparately(m *member) ([]*message.Message, error) {
 // join adds a message to the queue, and starts another leader if the queue needs one. It returns false if the
 // message needs a separate transaction.
 func (s *sharer) join(m *member) bool {
+	// A message that has failed before is likely to fail again, which would roll back the other messages.
 	if s.driver.Load() == driverUnsafe || s.failedBefore.has(m.key.MessageID) || delivery.In(m.ctx).IsRetry() {
 		return false
 	}
@@ -357,6 +365,9 @@ const (
 
 // planTransactions returns how many transactions may run concurrently, and how many messages each should take.
 // more is the number of messages that are about to be queued. The caller holds s.mu.
+//
+// A fast handler gets few, large transactions, which saves commits. A slow handler mostly waits for I/O, and the
+// handlers of one transaction run in sequence, so its messages are spread evenly over more transactions.
 func (s *sharer) planTransactions(more int) (transactions, messages int) {
 	all := len(s.waiting) + more
 	for l := range s.leaders {
@@ -446,7 +457,8 @@ const suspensionFactor = 20
 // maxSuspension limits how long sharing is suspended.
 const maxSuspension = time.Minute
 
-// suspend gives new messages separate transactions for a while, after a failed transaction has wasted the time lost.
+// suspend gives new messages separate transactions for a while, after a shared transaction has failed as a whole. The
+// argument lost is the time that the failed transaction has wasted.
 func (s *sharer) suspend(lost time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

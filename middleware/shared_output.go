@@ -79,8 +79,9 @@ func (t *sharedTx) flushIfFull() error {
 		return nil
 	}
 
-	// If a handler has run ROLLBACK, the insert would commit by itself. The nested call of Do prevents that,
-	// because its savepoint fails outside a transaction.
+	// If a handler has run ROLLBACK, the connection has no transaction, and the insert would commit immediately, for
+	// messages that are not processed. The nested call of Do prevents that, because its savepoint fails outside a
+	// transaction.
 	err := t.work.Do(t.output.Transaction, func(context.Context) error {
 		return t.output.Buffer.Flush()
 	})

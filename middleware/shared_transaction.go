@@ -24,6 +24,9 @@ import (
 
 // This file runs one shared transaction, in the goroutine of a [leader]. The goroutines that deliver its messages
 // wait meanwhile.
+//
+// A member is one of those messages. The leader either replies that the member is finished, or releases it, so that
+// its own goroutine handles it in a separate transaction. A round is one try to handle a group of members together.
 
 // SharedStore is a [BatchStore] that can safely insert all inbox rows of a shared transaction
 // before the first handler runs. It must prevent a handler from committing early, which would mark
@@ -246,8 +249,9 @@ func (t *sharedTx) handleAll(ctx context.Context) error {
 		}
 	}
 
-	// If a handler has run ROLLBACK, the insert of the output would commit by itself. allowCommit fails outside
-	// a transaction, so it comes first.
+	// allowCommit removes the store's protection against a handler's commit. It precedes the flush, because it fails
+	// if a handler has run ROLLBACK. The flush would then run outside any transaction, and commit the output of
+	// messages that are not processed.
 	if err := allowCommit(ctx); err != nil {
 		return err
 	}
@@ -350,6 +354,7 @@ func (t *sharedTx) confirmCommit(ctx context.Context) (committed bool, err error
 // commit. The limit does not apply in a separate transaction.
 const maxSharedRun = 5 * time.Second
 
+// errSlow is the cause with which a run is canceled after maxSharedRun.
 var errSlow = fmt.Errorf("the handler exceeded the %s limit for a shared transaction", maxSharedRun)
 
 // errSeparate fails a run that has called [delivery.Handling.RequireSeparate], so that it is repeated alone.
@@ -362,7 +367,8 @@ type sharedRun struct {
 	cancel   context.CancelCauseFunc
 }
 
-// startTimer cancels a run that becomes slow. The runs can share the timer, because none follows a slow run.
+// startTimer cancels run after maxSharedRun. All runs of the transaction reuse one timer. A timer that has fired
+// cannot cancel a later run, because a slow run fails the transaction, so no run follows it.
 func (t *sharedTx) startTimer(run *sharedRun) {
 	t.timedRun.Store(run)
 	if t.timer == nil {
@@ -412,11 +418,15 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 	}()
 
 	start := time.Now()
+
+	// Record whether the handler does anything besides calling throttle.Intake. If it does, its inbox row must stay
+	// when the throttled message dies, because another run would repeat those effects.
 	effects := delivery.In(m.ctx).Effects()
 	effects.Begin()
 	produced, err := t.call(own, m.msg)
 	effects.End(len(produced) > 0)
 
+	// The guard learns how long the handler takes, so that it does not start a message with too little time left.
 	t.startGuard.recordTogether(m, start)
 	took := time.Since(start)
 	if len(t.ran) == 1 || took < t.quickest {

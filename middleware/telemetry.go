@@ -28,6 +28,9 @@ func Telemetry(cfg InboxConfig) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			delivered := msg.Context()
+
+			// The inner stages record their outcome in the delivery. The span needs it, because a failure can be acked
+			// too.
 			d := delivery.Ensure(msg)
 
 			ctx, span := tracer.Start(msg.Context(), msg.Metadata, func() (string, []attribute.KeyValue) {

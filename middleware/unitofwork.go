@@ -186,7 +186,9 @@ func (u *unitOfWork) handle(msg *message.Message, m *member, next message.Handle
 		}
 
 		if err := r.awaitRetry(err); err != nil {
-			// An outage can excuse a timeout. On MySQL, a lock wait can hide the failure of an earlier run.
+			// Two corrections decide whether the failure counts as an attempt. excuse makes a timeout transient if the
+			// database was unreachable when it expired. On MySQL, settleAbandoned replaces a transient lock wait with
+			// the failure of the earlier run whose canceled statement still has the lock.
 			return nil, r.settleAbandoned(r.timeout.excuse(err))
 		}
 	}
@@ -231,16 +233,20 @@ func (r *txRunner) once() error {
 		begin = r.cfg.poolRequest(r.ctx, r.cfg.Consumer(r.msg))
 		options = r.cfg.txOptions()
 	} else {
+		// The short transactions of leased mode run no handler, so the pool's limit does not apply to them.
 		begin = txmark.Separate(r.ctx)
 	}
 
-	// This loop replaces the option uow.Retry, which would not reveal the error of a commit.
+	// This loop retries conflicts and MySQL's lock wait timeouts, each with its own limit. It replaces the option
+	// uow.Retry, which would not reveal the error of a commit.
 	conflicts := 0
 	waits := 0
 	for {
 		r.succeeded = false
 		err := r.work.Do(begin, r.try, options...)
 		if r.succeeded { // the handler has returned nil, so any error has a later cause, such as the commit
+			// If the handler has left the transaction unusable, the error is marked, so that the dead hook does not
+			// run. Such a handler has often found its work already done.
 			err = pipeline.AfterSuccess(err)
 		}
 		if err == nil {
@@ -313,6 +319,9 @@ func (r *txRunner) prepareRerun() {
 func (r *txRunner) awaitRetry(err error) error {
 	ctx := r.ctx
 	msg := r.msg
+
+	// The inbox stage runs inside the transaction, so if it has failed, the handler has not run although next was
+	// called.
 	ran := r.tries > 0 && !storeFailed(err)
 
 	if r.tries == 0 && errors.Is(err, errTooLate) {
@@ -397,6 +406,9 @@ func (u *unitOfWork) isLockTimeout(err error) bool {
 
 // unavailable reports whether err was caused by an unavailable database or a lost transaction. reachable
 // reports whether the database nevertheless appears to be reachable.
+//
+// It can ping the database. Both results are true if only this transaction was lost. The handler may have caused that,
+// so [txRunner.awaitRetry] limits such retries.
 func (u *unitOfWork) unavailable(ctx context.Context, err error) (unavailable, reachable bool) {
 	// An operation of this middleware's transaction has failed, such as its begin or commit. The same
 	// error from one of the handler's own calls does not qualify.
@@ -444,6 +456,8 @@ func wasCanceled(err error) bool {
 }
 
 // responds reports whether the database is reachable, even if the pool is full.
+//
+// A server that rejects the ping because it has too many connections counts as reachable.
 func (u *unitOfWork) responds(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(health.BypassPool(ctx), pingTimeout)
 	defer cancel()

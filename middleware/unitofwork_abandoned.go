@@ -26,6 +26,8 @@ func (r *txRunner) settleAbandoned(err error) error {
 
 	d := delivery.Of(r.msg)
 	if r.reachedHandler {
+		// This call has run the handler, so the record of an earlier run is obsolete. [Retry] and the writer of
+		// [Attempts] read the new record, and repeat a step that has only waited for the statement's locks.
 		d.SetAbandonedBy(nil)
 		if r.abandonedStatement(err) {
 			d.SetAbandonedBy(&delivery.AbandonedError{Err: err})

@@ -42,6 +42,9 @@ func deadlineOf(ctx context.Context, msg *message.Message) (deadline time.Time, 
 
 // tooLate reports whether the wait took more than half of the message's time, and the handler may
 // need more than the rest.
+//
+// The handler may need more if less than twice its longest run remains. A message that has overrun its deadline before
+// is never too late. id is the message's UUID, and queued is when its wait began.
 func (d *lateStartGuard) tooLate(id string, queued, deadline time.Time) bool {
 	left := time.Until(deadline)
 	waitedOverHalf := left < time.Since(queued)

@@ -107,6 +107,8 @@ func (u *unitOfWork) handleJoined(
 		return unlessNacked(msg, err)
 	})
 	if returnedNil {
+		// If the handler has left the transaction unusable, the error is marked, so that the dead hook does not run.
+		// Such a handler has often found its work already done.
 		err = pipeline.AfterSuccess(err)
 	}
 
@@ -118,6 +120,8 @@ func (u *unitOfWork) handleJoined(
 
 	if err == nil {
 		succeeded = true
+
+		// The library cannot observe the subscriber's commit, so the inner stages count the message as handled now.
 		for _, fn := range afterJoin {
 			fn()
 		}
@@ -182,7 +186,9 @@ func (u *unitOfWork) rejoin(
 	}
 }
 
-// beforeDeadline is like [uow.BeforeDeadline] of delivered, but the result derives from ctx.
+// beforeDeadline returns a context for the handler that derives from ctx, and expires shortly before the deadline of
+// delivered, which is the subscriber's context. The subscriber may commit at that deadline, so the handler must stop
+// earlier. late is when to roll back a handler that has not stopped; see [uow.BeforeDeadline].
 func beforeDeadline(ctx, delivered context.Context) (work context.Context, cancel context.CancelFunc, late time.Time) {
 	shortened, release, late := uow.BeforeDeadline(delivered)
 	release() // only its deadline is needed
@@ -195,7 +201,8 @@ func beforeDeadline(ctx, delivered context.Context) (work context.Context, cance
 	return work, cancel, late
 }
 
-// providing runs next with the context that [uow.Joined.Provide] returns.
+// providing wraps next for a delivery without a transaction to join. provide is [uow.Joined.Provide]. It stores the
+// library's new transaction in the context, where a function such as watermill-sql's TxFromContext finds it.
 func providing(provide func(context.Context) context.Context, next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		msg.SetContext(txLookupContext{provide(msg.Context())})
@@ -221,13 +228,12 @@ func deadlineError(ctx context.Context, ran bool, err error) error {
 // A handler is not started within that margin.
 const lastSecond = time.Second
 
-// delayNack delays a nack until the delivery's deadline, or until shutdown. If the nack came sooner, the
-// subscriber would redeliver the message with too little time left to handle it.
+// delayNack delays a nack until the delivery's deadline, or until shutdown. If the nack came sooner, the subscriber
+// would redeliver the message with too little time left to handle it.
 //
-// If nackEarly is set, hold returns one second before the deadline. This is for a joined transaction
-// that is not safe for concurrent use: the nack must arrive before the subscriber uses that
-// transaction at the deadline. The resulting redelivery is too late to start the handler, so it
-// does not touch the transaction.
+// If nackEarly is set, delayNack returns one second before the deadline. This is for a joined transaction that is not
+// safe for concurrent use: the nack must arrive before the subscriber uses that transaction at the deadline. The
+// resulting redelivery is too late to start the handler, so it does not touch the transaction.
 func (u *unitOfWork) delayNack(ctx context.Context, nackEarly bool) {
 	if deadline, bounded := ctx.Deadline(); bounded && nackEarly {
 		var cancel context.CancelFunc
@@ -241,8 +247,8 @@ func (u *unitOfWork) delayNack(ctx context.Context, nackEarly bool) {
 	}
 }
 
-// leavesTxUnusable reports whether err leaves the subscriber's transaction unusable, so that redelivering
-// the message in the same transaction cannot succeed.
+// leavesTxUnusable reports whether err leaves the subscriber's transaction unusable, so that redelivering the message
+// in the same transaction cannot succeed.
 func (u *unitOfWork) leavesTxUnusable(err error) bool {
 	var op *uow.OpError
 	if !errors.As(err, &op) || op.Work != u.work || op.Op != "join" {

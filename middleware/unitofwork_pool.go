@@ -98,7 +98,8 @@ func (r *poolReporter) ReportWeakIsolation(consumer string, asked, got sql.Isola
 	return logIsolationIgnored.Err(r.Logger, fields)
 }
 
-// Report logs line. It never fails the handler.
+// Report logs a warning about the database calls of a handler. Unlike ReportWeakIsolation, it never fails the
+// handler, even under Config.Strict.
 func (r *poolReporter) Report(line logline.Advisory, fields map[string]any) {
 	line.Log(r.Logger, fields)
 }

@@ -13,6 +13,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
+// To excuse an error is to wrap it in [inbox.ErrInterrupted], so that it counts as no attempt. This file excuses the
+// timeouts that a database outage has caused, which would otherwise make healthy messages dead.
+
 // A timeoutWatch records whether the database was reachable when a run's time limit expired. A slow handler and a
 // frozen database both end in a timeout, but only the slow handler counts as an attempt.
 //
@@ -74,8 +77,9 @@ func (u *unitOfWork) excuseTimeout(ctx context.Context, watch *timeoutWatch, err
 	return err
 }
 
-// mayBeOutage reports whether an outage can excuse err. A handler that has asked for no retry or for a delayed retry
-// gets it, because an interruption would repeat its remote call immediately.
+// mayBeOutage reports whether an outage can excuse err. A transient error needs no excuse. An error that is permanent
+// or requests a retry delay is not excused either: the message would be redelivered immediately, and the handler would
+// repeat its remote call against its own request.
 func mayBeOutage(err error) bool {
 	return err != nil && !inbox.Transient(err) && !IsPermanent(err) && RetryAfter(err) <= 0
 }
@@ -85,7 +89,8 @@ func interruptedByOutage(err error) error {
 	return fmt.Errorf("%w while the database was unavailable: %w", inbox.ErrInterrupted, err)
 }
 
-// expiredDuringOutage pings the database on its first call after the timeout. Later calls wait for that result.
+// expiredDuringOutage reports whether the run has timed out while the database was unreachable. Its first call after
+// the timeout pings the database. Later calls wait for that result.
 func (w *timeoutWatch) expiredDuringOutage() bool {
 	if !timedOut(w.ctx) {
 		return false

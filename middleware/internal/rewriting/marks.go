@@ -12,6 +12,9 @@ import (
 // A consumer is marked once one of its middlewares has split a message and given the message's own ID to a part.
 // For such a consumer, a processed ID does not prove that the whole message is processed. This file keeps the mark
 // in memory, and shares it with other processes through the store.
+//
+// A part is one of the messages that a middleware passes on for a single delivery. Without the mark, a message whose
+// first part has succeeded would be acked as a duplicate after a later part has failed, and that part would be lost.
 
 const (
 	// MarkTimeout is short, because a joined transaction can hold the pool's only connection.
@@ -82,7 +85,8 @@ func (w *Watcher) observeSplit(d *delivery.Delivery) {
 	})
 }
 
-// LoadMark finds out whether another process has marked the consumer as splitting.
+// LoadMark reads from the store whether another process has marked the consumer, and if so, marks it in memory too.
+// The query runs outside any transaction, and continues after the delivery is canceled, for at most timeout.
 func (w *Watcher) LoadMark(timeout time.Duration) error {
 	c := w.Consumers
 	key := w.Entered.Key
@@ -101,7 +105,8 @@ func (w *Watcher) LoadMark(timeout time.Duration) error {
 	return err
 }
 
-// RefreshMark calls LoadMark unless this process has done so recently.
+// RefreshMark calls LoadMark unless this process has done so recently. Most consumers are never marked, and would
+// otherwise repeat the query for every stored or failed message.
 func (w *Watcher) RefreshMark() {
 	w.Consumers.markReads.do(w.Entered.Key.Consumer, func() time.Duration {
 		_ = w.LoadMark(MarkTimeout) // the delivery's next statement reports an unavailable database

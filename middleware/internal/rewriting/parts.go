@@ -10,6 +10,10 @@ import (
 
 // A middleware can split a message into parts, each of which passes the inbox stage with its own ID. This file
 // records those IDs in the message's [identity.Record], and derives keys from them.
+//
+// The delivered ID is the ID before the application's middlewares, and the inner ID is the ID after them. A key is
+// confirmed if it is known to belong to the whole message. Only a confirmed key can prove that a message is a
+// duplicate.
 
 // partsOf returns the IDs of the parts that r records.
 func partsOf(r identity.Record) []string { return identity.PartsOf(r.Details.Origin) }
@@ -51,6 +55,8 @@ func withParts(r identity.Record, key inbox.Key, parts []string) identity.Record
 
 // partKeys returns the keys of the message's known parts. The idempotency key is known for at most one
 // part, and can be an estimate.
+//
+// [Strategy.Bury] uses the keys to find out whether all known parts are processed.
 func partKeys(r identity.Record) (keys []inbox.Key) {
 	for _, id := range partsOf(r) {
 		key := inbox.Key{Consumer: r.Key.Consumer, MessageID: id}
@@ -85,6 +91,9 @@ func CountedIDs(r identity.Record, queued bool) []string {
 	if !ok || r.Delivery.Stored != nil || key.MessageID == r.Key.MessageID {
 		return []string{r.Key.MessageID}
 	}
+
+	// A failed run does not show whether the changed ID belongs to a first part. Its row in the retry queue can
+	// therefore have the delivered ID with a digest, which is computed here in the same way.
 	if queued {
 		r = withParts(r, key, []string{key.MessageID}).Distinct()
 	}

@@ -15,6 +15,8 @@ import (
 
 // probe runs the application's middlewares without the handler. It returns the delivery that they passed to
 // the inbox stage, or nil if they failed or cannot be run in this way.
+//
+// It also sets s.lastProbe, and lets the watcher record any changed ID or part.
 func (s *Strategy) probe(ctx context.Context) *delivery.Delivery {
 	if s.next == nil {
 		return nil
@@ -25,7 +27,9 @@ func (s *Strategy) probe(ctx context.Context) *delivery.Delivery {
 	s.lastProbe = d.Probe
 	s.watcher.observe(d)
 
-	// A deduplicating middleware may now remember the message, unless a filter has dropped it.
+	// A deduplicating middleware may now remember the message, and ack its real run without calling the handler.
+	// MarkPassedOn makes middleware.Attempts store the message as dead after such an ack, instead of losing it. That
+	// is unnecessary if a filter has dropped the probe, which is a success that has not reached the inbox stage.
 	_, reached := d.Confirmed()
 	filtered := d.Probe.Passed && !reached
 	if !filtered {
@@ -93,9 +97,11 @@ func (s *Strategy) probeFailed(ctx context.Context) *delivery.Delivery {
 	return s.probe(ctx)
 }
 
-// peekKey returns the message's key after the application's middlewares. They see the timeout that they have
-// already passed on: a canceled context and the error of m. After a success, they might delete data that the stored
-// message needs. After another error, they might publish a copy to a poison queue.
+// peekKey probes for the key of a delivery that may repeat m, a message that was stored after its ack deadline.
+//
+// The middlewares must not see a new result for that message. After a success, they might delete data that the stored
+// message needs. After another error, they might publish a copy to a poison queue. The probe therefore repeats the
+// timeout of m: it cancels the context, and returns the same error. Like probe, it marks the message as passed on.
 func (s *Strategy) peekKey(ctx context.Context, m *identity.Overdue) (key inbox.Key, identified bool) {
 	if s.next == nil {
 		return key, false

@@ -20,6 +20,9 @@ import (
 // A middleware can split a stored message into parts, and give one of them the ID of the message's row. That part's
 // commit finishes the row, so a failure or crash would lose the later parts. This file keeps the message in a
 // separate row, the remainder, until all parts have succeeded.
+//
+// A consumer is marked once it is known to give a message's ID to a part; see marks.go. Only then can the remainder be
+// stored in that part's own transaction.
 
 // remainderDelay is how long the remaining parts wait after a crash.
 const remainderDelay = time.Minute
@@ -77,6 +80,8 @@ func (w *Watcher) remainder() (remainder identity.Record, ok bool) {
 		return r.Qualified(id), true
 	}
 
+	// The row's key may be that of one part, so it is not confirmed for the whole message. PassedOn records that the
+	// middlewares have seen the message. If one of them later acks it without calling the handler, it becomes dead.
 	details.InnerID = ""
 	if details.DeliveredID != "" {
 		details.InnerID = id
@@ -127,6 +132,9 @@ func (w *Watcher) keepingRemainder(next message.HandlerFunc) message.HandlerFunc
 		keep := func(ctx context.Context, key inbox.Key) error {
 			if messageKey(key) == row && w.isMarked() {
 				err := w.keepRemainder(ctx)
+
+				// The error does not fail the part if the write is needless, or if the handler has ended the
+				// transaction.
 				if err != nil && !pipeline.MayCommitDespite(err) {
 					return fmt.Errorf("store the remaining parts: %w", err)
 				}

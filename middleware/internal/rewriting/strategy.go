@@ -12,6 +12,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 )
 
+// A probe runs the application's middlewares without the handler, to learn the ID that they give a message. A part is
+// one of several messages that a middleware passes on for a single delivery. The inner ID is the ID after the
+// middlewares. A record with a Distinction gets a row ID with a digest, which keeps it apart from other messages that
+// have its ID.
+
 // Strategy is the [identity.Strategy] that finds the identity of a message with probes.
 type Strategy struct {
 	watcher *Watcher
@@ -85,11 +90,11 @@ func (s *Strategy) Failed(ctx context.Context) identity.Record {
 	return s.withOrigin(ctx, s.confirmedRecord(ctx))
 }
 
-// confirmedRecord returns the record with the identity that the inbox stage computed in the latest run.
-// If that run failed earlier, the identity is unchanged.
+// confirmedRecord returns the record with the identity that the inbox stage computed in the latest run. If that run
+// failed before the inbox stage, the result is that of unverifiedRecord.
 //
-// A failed run does not show whether an ID belongs to the whole message or to its first part. confirmed
-// probes to find out.
+// A failed run does not show whether an ID belongs to the whole message or to its first part. confirmedRecord probes
+// to find out.
 func (s *Strategy) confirmedRecord(ctx context.Context) identity.Record {
 	r := *s.watcher.Entered
 	key, ok := r.Delivery.Confirmed()
@@ -194,6 +199,8 @@ func (s *Strategy) Bury(r identity.Record, hasHook bool, write func(identity.Rec
 	keys := partKeys(r)
 	knownPartsProcessed := hasHook && len(keys) > 0 && !slices.ContainsFunc(keys, unprocessed)
 
+	// First write the row as that of an unprocessed message. If the store reports a duplicate, but the ID may be that
+	// of only the first part, the second write keeps the message nevertheless, without its hook.
 	if !knownPartsProcessed {
 		const mayBeProcessed = false
 		countsAsWhole := mayBeSplit(r)

@@ -20,6 +20,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// A part is one of several messages that a middleware passes on for a single delivery. A consumer is marked once a
+// part has had the ID of its whole message; see marks.go. Its processed IDs then no longer prove that a message is a
+// duplicate.
+
 // storeTimeout limits a lookup or a probe that continues after the delivery's context is canceled.
 const storeTimeout = 30 * time.Second
 
@@ -72,7 +76,7 @@ type Watcher struct {
 	hasRemainder     atomic.Bool // keepRemainder has succeeded
 }
 
-// InRow reports whether the row of a stored message needs [Strategy].
+// InRow reports whether the row of a stored message records a changed ID or parts, which only [Strategy] handles.
 func InRow(s *delivery.Stored) bool { return s.InnerID != "" || s.Parts != "" }
 
 // Found reports whether the delivery needs [Strategy].
@@ -121,7 +125,9 @@ func (w *Watcher) observe(d *delivery.Delivery) {
 	}
 }
 
-// CheckFailure runs after a failure, and finds out whether a processed ID makes the message a duplicate.
+// CheckFailure runs after a delivery has failed with cause, and before the strategy decides whether the message is a
+// duplicate. It updates what that decision depends on: the consumer's mark, and whether this message counts as split.
+// It returns an error if the store could not be read.
 func (w *Watcher) CheckFailure(cause error) error {
 	d := w.Entered.Delivery
 
@@ -132,6 +138,8 @@ func (w *Watcher) CheckFailure(cause error) error {
 		return w.Host.UntilAvailable(w.checkMiddlewareFailure)
 	}
 
+	// A transient failure only causes a redelivery. A nack is the exception, because it can lead to storing the
+	// message.
 	if inbox.Transient(cause) && !errors.Is(cause, pipeline.ErrNacked) {
 		return nil
 	}
@@ -181,6 +189,8 @@ func (c *Consumers) keepsCommitted() bool {
 }
 
 // MayHaveParts reports whether a message that has passed the inbox stage may have further parts.
+//
+// It can read the consumer's mark from the store.
 func (w *Watcher) MayHaveParts() bool {
 	if w.isRewritten() || w.Consumers.keepsCommitted() {
 		return true
@@ -245,6 +255,7 @@ func fields(key inbox.Key) watermill.LogFields {
 	return watermill.LogFields{"message_uuid": key.MessageID, "consumer": key.Consumer}
 }
 
+// messageKey reduces a key to the consumer and message ID, which are the same in every delivery.
 func messageKey(key inbox.Key) inbox.Key {
 	return inbox.Key{Consumer: key.Consumer, MessageID: key.MessageID}
 }
