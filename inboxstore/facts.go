@@ -18,7 +18,7 @@ type sqlFacts struct {
 	marks *optional.Feature // inbox_cancel.sql
 
 	findCopies, reusedQueues string
-	noCopies                 error // set if the dialect cannot support readCopies
+	noCopies                 error // set if the dialect cannot support readMessageRows
 }
 
 func newSQLFacts(db *sqlrun.Runner) *sqlFacts {
@@ -211,8 +211,8 @@ func (f fact) reportedState(handled, running, reported bool) inbox.State {
 	return inbox.StateAccepted
 }
 
-// readCopies reads a message's rows and their marks, without locks.
-func (s *sqlFacts) readCopies(ctx context.Context, tx optional.Tx, consumer, id string) (*messageRows, error) {
+// readMessageRows reads a message's rows and their marks, without locks.
+func (s *sqlFacts) readMessageRows(ctx context.Context, tx optional.Tx, consumer, id string) (*messageRows, error) {
 	if s.noCopies != nil {
 		return nil, s.noCopies
 	}
@@ -226,7 +226,7 @@ func (s *sqlFacts) readCopies(ctx context.Context, tx optional.Tx, consumer, id 
 	}
 
 	renames, err := s.readRenames(ctx)
-	return rows.copiesOf(consumer, id, renames), err
+	return rows.rowsOfConsumer(consumer, id, renames), err
 }
 
 // readRenames returns when each consumer was renamed. That is the time of its inbox row with the reserved ID

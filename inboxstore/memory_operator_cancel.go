@@ -177,7 +177,7 @@ func (o *memoryOperator) stateFor(ctx context.Context, change *memoryChange) (in
 
 	// A claimed message can still be changed until its delivery starts.
 	notStarted := func(f fact) bool { return !o.queue.hasStarted(id, f.queue) }
-	state := rows.copiesOf(change.consumer, change.id, nil).stateIfUnclaimed(notStarted)
+	state := rows.rowsOfConsumer(change.consumer, change.id, nil).stateIfUnclaimed(notStarted)
 
 	// The facts omit uncommitted writes, but a transaction must see its own.
 	row := o.dedup.rows[id]

@@ -28,7 +28,7 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult,
 func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
 	const poll = 10 * time.Millisecond
 	var progress eraseProgress
-	caller := callerOf(ctx, o.work, e)
+	caller := prepareCaller(ctx, o.work, e)
 	others := o.erasable(e)
 	for _, own := range caller.own {
 		id := messageIdentity(own.consumer, own.id)
@@ -180,7 +180,7 @@ func (o *memoryOperator) eraseOwn(
 	o.mu.Unlock()
 
 	if caller.Mode != delivery.InDeadHook {
-		plan = plan.afterSuccess()
+		plan = plan.asIfFinished()
 	}
 
 	if err != nil {
@@ -236,7 +236,7 @@ func (o *memoryOperator) planErasure(ctx context.Context, e inbox.Erasure, id id
 		return nil, erasePlan{}, err
 	}
 
-	c := rows.copiesOf(id.consumer, id.value, nil)
+	c := rows.rowsOfConsumer(id.consumer, id.value, nil)
 	return c, planErasure(e, c, nil), nil
 }
 
@@ -302,7 +302,7 @@ func (o *memoryOperator) eraseAfter(
 	// If the caller's transaction cancels the message, the erasure does not count as canceling it.
 	cancelsMessage := func(c *memoryChange) bool { return c.cancel && c.identity() == change.identity() }
 	if slices.ContainsFunc(o.changes.pending, cancelsMessage) {
-		plan = plan.afterSuccess()
+		plan = plan.asIfFinished()
 	}
 
 	return plan.counts, nil

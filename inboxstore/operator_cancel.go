@@ -161,7 +161,7 @@ func (s *sqlOperator) change(ctx context.Context, r changeRequest) (result inbox
 				return err
 			}
 
-			c, err := s.facts.readCopies(ctx, tx, r.consumer, r.id)
+			c, err := s.facts.readMessageRows(ctx, tx, r.consumer, r.id)
 			if err != nil {
 				return err
 			}
@@ -258,7 +258,7 @@ func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *mess
 		if err != nil {
 			return err
 		}
-		if rows.copiesOf(c.consumer, c.id, nil).failure != nil {
+		if rows.rowsOfConsumer(c.consumer, c.id, nil).failure != nil {
 			return errUnstable
 		}
 	}

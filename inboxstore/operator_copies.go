@@ -22,8 +22,8 @@ type messageRows struct {
 	renames           renameTimes
 }
 
-// copiesOf selects the rows of one consumer. renames may be nil.
-func (rows facts) copiesOf(consumer, id string, renames renameTimes) *messageRows {
+// rowsOfConsumer selects the rows of one consumer. renames may be nil.
+func (rows facts) rowsOfConsumer(consumer, id string, renames renameTimes) *messageRows {
 	c := &messageRows{consumer: consumer, id: id, all: rows, renames: renames}
 	for i := range rows {
 		f := &rows[i]

@@ -85,7 +85,7 @@ func (s *Store) erase(
 		op:           s.operator,
 		erasure:      e,
 		sources:      sources,
-		caller:       callerOf(ctx, s.work, e),
+		caller:       prepareCaller(ctx, s.work, e),
 		seen:         map[messageRef]bool{},
 		unattributed: map[messageRef]bool{},
 	}
@@ -211,7 +211,7 @@ func (r *eraser) eraseByID(ctx context.Context) error {
 	var consumers []string
 	id := r.erasure.MessageID
 	err := r.op.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
-		c, err := r.op.facts.readCopies(ctx, tx.cancel, "", id)
+		c, err := r.op.facts.readMessageRows(ctx, tx.cancel, "", id)
 		if err != nil {
 			return err
 		}
@@ -464,7 +464,7 @@ func (r *eraser) eraseMessage(
 	err = untilStable(func() error {
 		return r.op.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
 			plan = erasePlan{}
-			c, err := r.op.facts.readCopies(ctx, tx.cancel, m.consumer, m.id)
+			c, err := r.op.facts.readMessageRows(ctx, tx.cancel, m.consumer, m.id)
 			if err != nil {
 				return err
 			}

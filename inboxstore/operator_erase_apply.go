@@ -24,7 +24,7 @@ func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, 
 		}
 	}
 
-	if err := r.op.lockCopies(ctx, tx.cancel, c, c.stored); err != nil {
+	if err := r.op.lockAndRecheck(ctx, tx.cancel, c, c.stored); err != nil {
 		return err
 	}
 

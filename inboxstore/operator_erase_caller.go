@@ -23,8 +23,8 @@ type eraseCaller struct {
 	own []messageRef    // its messages that the erasure may select; empty if no handler is the caller
 }
 
-// callerOf returns the handler to which ctx belongs, if it uses work.
-func callerOf(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) eraseCaller {
+// prepareCaller returns the handler to which ctx belongs, if it uses work.
+func prepareCaller(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) eraseCaller {
 	c := eraseCaller{Handling: delivery.HandlingIn(ctx), ctx: ctx}
 	usesWork := c.Work == work || (c.Mode != delivery.InLease && optional.InTransaction(ctx, work))
 	if !usesWork {
@@ -77,8 +77,8 @@ func (r *eraser) eraseOrYield(ctx context.Context, m messageRef) error {
 	return r.tally(plan, err)
 }
 
-// afterSuccess returns the plan for a running message, as it will be when the message is processed.
-func (p erasePlan) afterSuccess() erasePlan {
+// asIfFinished returns the plan for a running message, as it will be when the message is processed.
+func (p erasePlan) asIfFinished() erasePlan {
 	p.cancel = false
 	p.counts.Canceled = 0
 	p.counts.Messages = len(p.rows)
@@ -109,5 +109,5 @@ func (r *eraser) eraseOwn(ctx context.Context, m messageRef) error {
 	dry := e
 	dry.DryRun = true
 	plan, err := r.eraseMessage(optional.Apart(ctx, r.op.db.Work()), dry, m, r.op.dedup.lockWait)
-	return r.tally(plan.afterSuccess(), err)
+	return r.tally(plan.asIfFinished(), err)
 }

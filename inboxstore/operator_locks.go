@@ -39,7 +39,7 @@ func (c *messageRows) stateIfUnclaimed(selected func(fact) bool) inbox.State {
 			rows[i].state = recordPending
 		}
 	}
-	return rows.copiesOf(c.consumer, c.id, c.renames).state()
+	return rows.rowsOfConsumer(c.consumer, c.id, c.renames).state()
 }
 
 // lockQueued locks the rows of both queues, and ends their leases. It returns a tooLateError if a
@@ -64,7 +64,7 @@ func (s *sqlOperator) lockQueued(ctx context.Context, tx optional.Tx, c *message
 		}
 	}
 
-	return s.lockCopies(ctx, tx, c, c.queued())
+	return s.lockAndRecheck(ctx, tx, c, c.queued())
 }
 
 // unclaim cannot tell a handler's lock from that of a lease renewal or release. Those end quickly, so
@@ -88,7 +88,7 @@ func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *messageRow
 		}
 
 		// Without rows to lock, this only checks that the message is unchanged.
-		if err := s.lockCopies(ctx, tx, c, nil); err != nil {
+		if err := s.lockAndRecheck(ctx, tx, c, nil); err != nil {
 			return false, err
 		}
 
@@ -101,9 +101,9 @@ func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *messageRow
 	}
 }
 
-// lockCopies locks the given rows of c and loads their origins. It returns errUnstable if the
+// lockAndRecheck locks the given rows of c and loads their origins. It returns errUnstable if the
 // message has changed since c was read.
-func (s *sqlOperator) lockCopies(ctx context.Context, tx optional.Tx, c *messageRows, rows []*fact) error {
+func (s *sqlOperator) lockAndRecheck(ctx context.Context, tx optional.Tx, c *messageRows, rows []*fact) error {
 	for _, row := range rows {
 		var metadata string
 		found, err := tx.Row(ctx, "lock", []any{row.Seq, row.state}, &metadata)
@@ -122,7 +122,7 @@ func (s *sqlOperator) lockCopies(ctx context.Context, tx optional.Tx, c *message
 		return err
 	}
 
-	now := again.copiesOf(c.consumer, c.id, nil)
+	now := again.rowsOfConsumer(c.consumer, c.id, nil)
 	if !isSameRow(c.inboxRow, now.inboxRow) || !slices.EqualFunc(c.stored, now.stored, isSameRow) {
 		return errUnstable
 	}

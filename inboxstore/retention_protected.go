@@ -55,7 +55,7 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 	}
 
 	if keys == nil || time.Now().After(until) {
-		stores, err := s.storesFor(ctx, purged)
+		stores, err := s.hasStoredMessages(ctx, purged)
 		if err != nil {
 			return err
 		}
@@ -90,8 +90,8 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 	return nil
 }
 
-// storesFor reports whether the consumer of one of the keys has a stored message.
-func (s *sqlRetention) storesFor(ctx context.Context, keys []inbox.Key) (bool, error) {
+// hasStoredMessages reports whether the consumer of one of the keys has a stored message.
+func (s *sqlRetention) hasStoredMessages(ctx context.Context, keys []inbox.Key) (bool, error) {
 	queues, err := queryConsumers(ctx, s.db, "consumers")
 	if err != nil {
 		return false, err

@@ -319,7 +319,7 @@ func (s *sqlFailures) requireUnerased(ctx context.Context, consumer, id string, 
 	}
 
 	err = s.facts.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		c, err := s.facts.readCopies(ctx, tx, consumer, id)
+		c, err := s.facts.readMessageRows(ctx, tx, consumer, id)
 		if err != nil {
 			return err
 		}
