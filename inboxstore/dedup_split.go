@@ -9,24 +9,34 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// sqlParts implements [ident.PartStore] for a Store. It supports consumers whose middlewares split a message
-// into parts.
+// An application's middleware can split a message by calling the next handler once for each piece, called a part.
+// If one part keeps the message's own ID, that part's commit marks the ID as processed, although a later part can
+// still fail. The stages normally ack a failed message whose ID is processed, which would lose the later parts. A
+// consumer's split mark tells the stages of every process not to trust a processed ID for that consumer. The rules
+// are in package middleware/internal/rewriting.
+
+// sqlParts implements the interface PartStore of package internal/consume/identity for a Store.
 type sqlParts struct {
 	dedup       *sqlDedup
 	transitions transitions
 }
 
-// MarkSplitting records, in a separate transaction, that the consumer splits messages.
+// MarkSplitting inserts the consumer's split mark. The stages call it when they see a part with the ID of its
+// message. It uses a separate transaction, so the mark stays if the delivery rolls back.
 func (p sqlParts) MarkSplitting(ctx context.Context, consumer string) error {
 	return p.dedup.db.Own(ctx, func(ctx context.Context) error { return p.dedup.markSplit(ctx, consumer) })
 }
 
 // markSplit inserts the consumer's split mark, an inbox row with the reserved ID [rowformat.SplitMarker].
+//
+// The row is stored under the name of the consumer's dead hook, so that it does not count as one of the consumer's
+// messages after a rename. The statement name_consumer, which also writes the marker of a rename, inserts it.
 func (s *sqlDedup) markSplit(ctx context.Context, consumer string) error {
 	return s.db.Run(ctx, s.sql.nameConsumer, rowformat.DeadHookConsumer(consumer), rowformat.SplitMarker)
 }
 
-// copySplitMark marks a renamed consumer if its former name is marked.
+// copySplitMark gives a renamed consumer a split mark if its former name has one, because a new name does not
+// change what the consumer's middlewares do.
 func (s *sqlDedup) copySplitMark(ctx context.Context, former, consumer string) error {
 	state, err := s.inboxState(ctx, rowformat.DeadHookConsumer(former), rowformat.SplitMarker)
 	if err != nil {
@@ -49,8 +59,12 @@ func (p sqlParts) IsSplitting(ctx context.Context, consumer string) (bool, error
 	return state != "", nil
 }
 
-// KeepRemainder stores a message in the retry queue, due after wait, in the transaction of ctx. It counts no
+// KeepRemainder stores a split message in the retry queue, due after wait, in the transaction of ctx. It counts no
 // failure.
+//
+// When the inbox delivers a stored message, the part with the message's own ID finishes the message's row. After a
+// crash, no row would be left to deliver the later parts. This extra row, the remainder, commits together with that
+// part, and keeps the message until all parts have succeeded.
 func (p sqlParts) KeepRemainder(
 	ctx context.Context,
 	postponed inbox.Postponed,

@@ -13,6 +13,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file assembles a Memory from its components, which are in the other memory_*.go files. They imitate a
+// database with these means:
+//   - One mutex, Memory.mu, guards all components. "The lock" in their comments means this mutex. It is never held
+//     for the length of a transaction.
+//   - A row lock is a field that names the transaction, with a channel that is closed when that transaction ends.
+//   - A commit or rollback takes effect in callbacks that the unit of work runs when the transaction ends. They run
+//     in the reverse order of their registration.
+
 // Memory is an in-memory inbox for unit tests. It is safe for concurrent use. As with [Store], rows
 // commit and roll back with the unit of work, a second delivery of a message waits for the first,
 // and keys are compared byte by byte. It supports accepted messages, leases, delayed retries and
@@ -58,6 +66,9 @@ func NewMemory(work *uow.UnitOfWork) *Memory {
 		dead:     map[identity]*memoryDead{},
 		failures: map[identity]*Failing{},
 	}
+
+	// This pointer and the method value below stay valid when m.operator is assigned, because both refer to the
+	// field.
 	changes := &m.operator.changes
 	m.dedup = memoryDedup{
 		mu:           &m.mu,
@@ -100,11 +111,15 @@ func NewMemory(work *uow.UnitOfWork) *Memory {
 		listeners: &m.queue.listeners,
 		public:    m,
 	}
+
+	// The handle gives other packages of the library the operations that Memory does not export.
 	m.handle = storeapi.Inbox{Lanes: &m.ordering, Parts: &memoryParts{}, ReadCopy: m.retries.readCopy}.Handle()
 
 	return m
 }
 
+// components gives a Subscriber and the metrics access to the store, also through an application's wrapper that
+// embeds it.
 func (m *Memory) components() *components { return &m.shared }
 
 // LockWait returns [DefaultLockWait]. See [Store.LockWait].
@@ -151,6 +166,8 @@ func (m *Memory) Check(context.Context) error { return m.Validate() }
 // and the paused consumers.
 func (m *Memory) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
 	if m != nil {
+		// ForgetProcessed treats the observed consumers as running until stop is called. addUntil wraps stop, so it
+		// must run after the return statement has set that result.
 		defer m.operator.observers.addUntil(&stop, consumers)
 	}
 	return observe(provider, func(context.Context) ([]string, error) { return consumerNames(consumers), nil }, m)

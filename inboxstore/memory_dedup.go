@@ -11,23 +11,36 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file deduplicates deliveries for a Memory. A delivery inserts an inbox row, which stays locked by its
+// transaction. A commit keeps the row, so later deliveries are duplicates. A rollback removes it. Another delivery
+// of the same message waits for the transaction to end, as it would for a unique index in a database.
+//
+// "The lock" is the mutex that all components of a Memory share. It is distinct from a transaction's lock on a row.
+
 // memoryDedup holds the inbox rows of a Memory, with their locks and leases.
 type memoryDedup struct {
 	mu      *sync.Mutex
 	work    *uow.UnitOfWork
 	records *memoryRecords
 	changes *memoryChanges
-	// applyChanges applies the changes that waited for a row's transaction. The caller holds the lock.
+
+	// applyChanges applies the committed calls of Cancel and Reschedule. Such a call cannot take effect while its
+	// own transaction still locks the inbox row, so end calls this function after unlocking. The caller holds the
+	// lock.
 	applyChanges func()
 
 	lockWait time.Duration
+
+	// rows holds each row under its message ID, and a second time under its idempotency key if it has one.
 	rows     map[identity]*memoryRow
 }
 
-// origin identifies the inbox rows, which no other store shares.
+// origin returns a value that is unique to this Memory. A subscriber's lease carries the origin of its store, so a
+// store can tell whether a delivered message comes from its own queues.
 func (d *memoryDedup) origin() any { return d }
 
-// memoryRow is an inbox row.
+// memoryRow is an inbox row. A committed row means that its message is processed, unless it has a lease, or an
+// accepted message that is not finished.
 type memoryRow struct {
 	key      inbox.Key
 	ids      []identity // the row's keys in memoryDedup.rows
@@ -84,8 +97,12 @@ func (m *Memory) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, er
 }
 
 // begin inserts the inbox row for key in the transaction conn, and returns the outcome for TryBegin.
+//
+// For a duplicate, it reports the original message through [inbox.TellFirst].
 func (d *memoryDedup) begin(ctx context.Context, conn uow.Conn, key inbox.Key) (inbox.Outcome, error) {
 	row, outcome, err := d.insertOrWait(ctx, conn, key)
+
+	// A timeout is not an error for TryBegin. The outcome is InFlight, because another delivery is still running.
 	if errors.Is(err, errLockWait) {
 		return outcome, nil
 	}
@@ -143,6 +160,9 @@ func (d *memoryDedup) insertOrWait(ctx context.Context, conn uow.Conn, key inbox
 // deduplicate inserts the inbox row for key, or returns the existing row that conflicts with it. A match
 // by message ID takes precedence over a match by idempotency key. If the outcome depends on another
 // open transaction, ended is a channel that is closed when that transaction ends.
+//
+// It also deletes a conflicting row whose lease has expired, so that this delivery can take the message over. A new
+// row stays locked by conn until that transaction ends.
 func (d *memoryDedup) deduplicate(
 	ctx context.Context,
 	conn uow.Conn,
@@ -152,6 +172,9 @@ func (d *memoryDedup) deduplicate(
 	defer d.mu.Unlock()
 
 	ids := identities(key)
+
+	// A change has afterApply only if its transaction has also erased the message. The message may have no inbox
+	// row until that erasure takes effect, so the delivery waits for the change instead of a row.
 	for _, c := range d.changes.pending {
 		erasedByOther := c.afterApply != nil && c.conn != conn && c.identity() == ids[0]
 		if erasedByOther { // an uncommitted erasure locks the message
@@ -217,8 +240,11 @@ func (d *memoryDedup) end(row *memoryRow, committed bool) {
 	d.applyChanges()
 }
 
-// discardStale reports whether row belongs to a retry whose delivery has lost its lease. If so, it deletes the
-// row, which the caller has just inserted; see [sqlDedup.discardStale].
+// discardStale reports whether row, which the caller has just inserted, belongs to a delivery from the retry queue
+// that has lost its lease. If so, it deletes the row, and the handler must not run.
+//
+// A retry has no inbox row, so a successful insert does not show that it is still wanted. Another subscriber may
+// have taken it over and marked it as dead, or it may have been processed and then purged.
 func (d *memoryDedup) discardStale(ctx context.Context, row *memoryRow, opts delivery.BeginOptions) (stale bool) {
 	held := retryClaim(ctx, d.origin(), row.key, opts)
 	id := row.ids[0]
@@ -232,6 +258,9 @@ func (d *memoryDedup) discardStale(ctx context.Context, row *memoryRow, opts del
 
 	retry := d.records.retrying[id]
 	stillLeased := retry != nil && retry.receipt == held.lease.Receipt
+
+	// A middleware can ack before the handler runs, and that ack deletes the retry. The handler must still run
+	// then.
 	if stillLeased || held.isAcked() {
 		return false
 	}
@@ -251,6 +280,8 @@ func (m *Memory) Abandon(_ context.Context, key inbox.Key) (bool, error) {
 	return m.dedup.isUnprocessed(key), nil
 }
 
+// isUnprocessed reports whether the key's message ID has no inbox row, or only that of an accepted or leased
+// message. Abandon uses it to tell whether a failed handler has committed nevertheless.
 func (d *memoryDedup) isUnprocessed(key inbox.Key) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -270,6 +301,9 @@ func (m *Memory) TryBeginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.O
 	})
 }
 
+// beginBatch inserts the inbox rows of keys in the transaction of ctx, and returns one outcome for each key. Unlike
+// begin, it never waits: a row that another transaction locks gives InFlight. b.rows omits the keys that repeat an
+// earlier key of the batch, and b.outcomes fills in their results.
 func (d *memoryDedup) beginBatch(
 	ctx context.Context,
 	keys []inbox.Key,
@@ -315,7 +349,8 @@ func (m *Memory) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	return m.dedup.seen(ctx, key), nil
 }
 
-// seen reports whether a committed row shows the message as processed or accepted.
+// seen reports whether a committed row shows the message as processed or accepted. If so, it also reports the
+// original message through [inbox.TellFirst].
 func (d *memoryDedup) seen(ctx context.Context, key inbox.Key) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -9,6 +9,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
+// This file implements leased mode for a Memory. In that mode a handler runs outside a transaction, so no row lock
+// keeps other deliveries away. The inbox row is committed with a lease instead: a random token, called the receipt,
+// and an expiry. Only the holder of the token can renew the lease, complete it (the message is then processed) or
+// release it (the row is then deleted). After the expiry, another delivery can replace the row.
+
 // memoryLease is the lease on a message that is handled outside a transaction.
 type memoryLease struct {
 	receipt string
@@ -42,8 +47,9 @@ func (m *Memory) TakeLease(ctx context.Context, key inbox.Key, d time.Duration) 
 	return outcome, m.dedup.lease(key, outcome, d), nil
 }
 
-// lease leases the row of a fresh message. For a message in flight, it returns only the time left on
-// the other delivery's lease.
+// lease finishes TakeLease after TryBegin has returned outcome. For Fresh, it puts a new lease on the row that
+// TryBegin has just inserted. For InFlight, it changes nothing, and returns only the time left on the other
+// delivery's lease.
 func (d *memoryDedup) lease(key inbox.Key, outcome inbox.Outcome, duration time.Duration) inbox.Lease {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -53,6 +59,7 @@ func (d *memoryDedup) lease(key inbox.Key, outcome inbox.Outcome, duration time.
 	case outcome == inbox.Fresh:
 		row.lease = &memoryLease{receipt: rand.Text(), until: time.Now().Add(duration)}
 		return inbox.Lease{Receipt: row.lease.receipt}
+	// The other delivery has released the message or rolled back since TryBegin.
 	case row == nil:
 		return inbox.Lease{}
 	}
@@ -76,6 +83,8 @@ func (m *Memory) CompleteLease(ctx context.Context, key inbox.Key, lease inbox.L
 	}
 	return m.dedup.changeLease(ctx, key, lease, func(row *memoryRow) {
 		row.lease = nil
+
+		// The retention of a processed message is measured from this time.
 		row.at = time.Now()
 	})
 }
@@ -85,6 +94,9 @@ func (m *Memory) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Le
 	if err := m.Validate(); err != nil {
 		return err
 	}
+
+	// A stored message that a Subscriber delivers has no lease in its inbox row. The Subscriber owns the lease, and
+	// ends it after the nack. settle(false) only notes that this attempt has stored no result.
 	if c := claimOf(m.shared.origin, key); c != nil {
 		c.settle(false)
 		return nil
@@ -107,6 +119,8 @@ func (d *memoryDedup) changeLease(ctx context.Context, key inbox.Key, lease inbo
 	if row == nil || row.lease == nil || row.lease.receipt != lease.Receipt {
 		return inbox.ErrLeaseLost
 	}
+
+	// Memory does not wait for another transaction that is changing the row, and treats the lease as lost.
 	if row.lockedBy != nil && row.lockedBy != conn {
 		return inbox.ErrLeaseLost
 	}
@@ -115,6 +129,7 @@ func (d *memoryDedup) changeLease(ctx context.Context, key inbox.Key, lease inbo
 		d.mu.Lock()
 		defer d.mu.Unlock()
 
+		// A transaction can change one lease several times. Only the first of its callbacks to run unlocks the row.
 		if row.lockedBy == conn {
 			row.lockedBy = nil
 			close(row.ended)

@@ -13,6 +13,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file implements Cancel and Reschedule for a Memory. Both can be part of the application's transaction, but a
+// Memory cannot undo a change to its queues. A call therefore has two steps. First it adds a pending memoryChange,
+// which acts as a lock on the message, and checks that the message has not started. After the commit, applyChanges
+// makes the actual change. A rollback only removes the pending entry.
+//
+// "The lock" is the mutex that all components of a Memory share.
+
 // memoryChange is a call of Cancel or Reschedule. It locks its message, and takes effect when its
 // transaction commits.
 type memoryChange struct {
@@ -20,7 +27,10 @@ type memoryChange struct {
 	conn       uow.Conn
 	committed  bool
 	ended      chan struct{}
-	afterApply func() // runs under the lock after the change has taken effect; may be nil
+
+	// afterApply is set if the same transaction has also erased the message, and performs that erasure. It runs
+	// under the lock, after the change has taken effect.
+	afterApply func()
 }
 
 func (r changeRequest) identity() identity { return messageIdentity(r.consumer, r.id) }
@@ -31,6 +41,9 @@ type memoryChanges struct{ pending []*memoryChange }
 
 // isChanging reports whether an open transaction changes a message of the consumer. The caller
 // holds the lock.
+//
+// The queues claim none of the consumer's messages meanwhile, so that the message cannot start before the change
+// takes effect.
 func (cs *memoryChanges) isChanging(consumer string) bool {
 	return slices.ContainsFunc(cs.pending, func(c *memoryChange) bool { return c.consumer == consumer })
 }
@@ -74,6 +87,8 @@ func (o *memoryOperator) change(ctx context.Context, r changeRequest) (result in
 		return o.reserveRetry(ctx, change)
 	})
 
+	// A tooLateError has served to roll back the change. For the caller, a message that is too late to change is a
+	// result and not an error.
 	var late tooLateError
 	if errors.As(err, &late) {
 		return r.unchanged(inbox.State(late)), nil
@@ -96,7 +111,8 @@ func (m *Memory) Reschedule(ctx context.Context, consumer, messageID string, due
 	return m.operator.reschedule(ctx, r)
 }
 
-// reschedule changes the due time of a message and of its copies.
+// reschedule changes the due time of a message and of its copies. A copy is a further retrying row for the same
+// message, stored under an ID of the form "ID#DIGEST" because it could not share the message's row.
 func (o *memoryOperator) reschedule(ctx context.Context, r changeRequest) (inbox.ChangeResult, error) {
 	result, err := o.change(ctx, r)
 	if err != nil {
@@ -197,7 +213,10 @@ func (o *memoryOperator) stateFor(ctx context.Context, change *memoryChange) (in
 	}
 }
 
-// reserveRetry inserts the inbox rows of a message in the retry queue, as sqlOperator.cancelPending does.
+// reserveRetry inserts the inbox rows for a message in the retry queue that is being canceled. Such a message has
+// no inbox row, so its broker could redeliver it and the handler would run despite the cancellation. The new rows
+// make every redelivery a duplicate. There is one row for each ID under which the message is deduplicated. An
+// accepted message already has its inbox row, and needs nothing.
 func (o *memoryOperator) reserveRetry(ctx context.Context, change *memoryChange) error {
 	row, err := o.retryRow(change)
 	if err != nil {
@@ -211,8 +230,9 @@ func (o *memoryOperator) reserveRetry(ctx context.Context, change *memoryChange)
 	return c.reserveKeys(row, func(key inbox.Key) error { return o.reserveKey(ctx, change, key) })
 }
 
-// reserveKey inserts an inbox row for a message that is being canceled, like [sqlOperator.reserveKey]. It also
-// cancels an accepted duplicate, which would otherwise run instead of the message.
+// reserveKey inserts the inbox row for one key of a message that is being canceled. If another, accepted message
+// already has that key, reserveKey cancels it too, because it would otherwise run instead of the canceled message.
+// It returns a tooLateError if a delivery with the key is running or has been processed.
 func (o *memoryOperator) reserveKey(ctx context.Context, change *memoryChange, key inbox.Key) error {
 	row, outcome, err := o.dedup.insertOrWait(ctx, change.conn, key)
 	if errors.Is(err, errLockWait) {
@@ -230,6 +250,8 @@ func (o *memoryOperator) reserveKey(ctx context.Context, change *memoryChange, k
 	}
 
 	first := o.dedup.first(row)
+
+	// The conflicting row belongs to another message.
 	if first.MessageID != change.id {
 		cancel := changeRequest{consumer: key.Consumer, id: first.MessageID, cancel: true}
 		if err := requireInTime(o.change(ctx, cancel)); err != nil {
@@ -239,17 +261,21 @@ func (o *memoryOperator) reserveKey(ctx context.Context, change *memoryChange, k
 			return nil
 		}
 
-		key.IdempotencyKey = "" // the duplicate's inbox row has the key
+		// The canceled duplicate keeps the idempotency key in its inbox row, so insert a row for the message ID
+		// alone.
+		key.IdempotencyKey = ""
 		return o.reserveKey(ctx, change, key)
 	}
 
+	// The message itself has been accepted or processed since its state was read.
 	if first.Accepted {
 		return tooLateError(inbox.StateAccepted)
 	}
 	return tooLateError(inbox.StateHandled)
 }
 
-// retryRow returns the row whose keys reserveRetry inserts, or nil for an accepted message.
+// retryRow describes the message's entry in the retry queue, from which reserveRetry takes the keys. It returns nil
+// for an accepted message, and a tooLateError if the message is in neither queue anymore.
 func (o *memoryOperator) retryRow(change *memoryChange) (*fact, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -316,18 +342,23 @@ func (o *memoryOperator) applyChanges() {
 
 		o.unlockChange(c)
 		if c.afterApply != nil {
-			defer c.afterApply() // the transaction's later changes still lock the message
+			// The erasure is deferred until the loop has ended, because later changes of the same transaction still
+			// lock the message.
+			defer c.afterApply()
 		}
 	}
 }
 
-// markCanceled cancels a message that has an inbox row. The caller holds the lock.
+// markCanceled cancels a message that has an inbox row. It removes the message from both queues, and deletes its
+// dead row and failure count. The inbox row then counts as processed, so that duplicates are skipped. The caller
+// holds the lock.
 func (o *memoryOperator) markCanceled(id identity) {
 	row := o.dedup.rows[id]
 	retry := o.records.retrying[id]
 	dead := o.records.dead[id]
 
-	// The inbox row carries the content and the mark of a canceled message, wherever the message was stored.
+	// Find must still be able to show the canceled message. Its content and the canceled flag are kept in
+	// row.accepted, even if the message came from a broker.
 	switch {
 	case row.accepted != nil:
 		o.queue.byConsumer[id.consumer].Take(func(r outboxstore.Row) bool { return r.Seq == row.accepted.seq })
@@ -352,6 +383,8 @@ func (o *memoryOperator) setDue(id identity, due time.Time) {
 		retry.due = due
 		retry.receipt = ""
 		if due.After(time.Now()) {
+			// The messages that a pause has stored share a generated ordering key. A message that is put off loses
+			// that key, or it would hold back all the others.
 			o.records.leaveBacklog(id)
 		}
 	}

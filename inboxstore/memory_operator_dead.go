@@ -12,6 +12,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
 )
 
+// This file lists, replays, discards and edits the dead messages of a Memory. seq is a dead message's row number,
+// by which operators refer to it. Unlike Cancel, these commands take effect immediately, and are not part of the
+// caller's transaction.
+
 // fits reports whether a message matches the filter. text is its last error, and at is the time of its death
 // or last failure.
 func (f *DeadFilter) fits(consumer, topic, text string, at time.Time) bool {
@@ -30,6 +34,8 @@ func (m *Memory) ListDead(_ context.Context, filter DeadFilter) ([]DeadRow, erro
 	return m.operator.listDead(filter), nil
 }
 
+// listDead returns one page of the matching dead messages, without their payloads. The caller must have called
+// filter.prepare, which sets the default limit.
 func (o *memoryOperator) listDead(filter DeadFilter) (rows []DeadRow) {
 	selected := func(d *memoryDead) bool {
 		return d.seq > filter.After && filter.fits(d.key.Consumer, d.details.Topic, d.lastError.String, d.diedAt)
@@ -109,8 +115,9 @@ func (m *Memory) DiscardAllDead(ctx context.Context, filter DeadFilter) (Changed
 	return onPage(ctx, filter, m.ListDead, deadNumber, m.DiscardDead)
 }
 
-// operateDead calls operation for each dead message in seqs, and removes the dead row if operation
-// returns true.
+// operateDead calls operation for each dead message in seqs. If operation returns true, operateDead deletes the
+// dead row and wakes the consumer's subscribers, which may now have a replayed message to deliver. An error does
+// not stop the loop. operation gets a copy of the row, and runs without the mutex because a replay takes it.
 func (o *memoryOperator) operateDead(seqs []int64, operation func(memoryDead) (bool, error)) (Changed, error) {
 	seqs = slices.Compact(slices.Sorted(slices.Values(seqs)))
 	total := Changed{Asked: len(seqs)}
@@ -138,7 +145,8 @@ func (o *memoryOperator) operateDead(seqs []int64, operation func(memoryDead) (b
 	return total, errors.Join(errs...)
 }
 
-// memoryOriginal is the saved original of an edited message.
+// memoryOriginal is a dead message as it was before EditDead changed it. erased is set once Erase has removed its
+// content.
 type memoryOriginal struct {
 	EditedRow
 	erased bool
@@ -168,6 +176,7 @@ func (o *memoryOperator) editDead(ctx context.Context, seq int64, change inbox.E
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
+	// The original becomes a separate row with a new number. In an EditedRow, DiedAt is the time of the edit.
 	before.Seq = o.records.nextSeq()
 	before.DiedAt = time.Now()
 	o.edited = append(o.edited, memoryOriginal{EditedRow: EditedRow{DeadRow: before, By: change.By}})

@@ -14,6 +14,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file implements Erase for a Memory. For each message, the function planErasure decides what to change, and
+// applyErasure changes it: an unfinished or dead message is canceled, and all content and error texts are removed.
+// The inbox row stays, so that duplicates are still skipped. It is marked as erased, so that ForgetProcessed keeps
+// it and a rebuild cannot write the erased data again. A dry run only returns the plan's counts.
+//
+// "The lock" is the mutex that all components of a Memory share. A message is "locked" while an open transaction
+// handles, cancels or reschedules it.
+
 // Erase is like [Store.Erase]. Memory records no attempt history, so an erasure by tenant does not
 // find a message that is retrying only through its broker.
 func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
@@ -54,6 +62,9 @@ func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.Eras
 		}
 
 		waited := time.Since(began)
+
+		// Handlers that erase the same tenant lock each other's messages. All but one give up after half of the
+		// timeout, so that their rollbacks let the remaining handler finish; see [eraseCaller.yieldsTo].
 		for id := range others {
 			if waited > o.dedup.lockWait/2 && caller.yieldsTo(messageRef{consumer: id.consumer, id: id.value}) {
 				return progress.result(errYield)
@@ -69,8 +80,9 @@ func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.Eras
 	}
 }
 
-// eraseUnlocked erases the messages that no transaction locks, and deletes them from ids. It holds the
-// lock throughout, because canceling a message unblocks the later messages of its ordering key.
+// eraseUnlocked erases the messages that no transaction locks, adds them to progress, and deletes them from ids. It
+// holds the lock throughout. Canceling a message unblocks the next one with its ordering key, which a subscriber
+// could otherwise start before it is erased too.
 func (o *memoryOperator) eraseUnlocked(
 	ctx context.Context,
 	e inbox.Erasure,
@@ -96,7 +108,9 @@ func (o *memoryOperator) eraseUnlocked(
 	return nil
 }
 
-// erasable returns the messages that have the erasure's consumer and message ID.
+// erasable returns the messages that match the erasure's consumer and message ID. Their tenant is checked later, by
+// the plan. The result includes the rows that hold the message under a derived ID: "reused-" rows, which hold other
+// payloads with its ID, and copies with an ID of the form "ID#DIGEST".
 func (o *memoryOperator) erasable(e inbox.Erasure) map[identity]bool {
 	found := o.selectMessages(e.Consumer, func(id string) bool { return coversID(e, id) })
 	o.mu.Lock()
@@ -142,7 +156,9 @@ func (o *memoryOperator) selectMessages(consumer string, selected func(id string
 	return found
 }
 
-// unattributed returns [inbox.EraseResult.Unattributed] for the given messages.
+// unattributed counts the messages in ids that an erasure by tenant misses although they may belong to the tenant.
+// These are retrying or dead messages that were stored before a middleware could compute their tenant. Erase
+// reports the number as [inbox.EraseResult.Unattributed].
 func (o *memoryOperator) unattributed(ctx context.Context, e inbox.Erasure, ids map[identity]bool) (n int) {
 	if e.MessageID != "" {
 		return 0
@@ -160,7 +176,9 @@ func (o *memoryOperator) unattributed(ctx context.Context, e inbox.Erasure, ids 
 			continue
 		}
 
-		if _, plan, _ := o.planErasure(ctx, e, id); plan.isEmpty() { // Erase reports the error when it plans again
+		// A plan that is not empty means that another row has revealed the tenant. An error is ignored here,
+		// because the erasure itself plans again and reports it.
+		if _, plan, _ := o.planErasure(ctx, e, id); plan.isEmpty() {
 			n++
 		}
 	}
@@ -168,7 +186,9 @@ func (o *memoryOperator) unattributed(ctx context.Context, e inbox.Erasure, ids 
 	return n
 }
 
-// eraseOwn arranges that a message of the calling handler is erased when it is finished.
+// eraseOwn schedules the erasure of a message that the caller of Erase is handling, and returns the counts that it
+// will have. Erasing the message now would have to wait for the caller's own transaction, or cancel the message
+// under its handler. The erasure therefore follows the commit that finishes the message.
 func (o *memoryOperator) eraseOwn(
 	ctx context.Context,
 	caller eraseCaller,
@@ -179,6 +199,8 @@ func (o *memoryOperator) eraseOwn(
 	_, plan, err := o.planErasure(ctx, e, id)
 	o.mu.Unlock()
 
+	// A handler's message will be processed by then, and needs no cancellation. A dead hook's message will be dead,
+	// and is canceled as planned.
 	if caller.Mode != delivery.InDeadHook {
 		plan = plan.asIfFinished()
 	}
@@ -200,7 +222,9 @@ func (o *memoryOperator) eraseOwn(
 				return
 			}
 
-			// Callbacks run in reverse order, so the inbox row is still locked, and the plan has not seen it.
+			// A transaction's callbacks run in reverse order, so the callback that unlocks the handler's new inbox
+			// row has not run yet. The plan ignores locked rows, and has therefore not asked to mark this one as
+			// erased.
 			if row := o.dedup.rows[id]; row != nil && row.lockedBy != nil && row.accepted == nil {
 				plan.mark = e.Tenant == "" || e.Tenant == row.key.Tenant
 			}
@@ -229,7 +253,9 @@ func (o *memoryOperator) eraseOwn(
 	return plan.counts, err
 }
 
-// planErasure returns a message's rows and the plan for them. The caller holds the lock.
+// planErasure returns the consumer's rows of a message, and the changes that e requires for them. It changes
+// nothing. The nil arguments stand for the renames and the attempt history, which a Memory lacks. The caller holds
+// the lock.
 func (o *memoryOperator) planErasure(ctx context.Context, e inbox.Erasure, id identity) (*messageRows, erasePlan, error) {
 	rows, err := o.lockedFacts(ctx, id.value)
 	if err := errors.Join(err, ctx.Err()); err != nil {
@@ -247,7 +273,9 @@ func (o *memoryOperator) eraseMessage(ctx context.Context, e inbox.Erasure, id i
 	return o.applyErasure(ctx, e, id)
 }
 
-// applyErasure implements eraseMessage. The caller holds the lock.
+// applyErasure erases one message now, and returns the counts. It returns errLockWait if a transaction locks the
+// message. If the caller's own transaction is canceling or rescheduling the message, the erasure follows that
+// commit instead. The caller holds the lock.
 func (o *memoryOperator) applyErasure(ctx context.Context, e inbox.Erasure, id identity) (inbox.EraseResult, error) {
 	c, plan, err := o.planErasure(ctx, e, id)
 	if err != nil {
@@ -272,6 +300,8 @@ func (o *memoryOperator) applyErasure(ctx context.Context, e inbox.Erasure, id i
 		}
 		o.markCanceled(id)
 		row.accepted.erase()
+
+		// The canceled message may have blocked others with its ordering key.
 		o.queue.wakeLocked(id.consumer)
 	}
 
@@ -325,6 +355,7 @@ func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 			original.erased = true
 		case f.state == recordDead:
 			delete(o.records.dead, id)
+		// The row is in the consumer's retry queue.
 		case f.queue != id.consumer:
 			delete(o.records.retrying, id)
 		case row != nil && row.accepted != nil:
@@ -332,6 +363,8 @@ func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 		}
 	}
 
+	// A processed message from a broker has only its inbox row. An entry without content gives it a place for the
+	// erased flag.
 	if plan.mark {
 		row.accepted = &memoryAccepted{
 			envelope: identityOnly(row.key).Envelope,
@@ -343,8 +376,10 @@ func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 	}
 }
 
-// recordErased inserts the inbox rows of a message that has none, as eraser.cancelErased does, and
-// returns the row with its ID. The caller holds the lock.
+// recordErased inserts committed inbox rows for a message that is being erased and has none, such as a retrying or
+// dead message. They make every redelivery a duplicate, so that no handler writes the erased data again. There is
+// one row for each ID under which the message is deduplicated. recordErased returns the row with the message's own
+// ID. The caller holds the lock.
 func (o *memoryOperator) recordErased(c *messageRows, tenant string) *memoryRow {
 	keys := []inbox.Key{{Consumer: c.consumer, MessageID: c.id, Tenant: tenant}}
 	current := c.current()

@@ -16,18 +16,27 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file implements Find for a Memory. It translates the Memory's maps and queues into facts, each of which
+// describes one row that a SQL store would have: an inbox row, a stored message or a failure count. The code that
+// derives a message's state from facts is then the same for both stores. Cancel and Erase read these facts too.
+//
+// "The lock" is the mutex that all components of a Memory share.
+
 // Find is like [Store.Find], but ignores [inbox.Lookup.Latest].
 func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Finding, err error) {
 	if err := errors.Join(l.Validate(), m.requireInit()); err != nil {
 		return nil, err
 	}
+
+	// middleware.Attempt needs only the failure count, and asks for it through Find with this option.
 	if opts, _ := delivery.StoreOptionsIn[delivery.FindOptions](ctx); opts.FailureCountOnly {
 		return findFailureCount(ctx, &m.shared, l)
 	}
 	return m.operator.find(ctx, l)
 }
 
-// find implements [Memory.Find].
+// find selects the messages that l refers to, and returns their states. A lookup by ID also selects the "reused-"
+// rows of that ID, and a lookup by idempotency key selects the messages that have the key.
 func (o *memoryOperator) find(ctx context.Context, l inbox.Lookup) (found []inbox.Finding, err error) {
 	var named []messageRef
 	if l.MessageID == "" {
@@ -52,6 +61,7 @@ func (o *memoryOperator) find(ctx context.Context, l inbox.Lookup) (found []inbo
 		return nil, err
 	}
 
+	// Add why a message is not running: its consumer is paused, or an earlier message has its ordering key.
 	msgstate.Explain(found, paused, o.ordering.isBlocked)
 	return found, nil
 }
@@ -99,7 +109,8 @@ func (o *memoryOperator) facts(ctx context.Context, messageID string) (facts, er
 	return o.lockedFacts(ctx, messageID)
 }
 
-// lockedFacts is like facts, for a caller that holds the lock.
+// lockedFacts is like facts, for a caller that holds the lock. It omits an inbox row that an open transaction
+// locks, because a query would not see an uncommitted insert.
 func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (rows facts, err error) {
 	now := time.Now()
 
@@ -150,6 +161,8 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 		}
 	}
 
+	// A SQL store keeps the original of an edited message as a processed row, with a suffix on the consumer's name
+	// and the editor in the first line of the error. rows.parse recognizes it by that format.
 	for _, row := range o.edited {
 		if row.Envelope.Message.UUID == messageID {
 			f := fact{
@@ -211,6 +224,7 @@ func (r *memoryRow) storedFact() fact {
 	f.IdempotencyKey = a.envelope.IdempotencyKey
 	f.Erased = a.erased
 
+	// The Unix epoch as the finish time means that the row has no content; see [fact.isStripped].
 	if a.stripped {
 		f.finished = time.Unix(0, 0)
 	}
@@ -229,9 +243,14 @@ func (r *memoryRow) storedFact() fact {
 
 // queueFact converts a search result from a consumer's in-memory queue of accepted messages to the
 // equivalent inbox_stored row.
+//
+// That queue is an in-memory outbox, so "publishing" means that a subscriber has leased the message, and
+// "published" that it is processed.
 func queueFact(queue string, finding inbox.Finding) fact {
 	f := fact{table: tableStored, queue: queue, Finding: finding, at: finding.At, finished: finding.At}
-	f.Blocked = false // isBlocked considers both queues
+
+	// The queue knows only its own messages. find sets this field later, from both of the consumer's queues.
+	f.Blocked = false
 
 	switch finding.State {
 	case inbox.StatePublishing:
@@ -263,7 +282,9 @@ func (r *record) fact(queue, state string) fact {
 	}
 }
 
-// reusedOf behaves like sqlFacts.reusedOf.
+// reusedOf returns up to limit "reused-" rows of a message ID for each consumer. If a producer sends a different
+// payload with an ID that is already in use, that payload can be stored under such a derived ID. An empty consumer
+// selects all consumers.
 func (o *memoryOperator) reusedOf(consumer, id string, limit int) []messageRef {
 	var found []messageRef
 	for row := range o.selectMessages(consumer, func(rowID string) bool { return ident.IsReusedOf(rowID, id) }) {

@@ -5,6 +5,10 @@ import (
 	"time"
 )
 
+// This file implements ForgetProcessed for a Memory. An operator calls it to rebuild a projection: once the inbox
+// rows of the processed messages are gone, the broker's redeliveries are handled again. No handler may run
+// meanwhile, because a message that it commits would be skipped or repeated by the rebuild.
+
 // ForgetProcessed is like [Store.ForgetProcessed], but forgets all messages in one step. It forgets none
 // while a message of the consumer is leased. Memory cannot give up on retrying messages, so let the
 // consumer finish them first.
@@ -19,8 +23,9 @@ func (m *Memory) ForgetProcessed(
 	return m.operator.forgetProcessed(ctx, consumer, progress)
 }
 
-// forgetProcessed waits until no transaction locks a message of the consumer, and then deletes its processed
-// messages. The check and the deletion hold the lock together.
+// forgetProcessed deletes the consumer's processed messages, and returns their number. It fails unless the consumer
+// is paused or stopped, and waits until no transaction locks one of its messages. The check for transactions and
+// the deletion happen under one hold of the Memory's mutex, so that no handler can begin between them.
 func (o *memoryOperator) forgetProcessed(
 	ctx context.Context,
 	consumer string,
@@ -61,9 +66,11 @@ func (o *memoryOperator) forgetProcessed(
 	return forgotten, nil
 }
 
-// deleteProcessed deletes the consumer's processed messages that are neither canceled nor erased, and
-// returns their number. The caller holds the lock.
+// deleteProcessed deletes the inbox rows of the consumer's processed messages, with their retries, dead rows and
+// failure counts, and returns the number of messages. It keeps canceled and erased messages, whose redeliveries
+// must still be skipped. The caller holds the Memory's mutex.
 func (o *memoryOperator) deleteProcessed(consumer string) (n int64) {
+	// A message also counts as erased if only the original that EditDead saved has that flag.
 	erased := map[string]bool{}
 	for _, original := range o.edited {
 		if original.erased && original.Consumer == consumer {
@@ -78,6 +85,7 @@ func (o *memoryOperator) deleteProcessed(consumer string) (n int64) {
 			continue
 		}
 
+		// A row with an idempotency key has two entries in the map. This removes both, so the row is counted once.
 		o.dedup.remove(row)
 		o.records.drop(row.ids[0])
 		n++

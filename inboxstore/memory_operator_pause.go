@@ -23,7 +23,10 @@ func (m *Memory) Resume(ctx context.Context, consumer string) (changed bool, err
 	return m.operator.resume(ctx, consumer)
 }
 
-// resume is like [sqlOperator.resume].
+// resume ends the consumer's pause, and reports whether it was paused. It also extends the grace periods of the
+// consumer's failed messages by the length of the pause. A grace period is the time after a message's first failure
+// in which further failures do not count as attempts. No retry runs during a pause, so the pause would otherwise
+// use that time up.
 func (o *memoryOperator) resume(ctx context.Context, consumer string) (changed bool, err error) {
 	list, err := o.pauses.Pauses(ctx)
 	if err != nil {
@@ -31,6 +34,8 @@ func (o *memoryOperator) resume(ctx context.Context, consumer string) (changed b
 	}
 
 	if since, found := pausedSince(list, consumer); found {
+		// A Memory cannot undo the extension, so it waits for the commit of the caller's transaction, if there is
+		// one.
 		extend := func() { o.retries.extendGrace(consumer, since) }
 		if err := uow.AfterCommit(ctx, extend); err != nil { // ctx has no commit to wait for
 			extend()

@@ -12,6 +12,17 @@ import (
 	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 )
 
+// This file keeps a Memory's messages with the same ordering key in order. A message from a broker must not
+// overtake a stored message with its key, so Behind puts it in the retry queue, where it waits for its turn. The
+// first unprocessed stored message of a key is the key's head.
+//
+// A consumer has two queues, whose row numbers are unrelated. To order them, each retry records in its field after
+// the number of the last message that had been accepted when the retry was stored. An accepted message precedes the
+// retry if its number is at most that value. The exception is an accepted message that is scheduled for later and
+// has never run, which blocks no retry until it is due.
+//
+// "The lock" is the mutex that all components of a Memory share.
+
 // memoryOrdering keeps messages with the same ordering key in order, across accepted messages and the
 // retry queue. It implements [delivery.Lanes].
 type memoryOrdering struct {
@@ -34,8 +45,13 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy b
 	return m.ordering.behind(p, optionsOf(ctx))
 }
 
-// behind stores p in the retry queue if an earlier message with its ordering key is unprocessed. It follows
-// the steps of [sqlOrdering.block], and has the results of [Store.Behind].
+// behind stores p in the retry queue if an earlier message with its ordering key is unprocessed. The options in
+// [delivery.Queueing] add exceptions. The results are those of [Store.Behind]:
+//   - kept: the inbox has the message, so the caller acks it without running the handler.
+//   - hasCopy: the message's own retry is the head. The caller runs the handler, and then calls Retire.
+//   - Neither: the caller runs the handler.
+//
+// behind also changes ordering keys through mergeKeys, and always wakes the consumer's subscribers.
 func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasCopy bool, err error) {
 	how := opts.Queueing
 	id := messageIdentityOf(p.Key)
@@ -45,6 +61,10 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 	defer o.mu.Unlock()
 
 	o.mergeKeys(&p, opts.Details)
+
+	// known is the retrying or dead message that already has this ID, or nil. The two errors matter only if behind
+	// would rely on its row. idTakenErr means that p is a different message, which must not overwrite that row.
+	// leasedErr means that a subscriber is delivering the row, and may still delete it unprocessed.
 	known := o.records.retryingOrDead(id)
 
 	r := newRecord(p, opts)
@@ -57,10 +77,13 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 	if known != nil && how.KeepStored {
 		return true, false, nil
 	}
+
+	// An unchanged redelivery is left to the stored message.
 	if r.repeats(known, how) {
 		return leasedErr == nil, false, leasedErr
 	}
 
+	// With Check, the caller wants to determine the identity of a new, blocked message before it is stored.
 	if head != "" && how.Check && !r.isUnchanged(known) {
 		return false, false, delivery.ErrBlocked
 	}
@@ -82,6 +105,8 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 		return false, false, idTakenErr
 	}
 
+	// If the broker redelivers a failed message whose retry is the head, the redelivery overtakes nothing. It may
+	// run now instead of that retry.
 	ownRetryIsFirst := head == p.Key.MessageID
 	if ownRetryIsFirst && !how.KeepFirst && !how.Force && yieldsToRedelivery(known) {
 		return false, true, nil
@@ -91,6 +116,7 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 		return false, false, leasedErr
 	}
 
+	// Keep means that p is a duplicate of a stored message that has not run yet, whose row stays as it is.
 	if verdict != ident.Keep {
 		r.inheritKey(known)
 		o.retries.enqueue(r)
@@ -103,8 +129,9 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 // an ordering key was stored by Accept. It is not a valid message ID.
 const acceptedHead = "\x00"
 
-// head returns the ID of the first unprocessed message with the ordering key of p, like
-// [sqlOrdering.head]. The caller holds the lock.
+// head returns the ID of the first unprocessed stored message with the ordering key of p. It returns acceptedHead
+// if that is an accepted message, and "" if there is none. It also deletes the retries that it passes whose
+// messages another delivery has processed, so that they no longer block the key. The caller holds the lock.
 func (o *memoryOrdering) head(p inbox.Postponed) string {
 	if p.OrderingKey == "" {
 		return ""
@@ -136,8 +163,8 @@ func (o *memoryOrdering) head(p inbox.Postponed) string {
 	return ""
 }
 
-// isBlocked reports whether a stored message waits for an earlier message with its ordering key, in either
-// queue. It mirrors the statement inbox_blocked.
+// isBlocked reports whether a stored message waits for an earlier message with its ordering key, in either queue.
+// Find uses it to explain why a message is not running.
 func (o *memoryOrdering) isBlocked(f inbox.Finding) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -145,6 +172,7 @@ func (o *memoryOrdering) isBlocked(f inbox.Finding) bool {
 	id := messageIdentity(f.Consumer, f.MessageID)
 	accepted := o.queue.acceptedHeads(f.Consumer)
 
+	// The loop runs backward, so the map ends up with the first retry of each ordering key.
 	retries := map[string]*memoryRetry{}
 	for _, r := range slices.Backward(o.records.retriesOf(f.Consumer)) {
 		retries[r.orderingKey] = r
@@ -188,6 +216,8 @@ func (m *Memory) Retire(_ context.Context, key inbox.Key) error {
 	return nil
 }
 
+// retire deletes the retry of a message that a redelivery has processed. It wakes the subscribers, because the next
+// message with that ordering key can now run.
 func (o *memoryOrdering) retire(key inbox.Key) {
 	o.mu.Lock()
 	delete(o.records.retrying, messageIdentityOf(key))
@@ -195,8 +225,9 @@ func (o *memoryOrdering) retire(key inbox.Key) {
 	o.queue.listeners.wake(key.Consumer)
 }
 
-// Lane implements [delivery.Lanes]. It returns the ordering key that p gets, and the first unprocessed message
-// of that key.
+// Lane tells the stages what Behind would make p wait for, without storing p. It returns the ordering key under
+// which p would be stored, and the head of that key. Like Behind, it can change the keys of stored retries; see
+// mergeKeys.
 func (o *memoryOrdering) Lane(_ context.Context, p inbox.Postponed, details delivery.Details) (delivery.Lane, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -204,12 +235,20 @@ func (o *memoryOrdering) Lane(_ context.Context, p inbox.Postponed, details deli
 	return delivery.Lane{Key: p.OrderingKey, Head: o.head(p), Merged: merged}, nil
 }
 
-// Summarize reads nothing, because a Memory has no query to save.
+// Summarize returns the zero Summary, which rules out no stored message, so the stages check each message
+// individually. A SQL store returns its stored keys and IDs to save a query per message. A Memory has no query to
+// save.
 func (*memoryOrdering) Summarize(context.Context, string) delivery.Summary { return delivery.Summary{} }
 
-// mergeKeys changes ordering keys as [sqlOrdering.findLane] does, and reports whether p has a merged key. The caller
-// holds the lock.
+// mergeKeys keeps a topic in order when its stored messages were given other kinds of ordering keys than p. That
+// happens after a subscription's ordering settings have changed. Messages with different keys do not wait for each
+// other, so p could overtake them.
+//
+// mergeKeys can change p.OrderingKey and the keys of stored retries. It reports whether p now has the key of its
+// whole topic or partition because of such a mix. The caller holds the lock.
 func (o *memoryOrdering) mergeKeys(p *inbox.Postponed, details delivery.Details) (merge bool) {
+	// TopicKey is the one key that all messages of a topic get if they are handled one at a time. If it is in use
+	// beside the application's keys, p and all of the topic's retries with a key get TopicKey.
 	var keyed []*memoryRetry
 	if details.TopicKey != "" {
 		for _, r := range o.records.retriesOf(p.Key.Consumer) {
@@ -231,6 +270,8 @@ func (o *memoryOrdering) mergeKeys(p *inbox.Postponed, details delivery.Details)
 		}
 	}
 
+	// A record of a partitioned topic can be ordered by its own key or by its partition. p takes the key under
+	// which retries are already stored, and prefers the record's key. No stored retry changes.
 	if keys := details.RecordKeys; keys.Record != "" {
 		if o.hasRetry(*p, keys.Record) {
 			p.OrderingKey = keys.Record

@@ -10,6 +10,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file holds the queues of a Memory's accepted messages, and counts their contents. Each consumer's queue is
+// an outboxstore.Memory, which provides claims, leases and due times. An accepted message also has an inbox row,
+// which deduplicates it and outlasts its entry in the queue.
+//
+// "The lock" is the mutex that all components of a Memory share.
+
 // memoryQueue stores and delivers the accepted messages of a Memory.
 type memoryQueue struct {
 	mu      *sync.Mutex
@@ -32,7 +38,10 @@ type memoryAccepted struct {
 	canceled bool
 	erased   bool
 	stripped bool              // the content is purged
-	fencedBy uow.Conn          // the open transaction of the message's handler, or nil
+
+	// fencedBy is the open transaction of the message's handler, or nil. Its commit marks the message as processed,
+	// and the message cannot be claimed or changed until it ends.
+	fencedBy uow.Conn
 	lease    outboxstore.Lease // the latest claim
 	started  string            // the token of the latest lease whose delivery has started
 }
@@ -47,7 +56,11 @@ func (q *memoryQueue) of(consumer string) *outboxstore.Memory {
 
 	if q.byConsumer[consumer] == nil {
 		opts := []outboxstore.Option{outboxstore.LockWait(q.dedup.lockWait)}
-		if consumer != "" { // checkStored limits accepted payloads; a replayed message may be larger
+
+		// The queue without a name stores nothing. checkStored uses it to validate new messages against the default
+		// size limit. The real queues allow the maximum, because a replayed dead message never had to pass that
+		// check.
+		if consumer != "" {
 			opts = append(opts, outboxstore.MaxPayload(largestPayload))
 		}
 		q.byConsumer[consumer] = outboxstore.NewMemory(q.work, opts...)
@@ -56,7 +69,9 @@ func (q *memoryQueue) of(consumer string) *outboxstore.Memory {
 	return q.byConsumer[consumer]
 }
 
-// wakeLocked is like listeners.wake, but creates no queue. The caller holds the lock.
+// wakeLocked makes the subscribers of both of the consumer's queues claim now. It is for callers that hold the
+// lock. They cannot use listeners.wake, which takes the lock to create a missing queue. If the queue is missing
+// here, WakeUp is called on nil and does nothing.
 func (q *memoryQueue) wakeLocked(consumer string) {
 	q.byConsumer[consumer].WakeUp()
 	q.listeners.wakeRetries(consumer, waker.WakeUp)
@@ -82,13 +97,16 @@ func (q *memoryQueue) acceptedHeads(consumer string) map[string]int64 {
 
 // isScheduledAfter reports whether the accepted message in row seq has never been claimed and is due
 // after t. The caller holds the lock.
+//
+// Such a message does not block a retry with its ordering key that is due at t.
 func (q *memoryQueue) isScheduledAfter(consumer string, seq int64, t time.Time) bool {
 	row, err := q.byConsumer[consumer].Read(context.Background(), seq)
 	return err == nil && row.Attempt == 0 && row.Envelope.DueAt.After(t)
 }
 
-// isHandling reports whether a transaction locks a message of the consumer. Otherwise it returns
-// errStillHandling if a message is leased. The caller holds the lock.
+// isHandling tells ForgetProcessed whether a handler of the consumer may still commit. It returns true if a
+// transaction locks one of the consumer's messages, and ForgetProcessed then waits. Otherwise it returns
+// errStillHandling if a message is leased, and ForgetProcessed fails. The caller holds the lock.
 func (q *memoryQueue) isHandling(ctx context.Context, consumer string) (locked bool, err error) {
 	for id, row := range q.dedup.rows {
 		if id.consumer != consumer {
@@ -126,7 +144,8 @@ func (m *Memory) Stored(ctx context.Context, consumer string) (Stored, error) {
 	return counts, err
 }
 
-// stats is like [sqlQueue.stats]: consumer is a consumer's name, or the name of its retry queue.
+// stats counts the messages of one queue. The argument is a consumer's name, for its accepted and dead messages, or
+// the name of its retry queue. All retries count as Pending, also while they run.
 func (q *memoryQueue) stats(ctx context.Context, consumer string) (outboxstore.Stats, error) {
 	if rowformat.IsRetryQueue(consumer) {
 		q.mu.Lock()
@@ -147,6 +166,7 @@ func (q *memoryQueue) stats(ctx context.Context, consumer string) (outboxstore.S
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
+	// Dead messages have left the queue, so its own statistics do not include them.
 	for id := range q.records.dead {
 		row := q.dedup.rows[id]
 		superseded := row != nil && row.lockedBy == nil // the message was redelivered or accepted again
@@ -158,6 +178,8 @@ func (q *memoryQueue) stats(ctx context.Context, consumer string) (outboxstore.S
 	return stats, err
 }
 
+// countRetrying counts the consumer's pending accepted messages that have failed before, among the first MaxPage.
+// Stored reports them as Waiting instead of Accepted.
 func (q *memoryQueue) countRetrying(ctx context.Context, consumer string) (n int64, err error) {
 	rows, err := q.of(consumer).List(ctx, outboxstore.Filter{State: outboxstore.Pending, Limit: MaxPage})
 	for _, row := range rows {

@@ -13,6 +13,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file implements Accept for a Memory. Each new message gets an inbox row, which makes later messages with its
+// ID or idempotency key duplicates, and an entry in its consumer's queue, from which a Subscriber delivers it. Both
+// commit or roll back with the caller's transaction.
+
 // Accept behaves like [Store.Accept].
 func (m *Memory) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, error) {
 	if err := m.Validate(); err != nil {
@@ -41,7 +45,8 @@ func (m *Memory) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results 
 	return results, nil
 }
 
-// checkStored validates envelopes with the default limits, which the queue without a name has.
+// checkStored validates envelopes before any is written. It uses the queue with the empty name, which exists only
+// for this check and has the default size limit. The consumers' queues allow larger payloads, for replays.
 func (q *memoryQueue) checkStored(envelopes []outboxstore.Envelope) error {
 	return q.of("").CheckEnvelopes(envelopes...)
 }
@@ -154,7 +159,9 @@ func (q *memoryQueue) appendFresh(
 		kept[n] = envelopes[i]
 	}
 
-	stored, err := q.of(consumer).Append(delivery.WithoutTenant(ctx), kept...) // a handler can replay another tenant's message
+	// The envelopes already have their final tenants. Without WithoutTenant, a message that has none would inherit
+	// that of the calling handler's message, which is wrong if the handler replays an unrelated dead message.
+	stored, err := q.of(consumer).Append(delivery.WithoutTenant(ctx), kept...)
 	if err != nil {
 		return err
 	}
@@ -165,6 +172,9 @@ func (q *memoryQueue) appendFresh(
 	for n, i := range fresh {
 		results[i] = stored[n]
 		rows[i].accepted = &memoryAccepted{envelope: copyOf(envelopes[i]), seq: stored[n].Seq}
+
+		// A retry that is stored later notes this number, so that it runs after these messages if it has their
+		// ordering key.
 		q.lastAccepted[consumer] = max(q.lastAccepted[consumer], stored[n].Seq)
 	}
 
@@ -180,6 +190,8 @@ func compareKeys(a, b inbox.Key) int {
 // duplicateResult returns the Accept result for the envelope given, which is a duplicate of the message in
 // row.
 func duplicateResult(row *memoryRow, given outboxstore.Envelope) outboxstore.Result {
+	// There is no payload to return or compare if the original came from a broker, or its content was erased or
+	// purged.
 	if row.accepted == nil || row.accepted.erased || row.accepted.stripped {
 		return identityOnly(row.key)
 	}
@@ -191,6 +203,7 @@ func duplicateResult(row *memoryRow, given outboxstore.Envelope) outboxstore.Res
 	}
 }
 
+// copyOf returns e with a separate message, so that the application and the store cannot change each other's data.
 func copyOf(e outboxstore.Envelope) outboxstore.Envelope {
 	e.Message = copyMessage(e.Message)
 	return e

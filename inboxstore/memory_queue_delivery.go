@@ -12,6 +12,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file delivers the accepted messages of a Memory. A delivery has up to three steps:
+//   - A subscriber claims the message, and gets a lease on it. Cancel and Reschedule can still end that lease.
+//   - The subscriber records the start of the delivery. From then on, Cancel and Reschedule are too late.
+//   - The handler's transaction fences the message: it checks that the lease is still current, and locks the
+//     message. Its commit marks the message as processed. Without a fence, the ack does that through Complete.
+//
+// "The lock" is the mutex that all components of a Memory share.
+
 // memoryQueueSource delivers a consumer's accepted messages. Completing a message also updates its
 // inbox row.
 type memoryQueueSource struct {
@@ -20,6 +28,7 @@ type memoryQueueSource struct {
 	consumer string
 }
 
+// openQueue returns the source from which a Subscriber claims the consumer's accepted messages.
 func (q *memoryQueue) openQueue(consumer string) outboxstore.Source {
 	return memoryQueueSource{Memory: q.of(consumer), queue: q, consumer: consumer}
 }
@@ -34,7 +43,9 @@ func (s memoryQueueSource) Claim(ctx context.Context, request outboxstore.ClaimR
 	return claimed, err
 }
 
-// awaitInboxRow waits until a claimed message's inbox row is visible. A commit reveals the queue's row first.
+// awaitInboxRow waits until the transaction that accepted a claimed message has unlocked its inbox row. The commit
+// runs one callback that makes the message claimable, and a later one that unlocks the row. A delivery that started
+// between the two would find its own inbox row still uncommitted.
 func (s memoryQueueSource) awaitInboxRow(ctx context.Context, id string) {
 	s.queue.mu.Lock()
 	row := s.queue.dedup.rowOf(inbox.Key{Consumer: s.consumer, MessageID: id})
@@ -62,7 +73,10 @@ func (s memoryQueueSource) claim(ctx context.Context, request outboxstore.ClaimR
 		return nil, nil
 	}
 
-	limits := map[string]storage.ClaimLimit{} // see and_in_order in stored.sql
+	// A retry blocks the later accepted messages with its ordering key. The limit of a key admits only the messages
+	// that were accepted before its first retry, except those that are scheduled for a later time than that retry.
+	// The loop runs backward, so that the first retry of each key sets the limit.
+	limits := map[string]storage.ClaimLimit{}
 	for _, r := range slices.Backward(s.queue.records.retriesOf(s.consumer)) {
 		if r.orderingKey == "" {
 			continue
@@ -80,7 +94,8 @@ func (s memoryQueueSource) claim(ctx context.Context, request outboxstore.ClaimR
 	return claimed, err
 }
 
-// Complete marks messages as processed.
+// Complete marks acked messages as processed, except those whose leases are lost. It ignores the request to keep
+// finished rows in the queue, because the inbox row holds a copy of the message.
 func (s memoryQueueSource) Complete(ctx context.Context, leases []outboxstore.Lease, _ bool) (int, error) {
 	n, err := s.Memory.Complete(ctx, leases, false) // the inbox row keeps a copy of the message
 	s.queue.mu.Lock()
@@ -96,7 +111,8 @@ func (s memoryQueueSource) Complete(ctx context.Context, leases []outboxstore.Le
 	return n, err
 }
 
-// noteClaims records the leases of accepted messages. The caller holds the lock.
+// noteClaims saves the new leases in the messages' inbox rows. recordStart compares a delivery's lease with the
+// saved one, and Reschedule needs it to end the lease. The caller holds the lock.
 func (q *memoryQueue) noteClaims(consumer string, claimed []outboxstore.Claimed) {
 	for _, c := range claimed {
 		if row := q.dedup.rows[messageIdentity(consumer, c.Envelope.Message.UUID)]; row != nil && row.isAccepted() {
@@ -115,7 +131,9 @@ func (q *memoryQueue) markProcessed(consumer string, seq int64) {
 	}
 }
 
-// start is like sqlQueue.start. It waits for the transactions that cancel or reschedule the message.
+// start records that the delivery with the lease held has started, so that Cancel and Reschedule can no longer
+// change the message. It returns false if the lease has ended, and the message must then not be delivered. It first
+// waits for any transaction that is canceling or rescheduling the message, whose commit would end the lease.
 func (q *memoryQueue) start(ctx context.Context, held *rowClaim) (current bool, _ error) {
 	id := messageIdentityOf(held.key)
 	for {
@@ -167,6 +185,9 @@ func (q *memoryQueue) recordStart(ctx context.Context, id identity, held *rowCla
 
 // hasStarted reports whether the delivery of a message's leased row in the given queue has started.
 // The caller holds the lock.
+//
+// Cancel and Reschedule use it to tell a running message from one that is only claimed. A missing row counts as
+// started, so they change nothing.
 func (q *memoryQueue) hasStarted(id identity, queue string) bool {
 	if rowformat.IsRetryQueue(queue) {
 		retry := q.records.retrying[id]
@@ -176,9 +197,14 @@ func (q *memoryQueue) hasStarted(id identity, queue string) bool {
 	return row == nil || row.accepted == nil || row.accepted.started == row.accepted.lease.Receipt
 }
 
-// fence marks an accepted message as processed when the transaction of ctx commits, if c is still its lease.
-// It has the outcomes of [sqlDedup.fence].
+// fence is TryBegin for an accepted message, whose inbox row already exists. c is the delivery's lease. The
+// outcomes are:
+//   - Fresh: c is current. The message is locked, and is processed when the transaction of ctx commits.
+//   - Duplicate: the lease is lost, and another delivery has processed the message.
+//   - InFlight: the lease is lost, and the message is not processed yet.
 func (q *memoryQueue) fence(ctx context.Context, key inbox.Key, c *rowClaim) (inbox.Outcome, error) {
+	// The subscriber does not renew the lease between beginTransaction and endTransaction. The argument of
+	// endTransaction tells it whether the message is finished, so that it has nothing to write after the ack.
 	c.beginTransaction()
 	fenced, err := q.lockAccepted(ctx, c)
 	if err != nil {
@@ -210,7 +236,9 @@ func (q *memoryQueue) fence(ctx context.Context, key inbox.Key, c *rowClaim) (in
 	return inbox.Fresh, err
 }
 
-// lockAccepted locks an accepted message until the transaction of ctx ends, if c is its lease.
+// lockAccepted locks an accepted message until the transaction of ctx ends, and reports true, if c is still its
+// lease. The commit then removes the message from its queue. The lock is also noted in the inbox row, as fencedBy,
+// where Find, Cancel and Erase look for it.
 func (q *memoryQueue) lockAccepted(ctx context.Context, c *rowClaim) (bool, error) {
 	conn, err := q.work.Conn(ctx)
 	if err != nil {
@@ -244,6 +272,7 @@ func (q *memoryQueue) lockAccepted(ctx context.Context, c *rowClaim) (bool, erro
 	return fenced, err
 }
 
+// fenceBatch calls fence for each key. Every key must carry the lease of a subscriber on this store.
 func (q *memoryQueue) fenceBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
 	outcomes := make([]inbox.Outcome, len(keys))
 	for i, key := range keys {
@@ -256,8 +285,10 @@ func (q *memoryQueue) fenceBatch(ctx context.Context, keys []inbox.Key) ([]inbox
 	return outcomes, nil
 }
 
-// removeAccepted removes an accepted message and its inbox row if the lease is still current, and
-// passes the removed envelope to the callback while holding the lock.
+// removeAccepted removes an accepted message from its queue and deletes its inbox row, which frees its ID and
+// idempotency key. It returns [inbox.ErrInFlight] if held is no longer the message's lease. Otherwise it tells the
+// subscriber that nothing remains to be written, and calls the function then with the removed envelope, under the
+// lock.
 func (q *memoryQueue) removeAccepted(ctx context.Context, held *rowClaim, then func(outboxstore.Envelope)) error {
 	queue := q.of(held.key.Consumer)
 	q.mu.Lock()
@@ -275,8 +306,9 @@ func (q *memoryQueue) removeAccepted(ctx context.Context, held *rowClaim, then f
 	return nil
 }
 
-// completeUnhandled removes an accepted message that a middleware has acked without running the handler. It
-// leaves no inbox row; see [sqlQueue.completeUnhandled].
+// completeUnhandled removes an accepted message that a middleware has acked without running the handler, with its
+// failure count and any dead row. It leaves no inbox row, because the message was not processed: a later message
+// with the same ID must not be skipped as a duplicate.
 func (q *memoryQueue) completeUnhandled(ctx context.Context, held *rowClaim) error {
 	return q.removeAccepted(ctx, held, func(outboxstore.Envelope) {
 		id := messageIdentityOf(held.key)
@@ -285,7 +317,8 @@ func (q *memoryQueue) completeUnhandled(ctx context.Context, held *rowClaim) err
 	})
 }
 
-// tryBegin fences a message that this queue delivers, and deduplicates any other message.
+// tryBegin implements TryBegin. An accepted message that a subscriber of this store delivers already has an inbox
+// row, so it is fenced. For any other message, tryBegin inserts that row.
 func (q *memoryQueue) tryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
 	if err := key.Validate(); err != nil {
 		return inbox.InFlight, err

@@ -10,6 +10,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
 
+// This file implements Purge for a Memory. A finished message expires in two steps: an accepted message loses its
+// content after Retention.Stored, and the inbox row is deleted after Retention.Processed. An inbox row stays longer
+// while a stored message still relies on it for deduplication. "The lock" is the mutex that all components of a
+// Memory share.
+
 // memoryRetention purges the old rows of a Memory.
 type memoryRetention struct {
 	mu      *sync.Mutex
@@ -31,6 +36,8 @@ func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 
+	// old reports whether a row from the time at can be purged now. An age of zero or less keeps rows indefinitely.
+	// purged is the number of rows of that kind that this call has already purged.
 	old := func(at time.Time, age time.Duration, purged int64) bool {
 		return age > 0 && time.Since(at) > age && purged < int64(limit)
 	}
@@ -50,7 +57,9 @@ func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 
 		idempotencyKey := inbox.Key{Consumer: row.key.Consumer, IdempotencyKey: row.key.IdempotencyKey}
 		if old(row.at, keep.Processed, processed) && !needed[idempotencyKey] {
-			for _, id := range row.ids { // delete all of the row's entries, but count the row once
+			// The row has a map entry for its ID and one for its idempotency key, but counts once. A leftover retry
+			// or dead row goes with it, because it could otherwise run the processed message again.
+			for _, id := range row.ids {
 				delete(rt.dedup.rows, id)
 				rt.records.drop(id)
 			}
@@ -98,9 +107,12 @@ func (rt *memoryRetention) neededKeys() map[inbox.Key]bool {
 	return needed
 }
 
-// neededDeadHooks returns the IDs and idempotency keys of the dead hooks' inbox rows that Purge
-// must keep, because their message is stored and can die again. It adds the results of
-// [record.protectedKeys]. The caller holds the lock.
+// neededDeadHooks returns the IDs and idempotency keys of the inbox rows that Purge must keep for stored messages.
+// Most are rows of dead hooks. A dead hook is deduplicated like a consumer, by an inbox row under a derived name. A
+// stored message can become dead again, and without that row its hook would run a second time.
+//
+// The result also has the rows of any other IDs under which a stored message is deduplicated, for example after a
+// middleware has changed its ID; see [record.protectedKeys]. The caller holds the lock.
 func (rt *memoryRetention) neededDeadHooks() map[identity]bool {
 	needed := map[identity]bool{}
 	need := func(key inbox.Key) {
@@ -134,8 +146,9 @@ func (rt *memoryRetention) neededDeadHooks() map[identity]bool {
 	return needed
 }
 
-// expireContent removes the content of a finished message after Retention.Stored. Like a stripped row, a
-// canceled or erased message keeps its mark.
+// expireContent removes the content of a finished accepted message after Retention.Stored. A canceled or erased
+// message keeps an empty entry for those two flags, because Find must still report them, and ForgetProcessed must
+// still keep the inbox row.
 func (r *memoryRow) expireContent() {
 	if a := r.accepted; a.canceled || a.erased {
 		a.envelope = erasedEnvelope(a.envelope)

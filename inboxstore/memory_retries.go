@@ -17,8 +17,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// memoryRetries counts the failures of a Memory, and retries, buries and replays its messages. It
-// mirrors the transitions of the SQL store.
+// This file moves a Memory's failed messages between states. Postpone schedules a retry, Bury marks a message as
+// dead, and replay makes a dead message pending again. Each step depends on where the message came from, which the
+// parameter held shows. held is the lease of the subscriber that has delivered the message:
+//   - held is nil: the message came directly from a broker. It has no inbox row, and a retry copies it to the retry
+//     queue.
+//   - held.inRetryQueue is set: the message is such a retry. It has no inbox row either.
+//   - Otherwise Accept stored the message. It has an inbox row, and stays in its own queue for a retry.
+//
+// A Memory cannot roll these changes back, so checks precede them. "The lock" is the mutex that all components
+// share.
+
+// memoryRetries counts the failures of a Memory, and retries, buries and replays its messages.
 type memoryRetries struct {
 	mu      *sync.Mutex
 	work    *uow.UnitOfWork
@@ -27,7 +37,8 @@ type memoryRetries struct {
 	dedup   *memoryDedup
 	queue   *memoryQueue
 
-	// counting is held from a count until its retry is stored, like the lock on a failure record.
+	// counting is held from the count of a failure until its retry is stored. If two deliveries of one message fail
+	// together, the second then finds the retry of the first, and is not counted as another attempt.
 	counting sync.Mutex
 }
 
@@ -38,6 +49,9 @@ func (m *Memory) Postpone(
 	backoff func(attempts int) time.Duration,
 ) (attempts int, wait time.Duration, err error) {
 	held := heldBy(ctx, p.Key)
+
+	// A subscriber on another store has delivered the message. That store has its row, so it must schedule the
+	// retry.
 	if held != nil && (m == nil || !held.belongsTo(m.shared.origin)) {
 		return held.store.public.Postpone(ctx, p, backoff)
 	}
@@ -47,8 +61,8 @@ func (m *Memory) Postpone(
 	return m.retries.postpone(ctx, held, p, backoff)
 }
 
-// postpone counts a failure and schedules its retry, like [sqlRetries.postpone]. held is nil if the message
-// came directly from a broker.
+// postpone counts a failure, and schedules a retry after the delay that backoff returns for the new count. If that
+// delay is not positive, it only counts. It also sets a timer that wakes the subscribers when the retry is due.
 func (rs *memoryRetries) postpone(
 	ctx context.Context,
 	held *rowClaim,
@@ -88,6 +102,8 @@ func (rs *memoryRetries) postpone(
 // meanwhile needs no retry.
 func (rs *memoryRetries) schedule(ctx context.Context, held *rowClaim, failed *record, wait time.Duration) error {
 	if held != nil && !held.inRetryQueue {
+		// An accepted message stays in its queue, where a rejection ends the lease and sets the new due time.
+		// Allowed is so high that the queue never marks the message as dead, because the stages make that decision.
 		rejection := outboxstore.Rejection{
 			Lease:   held.lease,
 			Error:   failed.lastError.String,
@@ -117,8 +133,10 @@ func (rs *memoryRetries) schedule(ctx context.Context, held *rowClaim, failed *r
 	return nil
 }
 
-// failRetry stores the error and attempt count of a failed delivery in the retry queue. If held is
-// nil, the message came directly from a broker and is enqueued first. The caller holds the lock.
+// failRetry stores the error and attempt count of a failed delivery in the message's entry in the retry queue, and
+// returns that entry. If held is nil, the message came directly from a broker and is enqueued first. That fails if
+// a different stored message has its ID. Otherwise held must still be the entry's lease, and the entry also gets
+// the tenant and idempotency key that this delivery has computed. The caller holds the lock.
 func (rs *memoryRetries) failRetry(held *rowClaim, failed *record) (*memoryRetry, error) {
 	r := rs.records.retrying[messageIdentityOf(failed.key)]
 	switch {
@@ -140,6 +158,9 @@ func (rs *memoryRetries) failRetry(held *rowClaim, failed *record) (*memoryRetry
 	return r, nil
 }
 
+// neverFailed reports whether the retry that held leases has no last error, so it was stored only to wait, for
+// example behind its ordering key. The attempt count cannot show that, because a replay resets it. The result is
+// false if the lease is lost.
 func (rs *memoryRetries) neverFailed(_ context.Context, held *rowClaim) (bool, error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -147,8 +168,9 @@ func (rs *memoryRetries) neverFailed(_ context.Context, held *rowClaim) (bool, e
 	return r != nil && r.receipt == held.lease.Receipt && !r.lastError.Valid, nil
 }
 
-// enqueue appends a record to the retry queue. If the queue already has the message, that entry
-// keeps its position and may get the new content; see inPlaceTransitions.enqueue. The caller holds the lock.
+// enqueue appends a record to the retry queue, due now, and returns its entry. It deletes any dead message with
+// that ID, which the new delivery supersedes. If the queue already has the message, that entry keeps its position,
+// due time and attempts, but may get the new content. The caller holds the lock.
 func (rs *memoryRetries) enqueue(r *record) *memoryRetry {
 	id := messageIdentityOf(r.key)
 	delete(rs.records.dead, id)
@@ -162,7 +184,9 @@ func (rs *memoryRetries) enqueue(r *record) *memoryRetry {
 		return retry
 	}
 
-	// The producer may have corrected the message, but an operator's edit takes precedence.
+	// The entry takes the new content if the payload differs, because the producer may have corrected it. It also
+	// does if the inbox stage has computed the new delivery's idempotency key, because the stored key may be only
+	// an estimate. An operator's edit takes precedence over both.
 	mayBeCorrected := r.origin.KeyConfirmed || !bytes.Equal(known.message.Payload, r.message.Payload)
 	if mayBeCorrected && !known.origin.Edited {
 		known.key = r.key
@@ -174,19 +198,26 @@ func (rs *memoryRetries) enqueue(r *record) *memoryRetry {
 	return known
 }
 
-// requireOwnRow returns [delivery.ErrIDTaken] if a failed delivery from a broker needs a separate row.
+// requireOwnRow returns [delivery.ErrIDTaken] if a different retrying or dead message has the ID of a failed
+// delivery from a broker. Storing the delivery would overwrite that message, so the stages must choose another ID
+// for it. requireOwnRow also raises failed.attempts to at least 1.
 func (rs *memoryRetries) requireOwnRow(held *rowClaim, failed *record) error {
+	// A stored message already has its row. An application that calls the store directly cannot choose another ID.
 	if held != nil || failed.direct {
 		return nil
 	}
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
+
+	// The failure may not be counted yet, but the comparison must treat the delivery as one that has failed.
 	failed.attempts = max(failed.attempts, 1)
 	_, err := failed.compare(rs.records.retryingOrDead(messageIdentityOf(failed.key)))
 	return err
 }
 
 // readCopy returns the retrying or dead message with the key's ID, or the zero value.
+//
+// The stages compare a new delivery with this stored form to decide whether both are the same message.
 func (rs *memoryRetries) readCopy(_ context.Context, key inbox.Key) (c ident.Copy, _ error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -216,8 +247,9 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
 	return m.retries.bury(ctx, held, d, failed, opts)
 }
 
-// bury runs the dead hook in a transaction, and marks the message as dead after its commit. A reservation
-// keeps other deliveries away from the message in between.
+// bury runs the dead hook in a new transaction, and marks the message as dead after its commit. If the hook fails,
+// the message does not become dead. A reservation keeps other deliveries from processing the message in between: a
+// longer lease for an accepted message, and a temporary inbox row for any other.
 func (rs *memoryRetries) bury(ctx context.Context, held *rowClaim, d inbox.Dead, failed *record, opts callOptions) error {
 	hook := newDeadHook(opts.DeadHook(ctx), d, failed, opts)
 	reserve := rs.reserveUnhandled
@@ -229,6 +261,8 @@ func (rs *memoryRetries) bury(ctx context.Context, held *rowClaim, d inbox.Dead,
 
 	var buryErr error
 	err := rs.work.Do(uow.Detach(hook.limited(ctx)), func(ctx context.Context) error {
+		// If the message failed before its idempotency key was confirmed, it may be a duplicate of a processed
+		// message. This check then suppresses the hook, which would undo that message's work.
 		if err := hook.checkProvisional(ctx, rs.requireFree); err != nil {
 			return err
 		}
@@ -241,7 +275,9 @@ func (rs *memoryRetries) bury(ctx context.Context, held *rowClaim, d inbox.Dead,
 			return err
 		}
 
-		if id := hook.key.MessageID; id != d.MessageID { // the row is a second copy of that message
+		// If the hook is recorded under another ID than the row, the row is a second copy of the message with that
+		// ID. If that message is processed or accepted, the copy is a duplicate, and must not become dead.
+		if id := hook.key.MessageID; id != d.MessageID {
 			original := inbox.Key{Consumer: d.Consumer, MessageID: id}
 			if err := original.Validate(); err != nil {
 				return err
@@ -268,10 +304,14 @@ func (rs *memoryRetries) bury(ctx context.Context, held *rowClaim, d inbox.Dead,
 	}
 
 	rs.queue.listeners.buried(held, failed)
+
+	// Run what the hook has deferred until the message is dead, such as the erasure of that message.
 	return hook.handling.Finish(ctx)
 }
 
-// requireFree behaves like [sqlDedup.requireFree].
+// requireFree returns [delivery.ErrDuplicate] if the key is processed or accepted, and [inbox.ErrInFlight] if
+// another delivery is still handling it. To find out, it inserts the key's inbox row, which waits for a concurrent
+// transaction, and then deletes that row again.
 func (rs *memoryRetries) requireFree(ctx context.Context, key inbox.Key) error {
 	if err := unlessFresh(rs.queue.tryBegin(ctx, key)); err != nil {
 		return err
@@ -329,6 +369,8 @@ func (rs *memoryRetries) buryUnhandled(_ context.Context, held *rowClaim, r *rec
 
 	rs.dedup.remove(rs.dedup.rowOf(r.confirmedKey()))
 
+	// The new dead row replaces the message's row under another ID. If that row is gone, it may have been erased,
+	// and its content must not be stored again.
 	if r.movedFrom != "" {
 		id := messageIdentity(r.key.Consumer, r.movedFrom)
 		if rs.records.retryingOrDead(id) == nil {
@@ -338,6 +380,8 @@ func (rs *memoryRetries) buryUnhandled(_ context.Context, held *rowClaim, r *rec
 		delete(rs.records.dead, id)
 	}
 
+	// A broker's message passes through the retry queue, so that it is merged with any entry that it already has
+	// there. Only a message that the application has passed to Bury itself skips this step.
 	if held != nil || r.origin.Broker {
 		retry, err := rs.failRetry(held, r)
 		if err != nil {
@@ -350,7 +394,9 @@ func (rs *memoryRetries) buryUnhandled(_ context.Context, held *rowClaim, r *rec
 	return nil
 }
 
-// replay makes a dead message pending again and reports whether it did so.
+// replay makes a dead message pending again, resets its failure count, and reports whether it did so. The message
+// stays dead if another one now has its ID or idempotency key. A broker's message goes to the retry queue, where it
+// is deduplicated on delivery. Any other message is accepted again, and the caller deletes its dead row.
 func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued bool, err error) {
 	id := messageIdentityOf(d.key)
 	if d.origin.Broker {

@@ -10,7 +10,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// memoryRetrySource is the retryQueue of a Memory.
+// This file lets a Subscriber deliver the retry queue of a Memory. That queue holds messages from brokers that have
+// failed, were replayed, or wait behind an ordering key. The subscriber's forwarder claims entries, renews their
+// leases, and reports each result through Complete, Release or Reject. An entry's receipt is its lease token, and
+// is empty while it has no lease. The methods that take leases return how many of those were still current.
+
+// memoryRetrySource is one subscription's view of a consumer's retry queue. An empty topic selects all topics.
 type memoryRetrySource struct {
 	retries         *memoryRetries
 	consumer, topic string
@@ -21,8 +26,10 @@ func (rs *memoryRetries) openRetries(consumer, topic string) retryQueue {
 	return memoryRetrySource{retries: rs, consumer: consumer, topic: topic, wake: make(chan struct{}, 1)}
 }
 
+// Wake returns the channel on which the forwarder waits between polls.
 func (s memoryRetrySource) Wake() <-chan struct{} { return s.wake }
 
+// WakeUp makes the forwarder claim now. It never blocks, because one pending signal is enough.
 func (s memoryRetrySource) WakeUp() {
 	select {
 	case s.wake <- struct{}{}:
@@ -31,6 +38,9 @@ func (s memoryRetrySource) WakeUp() {
 }
 
 // Claim leases due messages of the subscription's topic, at most one per ordering key.
+//
+// It leases none while a transaction is canceling or rescheduling one of the consumer's messages, which must not
+// start before that change takes effect.
 func (s memoryRetrySource) Claim(
 	_ context.Context,
 	request outboxstore.ClaimRequest,
@@ -51,14 +61,20 @@ func (s memoryRetrySource) Claim(
 	var free []*memoryRetry
 	for _, r := range s.retries.records.retriesOf(s.consumer) {
 		head, blocked := heads[r.orderingKey]
-		if blocked && head > 0 { // see and_in_order in stored.sql
+
+		// head is the row number of an accepted message with this ordering key. It blocks the retry only if it was
+		// accepted before the retry was stored, and is not scheduled for a later time. A retry that already has a
+		// lease has had its turn, and is not blocked.
+		if blocked && head > 0 {
 			blocked = head <= r.after && r.receipt == "" && !s.retries.queue.isScheduledAfter(s.consumer, head, r.due)
 		}
 		if r.orderingKey != "" {
 			heads[r.orderingKey] = 0 // blocks later messages with this ordering key
 		}
 
-		// A duplicate with an ordering key is claimed before it is due, so that it stops blocking its key.
+		// If another delivery has processed or accepted the message, its retry only holds up its ordering key. Such
+		// a retry is claimed before it is due, so that it is skipped as a duplicate and deleted. More claims than
+		// failures mean that a claim has already ended without removing it, and it then waits for its due time.
 		earlyDuplicate := r.orderingKey != "" && r.claims <= r.attempts &&
 			s.retries.dedup.rows[messageIdentityOf(r.key)].isProcessedOrAccepted()
 		due := !r.due.After(now) || earlyDuplicate
@@ -78,6 +94,9 @@ func (s memoryRetrySource) Claim(
 		r.claims++
 		e := r.envelope()
 		e.DueAt = r.due
+
+		// The subscriber decodes each claimed message as a SQL row, whose metadata includes a header with the
+		// origin.
 		e.Message.Metadata = rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
 
 		claimed = append(claimed, outboxstore.Claimed{
@@ -120,6 +139,7 @@ func (s memoryRetrySource) Complete(_ context.Context, leases []outboxstore.Leas
 	return n, nil
 }
 
+// Renew makes the leases expire d from now.
 func (s memoryRetrySource) Renew(_ context.Context, leases []outboxstore.Lease, d time.Duration) (n int, _ error) {
 	for _, lease := range leases {
 		n += s.change(lease, func(r *memoryRetry) { r.until = time.Now().Add(d) })
@@ -127,6 +147,8 @@ func (s memoryRetrySource) Renew(_ context.Context, leases []outboxstore.Lease, 
 	return n, nil
 }
 
+// Release ends leases, so that the retries can be claimed again. A retry keeps its due time unless the release has
+// a delay.
 func (s memoryRetrySource) Release(_ context.Context, releases []outboxstore.Release) (n int, _ error) {
 	for _, release := range releases {
 		n += s.change(release.Lease, func(r *memoryRetry) {

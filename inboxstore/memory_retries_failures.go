@@ -11,6 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
+// This file keeps a Memory's failure counts: for each message, the number of failed deliveries and the last error.
+// The stages use the count to choose the backoff, and to decide when a message is dead. They can also count a
+// delivery provisionally, before its handler runs, so that a crash counts as an attempt.
+
 // Fail behaves like [Store.Fail].
 func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err error) {
 	if err := m.requireInit(); err != nil {
@@ -21,7 +25,9 @@ func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err e
 	return m.retries.fail(ctx, f, optionsOf(ctx))
 }
 
-// fail counts a failed delivery, like [sqlFailures.increment]. The caller holds rs.counting.
+// fail counts a failed delivery, stores its error, and returns the delivery's attempt number. If the message was
+// stored by a pause, it also loses the generated ordering key of that backlog, so that its retries do not hold back
+// the others. The caller holds rs.counting.
 func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOptions) (attempts int, err error) {
 	key := inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}
 	if err := key.Validate(); err != nil {
@@ -37,6 +43,9 @@ func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOpt
 
 	id := messageIdentityOf(key)
 	row := rs.dedup.rows[id]
+
+	// The message was erased while its handler ran. The error text may contain the erased data, so it is not
+	// stored.
 	erased := row != nil && row.accepted != nil && row.accepted.erased
 	if erased && mayBeErased(ctx, f.Consumer, f.MessageID, opts) {
 		return 0, inbox.ErrInFlight // see sqlFailures.requireUnerased
@@ -48,11 +57,13 @@ func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOpt
 		rs.records.failures[id] = known
 	}
 
+	// Counted means that this delivery was counted before its handler ran. That count may have been deleted since.
 	if !f.Counted || known.Attempts == 0 {
 		known.Attempts++
 	}
 
-	// An attempt that comes too soon after the first failure does not count.
+	// A failure is not counted within the message's grace period, or if the broker has redelivered the message
+	// before its backoff has passed. Rapid redeliveries would otherwise use up its attempts.
 	attempts = opts.attemptNumber(known.Attempts)
 	if period := opts.excusedFor(attempts); period > 0 && time.Since(known.FirstFailedAt) < period {
 		known.Attempts--
@@ -70,9 +81,13 @@ func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOpt
 	return attempts, nil
 }
 
-// requireCountable returns an error if the failed delivery is an unchanged copy of a stored message, and must
-// not be counted. The stored retry then gets the copy's metadata and key. It combines
-// [sqlRetries.requireCountable] and [sqlRetries.refreshCopy].
+// requireCountable returns an error if a failure must not be counted, because the broker has redelivered a message
+// that the inbox already stores unchanged. The stored message has its own schedule of retries, and counting the
+// redeliveries too would use up its attempts early. opts.Copy is the delivered message, or nil if no check is
+// needed.
+//
+// With [delivery.ErrAlreadyStored] after a real failure, it also passes the delivery to enqueue. The stored retry
+// can then take the delivery's metadata and idempotency key, which the producer may have corrected.
 func (rs *memoryRetries) requireCountable(opts callOptions) error {
 	if opts.Copy == nil {
 		return nil
@@ -83,6 +98,9 @@ func (rs *memoryRetries) requireCountable(opts callOptions) error {
 
 	r := newRecord(*opts.Copy, opts)
 	id := messageIdentityOf(opts.Copy.Key)
+
+	// The inbox stage will skip this delivery as a duplicate of the accepted message, so it needs no count in
+	// advance.
 	if row := rs.dedup.rows[id]; opts.Provisional && row != nil && row.isAccepted() {
 		return delivery.ErrAlreadyStored
 	}
@@ -106,7 +124,8 @@ func (m *Memory) Uncount(ctx context.Context, consumer, messageID string) error 
 	return nil
 }
 
-// uncount decrements a failure count, and deletes it at zero. With keepRecord, a count of 1 stays.
+// uncount takes back a count that was made before the handler ran, for a delivery that has not failed after all. It
+// deletes the record at zero. With keepRecord, a count of 1 stays, because it belongs to the stored message.
 func (rs *memoryRetries) uncount(id identity, keepRecord bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -133,7 +152,9 @@ func (rs *memoryRetries) forget(id identity) {
 	delete(rs.records.failures, id)
 }
 
-// countPostponed behaves like [sqlFailures.countPostponed].
+// countPostponed counts the failure for Postpone, and returns the message's number of failed deliveries. With
+// opts.Uncounted, the retry must not use up an attempt, so the number is only read. The check for a redelivery and
+// the removal from a paused backlog then still apply, as in fail.
 func (rs *memoryRetries) countPostponed(
 	ctx context.Context,
 	p inbox.Postponed,
@@ -171,6 +192,8 @@ func (rs *memoryRetries) failureCount(_ context.Context, key inbox.Key) (int, er
 
 // extendGrace moves the first failure of the consumer's messages forward by the length of a pause that began
 // at since, at most to now. The pause then does not use up their grace periods.
+//
+// A grace period is the time after the first failure in which further failures do not count as attempts.
 func (rs *memoryRetries) extendGrace(consumer string, since time.Time) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -189,6 +212,7 @@ func (m *Memory) Failing(_ context.Context, filter DeadFilter) (found []Failing,
 	return m.retries.failing(filter), nil
 }
 
+// failing returns the matching failure counts of unprocessed messages, most recent failure first.
 func (rs *memoryRetries) failing(filter DeadFilter) (found []Failing) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -201,7 +225,9 @@ func (rs *memoryRetries) failing(filter DeadFilter) (found []Failing) {
 		}
 
 		shown := *f
-		if f.FirstFailedAt.After(f.LastFailedAt) { // see extendGrace
+
+		// extendGrace can move the first failure past the last one, which would look wrong in a list.
+		if f.FirstFailedAt.After(f.LastFailedAt) {
 			shown.FirstFailedAt = f.LastFailedAt
 		}
 

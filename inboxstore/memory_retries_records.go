@@ -12,6 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file holds a Memory's retrying and dead messages and its failure counts, all by consumer and message ID.
+// "The lock" is the mutex that all components of a Memory share.
+
 // memoryRecords is the state of [memoryRetries]. It is a separate type because memoryDedup and
 // memoryQueue, which memoryRetries uses, also need it.
 type memoryRecords struct {
@@ -29,10 +32,17 @@ type memoryRecords struct {
 // memoryRetry is a broker's message in a retry queue of a Memory.
 type memoryRetry struct {
 	record
-	after      int64 // row number of the last message that was accepted before this one
+
+	// after is the row number of the last message that had been accepted when this retry was stored. The two queues
+	// number their rows separately, so this field orders the retry among accepted messages with its ordering key.
+	after      int64
+
+	// claims counts how often a subscriber has leased the retry, whether or not the delivery failed.
 	claims     int
 	receipt    string // empty unless leased
 	started    string // the token of the latest lease whose delivery has started
+
+	// due is when the retry can be claimed, and until is when its lease expires.
 	due, until time.Time
 }
 
@@ -43,6 +53,7 @@ type memoryDead struct {
 	diedAt  time.Time
 }
 
+// row returns the dead message as operators see it, with a separate copy of its content.
 func (d *memoryDead) row() DeadRow {
 	e := d.details
 	e.Message = d.envelope().Message
@@ -88,6 +99,8 @@ func (t *memoryRecords) retriesOf(consumer string) (queue []*memoryRetry) {
 
 // retryingOrDead returns a copy of the record with the given identity that is in the retry queue or dead, or
 // nil. The caller holds the lock.
+//
+// The result's state and due time are filled in, for the comparison with a new delivery that has the same ID.
 func (t *memoryRecords) retryingOrDead(id identity) *record {
 	if retry := t.retrying[id]; retry != nil {
 		known := retry.record
@@ -107,13 +120,18 @@ func (t *memoryRecords) retryingOrDead(id identity) *record {
 	return nil
 }
 
-// copiesOfID behaves like [sqlFacts.copyIDs]. An empty consumer matches all. The caller holds the lock.
+// copiesOfID returns the retrying and dead rows that hold the given message under an ID of the form "ID#DIGEST". A
+// delivery gets such a row if sharing the row of its ID could lose a message. Reschedule and Erase must reach these
+// rows too. An empty consumer matches all. The caller holds the lock.
 func (t *memoryRecords) copiesOfID(consumer, messageID string) (found []identity) {
 	from, to := ident.CopyRange(messageID)
 	stored := slices.AppendSeq(slices.Collect(maps.Keys(t.retrying)), maps.Keys(t.dead))
 
 	for _, id := range stored {
 		ofConsumer := consumer == "" || id.consumer == consumer
+
+		// An application's own ID can have that form too, so the row's origin must confirm that it belongs to the
+		// message.
 		inRange := from <= id.value && id.value < to
 		if ofConsumer && inRange && ident.OfRow(id.value, t.retryingOrDead(id).origin) == messageID {
 			found = append(found, id)
@@ -122,15 +140,17 @@ func (t *memoryRecords) copiesOfID(consumer, messageID string) (found []identity
 	return found
 }
 
-// leaveBacklog removes the generated ordering key from a message of a paused backlog, so that the others can
-// overtake it; see [sqlFailures.leaveBacklog]. The caller holds the lock.
+// leaveBacklog removes a retry's ordering key if the library has generated it for a paused backlog. The messages
+// that arrive during a pause are stored under such a key, so that they later run in their original order. One that
+// fails or is rescheduled would hold back all the others, so it loses the key. The caller holds the lock.
 func (t *memoryRecords) leaveBacklog(id identity) {
 	if r := t.retrying[id]; r != nil && strings.HasPrefix(r.orderingKey, rowformat.BacklogKeyPrefix) {
 		r.orderingKey = ""
 	}
 }
 
-// markDead stores a dead message and resets its failure count. The caller holds the lock.
+// markDead stores r as a dead message, and deletes its failure count and its retry. e supplies the envelope fields
+// that operators see. A message that is already dead keeps its row number. The caller holds the lock.
 func (t *memoryRecords) markDead(r *record, e outboxstore.Envelope) {
 	id := messageIdentityOf(r.key)
 	dead := &memoryDead{record: *r, details: e, diedAt: time.Now()}

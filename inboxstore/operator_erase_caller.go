@@ -13,26 +13,48 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A handler can erase its own tenant. Erase cannot wait for that handler, and must not cancel its
-// message. The handler's own messages are therefore erased by the transaction that finishes them.
+// This file handles a call of Erase from inside a handler or dead hook, the caller. For example, the handler of a
+// "delete this account" message erases the tenant to which that very message belongs. Two problems arise:
+//   - The erasure selects the caller's own message. Erase cannot wait for the handler that is waiting for Erase,
+//     and canceling the message would keep the handler from committing. The transaction that finishes the message
+//     therefore erases it; see eraseOwn.
+//   - Several handlers can erase the same tenant concurrently. Each locks its own message and waits for those of
+//     the others, so none would commit. All but one therefore yield: their Erase fails early, and their rollback
+//     releases their locks; see yieldsTo.
 
-// eraseCaller is the handler or dead hook that has called Erase.
+// eraseCaller describes the code that has called Erase. If that is not a handler or dead hook, own is empty.
 type eraseCaller struct {
+	// Handling says how the caller runs, and which messages it holds. It is never nil.
 	*delivery.Handling
-	ctx context.Context // may carry a transaction
-	own []messageRef    // its messages that the erasure may select; empty if no handler is the caller
+
+	// ctx is the context that was passed to Erase. It carries the caller's transaction, if there is one.
+	ctx context.Context
+
+	// own lists the caller's messages that match the erasure's consumer and message ID. Their tenant is checked
+	// later, when their rows are read.
+	own []messageRef
 }
 
-// prepareCaller returns the handler to which ctx belongs, if it uses work.
+// prepareCaller finds the handler or dead hook to which ctx belongs, and lists its own messages that the erasure e
+// may select. work is the unit of work of the store that performs the erasure.
+//
+// It has one side effect. If the handler shares its transaction with other handlers, prepareCaller requests that
+// this transaction be rolled back when the handler returns, and that the handler run again in a separate
+// transaction. A dry run, which only counts what it would erase, makes no such request.
 func prepareCaller(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) eraseCaller {
 	c := eraseCaller{Handling: delivery.HandlingIn(ctx), ctx: ctx}
+
+	// The caller's messages need special treatment only if a transaction of this store's unit of work finishes
+	// them. A handler in leased mode runs outside a transaction, so it names its unit of work in c.Work. For any
+	// other caller, c.Work is nil, and the open transaction in ctx shows the unit of work.
 	usesWork := c.Work == work || (c.Mode != delivery.InLease && optional.InTransaction(ctx, work))
 	if !usesWork {
 		return c
 	}
 
-	// The later handlers of a shared transaction must not start with an erased message, and the
-	// outbox's Erase could not see the output of the earlier ones.
+	// In a shared transaction, the handlers of several messages run one after another. A later handler could start
+	// with a message that this call has erased. The earlier handlers' outgoing messages are not committed yet, so
+	// the outbox's Erase would miss them. Running this handler alone avoids both.
 	if c.Mode == delivery.InShared && !e.DryRun {
 		c.RequireSeparate()
 	}
@@ -47,13 +69,19 @@ func prepareCaller(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) e
 	return c
 }
 
-// errYield ends a handler's erasure, so that its rollback releases its own message.
+// errYield is the error of an Erase that yields. The handler must return it, so that its transaction rolls back and
+// unlocks its message for the handler that continues.
 var errYield = fmt.Errorf("another handler locks one of the messages; return this error, so that the erasure is retried: %w", inbox.ErrInFlight)
 
-// yieldsTo reports whether the caller stops if m stays locked. Handlers that erase the same tenant lock
-// each other's messages. All but the handler with the lowest ID stop, and they wait less than it does.
+// yieldsTo reports whether the caller must give up its erasure if another transaction keeps the message m locked.
+// That is the case if m sorts before all of the caller's own messages, by ID and then by consumer.
+//
+// Concurrent handlers compute the same order without communicating. The handler with the lowest message therefore
+// yields to no other, and all others yield to it. They wait for only half of the lock timeout, so their rollbacks
+// release their messages before its full timeout expires.
 func (c eraseCaller) yieldsTo(m messageRef) bool {
-	if c.Mode == delivery.InLease || len(c.own) == 0 { // the caller locks no message
+	// Such a caller locks no message that the erasure selects, so yielding would release nothing.
+	if c.Mode == delivery.InLease || len(c.own) == 0 {
 		return false
 	}
 
@@ -63,11 +91,18 @@ func (c eraseCaller) yieldsTo(m messageRef) bool {
 	return !slices.ContainsFunc(c.own, precedes)
 }
 
-// eraseOrYield erases a message to which the caller yields. It returns errYield if another transaction locks it.
+// eraseOrYield erases a message m for which yieldsTo is true, and adds it to the erasure's counts. It returns
+// errYield if another transaction keeps m locked. ctx is the context for separate transactions; see
+// [optional.Apart].
 func (r *eraser) eraseOrYield(ctx context.Context, m messageRef) error {
-	const minWait = time.Millisecond // a lock timeout of zero means no limit
+	// minWait is the shortest lock timeout. Statements take whole milliseconds, and zero would mean no limit.
+	const minWait = time.Millisecond
 	plan, err := r.eraseMessage(ctx, r.erasure, m, max(r.op.dedup.lockWait/2, minWait))
 	if r.isLocked(err) {
+		// The lock may be the caller's own, for example if the handler has canceled m before it called Erase. The
+		// handler would then yield to itself on every retry. So try again in the caller's transaction, which does
+		// not wait for its own locks. If this attempt has to wait at all, the lock belongs to another transaction,
+		// for which the first attempt has already waited long enough.
 		plan, err = r.eraseAsCaller(lockedMessage{messageRef: m, plan: plan}, minWait)
 	}
 	if r.isLocked(err) {
@@ -77,7 +112,9 @@ func (r *eraser) eraseOrYield(ctx context.Context, m messageRef) error {
 	return r.tally(plan, err)
 }
 
-// asIfFinished returns the plan for a running message, as it will be when the message is processed.
+// asIfFinished returns p adjusted for a message that is unfinished now, but will be finished when the erasure takes
+// effect, for example because its handler will have committed. A plan for an unfinished message cancels it. The
+// adjusted plan cancels nothing, and counts only the stored rows whose content is removed.
 func (p erasePlan) asIfFinished() erasePlan {
 	p.cancel = false
 	p.counts.Canceled = 0
@@ -85,14 +122,18 @@ func (p erasePlan) asIfFinished() erasePlan {
 	return p
 }
 
-// eraseOwn erases a message of the calling handler. ctx is the handler's context.
+// eraseOwn erases a message that the caller itself is handling, and adds it to the erasure's counts. The erasure
+// commits together with the transaction that finishes the message. ctx is the caller's context.
 func (r *eraser) eraseOwn(ctx context.Context, m messageRef) error {
 	e := r.erasure
+
+	// Outside leased mode, ctx carries that transaction. It already holds the message's locks, and has marked the
+	// message as processed or, for a dead hook, as dead.
 	if r.caller.Mode != delivery.InLease {
 		return r.tally(r.eraseMessage(ctx, e, m, r.op.dedup.lockWait))
 	}
 
-	// In leased mode, the transaction that finishes the message has not begun yet, so the erasure is deferred.
+	// In leased mode, that transaction begins only after the handler has succeeded. Defer makes it call erase then.
 	erase := func(ctx context.Context) error {
 		_, err := r.eraseMessage(ctx, e, m, r.op.dedup.lockWait)
 		return err
@@ -100,12 +141,17 @@ func (r *eraser) eraseOwn(ctx context.Context, m messageRef) error {
 
 	if !e.DryRun {
 		deferred := r.caller.Defer(erase)
-		if !deferred { // the handler has returned in the meantime
+
+		// Defer fails if the handler has already returned, so the message is erased now, like any other. Apart
+		// removes any transaction from ctx, unless a second transaction would have to wait for that one.
+		if !deferred {
 			return r.tally(r.eraseMessage(optional.Apart(ctx, r.op.db.Work()), e, m, r.op.dedup.lockWait))
 		}
 	}
 
-	// A dry run counts what the deferred erasure will remove.
+	// Erase must return its counts now, before the deferred erasure has run. A dry run computes them from the
+	// message's rows without changing anything. It sees a running message and plans to cancel it, which
+	// asIfFinished corrects.
 	dry := e
 	dry.DryRun = true
 	plan, err := r.eraseMessage(optional.Apart(ctx, r.op.db.Work()), dry, m, r.op.dedup.lockWait)
