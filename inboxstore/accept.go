@@ -120,6 +120,8 @@ func (s *Store) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, er
 		return nil, err
 	}
 
+	// throttle.Intake passes these options when it stores a broker's message for a throttled consumer. Its queue
+	// adds the checks for duplicates and collisions between the two consumers.
 	if opts, ok := delivery.StoreOptionsIn[delivery.IntakeOptions](ctx); ok {
 		return accept(ctx, intakeQueue{sqlQueue: s.queue, opts: opts}, envelopes)
 	}
@@ -204,6 +206,8 @@ func accept(ctx context.Context, to queueComponent, envelopes []Envelope) ([]Res
 	}
 
 	for i, e := range envelopes {
+		// The library keeps its own header in a stored message's metadata, and must not mistake the caller's entry
+		// for it.
 		if key := rowformat.ReservedEntry(e.Consumer, e.Message); key != "" {
 			return nil, fmt.Errorf("inboxstore: envelope %d: %w: metadata key %q is reserved; remove it", i, outboxstore.ErrInvalid, key)
 		}

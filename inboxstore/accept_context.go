@@ -9,8 +9,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// withDelayOf returns the envelopes with the delay of ctx in their messages' contexts, so that it is
-// validated before the inbox rows are inserted. It does not modify its arguments.
+// withDelayOf prepares envelopes for validation. A delay can be set on the context of the Accept call, but the
+// validation sees only each message's context. withDelayOf therefore gives ctx to a copy of each message that has
+// no delay itself, so that an invalid delay is rejected before any inbox row is inserted. It does not modify its
+// arguments.
 func withDelayOf(ctx context.Context, envelopes []outboxstore.Envelope) []outboxstore.Envelope {
 	if _, ok := output.Delay(ctx); !ok {
 		return envelopes
@@ -33,8 +35,10 @@ func withDelayOf(ctx context.Context, envelopes []outboxstore.Envelope) []outbox
 	return envelopes
 }
 
-// withTenants returns the envelopes with the tenants that they inherit from a handler's message. A
-// [Store] does not need it, because its queue inserts the inbox rows too.
+// withTenants returns the envelopes with the tenants that they inherit from the message whose handler calls Accept.
+// An envelope with a tenant or an idempotency key inherits none. A queue applies this rule when it appends a
+// message, but a [Memory] inserts the inbox rows before that, and needs the tenants for them. A [Store] does not
+// call withTenants, because its queue inserts the inbox rows too.
 func withTenants(ctx context.Context, envelopes []Envelope) []Envelope {
 	envelopes = slices.Clone(envelopes)
 	for i, e := range envelopes {

@@ -76,6 +76,9 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 		envelopes := make([]Envelope, len(consumers))
 		for i, consumer := range consumers {
 			envelopes[i] = Envelope{Consumer: consumer, Envelope: outboxstore.FromMessage(topic, msg)}
+
+			// The message was delivered by the inbox, and still carries the idempotency key of its stored row. The
+			// application has not set that key for this publish, so it must not make the new message a duplicate.
 			if delivery.OptionsOf(msg).KeyInherited {
 				envelopes[i].IdempotencyKey = ""
 			}
@@ -106,10 +109,15 @@ func (p publisher) accept(ctx context.Context, envelopes []Envelope) ([]Result, 
 	}
 
 	if p.cfg.Own && errors.Is(err, uow.ErrNoTransaction) {
+		// If a handler has published without its context, the message would stay stored even if that handler rolled
+		// back. This call logs context_lost in that case.
 		backend.Of(work).ReportSeparateCommit(ctx)
 		return p.store.AcceptOwn(ctx, envelopes...)
 	}
 
+	// Report logs context_lost if the error comes from a handler that has not passed on its context, and so its
+	// transaction. It returns true only in a dry run, where the message is committed separately instead of being
+	// rejected.
 	if lostcontext.Report(ctx, work, err) {
 		ctx, cancel := lostcontext.Separate(ctx)
 		defer cancel()

@@ -25,11 +25,23 @@ type components struct {
 // queueComponent stores accepted messages, and starts the deliveries of stored messages.
 type queueComponent interface {
 	queueCounter
+
+	// checkStored validates envelopes without writing, so that Accept can reject a whole call in advance.
 	checkStored(envelopes []outboxstore.Envelope) error
+
+	// appendStored stores messages and their inbox rows in the transaction of ctx. It returns a result for each
+	// envelope.
 	appendStored(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error)
+
+	// openQueue returns the source from which a Subscriber claims the consumer's accepted messages.
 	openQueue(consumer string) outboxstore.Source
+
+	// completeUnhandled finishes a message that a middleware has acked without running the handler. It leaves no
+	// inbox row.
 	completeUnhandled(ctx context.Context, held *rowClaim) error
-	// start records that the delivery has started. It reports whether held is still the lease.
+
+	// start records that the delivery has started, after which Cancel and Reschedule are too late. It reports
+	// whether held is still the message's lease.
 	start(ctx context.Context, held *rowClaim) (current bool, err error)
 }
 

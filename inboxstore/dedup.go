@@ -16,6 +16,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
+// This file deduplicates deliveries in a SQL database. The handler's transaction first inserts an inbox row, which
+// is unique by message ID and by idempotency key. If the insert succeeds, the message is new, and the commit
+// records it as processed. If it conflicts, the state of the existing row decides the outcome. A message that
+// Accept stored already has its row, and is fenced instead: updated to processed if the delivery's lease is still
+// current.
+
 // sqlDedup owns the inbox rows, which are the deduplication records.
 type sqlDedup struct {
 	db          *sqlrun.Runner
@@ -44,7 +50,8 @@ type dedupStatements struct {
 	findColumns      int
 	findBatchColumns int
 
-	// Optional statements that the dialect has.
+	// These flags report which optional statements the dialect has. keylessBatch, fenceOne and fenceRestores select
+	// faster forms of the batch insert and of the fence. guard blocks commits in a shared transaction.
 	keylessBatch  bool
 	fenceOne      bool
 	fenceRestores bool
@@ -203,6 +210,7 @@ func (s *sqlDedup) insertOrFind(
 
 // beginError returns the error that insertOrFind reports for a failed statement.
 func (s *sqlDedup) beginError(err error) error {
+	// Another delivery of the message has held its row for the whole lock timeout.
 	if s.db.Work().Class(err) == dialect.LockTimeout {
 		return delivery.ErrRowLocked
 	}
@@ -217,6 +225,8 @@ func isProcessedOrAccepted(state string) bool {
 // begin inserts the inbox row. It returns stateFresh, or the state and message ID of the
 // conflicting row. If the insert cannot see that row, begin runs a second query. At Read Committed,
 // that query sees rows that were committed while the insert was waiting.
+//
+// It also reads the connection's search path, and passes it to keepTables.
 func (s *sqlDedup) begin(ctx context.Context, key inbox.Key) (state, first string, err error) {
 	// The driver's interfaces move all of these to the heap, so they share one allocation.
 	call := &struct {
@@ -299,6 +309,8 @@ func (s *Store) Abandon(ctx context.Context, key inbox.Key) (bool, error) {
 
 // abandon reports whether the message is still unprocessed. It reads in a separate transaction, and changes
 // nothing.
+//
+// Store.Abandon uses it to detect a handler that has committed before it failed.
 func (s *sqlDedup) abandon(ctx context.Context, key inbox.Key) (bool, error) {
 	var state string
 	var found bool
@@ -416,6 +428,8 @@ func (s *sqlDedup) discardStale(ctx context.Context, key inbox.Key, opts deliver
 		return false, nil
 	}
 
+	// The statement unstage deletes the inbox row. Borrowed disables table scans for it, and then restores the
+	// settings of the handler's transaction.
 	err = s.db.Borrowed(func(ctx context.Context) error {
 		_, err := s.db.Exec(ctx, "unstage", key.Consumer, key.MessageID)
 		return err
@@ -426,6 +440,9 @@ func (s *sqlDedup) discardStale(ctx context.Context, key inbox.Key, opts deliver
 // requireUnhandled returns an error if the message is already processed or accepted, or is being
 // handled. To find out, it inserts the message's inbox row and deletes it again. If it returns nil,
 // concurrent deliveries of the message block until the transaction of ctx ends.
+//
+// Callers use it before they mark a message as dead, which must not happen to a message that another delivery
+// processes.
 func (s *sqlDedup) requireUnhandled(ctx context.Context, r *record) error {
 	outcome, _, err := s.insertOrFind(ctx, r.confirmedKey(), delivery.BeginOptions{})
 	if err := unlessFresh(outcome, err); err != nil {

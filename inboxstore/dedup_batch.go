@@ -14,6 +14,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
+// This file inserts the inbox rows of many messages with one statement, for batch handlers and shared transactions.
+// A keyBatch goes through three steps: insertBatch finds the new messages, findBatch reads the rows that the others
+// conflict with, and outcomes derives the results of the keys that repeat an earlier key of the batch.
+
 // MaxBatch is the maximum number of keys that [Store.TryBeginBatch] accepts.
 const MaxBatch = 1000
 
@@ -37,7 +41,8 @@ func (s *Store) TryBeginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Ou
 	return s.dedup.tryBeginBatch(ctx, keys, s.lockWait)
 }
 
-// tryBeginBatch uses wait as the lock timeout for inserting the inbox rows.
+// tryBeginBatch returns the outcome of each key. It fences the accepted messages, whose inbox rows exist, and
+// inserts the rows of the others. wait is the lock timeout of that insert.
 func (s *sqlDedup) tryBeginBatch(ctx context.Context, keys []inbox.Key, wait time.Duration) ([]inbox.Outcome, error) {
 	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
 	return fenceOrBegin(ctx, s.db.Work(), keys, s.fence, func(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
@@ -97,7 +102,8 @@ type keyBatch struct {
 	slots   map[identity]int // the slot of each identity in rows
 }
 
-// wireKey is the JSON form of a key in the statements of batch.sql.
+// wireKey is the JSON form of a key in the statements of batch.sql. N is its position in keyBatch.rows, by which
+// findBatch matches a result to its key.
 type wireKey struct {
 	N      int    `json:"n"`
 	ID     string `json:"id"`
@@ -176,6 +182,8 @@ func byIdentity(a, b []identity) int {
 // insertBatch inserts the rows that do not exist yet and marks their keys as Fresh.
 func (s *sqlDedup) insertBatch(ctx context.Context, b *keyBatch, wait time.Duration) error {
 	statement, args := s.insertStatement(b, wait)
+
+	// The statement returns the inserted IDs and the connection's search path.
 	var path *string
 
 	err := s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
@@ -259,6 +267,9 @@ func (s *sqlDedup) findBatch(ctx context.Context, b *keyBatch) error {
 		}
 
 		slot := b.rows[n].slot
+
+		// A subscriber is delivering this very row, but this store has not recognized its lease. Reporting a
+		// duplicate would lose the message.
 		if deref(state) == stateAccepted && b.keys[slot].Claim != nil {
 			return errOtherStore
 		}
@@ -273,6 +284,8 @@ func (s *sqlDedup) findBatch(ctx context.Context, b *keyBatch) error {
 
 // outcomes returns the final results. A key that duplicates an earlier key in the batch is
 // Duplicate, or InFlight if the earlier key is InFlight.
+//
+// It also reports the original of each duplicate through [inbox.TellFirst].
 func (b *keyBatch) outcomes(ctx context.Context) []inbox.Outcome {
 	for _, i := range b.repeats {
 		b.results[i] = inbox.Duplicate
@@ -328,6 +341,8 @@ func (s *Store) TryBeginShared(
 	return s.dedup.tryBeginShared(ctx, keys)
 }
 
+// tryBeginShared inserts the inbox rows, and then runs the statement guard, which makes any commit fail. The
+// returned function lifts the guard.
 func (s *sqlDedup) tryBeginShared(
 	ctx context.Context,
 	keys []inbox.Key,

@@ -12,8 +12,9 @@ import (
 // A dead hook must commit at most once for a message. It is therefore deduplicated like a consumer, by inbox
 // rows under the name [rowformat.DeadHookConsumer]. This file reads and writes those rows for Bury.
 
-// requireFree is like requireUnhandled for a key. It also returns [delivery.ErrDuplicate] if the consumer
-// had the key under its former name. Bury passes it to [deadHook.checkProvisional].
+// requireFree returns [delivery.ErrDuplicate] if the key is processed or accepted, also under the consumer's former
+// name, and another error if a delivery is handling it. It leaves no row, but blocks concurrent deliveries of the
+// key until the transaction ends. Bury uses it to skip the dead hook of a message that may be a duplicate.
 func (s *sqlDedup) requireFree(ctx context.Context, key inbox.Key) error {
 	if former, renamed := s.renames.Load(key.Consumer); renamed {
 		state, _, err := s.findFormer(ctx, key, former.(string))
@@ -69,12 +70,16 @@ func (s *sqlDedup) requireDeadHookRow(ctx context.Context, key inbox.Key) error 
 	return nil
 }
 
-// deadHookCommitted reports whether the hook's inbox row exists although its transaction returned
-// an error. The hook may have committed directly, or the response to the commit may have been lost.
-// A retry would then run the handler after the compensation.
+// deadHookCommitted reports whether the hook's inbox row exists although Bury's transaction returned an error. The
+// hook may have committed the transaction itself, or the response to the commit may have been lost. Bury must then
+// treat the message as dead. Otherwise the message would be retried, and its handler could succeed after the hook
+// has already compensated for its failure.
 func (s *sqlDedup) deadHookCommitted(ctx context.Context, key inbox.Key) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
+
+	// abandon only reads the row, in a separate transaction. It returns true unless the row is committed as
+	// processed.
 	missing, err := s.abandon(ctx, key)
 	return err == nil && !missing
 }

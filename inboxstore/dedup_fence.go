@@ -142,6 +142,8 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 
 // complete marks messages as processed in the transaction of ctx, if their leases are still
 // current. It returns the row numbers of the messages that it marked.
+//
+// Like the insert of an inbox row, it also keeps the library's tables reachable if the handler changes search_path.
 func (s *sqlDedup) complete(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
 	statement, args := s.fenceStatement(leases)
 	seqs = make(map[int64]bool, len(leases))
@@ -170,6 +172,9 @@ func (s *sqlDedup) complete(ctx context.Context, leases []outboxstore.Lease) (se
 }
 
 // runFence runs a fence statement, with table scans disabled while the tables are small.
+//
+// PostgreSQL would otherwise plan a scan for a small table, and keep that plan after the table has grown. settings
+// holds the previous planner settings, or "" if none were changed. They are restored before the handler runs.
 func (s *sqlDedup) runFence(ctx context.Context, statement string, args []any, read func(sqlrun.Scan) error) error {
 	settings, err := s.db.UseIndexesIfSmall(ctx, "before_"+statement)
 	if err != nil {

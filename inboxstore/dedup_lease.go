@@ -29,6 +29,8 @@ func (s *Store) TakeLease(ctx context.Context, key inbox.Key, d time.Duration) (
 	return s.dedup.takeLease(ctx, key, d)
 }
 
+// takeLease inserts the message's inbox row, and leases it for d under a new token. If the message is not new, the
+// returned lease has no token, and holds only the time left on another delivery's lease.
 func (s *sqlDedup) takeLease(ctx context.Context, key inbox.Key, d time.Duration) (inbox.Outcome, inbox.Lease, error) {
 	outcome, left, err := s.deduplicate(ctx, key, delivery.BeginOptions{})
 	if err != nil {
@@ -70,15 +72,19 @@ func (s *Store) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Lea
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	if c := claimOf(s.work, key); c != nil { // the Subscriber owns this lease and releases it
+
+	// A stored message that a Subscriber delivers has no lease in its inbox row. The Subscriber owns the lease, and
+	// ends it after the nack. settle(false) only notes that this attempt has stored no result.
+	if c := claimOf(s.work, key); c != nil {
 		c.settle(false)
 		return nil
 	}
 	return s.dedup.changeLease(ctx, "release_lease", key, lease)
 }
 
-// changeLease runs a statement that changes the message's inbox row only if the lease token
-// matches.
+// changeLease runs a statement that changes the message's inbox row only if the lease token matches, and returns
+// [inbox.ErrLeaseLost] if it does not. more holds the statement's arguments after the consumer, ID and token.
+// WhileSmall disables table scans only while the table is small, which saves round trips on a large one.
 func (s *sqlDedup) changeLease(
 	ctx context.Context,
 	statement string,
@@ -106,6 +112,8 @@ func (s *sqlDedup) changeLease(
 func (s *sqlDedup) expire(ctx context.Context, key inbox.Key) (freed bool, left time.Duration, err error) {
 	args := s.beginArgs(key)
 
+	// A plain read comes first, so that a lease that is still running needs no lock. If the dialect lacks that
+	// statement, micros stays 0.
 	var micros int64
 	if _, err := s.db.Row(ctx, s.sql.leaseLeft, args, &micros); err != nil {
 		return false, microseconds(micros), err
@@ -114,11 +122,14 @@ func (s *sqlDedup) expire(ctx context.Context, key inbox.Key) (freed bool, left 
 		return false, microseconds(micros), nil
 	}
 
+	// The statement expire returns the number of deleted rows and the time left on a lease that it has kept. Its
+	// third column is not needed here.
 	var restored *string
 	var deleted, current int64
 
-	// The statement looks up two rows, for which the limit of before_lease is too low. It runs only
-	// after a conflict with a leased row, so it can afford the round trips at any table size.
+	// Borrowed always disables table scans, unlike WhileSmall in changeLease, whose size limit suits only
+	// statements that look up one row. This statement looks up two. It runs only after a conflict with a leased
+	// row, so it can afford the extra round trips.
 	err = s.db.Borrowed(func(ctx context.Context) error {
 		_, err := s.db.Row(ctx, "expire", args, &deleted, &current, &restored)
 		return err

@@ -9,6 +9,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
+// Inbox rows are stored under their consumer's name, which changes when a service name is added or removed. The
+// renamed consumer would then handle redeliveries of old messages again. This file records the time of a rename,
+// and looks for a message among the rows that the former name had before that time.
+
 // NameConsumer records that a consumer was renamed from former to consumer. The first call stores
 // the time of the rename, and later calls do not change it. The router calls NameConsumer for
 // consumer names that include a service name.
@@ -25,8 +29,10 @@ func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept
 	return s.dedup.nameConsumer(ctx, consumer, former)
 }
 
-// nameConsumer implements [Store.NameConsumer]. It also remembers the former name in this process, for Accept
-// and for dead hooks.
+// nameConsumer records the rename, and reports whether rows of the former name remain. It also remembers the former
+// name in this process, in two maps. Accept reads formerNames, and can stop checking once no rows remain. Dead
+// hooks and intakes read renames, from which nothing is deleted. An empty former records only the consumer's own
+// name.
 func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (kept bool, err error) {
 	if !s.sql.hasRenames {
 		return false, nil
@@ -59,8 +65,9 @@ func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (k
 	return kept, nil
 }
 
-// markRename records the time of a rename, in an inbox row with the reserved ID [rowformat.RenameMarker]. It
-// also copies the former name's split mark and pause. It does nothing if the marker exists.
+// markRename records the time of a rename, in an inbox row with the reserved ID [rowformat.RenameMarker]. It does
+// nothing if that row exists. Otherwise it also copies the former name's pause, and its record that a middleware
+// splits messages, because both must keep applying under the new name.
 func (s *sqlDedup) markRename(ctx context.Context, consumer, former string) error {
 	markerState, err := s.inboxState(ctx, consumer, rowformat.RenameMarker)
 	if err != nil {
@@ -101,6 +108,8 @@ func (s *Store) SeenFormerly(ctx context.Context, key inbox.Key, former string) 
 	return s.dedup.seenFormerly(ctx, key, former)
 }
 
+// seenFormerly implements [Store.SeenFormerly]. It tries a query without a transaction first, and falls back to a
+// transaction if that query is unsupported or must be retried.
 func (s *sqlDedup) seenFormerly(ctx context.Context, key inbox.Key, former string) (seen bool, err error) {
 	if !s.sql.hasRenames {
 		return false, nil

@@ -12,11 +12,20 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
+// A message can have rows in three tables: an inbox row, stored rows in its consumer's two queues, and a failure
+// count. This file reads each row as a fact, and derives from them the findings that Find reports, normally one
+// state per consumer. Cancel and Erase base their decisions on the same facts.
+//
+// A canceled or erased message is stored as processed, so that its duplicates are skipped. Only its mark, a row in
+// inbox_stored_marks, tells it from a message that a handler has processed.
+
 // sqlFacts reads all rows about a message, across the inbox's tables. It changes and locks nothing.
 type sqlFacts struct {
 	db    *sqlrun.Runner
 	marks *optional.Feature // inbox_cancel.sql
 
+	// These name the statements that find rows with derived IDs; see facts_copies.go. They are [sqlrun.Skip] if the
+	// dialect lacks them.
 	findCopies, reusedQueues string
 	noCopies                 error // set if the dialect cannot support readMessageRows
 }
@@ -264,6 +273,8 @@ func (rows facts) readMarks(ctx context.Context, tx optional.Tx) error {
 
 		f := bySeq[seq]
 		f.canceledAt = canceled.UTC()
+
+		// An erasure removes the error text, so a row that has one is not fully erased, whatever its mark says.
 		f.Erased = erased == 1 && f.LastError == ""
 		return nil
 	})

@@ -11,8 +11,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// This file finds the rows of inbox_stored whose ID is not that of their message, such as
-// rows with an ID of the form "ID#DIGEST"; see package identity.
+// This file finds the rows of inbox_stored that belong to a message ID, but are stored under a derived ID. Find,
+// Reschedule and Erase would otherwise miss them. There are two kinds:
+//   - A copy has an ID of the form "ID#DIGEST". It holds a delivery that could not share the row of its ID without
+//     the risk of losing a message.
+//   - A "reused-" row is a dead letter with a different payload, which a producer has sent under an ID that was
+//     already in use.
 
 const (
 	// reusedListed is the most "reused-" IDs that Find lists for one consumer.
@@ -46,7 +50,9 @@ func (s *sqlFacts) reusedOf(ctx context.Context, consumer, id string, limit int)
 				return err
 			}
 
-			// The UUID alone is no proof, because a MessageID function can give the message another ID.
+			// A current "reused-" ID shows which ID it derives from. The statement finds rows of an older format by
+			// the UUID in their header, which is no proof, because a MessageID function can give a message another
+			// ID than its UUID. For those rows, the old form of the ID is computed again and compared.
 			if ident.IsReusedOf(rowID, id) || rowID == ident.FormerReusedID(key, payload) {
 				found = append(found, messageRef{consumer: owner, id: rowID})
 			}
@@ -86,6 +92,9 @@ func (s *sqlFacts) copyIDs(ctx context.Context, consumer, id string) (ids []stri
 			if err := scan(&rowID, &metadata); err != nil {
 				return err
 			}
+
+			// An application's own ID can have that form too, so the row's header must confirm that it belongs to
+			// the message.
 			if _, origin := rowformat.Parse(queue, rowID, nil, metadata); ident.OfRow(rowID, origin) == id {
 				ids = append(ids, rowID)
 			}

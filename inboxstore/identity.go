@@ -4,7 +4,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// identity is a message ID or an idempotency key, scoped to a consumer.
+// identity is one of the two values by which a consumer recognizes a duplicate: a message ID (kind "id") or an
+// idempotency key (kind "key"). Only an idempotency key is scoped to a tenant. It serves as a map key wherever
+// messages are deduplicated in memory.
 type identity struct{ consumer, kind, tenant, value string }
 
 func messageIdentity(consumer, id string) identity {

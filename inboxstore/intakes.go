@@ -9,6 +9,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
+// An intake is a consumer that receives messages from a broker, and only stores them with Accept for a throttled
+// consumer, the target. A message therefore has an inbox row under each of the two names. When the target's message
+// becomes dead, a redelivery must be handled again, so the intake's row has to go too, or the intake would skip
+// that redelivery as a duplicate.
+
 // sqlIntakes keeps the two inbox rows of a message from throttle.Intake in step. The intake's row and the target's
 // row are inserted together, deleted together when the message becomes dead, and inserted again by a replay.
 // A death leaves the intake's row in place if its handler has had other effects; see [rowformat.Intake.Retained].
@@ -38,6 +43,8 @@ func newSQLIntakes(db *sqlrun.Runner, dedup *sqlDedup) sqlIntakes {
 
 // release deletes the intake's inbox row. Every transition that deletes an accepted message's inbox row calls it,
 // except in [copyingTransitions]. in is nil if the message has passed no intake.
+//
+// It also deletes the message's failure count in the intake. It does nothing if the row is retained.
 func (s sqlIntakes) release(ctx context.Context, in *rowformat.Intake) error {
 	if !in.HasRow() || in.Retained {
 		return nil
@@ -106,6 +113,9 @@ func (c *rowClaim) Return(ctx context.Context, publish func() error) error {
 }
 
 // whileLeased runs fn in a separate transaction, and discards its writes if held has lost its lease.
+//
+// A lost lease is not an error. The lease is checked after fn, which keeps the order in which other transactions
+// lock these rows: the intake's inbox row comes first.
 func (s sqlIntakes) whileLeased(ctx context.Context, held *rowClaim, fn func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()

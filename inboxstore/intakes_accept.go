@@ -22,6 +22,11 @@ import (
 
 // An intake is a consumer that only stores its messages for a throttled consumer, the target. Both have an
 // inbox row for the message. This file decides what Accept does if the target already has the message's ID or key.
+//
+// The original or predecessor is the message that the target already has. Its delivery header, an entry in the
+// stored metadata, names the intake through which it came. A new message with its ID is a duplicate if it comes
+// from the same intake or has the same content. Otherwise it is a collision, which is rejected because skipping it
+// would lose a message.
 
 // intakeQueue is the queue for one call of Accept by throttle.Intake. It stores the message with a delivery header,
 // and returns [outboxstore.ErrConflict] if the message collides with that of another intake. After an error, the
@@ -31,7 +36,8 @@ type intakeQueue struct {
 	opts delivery.IntakeOptions
 }
 
-// checkStored allows binary metadata, which the delivery header can hold.
+// checkStored validates envelopes like the ordinary queue, but allows binary metadata. A broker's message can have
+// such metadata, and the delivery header preserves it. The check therefore runs on copies with those bytes masked.
 func (q intakeQueue) checkStored(envelopes []outboxstore.Envelope) error {
 	checked := make([]outboxstore.Envelope, len(envelopes))
 	for i, e := range envelopes {
@@ -74,7 +80,9 @@ func (q intakeQueue) appendStored(
 	consumer string,
 	envelopes []outboxstore.Envelope,
 ) ([]outboxstore.Result, error) {
-	if consumer != q.opts.Target || len(envelopes) != 1 { // the envelopes of a wrapper
+	// An intake stores exactly one message, for its target. Anything else was added by an application's wrapper
+	// around the store, and is accepted as usual.
+	if consumer != q.opts.Target || len(envelopes) != 1 {
 		return q.sqlQueue.appendStored(ctx, consumer, envelopes)
 	}
 
@@ -144,7 +152,9 @@ func (q intakeQueue) origin(ctx context.Context) (rowformat.Origin, error) {
 	return rowformat.Origin{Intake: &in, KafkaValues: q.opts.KafkaValues}, nil
 }
 
-// findPredecessor is like findUnprocessed. It also finds the message if it became dead before the intake prefixed its IDs.
+// findPredecessor returns the target's unprocessed row for this message, or nil. It first looks for the given ID.
+// An intake can add a prefix to its IDs, and may have stored the message before it did so. findPredecessor
+// therefore also accepts a dead row with the unprefixed ID, if its header names this very message.
 func (q intakeQueue) findPredecessor(ctx context.Context, id string) (*record, error) {
 	in := &q.opts.Intake
 	known, err := q.findUnprocessed(ctx, id)
@@ -248,7 +258,9 @@ func (q intakeQueue) finishDuplicate(ctx context.Context, e outboxstore.Envelope
 	return q.dropOwnRow(ctx)
 }
 
-// checkReturning returns [delivery.ErrReturning] if the original is ending, and has given up its row in the intake.
+// checkReturning returns [delivery.ErrReturning] if the original is running or dead, and has already deleted its
+// inbox row in the intake. The original is then leaving the target, for example to go back to a broker. The new
+// delivery may be that very message, so skipping it as a duplicate could lose it.
 func (q intakeQueue) checkReturning(ctx context.Context, originalID string, from *rowformat.Intake) error {
 	if !from.HasRow() {
 		return nil
@@ -276,8 +288,9 @@ func (q intakeQueue) checkReturning(ctx context.Context, originalID string, from
 	return delivery.ErrReturning
 }
 
-// dropOwnRow deletes a duplicate's inbox row in the intake. No death would delete that row, so it would keep an ID or
-// key that is free in the target.
+// dropOwnRow deletes the inbox row that this delivery has inserted in the intake, after the target has skipped the
+// message as a duplicate. No stored message refers to that row, so nothing would delete it if the original became
+// dead. The intake would then keep skipping an ID or key that is free again in the target.
 func (q intakeQueue) dropOwnRow(ctx context.Context) error {
 	if !q.opts.HoldsRow {
 		return nil

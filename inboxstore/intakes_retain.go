@@ -8,6 +8,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
+// An intake is a consumer that receives messages from a broker, and stores them for a throttled consumer, the
+// target. When the target's message becomes dead, the intake's inbox row is normally deleted, so that a redelivery
+// is handled again. That is wrong if the intake's function has also had other effects, such as writes, which a
+// redelivery would repeat. This file detects such writes, and flags the stored message so that the intake's row is
+// retained.
+
 // CountWrites implements [delivery.IntakeStore]. It returns the database's count of writes, by which an intake
 // detects that its function has had other effects. The count is unknown if the dialect lacks the statement.
 func (s sqlIntakes) CountWrites(ctx context.Context) (delivery.WriteCount, error) {
@@ -68,8 +74,9 @@ func (s sqlIntakes) markRetained(ctx context.Context, target, id string, in rowf
 		return err
 	}
 
-	// An earlier run has stored the row, and its delivery has read the header already. Its death would free the
-	// intake's inbox row, so this run must wait for its outcome.
+	// The row is leased or gone, so an earlier run of the intake has stored it. Its delivery has already read the
+	// header without the flag, and would delete the intake's inbox row if the message became dead. This run must
+	// therefore fail, and be repeated when that delivery has ended.
 	if r == nil || r.origin.Intake == nil {
 		return delivery.ErrReturning
 	}

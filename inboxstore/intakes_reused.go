@@ -11,9 +11,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// A death frees the intake's inbox row, so another payload with the dead message's ID passes the intake. Its append
-// replaces the dead row in the target. As for a consumer without an intake, the router then logs message_id_reused,
-// and Strict stores the first payload as a "reused-" dead letter.
+// An intake is a consumer that receives messages from a broker, and stores them for a throttled consumer, the
+// target. When the target's message becomes dead, the intake's inbox row is deleted. A different payload with the
+// same ID then passes the intake, and its append replaces, or supersedes, the dead row. The first payload would be
+// lost unnoticed.
+//
+// This file reports that case to the router, which logs message_id_reused. Under Strict, it also keeps the first
+// payload, as a dead letter whose ID begins with "reused-".
 
 // appendSuperseding appends encoded, the envelope of msg. known is the target's unprocessed row with that ID, or nil.
 // keptKnown reports whether that row has become a "reused-" dead letter.
@@ -49,7 +53,8 @@ func (q intakeQueue) appendSuperseding(
 	return results, moved != nil, nil
 }
 
-// reportReuse calls [delivery.ReuseReporter.ReportReusedID] if msg supersedes known, and returns its result.
+// reportReuse tells the router if msg supersedes known. A non-nil result is not a failure. It means that known must
+// be kept as a "reused-" dead letter, and is the error to store with it.
 func (q intakeQueue) reportReuse(msg *message.Message, known *record) error {
 	if q.opts.Reuse == nil || !q.supersedes(msg, known) {
 		return nil

@@ -32,7 +32,7 @@ type memoryDedup struct {
 	lockWait time.Duration
 
 	// rows holds each row under its message ID, and a second time under its idempotency key if it has one.
-	rows     map[identity]*memoryRow
+	rows map[identity]*memoryRow
 }
 
 // origin returns a value that is unique to this Memory. A subscriber's lease carries the origin of its store, so a

@@ -21,13 +21,13 @@ type memoryOperator struct {
 	ordering *memoryOrdering
 
 	// changes holds the calls of Cancel and Reschedule that wait for their transactions to end.
-	changes   memoryChanges
+	changes memoryChanges
 
 	// edited holds the originals that EditDead has saved, so that ReadEdited can return them.
-	edited    []memoryOriginal
+	edited []memoryOriginal
 
 	// pauses holds the paused consumers.
-	pauses    pauses.Memory
+	pauses pauses.Memory
 
 	// observers names the consumers that run in this process, for which ForgetProcessed requires a pause.
 	observers observers

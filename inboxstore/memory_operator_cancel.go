@@ -24,9 +24,9 @@ import (
 // transaction commits.
 type memoryChange struct {
 	changeRequest
-	conn       uow.Conn
-	committed  bool
-	ended      chan struct{}
+	conn      uow.Conn
+	committed bool
+	ended     chan struct{}
 
 	// afterApply is set if the same transaction has also erased the message, and performs that erasure. It runs
 	// under the lock, after the change has taken effect.

@@ -37,7 +37,7 @@ type memoryAccepted struct {
 	handled  bool // processed or canceled
 	canceled bool
 	erased   bool
-	stripped bool              // the content is purged
+	stripped bool // the content is purged
 
 	// fencedBy is the open transaction of the message's handler, or nil. Its commit marks the message as processed,
 	// and the message cannot be claimed or changed until it ends.

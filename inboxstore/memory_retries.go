@@ -38,7 +38,8 @@ type memoryRetries struct {
 	queue   *memoryQueue
 
 	// counting is held from the count of a failure until its retry is stored. If two deliveries of one message fail
-	// together, the second then finds the retry of the first, and is not counted as another attempt.
+	// together, the second then finds the retry of the first, and can be recognized as a redelivery that must not
+	// count.
 	counting sync.Mutex
 }
 

@@ -35,12 +35,12 @@ type memoryRetry struct {
 
 	// after is the row number of the last message that had been accepted when this retry was stored. The two queues
 	// number their rows separately, so this field orders the retry among accepted messages with its ordering key.
-	after      int64
+	after int64
 
 	// claims counts how often a subscriber has leased the retry, whether or not the delivery failed.
-	claims     int
-	receipt    string // empty unless leased
-	started    string // the token of the latest lease whose delivery has started
+	claims  int
+	receipt string // empty unless leased
+	started string // the token of the latest lease whose delivery has started
 
 	// due is when the retry can be claimed, and until is when its lease expires.
 	due, until time.Time
@@ -128,10 +128,9 @@ func (t *memoryRecords) copiesOfID(consumer, messageID string) (found []identity
 	stored := slices.AppendSeq(slices.Collect(maps.Keys(t.retrying)), maps.Keys(t.dead))
 
 	for _, id := range stored {
-		ofConsumer := consumer == "" || id.consumer == consumer
-
 		// An application's own ID can have that form too, so the row's origin must confirm that it belongs to the
 		// message.
+		ofConsumer := consumer == "" || id.consumer == consumer
 		inRange := from <= id.value && id.value < to
 		if ofConsumer && inRange && ident.OfRow(id.value, t.retryingOrDead(id).origin) == messageID {
 			found = append(found, id)

@@ -19,7 +19,8 @@ type sqlOperator struct {
 	facts     *sqlFacts
 	observers observers
 
-	// These need the tables of migration 3 or later.
+	// These need the tables of migration 3 or later. An optional.Feature runs the statements of one SQL file, and
+	// returns errors.ErrUnsupported if their tables are unavailable.
 	pauses                     *pauses.Table
 	states                     *msgstate.Reader
 	routers                    *activity.Routers
@@ -53,6 +54,8 @@ type operatorStatements struct {
 	noFind, noEdit, noGroups, noForget, noClock error
 }
 
+// newSQLOperator chooses the statements once, from those that the dialect has. A custom dialect can lack newer
+// ones. The store then still works, and only the affected command returns its error from operatorStatements.
 func newSQLOperator(
 	db *sqlrun.Runner,
 	dedup *sqlDedup,

@@ -16,6 +16,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file implements Cancel and Reschedule. Both change only a message whose delivery has not started. A canceled
+// message is stored as processed, so that its duplicates are skipped, and a mark in inbox_stored_marks records that
+// no handler has run. In this file, tx runs the statements of inbox_cancel.sql.
+
 // Cancel cancels a consumer's stored message that is pending, scheduled or retrying. If the result
 // is InTime, the handler never commits for the message, and a redelivery or a second Accept is
 // skipped as a duplicate. The message no longer blocks its ordering key, and no dead hook runs.
@@ -63,7 +67,8 @@ func (s *Store) Reschedule(ctx context.Context, consumer, messageID string, due 
 	return s.operator.rescheduleCopies(ctx, r)
 }
 
-// rescheduleCopies reschedules a message, and the rows that hold it under other IDs.
+// rescheduleCopies reschedules a message, and then its copies. A copy is a further retrying row for the same
+// message, stored under an ID of the form "ID#DIGEST" because it could not share the message's row.
 func (s *sqlOperator) rescheduleCopies(ctx context.Context, r changeRequest) (inbox.ChangeResult, error) {
 	result, err := s.change(ctx, r)
 	if err != nil {
@@ -154,6 +159,8 @@ func (e tooLateError) Error() string { return "the message is " + string(e) }
 // change implements Cancel and Reschedule for one message ID. It reads the message's rows without locks, and
 // locks and changes them only if their state allows that. If they change in between, it starts again.
 func (s *sqlOperator) change(ctx context.Context, r changeRequest) (result inbox.ChangeResult, err error) {
+	// timeout is the lock timeout of an earlier try. Once it is set, try only reads the state: it returns the state
+	// if the message is no longer changeable, and otherwise that error.
 	var timeout error
 	try := func() error {
 		return s.facts.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
@@ -231,6 +238,8 @@ func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeR
 		}
 	}
 
+	// The messages that a pause has stored share a generated ordering key. A message that is put off loses that
+	// key, or it would hold back all the others.
 	if due > now {
 		return s.retries.failures.leaveBacklog(ctx, r.consumer, r.id)
 	}
@@ -240,8 +249,9 @@ func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeR
 
 // cancelPending cancels a message that was pending, scheduled or retrying when c was read.
 func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *messageRows) error {
-	// Postpone and Bury lock the failure count first. The same order prevents deadlocks. Deleting a
-	// missing count would lock a gap at Repeatable Read on MySQL and MariaDB.
+	// The statement forget deletes the failure count. It comes first, because Postpone and Bury also lock the count
+	// first, and the same order prevents deadlocks. It is skipped if there is no count, because deleting a missing
+	// row would lock a gap at Repeatable Read on MySQL and MariaDB.
 	if c.failure != nil {
 		if _, err := s.db.Exec(ctx, "forget", c.consumer, c.id); err != nil {
 			return err
@@ -292,6 +302,7 @@ func (s *sqlOperator) reserveKey(ctx context.Context, id string, key inbox.Key) 
 	case state == stateFresh:
 		return nil
 
+	// The conflicting row belongs to another message.
 	case firstID != "" && firstID != id:
 		cancel := changeRequest{consumer: key.Consumer, id: firstID, cancel: true}
 		if err := requireInTime(s.change(ctx, cancel)); err != nil {
@@ -370,6 +381,7 @@ func (s *sqlOperator) deleteOthers(ctx context.Context, c *messageRows, seq int6
 			// Only a dead row can share the queue; see superseded in dialect/mysql/dead.sql.
 			_, err = queryConsumers(ctx, s.db, "discard_dead", seqList(other.Seq))
 		} else {
+			// The statement unpostpone deletes a message's row in the given queue.
 			_, err = s.db.Exec(ctx, "unpostpone", other.queue, c.id)
 		}
 		if err != nil {

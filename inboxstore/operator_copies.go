@@ -12,6 +12,12 @@ import (
 	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 )
 
+// This file interprets the rows of one message for Cancel, Reschedule and Erase: which row represents it, which
+// state it is in, and which inbox rows must exist so that its redeliveries are skipped. It changes nothing itself.
+//
+// A middleware can make a message need several inbox rows. It can change the ID before the inbox stage, to the
+// inner ID, or split the message into parts with separate IDs.
+
 // messageRows holds one consumer's rows of one message, as Cancel, Reschedule and Erase read them.
 type messageRows struct {
 	consumer, id      string
@@ -131,7 +137,8 @@ func (c *messageRows) reserveKeys(row *fact, reserveKey func(inbox.Key) error) e
 	return nil
 }
 
-// ownKeys returns the keys for the row's ID and for its inner ID.
+// ownKeys returns the keys for the row's ID and, if a middleware has changed that ID, for the inner ID. The
+// idempotency key was computed for the inner message, so only that key gets it.
 func (c *messageRows) ownKeys(row *fact) []inbox.Key {
 	key := inbox.Key{Consumer: c.consumer, MessageID: c.id, Tenant: row.Tenant, IdempotencyKey: row.IdempotencyKey}
 	inner := key
@@ -141,6 +148,8 @@ func (c *messageRows) ownKeys(row *fact) []inbox.Key {
 		return []inbox.Key{key, inner}
 	}
 
+	// The message was stored before the inbox stage had computed its idempotency key, so the stored key is an
+	// estimate. Reserving a wrong key would make an unrelated message a duplicate.
 	if row.origin.Broker && !row.origin.KeyConfirmed && !row.origin.KeyFromMessage {
 		key.IdempotencyKey = "" // an estimate could make another message a duplicate
 	}

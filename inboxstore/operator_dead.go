@@ -143,7 +143,8 @@ func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
 	return rows[0], nil
 }
 
-// listDead requires a prepared filter.
+// listDead returns one page of dead messages, with their payloads if payload is set. The caller must have set the
+// filter's limit, usually with prepare. The filter's Group is not applied here; see inGroup.
 func (s *sqlOperator) listDead(ctx context.Context, f DeadFilter, payload bool) (found []DeadRow, err error) {
 	args := []any{f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
 	return sqlrun.OwnAll(ctx, s.db, "list_dead", args, scanDead, uow.ReadOnly())
@@ -189,6 +190,8 @@ func (s *Store) ReplayDead(ctx context.Context, seqs ...int64) (Changed, error) 
 	return s.operator.replayDead(ctx, seqs...)
 }
 
+// replayDead replays the rows, and then wakes their consumers' subscribers in all processes, also after a partial
+// failure.
 func (s *sqlOperator) replayDead(ctx context.Context, seqs ...int64) (Changed, error) {
 	changed, consumers, err := s.operateDead(ctx, seqs, s.retries.transitions.replay)
 	s.queue.wakeEverywhere(ctx, consumers...)
@@ -288,6 +291,8 @@ type deadOperation func(ctx context.Context, seqs []int64) (consumers []string, 
 
 // operateDead runs an operation on the given rows, in transactions of at most MaxPage rows. It
 // returns the consumers whose rows were changed.
+//
+// RetryNow also uses it, for retrying rows.
 func (s *sqlOperator) operateDead(
 	ctx context.Context,
 	seqs []int64,
@@ -311,6 +316,8 @@ func (s *sqlOperator) operateDead(
 
 // operatePage runs an operation in one transaction and returns the consumer of each changed row.
 // After a lock timeout, it divides the page, and skips the single rows that time out.
+//
+// One locked row therefore does not keep the others from being changed.
 func (s *sqlOperator) operatePage(
 	ctx context.Context,
 	page []int64,

@@ -91,7 +91,9 @@ func validateEdit(ctx context.Context, read func(context.Context, int64) (DeadRo
 // errNotReplayable rolls back an edit whose message cannot be replayed.
 var errNotReplayable = errors.New("the message is no longer dead, or another message has its ID or idempotency key")
 
-// edit saves a copy of a dead message and then changes the message, in the transaction of ctx.
+// edit saves a copy of a dead message and then changes the message, in the transaction of ctx. It first locks the
+// row with hold_dead, so that no replay or discard can come between. text adapts a string to the database's
+// encoding.
 func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, text func(string) string) error {
 	locked, err := s.db.Exec(ctx, "hold_dead", seq)
 	if err != nil {
@@ -107,6 +109,8 @@ func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, text func(str
 	}
 
 	r.edit(m)
+
+	// The metadata column also holds the library's header, which must survive the edit and record it.
 	m.Metadata = rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
 
 	statements := storage.EditStatements{

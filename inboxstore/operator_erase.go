@@ -19,6 +19,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file finds the messages that an erasure selects: by ID, or by scanning the tables for a tenant. eraseMessage
+// then erases each in a short transaction, with the plan from operator_erase_plan.go. These terms are used:
+//   - The caller is the handler or dead hook that has called Erase, if any. Its own messages are erased last.
+//   - A mark records that a message is erased, so that ForgetProcessed keeps its inbox row.
+//   - A source is one of the tenant's outbox messages, when the outbox is erased together with the inbox. A broker
+//     does not transmit the tenant, so the inbox's copy of a source must be recognized by its ID and payload. A
+//     message that may be such a copy, without proof, is not erased but reported as unverified.
+//   - A "reused-" row holds a different payload that arrived with the ID of another message.
+
 // Erasure is the argument of [Store.Erase]. The alias is for programs in which a variable named
 // inbox hides the package.
 type Erasure = inbox.Erasure
@@ -125,6 +134,8 @@ func (r *eraser) eraseAll(ctx context.Context) error {
 
 	// The caller's own transaction may hold the locks that the separate transactions have waited for.
 	callerHasOtherTx := optional.InTransaction(ctx, r.op.db.Work()) && !optional.InTransaction(apart, r.op.db.Work())
+
+	// The blocked messages get a second attempt in that transaction, and tally counts those that stay locked again.
 	if callerHasOtherTx {
 		r.locked = 0
 		for _, m := range r.blocked {
@@ -159,7 +170,9 @@ func (r *eraser) eraseOthers(ctx context.Context) error {
 		}
 	}
 
-	if r.erasure.DryRun { // marks and rates are not counted
+	// The remaining steps add marks and delete rate limits. Neither is counted, so a dry run has nothing more to
+	// report.
+	if r.erasure.DryRun {
 		return nil
 	}
 
@@ -268,7 +281,8 @@ func (r *eraser) eraseEach(ctx context.Context, messages []messageRef) error {
 	return nil
 }
 
-// eraseCopies erases the rows that hold the message under an ID with a digest.
+// eraseCopies erases the rows that hold the message under an ID of the form "ID#DIGEST", in the queues of all
+// consumers. A delivery gets such a row if sharing the row of its ID could lose a message.
 func (r *eraser) eraseCopies(ctx context.Context) error {
 	if r.op.facts.findCopies == sqlrun.Skip {
 		return nil
@@ -308,8 +322,9 @@ func (r *eraser) eraseCopies(ctx context.Context) error {
 	return r.eraseEach(ctx, found)
 }
 
-// eraseScanned erases the tenant's messages in one table. Canceling a message unblocks the later
-// messages of its ordering key, so those come first.
+// eraseScanned erases the tenant's messages in the table that statement scans. It starts with the last row.
+// Canceling a message unblocks the next one with its ordering key, which could otherwise start before it is erased
+// too.
 func (r *eraser) eraseScanned(ctx context.Context, statement string) error {
 	rows, err := r.scan(ctx, statement)
 	if err != nil {
@@ -332,6 +347,8 @@ func (r *eraser) eraseScanned(ctx context.Context, statement string) error {
 
 // scan reads one table in pages, and returns the tenant's rows and possible copies. A replay gives
 // a row a higher sequence number, so the row cannot move behind the scan.
+//
+// It also notes the unfinished rows whose tenant is unknown, which Erase reports as Unattributed.
 func (r *eraser) scan(ctx context.Context, statement string) (selected []messageRef, _ error) {
 	type scanned struct {
 		messageRef
@@ -389,6 +406,9 @@ func (r *eraser) isOther(m messageRef) bool {
 }
 
 // eraseFound erases a message that a scan has found, unless it belongs to the calling handler.
+//
+// It handles each message once, and adds it to the counts. A message that stays locked is saved in r.blocked for a
+// second attempt, and a possible copy of a source in r.unverified.
 func (r *eraser) eraseFound(ctx context.Context, m messageRef) error {
 	e := r.erasure
 	isMarker := m.id == rowformat.RenameMarker || m.id == rowformat.SplitMarker // these rows are not messages
@@ -455,6 +475,10 @@ func (r *eraser) tally(plan erasePlan, err error) error {
 }
 
 // eraseMessage erases one consumer's rows of one message, in the transaction of ctx or in a new one.
+//
+// wait is the lock timeout. eraseMessage starts again if the rows change between reading and locking them, and only
+// plans if e is a dry run. It returns the plan, which the caller must pass to tally. A message that turns out to be
+// selected is removed from r.unattributed.
 func (r *eraser) eraseMessage(
 	ctx context.Context,
 	e inbox.Erasure,
@@ -503,7 +527,8 @@ func eraseOption(e inbox.Erasure) uow.Option {
 
 // The tenant is not sent to the broker, so the inbox's copy of an outbox message often has none.
 
-// sourceOf returns the tenant's outbox messages that have the ID of an inbox row, or nil.
+// sourceOf returns the tenant's outbox messages that have the ID of an inbox row, or nil. For an ID of the form
+// "ID#DIGEST", it also tries the ID without the digest.
 func (r *eraser) sourceOf(id string) *erasure.Source {
 	if source := r.sources[id]; source != nil || len(r.sources) == 0 {
 		return source
@@ -514,11 +539,12 @@ func (r *eraser) sourceOf(id string) *erasure.Source {
 	return nil
 }
 
-// plan is like planErasure, but also selects a copy of one of the tenant's outbox messages.
-//
-// A copy has no tenant, and either matches its source or has left only error texts under an ID that
-// is not shared. Any other tenantless message with the ID is listed as unverified. Another tenant's
-// message is never erased. It is listed if it matches, or if the source is erased and not shared.
+// plan is like planErasure, but also selects a message that is a copy of one of the tenant's outbox messages, its
+// source. A message with the ID of a source is treated as follows:
+//   - Without a tenant, it is erased if it has the source's payload. It is also erased if only error texts remain
+//     of it, unless the source's ID is shared with other messages. Otherwise it is reported as unverified.
+//   - With another tenant, it is never erased. It is reported as unverified if it has the source's payload, or if
+//     the source is already erased, and so cannot be compared, and its ID is not shared.
 func (r *eraser) plan(ctx context.Context, tx eraseTx, c *messageRows, attempts map[string]int) (erasePlan, error) {
 	plan := planErasure(r.erasure, c, attempts)
 	source := r.sourceOf(c.id)

@@ -10,12 +10,17 @@ import (
 )
 
 // This file writes what an [erasePlan] describes, for one consumer's rows of one message.
+//
+// An unfinished or dead message is first canceled, which turns its row into a processed one. Each processed row
+// then loses its content and gets a mark, which records the erasure so that ForgetProcessed keeps the message's
+// inbox row. Finally the history of attempts is deleted, because it holds error texts.
 
 // applyErasure carries out a plan. It returns errUnstable if the message has changed since c was read.
 func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, c *messageRows, plan erasePlan) error {
 	if plan.cancel || plan.failure || plan.mark {
-		// Create the failure count before deleting it. A handler that fails now must then wait for
-		// this transaction, and requireUnerased sees the erasure.
+		// The statement fail creates or locks the failure count, and forget deletes it. Deleting alone would lock
+		// nothing if there is no count. A handler that fails now must wait for this transaction, then sees the
+		// erasure, and does not store an error text that may contain the erased data.
 		if _, err := r.op.db.Row(ctx, "fail", []any{c.consumer, c.id, "", "", 0}, new(int)); err != nil {
 			return err
 		}
@@ -36,6 +41,8 @@ func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, 
 		}
 
 		r.op.queue.wakeAfterCommit(ctx, c.consumer)
+
+		// The cancellation has left one queued row, seq, and deleted the others. The originals of edits remain too.
 		rows = slices.DeleteFunc(slices.Clone(rows), func(f *fact) bool { return !f.isOriginal })
 		rows = append(rows, &fact{state: recordProcessed, Finding: inbox.Finding{Seq: seq}})
 	}
@@ -80,6 +87,9 @@ func (r *eraser) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
 // number. A message that only its broker has gets an empty row, which carries the mark.
 func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *messageRows, tenant string) (seq int64, err error) {
 	row := cmp.Or(c.current(), &fact{})
+
+	// Insert an inbox row for each ID under which the message is deduplicated, so that its redeliveries are
+	// skipped.
 	if c.inboxRow == nil {
 		for _, key := range c.keys(row) {
 			key.Tenant = cmp.Or(key.Tenant, tenant)
@@ -127,6 +137,8 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *messageRows, t
 }
 
 // insertEmpty stores a dead row without content for the message, and returns its number.
+//
+// cancelErased turns it into a canceled row in the same transaction, so it is never visible as dead.
 func (r *eraser) insertEmpty(ctx context.Context, c *messageRows, tenant string) (seq int64, err error) {
 	const (
 		noMetadata = "{}"

@@ -9,6 +9,12 @@ import (
 	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 )
 
+// This file decides what an erasure does to one message, without changing anything. It removes the content of
+// stored rows, cancels a message that is unfinished or dead, and deletes error texts. Each erased message also gets
+// a mark, so that ForgetProcessed keeps its inbox row and a rebuild cannot write the data again. A mark belongs to
+// a row in the consumer's main queue, the one for accepted messages, so a message without such a row needs a new
+// one.
+
 // erasePlan describes how an erasure changes one consumer's rows of one message. Store and Memory
 // share it, and a dry run reports its counts.
 type erasePlan struct {
@@ -53,7 +59,10 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 	}
 
 	current := c.current()
-	foreign := current != nil && !selects(current.Tenant) // canceling could hit another tenant's message
+
+	// foreign means that the ID may now belong to another tenant's message, which this erasure must not cancel. If
+	// no row names a tenant, the recorded attempts are the only evidence.
+	foreign := current != nil && !selects(current.Tenant)
 	for tenant, n := range attempts {
 		if selects(tenant) {
 			p.counts.Errors += n
@@ -103,7 +112,8 @@ func (p erasePlan) isEmpty() bool { return p.counts == inbox.EraseResult{} }
 // writes reports whether the plan changes any row. A plan that only adds a mark has no counts.
 func (p erasePlan) writes() bool { return p.mark || !p.isEmpty() }
 
-// coversID reports whether e applies to a row with the given ID.
+// coversID reports whether e applies to a row with the given ID. An erasure by ID also covers the "reused-" rows of
+// that ID, which hold other payloads that arrived with it.
 func coversID(e inbox.Erasure, id string) bool {
 	return e.MessageID == "" || e.MessageID == id || ident.IsReusedOf(id, e.MessageID)
 }

@@ -9,9 +9,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// A processed message may have only its inbox row. It has no data to erase, but needs a mark, or
-// ForgetProcessed would let its handler write the data again. A mark belongs to a stored row, so the
-// erasure inserts a stripped row, which the purge deletes together with the inbox row.
+// A processed message from a broker may have only its inbox row, so it has no data to erase. But ForgetProcessed
+// would delete that row, and a redelivery would let the handler write the erased data again. To prevent that, this
+// file gives such messages a mark, which records the erasure and makes ForgetProcessed keep the inbox row.
+//
+// A mark belongs to a row of inbox_stored. The erasure therefore inserts a stripped row, one without content, which
+// the purge deletes together with the inbox row.
 
 // markProcessed marks the tenant's processed messages that the other scans have not found. They can be
 // numerous, so it uses one transaction per page.

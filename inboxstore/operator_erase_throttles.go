@@ -10,8 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// eraseThrottles removes the tenant from the tables of package router/throttle, if they are available.
-// It must follow the erasure of the messages, because a claim of one would add the tenant again.
+// eraseThrottles removes the tenant's name from the tables of package router/throttle, if they are available. It
+// must follow the erasure of the messages, because a claim of one of them would add the tenant again.
 func (r *eraser) eraseThrottles(ctx context.Context) error {
 	err := r.op.throttles.Require(ctx)
 	if errors.Is(err, errors.ErrUnsupported) {
@@ -43,9 +43,11 @@ func (r *eraser) eraseThrottles(ctx context.Context) error {
 	return nil
 }
 
-// eraseThrottle uses one transaction per consumer, so that a lock wait blocks no other consumer. Like a
-// claim, it locks the consumer's row before the rate, which prevents a deadlock.
+// eraseThrottle clears the tenant from one consumer's row, which names the tenant that was served last, and deletes
+// the state of the tenant's rate limit. It uses one transaction per consumer, so that a lock wait blocks no other
+// consumer. Like a claim, it locks the consumer's row before the rate, which prevents a deadlock.
 func (r *eraser) eraseThrottle(ctx context.Context, consumer string) error {
+	// Both calls of Do share one transaction. The outer one only provides the statement that sets the lock timeout.
 	return r.op.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
 		return r.op.withLockWait(ctx, cancel, r.op.dedup.lockWait, func() error {
 			return r.op.throttles.Do(ctx, func(ctx context.Context, tx optional.Tx) error {

@@ -69,6 +69,8 @@ func (s *sqlOperator) failing(ctx context.Context, filter DeadFilter) (found []F
 	return found, nil
 }
 
+// scanFailing reads a row of the statement failures. The end of a pause can move the first failure past the last
+// one, so the first is limited to the last.
 func scanFailing(scan sqlrun.Scan) (f Failing, err error) {
 	var first, last int64
 	err = scan(&f.Consumer, &f.MessageID, &f.Topic, &f.Attempts, &f.LastError, &first, &last)
@@ -106,9 +108,9 @@ func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inb
 	return s.operator.failureGroups(ctx, filter)
 }
 
-// failureGroups reads the errors of dead and retrying messages in one transaction, and groups them. If the
-// table of expired leases is available, the errors of retrying messages come from a statement that also reads
-// it.
+// failureGroups reads the errors of dead and retrying messages in one transaction, and groups them. A message that
+// crashes its process has no failure count, only expired leases. The statement errors includes those messages, but
+// needs the table of expired leases. Without that table, failing_errors reads only the failure counts.
 func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (found inbox.Failures, err error) {
 	if s.sql.noGroups != nil {
 		return found, s.sql.noGroups
@@ -183,6 +185,8 @@ func (r *failureRows) scan(scan sqlrun.Scan) error {
 }
 
 // latestFailures returns the latest failure of each message, most recent first.
+//
+// A message can appear twice, with a failure count and with expired leases, but must be counted once.
 func latestFailures(all []fingerprint.Failure) []fingerprint.Failure {
 	seen := make(map[[2]string]bool, len(all))
 	slices.SortStableFunc(all, func(a, b fingerprint.Failure) int { return b.Last.Compare(a.Last) })

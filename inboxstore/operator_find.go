@@ -33,14 +33,17 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 	if err := errors.Join(l.Validate(), s.Validate()); err != nil {
 		return nil, err
 	}
+
+	// middleware.Attempt needs only the failure count, and asks for it through Find with this option.
 	if opts, _ := delivery.StoreOptionsIn[delivery.FindOptions](ctx); opts.FailureCountOnly {
 		return findFailureCount(ctx, &s.shared, l)
 	}
 	return s.operator.findMessage(ctx, l)
 }
 
-// findMessage implements [Store.Find]. It first determines which messages the lookup selects, and then reads
-// the rows of each.
+// findMessage implements [Store.Find]. It first determines which messages the lookup selects, and then reads the
+// rows of each. A lookup by ID also selects that ID's "reused-" rows. The last step adds why a message is not
+// running: a pause, or an earlier message with its ordering key.
 func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
 	if s.sql.noFind != nil {
 		return nil, s.sql.noFind
@@ -75,6 +78,8 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 		return s.states.Explain(ctx, found)
 	}
 
+	// Find normally reads in a separate transaction. It uses that of ctx only if the library has begun it for
+	// several reads.
 	if s.db.Sharing(ctx) {
 		err = find(ctx)
 	} else {
@@ -90,7 +95,9 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 // messageRef identifies a consumer's message.
 type messageRef struct{ consumer, id string }
 
-// holders returns the messages that have the lookup's idempotency key; see [selectHolders].
+// holders returns the messages that have the lookup's idempotency key. A message holds a key while it has an inbox
+// row with it. Dead and retrying messages have no inbox row, so a second statement searches the stored rows for
+// them.
 func (s *sqlOperator) holders(ctx context.Context, l Lookup) ([]messageRef, error) {
 	holding, err := s.queryByKey(ctx, "find_holder", l.Tenant, l.IdempotencyKey)
 	if err != nil {

@@ -18,6 +18,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file implements ForgetProcessed, with which an operator prepares to rebuild a projection. It deletes a
+// consumer's inbox rows in pages, but keeps those of marked messages. A mark, attached to a stored row, records
+// that a message was canceled or erased, and such a message must stay a duplicate. The guard, in
+// operator_forget_guard.go, checks that the consumer is paused or stopped.
+
 // forgetChunk is the number of inbox rows that one transaction of ForgetProcessed examines.
 const forgetChunk = 1000
 
@@ -218,7 +223,8 @@ func (f *forgetter) deleteChunk(ctx context.Context, after string) (page forgetP
 			}
 		}
 
-		// A remaining copy could be erased later, and its mark would have no inbox row.
+		// The stored rows of processed messages go too. If one remained and were erased later, its mark would have
+		// no inbox row, and the erased message would not be skipped.
 		if len(seqs) > 0 {
 			if _, err := tx.forget.Exec(ctx, "delete_stored", seqList(seqs...)); err != nil {
 				return err
@@ -235,7 +241,8 @@ func (f *forgetter) deleteChunk(ctx context.Context, after string) (page forgetP
 	return page, err
 }
 
-// readPage reads the consumer's inbox rows that follow the message ID after.
+// readPage reads one page of the consumer's inbox rows, those with IDs greater than the argument after. It also
+// locks the stored rows of the processed messages, and leaves the marked ones out of the result.
 func (tx forgetTx) readPage(ctx context.Context, consumer, after string) (page forgetPage, err error) {
 	read := 0
 	args := []any{consumer, after, forgetChunk, consumer + rowformat.OriginalSuffix(1)}
@@ -345,6 +352,8 @@ func (f *forgetter) awaitWriters(ctx context.Context) error {
 	})
 }
 
+// readRenames returns when each consumer was renamed. It is the first step of a run, so it also reports a missing
+// statement or table before any wait.
 func (f *forgetter) readRenames(ctx context.Context) (renames renameTimes, err error) {
 	if f.op.sql.noForget != nil {
 		return nil, f.op.sql.noForget
@@ -367,7 +376,8 @@ func (f *forgetter) hasFormerRecord(ctx context.Context, renames renameTimes, co
 	return f.hasRecord(ctx, former, isFormer)
 }
 
-// checkSuccessors fails if a running consumer may have had the forgotten name, and still needs its records.
+// checkSuccessors fails if the name that is being forgotten may be the former name of a running consumer. That
+// consumer, the successor, still relies on the former name's inbox rows to skip old messages.
 func (f *forgetter) checkSuccessors(ctx context.Context, renames renameTimes) error {
 	for successor := range renames {
 		found, err := f.hasFormerRecord(ctx, renames, successor, f.consumer)

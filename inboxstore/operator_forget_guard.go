@@ -18,8 +18,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file decides when Store and Memory may forget a consumer's messages. A handler that commits
-// meanwhile would make the rebuild skip or repeat its message.
+// This file decides when ForgetProcessed of a Store or a Memory may delete a consumer's inbox rows. An operator
+// does that to rebuild a projection, and then rewinds the broker and empties the projection. No handler may run
+// meanwhile. If one committed after the deletion, its new inbox row would make the rebuild skip that message. If
+// its row were deleted but its writes remained, the rebuild would apply the message twice.
 
 // ErrConsumerRunning is returned by [Store.ForgetProcessed] if the consumer may be handling messages.
 // Pause the consumer and try again.
@@ -93,6 +95,9 @@ func (s *sqlOperator) now(ctx context.Context) (time.Time, error) {
 
 // check returns [ErrConsumerRunning] unless the consumer is paused or not live. It waits until a new
 // pause has reached all routers.
+//
+// It remembers that pause in g.settledPause, so later calls do not wait again, and fail if the consumer has been
+// resumed.
 func (g *forgetGuard) check(ctx context.Context) error {
 	for {
 		list, err := g.pauses.Pauses(ctx)
@@ -118,6 +123,7 @@ func (g *forgetGuard) check(ctx context.Context) error {
 			return ctx.Err()
 		}
 
+		// The loop reads the pauses again, because the consumer may have been resumed during the wait.
 		g.settledPause = since
 	}
 }
@@ -128,6 +134,8 @@ func (g *forgetGuard) requireStopped(ctx context.Context) error {
 	if g.observers.include(g.consumer) {
 		return fmt.Errorf("%w: this process runs it; close its router, or pause it unless it reads from Kafka", ErrConsumerRunning)
 	}
+
+	// A Memory has no heartbeats, because no other process can use it.
 	if g.heartbeats == nil {
 		return nil
 	}
@@ -176,7 +184,8 @@ type observers struct {
 	funcs map[*func() []string]bool
 }
 
-// addUntil registers consumers until *stop is called.
+// addUntil registers consumers, and replaces *stop with a function that also removes the registration. Observe
+// defers the call, so that it wraps the stop function that Observe returns.
 func (o *observers) addUntil(stop *func(), consumers func() []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -17,9 +17,11 @@ import (
 // handler only if they must. They then lock the rows, and start again if the rows have changed.
 // In this file, tx runs the statements of inbox_cancel.sql.
 
+// errUnstable means that a message's rows have changed between reading and locking them, so the decision must be
+// made again.
 var errUnstable = errors.New("other transactions keep changing the message; try again")
 
-// untilStable calls try again while it returns errUnstable.
+// untilStable calls try again while it returns errUnstable. After 10 calls, it returns that error.
 func untilStable(try func() error) (err error) {
 	const tries = 10
 	for range tries {
@@ -32,6 +34,9 @@ func untilStable(try func() error) (err error) {
 }
 
 // stateIfUnclaimed returns the state that the message has without the leases of the selected rows.
+//
+// Cancel and Reschedule use it for a message that a subscriber has claimed but not started, whose lease they may
+// end.
 func (c *messageRows) stateIfUnclaimed(selected func(fact) bool) inbox.State {
 	rows := slices.Clone(c.all)
 	for i, f := range rows {
@@ -44,6 +49,8 @@ func (c *messageRows) stateIfUnclaimed(selected func(fact) bool) inbox.State {
 
 // lockQueued locks the rows of both queues, and ends their leases. It returns a tooLateError if a
 // delivery has started.
+//
+// It updates the rows in c to match.
 func (s *sqlOperator) lockQueued(ctx context.Context, tx optional.Tx, c *messageRows) error {
 	for _, row := range c.queued() {
 		if row.state != recordLeased || !s.sql.unclaim {
@@ -103,6 +110,8 @@ func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *messageRow
 
 // lockAndRecheck locks the given rows of c and loads their origins. It returns errUnstable if the
 // message has changed since c was read.
+//
+// The origin is the header in a row's metadata, which says under which IDs and keys the message is deduplicated.
 func (s *sqlOperator) lockAndRecheck(ctx context.Context, tx optional.Tx, c *messageRows, rows []*fact) error {
 	for _, row := range rows {
 		var metadata string

@@ -100,6 +100,7 @@ func (s *sqlOperator) resume(ctx context.Context, consumer string) (changed bool
 		return s.extendGrace(ctx, list, consumer)
 	}
 
+	// The resume joins the caller's transaction if ctx has one, and otherwise runs in a new one.
 	if _, noTx := s.db.Work().Conn(ctx); noTx != nil {
 		err = s.db.Own(ctx, end, uow.At(sql.LevelReadCommitted))
 	} else {
@@ -109,8 +110,9 @@ func (s *sqlOperator) resume(ctx context.Context, consumer string) (changed bool
 	return changed && err == nil, err
 }
 
-// extendGrace moves the first failure of the consumer's messages forward. list holds the pauses from before
-// the resume.
+// extendGrace moves the first failure of the consumer's messages forward by the length of the pause. A grace period
+// is the time after the first failure in which further failures do not count as attempts. list holds the pauses
+// from before the resume, because the resume has deleted the pause's start time.
 func (s *sqlOperator) extendGrace(ctx context.Context, list []inbox.Pause, consumer string) error {
 	since, found := pausedSince(list, consumer)
 	if !found || !s.sql.extendGrace {

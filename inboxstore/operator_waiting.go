@@ -77,7 +77,8 @@ func (s *Store) ReadWaiting(ctx context.Context, seq int64) (WaitingRow, error) 
 // message with the same ordering key.
 const blockedErrorText = msgstate.NoError
 
-// listWaiting requires a prepared filter.
+// listWaiting returns one page of retrying messages, with their payloads if payload is set. The caller must have
+// set the filter's limit, usually with prepare. The filter's Group is not applied here; see inGroup.
 func (s *sqlOperator) listWaiting(ctx context.Context, f DeadFilter, payload bool) (found []WaitingRow, err error) {
 	args := []any{rowformat.RetrySuffix, f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
 	found, err = sqlrun.OwnAll(ctx, s.db, s.sql.listWaiting, args, scanWaiting, uow.ReadOnly())
@@ -125,6 +126,8 @@ func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 	return s.operator.retryNow(ctx, seqs...)
 }
 
+// retryNow makes the rows due, and wakes their consumers' subscribers in all processes. Despite its name,
+// operateDead only divides the rows into transactions, and skips those that stay locked.
 func (s *sqlOperator) retryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 	changed, queues, err := s.operateDead(ctx, seqs, func(ctx context.Context, page []int64) ([]string, error) {
 		return queryConsumers(ctx, s.db, s.sql.retryNow, seqList(page...))
@@ -185,6 +188,8 @@ func (s *sqlOperator) giveUpRows(ctx context.Context, seqs ...int64) (Changed, e
 // possible. After a lock timeout or repeated deadlocks, it divides the page, so that a locked message
 // does not affect the others.
 func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (changed []string, _ error) {
+	// rest holds the rows that need a transaction each: all of them without the bulk statements, and otherwise
+	// those that giveUpMany could not decide.
 	rest := page
 	if s.retries.transitions.hasBulk(len(page)) {
 		err := writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {

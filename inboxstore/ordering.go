@@ -12,6 +12,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// A message from a broker must not overtake a stored message with the same ordering key. Behind therefore puts it
+// in the retry queue, where it waits for its turn. The stored messages that it must wait for are its lane, and the
+// first of them is the head. The options in [delivery.Queueing] add exceptions to that rule.
+
 // sqlOrdering keeps a broker's messages behind the stored messages with the same ordering key. It
 // implements [delivery.Lanes].
 type sqlOrdering struct {
@@ -184,6 +188,8 @@ func (s *sqlOrdering) block(
 		return false, false, err
 	}
 
+	// If the broker redelivers a failed message whose retry is the head, the redelivery overtakes nothing. It may
+	// run now instead of that retry.
 	ownRetryIsFirst := head == r.key.MessageID
 	if ownRetryIsFirst && !how.KeepFirst && !how.Force {
 		retry, err := s.retries.transitions.readKnown(ctx, r)
@@ -195,10 +201,13 @@ func (s *sqlOrdering) block(
 		}
 	}
 
+	// The caller will ack the delivery, which is unsafe while a subscriber is delivering the stored row and may
+	// still delete it unprocessed.
 	if err := r.requireKept(known); err != nil {
 		return false, false, err
 	}
 
+	// Keep means that r is a duplicate of a stored message that has not run yet, whose row stays as it is.
 	if verdict == ident.Keep {
 		return true, false, s.retries.rows.deleteSuperseded(ctx, r)
 	}
@@ -255,6 +264,8 @@ func (s *Store) Retire(ctx context.Context, key inbox.Key) error {
 	return s.ordering.retire(ctx, key)
 }
 
+// retire deletes the retry of a message that a redelivery has processed. It wakes the subscribers, because the next
+// message with that ordering key can now run.
 func (s *sqlOrdering) retire(ctx context.Context, key inbox.Key) error {
 	err := s.db.Own(ctx, func(ctx context.Context) error {
 		return s.retries.rows.deleteRetry(ctx, key)
@@ -348,7 +359,8 @@ func (s *sqlOrdering) findRecordLane(
 	return head, err
 }
 
-// Lane implements [delivery.Lanes].
+// Lane tells the stages what Behind would make p wait for, without storing p. Like Behind, it can merge the
+// ordering keys of stored messages.
 func (s *sqlOrdering) Lane(ctx context.Context, p inbox.Postponed, details delivery.Details) (delivery.Lane, error) {
 	if !s.retries.hasQueue {
 		return delivery.Lane{}, nil
@@ -361,8 +373,10 @@ func (s *sqlOrdering) Lane(ctx context.Context, p inbox.Postponed, details deliv
 // errNotFirst releases a claimed message that must wait for an earlier message; see errEnding.
 var errNotFirst = fmt.Errorf("the ordering key has an earlier message: %w", context.Canceled)
 
-// requireFirst merges the topic's keys before a message's first delivery from the retry queue. The
-// message may be a replay, which has entered the queue without merging them.
+// requireFirst checks the order before a message's first delivery from the retry queue. A replay enters that queue
+// with its old ordering key, and without the merge that Behind performs, so it could overtake messages of its topic
+// with the other kind of key. requireFirst performs the merge, and returns errNotFirst if another message is then
+// the head.
 func requireFirst(ctx context.Context, held *rowClaim, e outboxstore.Envelope, topicKey string) error {
 	if !held.inRetryQueue || held.failedBefore || e.OrderingKey == "" || topicKey == "" {
 		return nil

@@ -34,6 +34,10 @@ type lookupCall struct {
 func newLookupCall(p *inbox.Postponed, details *delivery.Details) (l lookupCall, ok bool) {
 	how := details.Queueing
 	hasTopicKey := details.TopicKey != "" && details.TopicKey == p.OrderingKey // every other key affects it
+
+	// The shared query cannot rule anything out for these calls. With Force, the message is stored in any case.
+	// With KeepStored, the call checks its stored row itself. With the topic's key, a row with any other key
+	// affects it.
 	if how.Force || how.KeepStored || hasTopicKey {
 		return l, false
 	}
@@ -77,6 +81,9 @@ func (s *sqlOrdering) findLaneShared(
 	if ok && inRouter && s.sharesLookups {
 		g, first := s.lookups.join(lookupScope{handler: d.Handler, consumer: p.Key.Consumer}, l)
 		if first {
+			// The first caller runs the query for the whole group. If no other call has joined and only ordering
+			// keys matter, it runs its own lookup instead, which also takes one query and gives the complete
+			// answer.
 			ranOwn := false
 			s.lookups.run(ctx, g, func() *lookupResult {
 				if len(g.calls) > 1 {
@@ -173,6 +180,8 @@ const (
 
 // Summarize implements [delivery.Lanes]. It lists the ordering keys and message IDs that have stored rows, and
 // returns the zero Summary on failure. ctx belongs to a router's delivery.
+//
+// The stages use the result to rule out stored messages for many waiting deliveries, without a query for each.
 func (s *sqlOrdering) Summarize(ctx context.Context, consumer string) (summary delivery.Summary) {
 	ctx = delivery.WithValuesOf(ctx, delivery.In(ctx).Subscription) // as for findStored
 	listed := map[int][]string{}

@@ -16,6 +16,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file stores and finishes the messages that Accept stored. Each has a row in inbox_stored, with its content
+// and lease, and an inbox row, which deduplicates it. The outbox's queue code knows only the former, so the types
+// here add the steps that keep the two in agreement. They also record the start of a delivery, after which Cancel
+// and Reschedule are too late.
+
 // sqlQueue owns the messages that Accept stored, and the delivery of all stored messages. Each consumer's
 // queue is an outboxstore.Store on the inbox_stored table.
 type sqlQueue struct {
@@ -93,7 +98,8 @@ func (s *sqlQueue) of(consumer string) *outboxstore.Store {
 	return s.stored.Scope(consumer)
 }
 
-// subscribed returns the queue of a consumer and caches it.
+// subscribed returns the queue of a consumer and caches it. Accept then appends to the same value that the
+// subscriber claims from, and so can wake it.
 func (s *sqlQueue) subscribed(consumer string) *outboxstore.Store {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -223,6 +229,9 @@ func (s *sqlQueue) openQueue(consumer string) outboxstore.Source {
 }
 
 // Complete marks messages as processed.
+//
+// It is called for acked messages that no handler's transaction has already finished, and reports lost leases in
+// its error.
 func (q sqlAccepted) Complete(ctx context.Context, leases []outboxstore.Lease, _ bool) (int, error) {
 	if len(leases) == 0 {
 		return 0, nil
@@ -266,6 +275,8 @@ func (s *sqlQueue) completeOwn(ctx context.Context, leases []outboxstore.Lease) 
 func (s *sqlQueue) completeUnhandled(ctx context.Context, held *rowClaim) error {
 	held.beginTransaction()
 
+	// The statement forget deletes the failure count, and unstage the inbox row. If the message came through a
+	// throttled consumer's intake, its inbox row there is deleted too.
 	err := s.db.Own(ctx, func(ctx context.Context) error {
 		if err := s.intakes.release(ctx, held.stored.Intake); err != nil {
 			return err
@@ -316,7 +327,8 @@ func (s *sqlQueue) isUnavailable(err error) bool {
 	return class == dialect.Infrastructure || class == dialect.Retryable || class == dialect.LockTimeout
 }
 
-// startUnrecorded is startOnce for a dialect without the statement start.
+// startUnrecorded is startOnce for a dialect without the statement start. It writes nothing, and only checks that
+// the message is still unprocessed.
 func (s *sqlQueue) startUnrecorded(ctx context.Context, held *rowClaim) (current bool, err error) {
 	if held.inRetryQueue { // the inbox row of a canceled message makes its retry a duplicate
 		return true, nil

@@ -49,6 +49,7 @@ func (s *Store) Backlog(ctx context.Context) (all []Backlog, err error) {
 // backlogOf returns one entry for each topic of the consumer's messages from a broker, and one without a topic
 // for the remaining messages.
 func (s *sqlQueue) backlogOf(ctx context.Context, counts queueCounts, consumer string) (byTopic []Backlog, err error) {
+	// rest starts as the total of both queues. The counts by topic are subtracted from it below.
 	rest := Backlog{Consumer: consumer}
 	leased := false
 	for _, queue := range []string{consumer, rowformat.RetryQueue(consumer)} {
@@ -81,6 +82,7 @@ func (s *sqlQueue) backlogOf(ctx context.Context, counts queueCounts, consumer s
 		}
 	}
 
+	// The counts come from separate statements and each has a limit, so a difference can be negative.
 	for _, b := range byTopic {
 		rest.Pending = max(0, rest.Pending-b.Pending)
 		rest.Dead = max(0, rest.Dead-b.Dead)

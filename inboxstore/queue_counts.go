@@ -81,6 +81,9 @@ func (s *Store) StoredConsumers(ctx context.Context) (names []string, err error)
 }
 
 // storedConsumers lists the queues that have rows, and reduces their names to those of their consumers.
+//
+// The consumer column also holds the names of retry queues and of the originals of edited messages, which have
+// suffixes.
 func (s *sqlQueue) storedConsumers(ctx context.Context) (names []string, err error) {
 	names, err = sqlrun.OwnAll(ctx, s.db, "consumers", nil, sqlrun.Column[string], uow.ReadOnly())
 	if err != nil {
@@ -143,6 +146,8 @@ func countTogether(ctx context.Context, store queueCounter, consumers []string) 
 	return queueCounts{queueCounter: store, byQueue: byQueue}
 }
 
+// countQueues counts the named queues with one statement. A result row identifies its queue by its position in
+// queues, counted from 1.
 func (s *sqlQueue) countQueues(ctx context.Context, queues []string) (byQueue map[string]queueCount, err error) {
 	err = s.db.Read(ctx, func(ctx context.Context) error {
 		byQueue = make(map[string]queueCount, len(queues))

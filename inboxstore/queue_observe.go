@@ -36,6 +36,8 @@ const maxObserved = 100
 // handlers of this process. It writes them every 10 seconds if there are any. During that time,
 // [Store.ForgetProcessed] treats the names that consumers returns as live.
 func (s *Store) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
+	// Both deferred calls wrap the returned stop function. The first makes ForgetProcessed treat the consumers as
+	// running, and the second saves the activity counts. An invalid store has no operator component.
 	if s.Validate() == nil {
 		defer s.operator.observers.addUntil(&stop, consumers)
 	}

@@ -20,6 +20,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file tells a subscription about the rows that other processes have committed. Notifications do that quickly
+// where the database has them. A poller also asks at intervals which queues have due rows, with one query for all
+// subscriptions, and wakes only those. Waking a queue makes its forwarder run a claim.
+
 // watchedQueue is a subscription's queue in a [Store]. It learns of the rows that other processes commit
 // through notifications and a shared poll.
 type watchedQueue struct {
@@ -120,8 +124,9 @@ func (s *sqlQueue) wakeAfterCommit(ctx context.Context, consumer string) {
 // a customized claim statement.
 const spotCheckEvery = 4
 
-// busyRows is the number of rows, claimed between two polls, from which a queue is woken instead of polled. Its
-// claim resumes at a mark, whereas the poll would read all index entries that an old snapshot retains.
+// busyRows is the number of rows, claimed between two polls, from which a queue is woken without being polled. A
+// busy queue leaves many dead index entries, which a long-running transaction keeps from being removed. The poll
+// would read them all, whereas the queue's claim continues at the position where its last claim stopped.
 const busyRows = 8
 
 // A poller finds the due queues of many subscriptions with one query, so that the cost of an idle
@@ -263,7 +268,9 @@ func (p *poller) pollOnce(ctx context.Context, queues []*polledQueue) {
 		wakeAll(p.snapshot())
 	}
 
-	if ctx.Err() != nil { // with lib/pq, a query on a half-open connection ends late
+	// Wait at most a second for the canceled query, because with lib/pq, a query on a half-open connection ends
+	// late.
+	if ctx.Err() != nil {
 		timeutil.Sleep(context.Background(), time.Second, done)
 		return
 	}
@@ -275,7 +282,8 @@ func (p *poller) pollOnce(ctx context.Context, queues []*polledQueue) {
 	wakeAll(due)
 }
 
-// wakeBusy wakes the busy queues, and returns the others.
+// wakeBusy wakes the queues that have claimed at least busyRows rows since the last poll, and returns the others.
+// It resets each queue's count.
 func wakeBusy(queues []*polledQueue) (others []*polledQueue) {
 	for _, q := range queues {
 		if q.claimed.Swap(0) >= busyRows {

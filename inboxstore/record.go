@@ -18,6 +18,11 @@ import (
 	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 )
 
+// This file defines record, the form in which both stores handle a message that is retrying, blocked or dead, and
+// the rules for a delivery whose ID already has such a row. In those rules, r is the new delivery and known is the
+// stored row. A record's origin is a header that is stored with its metadata. It says whether the message came from
+// a broker, and whether its idempotency key is confirmed, which means that the inbox stage has computed it.
+
 // MaxErrorLength is the length, in bytes, to which an error text is truncated before it is stored
 // with a message.
 const MaxErrorLength = 2048
@@ -35,17 +40,23 @@ type callOptions struct {
 	direct bool // the application has called the store, which then runs no dead hook
 }
 
-// optionsOf returns the options of a call. Only the entry points of a component use it.
+// optionsOf returns the options that the stages have put in ctx for this call. Without any, the application has
+// called the store directly. Only the entry points of a component use optionsOf, and pass the result on as an
+// argument.
 func optionsOf(ctx context.Context) callOptions {
 	details, ok := delivery.StoreOptionsIn[delivery.Details](ctx)
 	details.NoHook = details.NoHook || !ok
 	return callOptions{Details: details, direct: !ok}
 }
 
-// attemptNumber returns the attempt number of a delivery whose message has the given failure count.
+// attemptNumber returns the attempt number of a delivery whose message has the given failure count. If the delivery
+// was counted before its handler ran, that earlier number is the limit, because the count may since have grown
+// through other deliveries of the message.
 func (o callOptions) attemptNumber(count int) int { return min(count, cmp.Or(o.Number, count)) }
 
-// excusedFor returns the period after a message's first failure in which the given attempt comes too soon to count.
+// excusedFor returns the period after a message's first failure in which the given attempt is not counted. That is
+// the longer of the grace period and the total backoff that should have preceded the attempt. A broker that
+// redelivers early would otherwise use up the attempts. The first attempt always counts.
 func (o callOptions) excusedFor(attempt int) time.Duration {
 	switch {
 	case attempt <= 1:
@@ -196,6 +207,8 @@ func (r *record) edit(e Edit) {
 		r.message.Metadata = rowformat.WithBytes(e.Metadata, r.message.Metadata)
 	}
 
+	// The flag keeps a redelivery from the broker from overwriting the edit. The stored idempotency key was
+	// computed for the old content, so it is no longer confirmed.
 	r.origin.Edited = r.origin.Broker
 	r.origin.KeyConfirmed = false
 	r.origin.KeyFromMessage = false
@@ -304,10 +317,12 @@ func (r *record) isUnchanged(known *record) bool {
 	return known != nil && ident.Unchanged(known.copy(), r.copy(), r.ids)
 }
 
-// requireKept returns [delivery.ErrRowLeased] unless the row of known, which may be nil, will handle or keep r.
+// requireKept checks that the delivery r can be acked in reliance on the stored row known, which may be nil. It
+// returns [delivery.ErrRowLeased] if a subscriber is delivering that row and may still delete it unprocessed.
 //
-// A delivery deletes its row if a middleware filters the message, or if the message has only waited and goes to a
-// dead-letter topic. r may be that very message, requeued. A message that has failed in its handler becomes dead instead.
+// That happens if a middleware filters the message, or if the message has only waited and goes to a dead-letter
+// topic. r may be that very message, requeued, so an ack would lose it. A message that has already failed in its
+// handler becomes dead instead of being deleted, so an unchanged r is safe then.
 func (r *record) requireKept(known *record) error {
 	if known == nil || known.state != recordLeased {
 		return nil
@@ -327,6 +342,8 @@ func (r *record) requireCountable(known *record) error {
 		return nil
 	}
 
+	// If the caller does not deliver the retry queue, a row that is due may never run. The broker's redeliveries
+	// are then the only attempts, and must count.
 	waitsForDelivery := known.state != recordLeased && !known.dueAt.After(time.Now())
 	if r.skipsStored && waitsForDelivery {
 		return nil

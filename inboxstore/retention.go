@@ -111,6 +111,8 @@ func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (in
 	}
 
 	last := total < int64(limit) // this call ends a series of purges
+
+	// Marks and counts of expired leases belong to stored rows, and are left behind when those rows are deleted.
 	if max(keep.Processed, keep.Stored, keep.Dead) > 0 {
 		if err := s.sweeper.Sweep(ctx, s.marks, limit, last); err != nil {
 			return total, wrap("purge marks", err)
@@ -163,6 +165,8 @@ func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 }
 
 // lag returns how far the oldest deletable row is past its retention.
+//
+// A growing lag shows that purging does not keep up.
 func (s *sqlRetention) lag(ctx context.Context, keep purge.Retention) (time.Duration, error) {
 	return s.series.Lag(ctx, s.sql.db, s.kinds(Retention{
 		Processed: keep.Processed,
@@ -198,6 +202,9 @@ func (s *sqlRetention) purgeProcessed(ctx context.Context, c *purge.Chunk) (int6
 // for the rest of the transaction.
 func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (keys []inbox.Key, err error) {
 	var key inbox.Key
+
+	// With the statement delete_inbox and its index, rows are deleted in order of age, and each chunk continues
+	// where the previous one ended.
 	ordered := s.sql.deleteInbox
 	if ordered {
 		if _, err := s.sql.db.Row(ctx, s.sql.hasAgeIndex, nil, &ordered); err != nil {
@@ -260,6 +267,8 @@ func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk) (n int64
 			return errors.ErrUnsupported
 		}
 
+		// lockStored sets marked for each row before it calls add. A row with the mark of a cancellation or erasure
+		// is stripped, and any other is deleted.
 		var marked int64
 		seqs := map[string][]int64{}
 		add := func(row purge.Cursor) {

@@ -15,6 +15,10 @@ import (
 
 // A stored message can depend on inbox rows with other IDs than its own, for example after a middleware has
 // changed its ID. The purge's statement cannot see that, so the purge inserts those rows again before it commits.
+//
+// Such an inbox row is called protected. A copy is a stored row whose ID differs from an ID under which its message
+// is deduplicated, so only copies protect rows. A series is the sequence of Purge calls that ends with a chunk
+// below the limit.
 
 // protectedKeys returns the inbox rows that must outlive r, because a purge would not delete r
 // together with them. A replay of r could otherwise repeat the handler or the dead hook.
@@ -39,9 +43,10 @@ type protectedKeyCache struct {
 	until time.Time
 }
 
-// restoreProtected inserts those of the purged inbox rows again that are protected. last is true
-// for the last purge of a series.
+// restoreProtected inserts the protected rows among the purged inbox rows again, in the purge's transaction. It
+// caches the protected keys for the next call, for at most a minute, unless last says that the series ends.
 func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key, last bool) error {
+	// The cache is emptied here and refilled below, so that an early return leaves no outdated keys behind.
 	p := &s.protection
 	p.mu.Lock()
 	keys := p.keys
@@ -127,6 +132,8 @@ func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, e
 		return nil
 	}
 
+	// The statement copies needs the index of migration 5. list_copies works without it, but reads all dead and
+	// retrying rows.
 	indexed, err := s.db.Indexed(ctx)
 	if err != nil {
 		return nil, err

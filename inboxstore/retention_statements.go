@@ -102,7 +102,8 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 	return p
 }
 
-// lockExpired is the older lockStored.
+// lockExpired is lockStored for a dialect without the statement lock_stored. Its statement takes no cursor, so each
+// chunk searches from the start.
 func lockExpired(ctx context.Context, tx optional.Tx, c *purge.Chunk, marked *int64, add func(purge.Cursor)) error {
 	return tx.Each(ctx, "expired", []any{c.Age.Microseconds(), c.Limit}, func(scan sqlrun.Scan) error {
 		var row purge.Cursor

@@ -194,6 +194,8 @@ func (s *sqlRetries) requireOwnRow(ctx context.Context, r *record) error {
 
 // schedule makes a failed message due after wait. held is nil if the message came directly from a broker.
 // Such a message needs no retry if it has been processed or accepted meanwhile, and schedule then returns false.
+//
+// text adapts a string to the database's encoding.
 func (s *sqlRetries) schedule(
 	ctx context.Context,
 	held *rowClaim,
@@ -252,6 +254,9 @@ func (s *sqlRetries) requireCountable(ctx context.Context, opts callOptions) err
 	}
 
 	r := newRecord(*opts.Copy, opts)
+
+	// A provisional count precedes the handler. It is not needed if Accept has stored the message, because the
+	// inbox stage will skip this delivery as a duplicate.
 	if opts.Provisional {
 		_, state, err := s.rows.findRecord(ctx, r.key.Consumer, r.key.MessageID)
 		if err != nil {
@@ -362,6 +367,7 @@ func (s *sqlRetries) bury(ctx context.Context, d inbox.Dead, failed *record, opt
 			return nil
 		}
 
+		// The hook is the application's code, so it must not run with the library's planner settings.
 		if err := restore(); err != nil {
 			return err
 		}
@@ -377,6 +383,8 @@ func (s *sqlRetries) bury(ctx context.Context, d inbox.Dead, failed *record, opt
 		return s.dedup.requireDeadHookRow(ctx, hook.key)
 	}, hook.options(ctx)...)
 	if err != nil {
+		// The hook may have committed the transaction itself, or the response to the commit may have been lost. The
+		// message is then dead despite the error.
 		committed := hook.ran && s.dedup.deadHookCommitted(ctx, hook.key)
 		if !committed {
 			return fmt.Errorf("inboxstore: mark message as dead: %w", hook.asHookError(err))
@@ -426,6 +434,8 @@ func (s *sqlRetries) writeDeath(
 		}
 	}
 
+	// The message can also have rows with IDs of the form "ID#DIGEST". If the hook has committed for one of them,
+	// it must not run again.
 	if hook.fn != nil && failed.ids != delivery.IDsChanged {
 		copies, err := s.hookedCopies(ctx, d.Consumer, hook.key.MessageID)
 		if err != nil {
@@ -470,6 +480,8 @@ func (s *sqlRetries) buryAccepted(ctx context.Context, held *rowClaim, failed *r
 
 // readCopy returns the retrying or dead message with the key's ID, or the zero value. It reads in a separate
 // transaction.
+//
+// The stages compare a new delivery with this stored form to decide whether both are the same message.
 func (s *sqlRetries) readCopy(ctx context.Context, key inbox.Key) (c ident.Copy, err error) {
 	err = s.db.Own(ctx, func(ctx context.Context) error {
 		known, err := s.transitions.readKnown(ctx, &record{queue: rowformat.RetryQueue(key.Consumer), key: key})

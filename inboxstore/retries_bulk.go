@@ -13,6 +13,10 @@ import (
 // This file implements replay and giveUp of retries_transitions.go for a page of messages, with the
 // statements of bulk.sql. A page takes the same locks as its messages would individually, and has the
 // same result as changing them in order of their row numbers. An intake's inbox rows are changed one at a time.
+//
+// Here an accepted message is one that Accept stored, which has an inbox row unless it is dead. A retry is a
+// broker's message in the retry queue, which has none. In statement names, "ledger" and "unstage" refer to inbox
+// rows, "forget" deletes failure counts, and "unpostpone" deletes stored rows.
 
 // hasBulk reports whether n messages are changed with the statements of bulk.sql.
 func (s *inPlaceTransitions) hasBulk(n int) bool {
@@ -197,6 +201,8 @@ func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (cons
 	if err := s.execRecords(ctx, "forget_records", requeued); err != nil {
 		return consumers, err
 	}
+
+	// All chosen rows were replayed, so the losers are duplicates and stay dead.
 	if len(requeued) == len(wanted) {
 		return consumers, nil
 	}
@@ -342,6 +348,9 @@ func (s *inPlaceTransitions) buryRecords(ctx context.Context, records []*record,
 	size := 0
 	for i, r := range records {
 		row := wireRecord{Seq: r.seq}
+
+		// A dead row is in the consumer's own queue, and the header in its metadata depends on the queue. The
+		// metadata is sent only if it changes.
 		r.queue = r.key.Consumer
 		r.origin.Invalid = ""
 

@@ -28,7 +28,9 @@ func (s *inPlaceTransitions) compare(ctx context.Context, r *record, text textFu
 		return nil, ident.Replace, err
 	}
 
-	// An identified message that has failed needs no lock, because it replaces a concurrent copy.
+	// The statement behind inserts the row if it is missing, so that two concurrent deliveries cannot both find the
+	// ID free. A failed message whose ID and key are final can skip that step, because it would replace the other's
+	// row anyway.
 	failedAndIdentified := r.lastError.Valid && r.origin.KeyConfirmed && r.ids != delivery.IDsChanged
 	if known == nil && !failedAndIdentified {
 		if _, err := s.db.Exec(ctx, "behind", append(r.content(text), r.keyColumns()...)...); err != nil {
@@ -61,7 +63,9 @@ func (s *inPlaceTransitions) isNew(ctx context.Context, r *record) (bool, error)
 
 // readKnown returns the retrying or dead message with the ID of r, or nil.
 func (s *inPlaceTransitions) readKnown(ctx context.Context, r *record) (*record, error) {
-	for range 2 { // a retrying row can become dead between the two statements
+	// A retrying row can become dead between the two statements, and the second then misses it. One more round
+	// finds the dead row.
+	for range 2 {
 		seq, state, err := s.findRetryingOrDead(ctx, r)
 		if err != nil {
 			return nil, err

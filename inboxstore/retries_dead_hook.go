@@ -16,6 +16,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// A dead hook is the application's function that compensates for a message that becomes dead, for example by
+// canceling an order. It must commit at most once for a message, and must not undo a message that was processed
+// under the same idempotency key. One message can be known under several IDs, so the hook is recorded under each of
+// them, and is skipped if any already has a record.
+
 // deadHook runs the application's dead hook during one call of Bury. The hook is deduplicated like
 // a consumer, by an inbox row in the same transaction; see [rowformat.DeadHookConsumer].
 type deadHook struct {
@@ -36,7 +41,9 @@ type deadHook struct {
 
 // newDeadHook determines the keys under which the hook for a failed message is deduplicated. fn may be nil.
 func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOptions) *deadHook {
-	if rowformat.IsReused(failed.key.MessageID) { // the compensation would undo the message that has the original ID
+	// A "reused-" row holds a second payload that arrived with the ID of another message. Its hook would undo that
+	// other message, so it has none.
+	if rowformat.IsReused(failed.key.MessageID) {
 		fn = nil
 	}
 
@@ -49,7 +56,11 @@ func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOp
 	if whole && keyIsEstimate {
 		estimate := failed.key
 		provisional = &estimate
-		if failed.origin.KeyFromMessage || opts.KeysStable { // other keys can lack their tenant, and suppress another tenant's hook
+
+		// The estimate is trusted only if it comes from the message alone, or if the middlewares are known to leave
+		// keys unchanged. Otherwise it may lack its tenant, and its record would suppress the hook of another
+		// tenant's message.
+		if failed.origin.KeyFromMessage || opts.KeysStable {
 			key = estimate
 		}
 	}
@@ -63,6 +74,9 @@ func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOp
 	key.MessageID = cmp.Or(opts.MessageID, key.MessageID)
 
 	h := &deadHook{fn: fn, limit: opts.LimitHook, dead: d, key: key, provisional: provisional}
+
+	// The message came through an intake, the consumer that stores a broker's messages for a throttled one. It can
+	// become dead under either name, so the hook is recorded under both.
 	if in := failed.origin.Intake; in.HasRow() {
 		h.intake = in
 		if in.Scoped {
@@ -175,7 +189,10 @@ func (h *deadHook) keys() (keys []inbox.Key) {
 	formerIDs := slices.Compact(slices.Sorted(slices.Values(h.formerIDs)))
 	for _, id := range append([]string{h.key.MessageID}, formerIDs...) {
 		key := h.key
-		if id != key.MessageID || h.suppressed { // an accepted message with the key may still need its hook
+
+		// Only the first row can hold the idempotency key. A suppressed hook does not record it at all, because an
+		// accepted message with that key may still become dead and need its hook.
+		if id != key.MessageID || h.suppressed {
 			key = inbox.Key{Consumer: key.Consumer, MessageID: id}
 		}
 		keys = append(keys, key)

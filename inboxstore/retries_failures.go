@@ -17,6 +17,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file keeps two records of a message's failures. The failure count, with the last error, decides the backoff
+// and when the message is dead. The history holds the errors of recent attempts, for operators. The stages can also
+// count a delivery provisionally, before its handler runs, so that a crash counts as an attempt.
+
 // sqlFailures is the part of [sqlRetries] that owns the failure counts and the history of attempts.
 type sqlFailures struct {
 	db      *sqlrun.Runner
@@ -75,7 +79,8 @@ func (s *Store) Fail(ctx context.Context, f inbox.Failure) (attempts int, err er
 	return s.retries.fail(ctx, f)
 }
 
-// increment implements Fail in the transaction of ctx.
+// increment counts a failed delivery and stores its error, in the transaction of ctx. It returns the delivery's
+// attempt number. It also takes the message out of a paused backlog, and fails if the message has been erased.
 func (s *sqlFailures) increment(
 	ctx context.Context,
 	f inbox.Failure,
@@ -95,7 +100,9 @@ func (s *sqlFailures) increment(
 		return 0, err
 	}
 
-	// An attempt that comes too soon after the first failure does not count.
+	// A failure is excused, and its count taken back, within the message's grace period or if the broker has
+	// redelivered the message before its backoff has passed. Rapid redeliveries would otherwise use up its
+	// attempts.
 	attempts = opts.attemptNumber(attempts)
 	excused, err := s.isExcused(ctx, f, opts.excusedFor(attempts))
 	if err != nil {
@@ -141,6 +148,8 @@ func (s *Store) Uncount(ctx context.Context, consumer, messageID string) error {
 	return s.retries.failures.uncount(ctx, consumer, messageID, optionsOf(ctx).KeepRecord)
 }
 
+// uncount takes back a provisional count, in a separate transaction. With keepRecord, a count of 1 stays, because
+// it belongs to the stored message.
 func (s *sqlFailures) uncount(ctx context.Context, consumer, messageID string, keepRecord bool) error {
 	err := s.db.Own(ctx, func(ctx context.Context) error {
 		n, err := s.db.Exec(ctx, "uncount", consumer, messageID)
@@ -263,8 +272,8 @@ func (s *sqlFailures) recordAttempt(
 	return s.addAttempt(ctx, key, text(inbox.Clean(cause, MaxErrorLength)), number, stillRunning)
 }
 
-// recordDeath counts a message that the transaction of ctx has marked as dead, and adds its last
-// error to its history.
+// recordDeath adds the last error of a message that the transaction of ctx has marked as dead to its history. After
+// the commit, it also increments the consumer's activity count of dead messages, which the console shows.
 func (s *sqlFailures) recordDeath(ctx context.Context, r *record, text textFunc) error {
 	// AfterCommit cannot fail, because the transaction is the store's own.
 	_ = uow.AfterCommit(ctx, func() { activity.Count(s.db.Work(), r.key.Consumer, activity.Dead, 1) })
@@ -274,6 +283,8 @@ func (s *sqlFailures) recordDeath(ctx context.Context, r *record, text textFunc)
 
 // addAttempt writes a history entry, unless the delivery in ctx has already written it. A delivery
 // can report one failure several times, for example to Fail and then to Bury.
+//
+// wanted may be nil. Otherwise the entry is written only if wanted returns true.
 func (s *sqlFailures) addAttempt(
 	ctx context.Context,
 	key inbox.Key,

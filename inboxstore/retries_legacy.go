@@ -16,6 +16,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// Many methods below do nothing, because such a dialect lacks the statements to find, read or lock a single stored
+// row. Their results say that no row is known and that no bulk statement exists. The callers then store each
+// delivery without comparing it with an earlier one, and change rows one at a time. The remainder of a split
+// message is not stored, and a row that cannot be decoded is not marked as dead.
+
 // copyingTransitions implements [transitions] for a custom dialect that was copied before lifecycle.sql and retry.sql
 // existed. It is frozen.
 //

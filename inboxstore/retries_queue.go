@@ -9,6 +9,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file lets a Subscriber deliver a consumer's retry queue, which holds messages from brokers that have failed,
+// were replayed, or wait behind an ordering key. It is an outbox queue with three differences: a claim is limited
+// to the subscription's topic, a nack counts no failure, and an ack deletes the row.
+
 // retryQueue is one subscription's view of a consumer's retry queue.
 type retryQueue interface {
 	outboxstore.Source
@@ -23,6 +27,8 @@ type sqlRetryQueue struct {
 	topic   string
 }
 
+// openRetries returns one subscription's view of the consumer's retry queue, or nil if the dialect has no such
+// queue. An empty topic selects all topics.
 func (s *sqlRetries) openRetries(consumer, topic string) retryQueue {
 	if !s.hasQueue {
 		return nil
@@ -31,8 +37,11 @@ func (s *sqlRetries) openRetries(consumer, topic string) retryQueue {
 	return sqlRetryQueue{Store: s.queue.stored.Scope(queue), escaped: s.queue.stored.Scope(queue), db: s.db, topic: topic}
 }
 
-// Claim leases due messages of the subscription's topic. It is never speculative, because a duplicate
-// can be claimed before it is due, which the statement claimable does not check.
+// Claim leases due messages of the subscription's topic.
+//
+// It passes on only some of the forwarder's options, and drops the one that asks for a cheap check before the
+// claim. A retry whose message is already processed can be claimed before it is due, so that it stops blocking its
+// ordering key, and that check would not find it.
 func (q sqlRetryQueue) Claim(
 	ctx context.Context,
 	request outboxstore.ClaimRequest,

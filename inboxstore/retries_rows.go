@@ -9,6 +9,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
+// This file holds single steps that several state changes share. Each runs in the transaction of ctx. A text
+// argument adapts a string to the database's encoding. An intake is a consumer that stores a broker's messages for
+// a throttled consumer. It has a second inbox row for each message, which a death deletes and a replay must insert
+// again.
+
 // storedRows holds the steps on rows of inbox_stored that do not depend on the [transitions].
 type storedRows struct {
 	db         *sqlrun.Runner
@@ -43,7 +48,10 @@ func (s *storedRows) deleteRetry(ctx context.Context, key inbox.Key) (err error)
 	return err
 }
 
-// replace gives the row of r in the retry queue a new content; see the statement replace_message.
+// replace overwrites the content, tenant and idempotency key of the row of r in the retry queue, because the
+// producer may have corrected the message. content is the result of [record.content], and confirmed says whether
+// the inbox stage has computed the key. The row stays unchanged if an operator has edited it, or if the payload is
+// the same and the key is not confirmed.
 func (s *storedRows) replace(ctx context.Context, r *record, content []any, confirmed bool) error {
 	_, err := s.db.Exec(ctx, "replace_message", append(content, r.key.Tenant, nullable(r.key.IdempotencyKey), confirmed)...)
 	return err
@@ -73,6 +81,8 @@ func (s *storedRows) insertDead(ctx context.Context, r *record, text textFunc) e
 }
 
 // deleteSuperseded deletes the dead row of a message that also has a row in the retry queue.
+//
+// The newer delivery in the retry queue replaces it, so an operator must not be able to replay the old one.
 func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
 	dead, state, err := s.findRecord(ctx, r.key.Consumer, r.key.MessageID)
 	if err != nil {
@@ -116,6 +126,7 @@ func (s *storedRows) replayAccepted(ctx context.Context, seqs ...int64) (consume
 		return nil, nil
 	}
 
+	// The three statements insert the messages' inbox rows, delete their failure counts, and make the rows pending.
 	list := seqList(seqs...)
 	if _, err := s.db.Exec(ctx, "replay_ledger", list, lockTimeout(s.dedup.lockWait)); err != nil {
 		return nil, err
@@ -160,6 +171,9 @@ func (s *storedRows) releaseIfDead(ctx context.Context, records ...*record) erro
 		if err != nil {
 			return err
 		}
+
+		// The message has an inbox row in the throttled consumer, so it is not dead, and needs its row in the
+		// intake.
 		if isProcessedOrAccepted(state) {
 			continue
 		}

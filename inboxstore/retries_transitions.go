@@ -15,6 +15,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file changes the state of a stored message by locking its row, changing the record, and writing it back. The
+// parameter held is the lease of the subscriber that has delivered the message, or nil if it came directly from a
+// broker. text adapts a string to the database's encoding. The statement forget deletes a failure count, unstage an
+// inbox row, and unpostpone a message's row in one queue.
+
 // transitions are the steps that depend on lifecycle.sql and retry.sql. newSQLRetries chooses the
 // implementation: [inPlaceTransitions], or [copyingTransitions] if the dialect lacks those files.
 type transitions interface {
@@ -78,7 +83,8 @@ func (s *inPlaceTransitions) enqueue(ctx context.Context, r *record, text textFu
 		return err
 	}
 
-	// A replay may have added the row since the lookup.
+	// A replay may have added a row with the old content since the lookup, and the statement above does not replace
+	// content.
 	if !queued {
 		const keyConfirmed = false
 		if err := s.rows.replace(ctx, r, content, keyConfirmed); err != nil {
@@ -91,7 +97,9 @@ func (s *inPlaceTransitions) enqueue(ctx context.Context, r *record, text textFu
 	return s.rows.deleteSuperseded(ctx, r)
 }
 
-// keepRemainder stores r in the retry queue, in a savepoint of the transaction of ctx.
+// keepRemainder stores r in the retry queue, in a savepoint of the transaction of ctx. r is a message that a
+// middleware has split. The transaction finishes its row for one part, and the new row keeps the other parts in
+// case of a crash.
 func (s *inPlaceTransitions) keepRemainder(ctx context.Context, r *record, wait time.Duration) error {
 	return writeNested(ctx, s.db, func(ctx context.Context, text textFunc) error {
 		return insertRetry(ctx, s, r, wait, text)
@@ -151,6 +159,8 @@ func (s *inPlaceTransitions) buryFromBroker(ctx context.Context, held *rowClaim,
 
 // buryRejected marks the stored message that rejection refers to as dead. If the row is a delayed
 // retry and another delivery has already processed the message, it deletes the row instead.
+//
+// The subscriber calls it for a row that cannot be decoded, and so never reaches a handler. No dead hook runs.
 func (s *inPlaceTransitions) buryRejected(ctx context.Context, rejection outboxstore.Rejection) error {
 	return writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) error {
 		r, err := s.lock(ctx, rejection.Lease)
@@ -264,6 +274,8 @@ func (s *inPlaceTransitions) replayEach(ctx context.Context, seqs []int64) (cons
 			continue
 		}
 
+		// The earlier rows are replayed first, because the order of the replays becomes the order within an
+		// ordering key.
 		if err := flush(); err != nil {
 			return nil, err
 		}
@@ -350,6 +362,8 @@ func (s *inPlaceTransitions) update(ctx context.Context, r *record, delay time.D
 }
 
 // neverFailed reports whether the leased row is known to have no last error.
+//
+// Such a message was stored only to wait. The attempt count cannot show that, because a replay resets it.
 func (s *inPlaceTransitions) neverFailed(ctx context.Context, held *rowClaim) (never bool, err error) {
 	err = s.db.Own(ctx, func(ctx context.Context) error {
 		r, err := s.lock(ctx, held.lease)

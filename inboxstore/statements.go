@@ -52,6 +52,9 @@ func writeSeparately(
 
 // writeShared is like writeSeparately, for a transaction in which the application's code runs too.
 // fn must call restore before that code, to restore the planner settings.
+//
+// An error from before the first call of fn is wrapped in [delivery.NotBegunError], which tells the stages that
+// nothing was written.
 func writeShared(
 	ctx context.Context,
 	db *sqlrun.Runner,

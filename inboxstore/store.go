@@ -37,6 +37,8 @@ type Store struct {
 	handle
 }
 
+// handle gives other packages of the library the operations that a store does not export. The alias keeps the
+// embedded field unexported.
 type handle = storeapi.InboxHandle
 
 // Option configures a [Store].
@@ -120,6 +122,8 @@ func (s *Store) build() error {
 	return nil
 }
 
+// components gives a Subscriber and the metrics access to the store, also through an application's wrapper that
+// embeds it.
 func (s *Store) components() *components { return &s.shared }
 
 // Validate returns all configuration problems joined in one error. It does not connect to the

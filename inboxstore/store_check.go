@@ -31,6 +31,9 @@ func (s *Store) Check(ctx context.Context) error {
 		if _, err := s.db.Row(ctx, "isolation", nil, &level); err != nil {
 			return err
 		}
+
+		// The statement patience reads SQLite's busy timeout. Other dialects skip it, and busyTimeout keeps its
+		// passing value.
 		if _, err := s.db.Row(ctx, s.db.Choose("patience"), nil, &busyTimeout); err != nil {
 			return err
 		}
@@ -71,6 +74,8 @@ func (s *Store) tableProblem(ctx context.Context) (problem string, err error) {
 		return problem, nil
 	}
 
+	// A trigger can redirect inserts to other tables. The insert of an inbox row would then no longer show whether
+	// a message is new.
 	hasTrigger, err := s.db.Row(ctx, s.db.Choose("redirecting_trigger"), nil, &problem)
 	if err != nil {
 		return "", err

@@ -44,6 +44,8 @@ type Subscriber struct {
 	sessions sync.WaitGroup
 }
 
+// inherited and subscriberHandle give the router access to a Subscriber's properties and unexported operations. The
+// aliases keep the embedded fields unexported.
 type inherited = internal.Inherited
 
 type subscriberHandle = backend.Handle[subscriberAPI]
@@ -57,8 +59,9 @@ func (a subscriberAPI) InDatabase() bool {
 	return ok
 }
 
-// SubscribeGated delivers all stored messages of a consumer with the settings in cfg. Each of its queues
-// claims through a gate, once started is closed.
+// SubscribeGated delivers all stored messages of a throttled consumer, with the settings in cfg. gate returns the
+// gate for each of the two queues, which replaces the queue's claim with one that obeys the rate and concurrency
+// limits. No claim runs until started is closed.
 func (a subscriberAPI) SubscribeGated(
 	ctx context.Context,
 	consumer string,

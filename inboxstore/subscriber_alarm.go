@@ -41,6 +41,7 @@ func (a *alarm) add(wait time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
+	// Without subscriptions, no timer removes the times that have passed, so they are removed here.
 	if a.subscriptions == 0 {
 		a.expire()
 	}
@@ -85,6 +86,8 @@ func (a *alarm) mark(due time.Duration) {
 }
 
 // expire removes the times that have passed, and reports whether there were any.
+//
+// It advances a.next to the earliest time that remains. The caller holds a.mu.
 func (a *alarm) expire() (expired bool) {
 	now := time.Since(a.start)
 	for a.next != 0 && a.next <= now {
@@ -119,6 +122,8 @@ func (a *alarm) reset() {
 }
 
 // update changes the number of subscriptions by delta, and wakes them if a retry has become due.
+//
+// It also sets the timer for the next time. The timer itself calls update with a delta of 0.
 func (a *alarm) update(delta int) {
 	a.mu.Lock()
 	a.subscriptions += delta

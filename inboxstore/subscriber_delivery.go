@@ -20,6 +20,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file performs one delivery of a stored message. The outbox's forwarder claims the row, and calls deliver
+// where it would publish to a broker. deliver waits for a worker, records the start, sends the message to the
+// subscription's channel, and turns the ack or nack into the error that tells the forwarder what to write. Often
+// nothing is left to write, because the handler's transaction, Postpone or Bury has already stored the outcome.
+
 // deliverer sends the messages of one queue (accepted messages or retries) to a subscription's
 // channel.
 type deliverer struct {
@@ -84,8 +89,8 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 		state.Stored.Deadline = queued.Add(d.timeout)
 	}
 
-	// A message whose lease keeps expiring may be crashing the process. Only one such message runs at a time,
-	// so that it cannot take the others with it; see subscriber_expiry.go.
+	// A message whose lease keeps expiring may be crashing the process. Only one such message runs at a time, so
+	// that a further crash is not also counted against the other suspects; see subscriber_expiry.go.
 	state.Stored.ExpiredLeases = d.expiries.count(ctx, row)
 	if state.Stored.ExpiredLeases > 0 {
 		select {
@@ -173,6 +178,10 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 //   - A rejection delivers the message again after a backoff.
 //
 // The queue skips that write if the outcome is already stored; see [writeBack].
+//
+// result also has effects. After an ack, it can mark the message as dead or delete its failure count; see
+// acknowledged. After a shutdown, it notes whether the handler was interrupted, so that the release moves the
+// message behind the others.
 func (d *deliverer) result(ctx context.Context, held *rowClaim, row outboxstore.Claimed, acked, started bool) error {
 	state := held.state
 
@@ -277,6 +286,7 @@ func (d *deliverer) prepare(
 // false once ctx is done and the subscription has ended. Either one alone does not end the wait.
 // The router's close timeout always ends it.
 func (d *deliverer) awaitAck(ctx context.Context, msg *message.Message) (acked bool) {
+	// The loop waits for each of the two channels in turn, so it ends only when both are closed.
 	for _, done := range []<-chan struct{}{ctx.Done(), d.ending.Done()} {
 		select {
 		case <-msg.Acked():
@@ -372,7 +382,8 @@ func (d *deliverer) buryAcked(
 ) error {
 	details := delivery.Details{Origin: state.Stored.Origin, UUID: state.Original.UUID}
 
-	// If the handler's outcome is in doubt, the dead hook does not run, and the stored error says why.
+	// A doubt is a reason to think that the handler's work may have succeeded, although its run counts as a
+	// failure. The dead hook could then undo a success, so it does not run, and the stored error says why.
 	if doubt := state.Doubt(); doubt != "" && details.DeadHook(ctx) != nil {
 		details.NoHook = true
 		reason = doubt.Explain(errors.New(reason)).Error()

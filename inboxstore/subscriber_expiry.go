@@ -49,7 +49,9 @@ func unexplainedClaims(row outboxstore.Claimed) int { return row.Attempt - 1 - r
 // count returns the expired leases of a row, or 0 if they are fewer than aloneAfter. After an error,
 // the message gets another delivery. e may be nil.
 func (e *expiries) count(ctx context.Context, row outboxstore.Claimed) (n int) {
-	if e == nil || row.Attempt <= 2*aloneAfter { // a counted lease takes two claims
+	// Each counted lease takes two claims: the one that expires, and the one that finds it and makes the message
+	// back off. A row with fewer claims cannot have reached aloneAfter, and needs no query.
+	if e == nil || row.Attempt <= 2*aloneAfter {
 		return 0
 	}
 
@@ -85,7 +87,8 @@ type expiryBackoff struct {
 	cfg    SubscriberConfig
 }
 
-// backOffExpired makes the messages of the named queue back off. It returns nil for a Memory.
+// backOffExpired wraps s.Source in an expiryBackoff for the named queue, and returns the store's counts of expired
+// leases. For a Memory, it changes nothing and returns nil.
 func (s *trackedQueue) backOffExpired(name string, cfg SubscriberConfig) *expiries {
 	queue, ok := s.store.queue.(*sqlQueue)
 	if !ok {
@@ -116,8 +119,9 @@ func (q *expiryBackoff) Claim(ctx context.Context, request outboxstore.ClaimRequ
 	return rows, err
 }
 
-// releaseExpired ends the leases that a gate has taken over, so that those rows wait for its limits again.
-// It returns the other rows.
+// releaseExpired releases the rows whose earlier lease had expired, and returns the other rows. It applies to a
+// throttled queue, whose gate enforces rate and concurrency limits on each claim. The gate takes over an expired
+// lease only to end it, not to deliver the message, so the row must go back and wait for the limits like any other.
 func (q *expiryBackoff) releaseExpired(
 	ctx context.Context,
 	rows []outboxstore.Claimed,
@@ -222,6 +226,8 @@ func (q *expiryBackoff) divide(
 }
 
 // backOff counts an expired lease for each row, and ends the new leases with a delay.
+//
+// It also sets alarms, which wake this process's subscribers when the delays have passed.
 func (q *expiryBackoff) backOff(ctx context.Context, rows []outboxstore.Claimed) error {
 	type backoff struct {
 		Seq     int64  `json:"seq"`

@@ -12,6 +12,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// A subscriber and a handler's transaction both act on the row of a stored message, and this file is how they
+// coordinate. The transaction fences the row: it locks the row and marks it as processed, if the lease is still
+// current. The subscriber must not renew the lease meanwhile. A claim is settled once its outcome is stored, and
+// the subscriber then writes nothing after the ack or nack.
+
 // rowClaim holds a subscriber's lease on a row of inbox_stored, and the state of that delivery. For a
 // message that Accept stored, it is also the value of inbox.Key.Claim.
 type rowClaim struct {

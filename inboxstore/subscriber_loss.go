@@ -39,7 +39,9 @@ func (s *trackedQueue) noteRenewal(leases []outboxstore.Lease, until time.Time, 
 	}
 }
 
-// signalNotRenewed notifies the leased handlers of the leases that err lists as lost.
+// signalNotRenewed signals the NotRenewed channel of each lease that err lists as lost. A handler in leased mode
+// holds no lock on its row, so this is how its stage learns that the lease may be gone. The send never blocks, and
+// does nothing if no such handler has asked for the channel.
 func (s *trackedQueue) signalNotRenewed(err error) {
 	var lost *outboxstore.LeaseLostError
 	if !errors.As(err, &lost) {
@@ -116,6 +118,8 @@ func (s *trackedQueue) withoutObsolete(ctx context.Context, err error) error {
 //   - The message was canceled.
 //   - The message is a retry, and was processed. Any process may then delete its row before the ack;
 //     see [sqlOrdering.head].
+//
+// It queries the store only while the lease cannot have expired, and remembers a positive result.
 func (c *rowClaim) isObsolete(ctx context.Context) bool {
 	if !c.obsolete.Load() && !c.mayHaveExpired() {
 		// After an error, the lease is reported as lost.

@@ -62,6 +62,9 @@ func (s *trackedQueue) isDelivering(seq int64) bool {
 // writeBack calls fn to store the delivery results in list, leaving out messages that are already
 // stored as processed, retrying or dead. Unless fn fails with an error other than a lost lease, it
 // then removes all of the list's leases from s.claims.
+//
+// It also wakes the subscribers of messages that the finished ones may have blocked. The skipped messages count as
+// written in its result.
 func writeBack[T any](
 	ctx context.Context,
 	s *trackedQueue,
@@ -208,7 +211,9 @@ func filterLost(err error, lost func(outboxstore.Lease) bool) error {
 	return &left
 }
 
-// Claim leases due messages, and marks the leases as not started.
+// Claim leases due messages. In a database, it adds a suffix to the lease's owner that means "not started", so
+// Cancel and Reschedule can still end the lease. Recording the start removes the suffix. The first call also
+// initializes s.until.
 func (s *trackedQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	if queue, ok := s.store.queue.(*sqlQueue); ok {
 		request.Owner += queue.ownerSuffix

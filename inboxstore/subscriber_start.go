@@ -23,9 +23,9 @@ import (
 // startRetry is the delay before a start is recorded again while the database is unavailable.
 const startRetry = time.Second
 
-// firstStarts limits the concurrent starts until a delivery has been acked or nacked. That delivery
-// usually shows that starts are unnecessary, but it would wait for a connection behind those of all
-// other workers.
+// firstStarts limits the concurrent starts until a delivery has been acked or nacked. The first ack usually shows
+// that the handler's middlewares record the start, so that the statement is unnecessary. Without the limit, all
+// workers would run the statement together, and that first handler would wait behind them for a connection.
 const firstStarts = 4
 
 // errWithdrawn ends a delivery whose lease was lost before the start; see errEnding.
@@ -65,6 +65,7 @@ func (d *deliverer) start(ctx context.Context, held *rowClaim) error {
 		return outboxstore.Rejected(err)
 	}
 	if !current {
+		// The row no longer belongs to this delivery, so the subscriber must write nothing for it.
 		held.settle(true)
 		return errWithdrawn
 	}
@@ -80,6 +81,9 @@ func (d *deliverer) middlewaresRecordStart(held *rowClaim) bool {
 // noteFence records whether an acked delivery has shown that the subscription's handler has the
 // inbox middlewares, on the subscriber's store. Only accepted messages are fenced. A Memory has no
 // statement to save, so its fence does not count as a start.
+//
+// The fence is the first statement of the handler's transaction, which checks the lease and locks the row. Once the
+// flag is set, later deliveries skip the statement that records their start.
 func (d *deliverer) noteFence(held *rowClaim, state *delivery.Delivery) {
 	_, inDatabase := held.store.queue.(*sqlQueue)
 	fences, _ := held.renewalState()

@@ -105,8 +105,10 @@ func (ls *listeners) unblocked(consumer string) {
 // A waker is a queue whose WakeUp causes a claim that searches all rows.
 type waker interface{ WakeUp() }
 
-// wakeAtMarks causes a claim that continues at the queue's marks, which do not pass delayed or blocked rows. Frequent
-// events use it instead of WakeUp, because a search of all rows is slow beside an old snapshot.
+// wakeAtMarks causes a claim that continues at the queue's marks, the positions where its earlier claims stopped. A
+// mark never moves past a delayed or blocked row, so that claim still finds the row. Frequent events use
+// wakeAtMarks instead of WakeUp, because a search of all rows is slow while a long-running transaction retains old
+// index entries.
 func wakeAtMarks(queue waker) {
 	wake := storeapi.OutboxOf(queue).Wake
 	if wake == nil { // a queue in memory has no marks
@@ -120,7 +122,8 @@ func wakeAtMarks(queue waker) {
 	}
 }
 
-// wakeRetries calls wake for each subscription to the consumer's retry queue.
+// wakeRetries calls wake for each subscription to the consumer's retry queue. It also clears their drained flags,
+// because the queue may have new rows.
 func (ls *listeners) wakeRetries(consumer string, wake func(waker)) {
 	for _, l := range ls.of(consumer) {
 		l.drained.Store(false)
@@ -133,6 +136,8 @@ func (ls *listeners) wakeRetries(consumer string, wake func(waker)) {
 // nothing if the retry queue is known to have no such retries, so that ordinary traffic causes no
 // extra queries.
 func (l *retryListener) wakeBlocked(ctx context.Context, store *components) {
+	// The flag is set before the query, so that a row that is added meanwhile clears it again. It stays set only if
+	// the query finds no row with an ordering key.
 	if l.drained.Swap(true) {
 		return
 	}
@@ -169,6 +174,9 @@ func keyedRetries(ctx context.Context, store *components, consumer string) (foun
 
 // scheduled is called after Postpone has committed a delayed retry. It makes an alarm wake this
 // process's subscribers when the retry is due.
+//
+// If a subscriber has delivered the message, held is its lease, which is told that the outcome is stored. Otherwise
+// scheduled warns if no subscription would receive the retry.
 func (ls *listeners) scheduled(held *rowClaim, r *record, wait time.Duration) {
 	if held != nil {
 		held.transitioned()
@@ -185,6 +193,9 @@ func (ls *listeners) scheduled(held *rowClaim, r *record, wait time.Duration) {
 
 // buried is called after a message was marked as dead. If the message has an ordering key, it wakes
 // the subscribers so that they deliver the next message with that key.
+//
+// Like scheduled, it also tells the lease that the outcome is stored, or warns if no subscription would receive a
+// replay.
 func (ls *listeners) buried(held *rowClaim, r *record) {
 	if held != nil {
 		held.transitioned()

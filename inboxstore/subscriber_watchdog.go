@@ -70,7 +70,10 @@ func (r *watchedRun) end() (started bool) {
 	// If the timer has fired, report is running, and sees that the run has ended.
 	if timer.Stop() {
 		defer r.runs.Done()
-		if r.held.stored.TimedOut() { // the delivery's own timer has started earlier
+
+		// The timer that cancels the message's context has started earlier than this one. A handler that it has
+		// stopped can therefore end just before this timer fires, and is still logged.
+		if r.held.stored.TimedOut() {
 			r.log()
 		}
 	}

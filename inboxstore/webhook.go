@@ -158,6 +158,8 @@ func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
+	// readBody has replaced r.Body with a rewindable copy. It is saved here, because a callback may replace r.Body
+	// again.
 	sent := r.Body
 
 	if h.cfg.Verify != nil {

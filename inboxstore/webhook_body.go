@@ -15,6 +15,11 @@ import (
 	"strings"
 )
 
+// This file reads and decompresses a webhook's request body. Much of it detects that other code, such as a
+// middleware, has already read some or all of the body. The webhook would otherwise store the rest as the event and
+// respond with 200, and the sender would never send the event again. Without a known length, only the content can
+// show that.
+
 // maxEncodings limits the work for a request that is not yet authenticated. Each encoding can expand
 // to MaxBody bytes.
 const maxEncodings = 3
@@ -204,6 +209,7 @@ func isEndOfJSON(r *http.Request, content []byte) bool {
 		return false
 	}
 
+	// Count brackets outside strings. The end of a document closes more of them than it opens.
 	depth := 0
 	inString := false
 	for i := 0; i < len(content) && depth >= 0; i++ {
