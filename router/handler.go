@@ -49,17 +49,17 @@ type handler struct {
 	stages      pipeline.Stages
 	logger      watermill.LoggerAdapter // also applies SubscriberConfig.AcceptWarnings
 
-	subscriberTx                            pipeline.SubscriberTx // watches the transaction of watermill-sql
-	haltOnce, logJoining, logStoredUnjoined sync.Once
+	subscriberTx                                   pipeline.SubscriberTx // watches the transaction of watermill-sql
+	haltOnce, logJoining, logStoredNeedsJoinerOnce sync.Once
 
 	composed sync.Map // caches the handler's composed middlewares; see perHandler
 
 	// These fields keep a problem that affects every message from flooding the log.
-	reportedEvents sync.Map // the events that were logged; see firstReport
-	logUnjoined    sync.Once
-	logOwnValues   sync.Once
-	logChangedKey  sync.Once
-	logHolding     sync.Once
+	reportedEvents       sync.Map // the events that were logged; see firstReport
+	logNoTransactionOnce sync.Once
+	logOwnValues         sync.Once
+	logChangedKey        sync.Once
+	logHolding           sync.Once
 
 	changedKey     atomic.Bool               // a wrapper or decorator has changed a message's ordering key
 	keyPanicLogged atomic.Pointer[time.Time] // when a panic in OrderingKey was last logged
@@ -217,7 +217,7 @@ func (h *handler) join(ctx context.Context) (uow.Joined, bool) {
 		return with, false
 	}
 
-	h.logUnjoined.Do(func() {
+	h.logNoTransactionOnce.Do(func() {
 		// The import path shows the major version.
 		t := introspect.TypeOf(p.spec.subscriber())
 		fields := h.fields().Add(watermill.LogFields{"subscriber": t.Package + "." + t.Name})

@@ -117,7 +117,7 @@ func (s *subscription) checkContextValues(msg *message.Message) {
 // a stored message, which has none. It implements [pipeline.SubscriberTx.OnMissing].
 func (h *handler) onMissingSubscriberTx(ctx context.Context) {
 	if h.plan.transport.Serial && h.plan.spec.cfg.Joiner == nil && delivery.RouteIn(ctx).FromInbox {
-		h.logStoredUnjoined.Do(func() {
+		h.logStoredNeedsJoinerOnce.Do(func() {
 			logStoredMessageNeedsJoiner.Log(h.router.logger, uow.ErrNoTransaction, h.fields())
 		})
 	}

@@ -83,7 +83,7 @@ func (p *plan) addOrderingNotices(add addNotice) {
 	hasOrderingKey := p.spec.cfg.OrderingKey != nil
 	ordered := p.ordering == transport.Ordered
 
-	if p.onFailure == failStore && p.doubtsOrdering() {
+	if p.onFailure == failStore && p.mayReorderUnasked() {
 		add(logOrderingUnknown, nil)
 	}
 
@@ -248,10 +248,10 @@ func (p *plan) unpublishableAdvice() watermill.LogFields {
 	}
 }
 
-// doubtsOrdering reports whether the subscriber might deliver in order, and the application has set
+// mayReorderUnasked reports whether the subscriber might deliver in order, and the application has set
 // neither Ordered nor Retry.Aside. Moving a failed message to the retry queue could then reorder
 // messages unexpectedly, so the router logs a warning.
-func (p *plan) doubtsOrdering() bool {
+func (p *plan) mayReorderUnasked() bool {
 	mayBeOrdered := !p.ordersByKey && p.transport.MayOrder && !p.transport.Inbox
 	usesDefaults := p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto
 	return mayBeOrdered && usesDefaults

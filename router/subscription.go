@@ -258,7 +258,7 @@ func (s *subscription) detectConcurrency(msg *message.Message) {
 
 	s.previous = nil
 
-	if p.onFailure == failHoldUntilConcurrent && p.doubtsOrdering() {
+	if p.onFailure == failHoldUntilConcurrent && p.mayReorderUnasked() {
 		// Failing the delivery would itself reorder messages.
 		if logOrderingUnknown.Rejected(s.logger) {
 			s.logHolding.Do(func() {

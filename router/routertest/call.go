@@ -10,9 +10,9 @@ import (
 // callOutcomes collects the outcomes of the deliveries during one call of a Harness method.
 type callOutcomes struct {
 	deliveries int
-	last       deliveryID           // the latest delivery, for the errors about endless loops
-	order      []deliveryID         // by first delivery
-	failures   map[deliveryID]error // nil if the last delivery succeeded
+	last       messageKey           // the latest delivery, for the errors about endless loops
+	order      []messageKey         // by first delivery
+	lastErrors map[messageKey]error // nil if the last delivery succeeded
 }
 
 // record counts a delivery, and stores its outcome.
@@ -28,22 +28,22 @@ func (c *callOutcomes) record(r recordedDelivery) {
 }
 
 // set stores the outcome of a message's latest delivery. A success replaces an earlier failure.
-func (c *callOutcomes) set(id deliveryID, failure error) {
-	if c.failures == nil {
-		c.failures = map[deliveryID]error{}
+func (c *callOutcomes) set(id messageKey, failure error) {
+	if c.lastErrors == nil {
+		c.lastErrors = map[messageKey]error{}
 	}
 
-	if _, known := c.failures[id]; !known {
+	if _, known := c.lastErrors[id]; !known {
 		c.order = append(c.order, id)
 	}
-	c.failures[id] = failure
+	c.lastErrors[id] = failure
 }
 
 // err joins the errors of the messages whose last delivery failed.
 func (c *callOutcomes) err() error {
 	var errs []error
 	for _, id := range c.order {
-		errs = append(errs, c.failures[id])
+		errs = append(errs, c.lastErrors[id])
 	}
 	return errors.Join(errs...)
 }

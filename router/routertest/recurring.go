@@ -46,5 +46,5 @@ func (h *Harness) sendTicks() (ran bool, err error) {
 		return false, nil
 	}
 
-	return true, h.sync()
+	return true, h.checkAndSync()
 }

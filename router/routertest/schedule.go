@@ -73,7 +73,7 @@ func (h *Harness) advance(d time.Duration) error {
 // settle runs rounds until nothing is left to do at the current time. Each round handles the
 // messages that the previous round has produced.
 func (h *Harness) settle() error {
-	if err := h.sync(); err != nil {
+	if err := h.checkAndSync(); err != nil {
 		return err
 	}
 
@@ -97,8 +97,8 @@ func (h *Harness) settle() error {
 		maxRounds, h.call.last)
 }
 
-// sync reads the rows that the last step has written. It fails if the call has exceeded maxDeliveries.
-func (h *Harness) sync() error {
+// checkAndSync reads the rows that the last step has written. It fails if the call has exceeded maxDeliveries.
+func (h *Harness) checkAndSync() error {
 	if h.call.deliveries > maxDeliveries {
 		return fmt.Errorf("endless loop: one call has made more than %d deliveries (last: %s); check for unlimited retries and for handlers that publish in a cycle, or split the work into several calls",
 			maxDeliveries, h.call.last)
@@ -113,7 +113,7 @@ func (h *Harness) finish(steps ...*step) error {
 			return err
 		}
 	}
-	return h.sync()
+	return h.checkAndSync()
 }
 
 // resumeHeld continues the deliveries whose backoff has ended.
@@ -138,8 +138,8 @@ func (h *Harness) resumeHeld() (ran bool, err error) {
 
 // claimDue publishes the due outbox rows, and delivers the due inbox rows.
 func (h *Harness) claimDue() (ran bool, err error) {
-	complete := make(chan struct{}) // a stored message is a batch of one
-	close(complete)
+	batchClosed := make(chan struct{}) // a stored message is a batch of one
+	close(batchClosed)
 
 	blocked := map[string]bool{} // queues whose due rows wait for their ordering keys or a handler
 	for _, r := range h.clock.due() {
@@ -156,7 +156,7 @@ func (h *Harness) claimDue() (ran bool, err error) {
 		// A claim that changes no row has found nothing that can start.
 		before := h.clock.changes
 		for _, q := range h.queues.named(r.queue) {
-			claim := h.begin(q.ctx, name, complete, q.claim)
+			claim := h.begin(q.ctx, name, batchClosed, q.claim)
 			if err := h.finish(claim); err != nil {
 				return ran, err
 			}
@@ -179,12 +179,12 @@ func (h *Harness) deliverBacklog() (ran bool, err error) {
 	}
 
 	for {
-		ready := h.ready()
-		if len(ready) == 0 {
+		batch := h.nextBatch()
+		if len(batch) == 0 {
 			return ran, nil
 		}
 
-		steps, err := h.sendBatch(ready)
+		steps, err := h.sendBatch(batch)
 		if err != nil {
 			return ran, err
 		}
@@ -196,8 +196,8 @@ func (h *Harness) deliverBacklog() (ran bool, err error) {
 	}
 }
 
-// ready returns the first message that can be delivered, and the later ones of its subscription.
-func (h *Harness) ready() (ready []*pendingMessage) {
+// nextBatch returns the first message that can be delivered, and the later ones of its subscription.
+func (h *Harness) nextBatch() (batch []*pendingMessage) {
 	blocked := map[*subscription]bool{}
 	for _, p := range h.backlog {
 		if blocked[p.sub] || p.sub.ctx.Err() != nil {
@@ -205,7 +205,7 @@ func (h *Harness) ready() (ready []*pendingMessage) {
 		}
 
 		switch {
-		case len(ready) == 0 && p.sub.handler.Paused():
+		case len(batch) == 0 && p.sub.handler.Paused():
 			blocked[p.sub] = true
 
 		case p.running, p.nacks >= maxNacks:
@@ -213,22 +213,22 @@ func (h *Harness) ready() (ready []*pendingMessage) {
 			_, ordered := p.sub.handler.Describe()
 			blocked[p.sub] = ordered
 
-		case len(ready) == 0 || ready[0].sub == p.sub:
-			ready = append(ready, p)
+		case len(batch) == 0 || batch[0].sub == p.sub:
+			batch = append(batch, p)
 		}
 	}
 
-	return ready
+	return batch
 }
 
 // sendBatch sends the first message. It sends the next one only if a batch handler has queued the
 // previous one, so other handlers receive one message at a time.
-func (h *Harness) sendBatch(ready []*pendingMessage) (steps []*step, err error) {
-	complete := make(chan struct{})
-	defer close(complete)
+func (h *Harness) sendBatch(batch []*pendingMessage) (steps []*step, err error) {
+	batchClosed := make(chan struct{})
+	defer close(batchClosed)
 
-	for _, p := range ready {
-		s := h.send(p, complete)
+	for _, p := range batch {
+		s := h.send(p, batchClosed)
 		steps = append(steps, s)
 
 		if err := h.await(s, s.batched); err != nil {
@@ -243,12 +243,12 @@ func (h *Harness) sendBatch(ready []*pendingMessage) (steps []*step, err error) 
 }
 
 // send begins a delivery of p. When the step is done, p leaves the backlog if it was acked.
-func (h *Harness) send(p *pendingMessage, complete <-chan struct{}) *step {
+func (h *Harness) send(p *pendingMessage, batchClosed <-chan struct{}) *step {
 	msg := clone(p.msg)
-	id := deliveryID{handler: p.sub.name(), topic: p.sub.topic, uuid: p.msg.UUID}
+	id := messageKey{handler: p.sub.name(), topic: p.sub.topic, uuid: p.msg.UUID}
 	failedBefore := h.t.Failed()
 
-	s := h.begin(p.sub.ctx, id.String(), complete, func(ctx context.Context) error {
+	s := h.begin(p.sub.ctx, id.String(), batchClosed, func(ctx context.Context) error {
 		msg.SetContext(ctx)
 		p.sub.deliver(msg)
 		return nil
@@ -273,7 +273,7 @@ func (h *Harness) send(p *pendingMessage, complete <-chan struct{}) *step {
 			h.t.Logf("routertest: %s was nacked %d times; the next Advance delivers it again", id, maxNacks)
 
 			// The router can reject a message before the middleware that records deliveries.
-			if h.call.failures[id] == nil {
+			if h.call.lastErrors[id] == nil {
 				h.call.set(id, fmt.Errorf("%s: nacked %d times; see the log for the cause", id, maxNacks))
 			}
 		}

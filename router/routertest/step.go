@@ -18,13 +18,13 @@ import (
 // step is one delivery from the broker, or one claim from a queue. It runs in a separate goroutine,
 // so that the harness can continue while the router holds the message for a backoff.
 type step struct {
-	name          string // describes the step in the error after a timeout
-	clock         *clock
-	batchComplete <-chan struct{} // closed when no more messages will join this step's batch
-	batched       chan struct{}   // receives when the message is queued for a batch handler
-	holds         chan hold       // receives when the router begins to hold the message
-	done          chan struct{}   // closed when the step's function has returned
-	err           error           // set before done is closed
+	name        string // describes the step in the error after a timeout
+	clock       *clock
+	batchClosed <-chan struct{} // closed when no more messages will join this step's batch
+	batched     chan struct{}   // receives when the message is queued for a batch handler
+	holds       chan hold       // receives when the router begins to hold the message
+	done        chan struct{}   // closed when the step's function has returned
+	err         error           // set before done is closed
 
 	// Only the test's goroutine uses these fields.
 	idle   bool // the step is done or held
@@ -44,28 +44,28 @@ type hold struct {
 
 // recordedDelivery is a delivery that has reached the application's middlewares.
 type recordedDelivery struct {
-	id       deliveryID
+	id       messageKey
 	delivery *delivery.Delivery
 }
 
-type deliveryID struct{ handler, topic, uuid string }
+type messageKey struct{ handler, topic, uuid string }
 
-func (id deliveryID) String() string {
+func (id messageKey) String() string {
 	return fmt.Sprintf("handler %q, topic %q, message %q", id.handler, id.topic, id.uuid)
 }
 
 // begin starts fn as a step. The context of fn has the values of parent, and is canceled when fn
 // returns or the test ends.
 func (h *Harness) begin(
-	parent context.Context, name string, complete <-chan struct{}, fn func(context.Context) error,
+	parent context.Context, name string, batchClosed <-chan struct{}, fn func(context.Context) error,
 ) *step {
 	s := &step{
-		name:          name,
-		clock:         h.clock,
-		batchComplete: complete,
-		batched:       make(chan struct{}, 1),
-		holds:         make(chan hold, 1),
-		done:          make(chan struct{}),
+		name:        name,
+		clock:       h.clock,
+		batchClosed: batchClosed,
+		batched:     make(chan struct{}, 1),
+		holds:       make(chan hold, 1),
+		done:        make(chan struct{}),
 	}
 
 	ctx, cancel := context.WithCancel(testhook.With[testhook.Step](parent, s))
@@ -131,7 +131,7 @@ func observe(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
 		if s, ok := testhook.In[testhook.Step](ctx).(*step); ok {
-			id := deliveryID{
+			id := messageKey{
 				handler: message.HandlerNameFromCtx(ctx),
 				topic:   message.SubscribeTopicFromCtx(ctx),
 				uuid:    msg.UUID,
@@ -183,7 +183,7 @@ func (s *step) Batched() <-chan struct{} {
 	case s.batched <- struct{}{}:
 	default:
 	}
-	return s.batchComplete
+	return s.batchClosed
 }
 
 // handlerStacks returns the stacks of the goroutines that are handling messages.

@@ -64,14 +64,14 @@ func Intake(store inboxstore.Acceptor, consumer string, describe func(*outboxsto
 
 // A transfer moves one message from an intake to its target.
 type transfer struct {
-	store    inboxstore.Acceptor
-	envelope outboxstore.Envelope
-	opts     delivery.IntakeOptions
-	effects  *delivery.Effects // of the handler's run; nil without a delivery
-	ordered  bool              // the intake receives its broker's messages in order
-	earlier  int               // the number of messages that the delivery has already passed to the same target
-	service  string            // router.Config.Service
-	logger   watermill.LoggerAdapter
+	store            inboxstore.Acceptor
+	envelope         outboxstore.Envelope
+	opts             delivery.IntakeOptions
+	effects          *delivery.Effects // of the handler's run; nil without a delivery
+	ordered          bool              // the intake receives its broker's messages in order
+	earlierTransfers int               // the number of messages that the delivery has already passed to the same target
+	service          string            // router.Config.Service
+	logger           watermill.LoggerAdapter
 }
 
 // newTransfer returns a transfer whose envelope has a copy of msg, with the identity that the router has given it.
@@ -166,7 +166,7 @@ func (t *transfer) apply(ctx context.Context, describe func(*outboxstore.Envelop
 
 	e.OrderingKey = rowformat.StorableKey(e.OrderingKey)
 	if e.Message != nil {
-		t.earlier, in.Sibling = d.NoteTransfer(t.opts.Target, e.Message.UUID)
+		t.earlierTransfers, in.Sibling = d.NoteTransfer(t.opts.Target, e.Message.UUID)
 	}
 
 	return nil

@@ -50,7 +50,7 @@ func classify(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, delivery.ErrReturning):
-		return earlyError{error: err}
+		return tooEarlyError{error: err}
 	case errors.Is(err, outboxstore.ErrInvalid), errors.Is(err, inbox.ErrNoMessageID), errors.Is(err, inbox.ErrInvalidMessageID):
 		return middleware.Permanent(err)
 	case errors.Is(err, outboxstore.ErrConflict):
@@ -60,10 +60,10 @@ func classify(err error) error {
 	return delivery.IntakeError{Err: err}
 }
 
-// earlyError repeats a delivery after a backoff, without counting an attempt, as a handler's nack does.
-type earlyError struct{ error }
+// tooEarlyError repeats a delivery after a backoff, without counting an attempt, as a handler's nack does.
+type tooEarlyError struct{ error }
 
-func (e earlyError) Unwrap() []error { return []error{e.error, pipeline.ErrNacked} }
+func (e tooEarlyError) Unwrap() []error { return []error{e.error, pipeline.ErrNacked} }
 
 // accept stores the envelope. If describe has changed the tenant but not the idempotency key, it first makes sure
 // that the key keeps its original scope.
@@ -95,7 +95,7 @@ func (t *transfer) accept(ctx context.Context) error {
 		e.Tenant = in.Tenant
 		in.Scoped = false
 	} else {
-		e.IdempotencyKey = in.ScopedKey(t.service, t.earlier)
+		e.IdempotencyKey = in.ScopedKey(t.service, t.earlierTransfers)
 		in.Scoped = true
 	}
 

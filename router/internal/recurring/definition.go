@@ -20,19 +20,19 @@ type definition struct {
 	since time.Time
 }
 
-// Expressions and time zones are compared by their effect from probeFrom until probeUntil, so that
+// Expressions and time zones are compared by their effect from sampleFrom until sampleUntil, so that
 // another spelling is not a change. The period is in the past, where a zone's rules are final, and
 // includes a leap day.
 var (
-	probeFrom  = time.Date(2023, 1, 1, 0, 0, 0, 0, time.UTC)
-	probeUntil = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
+	sampleFrom  = time.Date(2023, 1, 1, 0, 0, 0, 0, time.UTC)
+	sampleUntil = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
 )
 
 // definition describes the schedule as it is configured now. It identifies the time zone by its UTC offset
 // on each day of the probe period.
 func (s *Schedule) definition() definition {
 	var offsets []byte
-	for t := probeFrom; t.Before(probeUntil); t = t.AddDate(0, 0, 1) {
+	for t := sampleFrom; t.Before(sampleUntil); t = t.AddDate(0, 0, 1) {
 		offsets = fmt.Appendln(offsets, int(s.Cron.offset(t).Seconds()))
 	}
 
@@ -81,7 +81,7 @@ func (s *Schedule) hasTicksOf(d definition) bool {
 	}
 
 	// values does not cover the two day fields.
-	for t := probeFrom; t.Before(probeUntil); t = t.AddDate(0, 0, 1) {
+	for t := sampleFrom; t.Before(sampleUntil); t = t.AddDate(0, 0, 1) {
 		if other.matchesDay(t) != s.Cron.matchesDay(t) {
 			return false
 		}
