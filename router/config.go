@@ -261,8 +261,8 @@ func (c *Config) setDefaults(logger watermill.LoggerAdapter) {
 	forwarder.MeterProvider = cmp.Or(forwarder.MeterProvider, c.MeterProvider)
 }
 
-// applyName adds Config.Name to the loggers and meter providers in c, and returns logger with the
-// name added. It must run after setDefaults.
+// applyName trims Config.Name, adds it to the loggers and meter providers in c, and returns logger with the name
+// added. It must run after setDefaults, because the loggers in c can be nil before that.
 func (c *Config) applyName(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
 	c.Name = strings.TrimSpace(c.Name)
 	if c.Name == "" {

@@ -133,6 +133,9 @@ func (r Retry) backoff(keep Retention) []time.Duration {
 
 // acceptedBackoff returns the exponential backoff schedule from cfg.MinRetry to cfg.MaxRetry, or
 // nil if neither is set. It applies to messages stored with inboxstore.Store.Accept.
+//
+// The schedule has one delay fewer than middleware.DefaultAttempts, because a message is dead after one more failed
+// delivery than its schedule has delays.
 func acceptedBackoff(cfg inboxstore.SubscriberConfig) (delays []time.Duration) {
 	if cfg.MinRetry == 0 && cfg.MaxRetry == 0 {
 		return nil

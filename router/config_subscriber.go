@@ -166,6 +166,7 @@ func (m Mode) String() string {
 // delayed retries and replays work only with Configure.
 func Configure(subscriber message.Subscriber, cfg SubscriberConfig) message.Subscriber {
 	if cfg.Batch > 1 {
+		// With twice the size in flight, the next batch can fill while the current one is handled.
 		subscriber = forBatches(subscriber, 2*min(cfg.Batch, inboxstore.MaxBatch))
 	}
 
@@ -211,6 +212,8 @@ func Parallel(subscriber message.Subscriber, n int) message.Subscriber {
 // forBatches raises a subscriber's in-flight limit so that batches of the given size can fill, if
 // the subscriber supports that and its limit was not set explicitly.
 func forBatches(subscriber message.Subscriber, size int) message.Subscriber {
+	// Change the subscriber inside the wrapper, and keep the settings on the outside, where the router can read
+	// them.
 	if c, ok := subscriber.(*configuredSubscriber); ok {
 		return configure(forBatches(c.Subscriber, size), c.describe)
 	}

@@ -11,6 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
+// This file rejects invalid settings. Config.validate runs in New, and plan.validate runs for each handler at
+// startup. Both collect all problems, so that the application can fix them together. Settings that are valid but
+// risky only cause warnings; see plan_notices.go.
+
 // validate returns all errors in the router's configuration. Each call of Check states the condition
 // under which a setting is invalid.
 func (c Config) validate(store storeFeatures) error {
@@ -81,7 +85,8 @@ func (c Config) validateStores(p *pipeline.Problems, store storeFeatures) []erro
 			"Outbox and %s use different units of work; use the same unit of work for both", workSource)
 	}
 
-	// An invalid store may be the reason why UnitOfWork is nil. Report only the store's error then.
+	// An invalid store may be the reason why UnitOfWork is nil. Report only the store's error then, because a
+	// second error about UnitOfWork would point to the wrong setting.
 	storesValid := inboxErr == nil && outboxErr == nil
 	p.Check(c.UnitOfWork == nil && storesValid,
 		"UnitOfWork is nil, and neither Inbox nor Outbox provides a unit of work; set UnitOfWork, or set Inbox to inboxstore.New(work)")

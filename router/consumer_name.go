@@ -33,6 +33,9 @@ func (c Config) naming(handler, explicit string) rowformat.Naming {
 //
 // After a failed startup, the previous release keeps writing rows under "handler". A new name is
 // therefore recorded only when the last handler has subscribed, and its handler waits until then.
+//
+// started is the handler that has just subscribed. If its name is new, recordNames only adds it to r.pendingNames,
+// which recordNewNames records. Otherwise it records the name immediately.
 func (r *Router) recordNames(ctx context.Context, started *handler) error {
 	if r.store.names == nil || r.cfg.Service == "" {
 		return nil
@@ -76,8 +79,9 @@ func (r *Router) recordNewNames(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// warnOfUnprefixedRows logs a warning if the inbox has rows under the handler's bare name, and the
-// application has not said whose they are. It must not record the handler's new name.
+// warnOfUnprefixedRows logs a warning if the inbox has rows under the handler's name without the service prefix.
+// Those rows count as duplicates, so messages are lost if another service wrote them. The check must not record the
+// rename, because its warning can still fail the startup; see recordNames.
 //
 // It returns an error only if the query fails, and Config.Strict would reject the warning.
 func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
@@ -190,8 +194,8 @@ type formerNameLookup struct {
 func (f *formerNameLookup) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	r := f.router
 
-	// An inbox subscriber delivers the messages of another consumer. Look under that consumer's former
-	// name. If it has none, the key is invalid.
+	// An inbox subscriber delivers the messages of another consumer. Look under that consumer's former name. If it
+	// has none, key.Consumer becomes empty, and Validate fails.
 	if key.Consumer != f.consumer {
 		_, key.Consumer = rowformat.ResolveConsumer(r.cfg.naming(key.Consumer, key.Consumer))
 		if key.Validate() != nil {
@@ -213,7 +217,9 @@ func (f *formerNameLookup) Seen(ctx context.Context, key inbox.Key) (bool, error
 		return seen, err
 	}
 
-	// An intake has processed every message that it has stored, so its row does not make a duplicate.
+	// The former name of a throttled consumer may now be its intake, the handler that stores the broker's messages
+	// for it. An intake has an inbox row for every message that it has stored. If those rows counted as duplicates,
+	// the throttled consumer would skip all its messages.
 	intake, err := f.mayBeIntakeOf(ctx, key)
 	if err != nil {
 		return false, err

@@ -19,12 +19,15 @@ import (
 // count as duplicates. This file tells the former name of a throttled consumer from its intake, which is the
 // handler that stores a broker's messages for it.
 
-// throttledFormerName returns the former name of a throttled consumer, or "".
+// throttledFormerName returns the former name of a throttled consumer, or "". It logs a warning if it ignores a
+// name that has inbox rows.
 //
-// If the consumer is "service/handler" or "handler", the other name can be its former name or its intake.
-// An intake has processed every message that it has stored, so its rows must not count as duplicates.
-// The consumer therefore keeps a recorded rename, but records a new rename only to "service/handler",
-// and only before it has any message.
+// If the consumer is "service/handler" or "handler", the other name can be its former name or its intake. An intake
+// has an inbox row for every message that it has stored. If it were taken for the former name, the consumer would
+// skip those messages as duplicates.
+//
+// A rename that is already recorded stays valid. A new one is assumed only for a consumer named "service/handler"
+// that has no message yet, because none of the other name's rows can then come from its intake.
 func (h *handler) throttledFormerName(ctx context.Context) (string, error) {
 	r := h.router
 	p := &h.plan
@@ -76,7 +79,8 @@ func (h *handler) throttledFormerName(ctx context.Context) (string, error) {
 
 // mayHaveMessages reports whether a consumer without a recorded rename may have a message in any state.
 func (r *Router) mayHaveMessages(ctx context.Context, consumer string) (bool, error) {
-	// Without a recorded rename, this finds the rows under the consumer's own name.
+	// hasFormerRows counts all rows of its last argument if no rename is recorded. Passing the consumer's own name
+	// therefore checks whether it has any inbox row.
 	hasRows, err := r.hasFormerRows(ctx, consumer, consumer)
 	if err != nil {
 		return true, err
@@ -123,7 +127,8 @@ func (s handlerSpec) throttledConsumer() string {
 	return s.throttledName
 }
 
-// mayBeIntakeOf reports whether the former name may be the intake that has stored the message.
+// mayBeIntakeOf reports whether the former name may be the intake that has stored the message. Its inbox row then
+// shows only that the message was stored, and does not make the message a duplicate.
 func (f *formerNameLookup) mayBeIntakeOf(ctx context.Context, key inbox.Key) (bool, error) {
 	if d := delivery.In(ctx); d != nil && d.Stored != nil && d.Stored.Intake != nil {
 		return d.Stored.Intake.Consumer == f.former, nil

@@ -32,6 +32,7 @@ type handler struct {
 	addedLate bool                              // it was added to the running embedded router; see wrapLate
 	decode    atomic.Pointer[transport.Decoder] // set if the subscriber delivers unreadable messages
 
+	// The subscription closes these channels; see [subscription.run] for the order of a shutdown.
 	concurrent chan struct{} // closed at the first concurrent delivery
 	ending     chan struct{} // closed when the subscription is about to end
 	finished   chan struct{} // closed when the subscription stops waiting for running handlers
@@ -76,7 +77,8 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	h.logger = spec.cfg.policy(r.policy).Attach(r.logger)
 	h.plan = resolve(r.cfg, r.store, spec, spec.inspect())
 
-	// Several subscriptions to a queue compete for its messages, so only a single one keeps a key's order.
+	// Several subscriptions to a queue compete for its messages, so only a single one keeps a key's order. Package
+	// kafka (Records) always keeps it.
 	p.ordersByKey = p.transport.Records || h.keyOrders.Load() == 1
 
 	if spec.throttledName != "" {
@@ -171,7 +173,9 @@ func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 		}
 	}
 
-	// A held message moves to the retry queue once the subscriber delivers concurrently.
+	// The subscriber's ordering is unknown, so a failed message is held: it stays unacked during its backoff. A
+	// concurrent delivery shows that there is no order to keep. From then on, Aside stores new failures in the
+	// retry queue, and Crowded moves the held messages there.
 	if p.onBackoff == failHoldUntilConcurrent {
 		policy.Crowded = h.concurrent
 		policy.Aside = policy.Aside || isClosed(h.concurrent)
@@ -203,8 +207,9 @@ func (h *handler) storedKey(msg *message.Message) (key inbox.Key, ok bool) {
 	return inbox.KeyFrom(msg.Context(), h.plan.consumer, msg.UUID)
 }
 
-// join calls the subscriber's Joiner. If the Joiner finds no transaction, the handler runs in a
-// separate transaction.
+// join returns the subscriber's transaction, in which the unit of work then runs the handler. If there is none, it
+// returns false, and the handler runs in a separate transaction. With a configured Joiner, that is a mistake in the
+// setup, which join logs once.
 func (h *handler) join(ctx context.Context) (uow.Joined, bool) {
 	p := &h.plan
 	with, found := h.subscriberTx.Join(ctx)
@@ -230,8 +235,9 @@ func (h *handler) join(ctx context.Context) (uow.Joined, bool) {
 	return with, false
 }
 
-// requeue nacks a message that was not handled. If the subscriber supports it, the message returns
-// to its queue even where a plain nack would dead-letter it.
+// requeue nacks a message that was not handled. Where a plain nack would dead-letter or discard the message,
+// requeue first returns it to its queue: with the subscriber's method for that, or else by closing the subscriber's
+// connection.
 func (h *handler) requeue(msg *message.Message) {
 	if requeue := h.plan.transport.Requeue; requeue != nil {
 		requeue(msg)
@@ -253,6 +259,8 @@ func (h *handler) hasConsumer() bool { return h.plan.inbox && h.plan.consumer !=
 func (h *handler) SubscriberName() string { return h.plan.transport.Name }
 
 // withTestHook adds h to the context of Subscribe if package routertest runs the router.
+//
+// The harness's subscriber calls Describe and Paused on it, to decide which message to deliver next.
 func (h *handler) withTestHook(ctx context.Context) context.Context {
 	if testhook.In[testhook.Driver](ctx) == nil {
 		return ctx
@@ -260,7 +268,8 @@ func (h *handler) withTestHook(ctx context.Context) context.Context {
 	return testhook.With[testhook.Handler](ctx, h)
 }
 
-// Describe implements [testhook.Handler].
+// Describe returns the handler's name, and whether later messages must wait for an unacked message. Package
+// routertest uses that to imitate an ordered broker. It implements [testhook.Handler].
 func (h *handler) Describe() (name string, ordered bool) {
 	return h.plan.spec.name, h.plan.ordering == transport.Ordered || h.plan.onBackoff == failHold
 }

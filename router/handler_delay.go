@@ -15,8 +15,11 @@ import (
 // With an outbox, the publisher that was passed to AddHandler never sees the handler's messages. If it comes
 // from Watermill's delay.NewPublisher, this file applies its default delay instead.
 
-// delayConfig returns the configuration of a publisher from delay.NewPublisher. If that is unreadable,
-// the default delay fails, so that no message is published early.
+// delayConfig returns the configuration of a publisher from delay.NewPublisher, or false for any other publisher.
+//
+// The configuration is a private field, which a Watermill release can make unreadable. The result then has a
+// default delay that returns an error. A message without its own delay thus fails, instead of being published
+// early.
 func delayConfig(publisher message.Publisher) (delay.PublisherConfig, bool) {
 	cfg, found, err := introspect.DelayConfig[delay.PublisherConfig](publisher)
 	if err != nil {
@@ -79,6 +82,9 @@ func applyDefaultDelay(cfg delay.PublisherConfig) message.HandlerMiddleware {
 }
 
 // leadingDelays returns the number of publishers from delay.NewPublisher at the start of layers.
+//
+// layers lists a publisher's wrappers, outermost first. The router applies these delays itself, so the warnings
+// about an unused publisher ignore them.
 func leadingDelays(layers []message.Publisher) (n int) {
 	for _, layer := range layers {
 		if _, ok := delayConfig(layer); !ok {

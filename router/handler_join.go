@@ -21,8 +21,11 @@ import (
 // Joiner, its writes and its inbox row commit separately. The router then joins the transaction if it
 // can, and otherwise stops the handler.
 
-// mayJoin reports whether the handler has a Joiner, or can start to join its subscriber's transaction
-// later. The rest of its plan must then be the same as with a Joiner.
+// mayJoin reports whether the handler has a Joiner, or can start to join its subscriber's transaction later. To
+// join is to run in that transaction instead of a new one.
+//
+// The stages are built only once, so a handler can join later only if its settings would also be valid with a
+// Joiner: it has a transaction per message, and no shared concurrency limit. Serial identifies watermill-sql.
 func (h *handler) mayJoin() bool {
 	p := &h.plan
 	if p.spec.cfg.Joiner != nil {
@@ -59,7 +62,8 @@ func (h *handler) halt(cause error) {
 	})
 }
 
-// stopWith stops the handler. It must run in h.haltOnce.
+// stopWith records cause for Run to return, and closes h.halted, which ends the subscription and fails liveness. It
+// must run in h.haltOnce, because a second close would panic.
 func (h *handler) stopWith(cause error) {
 	h.router.fail(fmt.Errorf("router: handler %q has stopped: %w", h.plan.spec.name, cause))
 	close(h.halted)
@@ -68,8 +72,9 @@ func (h *handler) stopWith(cause error) {
 // commitsSeparately reports whether the inbox row is configured to commit outside a subscriber's transaction.
 func (p *plan) commitsSeparately() bool { return p.inbox && p.spec.cfg.Joiner == nil }
 
-// checkWrappedSQL reports a wrapper around watermill-sql that the router could not recognize at startup.
-// Under Config.Strict, it stops the handler.
+// checkWrappedSQL reports a wrapper around watermill-sql that the router could not recognize at startup, but whose
+// message carries that subscriber's transaction. Such a wrapper can hand the transaction to the handler unnoticed,
+// and a crash could then lose the handler's writes. Under Config.Strict, checkWrappedSQL stops the handler.
 func (s *subscription) checkWrappedSQL(msg *message.Message) {
 	if !s.plan.transport.MayWrapSQL || !s.plan.commitsSeparately() {
 		return
@@ -104,6 +109,8 @@ func (s *subscription) checkContextValues(msg *message.Message) {
 		return
 	}
 
+	// The router may no longer recognize watermill-sql's transaction in a context. From now on, reading any context
+	// value of watermill-sql counts as a use of that transaction.
 	s.subscriberTx.Unreadable.Store(true)
 
 	line := transport.Unreadable(cause,

@@ -22,7 +22,9 @@ type inFlightSetting struct {
 	isDefault bool // the subscriber has reported that its InFlight is a default
 }
 
-// noteDefaultInFlight implements [transport.Handshake.OnDefaultInFlight].
+// noteDefaultInFlight records that the subscriber's in-flight limit is a default. The application has not chosen
+// it, so concurrencyLimit does not apply it to stored messages. A call after Subscribe has returned is ignored. It
+// implements [transport.Handshake.OnDefaultInFlight].
 func (s *subscription) noteDefaultInFlight() {
 	if !s.request.done.Load() {
 		s.request.spec.inFlight.isDefault = true
@@ -146,8 +148,12 @@ func (l *limiter) release(stored bool) {
 	l.grant()
 }
 
-// take occupies a slot if one is free. Messages from the broker do not limit each other, because each
-// subscription of Parallel can deliver several partitions. The caller holds l.mu.
+// take occupies a slot if one is free, and reports whether it did. stored is set for a message from the inbox. The
+// caller holds l.mu.
+//
+// While no stored message runs, a message from the broker always gets a slot. Each subscription of Parallel can
+// deliver several partitions, so the broker alone can exceed the limit, and the limiter must not reduce that
+// concurrency.
 func (l *limiter) take(stored bool) bool {
 	onlyFromBroker := !stored && l.stored == 0
 	if l.running >= l.limit && !onlyFromBroker {

@@ -38,7 +38,8 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		Requeue:     p.transport.Requeue,
 		CustomID:    p.spec.cfg.MessageID != nil,
 		Redelivered: p.spec.cfg.Redelivered,
-		// A backoff continues at the next delivery, so a nack must not remove the message from its queue.
+		// A message that is held for a backoff is nacked at the hold limit, and waits for the rest at its next
+		// delivery. Where a nack can remove a message from its queue, every nack must therefore be a requeue.
 		RequeueAll:  p.transport.Discards || (p.backsOff() && p.nackDiscards()),
 		Telemetry:   middleware.Telemetry(inboxConfig),
 		Interrupted: middleware.Interrupted,
@@ -94,6 +95,8 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		s.MarkUnreadable = markUnreadable
 	}
 
+	// Under its new name, the consumer has no inbox row for a message that it processed before the rename. Only
+	// this lookup finds such a duplicate, so it runs for every message, and not only for known redeliveries.
 	if h.former != nil {
 		everyMessage := func(*message.Message) bool { return true }
 		s.FormerName = middleware.SeenFormerly(h.former, inboxConfig, everyMessage, h.router.closing)
@@ -228,6 +231,8 @@ func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
 	// The stages run before a message joins its batch, so the checks directly around the handler are here.
 	checked := func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 		if err := h.stages.Pause.Check(ctx, messages[0]); err != nil {
+			// This error leaves through the batch function, like the application's errors. Excuse marks it as the
+			// library's, so that a pause does not count as a failed attempt.
 			return nil, pipeline.Excuse(err)
 		}
 
@@ -281,6 +286,7 @@ func (h *handler) inboxConfig() middleware.InboxConfig {
 	}
 }
 
+// unitOfWorkConfig returns the settings of the handler's transactions.
 func (h *handler) unitOfWorkConfig() middleware.UnitOfWorkConfig {
 	cfg := middleware.UnitOfWorkConfig{
 		Closing:          h.router.closing,
@@ -304,10 +310,12 @@ func (h *handler) DeadHook() delivery.DeadHook {
 	return delivery.DeadHook(h.router.cfg.OnDead)
 }
 
-// SpareConnections implements [delivery.HookedHandler].
+// SpareConnections returns Config.SpareConnections. The dead hook is application code too, so its transaction must
+// leave the same connections free as the handler's. It implements [delivery.HookedHandler].
 func (h *handler) SpareConnections() int { return h.router.cfg.SpareConnections }
 
-// Isolation implements [delivery.HookedHandler].
+// Isolation returns the level of the handler's transactions, which also applies to its dead hook. It implements
+// [delivery.HookedHandler].
 func (h *handler) Isolation() sql.IsolationLevel { return h.plan.isolation }
 
 // attemptsConfig returns the settings of the handler's Attempts middleware.
@@ -319,8 +327,10 @@ func (h *handler) attemptsConfig() middleware.AttemptsConfig {
 	}
 
 	if cfg.OnDead != nil && h.plan.onBackoff == failBroker && h.plan.receivesStored {
-		// The broker would discard a nacked message. Its policy has no backoff, so Crowded applies
-		// only after a failure of the hook, and moves the message to the retry queue.
+		// Failed messages are nacked here, and the broker dead-letters them. If the dead hook fails, that nack
+		// would remove the message before the hook can run again. A closed Crowded channel moves a waiting message
+		// to the retry queue instead. This policy has no backoff, so a message waits only after a failure of the
+		// hook.
 		cfg.Retry = func(msg *message.Message) middleware.RetryPolicy {
 			policy := h.retryPolicy(msg)
 			policy.Crowded = alwaysCrowded

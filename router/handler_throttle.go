@@ -8,8 +8,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
 )
 
+// A throttled handler receives its messages from a subscriber of package throttle, which limits their rate and
+// concurrency. The subscriber counts one start per delivery, so this file keeps the router from running the handler
+// in any other way.
+
 // registerThrottled is called by a subscriber of package throttle while it subscribes. It marks the
 // handler as throttled, and sets the defaults of such a handler. It implements [throttled.Register].
+//
+// It returns false after the router's Subscribe call has returned. The call then comes from a handler that
+// subscribes with its message's context, and must not change this subscription.
 func (s *subscription) registerThrottled(consumer string) (throttled.Router, bool) {
 	if s.request.done.Load() {
 		return throttled.Router{}, false

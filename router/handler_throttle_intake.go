@@ -12,13 +12,15 @@ import (
 
 var _ throttled.Handler = (*handler)(nil)
 
-// Logger implements [throttled.Handler].
+// Logger returns the logger for the intake's warnings, which applies the handler's AcceptWarnings.
 func (h *handler) Logger() watermill.LoggerAdapter { return h.logger }
 
-// Service implements [throttled.Handler].
+// Service returns Config.Service. The intake omits that prefix from the idempotency keys that it derives from its
+// consumer's name, so that adding the prefix does not change them.
 func (h *handler) Service() string { return h.router.cfg.Service }
 
-// KeepsOrder implements [throttled.Handler].
+// KeepsOrder reports whether the handler receives its messages in order, or each key in order. The intake then
+// warns if it stores a message without an ordering key, because the throttled consumer would lose that order.
 func (h *handler) KeepsOrder() bool {
 	p := &h.plan
 	subscriberOrdersKeys := p.ordersByKey && p.spec.cfg.Ordered != Off

@@ -62,8 +62,9 @@ func markUnreadable(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// noteUnreadable adds the metadataUnread key to the delivery's snapshot, which is what the inbox stores.
-// It is separate from markUnreadable, whose frame is on the stack while the handler runs.
+// noteUnreadable adds the metadataUnread key to the delivery's snapshot, the copy of the message that the inbox
+// stores. It is a separate function, because markUnreadable is on the stack while the handler runs, and these
+// variables would enlarge the stack of every delivery.
 func noteUnreadable(ctx context.Context) {
 	unread := delivery.UnreadableIn(ctx)
 	if unread == nil {
@@ -108,7 +109,11 @@ func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 	msg.Metadata = again.Metadata
 	stored.Decoded = append([]byte{}, again.Payload...) // not nil, and safe from middlewares
 
-	// Rows written by earlier releases lack these flags. The decoded ID of a reused row belongs to another message.
+	// The row's ID was generated, so the message must now be deduplicated by its decoded ID, and it has not passed
+	// the subscriber decorators yet. Rows written by earlier releases lack these two flags.
+	//
+	// A reused row is an exception. It stores a message whose ID another message had already used, so its decoded
+	// ID would make it a duplicate of that message.
 	stored.GeneratedID = !rowformat.IsReused(stored.Key.MessageID)
 	stored.Undecorated = true
 }

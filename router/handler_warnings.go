@@ -59,7 +59,9 @@ func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc 
 			return produced, err
 		}
 
-		// A stored message is not lost, because it becomes dead, unless it has only waited.
+		// A middleware has swallowed the error. A stored message then becomes dead, so it is not lost. The
+		// exception is a broker's message that was stored only to wait, as during a pause, which is treated as if
+		// the broker had delivered it.
 		if d.Stored == nil || hasOnlyWaited(d.Stored) {
 			if err := h.checkSwallowed(ctx, msg, cause); err != nil {
 				return nil, err
@@ -115,9 +117,12 @@ func (p *plan) startsOvertaking() bool {
 	return p.onFailure == failStore && oneAtATime && usesDefaults
 }
 
-// unusedDecorator returns a publisher decorator that wraps the handler's publisher, but not
-// the publisher to which the outbox forwards the handler's messages. It returns nil if there is none, and
-// Watermill's metrics decorator only if there is no other.
+// unusedDecorator returns a publisher decorator that wraps the handler's publisher, but not the publisher to which
+// the outbox forwards the handler's messages. Such a decorator never sees those messages. decorated is the
+// handler's publisher with all decorators applied.
+//
+// It returns nil if there is none. It prefers any other decorator to Watermill's metrics decorator, because
+// Config.Strict does not reject that one.
 func (h *handler) unusedDecorator(decorated message.Publisher) (unused message.Publisher) {
 	spec := h.plan.spec
 	layers := unwrap.Layers(decorated)
@@ -163,6 +168,9 @@ func (h *handler) warnOfUnusedDecorator(decorated message.Publisher) {
 
 // adaptRequeuer sets the message ID for the handler of Watermill's Requeuer. That handler receives a
 // message again after each failure, with the same UUID.
+//
+// With the default ID, the inbox would skip the second failure as a duplicate, and the message would be lost. The
+// handler is recognized by the name that the Requeuer gives it.
 func (s *handlerSpec) adaptRequeuer() {
 	if s.addedThroughRouter || s.name != "requeuer" || s.cfg.MessageID != nil {
 		return
@@ -211,6 +219,8 @@ func (h *handler) checkOutput(next message.HandlerFunc) message.HandlerFunc {
 			err = h.reportRisk(logRepublished, msg)
 		}
 
+		// The outbox keeps the order only of messages with an ordering key. That can matter if the input is
+		// ordered, or if one call returns several messages.
 		hasOrder := receivesInOrder || len(produced) > 1
 		losesOrder := hasOrder && outboxstore.FromMessage("", produced[0]).OrderingKey == ""
 		if losesOrder && h.firstReport(logOutputUnordered.Event) {

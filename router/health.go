@@ -83,7 +83,8 @@ func (r *Router) Ready(ctx context.Context) error {
 
 // healthState is the state behind Live and Ready. The zero value is ready to use.
 type healthState struct {
-	// Concurrent calls of Ready share each of these probes.
+	// A probe runs one check at a time in the background. Concurrent calls of Ready share its result, so frequent
+	// requests cannot pile up queries on a slow database.
 	allChecks  health.Probe // all checks together
 	pooledPing health.Probe // the database ping through the pool
 	directPing health.Probe // the database ping outside the pool
@@ -176,6 +177,8 @@ func (r *Router) recordReadiness(err error) error {
 	if outcome == routerStopped {
 		outcome = routerClosing // one line per shutdown
 	}
+
+	// Every router is unready during its startup, so that is not worth a log line.
 	if outcome == h.logged || outcome == routerStarting {
 		return err
 	}
@@ -195,6 +198,8 @@ func (r *Router) recordReadiness(err error) error {
 }
 
 // subscriptionEnded fails liveness until the handler subscribes again.
+//
+// label names the handler in the error of Live. startHealthChecks removes it.
 func (h *healthState) subscriptionEnded(label string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -20,6 +20,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file has the checks of [Router.Ready] that need I/O. Each runs in a [health.Probe], which executes the check
+// in the background and shares its result among concurrent callers.
+
 // checkDependencies checks the database and the brokers concurrently, and returns the first failure.
 func (r *Router) checkDependencies(ctx context.Context) error {
 	h := &r.health
@@ -95,6 +98,7 @@ func (r *Router) pingDatabase(ctx context.Context) error {
 		return nil
 	}
 
+	// Both have failed. Report the direct ping's error, because the other may only show a busy pool.
 	return direct.Wait(ctx)
 }
 
@@ -189,8 +193,9 @@ type forwarderPinger struct{ forwarder *outboxstore.Forwarder }
 
 func (p forwarderPinger) Ping(context.Context) error { return backend.Of(p.forwarder).Outage() }
 
-// checkWritable returns an error if the database rejects or blocks the router's writes. The previous result
-// applies until a slow check ends. A busy pool alone must not fail readiness.
+// checkWritable returns an error if the database rejects or blocks the router's writes. It starts a test write, but
+// waits for it only briefly, because a busy pool alone must not fail readiness. If the write takes longer, the
+// result of the previous one applies.
 func (r *Router) checkWritable(ctx context.Context) error {
 	statement := r.writeCheck()
 	if statement == "" {
@@ -240,7 +245,8 @@ func (r *Router) probeWrite(ctx context.Context, statement string) error {
 	})
 	h.readOnly.Store(rejectsWrites(err))
 
-	// The pool may be full of blocked work, so ask the monitor instead.
+	// The check got no connection in time. The pool may just be busy, or be full of transactions that wait for a
+	// lock. The monitor tells the two apart, by running the statement outside the pool.
 	if !connected && errors.Is(err, context.DeadlineExceeded) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), health.Timeout)
 		defer cancel()
@@ -262,9 +268,12 @@ const maxBlockedWrites = 3
 
 var errWritesBlocked = errors.New("writes time out; check for a lock on the whole inbox or outbox table")
 
-// writeCheck returns a statement that touches no row but fails on a read-only server, or "" if there is
-// nothing to check. Unlike a query of the settings, it respects the user's exemptions, and its failure
-// makes the pool reconnect, so an idle router also finds the new primary.
+// writeCheck returns a statement that touches no row but fails on a read-only server, or "" if there is nothing to
+// check.
+//
+// A real write is better than a query of the server's settings in two ways. It succeeds for a database user who is
+// exempt from the read-only setting. Its failure also makes the pool reconnect, so an idle router finds the new
+// primary after a failover.
 func (r *Router) writeCheck() string {
 	d := r.cfg.UnitOfWork.Dialect()
 	if d.Name != dialect.Postgres.Name && d.Name != dialect.MySQL.Name {

@@ -65,9 +65,9 @@ func (r *Router) readPauses(ctx context.Context) *pauses.Snapshot {
 	return now
 }
 
-// noticeFormerPause must be called after a consumer's name is recorded. If the former name is paused,
-// this or another replica may just have copied that pause, and no handler may start before the router
-// has read it.
+// noticeFormerPause must be called after a consumer's rename is recorded, which also copies a pause from the former
+// name to the new one. The cache of pauses does not have that copy yet, so the handler would run although it is
+// paused. If the former name is paused, noticeFormerPause therefore expires the cache, and logs a warning.
 func (r *Router) noticeFormerPause(consumer, former string) {
 	if cache := r.store.pauses; cache != nil && cache.Last().Has(former) {
 		cache.Expire()
@@ -131,14 +131,17 @@ func (h *handler) pausedAs(msg *message.Message) string {
 	return h.consumer(msg)
 }
 
-// pausePlan decides how a message from the broker waits for the end of a pause.
+// pausePlan decides how a message from the broker waits for the end of a pause. It is either stored in the retry
+// queue and acked, or held, which means that it stays unacked.
 //
-// A held message is nacked at the hold limit and held again, which has no effect on Kafka,
-// watermill-sql or GoChannel. If package rabbitmq has stopped consuming, the message instead stays
-// in its queue. With InFlight 1, each replica can store one more message before it stops.
+// A held message is nacked at the hold limit, and is held again when it is redelivered. That is harmless on Kafka,
+// watermill-sql and GoChannel, so the plan is Safe. It is also Safe if package rabbitmq has stopped consuming,
+// because the message then stays in its queue. With InFlight 1, each replica can store one more message before it
+// stops.
 //
-// The hold is unlimited if a nack would discard the message. For other subscribers than those above,
-// it is also unlimited if their ack deadline is unknown, the inbox is on, and there is no Joiner.
+// On other brokers, each nack can count toward a delivery limit, so the message is stored if that keeps its order.
+// The hold is unlimited if a nack would discard the message. It is also unlimited on those other brokers if their
+// ack deadline is unknown, the inbox is on, and there is no Joiner.
 func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 	p := &h.plan
 	d := delivery.In(msg.Context())
@@ -154,7 +157,8 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 	if p.spec.cfg.Joiner != nil { // a held message keeps its subscriber's transaction open
 		plan.Hold = min(plan.Hold, transport.TransactionHold)
 	} else if !plan.Safe && p.receivesStored && hasRetryQueue {
-		// A stored message could fail without the context values of its subscriber.
+		// A subscriber can add context values that are lost when the message is stored. The handler could fail
+		// without them, so such a message is held instead.
 		plan.Store = h.storingKeepsOrder(msg, d.Hold) && !introspect.HasOwnValues(d.Context, d.Subscription)
 	}
 

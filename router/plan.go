@@ -13,6 +13,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
+// This file derives a handler's effective settings, its plan, from what the application has registered, its spec.
+// The stages, the validation and the startup log all read the plan.
+//
+// Most choices concern a failed message during its backoff. It is either held, which means that it stays unacked
+// and blocks later messages, or it is stored in the inbox's retry queue and acked.
+
 // handlerSpec describes a handler as the application registered it.
 type handlerSpec struct {
 	name, topic  string
@@ -271,6 +277,7 @@ func (p *plan) resolvePolicies(cfg Config) {
 	withBackoff := withoutBackoff
 	withBackoff.Pauses = p.retry.backoff(cfg.Retention)
 
+	// Longest limits the delay that a handler can request with its error.
 	withBackoff.Longest = year
 	if cfg.Retention.Processed > 0 { // a later retry could no longer be deduplicated
 		withBackoff.Longest = min(year, cfg.Retention.Processed/2)
@@ -283,6 +290,9 @@ func (p *plan) resolvePolicies(cfg Config) {
 	}
 
 	withBackoff.Aside = p.onBackoff == failStore
+
+	// The router has chosen the retry queue because later messages need not wait. If a failed message cannot be
+	// stored, it should not block them either.
 	if withBackoff.Aside && p.retry.Aside == Auto {
 		withBackoff.Crowded = alwaysCrowded
 	}

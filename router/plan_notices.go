@@ -97,7 +97,9 @@ func (p *plan) addOrderingNotices(add addNotice) {
 		add(logOrderedButConcurrent, nil)
 	}
 
-	// Such a subscriber learns the handler's ordering from the context of Subscribe, but has not asked for it.
+	// The subscriber of package kafka (Described) learns the handler's ordering from the context of Subscribe, and
+	// then reports that it orders records. If that report is missing, a wrapper has replaced the context, and the
+	// subscriber ignores the ordering settings.
 	missedHandshake := t.Described && !t.Records
 	if missedHandshake && (hasOrderingKey || p.ordersPartitions()) {
 		add(logOrderedButConcurrent, watermill.LogFields{
@@ -105,7 +107,9 @@ func (p *plan) addOrderingNotices(add addNotice) {
 		})
 	}
 
-	// The router generates an ordering key only for a partition, or for a topic that is a single sequence.
+	// A subscriber that cannot requeue has its unacked messages stored at shutdown, where only an ordering key
+	// keeps their order. The router generates such a key only for a partition, or for a topic that is a single
+	// sequence.
 	hasAnyKey := t.Flat || t.Partitioned || hasOrderingKey
 	if p.inbox && ordered && t.CannotRequeue() && !hasAnyKey {
 		add(logOrderingKeyMissing, nil)
@@ -268,6 +272,8 @@ const maxSubscriptions = 2000
 
 // inFlightAdvice returns the fields of logFewInFlight, with the remedy that fits the subscriber.
 func (p *plan) inFlightAdvice() watermill.LogFields {
+	// enough is the in-flight limit that the remedy recommends. It is a multiple of the size, so that further
+	// messages can arrive while one transaction runs.
 	enough := 4 * p.batchSize
 	setting := "SubscriberConfig.Batch"
 	if p.mode == execBatch {

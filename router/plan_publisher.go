@@ -15,11 +15,14 @@ import (
 // With an outbox, a forwarder publishes a handler's messages, and the publisher that was passed to AddHandler
 // is unused. This file compares the two publishers for the warning about that.
 
-// outboxPublisher is the type of the publishers that insert messages into an outbox.
+// outboxPublisher is the type of the publishers that insert messages into an outbox. A handler that was given such
+// a publisher expects its messages to go there, and needs no warning.
 var outboxPublisher = introspect.TypeOf(new(outboxstore.Store).Publisher())
 
 // expectsOtherPublisher reports whether the handler was given a broker publisher that its messages
 // never reach. target is the publisher to which this router forwards them, or nil.
+//
+// It decides whether the warning is logged. A layer is a publisher or one of its wrappers, outermost first.
 func (s handlerSpec) expectsOtherPublisher(target message.Publisher) bool {
 	own := unwrap.Layers(s.publisher)
 	if len(own) == 0 {
@@ -51,6 +54,9 @@ func (s handlerSpec) expectsOtherPublisher(target message.Publisher) bool {
 // publisherDiffers reports whether target is known to publish the handler's messages differently than the
 // handler's own publisher would. Being another instance is no evidence of that. The handler must have a
 // publisher, and target may be nil.
+//
+// It decides whether Config.Strict rejects the warning, which requires more evidence than expectsOtherPublisher
+// has.
 func (s handlerSpec) publisherDiffers(target message.Publisher) bool {
 	own := unwrap.Layers(s.publisher)
 	used := unwrap.Layers(target)

@@ -105,6 +105,7 @@ func (c Config) validateRecurring(p *pipeline.Problems) {
 		p.Check(r.Topic == "",
 			"%s.Topic is empty; set the topic to which the messages are published", field)
 
+		// Let the outbox validate a sample message, so that a problem fails New instead of every tick.
 		canCheckMessage := r.Topic != "" && nameProblem == "" && c.Outbox != nil && c.Outbox.Validate() == nil
 		if canCheckMessage {
 			// Setting DueAt skips the check of a delay in Metadata. Earlier releases start with an
@@ -125,6 +126,8 @@ type envelopeChecker interface {
 
 // envelopeChecker returns the outbox store. If a wrapper hides the store and its payload limit, it
 // returns a store with the highest limit.
+//
+// The check then never rejects a payload that the real store would accept.
 func (c Config) envelopeChecker() envelopeChecker {
 	if store, ok := unwrap.As[envelopeChecker](c.Outbox); ok {
 		return store
@@ -157,6 +160,8 @@ func (c Config) newSchedules(logger watermill.LoggerAdapter) (schedules []*recur
 }
 
 // scheduleLoops returns a worker for each schedule, unless package routertest runs the router.
+//
+// In that case it hands the schedules to the harness, which sends their ticks on its own clock.
 func (r *Router) scheduleLoops(ctx context.Context) (loops []func(context.Context) error) {
 	for _, s := range r.schedules {
 		if driver := testhook.In[testhook.Driver](ctx); driver != nil {

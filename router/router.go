@@ -56,6 +56,8 @@ type Router struct {
 	goroutines  sync.WaitGroup // all goroutines of subscriptions; some end only when their subscriber is closed
 	subscribing sync.WaitGroup // Subscribe calls in progress
 
+	// The startup ends when subscribed reaches startupHandlers. wrapLate waits until assembled reaches subscribed,
+	// because no handler is then reading Watermill's list of middlewares.
 	subscribed      atomic.Int64 // the number of handlers that have subscribed
 	assembled       atomic.Int64 // the number of handlers to which Watermill has applied the middlewares
 	startupHandlers int64        // the number of handlers that were added before Run
@@ -70,15 +72,25 @@ type Router struct {
 	dismissing atomic.Bool // handlers that start now are dismissed
 	dismissed  atomic.Bool // a handler was dismissed, and RunHandlers has not reported it yet
 
-	mu              sync.Mutex               // guards the fields below
-	registered      []handlerSpec            // the handlers that were added through this type before Run
-	handlers        map[*handler]bool        // those with an open subscription
-	pendingNames    []*handler               // those whose new names are recorded at the end of startup
-	subscribers     []message.Subscriber     // closed at shutdown
-	closePublishers []func() error           // called at shutdown
-	rescues         []<-chan struct{}        // each is closed when a subscriber has finished its rescue
-	discarding      []discardingSubscription // must end before the subscribers are closed; see awaitDiscarding
-	failures        []error                  // startup errors, returned by Run or RunHandlers
+	mu           sync.Mutex           // guards the fields below
+	registered   []handlerSpec        // the handlers that were added through this type before Run
+	handlers     map[*handler]bool    // those with an open subscription
+	pendingNames []*handler           // those whose new names are recorded at the end of startup
+	subscribers  []message.Subscriber // closed at shutdown
+
+	// closePublishers are called at shutdown.
+	closePublishers []func() error
+
+	// Each channel is closed when a subscriber has finished its rescue, which moves the messages that are near the
+	// broker's delivery limit into the inbox. The handlers wait for that; see awaitStart.
+	rescues []<-chan struct{}
+
+	// These subscriptions would lose a message if their subscriber were closed before they end; see
+	// awaitDiscarding.
+	discarding []discardingSubscription
+
+	// failures has the errors of the startup and of stopped handlers, which Run or RunHandlers returns.
+	failures []error
 }
 
 // New returns a router. It opens no connections and starts no goroutines. If the configuration is
@@ -152,6 +164,7 @@ func (r *Router) Run(ctx context.Context) error {
 	defer close(r.done)
 	defer logline.Flush(r.logger)
 
+	// No handler has subscribed and no worker runs yet, so a failure here needs no shutdown.
 	if err := r.checkSetup(ctx); err != nil {
 		// Also report the warnings that Config.Strict has rejected so far.
 		_, rejected := r.policy.EndStartup()

@@ -115,6 +115,9 @@ func (r *Router) watchBacklog(ctx context.Context) error {
 
 // reportBacklog logs the entries of backlog that have no handler. It adds the overdue ones to warned, so
 // that each of those is logged only once.
+//
+// An entry is overdue if it has stalled for longer than backlogPeriod, which suggests that no other process handles
+// it either. startup is set for the first check, which also logs the entries that are not overdue.
 func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[queueAddress]bool, startup bool) {
 	lines := 0
 	for _, b := range backlog {
@@ -141,8 +144,9 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[queueAdd
 	}
 }
 
-// readFormerBacklog reads the backlog for warnOfFormerBacklog. It runs before any handler subscribes,
-// because a subscriber can then hold the pool's only connection.
+// readFormerBacklog stores the inbox's backlog in r.formerBacklog, for warnOfFormerBacklog. That warning needs the
+// handlers' names, so it comes at the end of startup. The query must run before any handler subscribes, because a
+// subscriber can then hold the pool's only connection.
 func (r *Router) readFormerBacklog(ctx context.Context) (err error) {
 	if r.store.backlog == nil || r.cfg.Service == "" || r.cfg.NewService {
 		return nil
@@ -152,7 +156,8 @@ func (r *Router) readFormerBacklog(ctx context.Context) (err error) {
 	return r.failIfUnchecked(r.logger, logBacklogFormerName, err)
 }
 
-// warnOfFormerBacklog logs the stored messages that Config.Service has cut off from their handler.
+// warnOfFormerBacklog logs the stored messages that wait under a handler's name without the Config.Service prefix.
+// The handler now uses the prefixed name, so it never receives them. The function then clears r.formerBacklog.
 func (r *Router) warnOfFormerBacklog() {
 	lines := 0
 	for _, b := range r.formerBacklog {

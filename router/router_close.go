@@ -12,6 +12,10 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
+// This file has the router's part of the shutdown. The embedded router is Watermill's. Its Close waits for every
+// handler that was added, even one that never started. Such a handler is therefore dismissed: it is started without
+// a subscription, and stops immediately.
+
 // Close starts a graceful shutdown and waits until [Router.Run] has returned. It is safe to call
 // more than once. If Close is called before Run, Run returns [ErrUsed].
 //
@@ -69,8 +73,9 @@ func (r *Router) closeEmbedded(ctx context.Context) error {
 	return r.Router.Close()
 }
 
-// unlessClosed calls add. During and after closeEmbedded, it returns a stopped handler instead, because
-// Watermill can block or panic if a handler is added while its router closes.
+// unlessClosed calls add, which adds a handler to Watermill's router. During and after closeEmbedded, it returns a
+// stopped handler instead, because Watermill can block or panic if a handler is added while its router closes. It
+// then sets r.dismissed, so that RunHandlers reports that the handler did not start.
 func (r *Router) unlessClosed(add func() *message.Handler) *message.Handler {
 	r.adding.Lock()
 	defer r.adding.Unlock()
@@ -96,8 +101,9 @@ func newStoppedHandler() *message.Handler {
 	return stopped
 }
 
-// dismissUnstarted is a Watermill plugin for closeEmbedded. It adds the outermost subscriber decorator,
-// so that the application's decorators cannot reject or delay the subscription.
+// dismissUnstarted is a Watermill plugin for closeEmbedded. It adds a decorator that replaces the subscriber of a
+// handler that starts during the shutdown with noSubscriber. The decorator is the outermost, so that the
+// application's decorators cannot reject or delay the subscription.
 func (r *Router) dismissUnstarted(embedded *message.Router) error {
 	embedded.AddSubscriberDecorators(func(s message.Subscriber) (message.Subscriber, error) {
 		if !r.dismissing.Load() {
@@ -170,6 +176,7 @@ func (r *Router) closeSubscribersAndPublishers() error {
 	deadline := time.Now().Add(r.cfg.CloseTimeout + time.Second)
 
 	subscriptionsEnded := startGoroutine(func() {
+		// Each wait gets only a fraction of the close timeout, so that one blocked step leaves time for the others.
 		briefly := min(r.cfg.CloseTimeout/8, 2*time.Second)
 
 		// Wait for Subscribe calls in progress, because many subscribers, including Watermill's,

@@ -164,6 +164,7 @@ func (r *Router) register(spec handlerSpec, subscriber message.Subscriber, hasFu
 	// The startup checks run before Subscribe, so collect the settings that are already visible.
 	spec.applyWrappers(outer)
 
+	// The methods that add handlers return no error, so the validation at startup reports a nil argument.
 	if spec.subscriber() == nil {
 		asAdded.missing = "subscriber"
 	} else if !hasFunction {
@@ -200,8 +201,9 @@ func (r *Router) forgetDecorated(decorated, own message.Subscriber) {
 	}
 }
 
-// reserveConsumer registers a handler. It rejects a consumer name that is in use, because two handlers with
-// the same consumer would skip each other's messages.
+// reserveConsumer adds h to the running handlers. It rejects a consumer name that is in use, because two handlers
+// with the same consumer would skip each other's messages. It also rejects a second handler for a throttled
+// consumer, or for a Kafka topic in the same consumer group.
 func (r *Router) reserveConsumer(h *handler) error {
 	p := &h.plan
 

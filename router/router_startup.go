@@ -22,6 +22,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
+// This file has the two ends of the startup. checkSetup runs before any handler subscribes, and finishStartup after
+// the last one has. The warnings that are logged until then are collected, and Config.Strict can turn them into an
+// error.
+
 // checkTimeout limits each group of queries at startup.
 const checkTimeout = 30 * time.Second
 
@@ -202,14 +206,16 @@ func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs [
 
 // Tests replace these variables with changed types.
 var (
+	// inspectDependencies tries its reads on the two samples. embeddedRouter supplies the router whose middlewares
+	// are read.
 	samplePool     any = new(sql.DB)
 	sampleTx       any = new(sql.Tx)
 	embeddedRouter     = func(r *Router) any { return r.Router }
 )
 
-// inspectDependencies checks that the library can still read the private fields of its dependencies, and
-// logs [logline.Unreadable] with the consequence otherwise. It covers the probes whose callers have no
-// logger, or run too late to fail the startup.
+// inspectDependencies checks that the library can still read the private fields of its dependencies, and logs
+// [logline.Unreadable] with the consequence otherwise. The code that normally reads these fields has no logger, or
+// runs too late to fail the startup, so each read is tried here once.
 func (r *Router) inspectDependencies(ctx context.Context) {
 	ctx, cancel := r.checkContext(ctx)
 	defer cancel()
@@ -242,7 +248,8 @@ func (r *Router) inspectDependencies(ctx context.Context) {
 	}
 }
 
-// checkMySQLErrors selects an unknown column, because only a failed statement reveals the driver's error type.
+// checkMySQLErrors returns an error if the library cannot read the error numbers of the MySQL driver. Only a failed
+// statement reveals the driver's error type, so it selects an unknown column on purpose.
 func (r *Router) checkMySQLErrors(ctx context.Context) error {
 	rows, err := r.cfg.UnitOfWork.Look(ctx, "SELECT watermill_inbox_expected_error")
 	if err != nil {
@@ -253,6 +260,8 @@ func (r *Router) checkMySQLErrors(ctx context.Context) error {
 }
 
 // countHandlers is a Watermill plugin that counts the handlers that subscribe at startup.
+//
+// The last of them calls finishStartup; see guard.Subscribe. Without any handler, the plugin must do so itself.
 func (r *Router) countHandlers(embedded *message.Router) error {
 	r.startupHandlers = int64(len(embedded.Handlers()))
 	if r.startupHandlers == 0 {

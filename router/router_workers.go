@@ -75,6 +75,9 @@ func (r *Router) afterStartup(run func(context.Context) error) func(context.Cont
 }
 
 // awaitStartup blocks until startup has finished, the router closes or ctx is canceled.
+//
+// If the handlers have subscribed, it also makes sure that finishStartup has completed. The caller can then tell
+// from isClosing whether Config.Strict has failed the startup.
 func (r *Router) awaitStartup(ctx context.Context) {
 	awaitAll(ctx, r.closing, r.Running())
 	if r.IsRunning() {
@@ -223,7 +226,8 @@ func (r *Router) recordActivity() (stop func()) {
 			return !r.isClosing()
 		},
 		Consumers: func() []string {
-			// At shutdown, handlers outlive their subscriptions, so the last list stays in use.
+			// At shutdown, a subscription can end while its handler still runs. Keep reporting the last list from
+			// before the shutdown, so that the console still shows those consumers.
 			names := r.consumerNames()
 			if !r.isClosing() {
 				consumers = names

@@ -66,6 +66,8 @@ type route struct {
 
 // routes returns Config.Routes followed by the route of Config.Publisher, each limited by
 // Config.Forwarder.Topics. It omits the routes that are left without topics.
+//
+// Router.forwarders has a forwarder for each result, at the same index.
 func (c Config) routes() []route {
 	limit := storage.TopicFilter(c.Forwarder.Topics)
 
@@ -113,8 +115,9 @@ func (c Config) newForwarders() ([]*outboxstore.Forwarder, error) {
 	return forwarders, nil
 }
 
-// forwardsForOthers reports whether another service uses the tables, and this router would publish
-// that service's messages to Config.Publisher.
+// forwardsForOthers reports whether another service uses the tables, as NewService declares, and this router would
+// publish that service's messages to Config.Publisher. New then warns, because the other service may use another
+// broker.
 func (c Config) forwardsForOthers() bool {
 	return c.NewService && c.Publisher != nil && storage.TopicFilter(c.Forwarder.Topics).All()
 }

@@ -45,6 +45,7 @@ func inspectStore(cfg Config) (f storeFeatures) {
 		f.pauses = pauses.NewCache(source)
 	}
 
+	// A dialect that has the inbox's statements but no retry.sql cannot store failed messages.
 	if d := cfg.UnitOfWork.Dialect(); d.SQL != nil {
 		_, inboxErr := fs.Stat(d.SQL, "inbox.sql") // the memory store's dialect has no files
 		_, retryErr := fs.Stat(d.SQL, "retry.sql")

@@ -55,6 +55,8 @@ func (c *Config) applyPolicy(policy *logline.Policy, logger watermill.LoggerAdap
 	return logline.Summarizing(policy.Attach(logger))
 }
 
+// validateAcceptWarnings rejects unknown event names, so that a misspelled name is not silently ignored. field
+// names the setting in the error.
 func validateAcceptWarnings(p *pipeline.Problems, field string, names []string) {
 	for i, event := range eventNames(names) {
 		p.Check(!slices.Contains(logline.RiskEvents, event),
@@ -138,7 +140,8 @@ func (h *handler) startupLogger() watermill.LoggerAdapter {
 	return h.plan.spec.cfg.policy(h.policy).Attach(h.router.logger)
 }
 
-// lateRejections returns the rejected warnings of a late handler. finishStartup returns the others.
+// lateRejections ends the collection of a late handler's warnings, and returns those that Config.Strict rejects. It
+// returns nil for any other handler, whose warnings finishStartup reports.
 func (h *handler) lateRejections() error {
 	if h.policy == h.router.policy {
 		return nil
@@ -148,7 +151,8 @@ func (h *handler) lateRejections() error {
 	return strictError(rejected)
 }
 
-// offerPolicy gives a subscriber the policy for its own warnings. It implements [transport.Handshake.OnPolicy].
+// offerPolicy gives a subscriber the policy for its own warnings, so that Strict and AcceptWarnings apply to them
+// too. It returns nil once the router's Subscribe call has returned. It implements [transport.Handshake.OnPolicy].
 func (s *subscription) offerPolicy() *logline.Policy {
 	if s.request.done.Load() {
 		return nil
@@ -228,6 +232,9 @@ func (s *subscription) awaitStrictStartup() {
 	// After the timeout, fail the startup now if a warning was rejected. If finishStartup is already
 	// running, this call waits for its result.
 	timedOut := errors.Is(ctx.Err(), context.DeadlineExceeded)
+
+	// After the timeout, the handler is about to start. If a warning was already rejected, fail the startup now
+	// instead. Started means that finishStartup has begun, and the call then waits for its result.
 	if timedOut && (r.policy.Failing() || r.policy.Started()) {
 		r.finishStartup()
 	}
@@ -250,6 +257,8 @@ func (h *handler) strictChecks() message.HandlerMiddleware {
 			switch {
 			case checkID && functions.ChangedID(msg):
 				return nil, identity.LogIDChanged.Err(logger, h.fields())
+			// The subscriber has ordered messages by other keys than the handler's, so its deliveries can be out of
+			// order. They fail, and are retried from the inbox, which orders them by the handler's keys.
 			case checkKey && h.changedKey.Load() && delivery.StoredOf(msg) == nil:
 				return nil, logOrderingKeyChanged.Err(logger, h.fields())
 			}

@@ -13,6 +13,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
+// This file has the life of one handler's subscription, from its first message to its shutdown. A rescue moves the
+// messages that are near the broker's delivery limit into the inbox before any handler starts; see
+// subscription_rescue.go. A message is settled once it is acked or nacked.
+
 // subscription passes messages from the broker and from the inbox to a handler. guard.subscribe
 // creates it, and its run method is the goroutine that moves the messages.
 type subscription struct {
@@ -88,6 +92,7 @@ func (s *subscription) run(ctx context.Context) {
 		s.cancel() // also interrupts handlers that have exceeded the close timeout
 	}
 
+	// A subscriber that cannot requeue would lose its remaining messages when it is closed.
 	s.saveRemaining()
 	r.releaseConsumer(s.handler)
 
@@ -120,7 +125,8 @@ func (s *subscription) run(ctx context.Context) {
 	s.dropFunction()
 }
 
-// interrupt implements [transport.Handshake.Interrupt].
+// interrupt returns the context that is canceled when the router stops waiting for running handlers. A subscriber
+// watches it, so that it adds no grace period of its own after that. It implements [transport.Handshake.Interrupt].
 func (s *subscription) interrupt() context.Context { return s.ctx }
 
 // dropFunction removes the references to the function of a stopped handler. The subscription itself
@@ -179,6 +185,8 @@ func (s *subscription) pump(ctx context.Context) {
 			if !s.ensureStarted(msg) {
 				return
 			}
+
+			// Before the start, only a message that needs a rescue may pass. Any other message waits here.
 			if started != nil && !s.needsRescue(msg) {
 				awaitAll(ctx, s.router.closing, started)
 			}
@@ -259,7 +267,9 @@ func (s *subscription) detectConcurrency(msg *message.Message) {
 	s.previous = nil
 
 	if p.onFailure == failHoldUntilConcurrent && p.mayReorderUnasked() {
-		// Failing the delivery would itself reorder messages.
+		// Config.Strict forbids the possible reordering. It usually fails the delivery in such a case, but that
+		// would itself reorder messages. Leave s.concurrent open instead, so that failed messages keep waiting
+		// unacked.
 		if logOrderingUnknown.Rejected(s.logger) {
 			s.logHolding.Do(func() {
 				logOrderingUnknown.Log(s.logger, s.fields().Add(watermill.LogFields{

@@ -20,7 +20,8 @@ func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
 		return true
 	}
 
-	// After a halt, later messages from the broker must not overtake the interrupted message.
+	// The handler was stopped in the middle of a message, for example because it needs a Joiner. That message
+	// returns to the broker, and later messages must not overtake it.
 	if isClosed(s.halted) && delivery.StoredOf(msg) == nil {
 		s.requeue(msg)
 		return true
@@ -39,6 +40,9 @@ func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
 }
 
 // beginDelivery attaches the state of a new delivery to the message's context, where the stages read it.
+//
+// It can also give that context a deadline. If msg is the replay of a message that could not be decoded, it decodes
+// msg again, which replaces its ID, payload and metadata.
 func (s *subscription) beginDelivery(msg *message.Message) {
 	traits := &s.plan.transport
 	fromInbox := delivery.StoredOf(msg) != nil
@@ -56,13 +60,17 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 		Subscription: s.ctx,
 	}
 
-	// watermill-sql sends a nacked message again without a new ack deadline.
+	// watermill-sql sends a nacked message again without a new ack deadline. Such a delivery has only the rest of
+	// the time, so d.Shortened keeps a missed deadline from counting as a failed attempt.
 	sharesDeadline := !fromInbox && !traits.PlainContext && s.resends.SharesDeadline(msg)
 
 	if !fromInbox {
 		p.Hold = s.holdFor(msg)
 		p.Rescue = s.needsRescue(msg)
 		p.CancelsAtDeadline = traits.CancelsAtDeadline
+
+		// If the inbox already stores a redelivered message, later messages with its key may have run since.
+		// KeepIdentical keeps the handler from running it out of order.
 		p.KeepIdentical = s.plan.ordersByKey &&
 			(transport.IsMarkedRedelivered(msg) || delivery.ReceiptIn(msg.Context()).MayRepeat)
 		p.SkipsStored = !s.plan.receivesStored
@@ -129,6 +137,9 @@ func (s *subscription) adoptContext(ctx context.Context) context.Context {
 	if ctx.Done() == nil {
 		ctx = delivery.WithValuesOf(s.ctx, ctx)
 	}
+
+	// The subscriber's transaction is a value of this context. Mark saves the context as it was delivered, so that
+	// it can be retrieved from any context that is derived from it.
 	if s.plan.spec.cfg.Joiner != nil {
 		ctx = delivery.Mark(ctx)
 	}
@@ -137,9 +148,10 @@ func (s *subscription) adoptContext(ctx context.Context) context.Context {
 }
 
 // isFromProducer reports whether to treat a message without an ID, payload or metadata as a real message.
+// watermill-amqp emits such messages while its channel closes, but a producer can send one too.
 //
-// If nothing else shows that, it counts the message: a closing AMQP channel yields only a few empty
-// messages, whereas a real one keeps being redelivered.
+// If nothing else decides, it adds the message to s.emptyMessages, and returns true once there are many: a closing
+// channel yields only a few, whereas a real message keeps being redelivered after each requeue.
 func (s *subscription) isFromProducer(msg *message.Message) bool {
 	_, stored := s.storedKey(msg)
 	if stored || s.plan.transport.TrustEmpty || s.hasCustomID(msg) {

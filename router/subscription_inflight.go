@@ -23,7 +23,8 @@ type sentMessage struct {
 	fromBroker bool
 }
 
-// newSentMessage must be called before the handler receives msg, because the handler can change it.
+// newSentMessage copies the ID and origin of msg, which a shutdown reads while the handler may still run. It must
+// be called before the handler receives msg, because the handler can change the message concurrently.
 func newSentMessage(msg *message.Message) sentMessage {
 	return sentMessage{
 		Message:    msg,
@@ -34,6 +35,8 @@ func newSentMessage(msg *message.Message) sentMessage {
 
 // track records an in-flight message. It drops acked and nacked messages whenever the list has
 // doubled, so the amortized cost is constant.
+//
+// It also starts the timer for releaseSettled, unless that is running.
 func (s *subscription) track(sent sentMessage) {
 	const minCompaction = 16
 	if len(s.inFlight) >= 2*s.unsettled+minCompaction {
@@ -51,6 +54,8 @@ func (s *subscription) track(sent sentMessage) {
 const sweepEvery = time.Second
 
 // releaseSettled drops the settled messages, so that an idle subscription holds no payloads.
+//
+// It restarts its own timer while any message is still in flight.
 func (s *subscription) releaseSettled() {
 	if s.previous != nil && isSettled(s.previous) {
 		s.previous = nil

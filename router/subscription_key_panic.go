@@ -15,13 +15,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
-// This file keeps messages in order if the application's OrderingKey function panics.
+// This file keeps messages in order if the application's OrderingKey function panics. The message's true key is
+// then unknown, so it gets a key that covers every message that it might belong with: that of its Kafka record or
+// partition, or one for the whole topic. Such a key can block unrelated messages, which is safer than reordering.
 
-// keyOf returns the ordering key of msg, or the key's hash if the database cannot store the key. ok is
-// false if orderingKey panics. An unrecovered panic here would not count as a failed attempt, so it would
-// repeat indefinitely.
+// keyOf returns the ordering key of msg, or the key's hash if the database cannot store the key. If orderingKey
+// panics, keyOf logs that and ok is false. keyOf runs outside the stage that turns panics into failed attempts, so
+// an unrecovered panic would repeat at every redelivery, and the message would never become dead.
 //
-// A subscriber can call keyOf before the plan is resolved.
+// A subscriber can call keyOf before the plan is resolved, so the topic and the function are arguments.
 func (h *handler) keyOf(msg *message.Message, topic string, orderingKey transport.KeyFunc) (key string, ok bool) {
 	defer func() {
 		if p := recover(); p != nil {

@@ -13,6 +13,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
 )
 
+// This file has what happens when Watermill subscribes a handler: the router opens the real subscription, learns
+// the handler's settings from the subscriber's wrappers, and adds a second subscription to the handler's messages
+// in the inbox. subscription.go continues from there.
+
 // guard is the router's subscriber decorator. Watermill applies it to the subscriber of every handler.
 //
 // It controls when the subscriber's context is canceled and when the subscriber is closed, so that
@@ -105,6 +109,8 @@ func (g *guard) subscribe(ctx context.Context, topic string) (<-chan *message.Me
 		r.fail(err)
 	}
 	s.canStore = s.stored != nil && !r.store.noRetryQueue
+
+	// A subscriber that wants to move messages into the inbox waits for this signal, and then reads canStore.
 	close(s.prepared)
 
 	s.startHealthChecks()
@@ -159,6 +165,10 @@ func (g *guard) newSubscription(ctx context.Context, topic string) *subscription
 }
 
 // handshake returns the callbacks through which this library's subscribers talk to the router.
+//
+// They travel in the context of Subscribe, because the application's wrappers can hide the subscriber from the
+// router. Message contexts inherit them, so the callbacks that collect settings check request.done, and ignore a
+// later Subscribe call that a handler makes with such a context.
 func (s *subscription) handshake() *transport.Handshake {
 	return &transport.Handshake{
 		Interrupt:         s.interrupt,
@@ -177,8 +187,9 @@ func (s *subscription) handshake() *transport.Handshake {
 	}
 }
 
-// acceptDecoder stores the subscriber's decoder for replays of unreadable messages. It implements
-// [transport.Handshake.OnDecoder].
+// acceptDecoder stores the subscriber's function for decoding a message again, which a replay needs if the
+// marshaler could not read the message. Its result tells the subscriber whether to deliver such messages, so that
+// the router can store them as dead. It implements [transport.Handshake.OnDecoder].
 func (s *subscription) acceptDecoder(decoder transport.Decoder) bool {
 	if s.request.done.Load() {
 		return false

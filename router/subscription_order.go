@@ -39,7 +39,8 @@ func (s *subscription) holdFor(msg *message.Message) delivery.Hold {
 
 	hold.TopicKey = p.topicKey(hold)
 
-	// Later messages may overtake a failed message here, but not the messages that a pause has stored.
+	// Without a generated key, later messages may overtake a failed message. They still must not overtake the
+	// messages that a pause has stored in the inbox, which Backlog tracks.
 	if hold.Key == "" && p.spec.cfg.Joiner == nil {
 		hold.AckDelay = p.ackDelay()
 		hold.Backlog = s.pausedBacklog(msg)
@@ -62,7 +63,9 @@ func (s *subscription) recordHold(msg *message.Message) delivery.Hold {
 		return hold
 	}
 
-	// A stored message could fail without a wrapper's values, and could be overtaken without its key.
+	// The message stays unacked instead of being stored in two cases. If a wrapper has hidden the record, its key
+	// is unknown, and later messages could overtake the stored one. If a wrapper has added context values, the
+	// retry would lack them, and could fail.
 	hold.Unacked = record == nil || (!p.transport.PlainContext && introspect.HasOwnValues(msg.Context(), s.ctx))
 	if hold.Unacked {
 		s.logOwnValues.Do(func() { logKafkaContextValues.Log(s.router.logger, s.fields()) })
@@ -110,8 +113,11 @@ func partitionKey(topic string, partition int32) string {
 	return rowformat.StorableKey(rowformat.ImplicitOrderingKey(name))
 }
 
-// topicKey returns [delivery.Hold.TopicKey], the key into which the inbox merges the topic's ordering
-// keys. ordered is the result of orderedHold.
+// topicKey returns [delivery.Hold.TopicKey], or "" if the subscription uses no ordering keys. ordered is the result
+// of orderedHold.
+//
+// The inbox can have messages of the topic that were stored with other ordering settings, some under this generated
+// key and some under the application's keys. It then gives all of them this key, to keep their order.
 func (p *plan) topicKey(ordered delivery.Hold) string {
 	hasGeneratedKey := ordered.Key != ""
 	hasOrderingKey := p.spec.cfg.OrderingKey != nil
@@ -141,12 +147,14 @@ func (s *subscription) inboxPlan() (plan transport.InboxPlan) {
 		plan.TopicKey = s.plan.topicKey(s.orderedHold(sample))
 	}
 
+	// With a shared limit, a delivered message can wait for a slot, so the limiter reports when its handler starts.
 	plan.StartsLate = s.concurrencyLimit() > 0
 	return plan
 }
 
-// pausedBacklog returns the backlog that a pause creates in the inbox, or nil if the subscription
-// stores no paused messages or has no order to keep.
+// pausedBacklog returns the record of the messages that a pause has stored in the inbox, behind which later
+// messages must wait. It returns nil if the subscription stores no paused messages or has no order to keep. It also
+// updates that record with what msg shows about the subscriber.
 func (s *subscription) pausedBacklog(msg *message.Message) *delivery.Backlog {
 	p := &s.plan
 
@@ -171,6 +179,9 @@ func (s *subscription) pausedBacklog(msg *message.Message) *delivery.Backlog {
 
 // ackDelay returns the longest delay of a blocked message's ack: at most 10 seconds, and at most
 // half of the subscriber's ack deadline.
+//
+// A blocked message is one that was stored behind an earlier message with its key. Delaying its ack slows the
+// subscriber down, so that the broker's whole backlog does not move into the database.
 func (p *plan) ackDelay() time.Duration {
 	return min(cmp.Or(p.transport.HoldLimit, transport.ShortHold), transport.ShortHold)
 }
@@ -251,6 +262,9 @@ func (s *subscription) limitToAckDeadline(msg *message.Message) {
 
 // offerKeyOrder gives a subscriber the function by which it orders its deliveries, or nil if the
 // handler has no OrderingKey. It implements [transport.Handshake.OnKeyOrder].
+//
+// It also counts the call in keyOrders, from which handler.start learns whether exactly one subscription orders by
+// key.
 func (s *subscription) offerKeyOrder() transport.KeyFunc {
 	if !s.hasOrderingKey() {
 		return nil
@@ -270,7 +284,9 @@ func (s *subscription) offerKeyOrder() transport.KeyFunc {
 	}
 }
 
-// hasOrderingKey implements [transport.Handshake.OnHasOrderingKey].
+// hasOrderingKey tells a subscriber whether the handler has an OrderingKey. Unlike offerKeyOrder, it does not
+// record that the subscriber orders by that key. It returns false once the router's Subscribe call has returned. It
+// implements [transport.Handshake.OnHasOrderingKey].
 func (s *subscription) hasOrderingKey() bool {
 	return !s.request.done.Load() && s.request.spec.cfg.OrderingKey != nil
 }
@@ -316,6 +332,8 @@ func (s *subscription) offerRecordOrder(source string) (rules transport.RecordRu
 
 // warnOfChangedKey logs once if key differs from the key by which the subscriber has ordered msg.
 // The subscriber sees a message before its wrappers and the subscriber decorators change it.
+//
+// It also sets h.changedKey, after which Config.Strict fails the broker's deliveries; see strictChecks.
 func (h *handler) warnOfChangedKey(msg *message.Message, key string) {
 	if !h.plan.ordersByKey || key == "" {
 		return

@@ -19,6 +19,8 @@ import (
 // that is impossible, the router closes the subscriber's connection, so that the broker requeues the message.
 
 // expectsRedelivery reports whether the router relies on the broker to deliver a message again after err.
+//
+// If so, and the subscriber cannot requeue, the stages must not nack the message.
 func (h *handler) expectsRedelivery(err error) bool {
 	return h.stages.RequeueAll || inbox.Transient(err)
 }
@@ -34,7 +36,9 @@ func (h *handler) redelivery() pipeline.Redelivery {
 	return r
 }
 
-// cannotRequeue implements [transport.Handshake.CannotRequeue].
+// cannotRequeue reports whether every nack can remove a message from its queue. Code inside the subscriber's
+// wrappers asks the router, because only the router knows what the outer wrappers and Configure state. It returns
+// false once the router's Subscribe call has returned. It implements [transport.Handshake.CannotRequeue].
 func (s *subscription) cannotRequeue() bool {
 	if s.request.done.Load() {
 		return false
@@ -46,6 +50,9 @@ func (s *subscription) cannotRequeue() bool {
 
 // disconnect requeues a broker's message that is about to be nacked, if the nack would discard it.
 // This is the last resort, because it affects all users of the connection.
+//
+// It closes the subscriber's connection, after which the broker requeues all unacked messages and the nack has no
+// effect. A stored message and a spurious empty one are not in the broker's queue, and need nothing.
 func (h *handler) disconnect(msg *message.Message) {
 	if h.plan.requeuesByDisconnect() && !middleware.IsPhantom(msg) && delivery.StoredOf(msg) == nil {
 		h.plan.transport.Disconnect()
@@ -57,7 +64,8 @@ func (p *plan) requeuesByDisconnect() bool {
 	return p.transport.Disconnect != nil && p.transport.Requeue == nil
 }
 
-// abandon cancels a subscription that has not started.
+// abandon cancels a subscription whose handler will not start. If closing the subscriber would discard a prefetched
+// message, it also delays that Close, and during startup or shutdown it closes the connection.
 func (s *subscription) abandon() {
 	s.cancel()
 	s.delayClose()
@@ -164,8 +172,9 @@ func (s *subscription) saveRemaining() {
 	}
 }
 
-// save sends msg to the pipeline as a rescue, so that it is stored in the retry queue if possible. It
-// requeues the message if ctx is canceled first.
+// save sends msg to the pipeline with the Rescue flag, which makes the stages store it in the retry queue instead
+// of running the handler. If the inbox cannot store it, the flag stays unset, and the handler runs. save requeues
+// the message if ctx is canceled first.
 func (s *subscription) save(ctx context.Context, msg *message.Message) {
 	if middleware.IsPhantom(msg) {
 		s.requeue(msg)

@@ -23,6 +23,10 @@ const rescueTimeout = 30 * time.Second
 
 // offerRescue registers a subscriber's rescue, so that the handlers wait for it. It implements
 // [transport.Handshake.OnRescue].
+//
+// The result tells the subscriber whether the inbox can store its messages: Planned is an immediate prediction, and
+// Possible waits for the final answer. The subscriber calls Done when it has finished. offerRescue returns nil once
+// the router's Subscribe call has returned.
 func (s *subscription) offerRescue() *transport.Rescue {
 	if s.request.done.Load() {
 		return nil
@@ -59,7 +63,9 @@ func (s *subscription) plansToStore() bool {
 	r := s.router
 	spec := s.request.spec
 	if !spec.addedThroughRouter {
-		spec.name = "unidentified" // identify finds the name later
+		// resolve allows stored messages only for a handler with a name. identify finds the real name later, so any
+		// name will do for the prediction.
+		spec.name = "unidentified"
 	}
 
 	predicted := resolve(r.cfg, r.store, spec, spec.inspect())
@@ -92,6 +98,8 @@ func (s *subscription) finishRescue() {
 			}
 
 			s.addValues(msg)
+
+			// The subscription is ending, so an ordinary message is not handled any more.
 			if !s.needsRescue(msg) {
 				s.requeue(msg)
 				return
@@ -133,6 +141,8 @@ func (r *Router) mayRescue() bool {
 	registered := r.registered
 	r.mu.Unlock()
 
+	// A subscriber that has not subscribed yet counts if it has a method to requeue, as that of package rabbitmq
+	// does.
 	mayOffer := func(spec handlerSpec) bool { return spec.inspect().Requeue != nil }
 	return offered || slices.ContainsFunc(registered, mayOffer)
 }

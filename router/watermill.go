@@ -26,7 +26,9 @@ func (r *Router) attach() {
 		return markLogged(pipeline.Wrap(h.reportSwallowed(next), h.stages.Outer()))
 	})
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
-		r.assembled.Add(1) // Watermill applies the first middleware last
+		// Watermill applies the first middleware last, so the starting handler has now finished reading the list of
+		// middlewares. wrapLate waits for that before it changes the list.
+		r.assembled.Add(1)
 		return outer(next)
 	})
 
@@ -41,7 +43,9 @@ func (r *Router) attach() {
 	r.AddPublisherDecorators(r.deferClose)
 }
 
-// markLogged keeps Watermill from logging a failed delivery a second time.
+// markLogged keeps Watermill from logging a failed delivery a second time. Watermill logs every error of a handler,
+// so markLogged marks an error that a stage has already logged. The router's logger then lowers Watermill's line to
+// debug level.
 func markLogged(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
@@ -60,6 +64,9 @@ func markLogged(next message.HandlerFunc) message.HandlerFunc {
 
 // perHandler returns a middleware that calls compose at the first message of each handler, and
 // reuses the result.
+//
+// The stages depend on the handler's settings, but Watermill does not say to which handler it applies a middleware.
+// Only a message's context shows that. If a subscriber decorator has replaced the context, the delivery fails.
 func perHandler(compose func(h *handler, next message.HandlerFunc) message.HandlerFunc) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {

@@ -15,6 +15,8 @@ import (
 // It also records the publisher in r.startingPublisher for the handler, which subscribes next.
 func (r *Router) deferClose(publisher message.Publisher) (message.Publisher, error) {
 	r.startingPublisher.Store(&publisher)
+
+	// Watermill treats a nil publisher as none, and then neither publishes to it nor closes it.
 	if isNoPublisher(publisher) {
 		return nil, nil //nolint:nilnil // the handler has no publisher
 	}
@@ -32,6 +34,8 @@ func (p deferredPublisher) Publish(topic string, messages ...*message.Message) e
 	return (*p.current).Publish(topic, messages...)
 }
 
+// Close leaves the publisher open, and adds it to those that Run closes at shutdown. It skips a nil pointer, whose
+// Close could panic.
 func (p deferredPublisher) Close() error {
 	if introspect.IsNil(p.original) {
 		return nil

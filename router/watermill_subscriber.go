@@ -61,6 +61,8 @@ type subscribeKey struct{}
 func (c *configuredSubscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	switch v := ctx.Value(subscribeKey{}).(type) {
 	case substituteSource:
+		// Put the request back in the context. Its messages inherit it, and a later Subscribe call with such a
+		// context must not be redirected too.
 		return v.subscribe(context.WithValue(ctx, subscribeKey{}, v.request), topic)
 	case *subscribeRequest:
 		if !v.done.Load() {
@@ -128,8 +130,10 @@ func bypass(decorated message.Subscriber) (_ message.Subscriber, addValues func(
 	return inner, func(msg *message.Message) { msg.SetContext(values.AddTo(msg.Context())) }
 }
 
-// identify finds the name and topics of a handler that was added directly to the embedded Watermill
-// router. It passes a probe message through the subscription, and reads them from its context.
+// identify stores the name, topics and publisher of a handler that was added directly to the embedded Watermill
+// router in s.request.spec. Watermill reveals the name and topics only in the context of each message. identify
+// therefore subscribes to a substitute source with one empty message, the probe, and reads the values that are
+// added to it. The probe reaches neither the broker nor the handler.
 func (s *subscription) identify() {
 	probe := func(ctx context.Context, _ string) (<-chan *message.Message, error) {
 		out := make(chan *message.Message, 1)

@@ -46,6 +46,8 @@ type (
 	publisher  struct{ broker *broker }
 )
 
+// Subscribe registers a subscription, to which only the harness sends messages. The router puts a description of
+// the handler in ctx, from which the harness learns the handler's name, ordering and pause.
 func (s subscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	sub := &subscription{
 		topic:   topic,
@@ -77,12 +79,14 @@ func (s subscriber) Close() error {
 	return nil
 }
 
-// TransportProperties implements [transport.Describer].
+// TransportProperties implements [transport.Describer]. It makes the router treat the harness as an unordered
+// broker that redelivers after a nack, so that failed messages go to the retry queue by default.
 func (subscriber) TransportProperties(string) transport.Properties {
 	return transport.Properties{Ordering: transport.Unordered, Nack: transport.NackRequeues}
 }
 
-// InOrder also tells the router that deliveries are concurrent, without an in-flight limit.
+// InOrder reports that the subscriber is unordered. TransportProperties says so too, but only this method also
+// tells the router that deliveries are concurrent, without an in-flight limit.
 func (subscriber) InOrder() bool { return false }
 
 // WithInFlight keeps router.Parallel from subscribing several times, which would repeat messages.
@@ -158,11 +162,12 @@ func (s *subscription) name() string {
 	return name
 }
 
-// deliver sends msg to the handler, and waits until it is acked or nacked.
+// deliver sends msg to the handler, and waits until it is acked or nacked, or the subscription ends.
 func (s *subscription) deliver(msg *message.Message) {
 	s.sending.RLock()
 	defer s.sending.RUnlock()
 
+	// A canceled subscription may already have closed out, and a send would then panic.
 	if s.ctx.Err() != nil {
 		return
 	}
@@ -189,6 +194,7 @@ func withElapsedDelay(msg *message.Message) *message.Message {
 		return msg
 	}
 
+	// Advance does not move the real clock, so the due time can still be in the real future.
 	if time.Until(until) > -time.Second {
 		msg.Metadata[delay.DelayedUntilKey] = time.Now().Add(-time.Second).UTC().Format(time.RFC3339)
 	}

@@ -7,12 +7,20 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// callOutcomes collects the outcomes of the deliveries during one call of a Harness method.
+// callOutcomes collects the outcomes of the deliveries during one call of a Harness method, from which Deliver and
+// Advance build the error that they return. One call can deliver a message several times, because of retries. Only
+// the message's last outcome counts.
 type callOutcomes struct {
+	// deliveries counts all deliveries, and last names the message of the latest. The harness uses them to detect
+	// and report an endless loop.
 	deliveries int
-	last       messageKey           // the latest delivery, for the errors about endless loops
-	order      []messageKey         // by first delivery
-	lastErrors map[messageKey]error // nil if the last delivery succeeded
+	last       messageKey
+
+	// order lists the messages by their first delivery, so that the order of the joined errors is repeatable.
+	order []messageKey
+
+	// lastErrors has an entry for each delivered message: the error of its last delivery, or nil after a success.
+	lastErrors map[messageKey]error
 }
 
 // record counts a delivery, and stores its outcome.
@@ -27,7 +35,9 @@ func (c *callOutcomes) record(r recordedDelivery) {
 	c.set(r.id, failure)
 }
 
-// set stores the outcome of a message's latest delivery. A success replaces an earlier failure.
+// set stores the outcome of a message's latest delivery. failure is nil for a success. A success replaces an
+// earlier failure, because the test must not get an error for a message whose retry has succeeded within the same
+// call.
 func (c *callOutcomes) set(id messageKey, failure error) {
 	if c.lastErrors == nil {
 		c.lastErrors = map[messageKey]error{}

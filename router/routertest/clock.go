@@ -61,7 +61,8 @@ func (c *clock) after(d time.Duration) int64 {
 	return c.now + d.Microseconds()
 }
 
-// next returns the next time at which a row becomes due or a rate refills, or end if that is earlier.
+// next returns the next time at which a row becomes due or a throttle's rate allows another start, or end if that
+// is earlier.
 func (c *clock) next(end int64) int64 {
 	for _, e := range c.rows {
 		if e.due > c.now {
@@ -78,7 +79,8 @@ func (c *clock) next(end int64) int64 {
 	return end
 }
 
-// set moves the clock forward. It also makes the recorded failures older by the time that has passed.
+// set moves the clock forward. It also makes the failures in inbox_failures older by the time that has passed,
+// because the inbox measures their age on the database's clock; see [tables.ageFailures].
 func (c *clock) set(ctx context.Context, now int64) error {
 	passed := now - c.now
 	c.now = now
@@ -103,13 +105,16 @@ func (c *clock) isDue(e trackedRow) bool {
 	return unfinished && !current.leased && current.due <= c.now
 }
 
-// sync reads the unfinished rows, and makes exactly those claimable that are due on this clock.
+// sync reads the unfinished rows, and makes exactly those claimable that are due on this clock, by rewriting their
+// due_at in the database. It replaces c.rows, and increases c.changes if the application or the library has changed
+// a row since the last sync. It also clears c.backoffs, whose delays it has applied.
 func (c *clock) sync(ctx context.Context) error {
 	databaseNow, rows, err := c.tables.read(ctx)
 	if err != nil {
 		return err
 	}
 
+	// The loop below sees only unfinished rows, so a finished row shows only in the count.
 	if len(rows) != len(c.rows) {
 		c.changes++
 	}
@@ -175,7 +180,8 @@ func (c *clock) dueTime(r row, databaseNow int64) int64 {
 		return c.now
 	}
 
-	// Prefer a nearby whole second, so that equal delays stay equal however slowly the test runs.
+	// Prefer a whole second, if it is within the bounds and at most 10% above least. Two messages with the same
+	// delay, such as an hour, then become due together however slowly the test runs.
 	roundedUp := (least + second - 1) / second * second
 	nearby := roundedUp-least <= roundedUp/10
 	if roundedUp <= most && nearby {

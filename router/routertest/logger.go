@@ -38,6 +38,7 @@ func (l logger) Error(msg string, err error, fields watermill.LogFields) {
 	l.write(fmt.Sprintf("ERROR %s: %v", msg, err), fields)
 }
 
+// Info omits two lines that would appear in every test, and that the test's author cannot act on.
 func (l logger) Info(msg string, fields watermill.LogFields) {
 	switch {
 	case msg == "Running router handlers": // Watermill logs this at every call of a Harness method

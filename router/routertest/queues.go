@@ -29,6 +29,9 @@ type queue struct {
 }
 
 // Adopt registers a queue, and returns the replacement for its poll loop. It implements testhook.Driver.
+//
+// A real poll loop would deliver messages at times that the test cannot control. The replacement only waits for the
+// end of the subscription, and the harness calls once whenever it wants a claim.
 func (qs *queues) Adopt(ctx context.Context, name string, once func(context.Context) (int, error)) func(context.Context) error {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
@@ -47,6 +50,8 @@ func (qs *queues) Adopt(ctx context.Context, name string, once func(context.Cont
 }
 
 // named returns the queues with the given name whose subscriptions have not ended.
+//
+// A name can have several queues. For example, each route of the outbox has a separate forwarder.
 func (qs *queues) named(name string) []*queue {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()

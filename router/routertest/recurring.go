@@ -13,7 +13,8 @@ type schedule struct {
 	due  int64 // the next tick on the harness's clock; 0 starts the schedule
 }
 
-// AdoptSchedule implements testhook.Driver.
+// AdoptSchedule registers a recurring message. The router calls it instead of starting the schedule's worker, so
+// that sendTicks can send the ticks on the harness's clock. It implements testhook.Driver.
 func (qs *queues) AdoptSchedule(send func(context.Context, time.Time) (time.Time, error)) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
@@ -27,6 +28,8 @@ func (qs *queues) allSchedules() []*schedule {
 }
 
 // sendTicks appends the recurring messages that are due to the outbox. It reports whether any schedule was due.
+//
+// If so, it records the next ticks, and syncs the clock with the new outbox rows so that claimDue finds them.
 func (h *Harness) sendTicks() (ran bool, err error) {
 	for _, s := range h.queues.allSchedules() {
 		if s.due > h.clock.now {

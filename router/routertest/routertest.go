@@ -220,8 +220,9 @@ func (h *Harness) newDead() (seqs []int64, err error) {
 	}
 }
 
-// do starts new handlers and runs fn. An error from either fails the test. do returns the errors of
-// the handlers.
+// do is the frame of every Harness method. It resets h.call, starts the router and any new handlers, and runs fn.
+// An error from those is a problem of the test itself, and fails it. do returns the errors of the handlers, which a
+// test may expect.
 func (h *Harness) do(fn func() error) error {
 	h.t.Helper()
 	if !h.calling.TryLock() {

@@ -11,10 +11,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
 
-// This file decides what runs next. The harness runs one step at a time: a delivery from its broker, or a
-// claim from the outbox or an inbox queue. After each step, it reads the tables to find what has become due.
+// This file decides what runs next. The harness runs one step at a time: a delivery from its broker, or a claim
+// from the outbox or an inbox queue. After each step, it reads the tables to find what has become due.
+//
+// The backlog has the broker's messages that a handler has not acked. A step is held while the router keeps its
+// message unacked for a backoff. It continues when the harness's clock reaches the end of that backoff.
 
 // maxNacks is how often a nacked message is delivered before it waits for Advance.
+//
+// The broker redelivers immediately, so without this limit a handler that always nacks would never let a call
+// return.
 const maxNacks = 25
 
 // These limits stop endless loops. Tests lower them.
@@ -56,6 +62,7 @@ func (h *Harness) advance(d time.Duration) error {
 			return nil
 		}
 
+		// Find the next event: a due row, a refilled rate, the end of a backoff or the tick of a recurring message.
 		next := h.clock.next(end)
 		for _, s := range h.held {
 			next = min(next, s.due)
@@ -97,7 +104,9 @@ func (h *Harness) settle() error {
 		maxRounds, h.call.last)
 }
 
-// checkAndSync reads the rows that the last step has written. It fails if the call has exceeded maxDeliveries.
+// checkAndSync runs after each step, and has two jobs. It fails if the call has exceeded maxDeliveries, which stops
+// an endless loop even in the middle of a round. It then syncs the clock: it reads the unfinished rows, and
+// rewrites their due_at so that a claim finds exactly the rows that are due on the harness's clock.
 func (h *Harness) checkAndSync() error {
 	if h.call.deliveries > maxDeliveries {
 		return fmt.Errorf("endless loop: one call has made more than %d deliveries (last: %s); check for unlimited retries and for handlers that publish in a cycle, or split the work into several calls",
@@ -106,7 +115,7 @@ func (h *Harness) checkAndSync() error {
 	return h.clock.sync(h.ctx)
 }
 
-// finish waits until the steps are done or held, and then reads the rows that they have written.
+// finish waits until the steps are done or held, and then syncs the clock with the rows that they have written.
 func (h *Harness) finish(steps ...*step) error {
 	for _, s := range steps {
 		if err := h.await(s, nil); err != nil {
@@ -126,6 +135,8 @@ func (h *Harness) resumeHeld() (ran bool, err error) {
 
 		s := h.held[i]
 		h.held = slices.Delete(h.held, i, i+1)
+
+		// The step runs again, so finish must wait for it. Closing wake ends its wait in [step.Hold].
 		s.idle = false
 		ran = true
 		close(s.hold.wake)
@@ -138,11 +149,14 @@ func (h *Harness) resumeHeld() (ran bool, err error) {
 
 // claimDue publishes the due outbox rows, and delivers the due inbox rows.
 func (h *Harness) claimDue() (ran bool, err error) {
-	batchClosed := make(chan struct{}) // a stored message is a batch of one
+	// A batch handler collects messages until this channel is closed. It is closed from the start, so each stored
+	// message runs immediately, as a batch of one.
+	batchClosed := make(chan struct{})
 	close(batchClosed)
 
 	blocked := map[string]bool{} // queues whose due rows wait for their ordering keys or a handler
 	for _, r := range h.clock.due() {
+		// The list was made before the loop, so an earlier claim may have finished or postponed this row.
 		if blocked[r.queue] || !h.clock.isDue(r) {
 			continue
 		}
@@ -150,10 +164,14 @@ func (h *Harness) claimDue() (ran bool, err error) {
 		name := fmt.Sprintf("a stored message of consumer %q", rowformat.Consumer(r.queue))
 		if r.queue == outboxQueue {
 			name = "the outbox forwarder"
-			h.Outbox.WakeUp() // search all due times
+
+			// A forwarder's claim usually resumes at the due time where the last claim stopped, and can miss a row
+			// whose due_at the clock has rewritten. WakeUp makes the next claim search all rows.
+			h.Outbox.WakeUp()
 		}
 
-		// A claim that changes no row has found nothing that can start.
+		// A claim that changes no row has found nothing that can start. Its queue is then skipped, and the claim
+		// does not count as work, because settle would otherwise repeat it until maxRounds.
 		before := h.clock.changes
 		for _, q := range h.queues.named(r.queue) {
 			claim := h.begin(q.ctx, name, batchClosed, q.claim)
@@ -172,7 +190,8 @@ func (h *Harness) claimDue() (ran bool, err error) {
 	return ran, nil
 }
 
-// deliverBacklog delivers the broker's messages in the order of publication.
+// deliverBacklog adds the newly published messages to the backlog, and delivers the backlog in the order of
+// publication. Messages that its handlers publish are left for the next round of settle.
 func (h *Harness) deliverBacklog() (ran bool, err error) {
 	for _, p := range h.broker.take() {
 		h.enqueue(p.topic, withElapsedDelay(p.msg))
@@ -196,7 +215,9 @@ func (h *Harness) deliverBacklog() (ran bool, err error) {
 	}
 }
 
-// nextBatch returns the first message that can be delivered, and the later ones of its subscription.
+// nextBatch returns the first message of the backlog that can be delivered, followed by the later such messages of
+// the same subscription. Those are only candidates: sendBatch sends them if the handler takes batches. The result
+// is empty if every message must wait.
 func (h *Harness) nextBatch() (batch []*pendingMessage) {
 	blocked := map[*subscription]bool{}
 	for _, p := range h.backlog {
@@ -205,6 +226,9 @@ func (h *Harness) nextBatch() (batch []*pendingMessage) {
 		}
 
 		switch {
+		// The messages of a paused consumer stay in the backlog. The check is needed only while the batch is empty:
+		// its first message chooses the subscription, and the messages of other subscriptions are ignored after
+		// that.
 		case len(batch) == 0 && p.sub.handler.Paused():
 			blocked[p.sub] = true
 
@@ -213,6 +237,7 @@ func (h *Harness) nextBatch() (batch []*pendingMessage) {
 			_, ordered := p.sub.handler.Describe()
 			blocked[p.sub] = ordered
 
+		// The first deliverable message begins the batch, and only messages of its subscription can join it.
 		case len(batch) == 0 || batch[0].sub == p.sub:
 			batch = append(batch, p)
 		}
@@ -223,6 +248,9 @@ func (h *Harness) nextBatch() (batch []*pendingMessage) {
 
 // sendBatch sends the first message. It sends the next one only if a batch handler has queued the
 // previous one, so other handlers receive one message at a time.
+//
+// A batch handler keeps collecting messages until batchClosed is closed, which happens when sendBatch returns. The
+// caller must then wait for the returned steps.
 func (h *Harness) sendBatch(batch []*pendingMessage) (steps []*step, err error) {
 	batchClosed := make(chan struct{})
 	defer close(batchClosed)
@@ -242,7 +270,8 @@ func (h *Harness) sendBatch(batch []*pendingMessage) (steps []*step, err error) 
 	return steps, nil
 }
 
-// send begins a delivery of p. When the step is done, p leaves the backlog if it was acked.
+// send begins a delivery of p. When the step is done, p leaves the backlog if it was acked. After a nack it stays
+// there, and so is delivered again. The caller closes batchClosed when no more messages will join p's batch.
 func (h *Harness) send(p *pendingMessage, batchClosed <-chan struct{}) *step {
 	msg := clone(p.msg)
 	id := messageKey{handler: p.sub.name(), topic: p.sub.topic, uuid: p.msg.UUID}
@@ -263,7 +292,8 @@ func (h *Harness) send(p *pendingMessage, batchClosed <-chan struct{}) *step {
 			return nil
 		}
 
-		// t.Fatal in a handler ends only the handler's goroutine.
+		// t.Fatal in a handler ends only the handler's goroutine, and leaves the message unacked. Return an error
+		// that ends the test, because each redelivery would repeat the failure.
 		if !failedBefore && h.t.Failed() {
 			return fmt.Errorf("the test failed in %s", id)
 		}
@@ -272,7 +302,9 @@ func (h *Harness) send(p *pendingMessage, batchClosed <-chan struct{}) *step {
 		if p.nacks == maxNacks {
 			h.t.Logf("routertest: %s was nacked %d times; the next Advance delivers it again", id, maxNacks)
 
-			// The router can reject a message before the middleware that records deliveries.
+			// The call must return an error for a message that was never acked. Usually the handler's error is
+			// already recorded, and is more useful than this one. There is none if the router has rejected the
+			// message before it reached observe, the middleware that records deliveries.
 			if h.call.lastErrors[id] == nil {
 				h.call.set(id, fmt.Errorf("%s: nacked %d times; see the log for the cause", id, maxNacks))
 			}

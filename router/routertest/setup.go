@@ -70,6 +70,8 @@ func New(t testing.TB, config ...router.Config) *Harness {
 }
 
 // inUse has the units of work of the running harnesses.
+//
+// setUp uses it to reject a second harness on the same tables, which would take the first one's messages.
 var inUse sync.Map
 
 // setUp creates the stores, the router and the clock, and registers their cleanup.
@@ -240,6 +242,7 @@ func (h *Harness) start() error {
 		return errors.New("the router did not start in time; check that its plugins and the Subscribe methods of its subscribers return")
 	}
 
+	// Run has returned, in this call or earlier, so runErr is set.
 	if isClosed(h.stopped) {
 		if h.runErr == nil || errors.Is(h.runErr, router.ErrUsed) {
 			return errors.New("the router was run or closed outside the harness, or all of its handlers have stopped; do not call Run or Close, because the harness does")

@@ -48,6 +48,8 @@ type recordedDelivery struct {
 	delivery *delivery.Delivery
 }
 
+// messageKey identifies a message as one handler receives it. All deliveries of the message to that handler have
+// the same key, so the outcome of a retry replaces that of the failure in [callOutcomes].
 type messageKey struct{ handler, topic, uuid string }
 
 func (id messageKey) String() string {
@@ -56,6 +58,10 @@ func (id messageKey) String() string {
 
 // begin starts fn as a step. The context of fn has the values of parent, and is canceled when fn
 // returns or the test ends.
+//
+// The context also carries the step, so that the library calls the step's methods instead of using real timers.
+// name describes the step in errors. The caller closes batchClosed when no more messages will join the step's
+// batch.
 func (h *Harness) begin(
 	parent context.Context, name string, batchClosed <-chan struct{}, fn func(context.Context) error,
 ) *step {
@@ -82,8 +88,11 @@ func (h *Harness) begin(
 	return s
 }
 
-// await waits until s is done or held, and then records its deliveries in h.call. It adds a held step to
-// h.held. If the optional channel earlier receives first, await returns while s is still running.
+// await waits until s is done or held, and then records its deliveries in h.call. It adds a held step to h.held.
+// For a step that is done, it calls onDone, or else returns the step's error.
+//
+// If the optional channel earlier receives first, await returns while s is still running. sendBatch needs that,
+// because a message that is queued for a batch cannot finish until the rest of the batch is sent.
 func (h *Harness) await(s *step, earlier <-chan struct{}) error {
 	if s.idle {
 		return nil
@@ -173,11 +182,15 @@ func (s *step) Hold(ctx context.Context, d time.Duration, ending <-chan struct{}
 }
 
 // Scheduled tells the clock the exact delay of a stored retry. It implements testhook.Step.
+//
+// The clock could otherwise only estimate the delay from the row's due_at.
 func (s *step) Scheduled(consumer, messageID string, d time.Duration) {
 	s.clock.backoffs.Store(retryID{consumer: consumer, messageID: messageID}, d)
 }
 
 // Batched tells the harness that it can send the batch's next message. It implements testhook.Step.
+//
+// The batch handler collects messages until the returned channel is closed, instead of waiting for a timer.
 func (s *step) Batched() <-chan struct{} {
 	select {
 	case s.batched <- struct{}{}:
@@ -187,6 +200,8 @@ func (s *step) Batched() <-chan struct{} {
 }
 
 // handlerStacks returns the stacks of the goroutines that are handling messages.
+//
+// It recognizes them by a frame of package middleware, whose stages surround every handler.
 func handlerStacks() string {
 	buf := make([]byte, 1<<20)
 	n := runtime.Stack(buf, true)
@@ -200,9 +215,13 @@ func handlerStacks() string {
 }
 
 // Now returns the time on the harness's clock. It implements testhook.Step.
+//
+// Package throttle computes its rates from this time, so that Advance refills them.
 func (s *step) Now() time.Time { return time.UnixMicro(s.clock.began + s.clock.now) }
 
 // Refills tells the clock when a throttled queue can start another message. It implements testhook.Step.
+//
+// Advance stops at that time. The waiting rows are already due, so nothing else would cause a claim then.
 func (s *step) Refills(queue string, d time.Duration) {
 	s.clock.refills.Store(queue, s.clock.after(d))
 }

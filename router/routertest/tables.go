@@ -11,6 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file has the SQL with which the harness's clock simulates the passing of time. A test cannot change the
+// database's clock, so the harness shifts the times in the rows instead; see [clock].
+
 // tables reads and changes the times in the library's tables. All times are microseconds since the
 // Unix epoch.
 type tables struct{ work *uow.UnitOfWork }
@@ -22,6 +25,8 @@ type timeSQL struct {
 	seq, since   string // the second argument as a number and as a time
 }
 
+// timeSQLOf has the expressions of each supported dialect, by name. MySQL and SQLite store these times as
+// microseconds, so their arguments need no conversion.
 var timeSQLOf = map[string]timeSQL{
 	dialect.Postgres.Name: {
 		now:    "(extract(epoch FROM now()) * 1000000)::bigint",
@@ -50,6 +55,7 @@ var timeSQLOf = map[string]timeSQL{
 	},
 }
 
+// rowID identifies a row of outbox_messages or inbox_stored.
 type rowID struct {
 	queue string // the consumer column, or outboxQueue
 	seq   int64
@@ -83,6 +89,8 @@ func (t tables) sql() timeSQL { return timeSQLOf[t.work.Dialect().Name] }
 // read returns the database's time and the unfinished rows.
 func (t tables) read(ctx context.Context) (now int64, all []row, err error) {
 	columns := "seq, message_id, state, attempt, " + t.sql().dueAt
+
+	// The outbox has no consumer column. The empty string in its place is outboxQueue.
 	outboxQuery := "SELECT '', " + columns + " FROM outbox_messages WHERE state IN ('pending', 'leased')"
 	inboxQuery := "SELECT consumer, " + columns + " FROM inbox_stored WHERE state IN ('accepted', 'leased')"
 
@@ -131,8 +139,10 @@ func (t tables) setDue(ctx context.Context, rows []row) error {
 	})
 }
 
-// ageFailures moves back the first failure of each message that has failed since the given time.
-// The inbox uses the age of that failure to decide whether a later failure counts as an attempt.
+// ageFailures simulates the passing of time for failed messages. It subtracts the duration by from the time of
+// their first failure, because the inbox uses the age of that failure to decide whether a later failure counts as
+// an attempt. It changes only messages that have failed at or after the time since, which spares those of earlier
+// tests.
 func (t tables) ageFailures(ctx context.Context, since, by int64) error {
 	update := "UPDATE inbox_failures SET first_failed_at = first_failed_at - " + t.sql().length +
 		" WHERE last_failed_at >= " + t.sql().since

@@ -14,6 +14,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
+// This file has the transaction in which a throttled queue leases its next messages. A start is the beginning of a
+// delivery, and a rate limits the starts per period. A slot is the right to run one message under Rule.Running.
+//
+// A mark is the due time from which a search reads rows, so that it skips old index entries. Marks can miss a row,
+// so the queue periodically requests a full claim, which ignores them; see [marks].
+
 // gatedClaim is one transaction of a gate. It locks the consumer's row, so the replicas claim one at a time.
 // The leased rows are the running messages, so no slot can leak.
 //
@@ -50,6 +56,7 @@ func (c *gatedClaim) run(ctx context.Context) error {
 		return err
 	}
 
+	// The search changes c.row. save compares it with this copy, to skip an unnecessary write.
 	stored := c.row
 	c.rewind(ctx)
 
@@ -61,6 +68,8 @@ func (c *gatedClaim) run(ctx context.Context) error {
 		return err
 	}
 
+	// Tenants take turns. The main queue, that of accepted messages, stores the last turn in the consumer's row,
+	// which all replicas share. The row has room for only one turn, so the retry queue keeps its own in the gate.
 	s := &tenantSearch{gatedClaim: c, turn: &c.lastTenant}
 	if c.isMain() {
 		s.turn = &c.row.lastTenant
@@ -71,6 +80,8 @@ func (c *gatedClaim) run(ctx context.Context) error {
 	}
 
 	c.outcome = outcomeOf(s)
+
+	// Once a whole cycle through the tenants has started nothing, outcomeOf delays the next search.
 	if c.total.started > 0 {
 		c.productive = true
 	} else if s.endsCycle() {
@@ -81,6 +92,9 @@ func (c *gatedClaim) run(ctx context.Context) error {
 }
 
 // lock locks and reads the consumer's row, and restores the usage of the total rule from it.
+//
+// The statement creates a missing row, and reads the database's time after the wait for the lock. lock also sets
+// the claim's three times: now, rateTime and lockedAt.
 func (c *gatedClaim) lock(ctx context.Context) error {
 	r := &c.row
 	var ignored string // the last column only changes settings
@@ -100,12 +114,14 @@ func (c *gatedClaim) lock(ctx context.Context) error {
 	return nil
 }
 
-// rewind makes the search include the rows that were added since the previous claim.
+// rewind moves the tenants' marks back, so that the search includes the rows that were added since the previous
+// claim. It also advances the queue's own mark, and sets c.hasNoBacklog.
 func (c *gatedClaim) rewind(ctx context.Context) {
 	from, full := c.request.Mark(c.now)
 
-	// A full claim forgets what earlier claims have learned, and so reads all leases and all rows.
-	if full || testhook.In[testhook.Step](ctx) != nil { // routertest does not repeat an empty claim
+	// A full claim forgets what earlier claims have learned, and so reads all leases and all rows. Under package
+	// routertest every claim is full, because the harness does not repeat a claim that has found nothing.
+	if full || testhook.In[testhook.Step](ctx) != nil {
 		c.countedAt = 0
 	}
 	if c.countedAt == 0 || !c.marksTenants {
@@ -135,8 +151,11 @@ func (c *gatedClaim) leasesQuery() (statement string, args []any) {
 	return statement, []any{c.queue, c.now, sqlrun.JSON(knownLeases), endsAfter}
 }
 
-// countRunning counts the leased rows, and takes over the expired leases. Those rows keep their slots until
-// the subscriber releases them, because a lease can be renewed until it is taken over.
+// countRunning adds the leased rows of both queues to the usage of the total rule and of their tenants.
+//
+// It also takes over this queue's expired leases, and lists them in c.expired and c.leased, so that the subscriber
+// can end them without a delivery. Those rows keep their slots until the subscriber releases them, because a lease
+// can be renewed until it is taken over.
 func (c *gatedClaim) countRunning(ctx context.Context) error {
 	statement, args := c.leasesQuery()
 	err := c.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
@@ -185,12 +204,16 @@ func (c *gatedClaim) room() int {
 }
 
 // lease leases those of the rows in seqs that still have the given state, and that no other transaction has locked.
+//
+// state is "accepted" for rows that start, and "leased" for expired leases that are taken over. lease returns the
+// rows that it got, and passes the content of each to request.Read.
 func (c *gatedClaim) lease(ctx context.Context, state string, seqs []int64) ([]int64, error) {
 	if len(seqs) == 0 {
 		return nil, nil
 	}
 
-	// A worker is free, so the lease also records the start of the delivery, by omitting the suffix.
+	// An owner with ClaimedSuffix means that a row is leased, but that its delivery has not started. A gate leases
+	// rows only for free workers, so it omits the suffix, and thereby records the start in the same statement.
 	owner := strings.TrimSuffix(c.request.Owner, rowformat.ClaimedSuffix)
 	leaseEnd := c.now + c.request.Lease.Microseconds()
 	args := []any{c.queue, c.now, sqlrun.JSON(seqs), state, owner, c.request.Receipt, leaseEnd}
@@ -235,7 +258,8 @@ func (c *gatedClaim) save(ctx context.Context, stored consumerRow) error {
 		r.spareWorkers = c.request.Workers - c.total.started
 	}
 
-	// Record the first limit that was reached. If nothing else has changed, that causes at most one write per second.
+	// Record the first limit that was reached. A throttled consumer reaches a limit in most claims, so if nothing
+	// else in the row has changed, the limit is written at most once per second.
 	if limit := slices.Index(c.outcome.reached[:], true); limit >= 0 {
 		isStale := c.now-r.limitedAt > time.Second.Microseconds()
 		if *r != stored || isStale {

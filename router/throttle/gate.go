@@ -19,8 +19,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// gate implements [storage.Gate] for one queue of a consumer. The retry queue has a gate too, because it can
-// hold a broker's messages from before the consumer was throttled. Both gates use the same limits.
+// gate replaces the ordinary claims of one queue of a consumer with claims that obey the limits. It implements
+// [storage.Gate], and holds what one claim passes on to the next.
+//
+// The main queue has the accepted messages. The retry queue has a gate too, because it can hold a broker's messages
+// from before the consumer was throttled. Both gates use the same limits.
 type gate struct {
 	cfg          Config
 	queue        string
@@ -53,9 +56,12 @@ const (
 	maxLogged  = 10 // tenants between two cleanups
 )
 
-// Claim implements [storage.Gate].
+// Claim leases the messages that the limits allow, in a separate transaction, and returns their rows. After the
+// commit, it reports expired leases and reached limits, and sets the time of the next claim. It implements
+// [storage.Gate].
 func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, error) {
-	// While handlers wait for a connection, further messages would wait too, and would then all start together.
+	// While handlers wait for a connection, further messages would wait too. They would then all start together,
+	// although the rate has counted their starts at different times. Claim nothing, and check again soon.
 	if backend.Of(g.db.Work()).WaitsForPool(g.cfg.Consumer) {
 		g.pace = storage.Pace{Latest: time.Now().Add(claimGap)}
 		return nil, nil
@@ -88,6 +94,7 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 		}
 	}
 
+	// Package routertest has no timers, and must know when its clock should stop for the next claim.
 	if step := testhook.In[testhook.Step](ctx); step != nil {
 		step.Refills(g.queue, c.outcome.refill)
 	}
@@ -101,8 +108,9 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 	return c.leased, nil
 }
 
-// shareSlots records whether the gate waits for a slot. While both gates do, they claim at random times.
-// The queue whose delivery has freed a slot would otherwise always take it again.
+// shareSlots records whether the gate waits for a slot, which is room for one more message under Rule.Running.
+// While the gates of both queues wait, it replaces g.pace with a random time. A finished delivery causes a claim in
+// its own queue, so that queue would otherwise always take the freed slot, and starve the other.
 func (g *gate) shareSlots(c *gatedClaim) {
 	const (
 		retryQueueWaits int32 = 0b01
@@ -132,10 +140,13 @@ func (g *gate) shareSlots(c *gatedClaim) {
 	g.pace = storage.Pace{Earliest: at, Latest: at}
 }
 
-// Pace implements [storage.Gate].
+// Pace tells the queue when to call Claim next. The queue's usual poll and wakeups cannot know when a rate allows
+// another start. It implements [storage.Gate].
 func (g *gate) Pace() storage.Pace { return g.pace }
 
-// statement returns the variant of a statement that takes marks, if the dialect has it.
+// statement returns the variant name_marked, which skips old index entries with the help of [marks], if the dialect
+// has it. Otherwise it returns name. The variants take different arguments, so marked tells the caller which to
+// pass.
 func (g *gate) statement(name string) (_ string, marked bool) {
 	chosen := g.db.Choose(name+"_marked", name)
 	return chosen, chosen != name
@@ -144,7 +155,8 @@ func (g *gate) statement(name string) (_ string, marked bool) {
 // isMain reports whether the gate serves the queue of accepted messages, rather than the retry queue.
 func (g *gate) isMain() bool { return g.queue == g.cfg.Consumer }
 
-// ruleOf returns the rule of a tenant. ok is false if its messages must wait.
+// ruleOf returns the rule of a tenant. If Config.PerTenant panics or returns an invalid rule, ruleOf logs that, and
+// ok is false: the tenant's limits are unknown, so its messages must wait.
 func (g *gate) ruleOf(tenant string) (rule Rule, ok bool) {
 	if g.cfg.PerTenant == nil {
 		return Rule{}, true
@@ -176,6 +188,8 @@ func (g *gate) callPerTenant(tenant string) (rule Rule, err error) {
 }
 
 // remember makes a tenant the most recent, and drops the oldest tenants beyond maxRecent.
+//
+// A search that cannot list all tenants still offers a turn to the recent ones; see [tenantSearch].
 func (g *gate) remember(tenant string) {
 	g.forget(tenant)
 
@@ -183,11 +197,13 @@ func (g *gate) remember(tenant string) {
 	g.recent = append(g.recent[dropped:], tenant)
 }
 
+// forget removes a tenant from the recent tenants.
 func (g *gate) forget(tenant string) {
 	g.recent = slices.DeleteFunc(g.recent, func(name string) bool { return name == tenant })
 }
 
-// clean deletes the state of inactive tenants, about once a minute. now is the time of the rates.
+// clean deletes the state of inactive tenants, about once a minute: the stored rates that have refilled, and the
+// unused cursors. It also lets ruleOf log each tenant again. now is [gatedClaim.rateTime].
 func (g *gate) clean(ctx context.Context, now int64) error {
 	if time.Now().Before(g.cleanAt) {
 		return nil

@@ -19,6 +19,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
 )
 
+// An intake is a handler that moves a broker's messages into the inbox of a throttled consumer, its target. The
+// intake and the target are separate consumers, and each has an inbox row for the message. When the message becomes
+// dead in the target, the store deletes the intake's row, so that the message can pass the intake again. The stored
+// message therefore records the identity under which the intake received it, a [rowformat.Intake].
+
 // Intake returns a handler that stores a broker's messages for a throttled consumer. The two need
 // different consumer names. If the intake replaces an existing handler, it must keep that handler's name.
 // store must be the router's inbox, in a SQL database.
@@ -42,7 +47,8 @@ func Intake(store inboxstore.Acceptor, consumer string, describe func(*outboxsto
 
 	return func(msg *message.Message) error {
 		t := newTransfer(store, consumer, msg)
-		// Accept would skip the message as a duplicate of itself.
+		// If the intake and its target were one consumer, Accept would find the inbox row that this delivery has
+		// just inserted, and would skip the message as a duplicate of itself.
 		if in := &t.opts.Intake; in.HasRow() && in.Consumer == consumer {
 			return fmt.Errorf("throttle: the intake handler and its target are both the consumer %q; give the handler another consumer name", consumer)
 		}
@@ -115,11 +121,13 @@ func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Messag
 	return t
 }
 
-// identify returns the identity by which the router has deduplicated msg, if any.
+// identify returns the identity by which the router has deduplicated msg. Without one, as when the inbox is off,
+// the result has only the handler's name and the message's UUID.
 func identify(msg *message.Message) rowformat.Intake {
 	in := rowformat.Intake{Consumer: message.HandlerNameFromCtx(msg.Context())}
 
-	// Only the first part of a split message has the delivery's key.
+	// A middleware can split a message by calling the handler several times. Only the first of those calls has the
+	// delivery's inbox key, so the later ones get no identity.
 	if d := delivery.Of(msg); d != nil && d.Parts() == nil {
 		if key, ok := d.Confirmed(); ok {
 			in = rowformat.Intake{
@@ -140,6 +148,9 @@ func identify(msg *message.Message) rowformat.Intake {
 }
 
 // keepsIdentical reports whether msg may be a redelivery from a subscriber that orders by key.
+//
+// If the target has an identical dead message, such a redelivery must not replace it. Later messages with its key
+// may have run in the meantime, so it would run out of order.
 func keepsIdentical(msg *message.Message) bool {
 	d := delivery.Of(msg)
 	if d == nil {
@@ -148,7 +159,9 @@ func keepsIdentical(msg *message.Message) bool {
 	return d.KeepIdentical || (d.Stored != nil && d.Stored.AheadOfOffset)
 }
 
-// apply lets describe change the envelope. describe and d may be nil.
+// apply lets describe, the application's function, change the envelope. It then makes the ordering key storable,
+// and notes the transfer in the delivery d, because a handler can pass several messages to intakes. describe and d
+// may be nil.
 func (t *transfer) apply(ctx context.Context, describe func(*outboxstore.Envelope) error, d *delivery.Delivery) error {
 	e := &t.envelope
 	in := &t.opts.Intake
@@ -160,6 +173,7 @@ func (t *transfer) apply(ctx context.Context, describe func(*outboxstore.Envelop
 		}
 	}
 
+	// The stored row gets the envelope's topic, so the intake's own topic must be recorded separately.
 	if e.Topic != topic {
 		in.Topic = topic
 	}

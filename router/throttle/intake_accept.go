@@ -17,10 +17,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// This file stores the envelope of an intake's transfer in the inbox of its target.
+// This file stores a message in the inbox of a throttled consumer, the target. The intake is the handler that has
+// received the message from the broker, and describe is the application's function that can change the envelope;
+// see [Intake].
 
-// commit stores the message in the transaction that marks it as processed by the intake. Otherwise the message
-// could become dead before the intake has the inbox row that its death must delete.
+// commit stores the message in the transaction that marks it as processed by the intake, if there is one. The
+// message's death in the target deletes the intake's inbox row, so that the message can be sent again. With
+// separate transactions, the message could die before that row exists, and the row would then block it.
+//
+// It sets opts.HoldsRow, which tells the store that the transaction has marked that row as processed.
 func (t *transfer) commit(ctx context.Context) error {
 	run := delivery.HandlingIn(ctx)
 	work := t.store.UnitOfWork()
@@ -33,6 +38,7 @@ func (t *transfer) commit(ctx context.Context) error {
 	// A leased handler gets that transaction only after it has returned, so the message is stored then.
 	if run.Mode == delivery.InLease && run.Work == work {
 		t.opts.HoldsRow = run.Defer(func(ctx context.Context) error {
+			// This error arises after the handler has returned. Blame makes it count as a failed attempt anyway.
 			return pipeline.Blame(classify(t.accept(ctx)))
 		})
 		if t.opts.HoldsRow { // otherwise the run has already ended
@@ -43,8 +49,12 @@ func (t *transfer) commit(ctx context.Context) error {
 	return classify(t.accept(ctx))
 }
 
-// classify marks an error of the store for the stages. Only an invalid envelope shows that the target has not processed
-// the message. Other failures become a [delivery.IntakeError], which keeps the intake's dead hook from running.
+// classify wraps an error of the store, so that the router's stages react correctly. An invalid envelope and a
+// conflict are permanent, because no retry can fix them.
+//
+// The intake's dead hook compensates for a message that was not processed, but only an invalid envelope proves that
+// the target has not processed it. Other failures therefore become a [delivery.IntakeError], which keeps that hook
+// from running.
 func classify(err error) error {
 	switch {
 	case err == nil:
@@ -60,16 +70,24 @@ func classify(err error) error {
 	return delivery.IntakeError{Err: err}
 }
 
-// tooEarlyError repeats a delivery after a backoff, without counting an attempt, as a handler's nack does.
+// tooEarlyError reports that the message has arrived again before the target has finished the last attempt of its
+// original. It matches pipeline.ErrNacked, so the delivery is repeated after a backoff, without counting an
+// attempt.
 type tooEarlyError struct{ error }
 
 func (e tooEarlyError) Unwrap() []error { return []error{e.error, pipeline.ErrNacked} }
 
-// accept stores the envelope. If describe has changed the tenant but not the idempotency key, it first makes sure
-// that the key keeps its original scope.
+// accept stores the envelope.
+//
+// An idempotency key is unique only within its tenant. If describe has changed the tenant but not the key, the key
+// could match an unrelated message of the new tenant. accept then stores a scoped key, which also names the intake
+// and the original tenant.
 func (t *transfer) accept(ctx context.Context) error {
 	e := t.envelope
 	in := &t.opts.Intake
+
+	// If the handler has had other effects, a second pass would repeat them. The intake's inbox row must then stay
+	// when the message becomes dead.
 	in.Retained = in.HasRow() && t.effects.Found()
 
 	keepsKey := in.IdempotencyKey != "" && e.IdempotencyKey == in.IdempotencyKey
@@ -141,6 +159,9 @@ func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
 	}
 
 	result := results[0]
+
+	// A conflict means that the target has another payload under this ID or idempotency key. With the same ID, the
+	// delivery fails. Otherwise the message is skipped, with a warning that it may not be a true duplicate.
 	if result.Conflict && result.Envelope.Message.UUID == e.Message.UUID {
 		return delivery.CollisionError{Target: t.opts.Target, Original: e.Message.UUID, Kind: outboxstore.ErrConflict}
 	}

@@ -11,7 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
-// This file keeps the other effects of an intake's handler from repeating; see [delivery.Effects].
+// This file keeps the other effects of an intake's handler, such as its writes and returned messages, from
+// repeating. An intake stores a broker's message for a throttled consumer, the target. If the message becomes dead
+// there, the store normally deletes the intake's inbox row, so that the message can pass the handler again. After a
+// run with effects, that row must be retained instead; see [delivery.Effects].
 
 // watchWrites calls describe, and records an effect if describe writes in the handler's transaction, which is that of ctx.
 //
@@ -46,6 +49,8 @@ func (t *transfer) watchWrites(ctx context.Context, describe func() error) error
 
 	// The count is also needed after an error, because a handler can ignore that error and commit.
 	after, afterErr := intakes.CountWrites(ctx)
+
+	// If the database cannot count writes, assume that describe has written.
 	if !before.Known || before != after {
 		t.effects.AddedEffect()
 	}
@@ -77,7 +82,8 @@ func (t *transfer) retainRowAfterEffects(ctx context.Context, id string, outcome
 		return intakes.Retain(ctx, t.opts.Target, id, in)
 	}
 
-	// The handler can still write or return messages after the intake has returned.
+	// The handler can still write or return messages after the intake has returned. Register a function that runs
+	// just before the commit, and only if the run has had an effect by then.
 	t.effects.IfFound(func(ctx context.Context) error {
 		err := intakes.Retain(ctx, t.opts.Target, id, in)
 		if pipeline.MayCommitDespite(err) {

@@ -5,6 +5,13 @@ import (
 	"slices"
 )
 
+// On PostgreSQL, a long transaction keeps vacuum from removing the index entries of claimed rows, and every search
+// would read them again. This file remembers a mark for each tenant: the position before which the tenant has no
+// unclaimed rows. The statements NAME_marked in throttle.sql start reading there.
+//
+// Tenants are grouped into ranges of consecutive names, so that tenants that a search has never seen have a mark
+// too.
+
 // maxRanges limits the ranges in a statement's argument. It covers a page of tenants and the recent tenants.
 const maxRanges = 256
 
@@ -18,8 +25,9 @@ type mark struct {
 type tenantRange struct {
 	Tenant string `json:"tenant"`
 	mark
-	// Ready is true if the tenant could start a row when its mark was set. Its ordering keys then need no further
-	// check until its turn. Each check passes the finished rows of a key.
+	// Ready is true if the tenant could start a row when its mark was set. The statement tenants_marked then skips
+	// the check of the row's ordering key until the tenant has had its turn. That check is costly, because it reads
+	// the index entries of the key's finished rows.
 	Ready  bool    `json:"ready,omitempty"`
 	Others int64   `json:"others"`           // the due time of the other tenants' mark
 	Before *string `json:"before,omitempty"` // the tenant of the next range, in a statement's argument
@@ -36,7 +44,8 @@ type marks struct {
 	ranges []tenantRange // sorted by tenant; after rewind, the first is that of the tenant ""
 }
 
-// rewind makes the next searches include the rows that are due at or after due.
+// rewind moves every later mark back to due, so that the next searches include the rows that are due at or after
+// that time. It also creates the first range, so it must be called before the other methods.
 func (m *marks) rewind(due int64) {
 	if m.ranges == nil {
 		m.ranges = []tenantRange{{}}
@@ -93,7 +102,8 @@ func (m *marks) earliest() int64 {
 	return due
 }
 
-// rangesFrom returns ranges that cover the tenant and all later tenants.
+// rangesFrom returns the argument of the statement tenants_marked: ranges that cover the tenant and all later
+// tenants. It first makes a range begin at the tenant.
 func (m *marks) rangesFrom(tenant string) []tenantRange {
 	first := m.split(tenant)
 	end := min(first+maxRanges, len(m.ranges))
@@ -111,8 +121,9 @@ func (m *marks) rangesFrom(tenant string) []tenantRange {
 	return ranges
 }
 
-// recordPage records the first rows of a page of tenants, which began at the name from. The tenants between them had no rows
-// at the time now. Neither had the tenants after the last page.
+// recordPage moves the marks to the result of the statement tenants_marked, which was asked for the tenants
+// starting at the name in from. Each tenant in page gets the mark of its first row. The tenants between those had
+// no rows, so their marks move to now. If isLast is set, so do the marks of all later tenants.
 func (m *marks) recordPage(from string, page []tenantEntry, isLast bool, now int64) {
 	first := m.split(from)
 	end := len(m.ranges)
@@ -131,7 +142,8 @@ func (m *marks) recordPage(from string, page []tenantEntry, isLast bool, now int
 	}
 }
 
-// recordDueRows records all rows that were due at the time now, newest first.
+// recordDueRows moves the marks to the result of the statement newest_marked. rows must have every row that was due
+// at the time now, newest first. An incomplete list would move a mark past an unclaimed row.
 func (m *marks) recordDueRows(rows []tenantEntry, now int64) {
 	// A tenant that is not among the rows has none before now.
 	for i := range m.ranges {

@@ -7,7 +7,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
-// This file decides when a gate claims next, from the limits that its last claim has reached.
+// This file decides when a gate, which makes the claims of one throttled queue, claims next. Claiming too often
+// locks the consumer's row in vain, and claiming too late leaves the limits unused.
+//
+// A token is one start that a rate allows, and a slot is room for one message under Rule.Running. A search is
+// partial if it has not seen all tenants; the next claim then continues it.
 
 // The limits that can make a message wait.
 const (
@@ -53,6 +57,8 @@ func outcomeOf(s *tenantSearch) (o outcome) {
 	reachedRate := 0.0 // the starts per second of the reached rates
 
 	for _, t := range s.tenants {
+		// When one of these messages finishes, it frees a slot or an ordering key, and the rate allows another
+		// start.
 		if t.running > 0 && t.tokens() > 0 {
 			o.onFinish = true
 		}
@@ -89,10 +95,13 @@ func outcomeOf(s *tenantSearch) (o outcome) {
 		o.resume = claimGap + time.Duration(s.emptyReads)*emptyReadDelay
 	}
 
+	// While a total limit is reached, nothing can start, but further claims can already find the tenant whose turn
+	// is next. That is worthwhile only if recent searches have started messages.
 	o.seeking = s.partial && !s.foundNext && s.total.room() == 0 && s.productive
 
-	// If another replica has taken the starts, this one stands by for as long as that replica's spare workers last.
-	// The replica that started last never stands by. Neither does the retry queue, which would never get a turn.
+	// If another replica has taken the starts, competing with it would only add empty claims. This one stands by,
+	// which means that it delays its claim, for as long as that replica's spare workers can use the rate. The
+	// replica that started last never stands by. Neither does the retry queue, which would never get a turn.
 	overtaken := s.total.started == 0 && s.row.startedAt != s.startedAt
 	if overtaken && reachedRate > 0 && s.isMain() {
 		seconds := min(float64(s.row.spareWorkers)/reachedRate, takeoverTime.Seconds())
@@ -105,6 +114,9 @@ func outcomeOf(s *tenantSearch) (o outcome) {
 // reach records an exhausted rate. Of several such rates, the one that refills first sets the timing.
 func (o *outcome) reach(limit int, u *usage) {
 	refill := u.until(1)
+
+	// Waiting for several tokens lets one claim start several messages. The wait ends when the bucket is half full,
+	// because a full bucket gains no more tokens, and a late claim would then lower the rate.
 	halfBurst := u.until((1 + u.rule.burst()) / 2)
 	gather := max(refill, min(halfBurst, claimGap))
 
@@ -117,7 +129,8 @@ func (o *outcome) reach(limit int, u *usage) {
 	}
 }
 
-// pace returns the timing of the next claim. The times of the rates count from locked.
+// pace returns the timing of the next claim. locked is the local time at which the claim locked the consumer's row.
+// The usage of the rates was computed for that moment, so their waits count from it.
 func (o *outcome) pace(locked, now time.Time) storage.Pace {
 	// Nothing is held back, so the queue's usual poll and wakeups are enough.
 	if !o.unfinished && !slices.Contains(o.reached[:], true) {

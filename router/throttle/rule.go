@@ -57,8 +57,12 @@ func (r Rule) burst() float64 {
 	return 1 + r.perSecond()/10 // the starts of 100 milliseconds
 }
 
-// excess returns the part of the stored starts that exceeds the burst. Above one start, it rounds the stored
-// starts up. Each claim would otherwise lose its unused fraction of a start, and with it up to half the rate.
+// excess returns the part of stored that exceeds the burst. stored is the saved number of starts that the rate has
+// not refilled. It can exceed the burst if a replica with another version of the rule has saved it; see
+// [usage.restore].
+//
+// For an excess above one start, stored is rounded up first. Each claim would otherwise lose its unused fraction of
+// a start, and with it up to half the rate.
 func (r Rule) excess(stored float64) float64 {
 	const roundingError = 1e-6
 	if excess := math.Ceil(stored-roundingError) - r.burst(); excess > 1 {
@@ -78,10 +82,12 @@ type usage struct {
 	rewound bool    // the clock has gone back, so the stored time must be replaced
 }
 
-// restore sets the usage from stored, the used starts that a claim saved elapsed microseconds ago.
+// restore sets the usage from stored, the used starts that a claim saved elapsed microseconds ago. It subtracts the
+// starts that the rate has refilled since then.
 //
-// Replicas can have different versions of a rule, so stored can exceed this version's burst. That excess does not
-// delay this rule. It stays stored, or each start would refill the larger burst of another replica.
+// During a deployment, replicas can have different versions of a rule, so stored can exceed this version's burst.
+// That excess goes to u.excess, where it does not delay this rule. The claim saves it again. If it were dropped,
+// each start here would hand tokens back to the replica with the larger burst.
 func (u *usage) restore(stored float64, elapsed int64) {
 	u.rewound = elapsed < 0
 
@@ -122,6 +128,8 @@ func (u *usage) slots() int {
 }
 
 // tokens returns how many messages the rate allows to start.
+//
+// The result is rounded down. The small addition keeps a floating-point error from costing a whole start.
 func (u *usage) tokens() int {
 	if u.rule.Starts == 0 {
 		return math.MaxInt

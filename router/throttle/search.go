@@ -7,6 +7,13 @@ import (
 	"slices"
 )
 
+// This file chooses the messages that one claim of a throttled queue starts. Tenants take turns, so that one
+// tenant's backlog cannot delay the others. In its turn, a tenant picks one row, and the picked rows are then
+// leased together. A tenant's room is the number of further starts that its rule allows.
+//
+// A row can start if it is due, and no earlier row blocks its ordering key. A shortcut is a tenant that gets a turn
+// outside the order of names; see [tenantSearch].
+
 // budget limits the work of a search. The next claim continues where it has stopped.
 type budget struct {
 	tenants    int // listed by one statement
@@ -44,8 +51,9 @@ type tenant struct {
 	contended        bool // the claim has failed to lease a picked row, so the next read checks all spare rows
 }
 
-// undoPick undoes the pick of a row that could not be leased. The search then needs all spare rows, so it
-// reads the rows again if it may have skipped some.
+// undoPick returns the start of a picked row that could not be leased to the tenant's rule. The search then needs a
+// replacement from the spare rows, which are those read beyond the wanted number. If the last read did not check
+// all of them, undoPick discards its result, so that the tenant's next turn reads the rows again.
 func (t *tenant) undoPick() {
 	t.add(-1)
 	t.contended = true
@@ -98,7 +106,8 @@ func (s *tenantSearch) run(ctx context.Context) error {
 	}
 	defer s.moveTurn()
 
-	// Another transaction may have locked or changed a picked row. A further round then picks a replacement.
+	// Another transaction may have locked or changed a picked row. A further round then picks a replacement from
+	// the spare rows, whose number also limits the rounds.
 	for range spareRows {
 		if err := s.takeTurns(ctx); err != nil {
 			return err
@@ -153,6 +162,7 @@ func (s *tenantSearch) listTenants(ctx context.Context) error {
 		return nil
 	}
 
+	// There are too many due rows and tenants to list. Continue with the page of tenants at the last turn.
 	page, err := s.readTenants(ctx, *s.turn)
 	if err != nil {
 		return err
@@ -251,8 +261,10 @@ func (s *tenantSearch) takeTurns(ctx context.Context) error {
 	}
 }
 
-// moveTurn chooses where the next search begins. A complete search resumes after its last start. A
-// partial search resumes at the first tenant that may start a message and has not had its turn.
+// moveTurn sets *s.turn, after which the next search begins. A search that has seen all tenants resumes after its
+// last start. A partial search resumes at the first tenant that may start a message and has not had its turn.
+//
+// It also sets wrapped and foundNext, from which outcomeOf times the next claim.
 func (s *tenantSearch) moveTurn() {
 	if !s.partial {
 		s.wrapped = true
@@ -278,6 +290,9 @@ func (s *tenantSearch) moveTurn() {
 }
 
 // endsCycle reports whether the search has reached the last tenant and the last ordering key.
+//
+// A cycle is one pass over all tenants and keys, and can take many claims. After a cycle without any start, the
+// gate delays its next search.
 func (s *tenantSearch) endsCycle() bool { return s.wrapped && s.longestCursor.next == "" }
 
 // takeTurn picks the tenant's oldest row that can start, if its rule allows another start.
@@ -311,13 +326,16 @@ func (s *tenantSearch) takeTurn(ctx context.Context, t *tenant) error {
 }
 
 // leasePicked leases the picked rows, and reports whether it got all of them.
+//
+// It adds the leased rows to s.leased, and their tenants to the recent ones. It undoes the other picks, so that
+// they do not count toward the limits, and empties s.picked.
 func (s *tenantSearch) leasePicked(ctx context.Context) (all bool, err error) {
 	seqs := make([]int64, len(s.picked))
 	for i, p := range s.picked {
 		seqs[i] = p.seq
 	}
 
-	// The picks are settled even after an error, because moveTurn still reads the resulting counts.
+	// The loop runs even after an error, because the deferred moveTurn still reads the resulting counts.
 	leased, err := s.lease(ctx, "accepted", seqs)
 	for _, p := range s.picked {
 		if slices.Contains(leased, p.seq) {

@@ -8,8 +8,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// This file has the statements with which a search reads tenants and their rows; see dialect/*/throttle.sql.
-// A dialect has each statement either with marks or without them.
+// This file has the statements with which a search reads tenants and their rows; see dialect/*/throttle.sql. A row
+// is ready if it is due, and no earlier row blocks its ordering key.
+//
+// A mark is the position from which a statement reads a tenant's rows, so that it skips old index entries; see
+// [marks]. A dialect has each statement either with marks, as NAME_marked, or without them. The two forms have
+// different arguments and columns.
 
 // tenantEntry is a result row of the statements tenants and newest.
 type tenantEntry struct {
@@ -33,7 +37,8 @@ func (s *tenantSearch) readEntries(ctx context.Context, statement string, marked
 	})
 }
 
-// readTenants returns a page of the tenants with unclaimed rows, starting at the name from.
+// readTenants returns a page of the tenants with unclaimed rows, in the order of their names. The page begins at
+// the name in from. readTenants also moves the tenants' marks to the rows that it has found.
 func (s *tenantSearch) readTenants(ctx context.Context, from string) ([]tenantEntry, error) {
 	statement, marked := s.statement("tenants")
 	if !marked {
@@ -60,7 +65,9 @@ const (
 	exactCheck = false
 )
 
-// readNewest returns the tenants of the rows that became due last.
+// readNewest returns the tenant of each row in a page of the rows that became due last, newest first. A tenant can
+// appear several times. A page that is not full has every due row, so readNewest then also moves the marks to those
+// rows.
 func (s *tenantSearch) readNewest(ctx context.Context, roughly bool) ([]tenantEntry, error) {
 	statement, marked := s.statement("newest")
 	if !marked {
@@ -80,13 +87,16 @@ func (s *tenantSearch) readNewest(ctx context.Context, roughly bool) ([]tenantEn
 	return newest, nil
 }
 
-// readRows adds the oldest rows of a tenant that can start to t.rows, and sets t.hasMoreRows.
+// readRows adds the oldest rows of a tenant that can start to t.rows, and sets t.hasMoreRows and
+// t.hasUncheckedRows. If the tenant has no due row, it removes the tenant from the gate's recent tenants.
 func (s *tenantSearch) readRows(ctx context.Context, t *tenant) error {
 	want := min(t.room(), s.room())
 	limit := want + spareRows
 	args := []any{s.queue, s.now, t.name, limit}
 
-	// Each check of an ordering key passes that key's finished rows, so the statement with marks limits the checks.
+	// To check an ordering key, the database reads the index entries of that key's finished rows. The statement
+	// with marks therefore stops checking when it has found this many ready rows with a key, and reports the rest
+	// as blocked.
 	checked := limit
 	statement, marked := s.statement("oldest")
 	if marked {
@@ -120,6 +130,7 @@ func (s *tenantSearch) readRows(ctx context.Context, t *tenant) error {
 		return err
 	}
 
+	// If the statement has reached its limit of checks, the rows that it reports as blocked may be ready.
 	t.hasUncheckedRows = checked <= len(t.rows) && len(t.rows) < found
 	t.hasMoreRows = found == limit
 
@@ -143,8 +154,11 @@ type keyCursor struct {
 // keepKeyCursors is how long a gate retains an unused cursor.
 const keepKeyCursors = 24 * time.Hour
 
-// readKeys finds rows behind a tenant's blocked rows, in the next page of its ordering keys. If all of those
-// are blocked, it reads the productive page, so that an active key need not wait for the other pages.
+// readKeys finds rows behind a tenant's blocked rows. It reads one page of the tenant's ordering keys per call, and
+// stores the position in the gate's keyCursors for the next claim.
+//
+// If all keys of that page are blocked, it also reads the page that last had an unblocked key. An active key there
+// would otherwise wait until the cursor has passed all other pages.
 func (s *tenantSearch) readKeys(ctx context.Context, t *tenant) error {
 	cursor := s.keyCursors[t.name]
 	page := cursor.next
@@ -172,6 +186,7 @@ func (s *tenantSearch) readKeys(ctx context.Context, t *tenant) error {
 	cursor.moved = time.Now()
 	s.keyCursors[t.name] = cursor
 
+	// The tenant with the most pages decides when the search has seen all keys; see endsCycle.
 	if cursor.pages > s.longestCursor.pages {
 		s.longestCursor = cursor
 	}

@@ -92,7 +92,8 @@ func NewSubscriber(store inboxstore.Acceptor, cfg Config) (message.Subscriber, e
 	return &subscriber{Wrapper: transport.Wrapper{Subscriber: stored}, cfg: cfg, db: db}, nil
 }
 
-// subscriber is an inbox subscriber whose claims pass through gates.
+// subscriber is an inbox subscriber whose claims are made by a [gate] for each queue, which leases only the
+// messages that the limits allow.
 type subscriber struct {
 	transport.Wrapper // of an inboxstore.Subscriber
 	cfg               Config
@@ -102,7 +103,8 @@ type subscriber struct {
 // ThrottledConsumer tells the router's startup checks the consumer, before Subscribe is called.
 func (s *subscriber) ThrottledConsumer() string { return s.cfg.Consumer }
 
-// Subscribe implements [message.Subscriber].
+// Subscribe registers the handler as throttled with its router, checks the tables, and starts to deliver the
+// consumer's stored messages of every topic.
 func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	router, ok := throttled.Join(ctx, s.cfg.Consumer)
 	if !ok {
@@ -121,12 +123,14 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 		return nil, err
 	}
 
+	// The gate alone decides how many rows a claim leases, so the limits of a batch must not be lower.
 	settings := router.Accepted
 	settings.Workers = s.cfg.Workers
 	settings.Batch = s.cfg.Workers
 	settings.BatchBytes = math.MaxInt64
 
-	// Package routertest runs one message at a time, and does not repeat an empty claim.
+	// Package routertest runs one message at a time. It does not repeat an empty claim, so a search must not stop
+	// early and leave the remaining tenants to the next claim.
 	searchBudget := defaultBudget
 	if testhook.In[testhook.Driver](ctx) != nil {
 		settings.Batch = 1
@@ -157,7 +161,9 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 // checkTimeout limits each check at startup.
 const checkTimeout = 10 * time.Second
 
-// sortsAsUTF8 reports whether the database sorts tenant names as Go does, which [marks] requires.
+// sortsAsUTF8 reports whether the database sorts tenant names as Go does. [marks] computes ranges of names in Go
+// and passes them to SQL, so with another order a search could skip a tenant's rows. The gates then keep no marks
+// per tenant.
 func (s *subscriber) sortsAsUTF8(ctx context.Context) (sorts bool, err error) {
 	if !s.db.Has("sorts_as_utf8") {
 		return false, nil

@@ -153,8 +153,9 @@ func shortenNames(words []string) error {
 	return nil
 }
 
-// computeValues sets c.values. Its 60 sample times cover every second, minute, hour and month, because
-// time.Date normalizes a month that is out of range.
+// computeValues sets c.values, so that the search for a tick can test a bit instead of calling gronx. gronx matches
+// only whole times, so each value is tested with a sample time. The 60 samples cover every second, minute, hour and
+// month, because time.Date normalizes a month that is out of range.
 func (c *Cron) computeValues() {
 	for n := range 60 {
 		at := time.Date(2000, time.Month(n), 1, n%24, n, n, 0, time.UTC)
@@ -217,6 +218,9 @@ var (
 
 // mayBeEventBridge reports whether six fields can mean minute, hour, day, month, weekday and year, with "?"
 // as one of the days. In any other expression, "?" can only mean "*".
+//
+// AWS EventBridge uses that format. This package would read its minutes as seconds, and fire at the wrong times, so
+// splitExpression rejects it.
 func mayBeEventBridge(words []string) bool {
 	// The positions in an EventBridge expression.
 	const (

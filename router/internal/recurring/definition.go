@@ -10,6 +10,11 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 )
 
+// A tick is a time at which a schedule fires, and the progress is the time up to which its ticks are sent or
+// skipped. The progress alone does not show that a deployment has changed the expression or renamed the service,
+// and either change could send past ticks. This file describes a schedule in a storable form, and compares it with
+// the stored descriptions to detect those changes.
+
 // definition is the stored description of a schedule, as one service last ran it. Its format must
 // not change, because a different value means that the schedule has changed.
 type definition struct {
@@ -28,8 +33,8 @@ var (
 	sampleUntil = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
 )
 
-// definition describes the schedule as it is configured now. It identifies the time zone by its UTC offset
-// on each day of the probe period.
+// definition describes the schedule as it is configured now. It identifies the time zone by its UTC offset on each
+// day from sampleFrom until sampleUntil, so that two names for one zone are equal.
 func (s *Schedule) definition() definition {
 	var offsets []byte
 	for t := sampleFrom; t.Before(sampleUntil); t = t.AddDate(0, 0, 1) {
@@ -56,7 +61,8 @@ func digest(data []byte) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-// cronOf returns the expression of d. It returns nil if that is invalid or has another time zone.
+// cronOf returns the expression of d. It returns nil if that is invalid or has another time zone, because only a
+// digest of the zone is stored, from which no ticks can be computed.
 func (s *Schedule) cronOf(d definition) *Cron {
 	if d.zone != s.own.zone {
 		return nil
@@ -101,8 +107,11 @@ func (s *Schedule) isAlias(d definition) bool {
 	return d.payload == s.own.payload || s.hasTicksOf(d)
 }
 
-// follow starts the schedule as the successor of previous, at the time now. A changed expression
-// applies from then on, but a restart must not drop a recent tick that both expressions have.
+// follow starts the schedule as the successor of previous, at the time now. If the ticks have changed, it logs
+// that, and sets s.own.since to now, so that the new expression does not send past ticks.
+//
+// That would also drop a tick that both expressions have, and that became due during the restart. follow lists such
+// ticks in s.carriedTicks, which are still sent.
 func (s *Schedule) follow(previous definition, now time.Time) {
 	s.own.since = previous.since
 	if s.hasTicksOf(previous) {

@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// This file computes ticks, the times at which a cron expression fires. An expression matches wall-clock times,
+// which a change to or from daylight saving time can skip or repeat.
+
 // horizonYears limits the search for a tick. February 29 can take 40 years to return to a weekday.
 const horizonYears = 41
 
@@ -31,6 +34,8 @@ func (c *Cron) Next(after time.Time) time.Time {
 
 		offset := c.offset(t)
 		from := t.Add(offset)
+
+		// An expression with a fixed time must fire exactly once across a clock change.
 		if fixedTime && !start.IsZero() {
 			// If the period has just begun, or repeats earlier times, continue from the wall-clock
 			// time at which the previous period ended.
@@ -99,8 +104,9 @@ func (c *Cron) matchesDay(t time.Time) bool {
 	return c.matches(day, t) || c.matches(weekday, t)
 }
 
-// last returns the last n ticks in (after, until], oldest first. It searches backward in growing
-// windows, so that a long outage of a frequent schedule stays cheap.
+// last returns the latest n ticks in the interval (after, until], oldest first. Next can only search forward, so
+// last searches windows that grow backward from the end. After a long outage of a frequent schedule, it thus need
+// not compute every missed tick.
 func (c *Cron) last(n int, after, until time.Time) (ticks []time.Time) {
 	const maxWindow = 365 * 24 * time.Hour
 

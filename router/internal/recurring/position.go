@@ -9,8 +9,12 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 )
 
-// This file finds out where a schedule continues. Each service name has its own stored progress and
-// definition, so a schedule whose service was renamed finds its past under another name, called an alias.
+// This file finds out where a schedule continues. A tick is a time at which the schedule fires. Its progress is the
+// time up to which the ticks are sent or skipped, and its definition is its stored expression, time zone, topic and
+// payload.
+//
+// Each service name has its own progress and definition. A schedule whose service was renamed therefore finds its
+// past under another name, called an alias, and must not send the alias's ticks again.
 
 // position is the state of a schedule in its store.
 type position struct {
@@ -38,7 +42,11 @@ func (p position) isSent(tick time.Time) bool {
 	})
 }
 
-// readPosition returns the schedule's position, and stores its progress and definition if they are missing.
+// readPosition returns the schedule's position. It also stores the progress if that is missing, and the definition
+// if that is missing or outdated.
+//
+// The first call sets s.own, and checks whether the expression has changed; see [Schedule.follow]. Every call
+// removes the ticks that have been sent from s.carriedTicks.
 func (s *Schedule) readPosition(ctx context.Context) (p position, err error) {
 	if s.own.name == "" { // the first call
 		s.own = s.definition()
@@ -61,7 +69,8 @@ func (s *Schedule) readPosition(ctx context.Context) (p position, err error) {
 		return p, err
 	}
 
-	// The definition comes first, so that no replica finds a new progress without it.
+	// Store the definition before start stores the progress, so that no replica finds a new progress without its
+	// definition.
 	if defineErr == nil {
 		defineErr = s.define(ctx, stored, p)
 	}
@@ -134,8 +143,9 @@ func (s *Schedule) addAliases(
 	return aliasDone, predecessors, nil
 }
 
-// start stores the service's progress, and returns it with the store's clock. The progress continues
-// from the schedule's aliases, or else from the time when the service had no name.
+// start stores the service's first progress, and returns it with the store's clock. It continues from aliasDone,
+// the latest progress of the schedule's aliases. Without an alias, it continues from the progress under the bare
+// schedule name, which the service used before Config.Service was set.
 func (s *Schedule) start(ctx context.Context, now, aliasDone time.Time) (_, done time.Time, err error) {
 	done = aliasDone
 	if done.IsZero() && s.Service != "" {
@@ -195,6 +205,8 @@ func (s *Schedule) define(ctx context.Context, stored []definition, p position) 
 
 // previousDefinition returns the definition that a starting replica succeeds, or nil. Of those whose progress
 // the schedule continues, that is the one whose expression changed last. stored[own] wins a tie.
+//
+// own is the index of this service's definition in stored, or -1.
 func (s *Schedule) previousDefinition(stored []definition, own int, p position) *definition {
 	// Without a progress or an alias, start continues from the time when the service had no name.
 	continuesUnnamed := p.done.IsZero() && len(p.names) == 1 && !s.NewService

@@ -21,8 +21,9 @@ type Store interface {
 	progress(ctx context.Context, name string) (now, done time.Time, err error)
 	// start sets a progress, unless it has been started.
 	start(ctx context.Context, name string, done time.Time) error
-	// advance sets the progress of all names to last and calls fn, in one transaction, if all are
-	// before first. It reports whether it did so.
+	// advance sets the progress of all names to the tick last, and calls fn in the same transaction. It does
+	// nothing and returns false if any of them has already reached the tick first. Of several replicas that find
+	// the same ticks due, only one therefore calls fn, which appends them to the outbox.
 	advance(ctx context.Context, names []string, first, last time.Time, fn func(context.Context) error) (bool, error)
 	// definitions returns how each service defines a schedule. It returns [errors.ErrUnsupported] if
 	// the store cannot hold definitions.
@@ -43,6 +44,8 @@ func InTables(work *uow.UnitOfWork) Store {
 // belongs to a later migration.
 type tableStore struct{ schedules, recurring *optional.Feature }
 
+// progress reads one row with the database's time and done_until. The latter is NULL, which becomes the zero time,
+// if the schedule has no row.
 func (t tableStore) progress(ctx context.Context, name string) (now, done time.Time, err error) {
 	_, err = optional.Peek(ctx, t.schedules, "progress", []any{name}, func(scan sqlrun.Scan) (struct{}, error) {
 		var clock, until storage.Time
@@ -64,6 +67,8 @@ func (t tableStore) start(ctx context.Context, name string, done time.Time) erro
 // errOvertaken rolls back the transaction of advance, which may already have changed other names.
 var errOvertaken = errors.New("another replica has advanced the schedule")
 
+// advance relies on its statement, which changes a row only if done_until is before first. A concurrent replica
+// waits for the row's lock, and then changes nothing.
 func (t tableStore) advance(
 	ctx context.Context, names []string, first, last time.Time, fn func(context.Context) error,
 ) (bool, error) {
@@ -95,6 +100,7 @@ func (t tableStore) definitions(ctx context.Context, schedule string) ([]definit
 	return optional.Peek(ctx, t.recurring, "definitions", []any{schedule}, scanDefinition)
 }
 
+// scanDefinition reads a row of the statement definitions, in dialect/*/recurring_definitions.sql.
 func scanDefinition(scan sqlrun.Scan) (d definition, err error) {
 	var since storage.Time
 	err = scan(&d.name, &d.cron, &d.zone, &d.topic, &d.payload, &since)

@@ -24,6 +24,8 @@ type memoryKey struct {
 func InMemory(work *uow.UnitOfWork, schedule string) Store {
 	key := memoryKey{work: weak.Make(work), schedule: schedule}
 	m, loaded := memories.LoadOrStore(key, newMemory(time.Now))
+
+	// The key refers to the unit of work only weakly, so the entry can be deleted when that is collected.
 	if !loaded {
 		runtime.AddCleanup(work, func(key memoryKey) { memories.Delete(key) }, key)
 	}
@@ -79,6 +81,8 @@ func (m memoryStore) start(ctx context.Context, name string, done time.Time) err
 	})
 }
 
+// advance holds the lock while fn's transaction runs, as a database holds the row's lock. It moves the progress
+// only after the commit, so the ticks of a failed transaction are sent later.
 func (m memoryStore) advance(
 	ctx context.Context, names []string, first, last time.Time, fn func(context.Context) error,
 ) (advanced bool, err error) {
@@ -105,6 +109,7 @@ func (m memoryStore) advance(
 	return advanced, err
 }
 
+// definitions ignores the schedule's name, as define does, because a memoryState belongs to one schedule.
 func (m memoryStore) definitions(ctx context.Context, _ string) (all []definition, err error) {
 	err = m.locked(ctx, func() { all = slices.Clone(m.defined) })
 	return all, err

@@ -32,7 +32,7 @@ const (
 const (
 	// gracePeriod is the age at which a late tick counts as missed.
 	gracePeriod = time.Minute
-	// recheck limits a sleep, because the database's clock can differ from the process's timers.
+	// recheckInterval limits a sleep, because the database's clock can differ from the process's timers.
 	recheckInterval = time.Minute
 	// minBackoff is the delay after the first failure. It doubles up to maxBackoff.
 	minBackoff = 250 * time.Millisecond
@@ -133,6 +133,9 @@ func (s *Schedule) Run(ctx context.Context) {
 }
 
 // wait returns the time from now until the schedule must be checked again.
+//
+// done is the time up to which all ticks are sent or skipped. The result is at least a millisecond, so that Run
+// does not spin if the next tick is already due.
 func (s *Schedule) wait(now, done time.Time) time.Duration {
 	next := s.Cron.Next(done)
 	if next.IsZero() {
@@ -158,9 +161,9 @@ func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
 
 	ticks := slices.Concat(s.carriedTicks, s.due(p.now, p.done))
 	if len(ticks) == 0 {
-		// Record that the time has passed. Without a stored definition, a changed expression would
-		// otherwise find missed ticks in all the time since the last tick. The margin leaves recent
-		// ticks to the replicas that already have the changed expression.
+		// No tick is due, but move the progress anyway. If definitions cannot be stored, a changed expression goes
+		// unnoticed, and would treat its ticks since the old progress as missed. The progress stays gracePeriod
+		// behind, so that replicas that already have the changed expression can still send its recent ticks.
 		until := p.now.Add(-gracePeriod).Truncate(time.Second)
 		if until.After(p.done) {
 			_, err = s.Store.advance(ctx, p.names, until, until, func(context.Context) error { return nil })
@@ -200,7 +203,9 @@ func (s *Schedule) appendTicks(ctx context.Context, p position, ticks []time.Tim
 		}
 	}
 
-	// Retrying a conflict would block the schedule. Stage has appended the other ticks.
+	// ErrConflict means that the outbox has a tick's ID with another payload, or that the tick was canceled. Every
+	// retry would fail in the same way and block the schedule, so the conflict is only logged. Stage has appended
+	// the other ticks.
 	err := s.Outbox.Stage(ctx, s.Topic, messages...)
 	if errors.Is(err, outboxstore.ErrConflict) {
 		logConflict.Log(s.Logger, watermill.LogFields{"cause": err.Error()})

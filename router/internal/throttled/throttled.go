@@ -11,6 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// The application can wrap a throttled subscriber, so the router cannot rely on its type. The router instead puts a
+// [Register] function in the context of Subscribe, and the subscriber calls it through [Join]. The router then
+// applies the rules for a throttled handler, and the subscriber gets the router's settings.
+
 // Router describes the router of a subscription.
 type Router struct {
 	Work     *uow.UnitOfWork
@@ -23,7 +27,9 @@ type Router struct {
 // the router's call of Subscribe has already returned.
 type Register func(consumer string) (r Router, ok bool)
 
-// Handler describes the handler of an intake. The router's deliveries have it as their Route.Handler.
+// Handler describes the handler of an intake, which stores a broker's messages for a throttled consumer. The
+// router's deliveries have it as their Route.Handler. throttle.Intake receives only a message, and reads its
+// handler's settings there.
 type Handler interface {
 	delivery.HookedHandler
 	Logger() watermill.LoggerAdapter
