@@ -76,7 +76,7 @@ func (l *Loan) End() error {
 	// Both calls are needed whichever error is returned: Check waits for a running statement, and
 	// the second call clears the goroutine's record of a rejected call.
 	sessionErr := l.part.session().Check(keepSession)
-	refusal := l.part.refusal(l.refusalsBefore)
+	refusal := l.part.takeRefusal(l.refusalsBefore)
 
 	if l.part.brokenErr != nil {
 		return l.part.brokenErr

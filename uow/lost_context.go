@@ -61,16 +61,16 @@ func (t *tx) runCallback(ctx context.Context, fn func(context.Context) error) (e
 	err = introspect.CallInUnit(ctx, t.request != nil, fn)
 	returned = true
 
-	if refusal := t.refusal(before); refusal != nil && !errors.Is(err, refusal) {
+	if refusal := t.takeRefusal(before); refusal != nil && !errors.Is(err, refusal) {
 		return errors.Join(txmark.Unusable(refusal), err)
 	}
 
 	return err
 }
 
-// refusal returns the error of a rejected call that was made in this goroutine or with the context of t,
+// takeRefusal returns the error of a rejected call that was made in this goroutine or with the context of t,
 // or nil. before is the result of [ambient.Refusals] from before the callback started.
-func (t *tx) refusal(before uint64) error {
+func (t *tx) takeRefusal(before uint64) error {
 	if err := ambient.RefusedSince(before); err != nil {
 		return err
 	}

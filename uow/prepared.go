@@ -51,7 +51,7 @@ type cachedStatement struct {
 	lastUsed time.Time
 }
 
-func newStatements(db *sql.DB) *statementCache {
+func newStatementCache(db *sql.DB) *statementCache {
 	return &statementCache{
 		db:     db,
 		probe:  poolerProbe{running: make(chan struct{}, 1)},

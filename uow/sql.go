@@ -106,7 +106,7 @@ func newStdBeginner(name string, db *sql.DB, begin beginFunc, checkOut checkOutF
 	if db != nil {
 		b.pgx = introspect.IsPGX(db.Driver()) // pgx manages prepared statements itself
 		if !b.pgx && !b.unprepared && !b.driver.Load().UnsafePrepared {
-			b.statements = newStatements(db)
+			b.statements = newStatementCache(db)
 		}
 	}
 

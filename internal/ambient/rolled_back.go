@@ -17,9 +17,9 @@ func (s *Session) suspectRollback(err error) {
 	}
 }
 
-// checkOpen fails the session if a suspected rollback has happened. The caller has the turn, and has freed
+// failIfRolledBack fails the session if a suspected rollback has happened. The caller has the turn, and has freed
 // the connection.
-func (s Scope) checkOpen(ctx context.Context) error {
+func (s Scope) failIfRolledBack(ctx context.Context) error {
 	cause := s.Session.suspectedRollback.Swap(nil)
 	if cause == nil || !s.Tx.OnSQLite() {
 		return nil

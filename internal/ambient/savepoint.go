@@ -93,9 +93,9 @@ func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) 
 
 func (sp *Savepoint) canceled() bool { return sp.Until != nil && sp.Until.Err() != nil }
 
-// allows tracks the savepoints that are created in sp with SQL. It reports false for a rollback to one of
+// trackSQLSavepoint tracks the savepoints that are created in sp with SQL. It reports false for a rollback to one of
 // them that would undo a foreign write. sp may be nil.
-func (sp *Savepoint) allows(statement Statement) bool {
+func (sp *Savepoint) trackSQLSavepoint(statement Statement) bool {
 	if sp == nil {
 		return true
 	}

@@ -36,7 +36,7 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 		if statement.Kind == Control {
 			return nil, session.failPermanently(errControl)
 		}
-		if !s.Savepoint.allows(statement) {
+		if !s.Savepoint.trackSQLSavepoint(statement) {
 			return nil, session.failPermanently(ErrForeignWrite)
 		}
 		if s.interleaves(statement) {
@@ -107,7 +107,7 @@ func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (e
 		return err
 	}
 
-	if err := s.checkOpen(ctx); err != nil {
+	if err := s.failIfRolledBack(ctx); err != nil {
 		return err
 	}
 

@@ -149,7 +149,7 @@ func (c *virtualConn) Close() error {
 
 // release gives up the real connection and the slot, and resets c for its next checkout.
 func (c *virtualConn) release() {
-	c.unbind()
+	c.closeBoundStmts()
 
 	if c.pinned != nil {
 		if c.mustDiscard {

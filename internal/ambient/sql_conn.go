@@ -200,7 +200,7 @@ type transaction struct{ c *virtualConn }
 
 // end detaches the transaction from its connection. It returns either a real transaction or a savepoint.
 func (t transaction) end() (*sql.Tx, *Savepoint) {
-	t.c.unbind()
+	t.c.closeBoundStmts()
 	tx := t.c.tx
 	sp := t.c.savepoint.Savepoint
 	t.c.tx = nil

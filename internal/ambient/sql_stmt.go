@@ -197,8 +197,8 @@ func (s *virtualStmt) closeOwn() error {
 	return scope.Use(context.Background(), Read, func() (Reader, error) { return nil, own.Close() })
 }
 
-// unbind closes the statements that belong to the real connection or to the transaction.
-func (c *virtualConn) unbind() {
+// closeBoundStmts closes the statements that belong to the real connection or to the transaction.
+func (c *virtualConn) closeBoundStmts() {
 	for _, s := range c.boundStmts {
 		_ = s.closeOwn() // the next use of the connection reports a failure
 	}

@@ -68,7 +68,7 @@ func (g *Gate) checkForStall() {
 
 	g.stalls.timer.Reset(checkEvery)
 	g.dispatch() // the pool may have grown
-	stall, oldest := g.dueStall(time.Now())
+	stall, oldest := g.takeDueStall(time.Now())
 	g.mu.Unlock()
 
 	if oldest != nil {
@@ -76,9 +76,9 @@ func (g *Gate) checkForStall() {
 	}
 }
 
-// dueStall updates the detector. If a report is due, it returns the stall and its oldest transaction.
+// takeDueStall updates the detector. If a report is due, it returns the stall and its oldest transaction.
 // Otherwise oldest is nil. The caller holds g.mu.
-func (g *Gate) dueStall(now time.Time) (s Stall, oldest *Request) {
+func (g *Gate) takeDueStall(now time.Time) (s Stall, oldest *Request) {
 	w := &g.stalls
 	s = Stall{Duration: now.Sub(w.lastProgress), Pool: g.stats(), Waiting: g.shares.waiting}
 

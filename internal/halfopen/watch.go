@@ -32,7 +32,7 @@ type Watch struct {
 	stopRun         context.CancelFunc // ends run; nil until it starts
 	lastCallCtx     context.Context    // set by OnCancel
 	interrupt       func()             // called when lastCallCtx is canceled
-	unregister      func() bool        // undoes register
+	disarmInterrupt func() bool        // undoes armInterrupt
 }
 
 // Watch starts watching conn. The caller must call [Watch.Stop]. If the driver ignores the cancellation
@@ -62,18 +62,18 @@ func (w *Watch) OnCancel(ctx context.Context, interrupt func()) {
 	defer w.mu.Unlock()
 	w.lastCallCtx = ctx
 	w.interrupt = interrupt
-	w.register()
+	w.armInterrupt()
 }
 
-// register reacts to the cancellation of w.lastCallCtx, once run has started. w.mu must be held.
-func (w *Watch) register() {
+// armInterrupt reacts to the cancellation of w.lastCallCtx, once run has started. w.mu must be held.
+func (w *Watch) armInterrupt() {
 	if w.lastCallCtx == nil || w.stopRun == nil || w.stopped {
 		return
 	}
 	if w.interrupt == nil {
 		w.interrupt = w.closeSocket
 	}
-	w.unregister = context.AfterFunc(w.lastCallCtx, w.interrupt)
+	w.disarmInterrupt = context.AfterFunc(w.lastCallCtx, w.interrupt)
 }
 
 // Stop ends the watch, which does not close the socket afterward.
@@ -95,13 +95,13 @@ func (w *Watch) Stop() {
 	if w.stopRun != nil {
 		w.stopRun()
 	}
-	if w.unregister != nil {
-		w.unregister()
+	if w.disarmInterrupt != nil {
+		w.disarmInterrupt()
 	}
 
 	// An idle connection can refer to w, and must not retain a delivery.
 	w.lastCallCtx = nil
-	w.unregister = nil
+	w.disarmInterrupt = nil
 }
 
 // Closed reports whether the watch has closed the socket.
@@ -126,7 +126,7 @@ func (w *Watch) run() {
 
 	w.mu.Lock()
 	w.stopRun = stop
-	w.register()
+	w.armInterrupt()
 	running := !w.stopped
 	w.mu.Unlock()
 

@@ -113,13 +113,13 @@ func (n *Notifier) Announce(ctx context.Context, queues ...string) {
 
 	ctx = context.WithoutCancel(ctx)
 	flushed := n.outgoing.add(ctx, flushOnce, tokens...)
-	if limit := n.waitLimit(tokens); limit > 0 {
+	if limit := n.takeFirstWait(tokens); limit > 0 {
 		timeutil.Sleep(ctx, limit, flushed)
 	}
 }
 
-// waitLimit returns how long Announce may wait for the notification of the tokens.
-func (n *Notifier) waitLimit(tokens []string) (limit time.Duration) {
+// takeFirstWait returns how long Announce may wait for the notification of the tokens.
+func (n *Notifier) takeFirstWait(tokens []string) (limit time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 

@@ -176,7 +176,7 @@ func (db *DB) beginOnPool(ctx context.Context, opts pgx.TxOptions, observer *amb
 	observer.Begin(stricterLevels[opts.IsoLevel])
 	return observedTx{
 		observedExecutor: observedExecutor{target: tx, observerFor: observer.Inside},
-		enclosingTx:      enclosingTx{tx},
+		fallbackTx:       fallbackTx{tx},
 		beginObserver:    observer,
 	}, nil
 }

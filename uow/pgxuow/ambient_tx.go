@@ -137,7 +137,7 @@ func (s scopeExecutor) begin(ctx context.Context, opts ambient.SavepointOptions)
 	var native any
 	inner.Session.Exclusive(func() { native, _ = inner.Tx.Native() })
 
-	return nestedTx{scopeExecutor: scopeExecutor{inner}, enclosingTx: enclosingTx{native.(pgx.Tx)}}, nil
+	return nestedTx{scopeExecutor: scopeExecutor{inner}, fallbackTx: fallbackTx{native.(pgx.Tx)}}, nil
 }
 
 // Commit releases the savepoint. If that fails, it rolls back to the savepoint.
@@ -169,12 +169,12 @@ func (s scopeExecutor) Rollback(ctx context.Context) error {
 // come from the enclosing transaction.
 type nestedTx struct {
 	scopeExecutor
-	enclosingTx
+	fallbackTx
 }
 
-// enclosingTx embeds a pgx.Tx one level deeper, so that its methods yield to those of a sibling field
+// fallbackTx embeds a pgx.Tx one level deeper, so that its methods yield to those of a sibling field
 // instead of being ambiguous.
-type enclosingTx struct{ pgx.Tx }
+type fallbackTx struct{ pgx.Tx }
 
 // busyReader is the [ambient.Reader] for a batch or copy, which cannot free the connection early.
 // Other statements fail until done is set.

@@ -65,7 +65,7 @@ func (o observedExecutor) CopyFrom(ctx context.Context, table pgx.Identifier, co
 // from the transaction itself.
 type observedTx struct {
 	observedExecutor
-	enclosingTx
+	fallbackTx
 	beginObserver *ambient.Observer
 }
 

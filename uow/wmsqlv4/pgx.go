@@ -22,12 +22,12 @@ const rollbackTimeout = 5 * time.Second
 var errInterrupted = errors.New("wmsqlv4: the transaction was aborted because the handler kept running after its context was canceled")
 
 // joinPgx returns the subscriber's pgx transaction for one delivery.
-func joinPgx(ctx context.Context, own pgx.Tx) (uow.Joined, bool) {
-	if own == nil {
+func joinPgx(ctx context.Context, subscriberTx pgx.Tx) (uow.Joined, bool) {
+	if subscriberTx == nil {
 		return uow.Joined{}, false
 	}
 
-	tx := &lent{Tx: own, delivery: modapi.DeliveryContext(ctx)}
+	tx := &lentTx{Tx: subscriberTx, deliveryCtx: modapi.DeliveryContext(ctx)}
 	return uow.Joined{
 		Tx: tx,
 		Abandon: func() error {
@@ -39,24 +39,24 @@ func joinPgx(ctx context.Context, own pgx.Tx) (uow.Joined, bool) {
 	}, true
 }
 
-// lent wraps the subscriber's transaction while a handler uses it. A pgx.Tx is not safe for
-// concurrent use, and the subscriber rolls it back when the delivery's context is canceled. lent
+// lentTx wraps the subscriber's transaction while a handler uses it. A pgx.Tx is not safe for
+// concurrent use, and the subscriber rolls it back when the delivery's context is canceled. lentTx
 // therefore rejects the handler's calls after that cancellation, and after the transaction has
 // ended.
-type lent struct {
+type lentTx struct {
 	pgx.Tx
-	delivery context.Context
-	mu       sync.Mutex
-	endedErr error
+	deliveryCtx context.Context
+	mu          sync.Mutex
+	endedErr    error
 }
 
 // Unwrap returns the subscriber's transaction, which lets the unit of work recognize it across
 // deliveries.
-func (l *lent) Unwrap() any { return l.Tx }
+func (l *lentTx) Unwrap() any { return l.Tx }
 
 // checkUsable returns the reason why the handler may no longer use the transaction, or nil.
-func (l *lent) checkUsable() error {
-	if err := l.delivery.Err(); err != nil {
+func (l *lentTx) checkUsable() error {
+	if err := l.deliveryCtx.Err(); err != nil {
 		return fmt.Errorf("wmsqlv4: the delivery has ended, so the handler can no longer use the subscriber's transaction: %w", err)
 	}
 	l.mu.Lock()
@@ -67,7 +67,7 @@ func (l *lent) checkUsable() error {
 // end makes later calls on the transaction fail with the error why, because its connection may be
 // reused once the transaction has ended. It returns an error if the transaction was already
 // unusable.
-func (l *lent) end(why error) error {
+func (l *lentTx) end(why error) error {
 	if err := l.checkUsable(); err != nil {
 		return err
 	}
@@ -84,70 +84,70 @@ func (l *lent) end(why error) error {
 }
 
 // closeSocket closes the network connection, which prevents a commit and makes the server roll back.
-func (l *lent) closeSocket() error {
+func (l *lentTx) closeSocket() error {
 	if err := l.end(errInterrupted); err != nil {
 		return err
 	}
 	return l.Conn().PgConn().Conn().Close()
 }
 
-func (l *lent) Commit(ctx context.Context) error {
+func (l *lentTx) Commit(ctx context.Context) error {
 	if err := l.end(pgx.ErrTxClosed); err != nil {
 		return err
 	}
 	return l.Tx.Commit(ctx)
 }
 
-func (l *lent) Rollback(ctx context.Context) error {
+func (l *lentTx) Rollback(ctx context.Context) error {
 	if err := l.end(pgx.ErrTxClosed); err != nil {
 		return err
 	}
 	return l.Tx.Rollback(ctx)
 }
 
-func (l *lent) Begin(ctx context.Context) (pgx.Tx, error) {
+func (l *lentTx) Begin(ctx context.Context) (pgx.Tx, error) {
 	if err := l.checkUsable(); err != nil {
 		return nil, err
 	}
 	return l.Tx.Begin(ctx)
 }
 
-func (l *lent) Exec(ctx context.Context, query string, args ...any) (pgconn.CommandTag, error) {
+func (l *lentTx) Exec(ctx context.Context, query string, args ...any) (pgconn.CommandTag, error) {
 	if err := l.checkUsable(); err != nil {
 		return pgconn.CommandTag{}, err
 	}
 	return l.Tx.Exec(ctx, query, args...)
 }
 
-func (l *lent) Query(ctx context.Context, query string, args ...any) (pgx.Rows, error) {
+func (l *lentTx) Query(ctx context.Context, query string, args ...any) (pgx.Rows, error) {
 	if err := l.checkUsable(); err != nil {
 		return rejectedRows{err: err}, err
 	}
 	return l.Tx.Query(ctx, query, args...)
 }
 
-func (l *lent) QueryRow(ctx context.Context, query string, args ...any) pgx.Row {
+func (l *lentTx) QueryRow(ctx context.Context, query string, args ...any) pgx.Row {
 	if err := l.checkUsable(); err != nil {
 		return rejectedRows{err: err}
 	}
 	return l.Tx.QueryRow(ctx, query, args...)
 }
 
-func (l *lent) Prepare(ctx context.Context, name, query string) (*pgconn.StatementDescription, error) {
+func (l *lentTx) Prepare(ctx context.Context, name, query string) (*pgconn.StatementDescription, error) {
 	if err := l.checkUsable(); err != nil {
 		return nil, err
 	}
 	return l.Tx.Prepare(ctx, name, query)
 }
 
-func (l *lent) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, from pgx.CopyFromSource) (int64, error) {
+func (l *lentTx) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, from pgx.CopyFromSource) (int64, error) {
 	if err := l.checkUsable(); err != nil {
 		return 0, err
 	}
 	return l.Tx.CopyFrom(ctx, table, columns, from)
 }
 
-func (l *lent) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults {
+func (l *lentTx) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults {
 	if err := l.checkUsable(); err != nil {
 		return rejectedBatch{err: err}
 	}
