@@ -134,8 +134,11 @@ func (w *UnitOfWork) ambientRouter(o ambient.Options) ambient.Router {
 
 var errOtherPool = fmt.Errorf("%w for this database: the transaction in the context is on another pool; pass uow.Detach(ctx) to commit the call separately", ErrNoTransaction)
 
-// scopeOf returns the innermost transaction on the pool of w, even if it belongs to another unit of work,
-// such as the result of WithIsolation.
+// scopeOf decides where a call of an ambient database runs. It returns the innermost transaction on the pool of w,
+// even if that belongs to another unit of work, such as the result of WithIsolation. The zero scope stands for the
+// pool, and an error rejects the call.
+//
+// scopeOf also gives the transaction a session if it has none, and notes that the handler has used the database.
 func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Scope, error) {
 	txmark.NoteUse(ctx)
 
@@ -152,6 +155,8 @@ func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Sc
 
 	for c := innermost; c != nil; c = c.outer {
 		t := c.tx
+
+		// Each pool has exactly one gate, so the gates identify the pools.
 		if onOtherPool := t.work.gate != w.gate; onOtherPool {
 			continue
 		}

@@ -24,8 +24,9 @@ func (a internalAPI) HasUnusableTransaction(ctx context.Context) bool {
 // remembers which call sites have been logged.
 var memorySites = connpool.Unknown()
 
-// ReportLostPublish logs context_lost for the current call site. It reports whether the pool has an
-// ambient database with [DryRun].
+// ReportLostPublish logs context_lost for a publish that lacks the context of its transaction. It reports whether the
+// pool has an ambient database with [DryRun], in which case the outbox's publisher commits the message separately
+// instead of failing.
 func (a internalAPI) ReportLostPublish(ctx context.Context, cause error) (dryRun bool) {
 	gate := cmp.Or(a.work.gate, memorySites)
 	dryRun = gate.DryRun.Load()
@@ -36,7 +37,13 @@ func (a internalAPI) ReportLostPublish(ctx context.Context, cause error) (dryRun
 }
 
 // InDryRun reports whether the pool has an ambient database with [DryRun].
+//
+// The repositories' writes then commit separately, so a publisher with SeparateInDryRun commits its messages
+// separately too.
 func (a internalAPI) InDryRun() bool { return a.work.gate != nil && a.work.gate.DryRun.Load() }
 
 // ReportSeparateCommit logs context_lost if a handler is about to commit without its context, as Do does.
+//
+// The inbox's publisher calls it before it accepts messages in a separate transaction, which the handler's rollback
+// would not undo.
 func (a internalAPI) ReportSeparateCommit(ctx context.Context) { a.work.detectLostContext(ctx) }

@@ -35,13 +35,18 @@ func (a internalAPI) Notifier() *notify.Notifier {
 }
 
 // StandardPool returns the database/sql pool, or nil if the unit of work has another driver.
+//
+// The router uses it to check that a subscriber's transaction comes from the same pool as the inbox.
 func (a internalAPI) StandardPool() *sql.DB {
 	std, _ := a.work.beginner.(stdBeginner)
 	return std.db
 }
 
-// CanAutocommit reports whether a write may use [UnitOfWork.Look]. That requires a built-in adapter,
-// because a custom Looker expects only reads. It also excludes a write that may need the overflow connection.
+// CanAutocommit reports whether a store may send a write through [UnitOfWork.Look], which saves BEGIN and COMMIT. That
+// requires a built-in adapter, because a custom Looker expects only reads.
+//
+// It reports false if a lease depends on the write and the pool is full. Such a write must use Do, which can fall back
+// to the overflow connection outside the pool.
 func (a internalAPI) CanAutocommit(ctx context.Context) bool {
 	if a.work.overflow == nil { // a custom adapter, or SQLite
 		return false
@@ -76,7 +81,8 @@ func (a internalAPI) Monitor() *halfopen.Monitor {
 	return nil
 }
 
-// InspectSocket returns an error if the driver has changed so that its socket cannot be found.
+// InspectSocket checks out a connection, and returns an error if the driver has changed so that its socket cannot be
+// found. The router logs that at startup, because half-open connections can then not be closed.
 func (a internalAPI) InspectSocket(ctx context.Context) (unreadable error) {
 	std, _ := a.work.beginner.(stdBeginner)
 	if std.pool == nil {
@@ -91,7 +97,8 @@ func (a internalAPI) InspectSocket(ctx context.Context) (unreadable error) {
 	return unreadable
 }
 
-// ExplainEngine is [engine.Explain] for the database of the unit of work.
+// ExplainEngine adds the name of the server's engine to the error of a startup check, if that engine is unsupported,
+// as CockroachDB is. It may query the server's version.
 func (a internalAPI) ExplainEngine(ctx context.Context, err error) error {
 	return engine.Explain(ctx, a.work.dialect, a.work.readText, err)
 }
@@ -100,4 +107,6 @@ func (a internalAPI) ExplainEngine(ctx context.Context, err error) error {
 func (a internalAPI) Spell(remedy string) string { return a.work.spell(remedy) }
 
 // WaitsForPool reports whether a handler of the consumer is waiting for the pool's limit on transactions.
+//
+// The throttle then claims no further messages, which would also wait and later all start together.
 func (a internalAPI) WaitsForPool(consumer string) bool { return a.work.gate.Waits(consumer) }

@@ -72,6 +72,8 @@ func (i *idleChurnDetector) sample(now time.Time) (warning Warning, found bool) 
 
 	closesOnePerTen := 10*closed >= begun
 	closesOften := float64(closed) > maxClosedPerSecond*took.Seconds()
+
+	// The first sample has no predecessor, so its counts cover the pool's whole life and prove nothing.
 	if isFirstSample || !closesOnePerTen || !closesOften {
 		i.wastefulPeriods = 0
 		return Warning{}, false

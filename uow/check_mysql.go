@@ -10,7 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
-// This file has the startup checks for MySQL and MariaDB, which are the stepwise dialects.
+// This file has the startup checks for MySQL and MariaDB. The code recognizes them by Dialect.Stepwise,
+// because only their dialect splits a statement into several steps.
 
 // mysqlOpenRemedy is the usual remedy for a misconfigured MySQL or MariaDB connection.
 const mysqlOpenRemedy = "open the pool with mysqluow.Open (it lowers the lock timeout of all its queries from 50 to 5 seconds, unless the connection string sets innodb_lock_wait_timeout)"
@@ -71,6 +72,7 @@ func (w *UnitOfWork) checkLevel(ctx context.Context) error {
 
 	level := w.isolation.String()
 	if w.isolation == sql.LevelDefault {
+		// The variable has two names. MySQL 8 executes only the first comment, and MariaDB only the second.
 		if err := w.scanStoreRow(ctx, `SELECT /*!80000 @@transaction_isolation *//*M! @@tx_isolation */`, &level); err != nil {
 			return err
 		}

@@ -29,7 +29,9 @@ func (w *UnitOfWork) rowSecurity(ctx context.Context) (found rowsecurity.Finding
 		return err
 	}
 
-	// Outside a transaction, try a single round trip first. Do is the fallback, and retries on a busy database.
+	// Outside a transaction, try Look first, which takes a single round trip. If the driver does not support Look, or
+	// the database is busy, fall back to Do, which retries. Inside a transaction, Do creates a savepoint, so that a
+	// failed check cannot abort the caller's transaction.
 	if w.find(ctx) == nil {
 		err := read(ctx, w.Look)
 		needsTransaction := errors.Is(err, errors.ErrUnsupported) || w.Class(err) == dialect.Retryable

@@ -36,6 +36,7 @@ func (w *UnitOfWork) CheckSchema(ctx context.Context, query, probe string) error
 	return engine.Explain(ctx, w.dialect, w.readText, err)
 }
 
+// checkSchema implements CheckSchema. It also rejects an unsafe connection pooler and unsuitable MySQL settings.
 func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error {
 	if std, ok := w.beginner.(stdBeginner); ok {
 		if err := std.statements.checkPooler(ctx); err != nil {
@@ -55,6 +56,7 @@ func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error
 			return err
 		}
 
+		// This error is kept apart, because explainFailedCheck would present it as a problem of the tables.
 		sessionErr = w.checkSession(ctx)
 		return nil
 	}, ReadOnly(), Retry(checkRetries))
@@ -62,6 +64,7 @@ func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error
 		return w.explainFailedCheck(ctx, err, version)
 	}
 
+	// The version table exists, but shows no row. A row-level security policy may be hiding that row.
 	if version == nil {
 		if active, _ := w.rowSecurity(Detach(ctx)); active.OnVersion { // the migrations would not help
 			return fmt.Errorf("the schema version is not visible: %s; %s", active.Cause, active.Remedy)

@@ -22,6 +22,7 @@ func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) 
 		return nil, err
 	}
 
+	// These warnings are collected separately, because each retry of the transaction below overwrites found.
 	var general []Warning
 	for _, name := range w.dialect.Unknown() {
 		general = append(general, Warning{

@@ -11,6 +11,9 @@ import (
 // The commit thus has time to finish, but does not wait indefinitely for an unresponsive database.
 //
 // Its timer and cancellation are set up only if the driver watches the context.
+//
+// Most commits never need them, so this saves allocations for every message. The outcome of an interrupted commit is
+// unknown, which is why the caller's cancellation is not simply passed on.
 type commitContext struct {
 	context.Context // the caller's context, which supplies the values
 
@@ -33,6 +36,7 @@ func (o *commitContext) startDelayed() context.Context {
 	return o.delayed
 }
 
+// Deadline hides the caller's deadline, which a driver could set on its socket and so interrupt the commit.
 func (o *commitContext) Deadline() (deadline time.Time, ok bool) { return time.Time{}, false }
 func (o *commitContext) Done() <-chan struct{}                   { return o.startDelayed().Done() }
 

@@ -35,10 +35,11 @@ func (c *carriedTx) savepointOf(t *tx) *ambient.Savepoint {
 	return nil
 }
 
-// Fail implements [ambient.Carrier].
+// Fail records that an ambient database has rejected a call with this context. The innermost transaction then fails
+// when its callback returns, so it cannot commit without that call's write.
 func (c *carriedTx) Fail(refusal *ambient.Refusal) { c.tx.contextRefusal.Store(refusal) }
 
-// HasOpen implements [ambient.Carrier].
+// HasOpen reports whether the innermost transaction has not ended. c is nil in a context from [Attach] without one.
 func (c *carriedTx) HasOpen() bool { return c != nil && !c.tx.done.Load() }
 
 // carriedBy returns the transactions that ctx carries, or nil.
@@ -47,7 +48,8 @@ func carriedBy(ctx context.Context) *carriedTx {
 	return c
 }
 
-// carrierContext is a context that carries transactions.
+// carrierContext is a context that carries transactions. Unlike context.WithValue, it can be embedded in the
+// transaction's state, which saves allocations for every message.
 type carrierContext struct {
 	context.Context
 	carried carriedTx
@@ -178,7 +180,10 @@ func Tx[T any](ctx context.Context) (T, error) {
 	if t == nil {
 		return zero, errNoTxInContext
 	}
-	if t.shared != nil && t.done.Load() { // the shared transaction is still open, but this handler's turn is over
+
+	// After the end of an ordinary transaction, the driver rejects its use. A shared transaction is still open for the
+	// next handler, so this check must reject the late call.
+	if t.shared != nil && t.done.Load() {
 		return zero, errUsedAfterEnd
 	}
 

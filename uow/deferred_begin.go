@@ -66,6 +66,8 @@ func (d *deferredConn) Exec(ctx context.Context, query string, args ...any) (int
 	return d.conn.Exec(ctx, query, args...)
 }
 
+// Native sends BEGIN if necessary, and returns the driver's transaction. It returns nil if BEGIN has failed; Do then
+// returns that error.
 func (d *deferredConn) Native() any {
 	if d.ensureBegun() != nil {
 		return nil

@@ -129,6 +129,8 @@ type ownTx struct {
 	overflowed bool // the connection is outside the pool
 }
 
+// newTx returns the state for one attempt of Do. lostAt is the call site of a Do that lacks the context of its
+// enclosing unit of work, or "". An ambient database rejects the calls in such a transaction.
 func (w *UnitOfWork) newTx(opts []Option, lostAt string) *ownTx {
 	t := new(ownTx)
 	t.options.isolation = w.isolation
@@ -236,7 +238,8 @@ func (t *ownTx) reasonNotToCommit(ctx context.Context, sessionErr error) error {
 	return sessionErr
 }
 
-// beginError wraps a failure to begin a transaction in an OpError, unless ctx is the cause.
+// beginError wraps a failure to begin a transaction in an OpError, by which Class recognizes a database outage. A
+// cancellation of ctx and a rejection by pgxuow.Guard are not failures of the database, so they stay unwrapped.
 func (w *UnitOfWork) beginError(ctx context.Context, err error) error {
 	if errors.Is(err, ctx.Err()) || errors.Is(err, ErrLostContext) {
 		return err

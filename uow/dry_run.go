@@ -22,10 +22,12 @@ var errDryRunOnSQLite = errors.New("uow: DryRun does not work on SQLite, because
 // dryRunUnit describes t to a dry run, which logs how each call on the pool would differ in t.
 func (t *tx) dryRunUnit() ambient.Unit {
 	unit := ambient.Unit{
-		Level:        t.level,
-		MySQL:        t.work.dialect.Stepwise(),
-		Transfers:    &t.transfers,
-		Conflicts:    sessionTx{t}.Conflicts,
+		Level:     t.level,
+		MySQL:     t.work.dialect.Stepwise(),
+		Transfers: &t.transfers,
+		Conflicts: sessionTx{t}.Conflicts,
+
+		// Unlike AfterCommit, addHook also works in a joined transaction, where Join runs the hooks after a success.
 		AfterSuccess: func(fn func()) { t.addHook(commitHook(fn)) },
 	}
 

@@ -38,6 +38,8 @@ func isFromReadOnlyServer(err error) bool {
 	switch sqlState(err) {
 	case readOnlyTransaction:
 		return true
+
+	// A standby rejects BEGIN READ WRITE with this code. From any other statement, the code has unrelated causes.
 	case featureNotSupported:
 		var op *OpError
 		return errors.As(err, &op) && op.Op == "begin"

@@ -6,7 +6,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 )
 
-// gateOf returns the gate that limits the handler transactions on b's pool.
+// gateOf returns the gate that limits the handler transactions on b's pool. The limit leaves connections free for
+// handlers that also query the pool directly, which could otherwise deadlock. A custom adapter does not reveal its
+// pool, so it gets a gate that only reports stalls.
 func gateOf(b Beginner) *connpool.Gate {
 	if gated, ok := b.(connpool.Gated); ok {
 		return gated.Gate()
@@ -14,7 +16,7 @@ func gateOf(b Beginner) *connpool.Gate {
 	return connpool.Unknown()
 }
 
-// Gate implements [connpool.Gated].
+// Gate returns the gate of the *sql.DB. All units of work on that pool get the same gate, and so share one limit.
 func (b stdBeginner) Gate() *connpool.Gate {
 	return connpool.For(b.db, func(db *sql.DB) connpool.Stats {
 		stats := db.Stats()
@@ -22,5 +24,6 @@ func (b stdBeginner) Gate() *connpool.Gate {
 	})
 }
 
-// Gate implements [connpool.Gated].
+// Gate returns nil, because there are no connections to limit. Without this method, gateOf would create a gate that
+// reports slow handlers as stalls of a pool.
 func (memoryBeginner) Gate() *connpool.Gate { return nil }

@@ -56,6 +56,8 @@ func (t *tx) afterEnd(ctx context.Context, h hook) error {
 		return errUsedAfterEnd
 	}
 
+	// A callback is an effect of the handler. throttle.Intake must know of it, because a second run of the handler
+	// would repeat it.
 	txmark.NoteEffect(ctx)
 
 	if t.session() == nil {
@@ -106,7 +108,8 @@ func (t *tx) finish(committed bool) {
 	t.runHooksFrom(0, committed)
 }
 
-// runHooksFrom removes the hooks from index mark onward, and runs them.
+// runHooksFrom removes the hooks from the given index onward, and runs them. The index is 0 for the whole transaction,
+// or the result of hookCount at the start of a savepoint.
 func (t *tx) runHooksFrom(mark int, committed bool) {
 	due := t.takeHooks(mark)
 	runHooks(due, committed)

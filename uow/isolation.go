@@ -17,6 +17,9 @@ func (t *tx) checkIsolation(ctx context.Context, asked sql.IsolationLevel) error
 	if asked == sql.LevelSnapshot {
 		asked = sql.LevelRepeatableRead // PostgreSQL's name for it
 	}
+
+	// The transaction is known to satisfy its configured level and Read Committed, so only a stricter request needs a
+	// query. The server's default or the owner of a joined transaction may have chosen a level that satisfies it.
 	if asked <= max(t.level, sql.LevelReadCommitted) {
 		return nil
 	}
@@ -27,11 +30,14 @@ func (t *tx) checkIsolation(ctx context.Context, asked sql.IsolationLevel) error
 	}
 
 	unknown := got == sql.LevelDefault
+
+	// No supported database has a level above Serializable, so that level satisfies any request.
 	strictEnough := got >= min(asked, sql.LevelSerializable)
 	if unknown || strictEnough {
 		return nil
 	}
 
+	// In a handler, the router logs the problem. Under Strict, it also returns an error.
 	if t.request != nil && t.request.Reporter != nil {
 		return t.request.Reporter.ReportWeakIsolation(t.request.Consumer, asked, got)
 	}
@@ -54,7 +60,8 @@ func (t *tx) actualLevel(ctx context.Context) (sql.IsolationLevel, error) {
 		return sql.LevelDefault, nil
 	}
 
-	// MySQL reports only the session's level, not the transaction's.
+	// MySQL and MariaDB report only the session's level, not the transaction's. The level is therefore known only if
+	// this library began the transaction.
 	if t.work.dialect.Stepwise() {
 		if t.joined {
 			return sql.LevelDefault, nil

@@ -52,6 +52,7 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 		t.startSession()
 	}
 
+	// A Request as the context marks the transaction of a handler. The pool's gate limits and observes those.
 	if slot, ok := ctx.(*connpool.Request); ok {
 		t.request = slot
 
@@ -77,8 +78,9 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 	return withContextError(ctx, err)
 }
 
-// concludeJoin returns the result of Join, given err, the result of its savepoint. It returns an OpError
-// if the transaction is no longer usable, so that the owner can tell that from a failure of the callback.
+// concludeJoin returns the result of Join. err is the result of its savepoint, and callbackErr that of the callback
+// alone. It returns an OpError if the transaction is no longer usable, so that the owner can tell that from a failure
+// of the callback. After a success, it runs the transaction's hooks.
 func (t *tx) concludeJoin(ctx context.Context, err error, callbackRan bool, callbackErr error) error {
 	// The rollback to the savepoint found that the callback had ended the transaction.
 	if errors.Is(t.brokenErr, ErrEnded) {

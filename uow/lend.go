@@ -8,6 +8,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 )
 
+// This file supports shared transactions, in which the handlers of several messages run one after another. Each
+// handler gets its own tx value, called a part, on the same connection. A part has its own hooks and its own end, so a
+// goroutine that outlives one handler cannot get the transaction from its context during the next handler's run.
+
 // errNestedStillRunning reports a nested Do that is still running after the handler has returned.
 var errNestedStillRunning = errors.New("uow: a nested unit of work is still running; wait for all goroutines that use the transaction before returning")
 
@@ -46,6 +50,8 @@ func Lend(ctx, from context.Context) (context.Context, *Loan) {
 		level:     whole.level,
 		shared:    whole.root(),
 	}
+
+	// The part takes the place of the whole transaction in the context's list.
 	l.ctx = carrierContext{Context: ctx, carried: carriedTx{tx: &l.part, outer: carriedBy(from).outer}}
 	l.loan = Loan{part: &l.part, refusalsBefore: ambient.Refusals()}
 

@@ -33,6 +33,8 @@ func (w *UnitOfWork) detectLostContext(ctx context.Context) (site string) {
 	}
 
 	inUnit, inHandler := introspect.Enclosing()
+
+	// Do stores the site, so that an ambient database can reject the calls in the separate transaction.
 	if inHandler || (inUnit && hasAmbient) {
 		site = introspect.CallSite()
 	}
@@ -68,8 +70,9 @@ func (t *tx) runCallback(ctx context.Context, fn func(context.Context) error) (e
 	return err
 }
 
-// takeRefusal returns the error of a rejected call that was made in this goroutine or with the context of t,
-// or nil. before is the result of [ambient.Refusals] from before the callback started.
+// takeRefusal returns the error of a call that an ambient database has rejected in this goroutine or with the context
+// of t, or nil. It also clears the goroutine's record, unless an enclosing unit of work still needs it. The argument
+// is the result of [ambient.Refusals] from the start of the callback.
 func (t *tx) takeRefusal(before uint64) error {
 	if err := ambient.RefusedSince(before); err != nil {
 		return err

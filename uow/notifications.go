@@ -86,10 +86,11 @@ func newNotifier(b Beginner, d dialect.Dialect, direct bool) *notify.Notifier {
 	})
 }
 
-// Pool implements [notify.Driver].
+// Pool identifies the pool for package notify, which opens only one listening connection for all its units of work.
 func (b stdBeginner) Pool() any { return b.db }
 
-// ExecOnPool implements [notify.Driver].
+// ExecOnPool sends a NOTIFY for package notify. It uses a watched connection, so that a half-open one cannot block all
+// later notifications.
 func (b stdBeginner) ExecOnPool(ctx context.Context, statement string) error {
 	return b.postgresPool().use(ctx, func(conn *watchedConn) error {
 		_, err := conn.ExecContext(ctx, statement)
@@ -97,7 +98,8 @@ func (b stdBeginner) ExecOnPool(ctx context.Context, statement string) error {
 	})
 }
 
-// Dedicated implements [notify.Driver].
+// Dedicated opens the connection on which package notify listens. That connection is outside the pool, because it
+// stays in use indefinitely. database/sql has no API for notifications, so the callback gets the driver's connection.
 func (b stdBeginner) Dedicated(ctx context.Context, use func(notify.Conn) error) error {
 	return withDirectConn(ctx, b.db, func(conn *sql.Conn) error {
 		return conn.Raw(func(native any) error {

@@ -11,8 +11,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
-// overflow is one connection outside the pool, which renews leases while the pool is full. Spare connections
-// cannot do that, because the application's own queries take them too. It is open only while it is in use.
+// overflow is one connection outside the pool, on which leases are renewed while the pool is full. A renewal that
+// waited for the pool could come too late, and another process would then repeat the work.
+//
+// The connections that the limit on handlers leaves free are no substitute, because the application's own queries take
+// them too. The overflow connection is open only while it is in use.
 type overflow struct {
 	driver overflower
 
@@ -120,7 +123,8 @@ func (t *ownTx) beginOrOverflow(ctx context.Context) (Conn, error) {
 	return conn, nil
 }
 
-// Overflow implements overflower.
+// Overflow returns an adapter for a new pool of one connection, and the function that closes that pool. The adapter
+// does not pass through New, so it is configured for the database here.
 func (b stdBeginner) Overflow() (Beginner, func(), error) {
 	db, err := openDirect(b.db)
 	if err != nil {

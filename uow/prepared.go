@@ -30,7 +30,7 @@ type SQLOption func(*stdBeginner)
 // docs/databases.md#drivers-and-pgbouncer.
 func Unprepared() SQLOption { return func(b *stdBeginner) { b.unprepared = true } }
 
-// statementCache is the cache of the stores' prepared statements. A nil *statements caches nothing.
+// statementCache is the cache of the stores' prepared statements. A nil *statementCache caches nothing.
 //
 // Preparing needs a free connection, and the pool may have only one. A statement that is first seen
 // inside a transaction therefore runs unprepared, and is prepared before the next transaction
@@ -105,8 +105,8 @@ func (s *statementCache) evictIdle() bool {
 	return false
 }
 
-// prepare prepares the queued statements. It ignores failures: such a statement runs unprepared,
-// and its caller receives any error then.
+// prepare prepares the queued statements, and closes the evicted ones. Begin calls it before it takes a connection.
+// prepare ignores failures: such a statement runs unprepared, and its caller receives any error then.
 func (s *statementCache) prepare(ctx context.Context) {
 	if s == nil || !s.hasPendingWork() || !s.mayPrepare(ctx) {
 		return
@@ -127,6 +127,9 @@ func (s *statementCache) prepare(ctx context.Context) {
 
 	for _, query := range wanted {
 		stmt, err := s.prepareOne(ctx, query)
+
+		// The pool is busy or a connection is unresponsive, so the remaining statements would fare no better. get
+		// queues them again at their next use.
 		if errors.Is(err, errUseWatched) {
 			return
 		}
@@ -141,6 +144,8 @@ func (s *statementCache) prepare(ctx context.Context) {
 	}
 }
 
+// prepareOne prepares query on the pool, without caching it. It returns errUseWatched if that takes too long, or if
+// too many calls without a watch for half-open connections are already running.
 func (s *statementCache) prepareOne(ctx context.Context, query string) (*sql.Stmt, error) {
 	stmt, release, err := unwatched(ctx, s.postgres.Load(), func(ctx context.Context) (*sql.Stmt, error) {
 		return s.db.PrepareContext(ctx, query)
@@ -221,6 +226,8 @@ func (s *statementCache) evictIfInvalid(query string, stmt *sql.Stmt, err error)
 	switch sqlState(err) {
 	case statementUnknown, statementUnfit: // a pooler may have switched the server session
 		s.probe.invalidate()
+
+	// A migration has changed the result type. That says nothing about a pooler, so only the statement is evicted.
 	case resultChanged:
 	default:
 		return

@@ -158,6 +158,9 @@ func (s *poolerProbe) runAndRelease(ctx context.Context, pool *watchedPool) (pro
 	// server cannot run the pooler test, so repeating it would not help.
 	refused := strings.HasPrefix(sqlState(err), "42") || strings.HasPrefix(sqlState(err), "0A")
 	mayRepeat := err != nil && !refused && !errors.Is(err, errProbeInconclusive) && s.runs != maxProbes
+
+	// Store the final result. An inconclusive test disables prepared statements as a precaution, but only proof fails
+	// startup. A server that rejects the test's SQL keeps them enabled.
 	if !mayRepeat {
 		inconclusive := err != nil && !refused
 		s.foundMixing.Store(proved)
@@ -175,9 +178,9 @@ func tooBusyToProbe(db *sql.DB) bool {
 	return stats.MaxOpenConnections > 1 && stats.InUse+2 > stats.MaxOpenConnections
 }
 
-// invalidate marks the result of the test for a connection pooler as outdated, unless prepared
-// statements are already disabled. It is called when the server reports that a prepared statement
-// is missing, already exists or takes different arguments.
+// invalidate makes the next use repeat the test for a connection pooler. It is called when the server reports that a
+// prepared statement is missing, already exists or takes different arguments, which suggests a pooler that the test
+// has missed. If prepared statements are already disabled, they stay disabled, and the test is not repeated.
 func (s *poolerProbe) invalidate() { s.hasResult.Store(s.avoidPrepared.Load()) }
 
 // mixesStatements reports whether a connection pooler lets clients run each other's prepared statements.
@@ -213,6 +216,8 @@ func mixesStatements(ctx context.Context, pool *watchedPool, conn *sql.Conn) (bo
 	// limited to one connection has no second one, and replacing conn could lose the application's
 	// session settings, so skip the check there.
 	if pool.db.Stats().MaxOpenConnections == 1 {
+		// Another client has used this server connection, which suggests a pooler but does not prove that it switches
+		// connections.
 		if taken {
 			return false, errProbeInconclusive
 		}

@@ -8,6 +8,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 )
 
+// This file runs the callback of a nested Do or a Join in a savepoint. If the pool has an ambient database, several
+// goroutines can share the transaction. It then has a session, which gives each a turn on the connection and manages
+// all savepoints. The calls of Exclusive below take such a turn; without a session, they only call their function.
+
 // savepoint calls fn between SAVEPOINT and RELEASE. If fn fails, it rolls back to the savepoint.
 // That undoes fn's writes and leaves the transaction usable, even after a failed statement on
 // PostgreSQL. If that rollback fails, the transaction can no longer commit.
@@ -114,7 +118,10 @@ func (sp savepoint) restore(ctx context.Context) error {
 
 	t := sp.t
 	err := sp.rollBack(ctx)
-	if errors.Is(err, ambient.ErrForeignWrite) { // the rollback itself has succeeded
+
+	// The rollback has succeeded, but has also undone a write that other code made meanwhile. The session has recorded
+	// that and prevents the commit, so the transaction need not be marked as broken.
+	if errors.Is(err, ambient.ErrForeignWrite) {
 		return err
 	}
 	if err != nil {

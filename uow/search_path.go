@@ -27,8 +27,9 @@ type tableResolver struct {
 	query    string      // "" if Names.Schema is set or the dialect has no "tables" query
 	outbox   string      // quoted name of the outbox table
 	forwards atomic.Bool // this process runs a forwarder; see [UnitOfWork.Forwards]
-	// marks maps the quoted name of each message table to that of its marks table. A mark refers to
-	// a row by its number, so both tables must be in the same schema.
+
+	// marks maps the quoted name of each message table to that of its companion table with the suffix _marks. A row of
+	// the companion refers to a message by its number, so both tables must be in the same schema.
 	marks map[string]string
 
 	mu           sync.Mutex
@@ -165,6 +166,7 @@ func (t *tableResolver) resolve(ctx context.Context, conn Conn, path string) (*t
 	many := t.tooManyPaths
 	t.mu.Unlock()
 
+	// The cache has overflowed and stays empty, so at is nil, and the table names remain unqualified.
 	if many && path != "" {
 		return at, nil
 	}
@@ -199,7 +201,8 @@ func (t *tableResolver) resolve(ctx context.Context, conn Conn, path string) (*t
 	return at, nil
 }
 
-// querySchemas queries the schema of each table.
+// querySchemas returns the quoted schema of each of the library's tables, by quoted table name. The dialect's
+// statement "tables" returns a row with the name and the schema for each.
 func (t *tableResolver) querySchemas(ctx context.Context, conn Conn) (schemas map[string]string, err error) {
 	schemas = map[string]string{}
 	err = forEachRow(ctx, conn, t.query, func(rows Rows) error {
@@ -278,6 +281,8 @@ func txAddress(native any) *byte {
 }
 
 // statement returns query with schema-qualified table names.
+//
+// It caches up to maxStatements results, because the stores run the same statements for every message.
 func (p *tableLocation) statement(query string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -300,7 +305,8 @@ type qualifyingConn struct {
 	tables   *tableResolver
 }
 
-// OutboxSchema implements output.Pinned.
+// OutboxSchema returns the quoted schema to which the outbox is pinned, or "" if it follows search_path. The outbox
+// store calls it through output.Pinned, because it caches its check of the table for each schema.
 func (l *qualifyingConn) OutboxSchema() string { return l.location.schemas[l.tables.outbox] }
 
 func (l *qualifyingConn) Exec(ctx context.Context, query string, args ...any) (int64, error) {

@@ -17,7 +17,7 @@ import (
 
 func (w *UnitOfWork) hasAmbient() bool { return w.gate != nil && w.gate.Ambient.Load() }
 
-// root returns the shared transaction of which t is a part, or t.
+// root returns the real transaction. That is t, unless t is one handler's use of a shared transaction; see [Lend].
 func (t *tx) root() *tx { return cmp.Or(t.shared, t) }
 
 // session returns the session of t, or nil.
@@ -50,7 +50,8 @@ func (t *tx) native(ctx context.Context) (native any, err error) {
 	return native, err
 }
 
-// sessionTx implements [ambient.Transaction].
+// sessionTx gives package ambient, which cannot import this package, access to a transaction. [ambient.Transaction]
+// documents the methods.
 type sessionTx struct{ t *tx }
 
 func (s sessionTx) Ended() error {
@@ -70,6 +71,8 @@ func (s sessionTx) CheckIsolation(ctx context.Context, asked sql.IsolationLevel)
 	return s.t.checkIsolation(ctx, asked)
 }
 
+// Callbacks is called when a savepoint begins. Its rollback takes two steps. The returned function removes the hooks
+// that were added since, during the turn. Its result runs them after the turn, because a hook may use the database.
 func (s sessionTx) Callbacks() func() func() {
 	mark := s.t.hookCount()
 	return func() func() {
@@ -78,6 +81,8 @@ func (s sessionTx) Callbacks() func() func() {
 	}
 }
 
+// Discard has the connection closed when the transaction ends. A *sql.Conn of the ambient database may have left a
+// session lock or setting on it, which must not reach the pool's next user.
 func (s sessionTx) Discard() {
 	if std, ok := s.t.conn.(*stdConn); ok && std.watched != nil {
 		std.watched.discardOnClose.Store(true)
@@ -98,7 +103,9 @@ func (s sessionTx) Exec(ctx context.Context, statement string) error {
 	return err
 }
 
-// inTurn returns conn, which belongs to t, so that its statements wait for their turn in the session.
+// inTurn wraps conn, which belongs to t, so that its statements wait for their turn in the session. kind tells the
+// session whether they may write, in which case another savepoint's rollback must not undo them silently. Without a
+// session, inTurn returns conn itself.
 func (t *tx) inTurn(conn Conn, kind ambient.Kind) Conn {
 	if t.session() == nil {
 		return conn

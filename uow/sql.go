@@ -15,6 +15,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
+// This file is the driver adapter for database/sql and sqlx. On PostgreSQL and MySQL, it checks connections out
+// explicitly and watches them: package halfopen closes a connection that accepts statements but never responds, as can
+// happen after a failover. sql_pool.go and sql_watched.go have that part.
+
 // SQL returns a [Beginner] for a database/sql pool. With it, [Tx] returns a *sql.Tx. The caller
 // opens and closes db.
 func SQL(db *sql.DB, opts ...SQLOption) Beginner {
@@ -30,6 +34,8 @@ func SQL(db *sql.DB, opts ...SQLOption) Beginner {
 	}
 
 	b := newStdBeginner("*sql.DB", db, begin, checkOut, opts)
+
+	// The other pool is the short-lived overflow connection, on which a cache of statements would not pay off.
 	b.reopen = func(other *sql.DB) Beginner { return SQL(other, Unprepared()) }
 	return b
 }
@@ -39,6 +45,7 @@ func fromSQL(tx *sql.Tx, err error) (*sql.Tx, any, error) { return tx, tx, err }
 // SQLX returns a [Beginner] for a sqlx pool. With it, [Tx] returns a *sqlx.Tx or a *sql.Tx. The
 // caller opens and closes db.
 func SQLX(db *sqlx.DB, opts ...SQLOption) Beginner {
+	// An empty value lets Validate report the missing database, instead of a panic here.
 	if db == nil {
 		db = &sqlx.DB{}
 	}
@@ -139,7 +146,8 @@ func (b stdBeginner) withWatchedPool(server halfopen.Server) stdBeginner {
 	return b
 }
 
-// postgresPool returns b.pool, or a substitute if b was not passed to New directly.
+// postgresPool returns the watched pool, for calls that are made only on PostgreSQL. New sets b.pool only if it
+// receives b directly. If a custom adapter embeds b, postgresPool creates a temporary watched pool instead.
 func (b stdBeginner) postgresPool() *watchedPool {
 	if b.pool == nil {
 		b = b.withWatchedPool(halfopen.Postgres)
@@ -147,7 +155,8 @@ func (b stdBeginner) postgresPool() *watchedPool {
 	return b.pool
 }
 
-// Monitor implements [halfopen.Monitored].
+// Monitor returns the monitor of half-open connections, which the router's readiness check consults. It returns nil if
+// the pool is not watched, as on SQLite.
 func (b stdBeginner) Monitor() *halfopen.Monitor {
 	if b.pool == nil {
 		return nil
@@ -226,6 +235,8 @@ func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *w
 		return nil, err
 	}
 
+	// BEGIN has succeeded, but the cancellation has reached the transaction's context, so the transaction cannot be
+	// used.
 	if canceledDuringBegin {
 		begun := &stdConn{tx: tx, cancelTxContext: cancel, driver: b.driver.Load(), watched: watched}
 		_ = begun.Rollback(ctx) // the cancellation takes precedence over its error
@@ -261,6 +272,8 @@ func (b stdBeginner) Look(ctx context.Context, query string, args ...any) (Rows,
 	}
 
 	rows, err := b.statements.look(ctx, query, args)
+
+	// The cached statement has timed out or could not start. Prepare the query once more, on a watched connection.
 	if b.pool != nil && errors.Is(err, errUseWatched) {
 		return b.pool.prepareAndQuery(ctx, query, args)
 	}

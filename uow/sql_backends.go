@@ -17,6 +17,9 @@ import (
 // pqBackends holds the lib/pq connections that the library has used. database/sql also makes calls on them
 // that have no watch, such as closing the cached statements of an expired connection. lib/pq never gives up
 // such a call, so the pool would lose a half-open connection permanently.
+//
+// To recover such a connection, this type records the socket and the server process, or backend, of each. CloseEnded
+// closes the sockets whose process no longer exists, which makes the stuck call return.
 type pqBackends struct {
 	closing sync.Mutex // limits CloseEnded to one query per interval
 
@@ -73,9 +76,12 @@ func (b *pqBackends) add(native any) {
 // prune forgets the closed connections. The caller holds b.mu.
 func (b *pqBackends) prune() {
 	maps.DeleteFunc(b.byConn, func(_ *byte, c pqBackend) bool { return !c.IsOpen() })
+
+	// Doubling the threshold keeps the average cost of add constant.
 	b.pruneAt = 2*len(b.byConn) + 16
 }
 
+// open forgets the closed connections, and returns the others.
 func (b *pqBackends) open() []pqBackend {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -83,8 +89,9 @@ func (b *pqBackends) open() []pqBackend {
 	return slices.Collect(maps.Values(b.byConn))
 }
 
-// CloseEnded implements [halfopen.Pool]. The application may be using these connections, so it closes
-// only those whose process the server does not list.
+// CloseEnded closes the sockets of lib/pq connections whose server process has ended. Package halfopen calls it when
+// it finds an unresponsive connection or a stuck pool. The application may be using any of the known connections, so a
+// socket is closed only if the server's list of processes proves it dead.
 func (p *watchedPool) CloseEnded() {
 	known := p.backends.open() // before the query, which cannot list later connections
 	if len(known) == 0 {

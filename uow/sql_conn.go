@@ -94,7 +94,8 @@ func (c *stdConn) Commit(ctx context.Context) error {
 func (c *stdConn) Rollback(ctx context.Context) error {
 	err := c.end(ctx, c.tx.Rollback)
 
-	// Such a driver closes its connection after a timeout, but leaves the statement running on the server.
+	// After a timeout, such a driver closes its connection but leaves the statement running on the server. That
+	// statement would keep the transaction's locks, so ask the server to cancel it.
 	if c.driver.AbandonsStatement && c.watched != nil && dialect.Connection(err) {
 		cancelStatement(ctx, c.watched.native)
 	}
@@ -109,8 +110,11 @@ func (c *stdConn) Rollback(ctx context.Context) error {
 func (c *stdConn) end(ctx context.Context, send func() error) error {
 	defer c.cancelTxContext()
 
+	// watched is true if this call must return the connection to the pool. It is false for a joined transaction, and
+	// if the application has already ended the transaction.
 	watched := c.watched.claimTx()
 	if c.pgx {
+		// The watch reacts only after its first second, so a context that is already canceled cannot be left to it.
 		if watched && ctx.Err() == nil {
 			c.watched.watch.OnCancel(ctx, c.cancelTxContext)
 		} else {

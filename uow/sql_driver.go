@@ -39,7 +39,8 @@ func (d *poolDriver) learn(native any) {
 	}
 }
 
-// spell returns a remedy with the connection parameters of the driver.
+// spell rewrites the connection parameters that a remedy mentions into the syntax of the pool's driver, because the
+// SQLite drivers name the same settings differently.
 func (w *UnitOfWork) spell(remedy string) string {
 	if std, ok := w.beginner.(stdBeginner); ok {
 		return std.driver.Load().Spell(remedy)
@@ -94,6 +95,9 @@ func cancelStatement(ctx context.Context, native any) {
 }
 
 // beginHeld begins a SQLite transaction on a connection that stays checked out until after the commit.
+//
+// Some drivers leave the transaction open after a failed commit. database/sql would return that connection to the pool
+// with its locks. Holding the connection lets thenRollBack end the transaction first.
 func (b stdBeginner) beginHeld(ctx context.Context, opts sql.TxOptions) (Conn, error) {
 	held, err := b.checkOut(ctx)
 	if err != nil {

@@ -16,6 +16,9 @@ import (
 
 // watchedPool is a database/sql pool of a network database. It checks connections out explicitly, so that
 // package halfopen can watch them.
+//
+// A watch detects a half-open connection, which accepts statements but never responds, and closes its socket. It needs
+// the driver's connection for that, which the methods of *sql.DB do not reveal.
 type watchedPool struct {
 	db       *sql.DB
 	checkOut checkOutFunc
@@ -33,9 +36,12 @@ type watchedPool struct {
 // checkOutFunc returns a pooled connection, which is not watched yet.
 type checkOutFunc func(context.Context) (*watchedConn, error)
 
-// acquire returns a watched connection. The caller closes it.
+// acquire checks out a connection and starts its watch. The caller closes the connection. acquire also identifies the
+// driver if that is still unknown, and records the socket of a lib/pq connection for CloseEnded.
 func (p *watchedPool) acquire(ctx context.Context) (*watchedConn, error) {
 	conn, err := halfopen.Acquire(ctx, p.monitor, func(ctx context.Context) (*watchedConn, error) {
+		// A checkout can make calls on an old connection, which lib/pq would not give up. Run it in a goroutine that
+		// can be left behind.
 		if p.ignoresContext {
 			return abandonable(ctx, p, p.checkOut)
 		}
@@ -60,9 +66,9 @@ func (p *watchedPool) acquire(ctx context.Context) (*watchedConn, error) {
 	return conn, nil
 }
 
-// start acquires a connection and calls first with it. Like the methods of *sql.DB, it tries another
-// connection if that one turns out to be closed, so first must be safe to repeat. If start returns nil,
-// the connection is still checked out, and the caller must close it.
+// start acquires a connection and passes it to the callback. Like the methods of *sql.DB, it tries another connection
+// if that one turns out to be closed, so the callback must be safe to repeat. If start returns nil, the connection is
+// still checked out, and the caller must close it.
 func (p *watchedPool) start(ctx context.Context, first func(*watchedConn) error) error {
 	maxTries := 0
 	for tries := 1; ; tries++ {
@@ -102,7 +108,8 @@ func (p *watchedPool) ping(ctx context.Context) error {
 		began := time.Now()
 		err := conn.PingContext(conn.linked(ctx))
 
-		// The MySQL driver closes the connection when the caller gives up, before the watch can judge it.
+		// The MySQL driver closes the connection when the caller gives up, before the watch can judge it. Tell the
+		// monitor anyway: on MySQL, it may need this second silent connection as evidence that another call is stuck.
 		failedSlowly := err != nil && time.Since(began) > halfopen.Interval/5
 		if failedSlowly && p.kind == halfopen.Opaque {
 			p.monitor.Suspect()
@@ -152,7 +159,8 @@ func (p *watchedPool) prepareAndQuery(ctx context.Context, query string, args []
 	return result, err
 }
 
-// Available implements [halfopen.Pool].
+// Available reports whether the pool has an idle connection. A checkout that timed out anyway was not waiting for a
+// busy pool.
 func (p *watchedPool) Available() bool { return p.db.Stats().Idle > 0 }
 
 // Served implements [halfopen.Pool]. It returns 0, because database/sql does not serve checkouts in order.
@@ -189,7 +197,8 @@ func (p *watchedPool) discardOne() {
 	_ = conn.Close()
 }
 
-// Direct implements [halfopen.Pool].
+// Direct lets package halfopen query the server over a temporary connection, because those of the pool may all be half
+// open or in use.
 func (p *watchedPool) Direct(ctx context.Context, use func(halfopen.Query) error) error {
 	return withDirectConn(ctx, p.db, func(conn *sql.Conn) error {
 		// lib/pq would keep waiting for the server after a cancellation.

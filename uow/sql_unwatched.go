@@ -11,6 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
+// This file limits the calls that package halfopen cannot watch. A watch closes a connection that has stopped
+// responding, but it must know which connection a call uses. Without one, the call runs in a goroutine, and the caller
+// abandons it if it hangs. Its connection then counts as lost, and the limit on handlers shrinks accordingly.
+
 // errUseWatched tells the caller of [unwatched] to run its statement on a watched connection.
 var errUseWatched = errors.New("uow: the cached statement is unavailable")
 
@@ -39,6 +43,9 @@ func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(conte
 
 	result, err = abandonable(limited, p, call)
 	expired := !timer.Stop()
+
+	// The timer has canceled the call's context. Even a successful result is then unusable, because its rows would be
+	// closed with that context.
 	if expired {
 		if errors.Is(err, halfopen.ErrUnresponsive) {
 			p.monitor.Report(halfopen.Instant)

@@ -28,7 +28,8 @@ type watchedConn struct {
 	tx             atomic.Pointer[txContext]
 }
 
-// linked returns a context that the driver can use until Close.
+// linked returns a context for a call of the driver, and stores it so that Close can cut it from ctx. The driver
+// retains its last context, and an idle connection would otherwise retain the message that ctx refers to.
 func (c *watchedConn) linked(ctx context.Context) context.Context {
 	link := ctxlink.To(ctx)
 	c.link.Store(link)
@@ -59,7 +60,8 @@ func (c *watchedConn) call(f func(*watchedConn) error) error {
 	return c.watch.Explain(err)
 }
 
-// AwaitResponse implements [halfopen.Conn]. Raw waits for the driver's current call.
+// AwaitResponse blocks while the driver is waiting for the server, by which the watch measures how long a call takes.
+// Raw needs the connection's lock, which database/sql holds during each call of the driver.
 func (c *watchedConn) AwaitResponse() {
 	defer func() { _ = recover() }() // Raw can panic if the connection is closed concurrently
 
@@ -85,7 +87,8 @@ func (c *watchedConn) discard() {
 	_ = c.Raw(func(any) error { return driver.ErrBadConn })
 }
 
-// Close returns the connection to the pool.
+// Close stops the watch and returns the connection to the pool. It discards the connection instead if the watch has
+// closed its socket, or if discardOnClose is set.
 func (c *watchedConn) Close() error {
 	if c.watch != nil {
 		defer c.watch.Stop()
@@ -129,8 +132,9 @@ func (c *watchedConn) beginTx(ctx context.Context, opts *sql.TxOptions) (tx *sql
 	return tx, native, err
 }
 
-// claimTx reports whether c has an open transaction, which the caller must then end with endTx. c is nil
-// if the transaction is not watched.
+// claimTx takes over the duty to close c after its transaction. It returns true only to the first caller after BEGIN,
+// which is either the library's Commit or Rollback, or txContext if the application ends the transaction. c is nil if
+// the transaction is not watched.
 func (c *watchedConn) claimTx() bool { return c != nil && c.inTx.Swap(false) }
 
 // endTx commits or rolls back by calling send, and closes c.

@@ -112,6 +112,7 @@ func (c stepwiseConn) Query(ctx context.Context, query string, args ...any) (row
 // querySteps runs the steps up to the one that produces the result, and returns that result.
 func (c stepwiseConn) querySteps(ctx context.Context, list []dialect.Step, args []any) (Rows, error) {
 	for i, step := range list {
+		// This step is a real query. A step with Row is an INSERT instead, whose RETURNING clause is emulated below.
 		if step.Returns && step.Row == nil {
 			rows, err := c.queryStep(ctx, step, args)
 			if err != nil {
@@ -129,6 +130,9 @@ func (c stepwiseConn) querySteps(ctx context.Context, list []dialect.Step, args 
 		}
 
 		n, err := c.execStep(ctx, step, args)
+
+		// Such a step stands for PostgreSQL's ON CONFLICT DO NOTHING, so an existing row ends the statement without an
+		// error.
 		duplicateMeansNoRows := step.Row != nil || step.Stops
 		if duplicateMeansNoRows && dialect.Duplicate(err) {
 			return &emulatedReturning{}, nil
@@ -145,10 +149,10 @@ func (c stepwiseConn) querySteps(ctx context.Context, list []dialect.Step, args 
 	return &emulatedReturning{}, nil
 }
 
-// recordIfPartial prevents a commit if a multi-step statement fails after its first step, even if the caller
-// ignores the error. Otherwise a message's deduplication record could be committed without the
-// message, and a redelivery would be dropped. A duplicate-key error that restarts the statement
-// does not count.
+// recordIfPartial returns err, the result of the step with the given index. If a step after the first has failed, it
+// also keeps the transaction from committing, even if the caller ignores the error. Otherwise a message's
+// deduplication record could be committed without the message, and a redelivery would be dropped. A duplicate-key
+// error that restarts the statement does not count.
 func (c stepwiseConn) recordIfPartial(step int, err error) error {
 	if err != nil && step > 0 && !errors.As(err, new(restartError)) {
 		c.tx.partialErr = txmark.Unusable(fmt.Errorf("uow: a multi-step statement was only partly applied, so the transaction cannot commit: %w", err))
@@ -175,6 +179,8 @@ func withRestarts(fn func() error) error {
 			return err
 		}
 
+		// At Read Committed, a restart sees the conflicting row. If every try misses it, the transaction must be
+		// reading an older snapshot, and only a new transaction helps.
 		if try == stepTries {
 			return fmt.Errorf("%w: %w", errStaleSnapshot, err)
 		}

@@ -25,7 +25,9 @@ type tx struct {
 
 	// slot is the share of the pool to release at the end. It is nil unless Do began the transaction for a handler.
 	slot *connpool.Request
-	// request is like slot, but is also set if the transaction is joined or lent.
+
+	// request identifies the handler and its logger, for warnings. Unlike slot, it is also set if the transaction is
+	// joined or lent, when this value has no share of the pool to release.
 	request *connpool.Request
 
 	// level is LevelDefault if the server or the transaction's owner chose the isolation level.
@@ -37,12 +39,16 @@ type tx struct {
 	// shared is the real transaction, if this value is only one handler's use of it; see [Lend].
 	shared *tx
 
-	// lostContextSite is the call site of Do, if that call lacked the context of an enclosing unit of work.
+	// lostContextSite is the call site of Do, if that call lacked the context of an enclosing unit of work. The
+	// transaction would commit separately, so an ambient database rejects its calls with an error that names this
+	// site.
 	lostContextSite string
 	// contextRefusal is set if an ambient database or a guard has rejected a call with this transaction's
 	// context. The transaction then fails, even if the caller ignores the error.
 	contextRefusal atomic.Pointer[ambient.Refusal]
-	// ambientSession is nil unless the pool has an ambient database. Read it through the method session.
+
+	// ambientSession lets goroutines take turns on the connection. It is nil unless the pool has an ambient database.
+	// Read it through the method session, because only the real transaction has it if shared is set.
 	ambientSession atomic.Pointer[ambient.Session]
 
 	openSavepoints atomic.Int32 // of nested calls of Do, and of Join

@@ -35,6 +35,7 @@ func TxOr[T any](ctx context.Context, work *UnitOfWork, pool T) (T, error) {
 		return pool, nil
 	}
 
+	// Only the error matters: it rejects a transaction that has ended or belongs to another unit of work.
 	if _, err := work.Conn(ctx); err != nil {
 		return zero, err
 	}

@@ -93,6 +93,9 @@ func (b stdBeginner) forDialect(d dialect.Dialect) stdBeginner {
 		b = b.forMySQL().withWatchedPool(halfopen.MySQL)
 	case d.Name == dialect.Postgres.Name:
 		b = b.withWatchedPool(halfopen.Postgres)
+
+		// On PostgreSQL, the cache needs a watched pool for its test for a connection pooler. Units of work that were
+		// created from one adapter share that cache, so the first pool stays.
 		if b.statements != nil {
 			b.statements.postgres.CompareAndSwap(nil, b.pool)
 		}

@@ -21,7 +21,8 @@ type abortingStatement struct {
 	causedLaterError atomic.Bool // a later call has failed because of it
 }
 
-// aborts reports whether err comes from PostgreSQL, and is not the result of an earlier failure.
+// aborts reports whether err is a failure that aborts a PostgreSQL transaction. It excludes "current transaction is
+// aborted", which only follows from an earlier failure.
 func aborts(err error) bool {
 	return introspect.CodeOf(err).SQLState != "" && !dialect.Aborted(err)
 }
@@ -34,6 +35,9 @@ const ToleratedRemedy = "avoid the error, for example with ON CONFLICT, or retur
 
 // recordResult remembers a statement that has aborted the transaction, with its call site, and returns err.
 // The same error can arrive several times, for example from a statement and from its rows.
+//
+// If err only says that the transaction is aborted, it marks the remembered statement as the cause, so that
+// forgetFailure retains that statement. It also notes an error after which SQLite may have rolled back.
 func (s *Session) recordResult(err error) error {
 	s.suspectRollback(err)
 
@@ -78,13 +82,13 @@ func (s *Session) Explain(err error) error {
 		return err
 	}
 
-	text := fmt.Sprint(err) // err may be a nil pointer
+	text := fmt.Sprint(err) // unlike err.Error(), this does not panic if err holds a nil pointer
 	if !dialect.Aborted(err) && !txmark.SaysAborted(text) {
 		return err
 	}
 
 	remedy := "; " + ToleratedRemedy
-	if strings.Contains(text, ToleratedRemedy) { // from uow.OpError
+	if strings.Contains(text, ToleratedRemedy) { // uow.OpError has already added the remedy
 		remedy = ""
 	}
 	return fmt.Errorf("%s: %s (%s): %w%s", cause.site, AbortedBy, cause.err.Error(), err, remedy)

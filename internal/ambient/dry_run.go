@@ -14,6 +14,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 )
 
+// This file implements uow.DryRun, with which an application finds out what an ambient database would change before it
+// relies on one. Every call still runs on the pool. An Observer sees each call, and logs a warning if the call would
+// fail or behave differently in the transaction of its unit of work.
+
 // Unit is a unit of work during a dry run, which never uses its connection.
 type Unit struct {
 	// Reporter is nil outside a handler.
@@ -21,7 +25,9 @@ type Unit struct {
 	// Level is the configured isolation level.
 	Level sql.IsolationLevel
 	MySQL bool
-	// Transfers counts the open batches and running copies of native pgx.
+
+	// Transfers counts the open batches and running copies of native pgx. In a unit of work, each would occupy the
+	// only connection, so a statement that runs while the count is positive would be rejected.
 	Transfers *atomic.Int32
 	// Conflicts is [Transaction.Conflicts].
 	Conflicts func(err error) bool
@@ -41,14 +47,15 @@ type Observer struct {
 	committed atomic.Bool // the call was a Begin, and Commit has followed
 }
 
-// NewObserver returns the observer for the current call.
+// NewObserver returns the observer for the current call. The first call on a pool also logs that the writes of a dry
+// run are not atomic.
 func NewObserver(ctx context.Context, log Logger, unit Unit) *Observer {
 	log.reporter = unit.Reporter
 	log.once(ctx, logNotAtomic, "", nil)
 	return &Observer{ctx: ctx, unit: unit, log: log, site: introspect.CallSite()}
 }
 
-// Inside returns the observer for a call in the transaction that o has begun.
+// Inside returns the observer for a call in the repository's own transaction, whose Begin was observed by o.
 func (o *Observer) Inside(ctx context.Context) *Observer {
 	if o == nil {
 		return nil
@@ -109,12 +116,15 @@ func (o *Observer) Result(err error) error {
 	// would only repeat the unit of work.
 	wouldAbortUnit := !o.inTx && aborts(err) && !o.unit.Conflicts(err)
 	if wouldAbortUnit {
+		// The warning waits for the outcome. If the handler fails because of err, an aborted transaction changes
+		// nothing. Only a handler that tolerates err and succeeds would behave differently.
 		o.unit.AfterSuccess(func() { o.report(logErrorTolerated, err) })
 	}
 	return err
 }
 
-// Abandon checks a query whose rows are closed before their end. Close does not report a cancellation.
+// Abandon logs a canceled query whose rows are closed before their end. A cancellation would fail the unit of work,
+// but Close does not return it as an error, so Result would never see it.
 func (o *Observer) Abandon() {
 	if o != nil {
 		_ = o.Result(o.ctx.Err())
@@ -128,7 +138,9 @@ func (o *Observer) Begin(level sql.IsolationLevel) {
 		return
 	}
 
-	// A stricter level is a difference too: a lock no longer lets the next statement see the latest rows.
+	// Inside a unit of work, the transaction would be a savepoint with the level of that unit. The default and weaker
+	// levels count as Read Committed. A unit with a stricter level is a difference too: its statements read an old
+	// snapshot, so taking a lock no longer lets the next statement see the latest rows.
 	if max(level, sql.LevelReadCommitted) != max(o.unit.Level, sql.LevelReadCommitted) {
 		o.report(logIsolation, nil)
 	}
@@ -140,7 +152,8 @@ func (o *Observer) Begin(level sql.IsolationLevel) {
 	})
 }
 
-// Commit logs the commit of that transaction.
+// Commit is called when the repository commits the transaction that Begin announced. It warns that this commit would
+// only release a savepoint, and suppresses Begin's warning about a missing Commit.
 func (o *Observer) Commit() {
 	if o != nil {
 		o.committed.Store(true)

@@ -6,7 +6,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 )
 
-// CheckRuntime returns an error if goroutines cannot be told apart. Their savepoints would not wait for each other.
+// CheckRuntime returns an error if this release of Go does not reveal the ID of a goroutine. A session uses the IDs to
+// make one goroutine wait while another has a savepoint open. Without them, the rollback of one goroutine could undo
+// the writes of another, so an ambient database must not be used.
 func CheckRuntime() error {
 	if _, err := introspect.Goroutine(); err != nil {
 		return fmt.Errorf("uow: %w; upgrade this library, or use an earlier release of Go", err)
@@ -14,7 +16,8 @@ func CheckRuntime() error {
 	return nil
 }
 
-// goroutineID requires a successful call of [CheckRuntime].
+// goroutineID returns the ID of the calling goroutine. It panics if the ID cannot be read, which the constructors of
+// ambient databases rule out with [CheckRuntime].
 func goroutineID() uint64 {
 	id, err := introspect.Goroutine()
 	if err != nil {

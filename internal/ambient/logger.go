@@ -11,6 +11,8 @@ import (
 // Logger writes each warning once per pool and call site. It uses the router's logger while a handler has a
 // transaction, and otherwise [log/slog].
 type Logger struct {
+	// Gate is the state that all users of the pool share. It remembers which warnings were logged, and knows the open
+	// handler transactions, through which the router's logger is reached.
 	Gate     *connpool.Gate
 	reporter connpool.Reporter // of the call's own handler, if that is known
 }
@@ -18,7 +20,8 @@ type Logger struct {
 // LostContext logs a call that lacks the context of its unit of work.
 func (l Logger) LostContext(ctx context.Context, site string) { l.once(ctx, logContextLost, site, nil) }
 
-// Refusal logs a call that is refused because of its context, or that only a dry run allows.
+// Refusal logs a call that has an unsuitable context. In a dry run, that call still runs, so Refusal also logs once
+// that the writes of a dry run are not atomic.
 func (l Logger) Refusal(ctx context.Context, refusal *Refusal, dryRun bool) {
 	if dryRun {
 		l.once(ctx, logNotAtomic, "", nil)
@@ -26,7 +29,7 @@ func (l Logger) Refusal(ctx context.Context, refusal *Refusal, dryRun bool) {
 	l.once(ctx, logContextLost, refusal.Site, refusal.Reason)
 }
 
-// once writes line. site and cause are optional.
+// once writes line, unless the pool has already logged that event for site. site and cause are optional.
 func (l Logger) once(ctx context.Context, line logline.Advisory, site string, cause error) {
 	if !l.Gate.FirstAt(line.Event + site) {
 		return

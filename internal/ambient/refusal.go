@@ -11,6 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
+// This file handles refusals. An ambient database refuses a call that is made inside a unit of work but lacks its
+// context, because the call would commit separately. The caller may ignore that error, so the refusal is also
+// recorded, and the unit of work checks for it before it commits.
+
 // ErrLostContext is uow.ErrLostContext.
 var ErrLostContext = errors.New("uow: a database call bypasses the transaction of its handler or Do callback")
 
@@ -59,10 +63,13 @@ func (r *Refusal) enforce(ctx context.Context) *Refusal {
 	return r
 }
 
-// Refusals returns the argument for [RefusedSince]. Call it before the callback of a unit of work.
+// Refusals returns the number of refusals that the process has recorded for goroutines. A unit of work reads it before
+// its callback and passes it to [RefusedSince], which thereby ignores earlier refusals.
 func Refusals() uint64 { return refusals.Load() }
 
-// RefusedSince returns the last refusal in a callback that has just ended, or nil.
+// RefusedSince returns the calling goroutine's last refusal in a callback that has just ended, or nil. before is the
+// result of [Refusals] from the start of that callback. Unless another unit of work encloses the caller, RefusedSince
+// also deletes the goroutine's record, which would otherwise leak.
 func RefusedSince(before uint64) error {
 	if refusals.Load() == before { // avoids the cost of goroutineID
 		return nil

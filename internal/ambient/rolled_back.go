@@ -10,15 +10,17 @@ import (
 // Some failures make SQLite roll back the whole transaction, such as RAISE(ROLLBACK) in a trigger. Each
 // further statement would then commit separately. The error's code does not reveal the rollback.
 
-// suspectRollback notes the error of a call, if it comes from SQLite.
+// suspectRollback stores the error of a call if it comes from SQLite, so that failIfRolledBack tests the transaction
+// before the next statement.
 func (s *Session) suspectRollback(err error) {
 	if cause := introspect.CodeOf(err).SQLiteError; cause != nil {
 		s.suspectedRollback.Store(&cause)
 	}
 }
 
-// failIfRolledBack fails the session if a suspected rollback has happened. The caller has the turn, and has freed
-// the connection.
+// failIfRolledBack tests whether SQLite has rolled back after the error that suspectRollback stored, and clears that
+// error. If so, it makes all further calls and the commit fail. The caller has exclusive use of the connection, on
+// which no rows are open.
 func (s Scope) failIfRolledBack(ctx context.Context) error {
 	cause := s.Session.suspectedRollback.Swap(nil)
 	if cause == nil || !s.Tx.OnSQLite() {

@@ -9,15 +9,23 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 )
 
+// This file decides where a call of an ambient database runs: in the transaction that its context carries, or on the
+// pool. A call that is made inside a unit of work without that context is refused, because it would commit separately.
+// Package uow supplies the transactions through the interfaces below, since it imports this package.
+
 // Transaction is the transaction of a unit of work, or a handler's turn in a shared transaction.
 type Transaction interface {
 	// Ended returns an error if the transaction can no longer be used.
 	Ended() error
-	// Joined reports whether the transaction may come from another pool.
+
+	// Joined reports whether the transaction was passed to Join. It may then come from another pool, and cannot use
+	// this pool's prepared statements.
 	Joined() bool
-	// OnSQLite reports whether the database is SQLite.
+
+	// OnSQLite reports whether the database is SQLite, which can roll back a whole transaction after an error.
 	OnSQLite() bool
-	// Conflicts reports whether err requires a new transaction.
+
+	// Conflicts reports whether err requires a new transaction, as a serialization failure or a deadlock does.
 	Conflicts(err error) bool
 	// CheckIsolation reports a request for a stricter level than the transaction has. The caller must
 	// not have the session's turn.
@@ -29,7 +37,8 @@ type Transaction interface {
 	// in a joined transaction.
 	Discard()
 
-	// Native and Exec require the session's turn.
+	// Native returns the driver's transaction, and first sends a deferred BEGIN. Exec runs a statement of this
+	// package, such as SAVEPOINT. Both require the session's turn, which is the exclusive use of the connection.
 	Native() (any, error)
 	Exec(ctx context.Context, statement string) error
 }
@@ -79,6 +88,8 @@ func (r Router) reject(ctx context.Context, err error) (Scope, error) {
 }
 
 // Failing returns a router whose calls fail with err.
+//
+// The constructors of ambient databases return no error, so this is how they report an invalid configuration.
 func Failing(err error) Router {
 	return Router{Find: func(context.Context) (Scope, error) { return Scope{}, err }}
 }
@@ -91,11 +102,14 @@ type Carrier interface {
 	Fail(refusal *Refusal)
 }
 
-// Guard returns a router that refuses every call that belongs to a unit of work.
+// Guard returns the router for pgxuow.Guard, which is installed on the pool itself. It refuses every call that belongs
+// to a unit of work, because a call that reaches the pool has bypassed the transaction.
 func Guard(o Options) Router {
 	if err := CheckRuntime(); err != nil {
 		return Failing(err)
 	}
+
+	// From now on, uow.Detach marks every context, so that findBypass can recognize a deliberate call on the pool.
 	txmark.Required.Store(true)
 	return Router{Options: o, Find: findBypass, Log: Logger{Gate: connpool.Unknown()}}
 }

@@ -12,6 +12,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
+// This file implements the nested transactions of a session. A turn is the exclusive use of the session's connection.
+// A fault is a recorded error that keeps the whole transaction from committing. A foreign write is one that other code
+// made while a savepoint was open: a rollback to that savepoint undoes it, although its author has seen it succeed.
+
 // Savepoint is a transaction that the application began inside a unit of work, or a nested Do.
 //
 // Other goroutines wait for its end. The savepoints of one goroutine can overlap in any way, but the server
@@ -93,8 +97,9 @@ func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) 
 
 func (sp *Savepoint) canceled() bool { return sp.Until != nil && sp.Until.Err() != nil }
 
-// trackSQLSavepoint tracks the savepoints that are created in sp with SQL. It reports false for a rollback to one of
-// them that would undo a foreign write. sp may be nil.
+// trackSQLSavepoint follows the savepoints that the application creates in sp with its own SQL, as ORMs do. For
+// SAVEPOINT, it records the current number of foreign writes; a missing entry means zero. For ROLLBACK TO, it reports
+// false if that number has grown, because the rollback would undo a foreign write. sp may be nil.
 func (sp *Savepoint) trackSQLSavepoint(statement Statement) bool {
 	if sp == nil {
 		return true
@@ -113,7 +118,8 @@ func (sp *Savepoint) trackSQLSavepoint(statement Statement) bool {
 	return true
 }
 
-// contains reports whether inner is sp, or was begun in sp. inner may be nil.
+// contains reports whether inner is sp, or was begun in sp. A nil inner stands for the top level of the transaction,
+// which only the outermost savepoint contains.
 func (sp *Savepoint) contains(inner *Savepoint) bool {
 	for ; inner != nil; inner = inner.parent {
 		if inner == sp {
@@ -151,7 +157,8 @@ func (sp *Savepoint) hasOpenChild() bool {
 	})
 }
 
-// release ends sp. If later savepoints are still open, RELEASE is sent only when they have ended too.
+// release ends sp, and wakes the calls that wait for it. If later savepoints are still open, RELEASE is sent only when
+// they have ended too, because it would release them as well. Releasing the outermost savepoint also ends the session.
 func (sp *Savepoint) release(ctx context.Context) error {
 	s := sp.session
 	sp.ended = true
@@ -240,6 +247,7 @@ func (sp *Savepoint) rollBack(ctx context.Context) error {
 		return s.fail(ErrForeignWrite, sp.parent)
 	}
 
+	// The rollback has undone all the work that the session's fault concerns, so the transaction can commit again.
 	if sp.contains(s.faultIn) {
 		s.fault = nil
 		s.faultIn = nil

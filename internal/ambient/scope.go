@@ -9,6 +9,10 @@ import (
 	"time"
 )
 
+// This file runs a single call in a shared transaction. The call first waits for its turn, which is the exclusive use
+// of the connection. A call that cannot have the effect that it would have on a pool fails the session: it records a
+// fault, which keeps the transaction from committing even if the caller ignores the error.
+
 // Scope is the part of a transaction to which a call belongs. The zero value stands for the pool.
 type Scope struct {
 	Session   *Session
@@ -33,6 +37,7 @@ var (
 func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any) (Reader, error)) error {
 	session := s.Session
 	return s.Use(ctx, statement.Kind, func() (Reader, error) {
+		// A COMMIT or ROLLBACK of the application would end the unit of work's transaction, with its inbox row.
 		if statement.Kind == Control {
 			return nil, session.failPermanently(errControl)
 		}
@@ -49,13 +54,16 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 		}
 
 		reader, err := fn(native)
+
+		// The application's own ROLLBACK TO has made an aborted transaction usable again.
 		if err == nil && statement.Kind == Undo {
 			session.forgetFailure()
 		}
 
 		if err != nil && ctx.Err() != nil {
-			// SQLite has rolled back the transaction, and would commit each further statement separately.
-			// The cause is not wrapped, because the unit of work itself was not canceled.
+			// Canceling a running statement can end the whole transaction. SQLite, for example, rolls it back, and
+			// would commit each further statement separately. The cause is not wrapped, because the unit of work
+			// itself was not canceled.
 			fault := fmt.Errorf("uow: the transaction cannot continue, because a statement was canceled while it ran (%s)", ctx.Err().Error())
 			_ = session.failPermanently(fault)
 		}
@@ -79,6 +87,8 @@ func (s Scope) interleaves(statement Statement) bool {
 
 // Observe returns the error of a statement or its rows. After a serialization failure or a deadlock, it
 // makes the whole unit of work fail, because a savepoint cannot renew the snapshot or free earlier locks.
+//
+// Observe also records the error for [Session.Explain]. In a dry run, it only shows the error to the Observer.
 func (s Scope) Observe(err error) error {
 	if err == nil || s.Session == nil {
 		return s.Observer.Result(err)
@@ -137,6 +147,9 @@ func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (e
 }
 
 // Await calls fn when no other goroutine has a savepoint open, or when that wait has failed the session.
+//
+// Package uow registers after-commit callbacks through it, because the rollback of another goroutine's savepoint would
+// drop them.
 func (s Scope) Await(fn func()) {
 	if s.enter(context.Background()) == nil {
 		defer s.Session.endTurn()
@@ -183,8 +196,9 @@ func (s Scope) enter(ctx context.Context) error {
 	}
 }
 
-// mustWait reports whether another goroutine has begun a savepoint since that of s. goroutine caches the
-// caller's ID.
+// mustWait reports whether another goroutine has an open savepoint that is newer than the savepoint of s. The caller's
+// statement would run inside that savepoint, and be undone by its rollback. The argument caches the ID of the calling
+// goroutine, which is costly to read; 0 means that it has not been read.
 func (s Scope) mustWait(goroutine *uint64) bool {
 	for _, sp := range slices.Backward(s.Session.open) {
 		if sp.contains(s.Savepoint) {

@@ -10,6 +10,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
+// A transaction has one connection, but code that was written for a pool may use it from several goroutines. A session
+// therefore gives each call a turn, which is the exclusive use of that connection.
+
 // Session lets the users of a transaction take turns on its connection. It records a fault, which
 // prevents the commit, if their calls could not have the effect that they have on a pool.
 type Session struct {
@@ -92,6 +95,8 @@ func (s *Session) Exclusive(fn func()) {
 }
 
 // prepareForStatement frees the connection, and returns the reason why the transaction cannot continue, if any.
+//
+// It also rolls back the savepoints whose contexts are canceled. The caller has the turn.
 func (s *Session) prepareForStatement(ctx context.Context) error {
 	if s.ended {
 		return errUsedAfterEnd
@@ -109,7 +114,8 @@ func (s *Session) prepareForStatement(ctx context.Context) error {
 	return s.fault
 }
 
-// WithConflict adds the cause of a conflict to the error of a unit of work, which retries it. s may be nil.
+// WithConflict adds the recorded serialization failure or deadlock to err, the final error of a unit of work. The
+// callback may have dropped that cause, or seen only errConflict, but Do needs it to decide on a retry. s may be nil.
 func (s *Session) WithConflict(err error) error {
 	if s == nil || err == nil {
 		return err
@@ -121,6 +127,9 @@ func (s *Session) WithConflict(err error) error {
 }
 
 // Borrow calls fn, which sends no statement, while no other code uses the connection.
+//
+// Rows that were read into memory are decoded through it, because pgx's type map belongs to the connection and is not
+// safe for concurrent use. Borrow first makes any open result free the connection.
 func (s *Session) Borrow(fn func() error) error {
 	s.turn <- struct{}{}
 	defer s.endTurn()
@@ -160,8 +169,9 @@ func (s *Session) freeConnection(ctx context.Context) error {
 // failPermanently records a fault that no rollback of a nested transaction removes, and returns err.
 func (s *Session) failPermanently(err error) error { return s.fail(err, nil) }
 
-// fail records err as a fault, and returns it. A rollback to the savepoint in removes the fault; in may be nil.
-// The session keeps only its first fault. A second one from another savepoint makes that permanent.
+// fail records err as a fault, and returns it. The last argument is the savepoint whose rollback removes the fault, or
+// nil for a permanent fault. The session retains only its first fault. If a second one concerns another savepoint, the
+// first becomes permanent, because removing it would lose the second.
 func (s *Session) fail(err error, in *Savepoint) error {
 	if s.fault == nil {
 		s.fault = txmark.Unusable(err)

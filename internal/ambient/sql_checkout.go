@@ -30,7 +30,9 @@ type checkout struct {
 var errMoved = errors.New("uow: the call would move a *sql.Conn to another database session, without its settings and locks; " +
 	"open and close the Conn inside the handler or Do callback and pass that context to every call, or pass uow.Detach(ctx) to every call to commit separately")
 
-// route returns the scope of a call. The statements of an open transaction ignore their context.
+// route returns the scope of a call, which is where it runs. The first statement of a checkout binds c to that scope's
+// database session, and route rejects a later statement that belongs elsewhere. The statements of an open transaction
+// stay in it, whatever their context carries.
 func (c *virtualConn) route(ctx context.Context) (Scope, error) {
 	if c.inTransaction() {
 		scope := c.savepoint
@@ -62,7 +64,9 @@ func (c *virtualConn) route(ctx context.Context) (Scope, error) {
 	return scope, nil
 }
 
-// bindToScope records the scope of the first statement.
+// bindToScope waits for the connection limit, and records the scope of the first statement. If c could outlive that
+// scope's transaction, it also has the transaction's connection closed at the end, so that no session lock or setting
+// reaches the pool's next user.
 func (c *virtualConn) bindToScope(ctx context.Context, scope Scope) error {
 	if err := c.takeSlot(ctx); err != nil {
 		return err
@@ -90,8 +94,9 @@ func (c *virtualConn) takeSlot(ctx context.Context) (err error) {
 	return err
 }
 
-// observeConn lets a dry run log the first call that a unit of work makes on a *sql.Conn. That includes a
-// detached call, because its lock would end before the commit too.
+// observeConn lets a dry run warn about the first call that a unit of work makes on a *sql.Conn. Applications use a
+// Conn for session locks, and such a lock would be released before the handler's writes commit. That also applies to a
+// detached call, so it is logged too.
 func (c *virtualConn) observeConn(ctx context.Context, scope Scope) {
 	if !c.db.router.DryRun || c.loggedSQLConn {
 		return
@@ -128,7 +133,8 @@ func (c *virtualConn) IsValid() bool {
 	return true
 }
 
-// ResetSession begins a checkout.
+// ResetSession begins a checkout, and records whether its context has a transaction. database/sql calls it before it
+// reuses a connection. It also takes over a limit that the application has set on the ambient database; see [limit].
 func (c *virtualConn) ResetSession(ctx context.Context) error {
 	_, c.inUnit = ctx.Value(txmark.Carried{}).(Carrier)
 	if db := c.db; db.virtual.Stats().MaxOpenConnections > 0 { // database/sql does not report a new limit
@@ -140,7 +146,8 @@ func (c *virtualConn) ResetSession(ctx context.Context) error {
 	return nil
 }
 
-// Close follows IsValid, unless the caller has discarded the connection with driver.ErrBadConn.
+// Close discards the real connection, if c still has one. Normally IsValid has already released it, and Close does
+// nothing. Otherwise the caller has discarded c with driver.ErrBadConn, and expects its database session to end.
 func (c *virtualConn) Close() error {
 	c.markForDiscard()
 	c.release()

@@ -90,9 +90,12 @@ func (c *virtualConn) onPool(ctx context.Context, fn func() error) (err error) {
 
 	err = fn()
 	if errors.Is(err, driver.ErrBadConn) {
-		// database/sql retries, but its new connection is only virtual. After a restart of the server,
-		// the pings discard the pool's stale connections, which would use up those retries.
+		// After a restart of the server, all idle connections of the real pool are stale. database/sql retries a few
+		// times, and finally on a new connection. That connection is only virtual, so it would get another stale one,
+		// and the call would fail. Remove the stale connections first.
 		c.release()
+
+		// Each failed ping discards one stale connection. The first success shows that the pool works again.
 		for range c.db.pool.Stats().Idle {
 			if c.db.pool.PingContext(ctx) == nil {
 				break
@@ -140,6 +143,7 @@ func (c *virtualConn) QueryContext(ctx context.Context, query string, args []dri
 // CheckNamedValue accepts every argument, because the real driver converts it.
 func (*virtualConn) CheckNamedValue(*driver.NamedValue) error { return nil }
 
+// arguments converts a driver's arguments back into those of database/sql, for the call on the real pool.
 func arguments(named []driver.NamedValue) []any {
 	args := make([]any, len(named))
 	for i, arg := range named {
@@ -151,7 +155,8 @@ func arguments(named []driver.NamedValue) []any {
 	return args
 }
 
-// Ping writes nothing, so it is never refused.
+// Ping checks the connection on which a statement would run. It writes nothing, so an unsuitable context is no reason
+// to refuse it. If earlier statements have bound c to a database session, Ping checks that session.
 func (c *virtualConn) Ping(ctx context.Context) error {
 	scope, _ := c.db.router.Find(ctx)
 	if c.changesSession(scope) {
@@ -216,7 +221,8 @@ func (t transaction) Commit() error {
 		return tx.Commit()
 	}
 
-	// database/sql has checked the context. A cancellation during the release would close the connection.
+	// database/sql has already checked that the transaction's context is not canceled. A cancellation during RELEASE
+	// would make the driver close the connection, and so fail the whole unit of work.
 	err := sp.Release(context.WithoutCancel(sp.Until))
 	if err != nil {
 		_ = sp.Rollback(sp.Until) // a failure is recorded in the session, and prevents the commit

@@ -16,10 +16,13 @@ func Open(pool *sql.DB, router Router) *sql.DB {
 	return c.virtual
 }
 
-// Invalid returns a database whose calls fail with err.
+// Invalid returns a database whose calls fail with err. uow.Ambient returns no error, so this is how it reports an
+// invalid configuration.
 func Invalid(err error) *sql.DB { return sql.OpenDB(&connector{configErr: err}) }
 
 // Is reports whether db comes from [Open] or [Invalid].
+//
+// Package uow rejects such a database as the pool of a unit of work, which needs real transactions.
 func Is(db *sql.DB) bool {
 	_, ok := db.Driver().(*connector)
 	return ok

@@ -11,12 +11,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
-// limit applies SetMaxOpenConns of an ambient database only to the calls outside units of work. With the limit of
-// database/sql, a unit of work could wait for the virtual connections of calls that wait for its locks.
+// limit replaces database/sql's own enforcement of SetMaxOpenConns on an ambient database, and exempts the calls of
+// units of work. Otherwise calls that wait for a handler's row locks could hold all virtual connections. The handler's
+// next statement would wait for one of those, and neither side could continue.
 type limit struct {
 	mu         sync.Mutex
 	statements semaphore
-	// prepares is separate, because GORM lets a handler wait for a request that prepares the same statement.
+
+	// prepares limits Prepare separately. GORM makes a handler wait if another request is already preparing the same
+	// statement. If that request needed a slot of statements, the handler would wait for those slots indirectly.
 	prepares semaphore
 }
 
@@ -28,7 +31,8 @@ func (s *semaphore) resize(n int) {
 	s.slots.Store(&slots)
 }
 
-// slot is nil for a call that is not limited.
+// slot is a place in a semaphore. It refers to the channel that it was taken from, so it can be released after a
+// resize. It is nil for a call that is not limited.
 type slot <-chan struct{}
 
 func (s slot) release() {
@@ -52,7 +56,8 @@ func (l *limit) takeFrom(db *sql.DB) {
 	db.SetMaxOpenConns(0)
 	db.SetMaxIdleConns(math.MaxInt)
 
-	// database/sql opens connections for the calls that already wait only when a connection is discarded.
+	// Raising the limit does not wake the calls that already wait for a virtual connection. database/sql opens
+	// connections for them only when a connection is discarded, so discard one.
 	go func() {
 		if spare, err := db.Conn(context.Background()); err == nil {
 			discard(spare)

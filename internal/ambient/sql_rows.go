@@ -12,10 +12,13 @@ import (
 
 // yieldingRows streams the result of the real driver. If another statement needs the connection, it reads the
 // remaining rows into memory.
+//
+// On a pool, code can run a statement while it iterates over rows, because it gets a second connection. In a
+// transaction, there is only one, so the session calls Yield first. The caller of Next notices no difference.
 type yieldingRows struct {
 	scope Scope
 
-	// ScanColumn needs these fields.
+	// Only ScanColumn, which exists since Go 1.27, needs these fields.
 	origin  *sql.Rows      // source, even after it is closed
 	current []driver.Value //nolint:unused,nolintlint // used since Go 1.27
 
@@ -40,6 +43,7 @@ func newRows(source *sql.Rows, scope Scope) *yieldingRows {
 	return r
 }
 
+// addSet appends the result set at which source has just arrived.
 func (r *yieldingRows) addSet() {
 	names, _ := r.source.Columns() // fails only after a cancellation, which Next reports
 	r.sets = append(r.sets, resultSet{names: names})
@@ -75,7 +79,8 @@ func (r *yieldingRows) read(dest []driver.Value) bool {
 	return true
 }
 
-// closeSource closes source after its last row or a failure, and stores the first error in r.err.
+// closeSource closes source after its last row or a failure, and stores the first error in r.err. It also reports that
+// error to the session, which must learn of a conflict even if the caller never reads that far.
 func (r *yieldingRows) closeSource() {
 	readErr := r.source.Err()
 	closeErr := r.source.Close()
@@ -124,7 +129,8 @@ func (r *yieldingRows) Next(dest []driver.Value) error {
 	return r.end()
 }
 
-// end returns the error for the end of the current set.
+// end returns the error for the end of the current set. A stored error belongs to the last set, so an earlier set ends
+// with io.EOF. end clears the error that it returns.
 func (r *yieldingRows) end() error {
 	if err := r.err; err != nil && len(r.sets) == 1 {
 		r.err = nil // Close must not repeat it
@@ -163,6 +169,7 @@ func (r *yieldingRows) Close() error {
 	source := r.source
 	r.source = nil
 
+	// The caller stopped before the last row. A dry run must still learn whether the query was canceled.
 	if source != nil {
 		r.scope.Observer.Abandon()
 		return r.scope.Observe(source.Close())

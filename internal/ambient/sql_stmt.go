@@ -37,6 +37,9 @@ func (c *virtualConn) PrepareContext(ctx context.Context, query string) (driver.
 		c.observeConn(ctx, scope)
 	}
 
+	// If the checkout continues after this call, the caller may hold a *sql.Conn, whose statements must stay in one
+	// database session. The flag makes run use a pinned connection from then on. It is deferred, so that this call can
+	// still prepare the pool's shared statement.
 	defer func() { c.prepared = true }()
 
 	unsuitableContext := refusal != nil && !c.db.router.DryRun
@@ -121,7 +124,8 @@ func (s *virtualStmt) runInSession(ctx context.Context, q querier, scope Scope, 
 	return reader, err
 }
 
-// prepare reuses the pool's statement if it can. It never creates one, which would take a second connection.
+// prepare returns a real statement on q. In a transaction, it reuses the pool's shared statement if that exists. It
+// never creates the shared one, which would take a second connection while the transaction holds the first.
 func (s *virtualStmt) prepare(ctx context.Context, q querier, scope Scope) (*sql.Stmt, error) {
 	tx, inTx := q.(*sql.Tx)
 	shared := s.shared.stmt.Load()
@@ -218,6 +222,7 @@ type poolStatement struct {
 	stmt  atomic.Pointer[sql.Stmt] // nil until the first use on the pool
 }
 
+// acquire returns the entry for query, and counts the caller as its user until release. It prepares nothing.
 func (p *poolStatements) acquire(query string) *poolStatement {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -235,6 +240,7 @@ func (p *poolStatements) acquire(query string) *poolStatement {
 	return s
 }
 
+// release removes a user of s. The last user closes the real statement.
 func (p *poolStatements) release(s *poolStatement) {
 	p.mu.Lock()
 	s.users--

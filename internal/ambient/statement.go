@@ -2,6 +2,9 @@ package ambient
 
 import "strings"
 
+// A session classifies each statement for two reasons. It rejects those that would end the transaction of a unit of
+// work. It also tracks which savepoints contain writes, to detect a rollback that undoes the work of other code.
+
 // Kind describes a statement's effect on its transaction.
 type Kind int
 
@@ -26,7 +29,8 @@ const (
 	discardsRows = false
 )
 
-// Classify classifies a statement by its first keyword. Only a SELECT whose rows are returned is a read.
+// Classify classifies a statement by its first keyword. returnsRows is true for a call such as Query, and false for
+// Exec. Only a SELECT whose rows are returned is a read: a SELECT that is run with Exec is there for its side effects.
 func Classify(sql string, returnsRows bool) Statement {
 	word, rest := keyword(sql)
 	is := func(keyword string) bool { return strings.EqualFold(word, keyword) }
@@ -39,6 +43,8 @@ func Classify(sql string, returnsRows bool) Statement {
 		return Statement{Kind: Write}
 	}
 
+	// Only SAVEPOINT and ROLLBACK are left. The savepoint's name is the last word. A ROLLBACK without TO ends the
+	// transaction.
 	words := strings.Fields(strings.ToUpper(strings.TrimRight(rest, "; \t\r\n")))
 	n := len(words)
 	switch {

@@ -16,9 +16,12 @@ import (
 // of the publishing handler, which may hold a slot while it waits for the ack. Such nested requests
 // can exceed the limit, one at a time for each level of nesting.
 type Gate struct {
-	// Lost counts the connections of abandoned calls. They do not count toward the size of the pool.
+	// Lost counts the connections that are stuck in a driver call for which package uow has stopped waiting. The pool
+	// still counts them, but they may never return, so the gate subtracts them from the pool's size.
 	Lost atomic.Int32
-	// Ambient is set once the application has created an ambient database on the pool.
+
+	// Ambient is set once the application has created an ambient database on the pool. Package uow then lets
+	// goroutines take turns on each transaction. The flag is here because all units of work on a pool share the gate.
 	Ambient atomic.Bool
 	// DryRun is set instead if that database leaves every call on the pool.
 	DryRun atomic.Bool
@@ -45,6 +48,8 @@ func newGate(fixed bool, stats func() Stats) *Gate {
 
 	g.stats = func() Stats {
 		s := stats()
+
+		// A size of 0 means unlimited, so the subtraction must leave at least 1.
 		if lost := int(g.Lost.Load()); lost < s.Size {
 			s.Size -= lost
 			s.InUse -= lost
@@ -77,6 +82,7 @@ func (g *Gate) Acquire(r *Request) error {
 	g.mu.Lock()
 	g.shares.noteConsumer(r)
 
+	// While other requests wait, r joins the queue even if there is room, so that dispatch decides who is next.
 	slotIsFree := g.shares.waiting == 0 && g.shares.hasRoom(r, size)
 	if r.isExempt() || slotIsFree {
 		g.admit(r)
@@ -129,7 +135,8 @@ func (g *Gate) wait(r *Request, ready <-chan struct{}) error {
 	return ctx.Err()
 }
 
-// Began records that the transaction has a connection. r may be nil.
+// Began records that the transaction has a connection. The stall detector counts that as progress, and later compares
+// the pool's count of waits with the one stored here. r may be nil.
 func (r *Request) Began() {
 	if r == nil || r.gate == nil {
 		return
@@ -151,7 +158,7 @@ func (r *Request) Began() {
 	g.stalls.lastProgress = now
 }
 
-// Release frees the slot. Further calls have no effect, and r may be nil.
+// Release frees the slot, and admits the next waiting requests. Further calls have no effect, and r may be nil.
 func (r *Request) Release() {
 	if r == nil || r.gate == nil {
 		return
@@ -254,6 +261,8 @@ func (g *Gate) parentsOf(r *Request) (parents []*Request) {
 }
 
 // Waits reports whether a request of the consumer is waiting for a slot. g may be nil.
+//
+// The throttle then claims no further messages, which would also wait and later all start together.
 func (g *Gate) Waits(consumer string) bool {
 	if g == nil {
 		return false

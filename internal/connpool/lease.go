@@ -7,11 +7,15 @@ import (
 
 type leaseKey struct{}
 
-// maxLeaseWait leaves a write most of its timeout, even if the lease is long.
+// maxLeaseWait limits the wait for the pool. An eighth of a long lease could otherwise use up the timeout of
+// the write itself.
 const maxLeaseWait = 2 * time.Second
 
-// ForLease marks the transactions of ctx as those on which a lease of duration d depends. If the pool stays full,
-// they run on a connection outside it. The mark travels in the context, because the application can wrap a store.
+// ForLease marks the transactions of ctx as those on which a lease of duration d depends, such as its renewal. If such
+// a transaction waited for a full pool, the lease could expire and another process could repeat the work. It therefore
+// waits only an eighth of d, and package uow then runs it on a connection outside the pool.
+//
+// The mark travels in the context, because the application can wrap a store.
 func ForLease(ctx context.Context, d time.Duration) context.Context {
 	return context.WithValue(ctx, leaseKey{}, min(d/8, maxLeaseWait))
 }

@@ -19,7 +19,9 @@ type Request struct {
 	// Spare is the number of connections to leave free. Zero selects a tenth of the pool, and at
 	// least one. A negative value exempts the transaction from the limit.
 	Spare int
-	// Urgent makes the request count as the oldest. It does not increase its consumer's share.
+
+	// Urgent makes the request count as the oldest. It does not increase its consumer's share. The write that records
+	// a failed attempt sets it, so that the delivery does not wait for its consumer's whole backlog.
 	Urgent bool
 	// Members holds the contexts of the messages, if several share the transaction. The wait for a
 	// slot ends when any of them is canceled.
@@ -53,7 +55,8 @@ type Reporter interface {
 
 type requestKey struct{}
 
-// Value implements context.Context.
+// Value makes r visible in the contexts that are derived from it. The gate thereby recognizes a request that is nested
+// in another handler's transaction.
 func (r *Request) Value(key any) any {
 	if key == (requestKey{}) {
 		return r
@@ -63,6 +66,9 @@ func (r *Request) Value(key any) any {
 
 // Carrier is the context of a message that is handled in a request's transaction, but whose context is
 // not derived from that request.
+//
+// Batches and shared transactions use it. Without it, the gate would not recognize a delivery that such a handler
+// causes as nested, and that delivery could wait for the slot of the handler that waits for it.
 type Carrier struct {
 	context.Context
 	Request *Request
@@ -82,6 +88,8 @@ func requestIn(ctx context.Context) *Request {
 }
 
 // HoldsOnlyConnection reports whether ctx belongs to a request on a pool of one connection.
+//
+// The caller must then not begin a second transaction, which would wait for the handler's own connection.
 func HoldsOnlyConnection(ctx context.Context) bool {
 	r := requestIn(ctx)
 	return r != nil && r.gate != nil && r.gate.size() == 1

@@ -22,6 +22,8 @@ type shares struct {
 }
 
 // noteConsumer records that the consumer of r uses the pool.
+//
+// The last slot is reserved only once there is a second consumer, so that a single consumer can use all slots.
 func (s *shares) noteConsumer(r *Request) {
 	if r.isExempt() {
 		return
@@ -72,8 +74,11 @@ func (s *shares) hasRoom(r *Request, size int) bool {
 	}
 }
 
-// mayBorrow reports whether r can use a spare connection while all slots are held. One connection
-// must stay free, or handlers that query the pool directly could deadlock. A number of spare
+// mayBorrow reports whether r can use a spare connection while all slots are held. Spare connections are those that
+// the limit leaves free. Borrowing lets a consumer start although another took every slot before the last one was
+// reserved.
+//
+// One connection must stay free, or handlers that query the pool directly could deadlock. A number of spare
 // connections that the application has chosen is never reduced.
 func (s *shares) mayBorrow(r *Request, spare int) bool {
 	spareIsDefault := r.Spare == 0

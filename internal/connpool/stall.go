@@ -61,6 +61,8 @@ func (g *Gate) stopStallTimer() {
 // checkForStall runs on the timer. It reports a stall after releasing g.mu.
 func (g *Gate) checkForStall() {
 	g.mu.Lock()
+
+	// The last transaction ended after the timer had fired.
 	if g.stalls.timer == nil {
 		g.mu.Unlock()
 		return
@@ -76,8 +78,9 @@ func (g *Gate) checkForStall() {
 	}
 }
 
-// takeDueStall updates the detector. If a report is due, it returns the stall and its oldest transaction.
-// Otherwise oldest is nil. The caller holds g.mu.
+// takeDueStall records whether the pool is full. If a report is due, it returns the stall and its oldest transaction,
+// and records the report's time, which suppresses the next ones for reportEvery. Otherwise oldest is nil. The caller
+// holds g.mu.
 func (g *Gate) takeDueStall(now time.Time) (s Stall, oldest *Request) {
 	w := &g.stalls
 	s = Stall{Duration: now.Sub(w.lastProgress), Pool: g.stats(), Waiting: g.shares.waiting}

@@ -8,7 +8,8 @@ import (
 // This file decides whether a call that has had no response is only slow, or is on a half-open connection.
 // While the call waits, its [Watch] checks the server once per [Interval], and passes each result to observe.
 
-// Kind describes what is known about the calls on a connection.
+// Kind describes what is known about the calls on a connection, and so how much evidence proves it half open. A
+// half-open connection accepts statements, but never responds. Finding one is called a fault.
 type Kind int32
 
 const (
@@ -63,8 +64,8 @@ func (c *overdueCall) observe(s snapshot, held time.Duration) {
 		c.emptyChecks++
 	}
 
-	// An Opaque call can be running although no session shows it. Without a fault on another
-	// connection, any remaining candidate therefore counts as running it.
+	// An Opaque call can be running although no session shows it as running. Any remaining candidate therefore gets
+	// the benefit of the doubt, unless another connection of the pool has been found half open.
 	anyCandidateCounts := c.kind == Opaque && !c.besideFault
 	for _, s := range c.candidates {
 		if s.Running || anyCandidateCounts {
@@ -88,11 +89,14 @@ func (c *overdueCall) halfOpen() bool {
 	return c.absentChecks >= 2
 }
 
-// isEvidence reports whether the call would be half open even without besideFault. Only such a call
-// counts as a fault. Otherwise overlapping slow calls could pass one fault on indefinitely.
+// isEvidence reports whether the call would be judged half open even without besideFault. Only such a call is reported
+// to the monitor as a fault. Otherwise a slow call that was judged by an earlier fault would count as a new fault, by
+// which the next slow call would be judged, and so on indefinitely.
 func (c *overdueCall) isEvidence() bool {
 	alone := *c
 	alone.besideFault = false
+
+	// observe may have counted absentChecks under besideFault. Without it, only checks that left no candidate count.
 	if c.kind == Opaque {
 		alone.absentChecks = c.emptyChecks
 	}
@@ -109,7 +113,9 @@ func (c *overdueCall) failsReadiness() bool {
 	return c.halfOpen()
 }
 
-// expired reports whether to close the socket.
+// expired reports whether to close the socket. Normally that requires a half-open connection and, unless the call is
+// Instant, the end of its timeout. If the caller has canceled and the driver ignores that, no result is wanted any
+// longer. An unavailable server or maxCanceledChecks is then enough too.
 func (c *overdueCall) expired() bool {
 	const maxCanceledChecks = 6
 	if c.canceledChecks > 1 { // the driver has had an interval to react

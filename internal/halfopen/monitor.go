@@ -45,9 +45,12 @@ var ErrUnresponsive = fmt.Errorf("uow: a database connection stopped responding:
 
 // Pool is the part of a connection pool that a [Monitor] uses.
 type Pool interface {
-	// Available reports whether a checkout would have no reason to wait.
+	// Available reports whether a checkout would have no reason to wait. A checkout that times out anyway has met a
+	// half-open connection.
 	Available() bool
-	// Served returns the number of checkouts so far, or 0 if the pool does not serve them in order.
+
+	// Served returns the number of checkouts so far, or 0 if the pool does not serve them in order. While it grows,
+	// [Acquire] lets a waiting checkout keep its place in the queue.
 	Served() int64
 	// CloseEnded closes the connections that the driver would otherwise hold permanently.
 	CloseEnded()
@@ -70,8 +73,8 @@ type Monitor struct {
 	blockedCalls atomic.Int32              // calls that are waiting on a half-open connection
 	watches      atomic.Int32              // connections that have a watch
 	starvedSince atomic.Pointer[time.Time] // since when every checkout has timed out, or nil
-	stuckSince   atomic.Pointer[time.Time] // the value of starved for which the server showed no cause
-	discarding   atomic.Bool
+	stuckSince   atomic.Pointer[time.Time] // the value of starvedSince for which the server showed no cause
+	discarding   atomic.Bool               // Report is closing the idle connections
 
 	checking sync.Mutex // guards latest, and is held during its query
 	latest   snapshot
@@ -89,6 +92,8 @@ func NewMonitor(pool Pool, server Server) *Monitor {
 }
 
 // Err returns an error while connections that do not respond block work. m may be nil.
+//
+// The router's readiness check fails with that error.
 func (m *Monitor) Err() error {
 	if m == nil {
 		return nil
@@ -104,8 +109,9 @@ func (m *Monitor) Err() error {
 	return nil
 }
 
-// Report records a half-open connection. It closes the idle connections, which probably share the fault
-// and would each cost another timeout.
+// Report records a fault: a connection was found half open during a call of the given kind. The watches of other
+// connections then need less evidence. Report closes the idle connections, which probably share the fault and would
+// each cost another timeout. It blocks briefly, so that the caller's retry does not take one of them.
 func (m *Monitor) Report(kind Kind) {
 	now := time.Now()
 	m.mu.Lock()
@@ -131,8 +137,9 @@ func (m *Monitor) Report(kind Kind) {
 	time.Sleep(Interval / 10) // keeps the caller's retry from taking an idle connection first
 }
 
-// Suspect records a ping whose caller gave up before a watch could judge it. The driver has closed that
-// connection, which may have been the only evidence for an [Opaque] call.
+// Suspect records a fault like Report, but closes no connections. It is for a slow ping whose caller gave up before a
+// watch could judge it. The driver has closed that connection, which may have been the only evidence that an [Opaque]
+// call on another connection is half open too.
 func (m *Monitor) Suspect() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

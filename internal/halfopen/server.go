@@ -54,6 +54,8 @@ WHERE COMMAND <> 'Sleep' AND USER = SUBSTRING_INDEX(USER(), '@', 1)`
 // The list is NULL on a standby, because the pool may be connected to several.
 const PostgresProcesses = `SELECT pg_backend_pid(), string_agg(pid::text, ' ') FROM pg_stat_activity WHERE NOT pg_is_in_recovery()`
 
+// listPostgres is [Server.List] for PostgreSQL. It uses a transaction, so that its change of role ends with the query
+// and cannot reach another client of a pooler.
 func listPostgres(query Query) Sessions {
 	defer func() { _, _ = query("ROLLBACK") }()
 	// A role that the connection string sets may be unable to see the sessions of the login role.
@@ -93,6 +95,8 @@ func listMySQL(query Query) Sessions {
 	return busy
 }
 
+// sampleMySQL lists the sessions that are running a statement now, or returns nil if it cannot. It adds a placeholder
+// named "hidden" if the server may be running a statement that the list omits.
 func sampleMySQL(query Query) Sessions {
 	sessions := parseSessions(query(mysqlSessions))
 
@@ -130,6 +134,7 @@ func parseSessions(rows []string, err error) Sessions {
 		sessions[id] = Session{Age: age, Running: state != "idle", Locked: state == "locked"}
 	}
 
+	// The querying session is certainly running. If the list lacks it, the list may lack others too.
 	if _, listed := sessions["self"]; !listed { // for example, with track_activities off
 		return nil
 	}

@@ -16,7 +16,8 @@ type snapshot struct {
 	sessions  Sessions // nil if unknown
 }
 
-// snapshot checks the server. Concurrent watches share a check, so they need only one connection.
+// snapshot queries the server, which can take up to Interval, and stores the result in m.latest. It returns the stored
+// result instead if that is recent, so concurrent watches need only one connection.
 func (m *Monitor) snapshot() snapshot {
 	// A check that began after this time can be reused, because it is newer than the caller's previous one.
 	oldest := time.Now().Add(-Interval * 4 / 5)
@@ -69,6 +70,8 @@ func (m *Monitor) checkServer(ctx context.Context, s snapshot, result chan<- sna
 }
 
 // Blocks reports whether statement times out on a temporary connection that otherwise responds. m may be nil.
+//
+// The readiness check uses it to learn whether writes are blocked, when the pool has no free connection for that test.
 func (m *Monitor) Blocks(ctx context.Context, statement string) (blocks bool) {
 	if m == nil {
 		return false

@@ -65,7 +65,8 @@ func (w *Watch) OnCancel(ctx context.Context, interrupt func()) {
 	w.armInterrupt()
 }
 
-// armInterrupt reacts to the cancellation of w.lastCallCtx, once run has started. w.mu must be held.
+// armInterrupt arranges for w.interrupt to be called when w.lastCallCtx is canceled. That requires both OnCancel and
+// the start of run, which can happen in either order, so both call it. w.mu must be held.
 func (w *Watch) armInterrupt() {
 	if w.lastCallCtx == nil || w.stopRun == nil || w.stopped {
 		return
@@ -86,6 +87,7 @@ func (w *Watch) Stop() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
+	// The release of a connection shows that the pool is not stuck, so it ends any period of timed-out checkouts.
 	if !w.stopped {
 		w.monitor.starvedSince.Store(nil)
 		w.monitor.watches.Add(-1)
@@ -111,7 +113,8 @@ func (w *Watch) Closed() bool {
 	return w.closed
 }
 
-// Explain replaces an error with [ErrUnresponsive] if the watch has closed the socket.
+// Explain replaces an error with [ErrUnresponsive] if the watch has closed the socket. The driver's own error would
+// mention only a closed connection, and not the reason.
 func (w *Watch) Explain(err error) error {
 	if err != nil && w != nil && w.Closed() {
 		return ErrUnresponsive
@@ -163,6 +166,8 @@ func (w *Watch) follow(held context.Context) {
 		}
 
 		s := m.snapshot()
+
+		// The response arrived during the check, so the server's list says nothing about this call.
 		if pending.Err() != nil {
 			return
 		}
@@ -170,6 +175,9 @@ func (w *Watch) follow(held context.Context) {
 		c.kind = Kind(w.kind.Load())
 		c.besideFault = m.faultSince(w.checkedOutAt)
 		c.waited = time.Since(began)
+
+		// The monitor can end an extension of the timeout during the call. A new extension does not apply to this
+		// call.
 		c.timeout = min(c.timeout, m.timeout())
 		c.observe(s, time.Since(w.checkedOutAt))
 

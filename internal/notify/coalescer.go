@@ -24,6 +24,9 @@ const (
 
 // A coalescer collects tokens and passes them to flush in the background. It runs a goroutine only
 // while tokens are arriving.
+//
+// A token is a short string that identifies a queue. Merging the tokens of many commits saves a NOTIFY for each commit
+// on the sending side, and a claim for each on the receiving side.
 type coalescer struct {
 	// flush receives the context of the latest add, and the distinct tokens. It receives no tokens if
 	// there were more than maxTokens.
@@ -67,6 +70,8 @@ func (c *coalescer) run() {
 		if flushed == nil {
 			return
 		}
+
+		// add has dropped some tokens. An empty list stands for all queues, so none of them misses its wake-up.
 		if len(tokens) > maxTokens {
 			tokens = nil
 		}
@@ -77,8 +82,9 @@ func (c *coalescer) run() {
 	}
 }
 
-// take returns the arguments of the next flush, and the channel to close after it. If there are no
-// tokens, the channel is nil and the caller must exit.
+// take returns the arguments of the next flush, and the channel to close after it. It counts that flush for each
+// token, and removes the tokens that need no more. If there are no tokens, it marks the goroutine as stopped and
+// returns a nil channel, and the caller must exit.
 func (c *coalescer) take() (ctx context.Context, tokens []string, flushed chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

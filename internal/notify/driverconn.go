@@ -87,6 +87,9 @@ func fromPQ(c *introspect.PostgresConn) Conn {
 		Exec: func(ctx context.Context, statement string) (int64, error) {
 			stop := interruptOn(ctx)
 			defer stop()
+
+			// lib/pq reacts to a cancellation by sending a cancel request, and keeps waiting for the server. The read
+			// deadline that interruptOn sets ends that wait even if the server is unresponsive.
 			return execOn(c.Execer)(context.WithoutCancel(ctx), statement)
 		},
 		Wait: func(ctx context.Context) (string, error) {

@@ -33,6 +33,9 @@ var (
 )
 
 // A listener keeps one connection listening, and passes its notifications to the watchers.
+//
+// A watcher is a forwarder or subscriber that waits for the rows of one queue. A notification's payload is a list of
+// tokens, each of which is the hash that identifies a queue.
 type listener struct {
 	cfg      Config
 	incoming coalescer // keeps many producers from causing a claim each
@@ -132,6 +135,8 @@ func (l *listener) listen(ctx context.Context, conn Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
 
+	// conn.PID is the process ID that the other end announced at startup. Only a real server runs the query in that
+	// process.
 	if !l.cfg.Direct {
 		matches, err := conn.Exec(ctx, fmt.Sprintf("SELECT 1 WHERE pg_backend_pid() = %d", conn.PID))
 		if err != nil {
@@ -190,8 +195,11 @@ func (l *listener) receive(ctx context.Context, conn Conn) error {
 // anyQueue is the token for an empty payload.
 const anyQueue = ""
 
-// filterTokens removes the tokens of other services' queues, whose traffic would delay ours. It also
-// removes the reports, and passes them to their watchers in order; see [Standby].
+// filterTokens returns the tokens that have a watcher in this process. Other services can share the channel, and their
+// tokens would raise the coalescer's delay for ours.
+//
+// A payload can also hold reports, with which replicas tell each other who is claiming; see [Standby]. filterTokens
+// delivers those to the watchers immediately, because the coalescer would lose their order.
 func (l *listener) filterTokens(tokens []string) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -231,7 +239,8 @@ func (l *listener) wake(tokens []string) {
 	}
 }
 
-// logger returns the logger of any watcher that has one.
+// logger returns the logger of any watcher that has one. The listener has no logger of its own, because several
+// components share it and can stop in any order.
 func (l *listener) logger() watermill.LoggerAdapter {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -118,7 +118,8 @@ func (n *Notifier) Announce(ctx context.Context, queues ...string) {
 	}
 }
 
-// takeFirstWait returns how long Announce may wait for the notification of the tokens.
+// takeFirstWait returns how long Announce may wait for the notification of the tokens. Each token allows one wait,
+// which this call uses up. The first call also starts the period firstWait, after which the result is always 0.
 func (n *Notifier) takeFirstWait(tokens []string) (limit time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -139,11 +140,12 @@ func (n *Notifier) takeFirstWait(tokens []string) (limit time.Duration) {
 	return limit
 }
 
-// AnnounceUnlessLocal is like Announce, but does nothing if the caller has signaled the channel
-// local and a watcher in this process receives from it.
+// AnnounceUnlessLocal is like Announce, but saves the NOTIFY if a watcher in this process has already been woken. The
+// argument local is the store's wake-up channel, which the caller has signaled. Nothing is sent if a watcher has
+// registered that channel as [Watcher.Local].
 //
-// Other replicas then join in at their next poll. A forwarder with a topic filter does not count as
-// such a watcher.
+// Other replicas then join in at their next poll. A forwarder with a topic filter does not count as such a watcher,
+// because it may not claim the new rows.
 func (n *Notifier) AnnounceUnlessLocal(ctx context.Context, queue string, local <-chan struct{}) {
 	if n == nil {
 		return
@@ -185,8 +187,10 @@ func hash(text string) string {
 	return fmt.Sprintf("%016x", h.Sum64())
 }
 
-// send sends one notification. It is not retried, because the receivers also poll.
+// send sends one notification. It is not retried, because the receivers also poll. If the server rejects NOTIFY
+// permanently, send turns off all further notifications of n.
 func (n *Notifier) send(ctx context.Context, tokens []string) {
+	// The driver retains the context of its last call. The link keeps an idle connection from retaining a message.
 	link := ctxlink.To(ctx)
 	defer link.Cut()
 

@@ -81,6 +81,8 @@ func (s *Standby) Notified() (claim bool) {
 	defer s.mu.Unlock()
 
 	now := time.Now()
+
+	// Every notification counts as a miss until Claimed reports rows and resets the count.
 	s.misses++
 
 	onStandby := s.misses > standbyAfter && s.peerIsActive && now.After(s.busyUntil)
@@ -92,7 +94,9 @@ func (s *Standby) Notified() (claim bool) {
 	return true
 }
 
-// Claimed records a claim that returned rows. busy is true if some of them must wait for a worker.
+// Claimed records a claim that returned rows, which ends this watcher's standby. If a notification preceded the claim,
+// it also reports to the peers, at most once per reportEvery. busy is true if some of the rows must wait for a worker;
+// the report then asks all peers to leave standby and help.
 func (s *Standby) Claimed(busy bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -117,7 +121,8 @@ func (s *Standby) Claimed(busy bool) {
 	}
 }
 
-// receive records a report. Every watcher, including the sender, receives them in the same order.
+// receive records a report of the form "GROUP/SENDER". Every watcher, including the sender, receives the reports in
+// the same order. They therefore agree on the latest sender, which stays off standby.
 func (s *Standby) receive(report string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

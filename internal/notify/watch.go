@@ -65,6 +65,8 @@ func (n *Notifier) Watch(ctx context.Context, w Watcher) (stop func()) {
 	if w.Standby != nil {
 		w.Standby.join(ctx, n, token)
 	}
+
+	// Start only after w was added, so that the listener's first poll and log lines reach it.
 	if !shared {
 		l.start(ctx)
 	}

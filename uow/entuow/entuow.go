@@ -58,6 +58,7 @@ import (
 // Deprecated: Driver can lose or repeat writes. Use entsql.OpenDB(dialect, uow.Ambient(work))
 // instead; see docs/repositories.md#ent.
 func Driver(work *uow.UnitOfWork, drv *entsql.Driver) dialect.Driver {
+	// An empty driver lets each call report the missing database through validate, instead of panicking.
 	if drv == nil {
 		drv = entsql.OpenDB("", nil)
 	}
@@ -66,6 +67,8 @@ func Driver(work *uow.UnitOfWork, drv *entsql.Driver) dialect.Driver {
 	return d
 }
 
+// driver is the ent driver that [Driver] returns. The embedded connSelector runs each statement on the result of
+// connFor.
 type driver struct {
 	connSelector
 	work *uow.UnitOfWork
@@ -125,7 +128,8 @@ func (d driver) carriedTx(ctx context.Context) (*sql.Tx, error) {
 
 	conn, err := d.work.Conn(ctx)
 	if errors.Is(err, uow.ErrNoTransaction) {
-		// Writes on ent's pool would not roll back with the transaction of another unit of work.
+		// ctx has no transaction of d.work, but it may have one of another unit of work. The caller then expects its
+		// writes to roll back with that transaction, which those on ent's pool would not do. Reject the call.
 		_, anyTxErr := uow.Tx[any](ctx)
 		if hasOtherTx := !errors.Is(anyTxErr, uow.ErrNoTransaction); hasOtherTx {
 			return nil, fmt.Errorf("entuow: %w; pass that unit of work to Driver, or call ent with uow.Detach(ctx) to run outside the transaction", err)

@@ -17,6 +17,7 @@ import (
 // endTimeout limits a rollback to a savepoint, which runs even if the caller's context is canceled.
 const endTimeout = 5 * time.Second
 
+// savepoints numbers the savepoints. With equal names, a rollback to an outer savepoint would stop at an inner one.
 var savepoints atomic.Int64
 
 // savepoint implements an ent transaction as a savepoint in the unit of work's transaction.
@@ -28,6 +29,7 @@ type savepoint struct {
 	ended bool
 }
 
+// begin creates a savepoint in tx, and returns it as an ent transaction.
 func begin(ctx context.Context, tx *sql.Tx) (dialect.Tx, error) {
 	s := &savepoint{ctx: ctx, tx: tx, name: fmt.Sprintf("entuow_%d", savepoints.Add(1))}
 	s.connSelector = s.connFor

@@ -9,6 +9,9 @@ import (
 
 // connSelector implements ent's interfaces for running SQL. It is a function that selects the
 // connection for each statement.
+//
+// The driver and its savepoints both embed one, so they share these methods. ent's builders call Exec and Query.
+// ExecContext and QueryContext serve the raw SQL of ent's feature sql/execquery.
 type connSelector func(ctx context.Context) (entsql.Conn, error)
 
 func (s connSelector) Exec(ctx context.Context, query string, args, v any) error {

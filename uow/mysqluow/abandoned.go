@@ -34,7 +34,8 @@ type session struct {
 	server string // differs between servers, and after a restart
 }
 
-// The upper bits of UUID_SHORT are the server's ID and the time of its startup.
+// sessionQuery returns the two fields of a session. The upper bits of UUID_SHORT are the server's ID and the time of
+// its startup, so they change after a restart. The casts make the driver return both columns as bytes.
 const sessionQuery = `SELECT CAST(CONNECTION_ID() AS BINARY), CAST(CONCAT_WS(' ', @@hostname, @@port, UUID_SHORT() >> 24) AS BINARY)`
 
 // identify records the connection's session. If a server or proxy rejects the query, the connection
@@ -62,7 +63,8 @@ func (c *conn) identify(ctx context.Context) error {
 // Without a kill, the server releases the locks later. A failure has only that effect, so it is
 // ignored.
 func (c *conn) killIfAbandoned() {
-	// DDL at the start of a transaction does not set ranStatement. It commits implicitly, so it may finish.
+	// The driver's connection is invalid once a cancellation has closed its socket. DDL at the start of a transaction
+	// does not set ranStatement, so it is not killed: it commits implicitly and holds no inbox row.
 	abandoned := c.transaction == unitOfWorkTransaction && c.ranStatement && !c.fullConn.IsValid()
 	if !abandoned || c.session == (session{}) {
 		return
@@ -91,8 +93,8 @@ func (c *conn) canKill(ctx context.Context, target *conn) bool {
 		return false
 	}
 
-	// With the PROXY protocol, the server reports the address that a proxy gives it. Only some servers
-	// have this variable.
+	// With the PROXY protocol, the server reports the address that a proxy gives it, so a matching address would not
+	// prove a direct connection. The row has the variable's name and value. Only some servers have this variable.
 	setting, err := c.readRow(ctx, `SHOW GLOBAL VARIABLES LIKE 'proxy_protocol_networks'`)
 	// io.EOF means that the variable does not exist.
 	if err != nil && !errors.Is(err, io.EOF) {

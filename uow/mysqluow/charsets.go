@@ -11,6 +11,9 @@ import (
 //
 // It changes nothing if the client's character set is not a subset of utf8mb4, because the
 // application's own text would change its meaning. The startup check rejects such a session.
+//
+// With another character set, the server converts text, which can corrupt message IDs or make different IDs equal. The
+// order of current is client, connection, results.
 func (c *conn) setCharsets(ctx context.Context, current []string) error {
 	clientCharset := current[0]
 	if !slices.Contains([]string{"utf8mb4", "utf8mb3", "utf8", "ascii"}, clientCharset) {

@@ -7,6 +7,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
+// This file replaces connections after a failover. A single connection is retired by a flag. To retire all of them,
+// the pool increments its generation, a counter that each connection copies when it is opened. database/sql then
+// discards the outdated connections through IsValid and ResetSession.
+
 // Error numbers of a server that no longer accepts transactions.
 const (
 	notReady            = 1047 // the Galera node has lost its cluster
@@ -36,6 +40,8 @@ func leftCluster(number uint64) bool {
 // Unless the error may be specific to this session, the pool's other connections are discarded too.
 // They probably lead to the same server, and each would cost a failed transaction and a backoff.
 func (c *conn) noteFailover(number uint64, err error) {
+	// Group Replication uses this number both for an ordinary conflict, which is retryable, and for other failures of
+	// a commit. Only the latter suggest a failover.
 	commitFailed := number == duringCommit && dialect.MySQL.Classify(err) != dialect.Retryable
 
 	switch {

@@ -14,6 +14,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
+// After a deadlock, MySQL rolls back the whole transaction and returns to autocommit mode. If a handler ignored that
+// error, its later writes would commit without the inbox row, and a retry would repeat them. This file prevents that,
+// and also rejects the statements that would commit a unit of work early.
+
 // ErrRolledBack is returned by statements and by Commit after the server has rolled back the
 // transaction, for example because of a deadlock. The returned error also wraps the server's error.
 var ErrRolledBack error = rolledBackError{}
@@ -112,6 +116,8 @@ func (c *conn) rollsBack(number uint64) bool {
 	}
 }
 
+// BeginTx begins a transaction, and records whether it belongs to a unit of work. Package uow marks the context of
+// those. Other transactions, such as a migration tool's, may run statements that commit implicitly.
 func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
 	if opts.Isolation == driver.IsolationLevel(sql.LevelReadCommitted) && !c.isolationChanged {
 		// The session already has this level, and setting it again costs a round trip.
@@ -140,6 +146,8 @@ type tx struct {
 }
 
 func (t tx) Commit() error {
+	// If a canceled statement has closed the socket, the commit will fail, but the server still holds the
+	// transaction's locks. The kill comes first, because it reads the state that endTransaction resets.
 	t.c.killIfAbandoned()
 
 	if rolledBackErr := t.c.endTransaction(); rolledBackErr != nil {
@@ -228,6 +236,8 @@ func (c *conn) execAndRestart(ctx context.Context, query string, args []driver.N
 
 func (c *conn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
 	err := c.admit(query)
+
+	// DDL is allowed as the first statement, because its implicit commit then has nothing to commit.
 	if errors.Is(err, mysqlserver.ErrCommits) && !c.ranStatement {
 		return c.execAndRestart(ctx, query, args)
 	}

@@ -12,6 +12,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
+// To interpolate is to write the arguments into a statement's text in the driver, instead of preparing the statement
+// on the server. Open always turns that on in the driver, because the server chooses worse plans for the library's
+// prepared statements. This file restores the application's own choice for the application's statements.
+
 // interpolation is the connection string's interpolateParams setting. It applies only to the
 // application's statements, because the library's statements are always interpolated.
 type interpolation struct {

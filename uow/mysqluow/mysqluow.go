@@ -86,6 +86,8 @@ func withDefaults(dsn string) string {
 		{name: "maxAllowedPacket", value: "0"},         // read it from the server
 	}
 
+	// interpolateParams is always overridden, because the library's statements need it. The type interpolation applies
+	// the application's own value to the application's statements.
 	completed := dsn + separator + "interpolateParams=true"
 	for _, parameter := range defaults {
 		isSet := strings.Contains(dsn, "?"+parameter.name+"=") || strings.Contains(dsn, "&"+parameter.name+"=")
@@ -169,6 +171,7 @@ func (c *conn) setUp(ctx context.Context) error {
 		return err
 	}
 
+	// The first three columns are the character sets, and the fourth is innodb_rollback_on_timeout.
 	charsets := row[:3]
 	c.timeoutRollsBack = row[3] == "1"
 

@@ -10,7 +10,8 @@ import (
 // The wrappers in this file implement optional driver interfaces that the wrapped value may lack,
 // for example under a tracing driver. In that case they fall back to the defaults of database/sql.
 
-// stmt wraps a prepared statement with the same checks as conn.
+// stmt wraps a prepared statement with the same checks as conn. They are repeated at every execution, because the
+// server may have rolled back the transaction since the statement was prepared.
 type stmt struct {
 	driver.Stmt
 	c     *conn
@@ -45,6 +46,8 @@ func (s stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (drive
 	return s.c.wrapRows(s.Query(plainValues(args)))
 }
 
+// CheckNamedValue converts an argument as the wrapped driver would. database/sql asks the connection only if the
+// statement lacks this method, so the wrapper must do that fallback itself.
 func (s stmt) CheckNamedValue(value *driver.NamedValue) error {
 	if own, ok := s.Stmt.(driver.NamedValueChecker); ok {
 		return own.CheckNamedValue(value)
@@ -69,6 +72,9 @@ type rows struct {
 }
 
 // wrapRows wraps the result of a query, and counts it as open until it is closed.
+//
+// While the count is positive, conn.admit rejects other statements, which the driver would misreport as a broken
+// connection.
 func (c *conn) wrapRows(inner driver.Rows, err error) (driver.Rows, error) {
 	if err != nil {
 		return nil, c.noteError(err)

@@ -5,6 +5,8 @@ package mysqluow
 import "database/sql/driver"
 
 // withColumnScanner adds [driver.RowsColumnScanner] if the wrapped rows implement it.
+//
+// It takes a separate type, because database/sql stops using Next as soon as the rows have these methods.
 func (r rows) withColumnScanner() driver.Rows {
 	if scanner, ok := r.Rows.(driver.RowsColumnScanner); ok {
 		return scanningRows{rows: r, scanner: scanner}

@@ -67,6 +67,8 @@ func Guard(opts ...uow.AmbientOption) func(context.Context, *pgx.Conn) (bool, er
 	guard := ambient.Guard(ambient.Apply(opts))
 	return func(ctx context.Context, _ *pgx.Conn) (bool, error) {
 		_, err := guard.Route(ctx)
+
+		// true keeps the connection in the pool, because only the call is at fault. pgx fails that call with err.
 		return true, err
 	}
 }
@@ -87,7 +89,9 @@ func (db *DB) route(ctx context.Context) (context.Context, executor, error) {
 		return ctx, scopeExecutor{scope}, nil
 	}
 
-	ctx = txmark.Separate(ctx) // Guard need not check the call again
+	// The call runs on the pool, unless the router has returned an error. The mark keeps a Guard on that pool from
+	// judging the call again.
+	ctx = txmark.Separate(ctx)
 	if observer := scope.Observer; observer != nil {
 		observerOf := func(context.Context) *ambient.Observer { return observer }
 		return ctx, observedExecutor{target: db.pool, observerFor: observerOf}, nil

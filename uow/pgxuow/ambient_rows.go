@@ -16,6 +16,10 @@ import (
 
 // yieldingRows streams a result. If another statement needs the connection, it reads the remaining rows
 // into memory.
+//
+// On a pool, code can run a statement while it iterates over rows, because it gets a second connection. A transaction
+// has only one, so its session calls Yield before that statement, possibly from another goroutine. The session is the
+// object through which the users of an ambient database take turns on the connection.
 type yieldingRows struct {
 	pgx.Rows
 	scope ambient.Scope
@@ -199,7 +203,8 @@ func (r *yieldingRows) unlessYielded(fn func() error) (done bool, err error) {
 	return true, fn()
 }
 
-// failIf closes the rows after an error, as pgx does.
+// failIf returns err. If that is not nil, it also closes the rows and stores err for Err, as pgx does after a failed
+// Scan.
 func (r *yieldingRows) failIf(err error) error {
 	if err == nil {
 		return nil
@@ -213,11 +218,14 @@ func (r *yieldingRows) failIf(err error) error {
 	return err
 }
 
-// firstRow is the result of QueryRow.
+// firstRow is the result of QueryRow. It behaves like pgx's own Row, but reads from yieldingRows, so that another
+// statement can run between QueryRow and Scan.
 type firstRow struct{ rows pgx.Rows }
 
 func (r firstRow) Scan(dest ...any) error {
 	defer r.rows.Close()
+
+	// DriverBytes points into the driver's buffer, which is invalid once Scan has closed the rows. pgx rejects it too.
 	for _, target := range dest {
 		if _, ok := target.(*pgtype.DriverBytes); ok {
 			return errors.New("cannot scan into *pgtype.DriverBytes from QueryRow")

@@ -127,6 +127,7 @@ func (s scopeExecutor) Begin(ctx context.Context) (pgx.Tx, error) {
 	return s.begin(ctx, ambient.SavepointOptions{})
 }
 
+// begin creates a savepoint, and returns it as a pgx.Tx whose statements also take turns in the session.
 func (s scopeExecutor) begin(ctx context.Context, opts ambient.SavepointOptions) (pgx.Tx, error) {
 	inner, err := s.scope.Begin(ctx, opts)
 	if err != nil {
@@ -196,6 +197,8 @@ type busyBatch struct {
 	busy  busyReader
 }
 
+// Close frees the connection for other statements. It also reports the batch's error to the session, which must fail
+// the unit of work after a deadlock or serialization failure.
 func (b *busyBatch) Close() error {
 	defer b.busy.done.Store(true)
 	return b.scope.Observe(b.BatchResults.Close())

@@ -18,6 +18,8 @@ import (
 
 // joinedTx is a transaction that the caller owns and ends. The library rolls it back only if a
 // rollback to a savepoint fails.
+//
+// ownTx embeds it for the statements and the translation of errors, which are the same for both.
 type joinedTx struct{ tx pgx.Tx }
 
 func (j joinedTx) Native() any { return j.tx }
@@ -63,8 +65,9 @@ type ownTx struct {
 	watch  *halfopen.Watch
 }
 
-// Exec runs a statement of the library. Like Query, it tells the watch for half-open connections that the
-// server lists the statement while it runs.
+// Exec runs a statement of the library. Like Query, it tells the watch for half-open connections that the server lists
+// the statement while it runs. If the server's list lacks it, the watch can therefore close the connection without
+// further evidence.
 func (o *ownTx) Exec(ctx context.Context, query string, args ...any) (int64, error) {
 	previous := o.watch.SetKind(halfopen.Listed)
 	defer o.watch.SetKind(previous)
@@ -87,6 +90,8 @@ func (o *ownTx) Commit(ctx context.Context) error { return o.end(ctx, o.commit, 
 // commit sends COMMIT. If pgx would react to a cancellation of ctx by closing the connection, the watch does
 // that instead. That is cheaper, because pgx would set up its own watcher for every transaction.
 func (o *ownTx) commit(ctx context.Context) error {
+	// pgx must see the cancellation itself if it has already happened, or if the application has configured another
+	// reaction. lastCallCtx wraps ctx in both cases, so that the idle connection later retains no message.
 	if ctx.Err() != nil || !closesOnCancel(o.tx.Conn()) {
 		return o.joinedTx.Commit(o.pooled.lastCallCtx.To(ctx))
 	}
@@ -169,6 +174,8 @@ type rows struct {
 func (r rows) Scan(dest ...any) error {
 	fields := r.FieldDescriptions()
 	values := r.RawValues()
+
+	// Leave a mismatch to pgx, which reports it.
 	if len(dest) != len(fields) || len(dest) != len(values) {
 		return r.Rows.Scan(dest...)
 	}

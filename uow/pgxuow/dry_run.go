@@ -14,7 +14,10 @@ import (
 
 // observedExecutor passes the calls of a dry run to the pool, or to a transaction of the pool.
 type observedExecutor struct {
-	target      executor
+	target executor
+
+	// observerFor returns the observer of one call. In a transaction, each call gets a new one, with its own context
+	// and call site.
 	observerFor func(context.Context) *ambient.Observer
 }
 
@@ -48,6 +51,8 @@ func (o observedExecutor) SendBatch(ctx context.Context, b *pgx.Batch) pgx.Batch
 		call.Statement(queued.SQL)
 	}
 
+	// In a unit of work, the batch would occupy the only connection until its results are closed. The observer warns
+	// about any statement that runs before end is called.
 	end := call.Transfer()
 	return observedBatch{BatchResults: o.target.SendBatch(ctx, b), observer: call, endTransfer: end}
 }
@@ -69,11 +74,14 @@ type observedTx struct {
 	beginObserver *ambient.Observer
 }
 
+// Commit commits, and warns that in a unit of work it would only release a savepoint.
 func (t observedTx) Commit(ctx context.Context) error {
 	t.beginObserver.Commit()
 	return t.Tx.Commit(ctx)
 }
 
+// observedRows shows the observer a query's error, which pgx often reports only after the last row or at Close. The
+// observer logs each call site once, so a repeated error does no harm.
 type observedRows struct {
 	pgx.Rows
 	observer *ambient.Observer
@@ -92,6 +100,7 @@ func (r observedRows) Close() {
 	_ = r.observer.Result(r.Err())
 }
 
+// observedRow shows the observer the error of QueryRow, which pgx returns from Scan.
 type observedRow struct {
 	row      pgx.Row
 	observer *ambient.Observer
@@ -99,6 +108,7 @@ type observedRow struct {
 
 func (r observedRow) Scan(dest ...any) error { return r.observer.Result(r.row.Scan(dest...)) }
 
+// observedBatch shows the observer a batch's error, and the point at which the batch would free the connection.
 type observedBatch struct {
 	pgx.BatchResults
 	observer    *ambient.Observer

@@ -12,17 +12,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 )
 
-// Pool implements [notify.Driver].
+// Pool identifies the pool for package notify, which opens only one listening connection for all its units of work.
 func (b beginner) Pool() any { return b.pool }
 
-// ExecOnPool implements [notify.Driver].
+// ExecOnPool sends a NOTIFY for package notify, outside any transaction.
 func (b beginner) ExecOnPool(ctx context.Context, statement string) error {
 	// The mark keeps Guard from rejecting the library's own call.
 	_, err := b.pool.Exec(txmark.Separate(ctx), statement)
 	return err
 }
 
-// Dedicated implements [notify.Driver].
+// Dedicated opens the connection on which package notify listens, and closes it when the callback returns. That
+// connection is outside the pool, because it stays in use indefinitely.
 func (b beginner) Dedicated(ctx context.Context, use func(notify.Conn) error) error {
 	cfg := b.pool.Config()              // a copy
 	cfg.ConnConfig.OnNotification = nil // the application's callback would take the notifications
@@ -53,7 +54,8 @@ func (b beginner) Dedicated(ctx context.Context, use func(notify.Conn) error) er
 		},
 	}
 
-	// A callback from pgx's Connect2 options cannot be removed, so bypass it by reading the protocol directly.
+	// If a connection has a notification callback, pgx passes notifications to it instead of returning them from
+	// WaitForNotification. A callback from pgx's Connect2 options cannot be removed, so read the protocol directly.
 	if introspect.HasConnect2OnNotification(cfg.ConnConfig) {
 		listening.Wait = func(ctx context.Context) (string, error) { return readNotification(ctx, conn.PgConn()) }
 	}

@@ -41,6 +41,8 @@ func Pool(pool *pgxpool.Pool) uow.Beginner {
 	return beginner{pool: pool, monitor: halfopen.NewMonitor(watchedPool{pool}, halfopen.Postgres)}
 }
 
+// beginner is the driver adapter for a pgx pool. Its monitor closes connections that are half open, which means that
+// they accept statements but never respond.
 type beginner struct {
 	pool    *pgxpool.Pool
 	monitor *halfopen.Monitor
@@ -110,6 +112,7 @@ func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows
 		return nil, err
 	}
 
+	// The server lists this query while it runs, so the watch can tell a slow query from a half-open connection.
 	conn.watch.SetKind(halfopen.Listed)
 	r, err := conn.Query(conn.lastCallCtx.To(ctx), query, args...)
 	if err != nil {

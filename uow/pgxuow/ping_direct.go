@@ -41,6 +41,7 @@ func (b beginner) pingThroughPool(ctx context.Context) error {
 	}
 	defer conn.Release()
 
+	// A server answers a ping immediately, so the watch can treat any long delay as a half-open connection.
 	conn.watch.SetKind(halfopen.Instant)
 	return conn.watch.Explain(conn.Ping(conn.lastCallCtx.To(ctx)))
 }

@@ -9,6 +9,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file sends BEGIN. A unit of work first only reserves a connection, so that BEGIN can share a round trip with
+// the first query, which is usually the insert of the inbox row. A store can add one setup statement, such as a change
+// of settings, that runs between the two.
+
 // reservedConn is a connection on which BEGIN has yet to be sent.
 type reservedConn struct{ pooled *watchedConn }
 
@@ -16,8 +20,9 @@ func (r reservedConn) Release() { r.pooled.Release() }
 
 // Begin sends BEGIN. Canceling ctx afterward does not end the transaction.
 func (r reservedConn) Begin(ctx context.Context) (uow.Conn, error) {
-	// The server answers BEGIN immediately, so the watch can take a delay for a half-open connection.
-	// The statements that follow may be the application's, about which it knows nothing.
+	// The watch detects a half-open connection, which never responds. The server answers BEGIN immediately, so any
+	// long delay proves that state. The statements that follow may be the application's and may be slow, so the watch
+	// needs more evidence for them.
 	r.pooled.watch.SetKind(halfopen.Instant)
 	tx, err := r.pooled.BeginTx(ctx, r.pooled.opts)
 	r.pooled.watch.SetKind(halfopen.Opaque)

@@ -44,7 +44,8 @@ func (c *watchedConn) began(tx pgx.Tx) *ownTx {
 	return &c.tx
 }
 
-// Release returns the connection to the pool. Further calls do nothing.
+// Release stops the watch, returns the connection to the pool, and cuts the links through which pgx would retain the
+// delivery's context. Further calls do nothing.
 func (c *watchedConn) Release() {
 	c.watch.Stop()
 	c.Conn.Release()
@@ -93,12 +94,15 @@ func (r releasingRows) Close() {
 	r.conn.Release()
 }
 
-// Monitor implements [halfopen.Monitored].
+// Monitor returns the monitor of half-open connections, which the router's readiness check consults.
 func (b beginner) Monitor() *halfopen.Monitor { return b.monitor }
 
-// watchedPool implements [halfopen.Pool].
+// watchedPool lets package halfopen inspect the pool, reset it, and query the server outside it. [halfopen.Pool]
+// documents the methods.
 type watchedPool struct{ pool *pgxpool.Pool }
 
+// Available reports whether a checkout has no reason to wait. A connection that is still being opened is such a
+// reason, because a slow connection attempt does not show a half-open connection.
 func (p watchedPool) Available() bool {
 	stat := p.pool.Stat()
 	return stat.AcquiredConns() < stat.MaxConns() && stat.ConstructingConns() == 0

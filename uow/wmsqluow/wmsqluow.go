@@ -40,6 +40,9 @@ var _ uow.Joiner = Joiner
 var txKey = delivery.KeyOf(func(ctx context.Context) { wmsql.TxFromContext(ctx) })
 
 // provide makes TxFromContext return the unit of work's transaction, for a message that the subscriber did not deliver.
+//
+// A replay from the inbox table is such a message. A handler that gets its transaction from TxFromContext would
+// otherwise find none.
 func provide(ctx context.Context) context.Context {
 	if tx, err := uow.Tx[*sql.Tx](ctx); err == nil {
 		return context.WithValue(ctx, txKey, tx)

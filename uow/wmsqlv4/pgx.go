@@ -14,6 +14,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file lets a handler use the native pgx transaction of a watermill-sql subscriber. Two contexts matter, and they
+// are deliberately canceled at different times:
+//
+// The handler's context is canceled first, shortly before the ack deadline; see [uow.BeforeDeadline]. The transaction
+// must stay usable after that, because the library still has to roll back the handler's writes.
+//
+// The delivery's context is the one with which the subscriber delivered the message. It is canceled later, at the ack
+// deadline itself. The subscriber then ends the transaction, so no other code may use it any longer.
+
 // rollbackTimeout limits the wait for a rollback if the server is unresponsive.
 const rollbackTimeout = 5 * time.Second
 
@@ -21,16 +30,21 @@ const rollbackTimeout = 5 * time.Second
 // running after its context was canceled.
 var errInterrupted = errors.New("wmsqlv4: the transaction was aborted because the handler kept running after its context was canceled")
 
-// joinPgx returns the subscriber's pgx transaction for one delivery.
+// joinPgx wraps the subscriber's pgx transaction for one delivery. It reports false if there is no transaction.
 func joinPgx(ctx context.Context, subscriberTx pgx.Tx) (uow.Joined, bool) {
 	if subscriberTx == nil {
 		return uow.Joined{}, false
 	}
 
+	// The wrapper follows the delivery's context instead of ctx, which is the message's current context. A middleware
+	// can give ctx an earlier timeout, after which the wrapper would reject the library's own rollback.
 	tx := &lentTx{Tx: subscriberTx, deliveryCtx: modapi.DeliveryContext(ctx)}
 	return uow.Joined{
 		Tx: tx,
 		Abandon: func() error {
+			// A cancellation is a common reason for the rollback, and pgx sends nothing with a canceled context. The
+			// wrapper still rejects the rollback once the delivery's context is canceled, because the subscriber then
+			// ends the transaction itself.
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
 			defer cancel()
 			return tx.Rollback(ctx)
@@ -45,9 +59,13 @@ func joinPgx(ctx context.Context, subscriberTx pgx.Tx) (uow.Joined, bool) {
 // ended.
 type lentTx struct {
 	pgx.Tx
+
+	// deliveryCtx is the delivery's context, which outlasts the handler's.
 	deliveryCtx context.Context
-	mu          sync.Mutex
-	endedErr    error
+
+	// mu guards endedErr, which is nil until end sets it to the error for all later calls.
+	mu       sync.Mutex
+	endedErr error
 }
 
 // Unwrap returns the subscriber's transaction, which lets the unit of work recognize it across
@@ -64,9 +82,9 @@ func (l *lentTx) checkUsable() error {
 	return l.endedErr
 }
 
-// end makes later calls on the transaction fail with the error why, because its connection may be
-// reused once the transaction has ended. It returns an error if the transaction was already
-// unusable.
+// end gives its caller the sole right to end the transaction, and makes later calls fail with the error why, because
+// the connection may be reused afterward. It sends nothing. If it returns an error, the transaction was already
+// unusable, and the caller must leave the connection alone.
 func (l *lentTx) end(why error) error {
 	if err := l.checkUsable(); err != nil {
 		return err
@@ -75,6 +93,9 @@ func (l *lentTx) end(why error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
+	// Check again, because checkUsable has released the mutex. The library's timer can call closeSocket while the
+	// handler's goroutine calls Commit or Rollback, and both can pass the first check. Only one may continue:
+	// otherwise closeSocket could close a connection that the rollback has already returned to the pool.
 	if l.endedErr != nil {
 		return l.endedErr
 	}
@@ -84,6 +105,9 @@ func (l *lentTx) end(why error) error {
 }
 
 // closeSocket closes the network connection, which prevents a commit and makes the server roll back.
+//
+// The library calls it from a timer, if the handler is still running shortly before the ack deadline. It cannot send
+// ROLLBACK instead, because the handler may be in a call on the pgx.Tx. Closing a socket is safe during such a call.
 func (l *lentTx) closeSocket() error {
 	if err := l.end(errInterrupted); err != nil {
 		return err
@@ -155,6 +179,8 @@ func (l *lentTx) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResul
 }
 
 // rejectedRows is the result of a query that was rejected before it was sent.
+//
+// pgx lets callers ignore the error of Query and read it from the rows, so the rows must not be nil.
 type rejectedRows struct {
 	pgx.Rows // embedded to cover methods that other pgx versions add
 	err      error

@@ -32,6 +32,8 @@ import (
 // running, but its statements fail.
 func Joiner(ctx context.Context) (uow.Joined, bool) {
 	tx, _ := wmsql.TxFromContext(ctx)
+
+	// watermill-sql's wrappers implement its Tx interface both as values and as pointers, so both forms are accepted.
 	switch tx := tx.(type) {
 	case *wmsql.StdSQLTx:
 		if tx != nil {
@@ -56,6 +58,9 @@ var _ uow.Joiner = Joiner
 var txKey = modapi.ContextKeyOf(func(ctx context.Context) { wmsql.TxFromContext(ctx) })
 
 // provide makes TxFromContext return the unit of work's transaction, for a message that the subscriber did not deliver.
+//
+// A replay from the inbox table is such a message. A handler that gets its transaction from TxFromContext would
+// otherwise find none.
 func provide(ctx context.Context) context.Context {
 	if tx, err := uow.Tx[*sql.Tx](ctx); err == nil {
 		return context.WithValue(ctx, txKey, wmsql.TxFromStdSQL(tx))
@@ -66,6 +71,8 @@ func provide(ctx context.Context) context.Context {
 	return ctx
 }
 
+// joinStdSQL passes on the subscriber's *sql.Tx. Unlike a pgx.Tx, it is safe for concurrent use and rejects calls
+// after its end, so it needs neither a wrapper nor a separate Interrupt.
 func joinStdSQL(tx *sql.Tx) (uow.Joined, bool) {
 	if tx == nil {
 		return uow.Joined{}, false

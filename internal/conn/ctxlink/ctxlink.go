@@ -36,8 +36,10 @@ func (l *Link) WithoutCancel(ctx context.Context) *Link {
 	return l
 }
 
-// Cut drops the reference to the parent. Call it after the driver's call has ended, because a context
-// that is canceled later cannot remove itself from the parent. l may be nil.
+// Cut drops the reference to the parent, so that a driver that retains l no longer retains the message. l may be nil.
+//
+// Call Cut only after the driver's call has ended. A context that the driver derives from l registers with the parent,
+// and finds it again through Value when it is canceled. After Cut, it could not remove that registration.
 func (l *Link) Cut() {
 	if l == nil {
 		return
@@ -59,7 +61,8 @@ func (l *Link) Deadline() (time.Time, bool) { return l.deadline, !l.deadline.IsZ
 // Done implements context.Context.
 func (l *Link) Done() <-chan struct{} { return l.done }
 
-// Err implements context.Context.
+// Err returns the parent's error. After Cut, only the Done channel is left, so a timeout is reported as
+// context.Canceled too.
 func (l *Link) Err() error {
 	if l.done == nil {
 		return nil

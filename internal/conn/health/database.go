@@ -22,6 +22,9 @@ func BypassPool(ctx context.Context) context.Context {
 func BypassesPool(ctx context.Context) bool { return ctx.Value(bypassKey{}) != nil }
 
 // AtConnectionLimit reports whether the server rejected a connection because it has too many.
+//
+// Such a rejection proves that the server responds, so a check over a temporary connection must not take it for an
+// outage.
 func AtConnectionLimit(err error) bool {
 	const postgresTooManyConnections = "53300"
 	if state := introspect.CodeOf(err).SQLState; state != "" {

@@ -17,6 +17,9 @@ const abandonAfter = 10 * time.Second
 
 // Probe runs a check in a goroutine, and shares the call among concurrent callers. The zero value
 // is ready to use.
+//
+// A check, such as a database ping, can hang in a driver that ignores its context. The goroutine lets the readiness
+// request return anyway, and the sharing keeps frequent requests from piling up hung calls.
 type Probe struct {
 	mu      sync.Mutex
 	last    *Call
@@ -37,6 +40,7 @@ func (p *Probe) Start(abort <-chan struct{}, check func(context.Context) error) 
 	defer p.mu.Unlock()
 
 	if last := p.last; last != nil && !last.finished() {
+		// running includes the last call, so it is at least 1. Each earlier call that still hangs doubles the wait.
 		patience := abandonAfter << (p.running - 1)
 		if time.Since(last.started) < patience {
 			return last
@@ -90,6 +94,8 @@ func (c *Call) Wait(ctx context.Context) error {
 	case <-c.done:
 	case <-ctx.Done():
 	}
+
+	// If both are ready, select chooses at random. Prefer the result.
 	if c.finished() {
 		return c.err
 	}

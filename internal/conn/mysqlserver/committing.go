@@ -13,13 +13,16 @@ var ErrCommits = errors.New("would implicitly commit the unit of work, even if t
 // statements commit implicitly, which would commit the inbox row even if the handler later fails.
 // ROLLBACK would leave the connection in autocommit mode, and USE would change its database for
 // later transactions. See https://dev.mysql.com/doc/refman/8.4/en/implicit-commit.html
+//
+// words is the result of [FirstWords] for query. query itself is used only in the error's text.
 func Refuse(words [4]string, query string) error {
 	switch words[0] {
 	case "USE":
 		return fmt.Errorf("mysqluow: USE in a unit of work would also affect later messages on this connection; qualify table names with the database instead: %.60s", query)
 
 	case "CREATE", "DROP":
-		// The second form is CREATE OR REPLACE TEMPORARY.
+		// Temporary tables cause no implicit commit, and neither does DROP PREPARE. The second form is CREATE OR
+		// REPLACE TEMPORARY.
 		isTemporary := words[1] == "TEMPORARY" || (words[1] == "OR" && words[3] == "TEMPORARY")
 		if isTemporary || words[1] == "PREPARE" {
 			return nil

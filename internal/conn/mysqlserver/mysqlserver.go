@@ -56,6 +56,7 @@ const (
 // Cluster returns the kind of cluster that the server is configured to be a node of.
 func (s Settings) Cluster() Cluster {
 	switch {
+	// wsrep_on alone is not enough, because a server without a provider library does not replicate.
 	case s["wsrep_on"] == "ON" && s["wsrep_provider"] != "NONE":
 		return Galera
 	case s["group_replication_group_name"] == "":

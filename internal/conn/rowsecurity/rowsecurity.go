@@ -27,7 +27,8 @@ func (f Finding) Fields() map[string]any {
 	return map[string]any{"check": Check, "cause": f.Cause, "remedy": f.Remedy}
 }
 
-// Read reads and closes the rows of the statement row_security.
+// Read reads and closes the rows of the dialect's statement row_security. Each row stands for an affected table. Its
+// columns are the quoted role, the quoted table, and whether that table holds the schema version.
 func Read(rows sqlrows.Rows) (f Finding, err error) {
 	var role string
 	var tables, statements []string

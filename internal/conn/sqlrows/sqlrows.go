@@ -30,7 +30,8 @@ func each(rows Rows, fn func() error) (err error) {
 		}
 	}
 
-	// pgx reports a failed Scan again in Err.
+	// pgx reports a failed Scan again in Err. Add that error only if it is new, so that its text does not appear
+	// twice.
 	if rowsErr := rows.Err(); !errors.Is(err, rowsErr) {
 		return errors.Join(err, rowsErr)
 	}

@@ -13,7 +13,9 @@ type Carried struct{}
 
 type separate struct{}
 
-// Required is set once the process has an ambient database or a guard, which refuse unmarked calls.
+// Required is set once the process has an ambient database or a pgxuow.Guard. Both reject a call inside a unit of work
+// whose context has neither a transaction nor the mark of [Separate]. uow.Detach reads Required, and from then on
+// marks every context.
 var Required atomic.Bool
 
 // Separate returns a context that carries no transaction, and marks its calls as deliberately outside one.
@@ -32,8 +34,9 @@ func Separate(ctx context.Context) context.Context {
 	return context.WithValue(ctx, Carried{}, separate{})
 }
 
-// Remove returns a context that has neither a transaction nor the mark. Use it for a context that the
-// application receives.
+// Remove returns a context that has neither a transaction nor the mark of [Separate]. Use it for a context that the
+// application receives. The mark would declare all of the application's calls as deliberately separate, and so hide a
+// lost context.
 func Remove(ctx context.Context) context.Context {
 	if ctx.Value(Carried{}) == nil {
 		return ctx

@@ -4,6 +4,9 @@ import "context"
 
 // An Observer learns what application code does with a context, as far as the library can see it.
 // The library cannot see the statements that run on a driver's transaction.
+//
+// delivery.Effects implements it for throttle.Intake. A message whose handler did nothing else may pass that handler
+// again after it dies. If the handler had any other effect, a second run would repeat it.
 type Observer interface {
 	// UsedDatabase is called before a call gets a transaction or an ambient database, with which it can read or write.
 	UsedDatabase()
@@ -28,7 +31,8 @@ func NoteEffect(ctx context.Context) {
 	}
 }
 
-// Unobserved returns a context for the library's own statements during a handler's run.
+// Unobserved returns a context without the observer, for the library's own statements during a handler's run. A lease
+// renewal, for example, would otherwise count as an effect of the handler.
 func Unobserved(ctx context.Context) context.Context {
 	return context.WithValue(ctx, ObserverKey{}, nil)
 }

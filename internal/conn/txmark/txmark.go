@@ -7,15 +7,19 @@ import "context"
 
 type key struct{}
 
-// Set returns a marked context.
+// Set returns a context for beginning the transaction of a unit of work. In a transaction with this mark, package
+// mysqluow rejects the statements that would commit implicitly.
 func Set(ctx context.Context) context.Context { return context.WithValue(ctx, key{}, true) }
 
-// IsSet reports whether ctx is marked.
+// IsSet reports whether ctx comes from [Set].
 func IsSet(ctx context.Context) bool { return ctx.Value(key{}) != nil }
 
 type statementKey struct{}
 
 // Statement returns a context for running one of the library's own statements.
+//
+// Package mysqluow always interpolates the arguments of such a statement, and package uow relies on MySQL listing it
+// while it runs.
 func Statement(ctx context.Context) context.Context {
 	return context.WithValue(ctx, statementKey{}, true)
 }

@@ -17,6 +17,9 @@ func SaysAborted(text string) bool {
 
 // Unusable marks err as the result of an earlier call that has left the transaction unable to continue.
 // The text of err does not change.
+//
+// The stages use the mark to tell a transaction that could not commit from an ordinary error of the handler. An
+// ambient *sql.Conn uses it to learn that its statement never ran.
 func Unusable(err error) error { return unusable{err} }
 
 // IsUnusable reports whether err contains a result of [Unusable].
