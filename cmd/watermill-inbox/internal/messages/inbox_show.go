@@ -68,7 +68,7 @@ never failed. Use the console for those.` + rawHelp,
 	return withRawFlags(app, cmd, "inbox", readInboxPayload)
 }
 
-// showNotDead shows an inbox message that is not dead. If the store cannot read its details, it
+// showNotDead shows an inbox message that is not dead. If the store has no method for its state, it
 // prints only the state and fails the command.
 func showNotDead(ctx context.Context, app *cli.App, db *database.DB, seq int64, payload bool) error {
 	status, err := readInboxStatus(ctx, db, seq)
@@ -80,16 +80,27 @@ func showNotDead(ctx context.Context, app *cli.App, db *database.DB, seq int64, 
 	}
 
 	// The store has a separate method for each kind of row that it can read, so try the remaining two in turn.
-	if waiting, err := db.Inbox.ReadWaiting(ctx, seq); err == nil {
+	// A method's error is reported only for a row of its kind, because the method could not have shown any other.
+	waiting, err := db.Inbox.ReadWaiting(ctx, seq)
+	if err == nil {
 		j := newWaitingJSON(waiting, messageParts{metadata: true, payload: payload})
 		j.AttemptErrors = readAttempts(ctx, app, db.Inbox, j.Consumer, j.MessageID)
 		return showWaiting(app, j, waiting, status.state)
 	}
+	if status.waiting && !errors.Is(err, inboxstore.ErrNoRow) {
+		return fmt.Errorf("read message %d: %w", seq, err)
+	}
 
-	if original, err := db.Inbox.ReadEdited(ctx, seq); err == nil {
+	original, err := db.Inbox.ReadEdited(ctx, seq)
+	if err == nil {
 		j := newEditedJSON(original, payload)
 		j.Erased = status.erased
 		return showEdited(app, j)
+	}
+
+	hasOriginal := status.state == stateEdited && !status.erased
+	if hasOriginal && !errors.Is(err, inboxstore.ErrNoRow) {
+		return fmt.Errorf("read message %d: %w", seq, err)
 	}
 
 	return cannotShow(app, status)
