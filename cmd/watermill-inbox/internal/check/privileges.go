@@ -2,6 +2,7 @@ package check
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"strings"
 
@@ -56,7 +57,7 @@ func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 }
 
 // missingPostgresPrivileges returns the required privileges that the role lacks, such as "SELECT on
-// inbox_messages". A privilege on a sequence also counts as missing if it cannot be read.
+// inbox_messages". A privilege on a sequence also counts as missing if the column seq owns no sequence.
 func missingPostgresPrivileges(ctx context.Context, db *database.DB, required []tablePrivileges) (missing []string, err error) {
 	names := db.Dialect.Names()
 	for _, p := range required {
@@ -74,11 +75,14 @@ func missingPostgresPrivileges(ctx context.Context, db *database.DB, required []
 		}
 
 		if p.sequence {
-			var has bool
+			var has sql.NullBool // NULL if the column owns no sequence
 			const query = "SELECT has_sequence_privilege(pg_get_serial_sequence($1, 'seq'), 'USAGE')"
 			err := db.QueryRowContext(ctx, query, table).Scan(&has)
-			confirmed := err == nil && has
-			if !confirmed {
+			if err != nil {
+				return nil, fmt.Errorf("cannot read the privileges on the sequence of %s (%w)", p.table, err)
+			}
+
+			if !has.Bool {
 				missing = append(missing, "USAGE on the sequence of "+p.table)
 			}
 		}
