@@ -29,10 +29,10 @@ type Publisher struct {
 	logger    watermill.LoggerAdapter
 	calls     sync.WaitGroup // Close waits for them
 	closeOnce sync.Once
-	seeds     *seedChoice
 
 	mu     sync.Mutex
 	client *kgo.Client // replaced if it cannot recover from an error
+	seeds  *seedChoice // belongs to client, and is replaced with it
 	topics map[string]*topicState
 	closed bool
 }
@@ -127,6 +127,7 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 func (p *Publisher) Ping(ctx context.Context) error {
 	p.mu.Lock()
 	client := p.client
+	seeds := p.seeds
 	closed := p.closed
 	p.mu.Unlock()
 
@@ -138,13 +139,21 @@ func (p *Publisher) Ping(ctx context.Context) error {
 	defer cancel()
 
 	// Wait until the client is limited to a configured address that answers; see [seedChoice].
-	p.seeds.await(ctx)
+	seeds.await(ctx)
 	if _, _, err := askAny(ctx, allBrokers(client), noTopics()); err != nil {
-		p.seeds.restore() // the chosen seed broker may be gone
+		seeds.restore() // the chosen seed broker may be gone
 		return fmt.Errorf("kafka: no broker is available: %w", err)
 	}
 
 	return nil
+}
+
+// currentSeeds returns the seed choice of the current client.
+func (p *Publisher) currentSeeds() *seedChoice {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	return p.seeds
 }
 
 // enter registers a call that Close must wait for. It returns false if the publisher is closed.
@@ -196,6 +205,7 @@ func (p *Publisher) replaceClient(old *kgo.Client, cause error) {
 	client, err := p.cfg.newClient(p.logger)
 	if err == nil { // NewPublisher has validated the same configuration
 		p.client = client
+		p.seeds = newSeedChoice(client, p.cfg.Timeout)
 	}
 
 	logPublisherRestarted.Log(p.logger, watermill.LogFields{"cause": errors.Join(cause, err)})

@@ -77,7 +77,7 @@ func (p *Publisher) classifyFailure(pub *publication, checkOutage func() error) 
 		}
 
 		// The client may be limited to one configured address, whose broker may be the one that is down.
-		p.seeds.restore()
+		p.currentSeeds().restore()
 		return outboxstore.Unavailable(ctxErr)
 	}
 

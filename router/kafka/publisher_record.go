@@ -142,7 +142,7 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 	// checks that context only between requests.
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(pub.msg.Context()), deadline)
 	stop := context.AfterFunc(pub.msg.Context(), cancel)
-	p.seeds.await(ctx)
+	p.currentSeeds().await(ctx)
 
 	err := topic.inFlight.Acquire(ctx, units)
 	stop()

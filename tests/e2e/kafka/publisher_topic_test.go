@@ -73,6 +73,25 @@ func TestC15_SilentSeedsDoNotFailAPublish(t *testing.T) {
 	pubRequire(t, topic, "a/1")
 }
 
+func TestC15_SilentSeedsDoNotFailAPublishAfterTheClientIsReplaced(t *testing.T) {
+	t.Parallel()
+
+	// The request timeout is so long that the test fails if a client waits for a silent address.
+	topic := kafkatest.NewFake(t, 1)
+	p := pubOpen(t, withSilentSeeds(t, topic), kafka.PublisherConfig{
+		Timeout: fixture.Timeout,
+		Options: []kgo.Opt{kgo.RequestTimeoutOverhead(10 * time.Minute), kgo.MetadataMinAge(10 * time.Millisecond)},
+	})
+	require.NoError(t, p.Publish(topic.Name, pubMessages("a/1")...))
+
+	// A recreated topic has a new ID, which makes the publisher replace its client.
+	topic.Delete(t)
+	topic.Create(t)
+
+	require.NoError(t, p.Publish(topic.Name, pubMessages("a/2")...))
+	pubRequire(t, topic, "a/2")
+}
+
 func TestC15_PublisherOutlivesTheSeedThatItChose(t *testing.T) {
 	t.Parallel()
 
