@@ -151,7 +151,7 @@ func (q *queuer) storeOrWait(key string, how delivery.Queueing, line logline.Err
 			if !how.Refuse { // the wait for a leased row has ended
 				return kept, errBlocked
 			}
-			how.Refuse = false // the wait delays other messages, so the next try stores the message
+			how.Refuse = false // the wait delays other messages, so the next call stores the message
 		case holdElapsed:
 		}
 	}

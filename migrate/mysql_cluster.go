@@ -104,7 +104,7 @@ func (l *clusterLock) lock(ctx context.Context, conn *sql.Conn) error {
 			return true, nil
 		case dialect.Duplicate(err): // another process has the lock
 			return false, nil
-		case dialect.MySQLNumber(err) == noSuchTable: // create it for the next try
+		case dialect.MySQLNumber(err) == noSuchTable: // create it for the retry
 			_, err = conn.ExecContext(ctx, `CREATE TABLE IF NOT EXISTS `+l.table+` (id INT NOT NULL PRIMARY KEY, owner VARBINARY(64) NOT NULL, expires_at BIGINT NOT NULL) ENGINE=InnoDB`)
 		}
 
