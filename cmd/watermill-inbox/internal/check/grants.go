@@ -41,8 +41,8 @@ func withControlGrants(ctx context.Context, db *database.DB, statements []string
 
 	// absent is in the order of the migrations. If it starts with a minor table, which is one of migrations 6 to 9,
 	// the tables of the earlier migrations exist.
-	hasMigration3 := len(absent) == 0 || minorTables(db.Dialect.Names())[absent[0]] != (minorTable{})
-	if hasMigration3 {
+	hasMigrations3And4 := len(absent) == 0 || minorTables(db.Dialect.Names())[absent[0]] != (minorTable{})
+	if hasMigrations3And4 {
 		statements = append(statements, controlGrants(db, absent)...)
 	}
 

@@ -57,17 +57,17 @@ func (s *amendmentSelection) addFlags(cmd *cobra.Command, b messageBox) {
 
 // parse validates the selection, and sets s.seqs from args.
 func (s *amendmentSelection) parse(cmd *cobra.Command, b messageBox, args []string) (err error) {
-	timesNamed := cmd.Flags().Lookup(b.nameKind).Value.(*onceValue).times
-	named := timesNamed > 0
+	nameFlagUses := cmd.Flags().Lookup(b.nameKind).Value.(*onceValue).times
+	hasNameFlag := nameFlagUses > 0
 	switch {
 	case len(args) == 0 && len(s.ids) == 0:
 		return cli.Usagef("no messages selected; specify message numbers or --id; see %s --help", cmd.CommandPath())
-	case len(args) > 0 && (len(s.ids) > 0 || named):
+	case len(args) > 0 && (len(s.ids) > 0 || hasNameFlag):
 		return cli.Usagef("arguments are message numbers, which cannot be combined with --id or --%s; to select by ID, put --id before each ID",
 			b.nameKind)
-	case timesNamed > 1: // the last value would apply to every ID
+	case nameFlagUses > 1: // the last value would apply to every ID
 		return cli.Usagef("--%s is repeated; run the command once for each %[1]s", b.nameKind)
-	case named && s.name == "":
+	case hasNameFlag && s.name == "":
 		return cli.Usagef("--%s is empty; set a value, or omit the flag", b.nameKind)
 	}
 
@@ -118,17 +118,17 @@ func (s *amendmentSelection) targets(
 
 	for i := range targets {
 		t := &targets[i]
-		others, err := t.lookUp(ctx, b.store(db), "")
+		namesWithID, err := t.lookUp(ctx, b.store(db), "")
 		if err != nil {
 			return nil, err
 		}
 
-		list := strings.Join(convert(others, strconv.Quote), ", ")
+		list := strings.Join(convert(namesWithID, strconv.Quote), ", ")
 		switch {
-		case t.name == "" && len(others) > 1:
+		case t.name == "" && len(namesWithID) > 1:
 			return nil, cli.Usagef("%s has several %ss: %s; choose one with --%s; nothing was changed",
 				t.label(), b.nameKind, list, b.nameKind)
-		case t.finding.State == "" && len(others) > 0:
+		case t.finding.State == "" && len(namesWithID) > 0:
 			app.Notef("%s was not found for %s %q, but exists for %s.", t.label(), b.nameKind, t.name, list)
 		}
 	}

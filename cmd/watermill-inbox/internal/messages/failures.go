@@ -89,11 +89,11 @@ the command reads up to 25,000 messages of each kind and then applies the filter
 			}
 
 			if consumer == "" { // outbox messages have no consumer
-				rejected, err := db.Outbox.FailureGroups(ctx, outboxstore.Filter{Topic: topic})
+				outboxFailures, err := db.Outbox.FailureGroups(ctx, outboxstore.Filter{Topic: topic})
 				if err != nil {
 					return err
 				}
-				found = fingerprint.Join(found, rejected)
+				found = fingerprint.Join(found, outboxFailures)
 			}
 
 			return showFailures(app, found)

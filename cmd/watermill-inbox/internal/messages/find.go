@@ -149,12 +149,12 @@ const invalidIDHint = `A message with an invalid ID or key is stored as dead, un
 
 // showFindings prints the result of the find command. showIDs adds the message ID to each line, for
 // a lookup by idempotency key.
-func showFindings(app *cli.App, found []inbox.Finding, showIDs bool) error {
+func showFindings(app *cli.App, found []inbox.Finding, byKey bool) error {
 	list := convert(found, newFindingJSON)
 	err := app.Print(findJSON{Findings: list}, func(w io.Writer) {
 		for _, f := range list {
 			f.Sentence = lineBreaks.Replace(f.Sentence)
-			if showIDs {
+			if byKey {
 				output.Row(w, f.MessageID+":", f.Sentence)
 				continue
 			}
@@ -170,7 +170,7 @@ func showFindings(app *cli.App, found []inbox.Finding, showIDs bool) error {
 
 	app.Notef("The message was not found. Possible reasons:\n- It has not been delivered yet, or its first delivery is still in progress.")
 	app.Notef("- It is still in the broker, possibly behind a failed message that is being retried. Run: watermill-inbox failures")
-	if !showIDs {
+	if !byKey {
 		app.Notef("- It was skipped because an earlier message has the same idempotency key. Run: watermill-inbox find --key KEY (add --tenant if the key has a tenant)")
 	}
 	app.Notef("- " + invalidIDHint + "\n- It was discarded, or purged after its retention period.")
