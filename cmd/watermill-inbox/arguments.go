@@ -29,12 +29,15 @@ func cleanArguments(root *cobra.Command, typed []string) (args []string, selecto
 		args[i] = cli.RemoveStray(arg)
 	}
 
+	// Every argument is clean now, which Find needs to recognize the command. The command decides which values are
+	// selectors, so only the loop below can restore those.
 	cmd, _, err := root.Find(args)
 	if err != nil {
 		return nil, nil, err
 	}
 
 	for _, v := range findValues(cmd, typed) {
+		// Cleaning would turn such a positional argument into an empty one, which would hide the cause of the error.
 		onlyStrayCharacters := v.text != "" && args[v.index] == ""
 		if v.flag == "" && onlyStrayCharacters {
 			return nil, nil, cli.StrayError(fmt.Sprint("argument ", v.index+1), v.text)
@@ -54,14 +57,15 @@ func cleanArguments(root *cobra.Command, typed []string) (args []string, selecto
 	return args, selectors, nil
 }
 
-// isUTF16 reports whether text starts with a UTF-16 byte order mark.
+// isUTF16 reports whether text starts with a UTF-16 byte order mark. Such an argument cannot be repaired: ASCII text
+// in UTF-16 contains zero bytes, which an argument cannot hold.
 func isUTF16(text string) bool {
 	return strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff")
 }
 
 // argumentValue is a flag's value or a positional argument, as typed.
 type argumentValue struct {
-	index  int
+	index  int    // position on the command line, from 0
 	flag   string // empty for a positional argument
 	prefix string // "--flag=", if that is part of the same argument
 	text   string
@@ -71,6 +75,7 @@ type argumentValue struct {
 // cobra's rules, because cobra has not parsed the line yet. No shorthand flag, such as -y, takes a value, so those
 // flags are skipped like unknown ones.
 func findValues(cmd *cobra.Command, typed []string) (values []argumentValue) {
+	// The path is the program's name followed by the command's words, so it has one space for each word.
 	commandWords := strings.Count(cmd.CommandPath(), " ")
 
 	flagsEnded := false

@@ -52,6 +52,8 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 			case b.Pending > 0 && paused:
 				cause += ", and is paused"
 				remedy = "see watermill-inbox stats for the reason, and end the pause with watermill-inbox inbox resume"
+
+			// Stalled is how long the consumer's most overdue message has been due, across all of its topics.
 			case b.Pending > 0 && b.Stalled > overdueAfter:
 				cause = fmt.Sprintf("%s; among all of the consumer's messages, the most overdue has been due for %s",
 					cause, b.Stalled.Round(time.Second))
@@ -65,6 +67,7 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 			found = append(found, warn(check, cause, remedy))
 		}
 
+		// Without the list of handlers, finding no sign of a problem proves nothing, so no pass is reported.
 		if len(found) == 0 && len(handlers) > 0 {
 			return []Finding{pass(check)}
 		}
@@ -73,8 +76,8 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 	}
 }
 
-// serves reports whether handler, a value of --handler, would receive the messages that b counts.
-// The consumer must match, and so must the topic if both have one.
+// serves reports whether handler, a value of --handler such as CONSUMER or CONSUMER=TOPIC, would receive the messages
+// that b counts. The consumer must match, and so must the topic if both have one.
 func serves(handler string, b inboxstore.Backlog) bool {
 	topic, hasTopic := strings.CutPrefix(handler, b.Consumer+"=")
 	return handler == b.Consumer || (hasTopic && (b.Topic == "" || topic == b.Topic))

@@ -40,9 +40,11 @@ func fail(check, cause, remedy string) Finding {
 	return Finding{Check: check, Cause: cause, Remedy: remedy}
 }
 
-// retentionFlags holds the values of --retention and --retry-horizon.
+// retentionFlags holds the values of --retention, which is how long the deduplication record of a processed message is
+// retained, and of --retry-horizon, which is the longest delay before a redelivery.
 type retentionFlags struct{ processed, retry *config.Age }
 
+// checkTimeout limits all checks together, so that an unresponsive database results in a finding instead of a hang.
 const checkTimeout = 30 * time.Second
 
 // Command returns the check command.
@@ -105,8 +107,10 @@ func Command(app *cli.App) *cobra.Command {
 }
 
 // runChecks runs the checks in order. It stops at the first failed database check, because each depends on those
-// before it. A warning does not stop it. Neither does a failed check of the retention, which only compares two
-// flags.
+// before it. A warning does not stop it. Neither does a failed check of the retention, which only compares two flags.
+//
+// The error reports only that the database could not be opened, usually because a setting is invalid. Open does not
+// connect, so an unreachable database is a finding of checkConnection.
 func runChecks(ctx context.Context, app *cli.App, flags retentionFlags, handlers []string) ([]Finding, error) {
 	found := []Finding{checkRetention(flags)}
 
@@ -194,6 +198,8 @@ func checkVersion(ctx context.Context, db *database.DB) []Finding {
 		return []Finding{fail(check, cause, "check that this is the right database, and check its log")}
 	}
 
+	// A nil version has two causes: a row-level security policy hides the version's row, or the tables do not exist.
+	// Only the second calls for a migration.
 	if version == nil {
 		if active := db.RowSecurity(ctx); active.OnVersion {
 			return []Finding{fail(

@@ -11,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
+// checkConnection makes the first connection to the database, and explains a failure.
 func checkConnection(ctx context.Context, db *database.DB) []Finding {
 	if err := db.PingContext(ctx); err != nil {
 		cause, remedy := db.Diagnose(err)
@@ -28,7 +29,8 @@ func checkTransactions(ctx context.Context, db *database.DB) []Finding {
 		return []Finding{checkBegin(ctx, db)}
 	}
 
-	// Query outside a transaction, because a standby rejects the driver's read-write BEGIN.
+	// The rest is for PostgreSQL. Query outside a transaction, because a standby rejects the driver's read-write
+	// BEGIN.
 	var standby, readOnly bool
 	const query = "SELECT pg_is_in_recovery(), current_setting('default_transaction_read_only')::boolean"
 	if err := db.QueryRowContext(ctx, query).Scan(&standby, &readOnly); err != nil {
@@ -74,7 +76,8 @@ func diagnoseTransaction(ctx context.Context, db *database.DB, err error) Findin
 		)
 	}
 
-	// PgBouncer in statement mode closes the connection at BEGIN. lib/pq reports only ErrBadConn.
+	// PgBouncer in statement mode closes the connection at BEGIN. Its error names that mode, but lib/pq reports only
+	// ErrBadConn, as it would for an outage. A successful ping rules out the outage.
 	onlyBeginFails := errors.Is(err, driver.ErrBadConn) && db.PingContext(ctx) == nil
 	if onlyBeginFails || strings.Contains(err.Error(), "statement pooling mode") {
 		return fail(

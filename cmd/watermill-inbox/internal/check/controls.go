@@ -12,22 +12,29 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
-// This file checks the optional tables, which the names here call control tables. A service runs without any of
-// them, so a problem is only a warning. The tables of migration 3 provide the operator controls, such as pausing and
-// canceling, and migration 4 adds a table for recurring messages. The tables of migrations 6 to 9 are called minor:
-// each serves one small feature, so a warning names only that feature.
+// This file checks the optional tables, which the names here call control tables. A service runs without any of them,
+// so a problem is only a warning.
+//
+// The tables of migration 3 provide the operator controls, such as pausing and canceling, and migration 4 adds a table
+// for recurring messages. The tables of migrations 6 to 9 are called minor: each serves one small feature, so a
+// warning names only that feature.
 
 // controlTables returns the tables of migrations 3, 4 and 6 to 9, which a service can run without.
 // They are in the order of their migrations, so the first absent table identifies the first missing migration.
 func controlTables(names dialect.Names) []probedTable {
 	return []probedTable{
+		// Migration 3
 		{name: names.Version + "_pauses", column: "box"},
 		{name: names.Version + "_activity", column: "box"},
 		{name: names.Version + "_attempts", column: "box"},
 		{name: names.Stored + "_marks", column: "seq"},
 		{name: names.Outbox + "_marks", column: "seq"},
 		{name: names.Outbox + "_schedules", column: "name"},
+
+		// Migration 4
 		{name: names.Outbox + "_recurring", column: "name"},
+
+		// Migrations 6 to 9; see minorTables
 		{name: names.Version + "_routers", column: "id"},
 		{name: names.Outbox + "_unclassified", column: "seq"},
 		{name: names.Version + "_reports", column: "id"},
@@ -95,6 +102,7 @@ func minorEffects(minor map[string]minorTable, missing []string) string {
 	return ", so " + strings.Join(slices.Compact(effects), ", and ")
 }
 
+// controlTablesExcept returns the optional tables whose names are not in absent.
 func controlTablesExcept(names dialect.Names, absent []string) []probedTable {
 	return slices.DeleteFunc(controlTables(names), func(t probedTable) bool { return slices.Contains(absent, t.name) })
 }
@@ -116,6 +124,8 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 	}
 
 	minor := minorTables(db.Dialect.Names())
+
+	// The remedy for a missing migration runs these grants after migrating, so they cover every optional table.
 	grants := strings.Join(controlGrants(db, nil), "; ") + ";"
 
 	absent, err := absentControlTables(ctx, db)
@@ -152,6 +162,7 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 		grants = strings.Join(controlGrants(db, absent), "; ") + ";"
 	}
 
+	// SQLite has no privileges, so nothing is missing there.
 	var missing []string
 	var remedy string
 	tables := controlTablesExcept(db.Dialect.Names(), absent)

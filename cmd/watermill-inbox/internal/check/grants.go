@@ -32,11 +32,14 @@ func readWriteGrants(db *database.DB, tables []probedTable) []string {
 	return []string{"GRANT SELECT, INSERT, UPDATE, DELETE ON " + strings.Join(quoted, ", ") + " TO <role>"}
 }
 
-// withControlGrants joins statements into a script. It appends the grants on the optional tables that exist,
-// including the throttle tables, so that one script fixes all privileges. If migration 3 or 4 is missing, it omits
-// the tables of migration 3 and later. The appended grants come last, so that the required ones still take effect if
-// those fail.
+// withControlGrants joins the required grants in statements into a script. It appends the grants on the optional
+// tables that exist, including the throttle tables, so that one script fixes all privileges. If migration 3 or 4 is
+// missing, it appends only the grants on the throttle tables, which have a separate migration.
+//
+// The optional grants come last, so that the required grants have already run if an optional one fails.
 func withControlGrants(ctx context.Context, db *database.DB, statements []string) string {
+	// The script is only advice, so a failed lookup must not replace the finding. After an error, absent is empty and
+	// the script covers every control table. An error from HasThrottleTables omits the throttle tables.
 	absent, _ := absentControlTables(ctx, db)
 
 	// absent is in the order of the migrations. If it starts with a minor table, which is one of migrations 6 to 9,

@@ -20,8 +20,8 @@ const (
 )
 
 // withoutSafeUpdates is a prefix that only MariaDB executes. A server with sql_safe_updates rejects an UPDATE or
-// DELETE that uses no key, such as those of mysqlProbes. On MariaDB, this prefix exempts the statement. On MySQL,
-// its LIMIT does.
+// DELETE that uses no key, such as those of mysqlProbes. On MariaDB, this prefix exempts the statement. MySQL exempts
+// a statement with a LIMIT, so those probes also have LIMIT 1.
 const withoutSafeUpdates = "/*M! SET STATEMENT sql_safe_updates = 0 FOR */ "
 
 // checkMySQLTransactions detects a read-only replica.
@@ -53,7 +53,8 @@ func checkCluster(ctx context.Context, db *database.DB) []Finding {
 		return nil
 	}
 
-	// Ignore the error, because a proxy may reject SHOW VARIABLES.
+	// Ignore the error, because a proxy may reject SHOW VARIABLES. A server whose settings are unknown does not count
+	// as a cluster node.
 	settings, _ := mysqlserver.Read(db.QueryContext(ctx, mysqlserver.Query)) //nolint:rowserrcheck // Read checks it
 	warned := slices.ContainsFunc(settings.Problems(), func(p mysqlserver.Problem) bool { return p.Check == "cluster" })
 	if settings.Cluster() == "" || warned {
@@ -118,6 +119,9 @@ func checkMySQLPrivileges(ctx context.Context, db *database.DB) []Finding {
 		{name: names.Stored, column: "seq"},
 		{name: names.Failures, column: "consumer"},
 		{name: names.Outbox, column: "seq"},
+
+		// These tables exist only on MySQL. The first keeps the IDs of outbox messages unique, and the other two
+		// allocate message numbers.
 		{name: names.Outbox + "_ids", column: "seq"},
 		{name: names.Outbox + "_numbers", column: "id"},
 		{name: names.Stored + "_numbers", column: "id"},

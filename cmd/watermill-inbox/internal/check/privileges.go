@@ -20,6 +20,8 @@ type tablePrivileges struct {
 
 var readWrite = []string{"SELECT", "INSERT", "UPDATE", "DELETE"}
 
+// requiredPrivileges lists what a service cannot run without on PostgreSQL. The two tables with a sequence number
+// their rows with it. A service only reads the schema version, because only migrations write it.
 func requiredPrivileges(names dialect.Names) []tablePrivileges {
 	return []tablePrivileges{
 		{table: names.Inbox, needed: readWrite},

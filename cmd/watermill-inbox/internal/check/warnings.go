@@ -20,9 +20,10 @@ func warn(check, cause, remedy string) Finding {
 	return Finding{Check: check, OK: true, Warning: true, Cause: cause, Remedy: remedy}
 }
 
-// checkWarnings reports the warnings that the router logs at startup.
+// checkWarnings reports the warnings about database settings that the router logs at startup.
 //
-// They cover several checks, each under its own name. Only durability is also reported when it passes.
+// Each warning names its own check, such as "durability" or "cluster". If no warning is about durability,
+// checkWarnings adds a pass for that check. It adds no pass for the others.
 func checkWarnings(ctx context.Context, db *database.DB) []Finding {
 	const check = "durability"
 	warnings, err := db.UnitOfWork.Warnings(ctx)
@@ -77,7 +78,8 @@ func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 		return nil
 	})
 	if err != nil {
-		// An error before the first row means that the query itself has failed, so say what it was for.
+		// An error before the first row means that the query itself has failed. The query reads the grants to find
+		// other roles with access, so the cause says that.
 		if !receivedRow {
 			err = fmt.Errorf("cannot read the grants (%w)", err)
 		}
@@ -111,13 +113,16 @@ func checkPooler(ctx context.Context, db *database.DB) []Finding {
 		return nil
 	}
 
-	// Only shared statements matter here. The earlier checks report problems with the schema.
+	// This function reports only shared statements, and drops every other error. The earlier checks have already
+	// loaded these queries and reported problems with the schema.
 	queries, err := db.Dialect.Queries("inbox.sql")
 	if err != nil {
 		return nil
 	}
 
-	// Unlike db.UnitOfWork, this unit of work prepares its statements.
+	// CheckSchema tests the pooler first, but only for a unit of work that prepares its statements. db.UnitOfWork does
+	// not, so create one that does. The two queries only read: "version" returns the schema version, and "probe" fails
+	// if an inbox column is missing.
 	err = uow.New(uow.SQL(db.DB), db.Dialect).CheckSchema(ctx, queries["version"], queries["probe"])
 	if errors.Is(err, uow.ErrStatementsShared) {
 		return []Finding{warn("prepared statements", "the pooler shares prepared statements between clients",

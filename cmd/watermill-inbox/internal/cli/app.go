@@ -27,14 +27,14 @@ type App struct {
 	Terminal       bool // whether Stdout is a terminal
 	Getenv         func(string) string
 
-	DSN        string
+	DSN        string // the database's connection string
 	ConfigFile string // path of the settings file
 	// Sources maps a flag's name to the environment variable or file line that set it. config.Load fills it, so that
 	// an error can name the place that the user must correct; see [App.Source].
 	Sources map[string]string
-	Names   dialect.Names
-	JSON    bool
-	Yes     bool
+	Names   dialect.Names // the schema and table names, from --schema and the --table-* flags
+	JSON    bool          // --json: print the result as JSON
+	Yes     bool          // --yes: skip the confirmation prompt
 
 	// Secrets holds the connection strings and passwords that are removed from everything written to Stderr.
 	Secrets secrets.Redactor
@@ -76,6 +76,8 @@ func (app *App) Print(result any, text func(w io.Writer)) error {
 		tabWidth = 0
 		padding  = 2
 	)
+
+	// Package output escapes a tab that must not end a column. StripEscape removes the escape characters again.
 	w := tabwriter.NewWriter(app.Stdout, minWidth, tabWidth, padding, ' ', tabwriter.StripEscape)
 	text(w)
 	return w.Flush()

@@ -15,8 +15,8 @@ func (app *App) Audit(action, target string, count int) {
 		app.User(), action, target, count, time.Now().UTC().Format(time.RFC3339))
 }
 
-// AuditCommand is like Audit, with the command's name as the action, and its arguments and flags as
-// the target. It omits the global flags, which can contain a password.
+// AuditCommand is like Audit, with the command's name as the action, and its arguments and flags as the target. It
+// omits the global flags, which can contain a password, and --yes, which selects nothing.
 func (app *App) AuditCommand(cmd *cobra.Command, count int) {
 	target := slices.Clone(cmd.Flags().Args())
 	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {

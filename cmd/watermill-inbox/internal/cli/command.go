@@ -31,6 +31,8 @@ func Group(name, short string) *cobra.Command {
 // rejectSubcommand runs when the arguments of a group name none of its subcommands.
 func rejectSubcommand(cmd *cobra.Command, args []string) error {
 	path := cmd.CommandPath()
+
+	// Suggest commands that are at most two edits away. That is cobra's default, but SuggestionsFor does not apply it.
 	cmd.SuggestionsMinimumDistance = 2
 
 	if len(args) == 0 {

@@ -45,6 +45,8 @@ func (app *App) Confirm(ctx context.Context, format string, args ...any) error {
 	// A read of standard input cannot be canceled, so it runs in a goroutine.
 	answer := make(chan string, 1)
 	go func() {
+		// The limit ends the read of input that has no line break. After an error such as EOF, the text that was
+		// read so far is the answer.
 		const maxAnswer = 4096
 		text, _ := bufio.NewReader(io.LimitReader(app.Stdin, maxAnswer)).ReadString('\n')
 		answer <- strings.TrimSpace(text)

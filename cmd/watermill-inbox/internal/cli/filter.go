@@ -10,7 +10,8 @@ type Filter struct {
 	// user may expect every value to apply.
 	Overridden bool
 
-	// set tells an earlier value on the command line from the flag's default.
+	// set reports whether Set has been called. The first call replaces only the flag's default, which is no
+	// repetition.
 	set bool
 }
 
@@ -27,7 +28,7 @@ func (f *Filter) Set(text string) error {
 	return err
 }
 
-// MarkFilters wraps the values of the named flags in a [Filter].
+// MarkFilters wraps the values of the named flags, which must already be defined, in a [Filter].
 //
 // Commands recognize their filters by that type, in order to print them before a change, and to warn about or reject
 // an empty one.

@@ -33,8 +33,10 @@ func (a *Age) String() string {
 func AgeFlag(flags *pflag.FlagSet, name string, defaultValue time.Duration, usage string) *Age {
 	a := Age(defaultValue)
 	flags.Var(&a, name, usage)
+
+	// 0 means unset, so the help must show no default. For a custom type, pflag omits the default "0", but not "0s".
 	if defaultValue == 0 {
-		flags.Lookup(name).DefValue = "0" // 0 means unset, so omit it from the help
+		flags.Lookup(name).DefValue = "0"
 	}
 	return &a
 }

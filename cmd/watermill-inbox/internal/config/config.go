@@ -26,10 +26,13 @@ func BindEnv(flag *pflag.Flag) {
 	flag.Annotations = map[string][]string{EnvAnnotation: {name}}
 }
 
-// Load fills each setting that is not on the command line from its environment variable, or else
-// from the settings file. Errors do not quote a setting's value, which may be a secret.
+// Load fills each setting that is not on the command line from its environment variable, or else from the settings
+// file. It resets an integer setting of 0, from any source, to the flag's default. It also fills app.Sources and,
+// without --config, app.ConfigFile. Errors do not quote a setting's value, which may be a secret.
 func Load(app *cli.App, cmd *cobra.Command) error {
 	app.Sources = map[string]string{}
+
+	// The path of the settings file is resolved before the settings, because the file supplies their values.
 	if app.ConfigFile == "" {
 		app.Sources["config"] = cli.EnvName("config")
 		app.ConfigFile = unquote(app.Getenv(cli.EnvName("config")))
@@ -61,8 +64,9 @@ func Load(app *cli.App, cmd *cobra.Command) error {
 	return err
 }
 
-// loadFlag sets a flag that is not on the command line from its environment variable, or else from
-// fromFile, and records that source in app.Sources. It rejects a variable reference from any source.
+// loadFlag sets a flag that is not on the command line from its environment variable, or else from fromFile, and
+// records that source in app.Sources. An empty value counts as unset. A flag that is on the command line
+// (flag.Changed) keeps its value. loadFlag rejects a variable reference from any of the three sources.
 func loadFlag(app *cli.App, flags *pflag.FlagSet, flag *pflag.Flag, fromFile setting) error {
 	variable := flag.Annotations[EnvAnnotation][0]
 
@@ -135,6 +139,9 @@ func unexpandedVariableError(source, name, value string) error {
 func InvalidValue(source string, flag *pflag.Flag, err error) error {
 	form := "an integer"
 	value := flag.Value
+
+	// A Filter hides the type of the value that it wraps. That type is needed to recognize an Age, whose Type method
+	// returns "duration" like that of an ordinary duration.
 	if filter, isFilter := value.(*cli.Filter); isFilter {
 		value = filter.Value
 	}

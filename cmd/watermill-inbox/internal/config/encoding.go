@@ -15,8 +15,9 @@ import (
 // DecodeText decodes UTF-8, UTF-16 or UTF-32, with or without a byte order mark, and normalizes line
 // endings. It rejects legacy code pages, which cannot be identified reliably.
 func DecodeText(file []byte) (string, error) {
-	// ToUTF8 converts a valid file, and returns a malformed one unchanged. The code below deals with what is left:
-	// it decodes damaged UTF-16 as far as possible, and otherwise says what is wrong with the file.
+	// ToUTF8 converts a valid file, and returns a malformed one unchanged. A file that still looks like UTF-16
+	// afterward is therefore damaged. If only some characters are invalid, the code below replaces them with U+FFFD.
+	// If the last character is cut off, it rejects the file.
 	file = jsonedit.ToUTF8(file)
 	text := string(bytes.TrimPrefix(file, []byte("\ufeff")))
 	if order := utf16Order(file); order != nil {

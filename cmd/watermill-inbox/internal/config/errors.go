@@ -14,6 +14,8 @@ var (
 	// libraryField matches a field name in a library error, with its prefixes: "inboxstore: list
 	// dead: DeadFilter.Topic".
 	libraryField = regexp.MustCompile(`(?:\w[\w ]*: )*\b(ForwarderConfig|Names|Connection|DeadFilter|Filter)\.(\w+)`)
+
+	// wordBoundary matches the place where a word starts in a Go name, as between Drain and Timeout.
 	wordBoundary = regexp.MustCompile(`([a-z])([A-Z])`)
 )
 
@@ -44,7 +46,7 @@ func TranslateError(app *cli.App, cmd *cobra.Command, err error) error {
 	return cli.Usagef("%s", strings.Join(lines, "\n"))
 }
 
-// flagForField returns the flag that sets a library field, or nil.
+// flagForField returns the flag that sets a library field, or nil. field must be a match of libraryField.
 func flagForField(flags *pflag.FlagSet, field string) *pflag.Flag {
 	parts := libraryField.FindStringSubmatch(field)
 	structName := parts[1]

@@ -34,7 +34,8 @@ func readFile(app *cli.App, root *cobra.Command) (map[string]setting, error) {
 		return nil, cli.Usagef("%s: %w", app.Source("config"), err)
 	}
 
-	// Only the root and its direct subcommands, such as forward, define settings.
+	// Only the root and its direct subcommands, such as forward, define settings. BindEnv marks their flags with
+	// EnvAnnotation.
 	known := map[string]bool{}
 	for _, cmd := range append(root.Commands(), root) {
 		cmd.Flags().VisitAll(func(flag *pflag.Flag) {
@@ -110,6 +111,8 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 			value = value.Alias
 		}
 
+		// A merge key (<<) includes the entries of another mapping. If its value is not a mapping of scalars, the
+		// switch below rejects the key.
 		var merged map[string]string
 		if key.Tag == "!!merge" && value.Decode(&merged) == nil {
 			addMerged(settings, merged, key.Line)
@@ -136,6 +139,7 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 		case duplicate:
 			addError(key.Line, "sets %s, which is already set on line %d; remove one of the lines", name, previous.line)
 		case value.Tag == "!!null":
+			// A key without a value leaves the setting unset. It is still recorded, so that a duplicate is found.
 			settings[name] = setting{line: key.Line}
 		default:
 			text := value.Value
@@ -154,7 +158,8 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 	return settings, errors.Join(errs...)
 }
 
-// addMerged adds the entries of a YAML merge key (<<) on the given line, unless they are already set.
+// addMerged adds the entries of a YAML merge key (<<) on the given line, unless they are already set. It does not
+// validate their names, so an unknown name has no effect.
 func addMerged(settings map[string]setting, merged map[string]string, line int) {
 	for key, value := range merged {
 		name := settingName(key)

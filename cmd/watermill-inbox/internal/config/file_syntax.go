@@ -58,8 +58,11 @@ func normalizeLines(lines []string, known map[string]bool) []string {
 	return lines
 }
 
-// normalizeValue makes the text after a setting's name valid YAML. It rewrites JSON escapes, Unicode
-// spaces before a comment, and smart quotes.
+// normalizeValue makes the text after a setting's name valid YAML.
+//
+// In a double-quoted value, it rewrites the JSON escapes that the parser does not know. In an unquoted value, it
+// replaces Unicode spaces before a # with an ASCII space, because YAML starts a comment only after ASCII white space.
+// Smart quotes around a value become double quotes, because YAML would keep them as part of the value.
 func normalizeValue(value string) string {
 	if strings.HasPrefix(value, `"`) {
 		value = yamlEscapes(value)
@@ -112,4 +115,5 @@ func lineError(line string, number int, err error) error {
 	}
 }
 
+// noSettingFormat is the error for a line that is valid YAML, but not a setting. It takes the line number.
 const noSettingFormat = "line %d is not a key-value pair; write one setting per line, as in dsn: app.db"

@@ -9,16 +9,18 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// parseJSON returns the YAML node of a JSON object, or nil if text is anything else. The YAML parser
-// rejects some valid JSON, such as an escaped slash. Nested objects and arrays are left empty, because
-// no setting takes them.
+// parseJSON returns the YAML node of a JSON object, or nil if text is anything else. It exists because the YAML parser
+// rejects some valid JSON, such as an escaped slash. The result lets parseFile validate both formats with the same
+// code. Nested objects and arrays are left empty, because no setting takes them.
 func parseJSON(text string) *yaml.Node {
 	if !strings.HasPrefix(strings.TrimSpace(text), "{") || !json.Valid([]byte(text)) {
 		return nil
 	}
 
 	decoder := json.NewDecoder(strings.NewReader(text))
-	_, _ = decoder.Token() // text is valid, so the decoder cannot fail
+
+	// Skip the opening brace. text is valid, so this function ignores all errors of decoding.
+	_, _ = decoder.Token()
 
 	object := &yaml.Node{Kind: yaml.MappingNode}
 	line := 1
@@ -27,6 +29,7 @@ func parseJSON(text string) *yaml.Node {
 		token, _ := decoder.Token()
 		name, _ := token.(string)
 
+		// Errors name the line of a key, but the decoder reports only its byte offset.
 		end := int(decoder.InputOffset())
 		line += strings.Count(text[counted:end], "\n")
 		counted = end
@@ -34,6 +37,7 @@ func parseJSON(text string) *yaml.Node {
 		var raw json.RawMessage
 		_ = decoder.Decode(&raw)
 
+		// The first byte tells the JSON type. A number or boolean keeps its text, which the flag parses later.
 		value := &yaml.Node{Kind: yaml.ScalarNode, Value: string(raw)}
 		switch raw[0] {
 		case '"':

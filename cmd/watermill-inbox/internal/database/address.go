@@ -42,6 +42,9 @@ func ParseAddress(app *cli.App) (Address, error) {
 		return parsePostgresURL(app)
 	case isURL && (scheme == "mysql" || scheme == "mariadb"):
 		return parseMySQLURL(app)
+
+	// This is PostgreSQL's host=… dbname=… format. The similar format with semicolons must not reach the drivers,
+	// whose errors could quote its password.
 	case keywordFormat.MatchString(app.DSN) && !semicolonFormat.MatchString(app.DSN):
 		return parsePostgres(app, app.DSN)
 	case isMySQLDSN:
@@ -51,10 +54,12 @@ func ParseAddress(app *cli.App) (Address, error) {
 			app.Source("dsn"))
 	}
 
+	// A SQLite path can be almost any text, so it is what remains after all other formats.
 	return parseSQLiteDSN(app)
 }
 
-// connect opens the pool.
+// connect opens the pool, which connects only on first use. For MySQL, it also disables the driver's log for the whole
+// process, and uses mysqluow, which corrects the connection's character sets.
 func (a Address) connect() (*sql.DB, error) {
 	if a.connector != nil {
 		return sql.OpenDB(a.connector), nil

@@ -34,7 +34,8 @@ const maxConnections = 4
 // PurgeChunk is the number of rows of each kind that a purge deletes per transaction.
 const PurgeChunk = 1000
 
-// Open opens the database and its stores. A missing SQLite file is created only if create is set.
+// Open opens the pool and its stores, without connecting. If create is set, the first connection creates a missing
+// SQLite file.
 func Open(app *cli.App, create bool) (*DB, error) {
 	a, err := ParseAddress(app)
 	if err != nil {
@@ -105,6 +106,8 @@ func (db *DB) Run(ctx context.Context, fn func(context.Context, *DB) error) erro
 		return fmt.Errorf("interrupted: %w", err)
 	}
 
+	// The three tests recognize any error of a PostgreSQL server, a connection failure, and an error that the dialect
+	// knows, such as a missing table.
 	isDatabaseError := SQLState(err) != "" || dialect.Connection(err) || db.Dialect.Classify(err) != dialect.Other
 	if isDatabaseError {
 		return fmt.Errorf("%w; to diagnose the problem, run: watermill-inbox check", err)
@@ -113,9 +116,10 @@ func (db *DB) Run(ctx context.Context, fn func(context.Context, *DB) error) erro
 	return err
 }
 
-// SchemaVersion returns the version of the tables, or nil if they do not exist or its row is hidden.
+// SchemaVersion returns the version of the tables. It returns nil if the version table does not exist, or shows no
+// row.
 //
-// Row-level security can hide that row from the role; [DB.RowSecurity] tells the two cases apart.
+// Row-level security can hide the row from the role. Callers use [DB.RowSecurity] to tell that from a missing table.
 func (db *DB) SchemaVersion(ctx context.Context) (v *int, err error) {
 	_, err = db.Diagnostics("inbox.sql").LookRow(ctx, "version", nil, &v)
 	if db.Dialect.Classify(err) == dialect.Missing {

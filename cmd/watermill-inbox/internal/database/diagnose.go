@@ -48,6 +48,9 @@ var serverAddress = regexp.MustCompile(`^([^/@]+@)?[\w.-]+:\d+(/|$)`)
 var tlsFailure = regexp.MustCompile(`\b(SSL|TLS)\b|\b(tls|x509): `)
 
 // Diagnose returns the likely cause of a connection error and a remedy.
+//
+// The first matching case applies, so specific causes come before general ones. Some cases also match the error's
+// text, because PgBouncer does not use the server's SQLSTATEs for its own errors.
 func (db *DB) Diagnose(err error) (cause, remedy string) {
 	detail := func(text string) string { return fmt.Sprintf("%s (%v)", text, err) }
 	if cause, remedy, known := diagnoseMySQL(err); known {
@@ -57,7 +60,7 @@ func (db *DB) Diagnose(err error) (cause, remedy string) {
 	code := SQLState(err)
 	text := err.Error()
 	switch {
-	// SQLite
+	// SQLite; db.file is empty for the other databases
 	case serverAddress.MatchString(db.file) && isCannotOpen(err):
 		return fmt.Sprintf("%s has no URL scheme, so it was treated as a SQLite file, which does not exist", db.file),
 			"for PostgreSQL, use postgres://host:port/database; for MySQL, use mysql://host:port/database"

@@ -8,12 +8,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Diagnostics returns a runner for the statements in the dialect's SQL file that examine the database. The runner's
-// LookRow and LookEach query outside a transaction with every driver, so a diagnosis works even if transactions do
-// not.
+// Diagnostics returns a runner for the statements in file, one of the dialect's SQL files. The runner's LookRow and
+// LookEach query outside a transaction with every driver, so a diagnosis works even if transactions do not.
 //
-// Use them only for statements without arguments. Such a statement takes one round trip. With arguments, a driver
-// may need two, and outside a transaction a pooler can send those to different connections.
+// Use those methods only for statements without arguments. Such a statement takes one round trip. With arguments, a
+// driver may need two, and outside a transaction a pooler can send the two to different connections.
 func (db *DB) Diagnostics(file string) *sqlrun.Runner {
 	pool := directPool{Beginner: uow.SQL(db.DB, uow.Unprepared()), db: db.DB}
 	return sqlrun.New(uow.New(pool, db.Dialect), file)

@@ -14,7 +14,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// registeredName matches the driver's errors for the names of RegisterTLSConfig and RegisterServerPubKey.
+// registeredName matches the driver's errors for a tls or serverPubKey value that it does not know. A service can
+// define such values in its code, with RegisterTLSConfig and RegisterServerPubKey. Its connection string is then valid
+// there, but not in this program.
 var registeredName = regexp.MustCompile(`unknown (config|server pub key) name`)
 
 // parseMySQLDSN parses the driver's own format, user:password@tcp(host:port)/database.
@@ -59,6 +61,8 @@ func parseMySQLURL(app *cli.App) (Address, error) {
 		}
 	}
 
+	// The driver cannot parse a URL. It gets only the parameters, in a string of its own format, and the other fields
+	// are copied from the URL below.
 	cfg, err := mysql.ParseDSN("/?" + parameters)
 	if err != nil {
 		return Address{}, cli.Usagef("%s has conflicting parameters: %w", app.Source("dsn"), err)

@@ -15,7 +15,8 @@ import (
 // maxNames limits the queries that list the names in one table.
 const maxNames = 500
 
-// nameIndex is an index whose first column starts with a consumer or topic.
+// nameIndex is an index whose first column starts with a consumer or topic. table is the default name, which
+// Dialect.Rewrite replaces with the configured one.
 type nameIndex struct {
 	table, column string
 	prefix        string // precedes the name in the column
@@ -42,10 +43,12 @@ func (db *DB) Topics(ctx context.Context, wanted string) ([]string, error) {
 	return db.names(ctx, wanted, nameIndex{table: "outbox_messages", column: "topic"})
 }
 
-// names skips from one name to the next in each index, so its cost does not depend on the number
-// of messages.
+// names returns the consumers or topics in indexes; see [DB.Consumers] for wanted. It skips from one name to the next
+// in each index, so its cost does not depend on the number of messages.
 func (db *DB) names(ctx context.Context, wanted string, indexes ...nameIndex) (names []string, err error) {
-	// The column also holds internal names, such as that of a retry queue. List their owners instead.
+	// The column also holds internal names. A retry queue and the original version of an edited message use their
+	// owner's name with a suffix, so add lists the owner instead. It omits the names under which dead hooks are
+	// recorded.
 	add := func(name string) {
 		if name != "" && !rowformat.IsDeadHookConsumer(name) {
 			owner, _ := rowformat.OriginalOwner(rowformat.Consumer(name))

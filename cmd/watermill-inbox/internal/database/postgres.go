@@ -59,8 +59,8 @@ func parsePostgresURL(app *cli.App) (Address, error) {
 	return parsePostgres(app, dsn)
 }
 
-// parsePostgres uses lib/pq, unless only pgx understands dsn. Dropping pgx's parameters instead would
-// disable protections such as channel_binding.
+// parsePostgres parses dsn for lib/pq, unless only pgx understands it. Dropping pgx's parameters instead would disable
+// protections such as channel_binding.
 func parsePostgres(app *cli.App, dsn string) (Address, error) {
 	cfg, err := pq.NewConfig(dsn)
 	if err != nil {
@@ -68,7 +68,6 @@ func parsePostgres(app *cli.App, dsn string) (Address, error) {
 		// would ignore that variable and the protection that it asks for. Stay with lib/pq, which reports the
 		// problem when it connects.
 		if strings.HasPrefix(err.Error(), "pq: environment variable") {
-			// pgx would ignore a protection such as PGREQUIRESSL. lib/pq reports it when it connects.
 			return Address{driver: "postgres", DSN: dsn, Dialect: dialect.Postgres}, nil
 		}
 		return parsePgx(app, dsn)
@@ -86,6 +85,9 @@ func parsePostgres(app *cli.App, dsn string) (Address, error) {
 	if cfg.SSLMode == "" && cfg.SSLRootCert == "" && isLocal(cfg) {
 		cfg.SSLMode = pq.SSLModePrefer
 	}
+
+	// A parsed timeout of 0 means either "unset" or connect_timeout=0, which disables it. Only the text tells which.
+	// cmp.Or keeps a timeout from the environment.
 	if !strings.Contains(dsn, "connect_timeout") {
 		cfg.ConnectTimeout = cmp.Or(cfg.ConnectTimeout, connectTimeout)
 	}
@@ -112,6 +114,9 @@ func parsePgx(app *cli.App, dsn string) (Address, error) {
 	pool, err := pgxpool.ParseConfig(dsn)
 	if err != nil {
 		reason := err.Error()[strings.LastIndex(err.Error(), "`")+1:] // follows the quoted connection string
+
+		// Report only the name of a parameter, never the reason's own text. If the reason has several names, the last
+		// one is reported.
 		if names := invalidParameter.FindAllString(reason, -1); len(names) > 0 {
 			return Address{}, cli.Usagef("%s has an invalid %s setting; check its value and any file that it names",
 				app.Source("dsn"), names[len(names)-1])
@@ -122,10 +127,13 @@ func parsePgx(app *cli.App, dsn string) (Address, error) {
 
 	cfg := pool.ConnConfig
 
-	// Avoid prepared statements: a pooler may give each transaction a different connection.
+	// Avoid prepared statements: a pooler may give each transaction a different connection. The simple protocol
+	// prepares none either, so that choice of the user stays.
 	if cfg.DefaultQueryExecMode != pgx.QueryExecModeSimpleProtocol {
 		cfg.DefaultQueryExecMode = pgx.QueryExecModeExec
 	}
+
+	// As in parsePostgres, keep an explicit connect_timeout=0 and a timeout from the environment.
 	if !strings.Contains(dsn, "connect_timeout") {
 		cfg.ConnectTimeout = cmp.Or(cfg.ConnectTimeout, connectTimeout)
 	}

@@ -23,15 +23,17 @@ func parseSQLiteDSN(app *cli.App) (Address, error) {
 		}
 
 		if !strings.Contains(parameters, "=") {
-			// the question mark is part of the file name
+			// No name=value follows, so a question mark is part of the file name.
 			file = app.DSN
 			parameters = ""
 		}
 
+		// SQLite reads a file: name as a URI, so characters such as ?, # and % in a plain path must be escaped.
 		path = "file:" + (&url.URL{Path: file}).EscapedPath()
 	}
 
-	path, _, _ = strings.Cut(path, "#") // SQLite ignores the fragment
+	// SQLite ignores everything after a #, which would include the parameters that are appended below.
+	path, _, _ = strings.Cut(path, "#")
 
 	// Unless the user has chosen otherwise, take the write lock when a transaction begins, and wait up to 5 seconds
 	// for it. Commands would otherwise fail whenever the service is writing.
@@ -68,6 +70,8 @@ func (a Address) withoutCreate() Address {
 		}
 	}
 
+	// Unlike the default mode rwc, rw does not create the file. parseSQLiteDSN always leaves a parameter for & to
+	// follow.
 	a.DSN += "&mode=rw"
 	return a
 }

@@ -35,6 +35,7 @@ func Read(r io.Reader, limit int64) ([]byte, error) {
 		}
 	}
 
+	// The extra byte tells input that exceeds the limit from input that just reaches it.
 	content, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if int64(len(content)) > limit {
 		return nil, tooLarge

@@ -52,8 +52,9 @@ func textProblem(value string) string {
 	return inbox.TextFault(value, inbox.MaxID)
 }
 
-// parseTime parses a flag. Besides RFC 3339, it accepts a space instead of the T, a time without
-// seconds, and the shorter offsets that PostgreSQL and date(1) print.
+// parseTime parses text, the value of the named flag. Besides RFC 3339, it accepts a space instead of the T, a time
+// without seconds, and the shorter offsets that PostgreSQL and date(1) print. It rejects a time without a zone instead
+// of guessing one.
 func parseTime(flag, text string) (time.Time, error) {
 	normal := strings.Replace(strings.ToUpper(strings.TrimSpace(text)), " ", "T", 1)
 	problem := "is not a valid time"
@@ -71,6 +72,7 @@ func parseTime(flag, text string) (time.Time, error) {
 			return t, nil
 		}
 
+		// This parse only selects a more helpful error.
 		if _, err := time.Parse(layout, normal); err == nil {
 			problem = "has no time zone"
 		}
@@ -80,8 +82,8 @@ func parseTime(flag, text string) (time.Time, error) {
 		flag, output.Clean(text, output.MaxQuoted), problem)
 }
 
-// onceValue is a string flag that counts its uses. An ordinary flag keeps only its last value, so
-// "--id a --id b" would appear to erase both messages.
+// onceValue is a string flag that counts its uses, so that its command can reject a repetition. An ordinary flag keeps
+// only its last value, so "erase --id a --id b" would appear to erase both messages, but erase only b.
 type onceValue struct {
 	value *string
 	times int

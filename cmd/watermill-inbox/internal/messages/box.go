@@ -51,6 +51,8 @@ var inboxBox = messageBox{
 	identify:    identifyInboxRow,
 }
 
+// outboxBox describes the outbox. The name of its pause is a topic pattern, so nameProblem builds a topic filter only
+// to get that filter's validation error.
 var outboxBox = messageBox{
 	name:           "outbox",
 	nameKind:       "topic",
@@ -62,14 +64,17 @@ var outboxBox = messageBox{
 	identify:       identifyOutboxRow,
 }
 
-// identifyInboxRow translates a message number into the consumer and message ID that Cancel and Reschedule take.
+// identifyInboxRow translates a message number into the consumer and message ID that Cancel and Reschedule take. If
+// there is no such row, readStoredRow returns a zero row, so the target's ID is empty.
 func identifyInboxRow(ctx context.Context, db *database.DB, seq int64) (amendmentTarget, error) {
 	row, err := readStoredRow(ctx, db, seq)
 	if err != nil {
 		return amendmentTarget{seq: seq}, err
 	}
 
-	// The original version of an edited message is a processed row whose consumer has a suffix.
+	// Queue is the consumer's name, possibly with a suffix. Consumer removes the suffix of a retry queue, and
+	// OriginalOwner removes the suffix that an edit gives to the saved original version. That version is always stored
+	// as processed.
 	consumer, hasSuffix := rowformat.OriginalOwner(rowformat.Consumer(row.Queue))
 	isOriginal := hasSuffix && row.State == "processed"
 

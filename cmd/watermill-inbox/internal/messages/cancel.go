@@ -1,7 +1,8 @@
 package messages
 
-// This file implements cancel, and the part that it shares with reschedule. Both are called
-// amendments: they change messages one by one, and report for each whether the change was in time.
+// This file implements cancel, and the part that it shares with reschedule. Both are called amendments: they change
+// messages one by one, and report for each whether the change was in time. It is too late if, for example, a handler
+// or forwarder already has the message.
 
 import (
 	"cmp"
@@ -83,8 +84,8 @@ func cancelCommand(app *cli.App, b messageBox) *cobra.Command {
 type amendment struct {
 	box              messageBox
 	store            controlStore
-	verb, participle string
-	due              time.Time // used by reschedule
+	verb, participle string    // "cancel" and "canceled", or "reschedule" and "rescheduled"; verb also selects the action
+	due              time.Time // the new due time, which confirm sets; zero for cancel
 }
 
 // runAmendment reschedules the selected messages to the time that due returns, or cancels them if
@@ -155,7 +156,8 @@ func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []amendme
 	return app.Confirm(ctx, "reschedule %s to %s, unless it is too late", count, output.Time(a.due))
 }
 
-// run changes each message in its own transaction. After an error, it prints the results so far.
+// run changes each message in its own transaction, and prints the results. A message that is too late or not found
+// does not stop the others, but makes the command fail. After an error, run stops and prints the results so far.
 func (a *amendment) run(ctx context.Context, app *cli.App, targets []amendmentTarget) error {
 	result := amendmentsJSON{
 		changedJSON: changedJSON{Asked: len(targets)},
@@ -188,6 +190,7 @@ func (a *amendment) run(ctx context.Context, app *cli.App, targets []amendmentTa
 		output.Row(w, fmt.Sprintf("%d of %s %s", result.Changed, pluralize(result.Asked, "messages"), a.participle))
 	})
 
+	// After a reschedule in the inbox, tell the user how soon a running service notices the new due time.
 	if result.Changed > 0 && !a.due.IsZero() && a.box.name == "inbox" {
 		app.Notef("%s", pollingHint)
 	}
@@ -219,7 +222,8 @@ func (a *amendment) apply(ctx context.Context, app *cli.App, t amendmentTarget) 
 			app.Audit(a.box.name+" "+a.verb, t.name+" "+t.id, 1)
 		}
 
-		// Read the message again to describe it. If that fails, the result of the change is still valid.
+		// Read the message again, into t.finding, to describe it. If that fails, the result of the change is still
+		// valid. The finding from before the change is then cleared, so that describe uses the result's state instead.
 		if _, err := t.lookUp(ctx, a.store, result.State); err != nil {
 			app.Notef("%v", err)
 			t.finding = inbox.Finding{}

@@ -43,7 +43,7 @@ func (t amendmentTarget) label() string {
 type amendmentSelection struct {
 	seqs []int64
 	ids  []string
-	name string
+	name string // the consumer or topic of the IDs; empty if the user gave none
 }
 
 func (s *amendmentSelection) addFlags(cmd *cobra.Command, b messageBox) {
@@ -118,6 +118,8 @@ func (s *amendmentSelection) targets(
 
 	for i := range targets {
 		t := &targets[i]
+
+		// lookUp fills t.finding, and t.name if the user gave no name and only one consumer or topic has the ID.
 		namesWithID, err := t.lookUp(ctx, b.store(db), "")
 		if err != nil {
 			return nil, err
@@ -173,7 +175,8 @@ func (t *amendmentTarget) lookUp(ctx context.Context, store controlStore, prefer
 
 	nameOf := func(f inbox.Finding) string { return cmp.Or(f.Consumer, f.Topic) }
 
-	// An edited message shares its ID with its original versions. Keep only what t refers to.
+	// An edited message shares its ID with its saved original versions. If t is such a version, keep only its own row.
+	// Otherwise drop the original versions, which have StateEdited.
 	found = slices.DeleteFunc(found, func(f inbox.Finding) bool {
 		if t.original {
 			return f.Seq != t.seq

@@ -28,13 +28,17 @@ import (
 
 // editor reads and edits dead messages of the inbox or the outbox.
 type editor struct {
-	verb string // "replay" or "requeue"
+	verb string // "replay" or "requeue", for the prompt
 	// resend is the replay or requeue operation, which sends a message again without an edit. The edit command never
 	// applies it, but borrows its wording and reports, so that both explain a message in the same way.
 	resend operation
+
+	// status returns the state of the row seq, and read returns its message. Both only read.
 	status func(ctx context.Context, db *database.DB, seq int64) (rowStatus, error)
 	read   func(ctx context.Context, seq int64) (*message.Message, error)
-	edit   func(ctx context.Context, seq int64, edit inbox.Edit) (outboxstore.Changed, error)
+
+	// edit stores the new version of a dead message and makes it due. It changes nothing if the message is not dead.
+	edit func(ctx context.Context, seq int64, edit inbox.Edit) (outboxstore.Changed, error)
 }
 
 func inboxEditCommand(app *cli.App) *cobra.Command {
@@ -180,11 +184,12 @@ type editRequest struct {
 	seq   int64
 	edit  inbox.Edit
 	flags editFlags
-	audit func(changed int)
+	audit func(changed int) // writes the audit line
 }
 
 // run reads the message, completes the edit, asks for confirmation, and stores the edit.
 func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, store editor) error {
+	// The borrowed reports then say "edited and replayed" or "edited and requeued". store is a copy.
 	store.resend.participle = "edited and " + store.resend.participle
 
 	msg, err := store.read(ctx, r.seq)
@@ -193,7 +198,8 @@ func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, sto
 		return fmt.Errorf("read message %d: %w", r.seq, err)
 	}
 
-	// The status also explains a missing message, because the inbox reads only dead messages.
+	// The inbox reports ErrNoRow also for a row that exists but is not dead, so read the status even if the message is
+	// missing. The 1 in the reports below is the number of messages that the command selects.
 	status, err := store.status(ctx, db, r.seq)
 	if err != nil {
 		return fmt.Errorf("read message %d: %w", r.seq, err)
@@ -233,6 +239,7 @@ func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, sto
 		}
 	}
 
+	// A "reused-" row may duplicate another message, so the user must know before sending it again.
 	store.resend.warnOfReused(app, []rowStatus{status})
 	changes := describeEdit(r.edit, r.flags.set, r.flags.without)
 	err = app.Confirm(ctx, "%s message %d (ID %s) with %s, and record %s as the editor",
@@ -259,10 +266,10 @@ func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, sto
 	return showEditResult(app, store, result.Changed)
 }
 
-// preparePayload returns the bytes that replace the payload old, and reports any conversion.
+// preparePayload returns the bytes that replace the payload old, and tells the user about any conversion.
 //
-// If old is a JSON object or array, edited must be valid JSON, and is converted to plain UTF-8. force stores it as
-// it is.
+// If old is a JSON object or array, edited must be valid JSON, and is converted to plain UTF-8. With force, edited is
+// neither validated nor converted.
 func preparePayload(app *cli.App, old, edited []byte, force bool) ([]byte, error) {
 	payload, note, err := jsonedit.Prepare(old, edited, force)
 	if err != nil {

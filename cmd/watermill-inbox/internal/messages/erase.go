@@ -142,9 +142,11 @@ func erasureSelectors(cmd *cobra.Command) (string, error) {
 	return strings.Join(selectors, " "), nil
 }
 
-// runErasure counts the data that e selects, asks for confirmation, and erases it. selectors describes
-// e for the prompt and the audit line.
+// runErasure counts the data that e selects, asks for confirmation, erases the data, and writes the audit line. With
+// e.DryRun, it only counts. selectors describes e for the prompt and the audit line.
 func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Erasure, selectors string) error {
+	// A consumer narrows only the inbox, and a topic only the outbox. If the user narrows one box, the other is left
+	// out, because the erasure would apply to all of its consumers or topics.
 	boxes := []messageBox{inboxBox, outboxBox}
 	switch {
 	case e.Consumer != "" && e.Topic == "":
@@ -170,7 +172,8 @@ func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Eras
 
 	total := counted.total()
 
-	// The dry run has found no data. The command usually ends here, unless the inbox may have messages to mark.
+	// The dry run has found no data. The command ends in this block, unless it is a real erasure that includes the
+	// inbox.
 	if total == (erasedJSON{}) {
 		if !e.DryRun {
 			// The command may end without a prompt. A script that lacks --yes must still fail now, and not only on
@@ -217,6 +220,7 @@ func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Eras
 		return err
 	}
 
+	// The audit line is written also after an error, because the work that was done until then remains.
 	erased, err := eraseBoxes(ctx, db, boxes, e)
 	app.Audit("erase", selectors, erased.total().Messages)
 	if err != nil {
@@ -246,6 +250,8 @@ func eraseBoxes(ctx context.Context, db *database.DB, boxes []messageBox, e inbo
 	}, r.Err()
 }
 
+// newErasedJSON returns the counts of a box, or nil if the box was not selected or not reached. The conversion relies
+// on erasedJSON having the same fields as inbox.EraseResult.
 func newErasedJSON(b *erasure.Box) *erasedJSON {
 	if b == nil {
 		return nil
@@ -333,7 +339,7 @@ func (r erasureJSON) lines() (lines []string) {
 	return lines
 }
 
-// showAndFail prints the counts so far and returns failure, unless printing fails.
+// showAndFail prints the counts so far and returns failure. If printing fails, it returns that error instead.
 func (r erasureJSON) showAndFail(app *cli.App, failure error) error {
 	if err := r.show(app); err != nil {
 		return err

@@ -103,6 +103,8 @@ the command reads up to 25,000 messages of each kind and then applies the filter
 	return cmd
 }
 
+// showFailures prints the groups, and a note if the stores reached their read limit. A group without a consumer
+// belongs to the outbox.
 func showFailures(app *cli.App, found inbox.Failures) error {
 	list := make([]failureGroupJSON, len(found.Groups))
 	for i, g := range found.Groups {
@@ -131,8 +133,9 @@ func showFailures(app *cli.App, found inbox.Failures) error {
 			if g.Consumer == "" {
 				where = "outbox topic " + g.Topic
 
-				// The group has retrying messages that the broker rejected. The outbox does not record when those
-				// failed, and the store reports their due times instead, which would mislead in these columns.
+				// Failing counts all retrying messages, and Uncounted those without a rejection. A difference thus
+				// means that the broker rejected some. The outbox does not record when those failed, and the store
+				// reports their due times instead, which would mislead in these columns.
 				if g.Failing > g.Uncounted {
 					first = "-"
 					last = "-"

@@ -38,6 +38,8 @@ type findingJSON struct {
 	Erased         bool       `json:"erased,omitempty"`
 }
 
+// newFindingJSON converts a finding. The sentence is for people, so it has the error as text output displays it.
+// LastError keeps the stored text.
 func newFindingJSON(f inbox.Finding) findingJSON {
 	displayed := f
 	displayed.LastError = msgstate.DisplayError(f.LastError)
@@ -145,10 +147,12 @@ duplicate, so its replay may repeat the message's effect.`,
 	return cmd
 }
 
+// invalidIDHint tells the user where to look for a message whose ID or key is invalid, and so cannot be looked up.
 const invalidIDHint = `A message with an invalid ID or key is stored as dead, unless the service has a dead-letter topic. An invalid ID is replaced by one that starts with "invalid-". To list these dead messages, run: watermill-inbox inbox list --error inbox:`
 
-// showFindings prints the result of the find command. showIDs adds the message ID to each line, for
-// a lookup by idempotency key.
+// showFindings prints the result of the find command. If nothing was found, it lists the possible reasons and returns
+// cli.ErrReported. byKey is set for a lookup by idempotency key. Each line then starts with the message ID, which the
+// user does not know yet.
 func showFindings(app *cli.App, found []inbox.Finding, byKey bool) error {
 	list := convert(found, newFindingJSON)
 	err := app.Print(findJSON{Findings: list}, func(w io.Writer) {

@@ -74,8 +74,8 @@ func addInboxFilterFlags(cmd *cobra.Command) func() inboxstore.DeadFilter {
 	return func() inboxstore.DeadFilter {
 		f.Age = time.Duration(*older)
 
-		// A message that was given up before it failed has the placeholder NoError as its stored error. "failures"
-		// displays GivenUp instead, and users copy that text into --group, so translate it back.
+		// If an operator gives up a message that has never failed, its stored error is the placeholder NoError.
+		// "failures" displays GivenUp instead, and users copy that text into --group, so translate it back.
 		if f.Group == msgstate.GivenUp {
 			f.Group = msgstate.NoError
 		}
@@ -111,6 +111,8 @@ type editedJSON struct {
 	By        string     `json:"by"`
 }
 
+// newEditedJSON converts the original version of an edited message. It always includes the metadata, and the payload
+// only if payload is set.
 func newEditedJSON(row inboxstore.EditedRow, payload bool) editedJSON {
 	return editedJSON{
 		Seq:         row.Seq,

@@ -62,16 +62,19 @@ with code 0.`,
 	})
 }
 
-// forget warns about what can spoil a rebuild, asks for confirmation, and deletes the records of the
-// consumer's processed messages.
+// forget warns about what can spoil a rebuild, asks for confirmation, deletes the deduplication records and stored
+// copies of the consumer's processed messages, and writes the audit line.
 func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string) (err error) {
-	if _, err := db.Inbox.Pauses(ctx); err != nil { // report a missing migration before the prompt
+	// ForgetProcessed needs the table of pauses, because it rejects a consumer that is live and not paused. Read that
+	// table now, so that a missing migration is reported before the prompt.
+	if _, err := db.Inbox.Pauses(ctx); err != nil {
 		return err
 	}
 
 	result := forgetJSON{Consumer: consumer}
 	result.Unknown, result.Suggestions = warnAboutForgottenName(ctx, app, db, consumer)
 
+	// Stored counts the dead and unfinished messages, which the command does not delete.
 	before, err := db.Inbox.Stored(ctx, consumer)
 	if err != nil {
 		return fmt.Errorf("count the stored messages; nothing was changed: %w", err)
