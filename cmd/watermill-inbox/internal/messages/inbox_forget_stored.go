@@ -16,6 +16,9 @@ import (
 // warnAboutStored reports the stored messages that would spoil a rebuild, and how to resolve them. The rebuild can
 // skip a message that is stored as dead. An unfinished message is delivered from the database, independently of the
 // rewound broker, so it can run before older messages.
+//
+// It only prints. In stored, Accepted and Leased count the unclaimed and the running messages that the service stored
+// with Accept. Waiting counts the unfinished messages from a broker, and the accepted ones that are retrying.
 func warnAboutStored(app *cli.App, consumer string, stored inboxstore.Stored) {
 	warn := func(n int64, noun, effect string) {
 		if n <= 0 {
@@ -23,6 +26,8 @@ func warnAboutStored(app *cli.App, consumer string, stored inboxstore.Stored) {
 		}
 
 		count := pluralize(int(n), noun)
+
+		// The store stops counting at StatsLimit.
 		if n >= outboxstore.StatsLimit {
 			count = "at least " + count
 		}
@@ -59,7 +64,8 @@ func warnAboutStored(app *cli.App, consumer string, stored inboxstore.Stored) {
 // shellWord matches a name that a shell takes literally without quotes.
 var shellWord = regexp.MustCompile(`^[\w./:-]+$`)
 
-// consumerArgument quotes a name for a shell. It returns a placeholder if the name cannot be printed safely.
+// consumerArgument formats a consumer's name for a command line that the user can copy into a POSIX shell. It returns
+// a placeholder if the name has an unprintable character.
 func consumerArgument(name string) string {
 	switch {
 	case shellWord.MatchString(name):

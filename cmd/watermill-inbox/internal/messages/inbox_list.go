@@ -83,6 +83,8 @@ messages without a number, because the inbox does not store their payload or met
 	addPagingFlags(cmd, &after, &limit)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		// Choose the list before connecting, so that a usage error needs no database. Every list takes a DeadFilter,
+		// whatever its state.
 		var list func(context.Context, *cli.App, *database.DB, inboxstore.DeadFilter, *searcher) error
 		switch strings.ToLower(state) {
 		case stateDead:
@@ -132,8 +134,8 @@ messages without a number, because the inbox does not store their payload or met
 	return cmd
 }
 
-// listInbox returns up to f.Limit rows that match f and the search s. list is the store's query, which a search may
-// call several times, and seq returns a row's message number.
+// listInbox returns up to f.Limit rows that match f and the search s, and records the matches in s. list is the
+// store's query, which a search may call several times, and seq returns a row's message number.
 func listInbox[Row any](ctx context.Context, s *searcher, f inboxstore.DeadFilter,
 	list func(context.Context, inboxstore.DeadFilter) ([]Row, error), seq func(Row) int64,
 ) ([]Row, error) {
@@ -181,6 +183,8 @@ func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.D
 		return err
 	}
 
+	// An empty later page only ends the list. A search gets no hint here, because suggestOtherState does not apply
+	// the search, and explainList reports a search without matches.
 	isEmptyList := len(rows) == 0 && f.After == 0
 	if isEmptyList && s == nil {
 		return suggestOtherState(ctx, app, db, f)
@@ -198,7 +202,8 @@ func suggestOtherState(ctx context.Context, app *cli.App, db *database.DB, f inb
 		return err
 	}
 
-	// The waiting rows justify a hint even if the failure records are unreadable, so err is returned last.
+	// If the failure records are unreadable, the waiting rows can still justify a hint, so err is returned only after
+	// the hint is printed.
 	failing, err := db.Inbox.Failing(ctx, f)
 	hasStoredRetry := len(waiting) > 0 && waiting[0].Attempts > 0
 	switch {
@@ -224,6 +229,8 @@ func listWaiting(ctx context.Context, app *cli.App, db *database.DB, f inboxstor
 // the page has room left, it adds failed messages that are not stored and that the broker will
 // redeliver.
 func listRetrying(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter, s *searcher) error {
+	// ListWaiting cannot filter by attempts, so listFailed reads its pages until it has f.Limit rows that have
+	// failed.
 	listFailed := func(ctx context.Context, f inboxstore.DeadFilter) (rows []inboxstore.WaitingRow, err error) {
 		err = eachWaiting(ctx, db, f, func(row inboxstore.WaitingRow) bool {
 			if row.Attempts > 0 { // excludes replayed, blocked and paused messages
@@ -239,6 +246,7 @@ func listRetrying(ctx context.Context, app *cli.App, db *database.DB, f inboxsto
 		return err
 	}
 
+	// Messages without a number follow the last stored message, so a full page omits them.
 	if len(rows) == f.Limit || s != nil { // a search cannot match a message that is not stored
 		return showRetries(ctx, app, db, rows, nil, f.Limit)
 	}
@@ -258,9 +266,10 @@ func listRetrying(ctx context.Context, app *cli.App, db *database.DB, f inboxsto
 	return err
 }
 
-// unstoredFailures returns the recent failure records of messages that the broker will redeliver
-// and the inbox does not store. more reports whether there may be older records. The messages in
-// listed are known to be stored, so they are skipped without a query.
+// unstoredFailures returns the recent failure records of messages that the broker will redeliver and the inbox does
+// not store. more reports whether there may be older records. A stored message has a failure record too, and must not
+// be listed twice, so each record's message is looked up. The messages in listed are known to be stored, which saves
+// their lookups.
 func unstoredFailures(
 	ctx context.Context,
 	db *database.DB,
@@ -295,7 +304,8 @@ func unstoredFailures(
 			return nil, false, err
 		}
 
-		// The message is stored if it has a numbered row, other than an original version or a processed copy.
+		// A finding with a number (Seq) is a stored row. Two kinds of rows are never delivered again, and do not
+		// count: the original version of an edited message, and the copy of a processed one (StateHandled).
 		stored := slices.ContainsFunc(found, func(f inbox.Finding) bool {
 			return f.Seq != 0 && f.State != inbox.StateEdited && f.State != inbox.StateHandled
 		})
@@ -307,7 +317,8 @@ func unstoredFailures(
 	return unstored, more, nil
 }
 
-// eachWaiting calls yield for each row of Store.ListWaiting that matches f, until yield returns false.
+// eachWaiting calls yield for each row of Store.ListWaiting that matches f, until yield returns false. It starts
+// after f.After, and ignores f.Limit.
 func eachWaiting(
 	ctx context.Context,
 	db *database.DB,

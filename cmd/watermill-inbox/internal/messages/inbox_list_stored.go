@@ -85,8 +85,9 @@ func (l storedList) timeHeading() string {
 	}
 }
 
-// read returns up to f.Limit messages that have the list's state and match f and s. The cheap tests
-// come first: only a row that passes them is looked up for its current state.
+// read returns up to f.Limit messages that have the list's state and match f and s. It records them in s, and reports
+// its progress on standard error. The cheap tests come first: only a row that passes them is looked up for its
+// current state.
 func (l storedList) read(
 	ctx context.Context,
 	app *cli.App,
@@ -120,8 +121,8 @@ func (l storedList) read(
 				continue
 			}
 
-			// Find did not report the row. Only the list of all states gets here, and it shows the row as it is
-			// stored.
+			// currentFinding returned the zero value, because Find did not report the row. Only the list of all
+			// states includes that value, and it shows the row as it is stored.
 			if row.Seq == 0 {
 				row = stored
 			}
@@ -142,8 +143,9 @@ func (l storedList) read(
 	return found, nil
 }
 
-// pages yields the rows that can have the list's state, in order of their numbers. Most rows are
-// processed, so only the lists that include those read the table itself.
+// pages yields the rows after the given number that can have the list's state, in order of their numbers. Most rows
+// are processed, so the lists processed and any page through the whole table. The other lists first collect the
+// numbers of their few rows, and then read those rows.
 func (l storedList) pages(ctx context.Context, db *database.DB, after int64) iter.Seq2[[]inbox.Finding, error] {
 	statements := optional.New(db.UnitOfWork, "state.sql")
 	if l == stateProcessed || l == stateAny {
@@ -161,6 +163,7 @@ func (l storedList) pages(ctx context.Context, db *database.DB, after int64) ite
 		seqs = slices.DeleteFunc(seqs, func(seq int64) bool { return seq <= after })
 
 		for chunk := range slices.Chunk(seqs, inboxstore.MaxPage) {
+			// inbox_rows returns the rows whose numbers are in a JSON array, in ascending order.
 			list, _ := json.Marshal(chunk) // cannot fail
 			page, err := optional.Query(ctx, statements, "inbox_rows", []any{string(list)}, scanStored)
 			if !yield(page, err) {
@@ -198,12 +201,15 @@ func (l storedList) numbers(ctx context.Context, db *database.DB) ([]int64, erro
 
 	switch l {
 	case stateCanceled:
-		// Cancellations are recorded in a table of migration 3. If that table is unavailable, the list is empty.
+		// inbox_canceled returns the rows that have a cancellation mark. The table of marks needs migration 3. If
+		// that table is unavailable, the list is empty.
 		seqs, err := query("console_marks.sql", "inbox_canceled")
 		return seqs, optional.IgnoreUnsupported(err)
 	case stateEdited:
+		// inbox_originals returns the rows whose consumer has the suffix of an original version; see scanStored.
 		return query("state.sql", "inbox_originals")
 	case stateRunning:
+		// inbox_unfinished returns the rows whose state column has the given value.
 		return query("state.sql", "inbox_unfinished", "leased")
 	}
 
@@ -216,13 +222,16 @@ func scanSeq(scan sqlrun.Scan) (seq int64, err error) {
 	return seq, err
 }
 
-// scanStored converts a row of inbox_page or inbox_rows. The state is only what the row itself shows.
+// scanStored converts a row of inbox_page or inbox_rows. The state is only what the row itself shows. At becomes the
+// row's due time, and Now the database's time; comparing them tells a scheduled row from a due one.
 func scanStored(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	var state string
 	var due, now storage.Time
 	err = scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &state, &f.Attempts, &f.LastError, &due, &now)
 
 	f.State = msgstate.Of(state)
+
+	// The column holds the name of a queue, which for a retry queue is the consumer followed by a suffix.
 	f.Consumer = rowformat.Consumer(f.Consumer)
 	f.At = due.UTC()
 	f.Now = now.UTC()
@@ -269,11 +278,14 @@ func (l storedList) candidates(
 	}
 
 	page = slices.DeleteFunc(page, func(m inbox.Finding) bool { return !l.includes(m) })
+
+	// If the table of marks is unavailable, no row counts as canceled, and the list still works.
 	return page, optional.IgnoreUnsupported(err)
 }
 
-// currentFinding returns the result of Find for a stored row, or the zero value if there is none. A
-// redelivery from the broker may have superseded the row.
+// currentFinding returns the result of Find for a stored row, or the zero value if there is none. The row can be
+// outdated: after the inbox has stored a message, the broker can deliver it again, and that delivery can be running
+// or have processed it. The result then has that delivery's state, with the row's number and topic.
 func currentFinding(ctx context.Context, db *database.DB, row inbox.Finding) (inbox.Finding, error) {
 	l := inbox.Lookup{Consumer: row.Consumer, MessageID: row.MessageID}
 	if l.Validate() != nil {

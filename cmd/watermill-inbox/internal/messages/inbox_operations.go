@@ -83,8 +83,8 @@ const lockedHint = "A delivery in progress may have locked the message. Run the 
 const pollingHint = "A running service notices the change within about 5 seconds by default."
 
 // pauseHint returns the value of operation.pauseHint. After a replay or retry, the usual hint says that the service
-// notices the change within seconds, which would mislead if the consumer is paused. The function returns a line for
-// each of the given consumers that is paused, or "".
+// notices the change within seconds, which would mislead if the consumer is paused. The returned function gets the
+// consumers of the selected rows, and returns a line for each one that is paused, or "".
 func pauseHint(db *database.DB) func(context.Context, map[string]bool) string {
 	return func(ctx context.Context, consumers map[string]bool) string {
 		pauses, _ := db.Inbox.Pauses(ctx) // the change has committed, so a hint must not fail the command
@@ -99,7 +99,7 @@ func pauseHint(db *database.DB) func(context.Context, map[string]bool) string {
 	}
 }
 
-// deadLister returns a function that lists dead messages.
+// deadLister returns a function that lists one page of dead messages, for replay and discard.
 func deadLister(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
 	return func(ctx context.Context, f inboxstore.DeadFilter) ([]rowStatus, error) {
 		rows, err := db.Inbox.ListDead(ctx, f)
@@ -117,10 +117,10 @@ func deadLister(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([
 
 // waitingLister returns a function that lists one page of the rows of Store.ListWaiting, for retry and give-up.
 //
-// Exact states cost several queries for each page, which a large selection cannot afford. If the first page is full,
-// the function therefore reads the database's clock only once, and advances that time by the local clock. It then
-// also reports blocked and paused messages as pending. That changes only the words of the prompt, because neither
-// command selects by those states.
+// A row's state depends on the database's clock, on pauses and on ordering keys. Reading those costs several queries
+// for each page, which a large selection cannot afford. From the first full page on, the function therefore reads the
+// database's clock only once, and advances that time by the local clock. It also reports blocked and paused messages
+// as pending. That changes only the words of the prompt, because neither command selects by those states.
 func waitingLister(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
 	// dbTime is the database's time at the local time readAt. Both are zero until a page is full.
 	var dbTime, readAt time.Time
@@ -224,6 +224,9 @@ To see which messages --all selects, run "inbox list --state waiting".`
 
 // inboxOperationCommand returns a command that applies the result of newOperation to the inbox
 // messages that its numbers or filters select.
+//
+// The operation's functions are methods of a store, so newOperation runs only once the database is open. It must set
+// listInbox. The command adds the fields that all inbox operations share: search, pagesByNumber, read and list.
 func inboxOperationCommand(
 	app *cli.App,
 	use, short, long string,

@@ -41,6 +41,8 @@ never failed. Use the console for those.` + rawHelp,
 		}
 
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			// The store cannot read a message without knowing its state. ReadDead returns ErrNoRow both for a missing
+			// row and for a row that is not dead, and showNotDead tells them apart.
 			row, err := db.Inbox.ReadDead(ctx, seqs[0])
 			if errors.Is(err, inboxstore.ErrNoRow) {
 				return showNotDead(ctx, app, db, seqs[0], payload)
@@ -68,8 +70,9 @@ never failed. Use the console for those.` + rawHelp,
 	return withRawFlags(app, cmd, "inbox", readInboxPayload)
 }
 
-// showNotDead shows an inbox message that is not dead. If the store has no method for its state, it
-// prints only the state and fails the command.
+// showNotDead shows an inbox message that is waiting, or the original version of an edited one. The store cannot read
+// messages in other states, so for those it prints only the state and fails the command. payload is the value of
+// --payload.
 func showNotDead(ctx context.Context, app *cli.App, db *database.DB, seq int64, payload bool) error {
 	status, err := readInboxStatus(ctx, db, seq)
 	if err != nil {
@@ -79,8 +82,8 @@ func showNotDead(ctx context.Context, app *cli.App, db *database.DB, seq int64, 
 		return notFound(app, seq)
 	}
 
-	// The store has a separate method for each kind of row that it can read, so try the remaining two in turn.
-	// A method's error is reported only for a row of its kind, because the method could not have shown any other.
+	// Try ReadWaiting, and then ReadEdited. An error from either fails the command only if status says that the
+	// method should have found the row. Otherwise cannotShow's explanation of the state applies.
 	waiting, err := db.Inbox.ReadWaiting(ctx, seq)
 	if err == nil {
 		j := newWaitingJSON(waiting, messageParts{metadata: true, payload: payload})
@@ -122,6 +125,8 @@ func cannotShow(app *cli.App, status rowStatus) error {
 	return cli.ErrReported
 }
 
+// showWaiting prints a waiting message. j is the JSON form of row. The text shows state, such as "retrying" or
+// "blocked", because j.State is "waiting" for all of these.
 func showWaiting(app *cli.App, j waitingJSON, row inboxstore.WaitingRow, state string) error {
 	return app.Print(j, func(w io.Writer) {
 		output.Field(w, "number", j.Seq)
@@ -136,6 +141,7 @@ func showWaiting(app *cli.App, j waitingJSON, row inboxstore.WaitingRow, state s
 	})
 }
 
+// showEdited prints the original version of an edited message.
 func showEdited(app *cli.App, j editedJSON) error {
 	return app.Print(j, func(w io.Writer) {
 		output.Field(w, "number", j.Seq)

@@ -9,9 +9,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
-// readMarks returns the marks of the rows seqs, by number. A mark is a row in a separate table, which records that a
-// message was canceled or erased; the message's own row then only looks processed or published. A message without a
-// mark has no entry in the result. Callers pass at most one page of numbers. The tables of marks need migration 3.
+// readMarks returns the marks of the inbox or outbox messages with the numbers seqs, by number. A mark is a row in a
+// separate table, which records that a message was canceled or erased; the message's own row then only looks
+// processed or published. A message without a mark has no entry in the result. Callers pass at most one page of
+// numbers.
+//
+// If migration 3 is missing or the role cannot read its tables, the error matches errors.ErrUnsupported.
 func readMarks(ctx context.Context, db *database.DB, box optional.Box, seqs []int64) (map[int64]msgrow.Mark, error) {
 	marks := map[int64]msgrow.Mark{}
 	if len(seqs) == 0 {

@@ -111,7 +111,8 @@ func (m messageJSON) write(w io.Writer) {
 	}
 }
 
-// writePayload prints the payload. Call it last, because the payload may be long.
+// writePayload prints the payload, unless it was not requested or was erased. Call it last, because the payload may
+// be long.
 func (m messageJSON) writePayload(w io.Writer) {
 	if m.Payload == nil || m.Erased {
 		return

@@ -96,9 +96,12 @@ const maxListed = 10
 // could lose the result of its commit, and the reported count would be too low.
 const interruptGrace = 5 * time.Second
 
-// runOperation reads the selected rows, asks for confirmation, and applies o to those whose state
-// allows it. A row that starts to match the filter later is not changed, so the command ends even if
-// replayed messages die again.
+// runOperation reads the selected rows, asks for confirmation, and applies o to those whose state allows it. seqs
+// holds the numbers from the command line; if it is empty, o.list selects the rows. runOperation then prints the
+// result and writes an audit line. It fails the command if rows were selected but none was changed.
+//
+// The selection is fixed before the prompt. A row that starts to match the filter later is not changed, so the
+// command ends even if replayed messages die again.
 func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o operation, seqs []int64) error {
 	if o.onlyFailed() {
 		accepts := o.accepts
@@ -157,6 +160,7 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 	// Pages that committed before an error stay changed, so the audit line is written in that case too.
 	defer func() { app.AuditCommand(cmd, total.Changed) }()
 
+	// The report names as many unchanged rows as skipped ones: all of a selection by number, or else maxListed.
 	limit := selected.skipped.limit
 	var unchanged []rowStatus
 	total.Changed, unchanged, err = o.applyPages(ctx, app, selected.seqs, limit)
@@ -199,7 +203,8 @@ func preferInterrupt(ctx context.Context, err error) error {
 
 func (o operation) onlyFailed() bool { return o.failedFlag != nil && *o.failedFlag }
 
-// confirm describes the selected rows, and asks for confirmation.
+// confirm prints the skipped rows and the warnings, and asks whether to change the accepted rows. It returns an error
+// unless the user confirms.
 func (o operation) confirm(ctx context.Context, app *cli.App, selected *selectedRows) error {
 	o.explainSkipped(app, selected.skipped, "it will not be "+o.participle)
 	if o.failedFlag != nil && selected.healthy.n > 0 {
@@ -224,7 +229,8 @@ func (o operation) applyPages(
 	seqs []int64,
 	limit int,
 ) (total int, unchanged []rowStatus, _ error) {
-	// After an interrupt, the current page gets interruptGrace to commit, and no further page starts.
+	// An interrupt cancels ctx, which stops the loop before the next page. The current page runs with pageCtx, which
+	// is canceled only interruptGrace later, so that the page can still commit.
 	pageCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	stopWatching := context.AfterFunc(ctx, func() { time.AfterFunc(interruptGrace, cancel) })

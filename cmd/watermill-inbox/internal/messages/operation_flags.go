@@ -10,7 +10,8 @@ import (
 const selectionHelp = "\n\nSelect the messages by number, with filter flags, or with --all. The command changes up to\n" +
 	"1,000 messages at a time. If you interrupt it, it reports how many it has changed, and you can run it again."
 
-// withFailedFlag adds --failed to a command that also applies to healthy messages, and returns cmd.
+// withFailedFlag adds --failed to a command that also applies to messages that have never failed, and returns cmd.
+// The flag sets *failed, which the command passes to its operation as failedFlag.
 func withFailedFlag(failed *bool, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(failed, "failed", false,
 		"limit the selection to messages that have failed since they were stored, replayed or requeued")
@@ -18,9 +19,9 @@ func withFailedFlag(failed *bool, cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// asDeletion makes cmd reject an empty filter, adds that rule to its help, and returns cmd. Other commands ignore
-// such a filter with a warning. For a deletion, an unset variable in a script would then remove more than was
-// intended.
+// asDeletion makes cmd reject a filter flag with an empty value, adds that rule to its help, and returns cmd. It
+// replaces cmd.Args, which cobra calls before RunE. Other commands ignore such a filter with a warning. If a deletion
+// did that, an unset variable in a script would remove more than was intended.
 func asDeletion(cmd *cobra.Command) *cobra.Command {
 	cmd.Long += "\n\nAn empty filter is rejected, because an unset variable in a script would widen the deletion."
 	cmd.Args = func(cmd *cobra.Command, _ []string) error { return rejectEmptyFilters(cmd) }

@@ -12,10 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 )
 
-// explain returns a sentence that reports the state of an unchanged row, followed by outcome.
+// explain returns a sentence that reports the state of a skipped or unchanged row, followed by outcome.
 //
-// outcome is a clause such as "nothing was replayed". A row with an empty state does not exist, and needs no
-// outcome.
+// outcome is a clause such as "nothing was replayed". A row with an empty state does not exist, and needs no outcome.
 func (o operation) explain(row rowStatus, outcome string) string {
 	switch {
 	case row.state == "":
@@ -82,11 +81,12 @@ func (o operation) noteRenumbering(app *cli.App, rows []rowStatus) {
 	}
 }
 
-// reportUnchanged reports the n messages that the store left unchanged after the user confirmed the
-// operation. It prints the state of those in rows, and only a count for the rest.
+// reportUnchanged reports the n messages that the store left unchanged after the user confirmed the operation. It
+// prints the state of those in rows, and only a count for the rest.
 //
-// limit is the most rows that the caller has looked for. If rows is shorter than both limit and n, the others no
-// longer look unchanged, which means that another process has changed them.
+// The store returns only a count, so findUnchanged has read the rows again, and collected up to limit that still look
+// unchanged. If it found fewer than both limit and n, the missing rows look changed although this command did not
+// change them. Another process must have done so.
 func (o operation) reportUnchanged(app *cli.App, rows []rowStatus, n, limit int) {
 	for _, row := range rows {
 		app.Notef("%s", o.explain(row, "it was not "+o.participle))
@@ -101,6 +101,7 @@ func (o operation) reportUnchanged(app *cli.App, rows []rowStatus, n, limit int)
 		}
 	}
 
+	// The hint explains only a row that the store left unchanged although the operation still applies to its state.
 	if o.refusedHint != "" && slices.ContainsFunc(rows, o.accepts) {
 		app.Notef("%s", o.refusedHint)
 	}

@@ -28,7 +28,7 @@ type selectedRows struct {
 	accepted  stateTally
 	healthy   stateTally // the accepted rows that have not failed
 	skipped   skippedRows
-	reused    []rowStatus     // the rows that guardsReused applies to
+	reused    []rowStatus     // the "reused-" rows, if the operation has guardsReused
 	consumers map[string]bool // of the accepted rows
 }
 
@@ -71,6 +71,7 @@ func (s *selectedRows) addMatching(ctx context.Context, o operation, progress *c
 		}
 		after = page[len(page)-1].seq
 
+		// With --failed, a row that has never failed does not match the filters, so it is not reported as skipped.
 		if o.onlyFailed() {
 			page = slices.DeleteFunc(page, func(row rowStatus) bool { return !row.failed })
 		}
@@ -151,6 +152,7 @@ func (o operation) readNumbered(ctx context.Context, seqs []int64, fn func(rowSt
 // them. The stores return only the number of changed rows, which the caller passes as changed, so findUnchanged
 // reads the rows again. It misses a row that another process has changed meanwhile, because that row looks changed.
 func (o operation) findUnchanged(ctx context.Context, page []int64, changed, limit int) (rows []rowStatus, err error) {
+	// Stop reading once every unchanged row is found.
 	limit = min(len(page)-changed, limit)
 
 	// If nothing was changed, the first rows are the answer. Otherwise the few unchanged rows can be anywhere in the
@@ -172,8 +174,9 @@ func (o operation) findUnchanged(ctx context.Context, page []int64, changed, lim
 			return nil, err
 		}
 
-		// A changed row has left the accepted states or, if the operation removes numbers, no longer exists. A row
-		// that is still accepted, or that still has a number which should be gone, is therefore unchanged.
+		// If the store changed no row of the page, every row is unchanged. Otherwise a row is unchanged if the
+		// operation still applies to its state, or if it still exists although the operation would have deleted or
+		// renumbered it.
 		notRemoved := o.removesNumber && row.state != ""
 		if changed == 0 || o.accepts(row) || notRemoved {
 			rows = append(rows, row)
@@ -183,8 +186,12 @@ func (o operation) findUnchanged(ctx context.Context, page []int64, changed, lim
 	return rows, nil
 }
 
-// stillListed narrows a large page that was partly changed to the numbers that are worth rereading:
-// those that the list still has. If the list cannot start at a number, it returns the first numbers.
+// stillListed narrows a large page that was partly changed to the numbers that are worth rereading. A changed row
+// leaves o.list or is no longer accepted, so those are the accepted rows that the list still has. page must be sorted
+// and have more than maxReadSingly numbers.
+//
+// If the list cannot start at a number, stillListed returns the first maxReadSingly numbers instead. The report then
+// names only the unchanged rows among those.
 func (o operation) stillListed(ctx context.Context, page []int64) (seqs []int64, _ error) {
 	if !o.pagesByNumber {
 		return page[:maxReadSingly], nil
@@ -203,8 +210,9 @@ func (o operation) stillListed(ctx context.Context, page []int64) (seqs []int64,
 			}
 		}
 
-		// The matches of a search can be spread over many pages of the list, so read on until the last number of
-		// page. Without a search, one page of the list is read.
+		// o.list does not apply the search, so the rows that a search has selected can be spread over many pages of
+		// the list. In that case, read on until the last number of page. Without a search, only one page of the list
+		// is read.
 		if o.search == nil || len(rows) == 0 {
 			return seqs, nil
 		}

@@ -55,7 +55,8 @@ Commands identify a message by its number, which "outbox list" and "find" show.`
 	return cmd
 }
 
-// addOutboxFilterFlags defines the filter flags and returns a function that builds the filter.
+// addOutboxFilterFlags defines the filter flags of cmd, and returns a function that builds the filter. Call that
+// function in RunE, once the flags have been parsed.
 func addOutboxFilterFlags(cmd *cobra.Command) func() outboxstore.Filter {
 	var f outboxstore.Filter
 	flags := cmd.Flags()
@@ -104,6 +105,8 @@ type outboxJSON struct {
 	Fault      string     `json:"fault,omitempty"` // decoding error
 }
 
+// newOutboxJSON converts a row. Its state is the stored one, such as "leased", except for a canceled row. include
+// says whether to add the metadata and the payload.
 func newOutboxJSON(row outboxstore.Row, include messageParts) outboxJSON {
 	j := outboxJSON{
 		Seq:         row.Seq,

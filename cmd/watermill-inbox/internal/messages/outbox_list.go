@@ -28,9 +28,12 @@ type outboxSelection struct {
 // outboxSelections maps each value of --state to its rows. The table stores fewer states than users see: a blocked,
 // paused or scheduled row is stored as pending, and a canceled row as forwarded. "leased" and "forwarded" are
 // aliases of running and published. The empty stored state selects all rows.
+//
+// Unlike the other values, pending means the stored state, so it includes blocked, paused, scheduled and retrying
+// rows.
 var outboxSelections = map[string]outboxSelection{
 	stateAny:       {states: []outboxstore.State{""}},
-	statePending:   {states: []outboxstore.State{outboxstore.Pending}}, // the stored state, which scripts rely on
+	statePending:   {states: []outboxstore.State{outboxstore.Pending}}, // unfiltered, because scripts rely on that
 	stateBlocked:   {states: []outboxstore.State{outboxstore.Pending}, keep: inState(stateBlocked)},
 	statePaused:    {states: []outboxstore.State{outboxstore.Pending}, keep: inState(statePaused)},
 	stateScheduled: {states: []outboxstore.State{outboxstore.Pending}, keep: inState(stateScheduled)},
@@ -131,7 +134,8 @@ is full, which is slow if few messages match.` + searchHelp,
 	return cmd
 }
 
-// list returns one page of the selected rows in order of their numbers.
+// list returns the first f.Limit selected rows after f.After, in order of their numbers. The store filters by one
+// state at a time, so list reads a full page for each stored state, and merges the pages.
 func (s outboxSelection) list(ctx context.Context, db *database.DB, f outboxstore.Filter) (rows []outboxRow, err error) {
 	for _, state := range s.states {
 		f.State = state
@@ -149,7 +153,8 @@ func (s outboxSelection) list(ctx context.Context, db *database.DB, f outboxstor
 	return rows[:min(len(rows), f.Limit)], nil
 }
 
-// listOutbox returns up to f.Limit rows that match f and keep.
+// listOutbox returns up to f.Limit rows that match f and keep, each with its status. A nil keep accepts every row.
+// keep tests the status, which the store cannot filter by, so listOutbox reads pages until it has enough rows.
 func listOutbox(
 	ctx context.Context,
 	db *database.DB,
@@ -191,6 +196,8 @@ func listOutbox(
 	}
 }
 
+// writeOutbox prints rows as a table. For a row that cannot be decoded, the last column shows the decoding error
+// (Fault) instead of the last publish error.
 func writeOutbox(w io.Writer, rows []outboxRow) {
 	output.Row(w, "NUMBER", "STATE", "TOPIC", "MESSAGE ID", "REJECTIONS", "TIME", "LAST ERROR")
 

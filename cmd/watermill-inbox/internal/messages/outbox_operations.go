@@ -81,6 +81,9 @@ func outboxDiscardCommand(app *cli.App) *cobra.Command {
 
 // outboxOperationCommand returns a command that applies the result of newOperation to the outbox
 // messages that its numbers or filters select.
+//
+// The operation's functions are methods of a store, so newOperation runs only once the database is open. The command
+// adds the fields that these operations share: search, pagesByNumber, read and list.
 func outboxOperationCommand(
 	app *cli.App,
 	use, short, long string,
@@ -112,6 +115,8 @@ func outboxOperationCommand(
 
 			o.list = func(ctx context.Context, after int64) ([]rowStatus, error) {
 				f := filter()
+
+				// Only retry sets outboxState. requeue and discard apply to dead rows.
 				f.State = cmp.Or(o.outboxState, outboxstore.Dead)
 				f.After = after
 				f.Limit = outboxstore.MaxPage

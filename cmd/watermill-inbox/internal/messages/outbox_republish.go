@@ -114,11 +114,12 @@ narrow. A second run also selects the messages that the first run has sent.`,
 // publishedSince selects recently published messages.
 type publishedSince struct {
 	topic string
-	start time.Time // zero until it is computed from age, by the database's clock
-	age   time.Duration
+	start time.Time     // the earliest publication time; if --since is an age, zero until list computes it
+	age   time.Duration // zero if --since is a time
 }
 
-// parse sets the start time or the age from the value of --since.
+// parse sets s.start or s.age from the value of --since. A time such as 2026-03-02T10:00:00Z has a colon, and an age
+// such as 90m has none.
 func (s *publishedSince) parse(since string) error {
 	isTime := strings.Contains(since, ":")
 	if isTime {
@@ -151,8 +152,8 @@ func (s *publishedSince) includes(row msgrow.Row) bool {
 	return !isOriginal && !row.At.Before(s.start) && topicMatches
 }
 
-// list returns the selected rows in order of their numbers. It reads the published rows from the
-// newest to the start time, so older rows cost nothing.
+// list returns the selected rows in order of their numbers. It reads the published rows from the newest to the start
+// time, so older rows cost nothing. If --since was an age, it also sets s.start.
 func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []rowStatus, err error) {
 	statements := optional.New(db.UnitOfWork, "console.sql")
 
@@ -175,7 +176,9 @@ func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []
 			return nil, err
 		}
 
-		// The statement adds a row without a state to a full page, which repeats the last row's position.
+		// The statement applies its filters after it has read a page. To tell a caller with filters where to
+		// continue, it adds a row without a state to a full page. This call has no filters, so that row only repeats
+		// the position of the last one.
 		page = slices.DeleteFunc(page, func(row msgrow.Row) bool { return row.State == "" })
 		if len(page) == 0 {
 			break

@@ -35,6 +35,8 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 				return fmt.Errorf("read message %d: %w", seqs[0], err)
 			}
 
+			// The text shows the state that users know, such as blocked or paused, which the row alone does not tell.
+			// The result has one element, for row.
 			withStatus, err := withOutboxStatus(ctx, db, row)
 			if err != nil {
 				return fmt.Errorf("read message %d: %w", seqs[0], err)
@@ -61,6 +63,7 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 				output.Field(w, "rejections", j.Rejections)
 				output.Field(w, "leased by", j.Owner)
 
+				// The event of a pending row is its due time, which is printed above.
 				if row.State != outboxstore.Pending {
 					label, at := outboxEvent(row)
 					output.Field(w, label, output.Time(at))
@@ -78,7 +81,8 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 	return withRawFlags(app, cmd, "outbox", readOutboxPayload)
 }
 
-// notFound reports that no row has the number seq, and fails the command.
+// notFound reports that no row has the number seq, and fails the command. A rowStatus without a state describes
+// itself as not found. The hint follows because a replay or requeue may have renumbered the message.
 func notFound(app *cli.App, seq int64) error {
 	app.Notef("%s.", rowStatus{seq: seq}.describe(""))
 	app.Notef("%s", renumberedHint)

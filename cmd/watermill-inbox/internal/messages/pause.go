@@ -44,6 +44,8 @@ If the database has no message for the name, the command warns and suggests simi
 stores the pause and exits with code 0, because a new or idle consumer or topic has no messages
 either. Pausing a paused name changes nothing, and exits with code 0.`
 
+// pauseCommand returns "inbox pause", which pauses a consumer, or "outbox pause", which pauses a topic. Only the
+// outbox allows prefixes, so b.allowsPrefixes also selects its help text.
 func pauseCommand(app *cli.App, b messageBox) *cobra.Command {
 	long := `Stop a consumer's handlers on every replica within 5 seconds, until "inbox resume". Running handlers
 finish. Messages wait, and use no attempts. The consumer's name includes its service prefix, as in
@@ -79,7 +81,8 @@ still add messages. A name that ends in * is a prefix, and * alone pauses all to
 	return app.WithYesFlag(cmd)
 }
 
-// pause warns about an unknown name, asks for confirmation, and stores the pause.
+// pause warns about an unknown name, asks for confirmation, and stores the pause. It then writes an audit line, and
+// prints the box's pauses.
 func (b messageBox) pause(ctx context.Context, app *cli.App, db *database.DB, p inbox.Pause) error {
 	if _, err := b.readPauses(ctx, db); err != nil { // report a missing migration before the prompt
 		return err
@@ -132,15 +135,16 @@ func resumeCommand(app *cli.App, b messageBox) *cobra.Command {
 	})
 }
 
-// resume asks for confirmation, and ends the pause with exactly that name. It fails the command if
-// no pause was ended.
+// resume asks for confirmation, ends the pause with exactly that name, and writes an audit line. It prints the
+// remaining pauses, and fails the command if no pause was ended.
 func (b messageBox) resume(ctx context.Context, app *cli.App, db *database.DB, name string) error {
 	pauses, err := b.readPauses(ctx, db)
 	if err != nil {
 		return err
 	}
 
-	// No prompt follows if the pause does not exist. A script that lacks --yes must fail in that case too.
+	// No prompt follows if the pause does not exist. Require --yes here, so that a script without it fails on its
+	// first run, and not only once there is a pause to end.
 	if err := app.CanConfirm(); err != nil {
 		return err
 	}
@@ -220,7 +224,8 @@ func (b messageBox) oneName(cmd *cobra.Command, args []string) error {
 	}
 
 	if problem := b.nameProblem(args[0]); problem != "" {
-		// If the name is really a whole list with CR line endings, report that cause instead.
+		// A script can pass a whole file of names as one argument, if its lines end in carriage returns. That cause
+		// is more useful to the user than the resulting problem with the name.
 		if err := cli.RejectJoinedLines("the "+b.nameKind+" argument", args[0]); err != nil {
 			return err
 		}

@@ -19,14 +19,16 @@ const (
 	maxSuggestions = 5
 )
 
-// warnIfUnknown warns if no stored message matches the name of a pause, and returns similar names.
-// It cannot reject the name, because a new or idle consumer or topic has no rows.
+// warnIfUnknown warns if no row of the box matches the name of a pause, and prints and returns similar names. It
+// cannot reject the name, because a new or idle consumer or topic has no rows. If the lookup fails, it warns about
+// that, and does not report the name as unknown.
 func (b messageBox) warnIfUnknown(
 	ctx context.Context,
 	app *cli.App,
 	db *database.DB,
 	pause string,
 ) (unknown bool, suggestions []string) {
+	// * pauses all topics, so it cannot be mistyped.
 	if b.allowsPrefixes && pause == "*" {
 		return false, nil
 	}
@@ -34,6 +36,8 @@ func (b messageBox) warnIfUnknown(
 	ctx, cancel := context.WithTimeout(ctx, namesTimeout)
 	defer cancel()
 
+	// b.names omits some names if there are very many, but it includes one that starts with wanted, if any exists.
+	// The list therefore suffices to check both a name and a prefix such as "orders.*".
 	wanted := strings.TrimSuffix(pause, "*")
 	names, err := b.names(db, ctx, wanted)
 	if err != nil {
@@ -98,14 +102,15 @@ func quoteAlternatives(names []string) string {
 	return strings.Join(convert(names, strconv.Quote), " or ")
 }
 
-// withServicePrefix returns the names that consist of a service prefix and consumer, such as shop/billing for billing.
+// withServicePrefix returns the names that consist of a service prefix and consumer, such as shop/billing for
+// billing. It starts from similarNames, which removes duplicates and limits the result to maxSuggestions.
 func withServicePrefix(consumer string, names []string) []string {
 	similar := similarNames(consumer, names)
 	return slices.DeleteFunc(similar, func(name string) bool { return !strings.HasSuffix(name, "/"+consumer) })
 }
 
-// similarNames returns the names that start with wanted or differ from it by up to two characters,
-// closest first. It ignores letter case, surrounding spaces and service prefixes.
+// similarNames returns up to maxSuggestions distinct names that start with wanted or differ from it by up to two
+// characters, closest first. It ignores letter case, surrounding spaces and service prefixes.
 func similarNames(wanted string, names []string) []string {
 	const maxDistance = 2
 

@@ -26,9 +26,9 @@ type purgeJSON struct {
 
 // purgeKind is a category of rows to purge, such as dead messages, with its minimum-age flag.
 type purgeKind struct {
-	flag, noun string
-	warning    string // consequence of deleting these rows, as a sentence without a period
-	age        *config.Age
+	flag, noun string      // the flag's name, and the words for these rows in the help and the prompt
+	warning    string      // consequence of deleting these rows, as a sentence without a period
+	age        *config.Age // the flag's value, which purgeCommand allocates; zero retains the rows
 }
 
 func inboxPurgeCommand(app *cli.App) *cobra.Command {
@@ -107,10 +107,12 @@ func purgeCommand(
 		warnAboutFilters(app, cmd)
 
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			// Confirm adds the final period, so each warning starts with the period of the preceding sentence.
 			if err := app.Confirm(ctx, "delete %s%s", strings.Join(descriptions, ", and "), warnings); err != nil {
 				return err
 			}
 
+			// A pace depends only on the dialect, so the inbox's unit of work also serves the outbox's purge.
 			pace := purge.NewPace(db.Inbox.UnitOfWork())
 			return purgeAll(ctx, app, cmd, pace, func() (int64, error) { return chunk(ctx, db) })
 		})
@@ -119,9 +121,12 @@ func purgeCommand(
 	return app.WithYesFlag(cmd)
 }
 
-// purgeAll calls chunk until it deletes fewer than database.PurgeChunk rows, and then prints the total. It does not
-// wait for a call that deletes nothing: on a busy database, more rows reach their age during every call, so the
-// command would never end. pace delays the calls on SQLite, whose single write lock the service needs too.
+// purgeAll calls chunk until it deletes fewer than database.PurgeChunk rows, prints the total, and writes an audit
+// line. It does not wait for a call that deletes nothing: on a busy database, more rows reach their age during every
+// call, so the command would never end.
+//
+// SQLite has a single write lock, which the service needs too. There, pace sleeps after each chunk for as long as the
+// chunk took.
 func purgeAll(ctx context.Context, app *cli.App, cmd *cobra.Command, pace *purge.Pace, chunk func() (int64, error)) error {
 	var total int64
 	defer func() { app.AuditCommand(cmd, int(total)) }() // also after an error

@@ -14,7 +14,8 @@ import (
 // dead row under a new ID that starts with "reused-". The payload may be a duplicate after all, so its replay may
 // repeat the other message's effect. Replay therefore applies to such a row only if the user gives its number.
 
-// reusedRows returns the "reused-" rows among rows, if o treats them specially.
+// reusedRows returns the "reused-" rows among rows, which it leaves unchanged. It returns nil unless o is a replay,
+// the only operation with guardsReused, because only a replay can repeat an effect.
 func (o operation) reusedRows(rows []rowStatus) []rowStatus {
 	if !o.guardsReused {
 		return nil
@@ -35,7 +36,7 @@ func (o operation) skipReused(app *cli.App, rows []rowStatus) (rest []rowStatus,
 	return slices.DeleteFunc(rows, isReused), len(reused)
 }
 
-// warnOfReused warns before "reused-" rows are replayed by number.
+// warnOfReused warns if rows, which the user has named by number to replay or edit, include "reused-" rows.
 func (o operation) warnOfReused(app *cli.App, rows []rowStatus) {
 	if reused := o.reusedRows(rows); len(reused) > 0 {
 		app.Notef("WARNING: this replays %s with a reused- ID. %s", describeRows(reused), msgstate.ReusedRisk)

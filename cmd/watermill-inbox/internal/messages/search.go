@@ -148,6 +148,8 @@ func (s *searcher) recordMatch(seq int64) {
 
 // explainList ends a list command: it prints the notes about the search, and returns the command's error. state is
 // the value of --state, and err is the error with which the command has failed, if any.
+//
+// If an interrupt has canceled ctx during a failed search, it returns the context's error instead of err.
 func (s *searcher) explainList(ctx context.Context, state string, err error) error {
 	if s == nil {
 		return err

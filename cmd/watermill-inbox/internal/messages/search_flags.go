@@ -47,7 +47,9 @@ func (t *searchText) String() string {
 	return "[hidden]"
 }
 
-// parse returns the text, or "" if the flag is not set.
+// parse returns the text, or "" if the flag is not set. flag is its name, for errors. It rejects a repeated flag and
+// an empty text. It also rejects the carriage return or byte order mark that a script from Windows can add, because
+// the search would take that character literally.
 func (t *searchText) parse(flag string) (string, error) {
 	switch values := *t; {
 	case len(values) == 0:
@@ -108,7 +110,8 @@ func addSearchFlags(cmd *cobra.Command) *search.Query {
 	return &q
 }
 
-// searchKind names the kind of search that the flags of cmd select.
+// searchKind says whether the search of cmd is exact or ignores letter case. The description of the filters shows
+// that in place of the hidden text.
 func searchKind(cmd *cobra.Command) string {
 	ignoreCase, _ := cmd.Flags().GetBool(ignoreCaseFlag) // defined with the search flags
 	return search.Query{IgnoreCase: ignoreCase}.Kind()

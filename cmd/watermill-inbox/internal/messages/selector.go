@@ -114,7 +114,8 @@ func (s Selector) inPauses(ctx context.Context, db *database.DB) (bool, error) {
 	return slices.ContainsFunc(pauses, func(p inbox.Pause) bool { return p.Name == s.value }), err
 }
 
-// inOutbox reports whether the selector applies to the outbox and matches something there.
+// inOutbox reports whether the selector applies to the outbox and matches something there. The parent command decides
+// that: "inbox list" never reads the outbox, but a top-level command such as "find" reads both boxes.
 func (s Selector) inOutbox(ctx context.Context, db *database.DB) (bool, error) {
 	inboxOnly := s.kind == "consumer" || s.cmd.Parent().Name() == inboxBox.name
 	if inboxOnly {
@@ -184,7 +185,8 @@ func (s Selector) inInbox(ctx context.Context, app *cli.App, db *database.DB) (b
 	return len(dead)+len(waiting)+len(failing) > 0, errors.Join(deadErr, waitingErr, failingErr)
 }
 
-// lookup returns the argument of Find, if the selector is an ID, an idempotency key or the tenant of a key.
+// lookup returns the argument of Find, and true if the selector is an ID, an idempotency key or the tenant of a key.
+// For other selectors it returns false, and the Lookup must not be used.
 //
 // A key is unique only within its tenant, so the selectors of --key and --tenant both look up the pair.
 func (s Selector) lookup() (inbox.Lookup, bool) {

@@ -64,7 +64,9 @@ func withRawFlags(app *cli.App, cmd *cobra.Command, box string, read payloadRead
 	return cmd
 }
 
-// writeRaw writes payload to file, or to standard output if file is "" or "-".
+// writeRaw writes payload to file, which it creates or overwrites, or to standard output if file is "" or "-". A
+// payload is untrusted, and its control characters could act as commands to a terminal, so writeRaw rejects such a
+// payload if standard output is one.
 func writeRaw(app *cli.App, payload []byte, file string) error {
 	if file != "" && file != "-" {
 		if err := os.WriteFile(file, payload, 0o600); err != nil { // payloads may hold secrets
@@ -82,7 +84,9 @@ func writeRaw(app *cli.App, payload []byte, file string) error {
 	return err
 }
 
-// safeForTerminal reports whether text is UTF-8 without controls other than tabs and line endings.
+// safeForTerminal reports whether text is UTF-8 without controls other than tabs and line endings. A carriage return
+// is allowed only before a newline, because alone it lets later text overwrite the line. Bidirectional controls count
+// too, because they reorder the displayed text.
 func safeForTerminal(text string) bool {
 	if !utf8.ValidString(text) {
 		return false
@@ -95,7 +99,9 @@ func safeForTerminal(text string) bool {
 	return !strings.ContainsFunc(strings.ReplaceAll(text, "\r\n", "\n"), isUnsafe)
 }
 
-// readInboxPayload tries each state in which the store can read a message: dead, waiting and edited.
+// readInboxPayload is the payloadReader of the inbox. The store has a method for each of three kinds of rows: dead,
+// waiting, and the original version of an edited message. Each returns ErrNoRow for the other kinds, so
+// readInboxPayload tries them in turn. For any other row, it prints an explanation and fails the command.
 func readInboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq int64) ([]byte, error) {
 	dead, err := db.Inbox.ReadDead(ctx, seq)
 	if err == nil {
@@ -113,7 +119,7 @@ func readInboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq in
 		return nil, fmt.Errorf("read message %d: %w", seq, err)
 	}
 
-	// Read the state before the last attempt, so that a missing or erased message gets an explanation.
+	// Read the state before calling ReadEdited, so that a missing or erased message gets an explanation.
 	status, err := readInboxStatus(ctx, db, seq)
 	if err != nil {
 		return nil, fmt.Errorf("read message %d: %w", seq, err)
@@ -133,6 +139,8 @@ func readInboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq in
 	return original.Envelope.Message.Payload, nil
 }
 
+// readOutboxPayload is the payloadReader of the outbox, whose store reads a row in any state. For a missing or erased
+// message, it prints an explanation and fails the command.
 func readOutboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq int64) ([]byte, error) {
 	row, err := db.Outbox.Read(ctx, seq)
 	if errors.Is(err, outboxstore.ErrNoRow) {

@@ -93,9 +93,11 @@ type outboxRow struct {
 	status rowStatus
 }
 
-// withOutboxStatus adds the status to each row. It queries the database for blocked and paused rows.
+// withOutboxStatus returns each row with its status, in the same order. It queries the database for its time, and for
+// blocked and paused rows.
 //
-// It converts the rows to findings, because that type has the rules that name a state.
+// It converts the rows to inbox.Finding, because that type has the rules that name a state. A finding's Attempts
+// counts failures, which for the outbox are the broker's rejections.
 func withOutboxStatus(ctx context.Context, db *database.DB, rows ...outboxstore.Row) ([]outboxRow, error) {
 	now := outboxTime(ctx, db, rows...)
 	found := convert(rows, func(row outboxstore.Row) inbox.Finding {
@@ -163,11 +165,11 @@ func waitingStatuses(ctx context.Context, db *database.DB, rows []inboxstore.Wai
 	}), nil
 }
 
-// databaseTime returns the database's current time, which find reports when it looks up the message
-// ID. It falls back to the local time.
+// databaseTime returns the database's current time, by looking up the message ID id with find, a store's Find method.
+// If the lookup fails or finds nothing, it returns the local time.
 //
 // Forwarders and subscribers decide by the database's clock whether a row is due, and this machine's clock may
-// differ. Every finding carries that time, so id can be that of any existing message.
+// differ. Every finding carries the database's time, so id can be that of any existing message.
 func databaseTime(
 	ctx context.Context,
 	find func(context.Context, inbox.Lookup) ([]inbox.Finding, error),
@@ -228,6 +230,7 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 		return s, nil
 	}
 
+	// row.Queue is the consumer column. It has a suffix in the retry queue, and in the original of an edited message.
 	s.consumer = rowformat.Consumer(row.Queue)
 	s.reused = rowformat.IsReused(row.MessageID)
 
@@ -255,8 +258,9 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 		now = found[0].Now
 	}
 
-	// Unlike s.failed, this also covers a row that has an error but no counted attempt. The retry queue holds the
-	// stored messages that came from a broker, which count as waiting even if they have never failed.
+	// Unlike s.failed, failedBefore also covers a row that has an error but no counted attempt. The retry queue holds
+	// the stored messages that came from a broker, which count as waiting even if they have never failed. An
+	// unclaimed row is stored as "accepted", and row.At is its due time.
 	failedBefore := row.Attempts > 0 || row.LastError != ""
 	s.waiting = row.State != "dead" && (failedBefore || rowformat.IsRetryQueue(row.Queue))
 	s.dead = row.State == "dead"
@@ -305,8 +309,8 @@ func withMarks(ctx context.Context, db *database.DB, s rowStatus, row msgrow.Row
 	return s, err
 }
 
-// readStoredRow reads inbox message number seq, or returns the zero value if there is none. It uses
-// a query of the console, because the store's API cannot read messages in every state by number.
+// readStoredRow reads inbox message number seq without its payload, or returns the zero value if there is none. It
+// uses inbox_row, a query of the console, because the store's API cannot read messages in every state by number.
 func readStoredRow(ctx context.Context, db *database.DB, seq int64) (row msgrow.Row, err error) {
 	statements := sqlrun.New(db.UnitOfWork, "console.sql")
 	err = db.UnitOfWork.Do(ctx, func(ctx context.Context) error {

@@ -142,6 +142,8 @@ func showStats(ctx context.Context, app *cli.App, db *database.DB, consumers []s
 		OldestAgeSeconds: outbox.OldestAge.Seconds(),
 	}
 
+	// The pauses and the summary must be read before consumers is filled in below. For them, an empty list means all
+	// consumers, including those without stored messages.
 	result.Pauses, err = statsPauses(ctx, app, db, consumers)
 	if err != nil {
 		return err
@@ -197,7 +199,8 @@ func showStats(ctx context.Context, app *cli.App, db *database.DB, consumers []s
 	})
 }
 
-// statsPauses returns the pauses of the outbox and of the given consumers, or of all consumers.
+// statsPauses returns the pauses of the given consumers, or of all consumers if none is given, followed by those of
+// the outbox's topics. If the table of pauses is unavailable, it returns none, so that stats still prints its counts.
 func statsPauses(ctx context.Context, app *cli.App, db *database.DB, consumers []string) ([]pauseJSON, error) {
 	pauses, err := inboxBox.readPauses(ctx, db)
 	if err != nil {
@@ -216,8 +219,8 @@ func statsPauses(ctx context.Context, app *cli.App, db *database.DB, consumers [
 	return append(pauses, topics...), nil
 }
 
-// tolerateUnavailablePauses returns nil if err means that the table of pauses is missing or that the
-// role cannot read it. It returns other errors unchanged.
+// tolerateUnavailablePauses returns nil if err means that the table of pauses is missing or that the role cannot read
+// it. In the second case, it also prints a note. It returns other errors unchanged.
 func tolerateUnavailablePauses(ctx context.Context, app *cli.App, db *database.DB, err error) error {
 	if !errors.Is(err, errors.ErrUnsupported) {
 		return err

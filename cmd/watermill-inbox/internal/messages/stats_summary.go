@@ -14,8 +14,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
 )
 
-// readSummary returns the summary of the console's overview. An error does not fail stats, because the
-// summary reads more tables than the counts, and a monitoring role may lack privileges on them.
+// readSummary returns the summary of the console's overview, for the given consumers or, if there are none, for all.
+// An error does not fail stats, because the summary reads more tables than the counts, and a monitoring role may lack
+// privileges on them. readSummary then prints the error and returns an Incomplete item, because an empty summary
+// would mean that nothing needs attention.
 func readSummary(ctx context.Context, app *cli.App, db *database.DB, consumers []string) []summary.Item {
 	items, err := consoleSummary(ctx, db, consumers)
 	if err != nil {
@@ -27,8 +29,8 @@ func readSummary(ctx context.Context, app *cli.App, db *database.DB, consumers [
 }
 
 // consoleSummary reads the summary through a web console that serves no requests, so that stats and the console's
-// overview report the same things. console.New returns a *summary.Console, which gives this program the summary
-// without an exported function in package console.
+// overview report the same things. The http.Handler that console.New returns is always a *summary.Console. That
+// internal type gives this program the summary without an exported function in package console.
 func consoleSummary(ctx context.Context, db *database.DB, consumers []string) ([]summary.Item, error) {
 	handler, err := console.New(console.Config{
 		Inbox:  db.Inbox,
@@ -43,6 +45,7 @@ func consoleSummary(ctx context.Context, db *database.DB, consumers []string) ([
 	return handler.(*summary.Console).Summary(ctx, consumers)
 }
 
+// writeSummary prints each item with its details, followed by an empty line that separates it from the counts.
 func writeSummary(w io.Writer, items []summary.Item) {
 	for _, item := range items {
 		if where := item.Where(); where != "" {

@@ -11,6 +11,8 @@ import (
 )
 
 func downCommand(app *cli.App) *cobra.Command {
+	// all is the default of --to, and rolls back every migration. An explicit --to 0 is rejected below, so that --to
+	// never deletes messages.
 	const all = 0
 	var to int64
 	cmd := app.WithYesFlag(&cobra.Command{
@@ -39,6 +41,8 @@ messages.`,
 					return err
 				}
 
+				// Unlike "migrate status", this command succeeds even if the resulting schema is missing or
+				// incompatible.
 				_, err = showVersion(ctx, app, db)
 				return err
 			})
@@ -49,7 +53,8 @@ messages.`,
 	return cmd
 }
 
-// dropTables asks for confirmation, and rolls back all migrations.
+// dropTables asks for confirmation, and rolls back all migrations, which drops the tables with their messages.
+// audited writes the audit line.
 func dropTables(ctx context.Context, app *cli.App, db *database.DB) error {
 	names := db.Dialect.Names()
 	err := app.Confirm(ctx, "drop the tables %s, %s, %s, %s and %s.\n"+
@@ -62,7 +67,8 @@ func dropTables(ctx context.Context, app *cli.App, db *database.DB) error {
 	return audited(ctx, app, db, "migrate down", func() error { return migrate.Down(ctx, db.DB, db.Dialect) })
 }
 
-// rollBackTo asks for confirmation, and rolls back the migrations after version.
+// rollBackTo asks for confirmation, and rolls back the migrations whose number is greater than version. audited
+// writes the audit line.
 func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int64) error {
 	current, err := migrate.Version(ctx, db.DB, db.Dialect)
 	if err != nil {
@@ -76,6 +82,7 @@ func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int6
 		return nil
 	}
 
+	// The rollback includes migration 3, and drops the data in its tables.
 	if version < controlMigration && current >= controlMigration {
 		app.Notef("WARNING: rolling back migration 3 ends all pauses. The marks of canceled and erased messages are lost, so these messages " +
 			"will appear as processed or published. The activity counts, attempt errors and progress of recurring messages are also deleted.")

@@ -53,6 +53,7 @@ If the role may not create tables, the command stops before migration 3, 4 or 6 
 services can run without the later migrations. The exit code is then 0, and the owner of the tables
 must apply them. The exit code is 1 if the resulting schema is incompatible with this release.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			// Open the database directly instead of with database.With, so that a missing SQLite file is created.
 			const createFile = true
 			db, err := database.Open(app, createFile)
 			if err != nil {
@@ -81,7 +82,8 @@ must apply them. The exit code is 1 if the resulting schema is incompatible with
 	return cmd
 }
 
-// warnIfSkipped warns if [migrate.Up] has stopped before an optional migration.
+// warnIfSkipped warns if [migrate.Up] has stopped before an optional migration. Up returns nil in that case, so call
+// warnIfSkipped only after a successful Up: a migration that is still missing was then skipped.
 func warnIfSkipped(ctx context.Context, app *cli.App, db *database.DB) {
 	version, err := migrate.Version(ctx, db.DB, db.Dialect)
 	if err != nil {
@@ -96,8 +98,9 @@ func warnIfSkipped(ctx context.Context, app *cli.App, db *database.DB) {
 	}
 }
 
-// buildIndexes builds the optional indexes. A failed build is an error only if ctx is canceled:
-// deployments can proceed without the indexes, and the status lists the missing ones.
+// buildIndexes announces and builds the missing optional indexes. If the build fails, it only prints the error:
+// deployments can proceed without the indexes, and the status lists the missing ones. It returns an error if it
+// cannot list the missing indexes, or if the build fails after ctx is canceled.
 func buildIndexes(ctx context.Context, app *cli.App, db *database.DB) error {
 	missing, err := migrate.MissingIndexes(ctx, db.DB, db.Dialect)
 	if err != nil {
@@ -131,6 +134,7 @@ func audited(ctx context.Context, app *cli.App, db *database.DB, action string, 
 
 	after, readErr := migrate.Version(ctx, db.DB, db.Dialect)
 	if readErr == nil && after != before {
+		// The count is the number of migrations, whether they were applied or rolled back.
 		count := max(after-before, before-after)
 		app.Audit(action, fmt.Sprintf("version %d to %d", before, after), int(count))
 	}

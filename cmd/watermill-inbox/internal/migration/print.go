@@ -45,6 +45,8 @@ apply only its CREATE TABLE statements, then run the statements that "migrate st
 				return err
 			}
 
+			// Print also validates the configured table names, so its error is a usage error. It runs even with
+			// --throttle, which discards its text, because throttleSQL requires valid names.
 			text, err := migrate.Print(d.WithNames(app.Names))
 			if err != nil {
 				return cli.Usagef("%w", err)
@@ -76,8 +78,11 @@ var migrationHeader = regexp.MustCompile(`(?m)^-- (\d+)_\S+\.sql$`)
 // migrationsAfter returns the migrations in text whose number is greater than number.
 //
 // text is the output of [migrate.Print], which has the migrations in ascending order.
+//
+// The result is therefore the rest of text from the first such header on, or "" if there is none.
 func migrationsAfter(text string, number int) string {
 	for _, found := range migrationHeader.FindAllStringSubmatchIndex(text, -1) {
+		// found holds the start and end of the header, followed by those of the migration's number.
 		headerStart := found[0]
 		digits := text[found[2]:found[3]]
 		if n, err := strconv.Atoi(digits); err == nil && n > number {

@@ -36,7 +36,9 @@ type schemaJSON struct {
 	MissingIndexes []string `json:"missing_indexes,omitempty"`
 }
 
-// showVersion prints the schema version and reports whether it is compatible with this release.
+// showVersion prints the schema's status and its missing indexes. current reports whether the schema is compatible
+// with this release, even if optional migrations are missing. An incompatible schema is not an error, so that the
+// caller decides whether the command fails.
 func showVersion(ctx context.Context, app *cli.App, db *database.DB) (current bool, err error) {
 	s := schemaJSON{Dialect: db.Dialect.Name, Wanted: dialect.SchemaVersion}
 	s.Version, err = db.SchemaVersion(ctx)
@@ -47,6 +49,8 @@ func showVersion(ctx context.Context, app *cli.App, db *database.DB) (current bo
 	switch {
 	case s.Version == nil:
 		s.Fault = "The tables do not exist. Run: watermill-inbox migrate up"
+
+		// Row-level security on inbox_schema can hide the version's row, which looks the same as missing tables.
 		if active := db.RowSecurity(ctx); active.OnVersion {
 			s.Fault = fmt.Sprintf("The schema version is not visible: %s. To fix that, %s", active.Cause, active.Remedy)
 		}
@@ -99,6 +103,8 @@ func (s schemaJSON) summary(latest int) string {
 	case s.Migration > 0 && s.Migration < int64(latest):
 		return fmt.Sprintf("The schema is compatible with this release, but the migrations after number %d are not applied. Run: watermill-inbox migrate up",
 			s.Migration)
+
+	// The migration history is absent or unreadable, or indexes are missing, so the schema may not be up to date.
 	case s.Migration == 0 || len(s.MissingIndexes) > 0:
 		return "The schema is compatible with this release."
 	}
@@ -106,8 +112,10 @@ func (s schemaJSON) summary(latest int) string {
 	return fmt.Sprintf("The schema is up to date. All migrations are applied (latest: %d).", s.Migration)
 }
 
-// Latest returns the highest number among the dialect's migration files.
+// Latest returns the highest number among the dialect's migration files, whose names start with that number and an
+// underscore.
 func Latest(d dialect.Dialect) (latest int) {
+	// Glob fails only for a malformed pattern. A name without a number counts as 0.
 	files, _ := fs.Glob(d.Migrations, "*.sql")
 	for _, file := range files {
 		number, _, _ := strings.Cut(file, "_")
