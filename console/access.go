@@ -48,8 +48,9 @@ func mayDiscard(a Access) bool     { return a.See && a.Discard }
 func mayEdit(a Access) bool        { return maySeePayloads(a) && mayReplay(a) }
 func mayErase(a Access) bool       { return maySeePayloads(a) && mayDiscard(a) }
 
-// requirePermission wraps a handler with a permission check. It calls Config.Access for every request and
-// passes the result to next.
+// requirePermission wraps a handler with a permission check. It calls Config.Access for every request and passes the
+// result to next. It responds with status 403 if permitted rejects the user, and with 400 if the URL's query is
+// malformed.
 func (c *console) requirePermission(permitted permission, next func(http.ResponseWriter, *http.Request, Access)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		access := c.cfg.Access(r)
@@ -75,7 +76,8 @@ func (c *console) requirePermission(permitted permission, next func(http.Respons
 	})
 }
 
-// writeForbidden responds with status 403. If tried is not empty, it logs tried as the denied change.
+// writeForbidden responds with status 403. tried describes the change that the user attempted, for the audit log. It
+// is empty for a request that only reads, whose denial is not logged.
 func (c *console) writeForbidden(w http.ResponseWriter, r *http.Request, a Access, tried string) {
 	if tried != "" {
 		logDenied.Log(c.cfg.Logger, watermill.LogFields{"user": a.User, "tried": inbox.Clean(tried, inbox.MaxID)})

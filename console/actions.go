@@ -15,7 +15,7 @@ import (
 // action is an operation, such as replay or discard, on inbox or outbox messages.
 type action struct {
 	Name, Label string // the form value and the button text
-	Done        string // completes "3 messages ..." and "Message 9 was not ..."
+	Done        string // a past participle, such as "replayed", for the sentences of the result page
 	Destructive bool   // the action deletes or cancels messages
 	Warning     string // shown on the confirmation page if the action is irreversible
 	state       string // the list whose messages the action applies to
@@ -31,7 +31,11 @@ type action struct {
 // It relies on the list for the row's state. [action.appliesToMessage] also checks that state, for a message that
 // was read by its number.
 func (a action) appliesToRow(r row) bool {
-	// A message without a number is not stored, and a row without a queue belongs to the outbox.
+	// In the retrying list, Seq is 0 for a message that only the broker holds. The stores change messages by number,
+	// so they cannot change that one.
+	//
+	// The list "delayed" has all messages that are not yet due. An action applies to each outbox message there, whose
+	// Queue is empty, but to an inbox message only if it is retrying.
 	switch a.state {
 	case "retrying":
 		return r.Seq != 0 && (a.Name != "retry" || r.due().After(time.Now()))
@@ -57,10 +61,12 @@ func (a action) appliesToMessage(d messageDetail) bool {
 	return state == a.state && a.appliesToRow(d.row)
 }
 
-// NeedsConfirmation reports whether the action needs confirmation even for a single message.
+// NeedsConfirmation reports whether the action needs confirmation even for a single message, because it is destructive
+// or has a warning to show.
 func (a action) NeedsConfirmation() bool { return a.Destructive || a.Warning != "" }
 
-// Redelivers reports whether the action causes messages to be handled or published.
+// Redelivers reports whether the action causes messages to be handled or published. The result page then notes that
+// this takes a running consumer or forwarder.
 func (a action) Redelivers() bool { return a.Name == "replay" || a.Name == "retry" }
 
 // Phrase returns the action as a command with an object, such as "Retry messages now".
@@ -71,7 +77,8 @@ func (a action) Phrase(object string) string {
 	return a.Verb() + " " + object
 }
 
-// Verb returns the words that precede the message count in the confirmation question.
+// Verb returns the words that precede the message count in the confirmation question, such as "Discard", "Give up on"
+// or "Immediately retry".
 func (a action) Verb() string {
 	if verb, now := strings.CutSuffix(a.Label, " now"); now {
 		return "Immediately " + strings.ToLower(verb)

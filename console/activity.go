@@ -29,7 +29,7 @@ type activityRow struct {
 	Processed, Failed, Dead int64
 	LastActive              time.Time
 	Bars                    barChart
-	activeAt                time.Time // LastActive on the database's clock
+	activeAt                time.Time // LastActive as the database reported it, even if that is in the future
 }
 
 func newActivityRow(s activity.Series) activityRow {
@@ -60,16 +60,16 @@ func newActivityRow(s activity.Series) activityRow {
 type activityView struct {
 	Range           activityRange
 	Ranges          []activityRange
-	Missing, Unread bool // the table is unavailable; the query failed or timed out
+	Missing, Unread bool // Missing: the activity table is unavailable. Unread: the query failed or timed out.
 
-	byName map[string]activityRow
-	at     time.Time
+	byName map[string]activityRow // the rows of both boxes, under the names that activity.Table.Read returns
+	at     time.Time              // when the view was read, for the cache
 }
 
 // activityCache holds the last result for each range.
 type activityCache struct {
-	reading chan struct{} // a semaphore that guards the other fields
-	tables  map[*box]*activity.Table
+	reading chan struct{}            // a semaphore that guards the other fields
+	tables  map[*box]*activity.Table // each box's reader, created on first use
 	views   map[activityRange]activityView
 }
 
@@ -94,6 +94,7 @@ func (c *activityCache) view(ctx context.Context, r activityRange, owner *consol
 		return activityView{}, ctx.Err()
 	}
 
+	// A range that was never read has the zero time, and so counts as expired.
 	if known := c.views[r]; time.Since(known.at) < owner.pace.details {
 		return known, nil
 	}

@@ -10,7 +10,7 @@ import (
 // attemptsView is the section of the message page that lists the errors of the last attempts.
 type attemptsView struct {
 	List            []inbox.Attempt
-	Missing, Unread bool // the table is unavailable; the query failed or timed out
+	Missing, Unread bool // Missing: the table of attempt errors is unavailable. Unread: the query failed or timed out.
 }
 
 // readAttempts returns the errors of a message's last attempts.
@@ -26,10 +26,10 @@ func (c *console) readAttempts(ctx context.Context, b *box, d messageDetail) ([]
 	return c.cfg.Outbox.Attempts(ctx, d.Topic, d.MessageID)
 }
 
-// attemptsView returns the section for list and err, the results of readAttempts. It returns nil if
-// there is nothing to show. The page is shown even if the attempts could not be read.
+// attemptsView returns the section for list and err, the results of readAttempts. It returns nil if there is nothing
+// to show. A failed read does not fail the page: the section reports it, and a database error is also logged.
 func (c *console) attemptsView(ctx context.Context, d messageDetail, list []inbox.Attempt, err error) *attemptsView {
-	// An error is worth reporting only if the message has failed attempts to show.
+	// If the message has never failed, an unreadable table hides nothing, so err is not reported.
 	if len(list) == 0 && (err == nil || d.Attempts == 0) {
 		return nil
 	}

@@ -31,8 +31,10 @@ type box struct {
 
 	throttles throttlesCache // used only for the inbox
 
-	// These report which optional statements of console.sql exist. A dialect that was copied from an
-	// earlier release may lack them.
+	// These report which optional statements of console.sql exist. A dialect that was copied from an earlier release
+	// may lack them. In order, the statements list unfinished messages through the indexes of migration 5, count the
+	// messages that are not yet due, read the beginnings of payloads, and find the first outbox topic that does not
+	// sort before a given text.
 	hasOpenIndexed, hasDelayed, hasPreviews, hasNextTopic bool
 }
 
@@ -47,8 +49,8 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 			work.Dialect().Name, errors.ErrUnsupported)
 	}
 
-	// Checking for the indexes at every auto-refresh would exceed an open page's budget of one round
-	// trip per second.
+	// Cache for a minute whether the indexes of migration 5 exist. A page with auto-refresh should average less than
+	// one round trip per second, which a check at every refresh would exceed.
 	db.TrustIndexes = time.Minute
 
 	return &box{
@@ -67,9 +69,12 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 	}, nil
 }
 
-// read runs the named query and calls the function each for every row. It takes one round trip in a
-// shared transaction, or if the driver supports that and the dialect needs no planner settings.
-// Otherwise it begins a read-only transaction.
+// read runs the named query of console.sql, and calls the function each for every row. It chooses the way with the
+// fewest round trips.
+//
+// If ctx carries the transaction of [console.share], the query joins it. If the dialect disables table scans through
+// planner settings, which require a transaction, read begins a read-only one. Otherwise it queries without a
+// transaction, and begins one only if the driver does not support that or the error is retryable.
 func (b *box) read(ctx context.Context, name string, args []any, each func(scan func(...any) error) error) error {
 	run := func(ctx context.Context) error { return b.db.Each(ctx, name, args, each) }
 	if b.db.Sharing(ctx) {
@@ -100,12 +105,12 @@ func (b *box) read(ctx context.Context, name string, args []any, each func(scan 
 	return b.db.Fallback(sqlrun.IfRetryable, err, inTransaction)
 }
 
-// share runs fn, which may read both boxes, so that its queries share one read-only transaction; see
-// [sqlrun.Runner.Share]. It begins no transaction if the boxes have separate units of work, because
-// these may use the same pool of one connection.
+// share runs fn, which may read both boxes, so that its queries share one read-only transaction and set the planner
+// settings only once; see [sqlrun.Runner.Share]. fn can run twice, because Share repeats it without a transaction
+// after some failures.
 //
-// With such a pool, a query of the second box would wait for the connection that the transaction of the first box
-// holds. fn can run twice, because Share repeats it without a transaction after some failures.
+// share begins no transaction if the boxes have separate units of work. These may use the same pool of one connection,
+// and a query of the second box would then wait for the connection that the transaction of the first box holds.
 func (c *console) share(ctx context.Context, fn func(context.Context) error) error {
 	if c.in != nil && c.out != nil && c.in.work != c.out.work {
 		return fn(ctx)
@@ -132,7 +137,7 @@ func (c *console) eachBox(ctx context.Context, fn func(context.Context, *box) er
 	})
 }
 
-// lastNumber returns the highest message number in the table.
+// lastNumber returns the highest message number in the table, or 0 if the table is empty.
 func (b *box) lastNumber(ctx context.Context) (seq int64, err error) {
 	err = b.read(ctx, b.name+"_last", nil, func(scan func(...any) error) error { return scan(&seq) })
 	return seq, err
@@ -153,8 +158,9 @@ func (b *box) list(ctx context.Context, name string, args ...any) (found []row, 
 			return nil
 		}
 
-		// The statement reports a failure record in the state column. Move that fact to a field, and restore the
-		// stored state.
+		// A failure record is a row in the table of failed deliveries. If an unclaimed stored message has one, the
+		// statement returns stateWithFailureRecord instead of the stored state, "accepted". Restore the state, and set
+		// the flag that lets the retrying list show the message only once.
 		if r.State == stateWithFailureRecord {
 			r.State = "accepted"
 			r.hasFailureRecord = true
@@ -193,6 +199,7 @@ func (b *box) readMessage(ctx context.Context, seq int64, payload bool) (d messa
 		d.Metadata = withoutHeader(d)
 	}
 
+	// readMarks sets Canceled and Erased in the elements of a slice, so the row is copied in and out.
 	rows := []row{d.row}
 	err = b.readMarks(ctx, rows)
 	d.row = rows[0]

@@ -32,8 +32,9 @@ func cancelAction(box, state string) (action, bool) {
 	return cancel, cancelable(box == "inbox", state)
 }
 
-// cancelable reports whether a message in this state may be in time for Cancel and Reschedule.
-// Those are pending and scheduled messages, and retrying inbox messages.
+// cancelable reports whether a message in this state may be in time for Cancel and Reschedule. Those are pending and
+// scheduled messages, and retrying inbox messages. A retrying outbox message is too late, because the failed publish
+// may have reached the broker.
 func cancelable(inInbox bool, state string) bool {
 	return state == "pending" || state == "scheduled" || (inInbox && state == "retrying")
 }
@@ -41,6 +42,8 @@ func cancelable(inInbox bool, state string) bool {
 // Cancelable reports whether the message may be in time for Cancel and Reschedule.
 // That includes an inbox message that is claimed, but not known to have started.
 func (d messageDetail) Cancelable() bool {
+	// Only inbox messages have a queue. The name of the lease owner ends in ClaimedSuffix from the claim until the
+	// start of the delivery is recorded.
 	inInbox := d.Queue != ""
 	onlyClaimed := inInbox && strings.HasSuffix(d.Owner, rowformat.ClaimedSuffix)
 
@@ -69,9 +72,11 @@ func (c *console) cancelEach(ctx context.Context, b *box, all *changeResult, seq
 	return nil
 }
 
-// changeByID cancels or reschedules message seq, by calling change with its consumer or topic and its ID.
-// If the message was not changed, unchanged is a sentence with the reason. done completes "Message 9
-// was not ...".
+// changeByID cancels or reschedules message seq. It reads the message, and calls change with its consumer or topic and
+// its ID. d is the message from before the change.
+//
+// unchanged is empty if the change succeeded, and otherwise a sentence for the user with the reason. done is the verb
+// for that sentence, such as "canceled" in "Message 9 was not canceled".
 func (b *box) changeByID(ctx context.Context, seq int64, done string,
 	change func(ctx context.Context, name, id string) (inbox.ChangeResult, error),
 ) (d messageDetail, unchanged string, err error) {
@@ -100,8 +105,8 @@ func (b *box) changeByID(ctx context.Context, seq int64, done string,
 		why = tooLateReason(inbox.Finding{State: result.State}.StateName())
 	}
 
-	// The state alone is not the reason. Either the store has rejected the change, or the message is a
-	// retrying outbox message, which is not cancelable.
+	// The message is still pending, scheduled or retrying, so its state does not explain why it was not changed.
+	// Either the store has rejected the change, or it is a retrying outbox message, which is not cancelable.
 	if why == "" {
 		why = "a forwarder has claimed it before, so it may have reached the broker"
 		if b.name == "inbox" {
@@ -112,8 +117,9 @@ func (b *box) changeByID(ctx context.Context, seq int64, done string,
 	return d, fmt.Sprintf("Message %d was not %s: %s.", seq, done, why), nil
 }
 
-// tooLateReason explains why a message in this state was not changed. It returns "" if the state alone is
-// not the reason.
+// tooLateReason explains why a message in this state was not changed. An empty state means that the store did not find
+// the message. The result is "" for the states in which a message is still waiting, because those do not rule out a
+// change.
 func tooLateReason(state string) string {
 	switch state {
 	case "pending", "scheduled", "retrying":

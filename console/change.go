@@ -26,8 +26,12 @@ const (
 	maxLoggedIDs = 20
 )
 
-// serveChange runs an action. The result page reports how many messages were changed, and the state of
-// those that were not.
+// serveChange runs the action that a form submits. The form is parsed into a work order, o, which names the action and
+// its messages. A destructive action without a valid confirmation changes nothing, and gets the confirmation page
+// instead.
+//
+// After the action, serveChange writes the audit line and invalidates the cached counts. The result page reports how
+// many messages were changed, and the state of those that were not.
 func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) {
 	if !c.readForm(w, r, a) {
 		return
@@ -50,10 +54,13 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 		}
 	}
 
-	// An action that fails may have changed some messages, so its result is logged and shown too.
+	// The searcher compares payloads and metadata, and is nil if the filter has no search. It prepares 0 excerpts of
+	// matches, because the result page shows none.
 	extendWriteDeadline(w)
 	s := newSearcher(c, o.box, o.filter, changeTime, 0)
 	result, err := c.applyWorkOrder(r.Context(), o, s)
+
+	// An action that fails may have changed some messages, so its result is logged and shown too.
 	c.audit(a, o.Name, o.box, auditFields(o, result), err)
 
 	status := http.StatusOK
@@ -68,8 +75,9 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 	o.Skipped += result.Skipped
 	o.filter.after = result.next
 
-	// A retried message can fail again before the user continues, and then reappears later in the list. Removing
-	// it from the confirmed numbers keeps the next request from retrying it twice.
+	// o.listed holds the numbers that the user has confirmed, and result.seen those that this request has reached. A
+	// retried message can fail again before the user continues, and then reappears later in the list. Removing it from
+	// o.listed keeps the next request from retrying it twice.
 	if o.listed != nil {
 		o.listed = slices.DeleteFunc(o.listed, func(seq int64) bool { return result.seen[seq] })
 
@@ -80,12 +88,16 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 	}
 	more := !result.next.isZero()
 
-	// The script makes a reload of the result page open this URL, instead of repeating the action.
+	// The page's JavaScript makes a reload open this URL, instead of repeating the action. That is the list, unless
+	// the action was for a single message and left it in existence. The reload then shows that message's current
+	// state.
 	reload := o.Back()
 	if len(result.ids) == 1 && !o.Destructive && !more {
 		reload = "find?" + queryString("id", result.ids[0])
 	}
 
+	// "Reached" is the number at which the action paused. "Others" counts the unchanged messages that have no sentence
+	// in "Unchanged".
 	c.render(w, r, a, status, "changed", o.Phrase("messages"), map[string]any{
 		"Order":     o,
 		"More":      more,

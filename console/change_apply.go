@@ -16,6 +16,7 @@ import (
 
 // changeResult is the result of one request.
 type changeResult struct {
+	// The embedded Changed has the counts Asked and Changed, so the latter is written Changed.Changed.
 	outboxstore.Changed
 	ids  []string // the IDs of the first messages, for the log
 	next cursor   // where to continue, if the request reached a limit
@@ -46,14 +47,16 @@ func (c *console) applyWorkOrder(ctx context.Context, o workOrder, s *searcher) 
 
 // applyToSelected applies the action to the messages that the user has selected by number.
 func (c *console) applyToSelected(ctx context.Context, o workOrder) (all changeResult, err error) {
-	// The stores report only a count. To tell which messages were not changed, the first messages are
-	// read before the action, and compared afterward.
+	// The stores report only a count. To tell which messages were not changed, up to maxInspected of them are read
+	// before the action, and compared afterward. This limit does not apply to the action, which gets all of o.Seqs.
 	seqs := slices.Compact(slices.Sorted(slices.Values(o.Seqs)))
 	seqs = seqs[:min(len(seqs), maxInspected)]
 	before, err := o.box.readRows(ctx, seqs)
 	if err != nil {
 		return all, err
 	}
+
+	// The audit log omits the messages whose state rules out the action.
 	all.addIDs(o.allowedByState(before))
 
 	if o.Name == "cancel" {
@@ -82,6 +85,9 @@ func (c *console) applyToMatching(ctx context.Context, o workOrder, s *searcher)
 	}
 
 	all.seen = map[int64]bool{}
+
+	// walk calls the function for each step of the scan, until it returns false. end is the cursor after that step,
+	// and is zero at the end of the list. o.settled is the filter with its time limits fixed at the confirmation.
 	err = c.walk(ctx, o.box, o.listToScan(s), o.settled(), s, func(found []row, end cursor) (bool, error) {
 		// Keep the confirmed rows that the action can change, and that this request has not reached before.
 		rest := slices.DeleteFunc(o.taken(found), func(r row) bool { return all.seen[r.Seq] })
@@ -110,6 +116,8 @@ func (c *console) applyToMatching(ctx context.Context, o workOrder, s *searcher)
 				return false, err
 			}
 
+			// Time has run out within this step. The cursor end would skip the rows in rest, so continue after the
+			// chunk.
 			if len(rest) > 0 && time.Now().After(deadline) {
 				all.next = chunk[len(chunk)-1].cursor()
 				return false, nil

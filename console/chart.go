@@ -14,8 +14,9 @@ const (
 	chartHeight = 24
 )
 
-// polylinePoints returns the points attribute of an SVG polyline, or "" if there are fewer than two points or
-// all values are 0.
+// polylinePoints returns the points attribute of an SVG polyline, scaled so that the largest value reaches the top.
+// points must be ordered from the oldest. The result is "" if there are fewer than two points or all values are 0, and
+// the page then shows no chart.
 func polylinePoints(points []chartPoint, now time.Time, value func(chartPoint) float64) string {
 	top := 0.0
 	for _, p := range points {
@@ -26,7 +27,8 @@ func polylinePoints(points []chartPoint, now time.Time, value func(chartPoint) f
 		return ""
 	}
 
-	// The right edge is now. SVG's y axis points down, and the line keeps 1 unit from the top and bottom.
+	// The right edge is now, and the left edge is the first point, but at least a minute earlier, so span is never 0.
+	// SVG's y axis points down, and the line keeps 1 unit from the top and bottom.
 	span := max(now.Sub(points[0].at), time.Minute)
 	var out strings.Builder
 	for _, p := range points {
@@ -38,7 +40,8 @@ func polylinePoints(points []chartPoint, now time.Time, value func(chartPoint) f
 	return strings.TrimSpace(out.String())
 }
 
-// depthOf and oldestOf select the value that a chart draws from each point.
+// depthOf and oldestOf select the value that a chart draws from each point. Ages are cut to whole seconds, so a queue
+// whose messages wait less than a second gets no chart of its age.
 func depthOf(p chartPoint) float64  { return float64(p.depth) }
 func oldestOf(p chartPoint) float64 { return p.oldest.Truncate(time.Second).Seconds() }
 
@@ -48,10 +51,10 @@ type lineCharts struct {
 	Depth, Oldest string // SVG polyline points
 	MaxDepth      int64
 	MaxAge        time.Duration
-	Since         time.Time
+	Since         time.Time // the time of the first point
 }
 
-// lineChartsOf returns the charts by consumer name.
+// lineChartsOf returns the charts by consumer name. The outbox has the empty name.
 func lineChartsOf(s sample) map[string]lineCharts {
 	all := map[string]lineCharts{}
 	for name, points := range s.history {

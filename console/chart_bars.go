@@ -17,7 +17,7 @@ const (
 	barsWidth  = 300
 	barsAxis   = 16 // the position of the horizontal axis
 	barsLength = 14 // the length of the longest bar
-	barsMarks  = 32 // the top of the marks for dead messages
+	barsMarks  = 32 // the top of the crosses for dead messages
 	maxBars    = 24 // more would be too narrow to read
 )
 
@@ -25,7 +25,7 @@ const (
 // messages are bars above the axis, failures are bars below it, and dead messages are crosses.
 type barChart struct {
 	Processed, Failed, Dead string
-	Peak                    int64 // the largest count of a period
+	Peak                    int64 // the largest number of processed or failed messages in one period
 }
 
 // barChartOf draws the counts of consecutive periods from left to right.
@@ -41,11 +41,14 @@ func barChartOf(periods []activity.Counts) (b barChart) {
 		longest = max(longest, counts[activity.Processed], counts[activity.Failed])
 	}
 
-	length := func(n int64) int64 { return max(2, n*barsLength/longest) } // a single failure stays visible
+	// A bar is at least 2 units long, so that a single failure stays visible. length is called only for a positive
+	// count, so longest is not 0.
+	length := func(n int64) int64 { return max(2, n*barsLength/longest) }
 
 	// Each bar is a closed rectangle that starts beside the axis, and is 2 units narrower than its step.
 	var processed, failed, dead strings.Builder
 	for i, counts := range periods {
+		// step is rounded down, so the bars are aligned at the right edge, which has the latest period.
 		step := barsWidth / len(periods)
 		x := barsWidth - (len(periods)-i)*step
 		if n := counts[activity.Processed]; n > 0 {
@@ -56,6 +59,7 @@ func barChartOf(periods []activity.Counts) (b barChart) {
 			_, _ = fmt.Fprintf(&failed, "M%d %dv%dh%dV%dz", x, barsAxis+1, length(n), step-2, barsAxis+1)
 		}
 
+		// The cross is two diagonals in a square of 6 units. It is centered on the bar, whose width is step-2.
 		if counts[activity.Dead] > 0 {
 			_, _ = fmt.Fprintf(&dead, "M%d %dl6 6m0-6l-6 6", x+(step-8)/2, barsMarks)
 		}

@@ -30,14 +30,14 @@ const (
 
 // confirmationCount describes the messages that an order applies to.
 type confirmationCount struct {
-	n      int
+	n      int   // the count that the page shows; a lower bound if next is set
 	sample []row // the first messages, at most sampleSize
-	// reused is the number of "reused-" rows that a replay includes if they are selected by number,
-	// and otherwise skips.
+	// reused is the number of "reused-" rows, of which the page warns. A replay of selected messages includes them,
+	// and so does n. A replay of all matching messages skips them, and n omits them.
 	reused int
 	next   cursor // where counting stopped, if more messages may match
 
-	listed numberSet // see workOrder.listed; nil for a selection
+	listed numberSet // the numbers for workOrder.listed; nil if the user has selected the messages
 	rest   cursor    // where listing stopped, if before the end
 }
 
@@ -49,10 +49,12 @@ func (t *confirmationCount) add(rows []row) {
 
 // count describes the messages that o applies to now. It applies its own time limits.
 //
-// No column records when an unfinished message entered a list, so only its number can later show that the user
-// confirmed it. count therefore continues to list such numbers after counting has stopped. The dead list is
-// ordered by the time of death, so only its newest numbers are listed. They exclude a message that died before
-// the page was loaded, but whose transaction committed afterward.
+// The action must skip the messages that enter the list after the user has seen the page. No column records when an
+// unfinished message entered a list, so count lists all their numbers, even after counting has stopped.
+//
+// The dead list is ordered by the time of death, which excludes most later messages. But a message can die before the
+// page is loaded, and its transaction can commit afterward. It then appears among the newest dead messages, although
+// the user never saw it. count therefore lists the newest numbers of that list too.
 func (c *console) count(ctx context.Context, o workOrder, s *searcher) (confirmationCount, error) {
 	switch {
 	case len(o.Seqs) > 0:
@@ -69,6 +71,7 @@ func (c *console) count(ctx context.Context, o workOrder, s *searcher) (confirma
 // countByListing counts unfinished messages without a search. All their numbers must be listed
 // anyway, so that list gives the count.
 func (c *console) countByListing(ctx context.Context, o workOrder) (all confirmationCount, err error) {
+	// o.countFrom is zero, unless the user continues where an earlier confirmation page has stopped.
 	all.rest = o.countFrom
 	err = c.listRest(ctx, o, o.listToScan(nil), &all, all.add)
 
@@ -88,6 +91,9 @@ func (c *console) countUpToLimit(ctx context.Context, o workOrder, s *searcher) 
 	defer cancel()
 
 	t, _ := tabOf(o.box, o.state)
+
+	// o.settled is the filter with its time limits fixed at the confirmation. o.taken, below, removes the rows that
+	// the action cannot change, or that arrived later.
 	began := time.Now()
 	f := o.settled()
 
@@ -129,8 +135,12 @@ func (c *console) countUpToLimit(ctx context.Context, o workOrder, s *searcher) 
 	return all, err
 }
 
-// listRest adds the numbers that follow all.rest in the list t to all.listed, and passes their rows to
-// the callback. It ignores the search. A timeout is an error only if there is no progress to report.
+// listRest adds the numbers that follow all.rest in the list t to all.listed, and passes their rows to the function
+// each. It ignores the search. It stops at the end of the list, at maxListed numbers or at its timeout, and advances
+// all.rest to that position, which is zero at the end of the list.
+//
+// Listing may take as long as an action, even if Config.Timeout is shorter. A timeout is an error only if there is no
+// progress to report.
 func (c *console) listRest(ctx context.Context, o workOrder, t tab, all *confirmationCount, each func([]row)) error {
 	ctx, cancel := context.WithTimeout(ctx, max(changeTime, c.cfg.Timeout))
 	defer cancel()
@@ -182,7 +192,8 @@ func (o workOrder) countSelected(ctx context.Context) (all confirmationCount, er
 	rows = o.allowedByState(rows)
 	all.add(rows)
 
-	// A larger selection may not have been read in full, so it counts whole, whatever the states of its messages.
+	// Only the first sampleSize messages may have been read, so the states of the others can be unknown. A larger
+	// selection is therefore counted in full, including messages that the action will not change.
 	if len(o.Seqs) > sampleSize {
 		all.n = len(o.Seqs)
 	}
@@ -217,7 +228,8 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 	o.listed = nil
 	o.rest = cursor{}
 
-	// The action will skip the messages that get a number after this point.
+	// Record the highest message number, so that the action skips the messages that are stored after this point. A
+	// selection by number needs no such limit, and an order from an earlier confirmation page already has one.
 	if o.Last == 0 && len(o.Seqs) == 0 {
 		last, err := o.box.lastNumber(ctx)
 		if err != nil {
@@ -227,6 +239,8 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 		o.Last = last
 	}
 
+	// The search pauses after half of the timeout, so that it normally stops between queries, and can be continued. It
+	// prepares excerpts only for the sample.
 	s := newSearcher(c, o.box, o.filter, c.cfg.Timeout/2, sampleSize)
 	all, err := c.count(r.Context(), o, s)
 	if err != nil {
@@ -257,7 +271,7 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 	case len(o.Seqs) == 0: // restrict the action to the messages that are in the list now
 		o.listed = all.listed
 		o.rest = all.rest
-	case all.n == len(all.sample): // omit the selected messages that the page does not count
+	case all.n == len(all.sample): // the sample has every selected message that the action applies to; drop the others
 		o.Seqs = appendNumbers(nil, all.sample)
 	}
 
@@ -267,7 +281,8 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 		previews = c.buildPreviews(ctx, sources, readErr)
 	}
 
-	// If the action applies to none of the selected messages, the page gives the reason for each.
+	// If the action applies to none of the selected messages, the page gives the reason for each. No action has run,
+	// so explainUnchanged gets the result that one would have had: all asked, none changed.
 	var none changeResult
 	if all.n == 0 {
 		c.explainUnchanged(ctx, o, &none, o.Seqs, nil, outboxstore.Changed{Asked: len(o.Seqs)})

@@ -95,10 +95,10 @@ func isHTTPURL(text string) bool {
 // console serves the HTTP requests.
 type console struct {
 	cfg          Config
-	in           *box // nil without an inbox
-	out          *box // nil without an outbox
-	pace         pace
-	sampler      *sampler
+	in           *box     // nil without an inbox
+	out          *box     // nil without an outbox
+	pace         pace     // how long each kind of query result is cached
+	sampler      *sampler // caches the message counts and failure groups, and records the charts' history
 	pauses       *pausesCache
 	outboxChecks *outboxChecks // nil without an outbox
 
@@ -141,9 +141,12 @@ func New(cfg Config) (http.Handler, error) {
 	}
 
 	c.pace = paceOf(c.in, c.out)
+
+	// The sampler caches the failure groups for all pages, so it reads them without a filter.
 	groupAll := func(ctx context.Context) (failureGroups, error) { return c.readFailures(ctx, filter{}) }
 	c.sampler = newSampler(c.pace, c.readCounts, groupAll)
 
-	// The result also gives the overview's summary to other packages, without an exported method here.
+	// summary.Console is an http.Handler that also carries the function for the overview's summary. Other packages of
+	// the library can reach that function through the internal type, so this package need not export it.
 	return &summary.Console{Handler: c.handler(), Summary: c.summarize}, nil
 }

@@ -14,8 +14,8 @@ import (
 // This file has what the handlers that change something share: access to either store, the audit log, and the
 // result and error pages.
 
-// controls is the set of operator controls that both stores have. name is a consumer in the inbox,
-// and a topic in the outbox.
+// controls is the set of operations that the inbox and outbox stores have in common, so that one handler serves both.
+// name is a consumer in the inbox, and a topic in the outbox.
 type controls interface {
 	Pause(ctx context.Context, p inbox.Pause) (bool, error)
 	Resume(ctx context.Context, name string) (bool, error)
@@ -45,7 +45,8 @@ func (c *console) audit(a Access, action string, b *box, fields watermill.LogFie
 	}
 }
 
-// auditOne is like audit, for a change of one message or one pause.
+// auditOne is like audit, for a change of one message or one pause. It adds the counts "asked" and "changed" to
+// fields, in place, so that the line has the same form as that of an action on many messages.
 func (c *console) auditOne(a Access, action string, b *box, fields watermill.LogFields, changed bool, err error) {
 	fields["asked"] = 1
 	fields["changed"] = 0
@@ -55,8 +56,9 @@ func (c *console) auditOne(a Access, action string, b *box, fields watermill.Log
 	c.audit(a, action, b, fields, err)
 }
 
-// describeChangeError returns the HTTP status and the explanation for a change that failed with err. The page
-// shows only errors that contain a remedy and no message data.
+// describeChangeError returns the HTTP status and the explanation for a change that failed with err. Only the text of
+// an ErrUnsupported is shown, because it names the remedy, such as a missing migration. Other errors could quote
+// message data, so they get a fixed sentence.
 func describeChangeError(err error) (status int, why string) {
 	switch {
 	case errors.Is(err, errors.ErrUnsupported):

@@ -10,8 +10,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// cursor is a pagination cursor. Rows are ordered by time and message number or, in lists without
-// numbers, by time, consumer and message ID.
+// cursor is the position in a list after which the next page starts. Most lists are ordered by time and message
+// number, and use at and seq. The rows of deduplication records and failure records are ordered by time, consumer and
+// message ID instead, and seq is then 0.
+//
+// Some lists consist of several scans, which run one after another. part says which of them the position is in.
 type cursor struct {
 	at           time.Time
 	seq          int64
@@ -23,8 +26,9 @@ type cursor struct {
 // of its list. A scan that returns one has reached the end.
 func (p cursor) isZero() bool { return p == cursor{} }
 
-// String encodes the cursor for the "after" query parameter. The form is MICROS.SEQ or, without a
-// message number, MICROS.0:CONSUMER:ID. The prefix pPART- names a later scan of a chain.
+// String encodes the cursor for the "after" query parameter. The form is MICROS.SEQ or, without a message number,
+// MICROS.0:CONSUMER:ID. MICROS is the Unix time in microseconds. If part is not 0, the text has the prefix pPART-, as
+// in "p1-". The consumer and the ID are escaped, because they can contain colons.
 func (p cursor) String() string {
 	// p is a copy, so clearing its part only makes the recursive call format the remaining fields.
 	if part := p.part; part != 0 {

@@ -23,6 +23,9 @@ import (
 // number. The form's URL has the message ID too, so a request for the old number can still report on the message.
 
 // editHandler returns the handler that replays or requeues a dead message with a new payload or metadata.
+//
+// The handler validates the form, saves the edit through the store, invalidates the cached counts and logs the edit.
+// If the form is invalid, the handler shows it again and changes nothing.
 func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		if !c.readForm(w, r, a) {
@@ -57,6 +60,7 @@ func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			store = c.cfg.Inbox.EditDead
 		}
 
+		// Config.Timeout limits only reads, so the change gets the request's context instead of ctx.
 		extendWriteDeadline(w)
 		changed, err := store(r.Context(), seq, change)
 		if errors.Is(err, outboxstore.ErrInvalid) {
@@ -87,13 +91,15 @@ func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, A
 		}
 		logEdited.Log(c.cfg.Logger, fields)
 
-		// If the number no longer exists, a concurrent request won, as after a double click.
+		// After a double click, two requests both read the message above. The first edit gives it a new number, so the
+		// second changes nothing, and finds the old number gone.
 		if changed.Changed == 0 && hasMessageID(r) && c.isGone(r.Context(), b, seq) {
 			c.writeOutdatedEdit(w, r, a, b, http.StatusOK)
 			return
 		}
 
-		// If the store changed nothing, the page gives the message's current state as the reason.
+		// If the store changed nothing, the page gives the message's current state as the reason. explainUnchanged is
+		// written for the actions of lists, so asOrder presents the edit as such an action on a dead message.
 		var result changeResult
 		asOrder := workOrder{action: action{Done: "edited", state: "dead"}, box: b}
 		c.explainUnchanged(r.Context(), asOrder, &result, []int64{seq}, nil, changed)
@@ -160,6 +166,8 @@ func (c *console) parseEdit(d messageDetail, r *http.Request, a Access) (m inbox
 			return m, errors.New(`metadata must be a JSON object of strings, such as {"key": "value"}`)
 		}
 
+		// Both sides are encoded again, so that spacing and the order of keys do not count as a change. Encoding a map
+		// of strings cannot fail.
 		submitted, _ := json.Marshal(metadata)
 		if string(submitted) != canonicalMetadata(d.Metadata) {
 			m.Metadata = metadata

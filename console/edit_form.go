@@ -17,10 +17,11 @@ type editForm struct {
 	Editable          bool // whether the form has a payload field
 	MetadataEditable  bool // whether the form has a metadata field
 	JSON              bool // whether the new payload must be valid JSON
-	Force             bool
+	Force             bool // whether the checkbox that skips the JSON check is checked
 }
 
-// editForm returns the form with the stored content of d.
+// editForm returns the form with the stored content of d. It omits the field for the payload or the metadata if that
+// content cannot be edited safely.
 func (c *console) editForm(d messageDetail) editForm {
 	form := editForm{URL: editURL(d)}
 
@@ -49,7 +50,8 @@ func skipsJSONCheck(r *http.Request) bool { return r.PostForm.Get("force") == "1
 func (c *console) rejectEdit(w http.ResponseWriter, r *http.Request, a Access, b *box, d messageDetail, problem error) {
 	const title = "Nothing was changed."
 
-	// Only a dead message can be edited, so the form is of no use for any other.
+	// The message has left the dead state since the form was loaded. It can no longer be edited, so show only the
+	// error.
 	if d.State != "dead" {
 		c.writeError(w, r, a, http.StatusBadRequest, title, problem.Error())
 		return

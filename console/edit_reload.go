@@ -11,8 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// An edit gives the message a new number, so a reload of the result requests a number that no longer
-// exists. The form's URL therefore identifies the message too, as the URL of its page does.
+// The edit form is submitted to a URL with the message's number. A successful edit gives the message a new number.
+// If the user then reloads the result or submits the form again, the number in the URL no longer exists. The URL
+// therefore also has the message ID, by which the handlers in this file can still find the message.
 
 // editURL returns the relative URL to which the edit form of d is submitted.
 func editURL(d messageDetail) template.URL {
@@ -27,8 +28,9 @@ func editURL(d messageDetail) template.URL {
 	return template.URL(page + "/edit?" + identity)
 }
 
-// editReloadHandler returns the handler that redirects a GET request for an edit's URL to the message's
-// page. The script turns a reload of the result into such a request.
+// editReloadHandler returns the handler that redirects a GET request for an edit's URL to the message's page. The
+// JavaScript of the result page turns a reload into such a request, so that the edit is not submitted again. The
+// redirect retains the query with the message ID, so the message's page can redirect to the new number.
 func (c *console) editReloadHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		seq, err := parseMessageNumber(r)
@@ -45,7 +47,7 @@ func (c *console) editReloadHandler(b *box) func(http.ResponseWriter, *http.Requ
 // hasMessageID reports whether the URL of r has a message ID.
 func hasMessageID(r *http.Request) bool { return r.URL.Query().Get("id") != "" }
 
-// isGone reports whether the number seq no longer exists.
+// isGone reports whether the number seq no longer exists. It returns false if the query fails.
 func (c *console) isGone(ctx context.Context, b *box, seq int64) bool {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
@@ -73,6 +75,8 @@ func (c *console) writeOutdatedEdit(w http.ResponseWriter, r *http.Request, a Ac
 		}
 	}
 
+	// The template links each finding to its page, except the one that "Self" names. This page belongs to no stored
+	// message, so all get a link.
 	c.render(w, r, a, status, "edited", "Edit a message", map[string]any{
 		"Box":      b.name,
 		"Outdated": true,

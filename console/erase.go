@@ -40,7 +40,8 @@ func erasureOf(d messageDetail) erasure {
 		e.Topic, _, _, _ = d.decodeOriginal()
 	}
 
-	// The form repeats these fields. A truncated field is still too long to be a valid selection.
+	// The message page puts these fields in a form, so their size must be limited. maxField exceeds the length that
+	// validate accepts, so a truncated value is rejected, and cannot select another message.
 	e.MessageID = truncate(e.MessageID, maxField)
 	e.Consumer = truncate(e.Consumer, maxField)
 	e.Topic = truncate(e.Topic, maxField)
@@ -62,6 +63,8 @@ func (e erasure) Fields() map[string]string {
 	return map[string]string{"id": e.MessageID, "tenant": e.Tenant, "consumer": e.Consumer, "topic": e.Topic}
 }
 
+// validate requires a message ID or a tenant, so that an empty form cannot select every message. A consumer and a
+// topic together are invalid, because each excludes the other's box.
 func (e erasure) validate() error {
 	switch {
 	case e.MessageID == "" && e.Tenant == "":
@@ -97,16 +100,18 @@ type erasureResults struct {
 	status int // the HTTP status of the first error, or 0
 }
 
-// Failed reports whether the counts are incomplete.
+// Failed reports whether one of the boxes has returned an error, in which case the counts are incomplete.
 func (all erasureResults) Failed() bool { return all.status != 0 }
 
-// FirstUnverified returns the unverified messages that the page lists.
+// FirstUnverified returns the first unverified messages, which limits the size of the page. These are the inbox
+// messages that were not erased, although they have the ID of one of the tenant's outbox messages.
 func (all erasureResults) FirstUnverified() []erasing.Message {
 	const limit = 100
 	return all.Unverified[:min(limit, len(all.Unverified))]
 }
 
-// Empty reports whether nothing was found.
+// Empty reports whether no box has found anything to erase or cancel. Errors counts stored error texts, not failures
+// of the erasure.
 func (all erasureResults) Empty() bool {
 	return !slices.ContainsFunc(all.Boxes, func(e boxErasure) bool { return e.Messages+e.Canceled+e.Errors > 0 })
 }
@@ -142,6 +147,7 @@ func (c *console) serveEraseDryRun(w http.ResponseWriter, r *http.Request, a Acc
 		all = c.eraseAll(r.Context(), a, trimmed)
 	}
 
+	// Ask for confirmation only if there is something to erase, and the counts are complete.
 	step := "confirm"
 	if all.Empty() || all.Failed() {
 		step = "form"
@@ -150,9 +156,10 @@ func (c *console) serveEraseDryRun(w http.ResponseWriter, r *http.Request, a Acc
 	c.showErasure(w, r, a, cmp.Or(all.status, http.StatusOK), map[string]any{"Step": step, "Erasure": e, "Result": all})
 }
 
-// serveErase runs a confirmed erasure. It selects the messages again, so it includes any that arrived
-// after the dry run. An erased message's page has no payload or actions, but another replica can
-// show its error texts until its cache expires.
+// serveErase runs the erasure if the user has typed eraseWord, and otherwise asks again. It selects the messages
+// again, so it includes any that arrived after the dry run.
+//
+// Only this replica's caches are invalidated. Another replica can show the erased error texts until its cache expires.
 func (c *console) serveErase(w http.ResponseWriter, r *http.Request, a Access) {
 	e, ok := c.readErasure(w, r, a)
 	if !ok {
@@ -182,7 +189,7 @@ func (c *console) readErasure(w http.ResponseWriter, r *http.Request, a Access) 
 
 	e = parseErasure(r.PostForm)
 	if err := e.validate(); err != nil {
-		// The form repeats the invalid values.
+		// The page shows the form again with these values, which may be too long or not valid text.
 		e.MessageID = inbox.Clean(e.MessageID, inbox.MaxID)
 		e.Tenant = inbox.Clean(e.Tenant, inbox.MaxID)
 		c.showErasure(w, r, a, http.StatusBadRequest, map[string]any{"Step": "form", "Erasure": e, "Fault": err.Error()})

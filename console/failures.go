@@ -27,15 +27,18 @@ type failureGroups struct {
 
 func (f failureGroups) all() inbox.Failures { return fingerprint.Join(f.in, f.out) }
 
-// readFailures reads the failure groups of the inbox and the outbox concurrently. Sequential reads are too
-// slow when each has a million failures. In the outbox, the read limit applies separately to
-// unpublished messages with and without an ordering key. It includes pending and scheduled ones, so
-// the retrying count can be too low. A filter applies after the rows are read.
+// readFailures reads the failure groups of the inbox and the outbox concurrently. Sequential reads are too slow when
+// each has a million failures.
+//
+// The counts can be too low. The outbox reads unpublished messages up to the read limit, once for those with an
+// ordering key and once for those without. Pending and scheduled messages use up that limit too, although they have
+// not failed. A filter applies only after the rows are read.
 func (c *console) readFailures(ctx context.Context, f filter) (found failureGroups, err error) {
 	if f.period.isSet() {
 		return c.readFailuresInRange(ctx, f)
 	}
 
+	// The goroutine writes only found.out, and this function reads that field only after it has received the result.
 	outbox := runInBackground(func() (err error) {
 		// Outbox messages have no consumer, so a filter by consumer excludes them all.
 		if c.out != nil && f.Consumer == "" {
@@ -87,6 +90,8 @@ func (c *console) serveFailures(w http.ResponseWriter, r *http.Request, a Access
 	p := groupPageOf(pageNumber, len(all.Groups))
 	all.Groups = all.Groups[p.First-1 : p.Last]
 
+	// The overview shares the template for the groups, and sets "Late" after a timeout. On this page, a timeout has
+	// already led to an error page.
 	c.writePage(w, r, a, "failures", "Failures", map[string]any{"Filter": f, "Failures": all, "Late": false, "Page": p})
 }
 
@@ -96,6 +101,8 @@ func parseFailuresQuery(v url.Values) (f filter, pageNumber int, err error) {
 	if err != nil {
 		return f, 0, err
 	}
+
+	// The page is not a tab. This value only names the filters that it supports, so that any other is rejected.
 	if err := f.checkSupportedBy(tab{Label: "Failures", filters: "consumer topic from to"}); err != nil {
 		return f, 0, err
 	}

@@ -8,7 +8,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// groupPage is one page of the failure groups.
+// groupPage is one page of the failure groups, which are sets of messages with similar errors. All groups are in
+// memory, so these pages have numbers instead of cursors.
 type groupPage struct {
 	First, Last, Total int    // First and Last are positions, counting from 1
 	Previous, Next     string // page numbers, or empty
@@ -23,8 +24,9 @@ func parsePageNumber(text string) (int, error) {
 	return number, nil
 }
 
-// groupPageOf returns a page of total groups. A number after the last page selects that page, because
-// groups disappear while an operator works through them.
+// groupPageOf returns the page with the given number, in a list of total groups. A number that is too high selects the
+// last page, because groups disappear while an operator works through them. If total is 0, First is 1 and Last is 0,
+// so the slice [First-1:Last] is empty.
 func groupPageOf(number, total int) groupPage {
 	lastPage := max(1, (total+pageSize-1)/pageSize)
 	number = min(number, lastPage)

@@ -20,6 +20,8 @@ const maxGroupedRows = 2_000
 // A listed row has only the time of its last failure. A group's first failure is therefore the earliest of those
 // times, although a message may have failed before.
 func (c *console) readFailuresInRange(ctx context.Context, f filter) (found failureGroups, err error) {
+	// The inbox's retrying messages come from its failure records, the rows in the table of failed deliveries. Those
+	// of the outbox are pending rows that have failed, and take two scans: before and after their due time.
 	err = c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {
 		if b == c.in {
 			found.in, err = c.groupScans(ctx, b, f, (*console).scanFailureRecords)
@@ -55,6 +57,7 @@ func (c *console) groupScans(ctx context.Context, b *box, f filter, retrying ...
 			return found, err
 		}
 
+		// The first scan is that of the dead messages.
 		dead := i == 0
 		if !end.isZero() { // the scan reached its limit
 			if dead {
@@ -65,7 +68,8 @@ func (c *console) groupScans(ctx context.Context, b *box, f filter, retrying ...
 		}
 
 		for _, r := range rows {
-			// Without a failure record, a retrying message has only its due time, which can be in the future.
+			// At is the time of the failure for a dead message or a failure record. For any other row it is the due
+			// time, which can be in the future, so it is limited to the time of the request.
 			at := slices.MinFunc([]time.Time{r.At, f.period.now}, time.Time.Compare)
 			groups.Add(fingerprint.Failure{
 				Consumer:  r.Consumer(),

@@ -28,7 +28,7 @@ type filter struct {
 
 	older   time.Duration // Older, parsed
 	period  timeRange     // From and To, parsed
-	skipDue bool          // the retrying list may skip the scan of messages that are already due
+	skipDue bool          // set for "Retry now", which ignores messages that are already due, so their scan is skipped
 	after   cursor        // where the list continues; zero for the first page
 }
 
@@ -57,6 +57,7 @@ func parseFilter(v url.Values, now time.Time) (f filter, err error) {
 		return f, err
 	}
 
+	// Get returns only the first value. Ignoring a second one would select more messages than the user asked for.
 	if len(v["payload"]) > 1 || len(v["metadata"]) > 1 {
 		return f, errors.New(`the parameter "payload" or "metadata" is repeated; use each at most once`)
 	}
@@ -178,13 +179,16 @@ func (f filter) trimmed() filter {
 // HasConditions reports whether any filter other than the state is set.
 func (f filter) HasConditions() bool { return len(f.Form()) > 0 }
 
-// Everywhere returns the query string that applies only the search, to the messages in any state.
+// Everywhere returns the query string of a link that repeats the search in the messages of all states, without the
+// other filters.
 func (f filter) Everywhere() template.URL { return filter{State: anyState, Search: f.Search}.Query() }
 
 // IgnoringCase returns the query string of the first page of the same search, without regard to letter
 // case. It returns "" if the text is not valid for such a search.
 func (f filter) IgnoringCase() template.URL {
 	f.Search.IgnoreCase = true
+
+	// The arguments are the field names for the error text, which is not shown here.
 	if f.Search.Validate("", "") != nil {
 		return ""
 	}
@@ -227,6 +231,9 @@ func (f filter) All() string {
 
 // forAuditLog returns the filter for the audit log. From and To are RFC 3339 times, and search text is
 // redacted.
+//
+// A user can enter From and To as ages, such as "1h", which would not tell a later reader of the log which messages
+// were selected. Search text can be part of a payload.
 func (f filter) forAuditLog() filter {
 	for _, text := range []*string{&f.Search.Payload, &f.Search.Metadata} {
 		if *text != "" {
@@ -251,7 +258,8 @@ type shortcut struct {
 	Current bool
 }
 
-// Shortcuts returns the predefined time ranges. They replace "Older than" too.
+// Shortcuts returns the links to predefined time ranges, which are in the future for a list of future due times. Each
+// link also clears "Older than". "Any time" is offered only while a time filter is set.
 func (f filter) Shortcuts() []shortcut {
 	choice := func(label, from, to string) shortcut {
 		return shortcut{

@@ -25,6 +25,8 @@ func (c *console) serveFind(w http.ResponseWriter, r *http.Request, a Access) {
 		Latest:         maxKeySearch,
 	}
 
+	// Without an ID or a key, the page shows only the form. "Self" names the stored message that needs no link because
+	// its page is open, and this page has none.
 	asked := l.MessageID != "" || l.IdempotencyKey != ""
 	data := map[string]any{"Self": "", "Lookup": l, "Asked": asked}
 	if !asked {
@@ -35,6 +37,7 @@ func (c *console) serveFind(w http.ResponseWriter, r *http.Request, a Access) {
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 	defer cancel()
 
+	// err is checked below, after the validation, so that an invalid lookup gets its own error page.
 	found, l, err := c.findTyped(ctx, l)
 
 	// The page offers links that search payloads and correlation IDs for the same text. Text that is not a valid
@@ -95,7 +98,8 @@ func (c *console) findTyped(ctx context.Context, l inbox.Lookup) ([]inbox.Findin
 	return found, l, err
 }
 
-// readFindings looks a message up in the inbox, and in the outbox unless l names a consumer.
+// readFindings returns the states of the messages that l selects, first in the inbox and then in the outbox. Outbox
+// messages have no consumer, so the outbox is skipped if l names one.
 func (c *console) readFindings(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, error) {
 	var in, out []inbox.Finding
 	err := c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {

@@ -49,6 +49,8 @@ func fold(text string) []segment {
 		}
 	}
 
+	// Each block adds the plain text before it, and its opening line. Its content follows in later segments: before a
+	// nested block, or when closeUpTo ends the fold.
 	for _, b := range limitBlocks(findBlocks(text)) {
 		closeUpTo(b.head)
 		segments = append(segments,
@@ -78,6 +80,7 @@ func findBlocks(text string) (found []block) {
 	for i, c := range []byte(text) {
 		switch {
 		case inString:
+			// Brackets in a string do not count. The string ends at a quote that no backslash escapes.
 			inString = escaped || c != '"'
 			escaped = !escaped && c == '\\'
 		case c == '"':
@@ -86,6 +89,8 @@ func findBlocks(text string) (found []block) {
 			line = i + 1
 		case c == '[' || c == '{':
 			b := block{depth: len(open), head: line}
+
+			// body stays 0 if more text follows the bracket on its line. Such a value cannot be folded.
 			if strings.HasPrefix(text[i+1:], "\n") {
 				b.body = i + 2
 			}

@@ -26,7 +26,8 @@ func truncate(text string, limit int) string {
 	return fmt.Sprintf("%s\n… and %d more bytes", head, len(text)-len(head))
 }
 
-// indentLimit returns the size to which indentation may expand a payload of the given size.
+// indentLimit returns the size to which indentation may expand a payload of the given size. The limit is proportional
+// to that size, so that a small but deeply nested payload cannot produce a huge page.
 func indentLimit(size int) int {
 	const base, factor = 4 << 10, 8
 	return min(base+factor*size, maxFormatted)
@@ -58,8 +59,9 @@ func indent(payload []byte, limit int) (string, bool) {
 				depth--
 			}
 
-			// A line ends after an opening bracket or a comma, and before a closing bracket.
-			if opened != closes || previous == ',' { // an empty array or object stays on its line
+			// A line ends after an opening bracket or a comma, and before a closing bracket. If opened and closes are
+			// both true, the array or object is empty, and stays on its line.
+			if opened != closes || previous == ',' {
 				out.WriteByte('\n')
 				for range depth {
 					out.WriteString("  ")
@@ -89,6 +91,7 @@ type metadataView struct {
 
 // limitMetadata selects entries in key order, and omits those that would exceed maxShown in total.
 func limitMetadata(all map[string]string) metadataView {
+	// The HTML around each entry counts too, so that very many tiny entries cannot produce a huge page.
 	const markup = len("<dt></dt><dd></dd>")
 	shown := map[string]string{}
 	left := maxShown
@@ -104,8 +107,8 @@ func limitMetadata(all map[string]string) metadataView {
 
 // trimPartialRune removes an incomplete UTF-8 sequence from the end of truncated text.
 func trimPartialRune(text []byte) []byte {
-	// An incomplete sequence has at most 3 bytes, each of which decodes as an error of size 1. The limit leaves
-	// binary data invalid, so that callers still recognize it as binary.
+	// An incomplete sequence has at most 3 bytes, each of which decodes as an error of size 1. Removing more than 3
+	// could turn binary data into valid text, and callers would no longer recognize it as binary.
 	for range utf8.UTFMax - 1 {
 		if r, size := utf8.DecodeLastRune(text); r != utf8.RuneError || size != 1 {
 			break

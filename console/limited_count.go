@@ -1,7 +1,8 @@
 package console
 
-// maxCounted is the limit at which counting stops. A count at the limit is shown as "10,000+".
-// Messages with and without an ordering key each have this limit.
+// maxCounted is the limit at which counting stops, so that the cost of a count does not grow with the backlog. A count
+// at the limit is shown as "10,000+". Messages with and without an ordering key are counted separately, each up to
+// this limit, so their sum can exceed it.
 const maxCounted = 10_000
 
 // limitedCount is a count in the overview. More means that counting stopped at a limit, so the true count
@@ -23,7 +24,8 @@ func (n limitedCount) String() string {
 	return formatCount(n.N, n.More)
 }
 
-// plus returns the sum, which is a lower bound if either count is. It does not carry over Unknown.
+// plus returns the sum, which is a lower bound if either count is. The sum is never Unknown, even if one of the counts
+// is.
 func (n limitedCount) plus(other limitedCount) limitedCount {
 	return limitedCount{N: n.N + other.N, More: n.More || other.More}
 }

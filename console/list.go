@@ -31,17 +31,23 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			return
 		}
 
+		// The searcher, s, compares payloads and metadata, and is nil if the filter has no search. It pauses after
+		// half of the timeout. It prepares excerpts for two pages of matches, because a retrying list can find a
+		// message twice.
 		var p page
-		f := requested                                                 // becomes the filter that selected p
-		s := newSearcher(c, b, requested, c.cfg.Timeout/2, 2*pageSize) // a retrying list can find a message twice
+		f := requested // becomes the filter that selected p
+		s := newSearcher(c, b, requested, c.cfg.Timeout/2, 2*pageSize)
 
-		// A search runs outside the transaction below, so that Config.Payload does not hold a connection.
-		// Its separate timeout leaves time to show the results.
+		// A search calls the application's Config.Payload. It therefore runs before the transaction below, which would
+		// hold a connection during those calls. Its separate timeout leaves time to show the results.
 		if s != nil {
 			ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 			defer cancel()
 
 			p, f, err = c.readPageOrTrimmed(ctx, b, t, requested, s)
+
+			// A search that times out after some progress has a cursor, so the page shows its matches and a link to
+			// continue.
 			canContinue := p.Next != "" && timedOut(ctx, err)
 			if err != nil && !canContinue {
 				c.writeQueryError(ctx, w, r, a, err)
@@ -55,6 +61,9 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 		var sources []previewSource
 		var marksRead bool
 		var previewsErr error
+
+		// These queries share one transaction, which saves round trips. The page can do without previews, so their
+		// error is held apart, in previewsErr.
 		err = b.db.Share(ctx, func(ctx context.Context) error {
 			var pageErr error
 			if s == nil {
@@ -83,8 +92,8 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			return
 		}
 
-		// A canceled message is stored as processed or published. Without the marks it would be shown as such, so
-		// show no rows instead.
+		// A canceled message is stored as processed or published, and only its mark tells it apart. If the timeout has
+		// prevented reading the marks, show no rows instead of wrong states.
 		if !marksRead {
 			p = page{}
 		}
@@ -165,6 +174,7 @@ func (c *console) readPageOrTrimmed(ctx context.Context, b *box, t tab, f filter
 		return p, f, err
 	}
 
+	// If a search has read any message, the consumer and topic are correct, and only the search text has not matched.
 	selectsNothing := len(p.Rows) == 0 && (s == nil || s.Searched == 0)
 	if !selectsNothing || f == f.trimmed() {
 		return p, f, nil
@@ -198,13 +208,14 @@ func (c *console) listMayBeCut(ctx context.Context, b *box, t tab, f filter) (bo
 	return reachedLimit && !b.listsByIndex(ctx), err
 }
 
-// listsByIndex reports whether the lists of unfinished messages use the indexes of migration 5.
+// listsByIndex reports whether the lists of unfinished messages use the indexes of migration 5. It can run a query. If
+// the driver cannot do so without a transaction, LacksIndexes repeats the check in one.
 func (b *box) listsByIndex(ctx context.Context) bool {
 	if !b.hasOpenIndexed {
 		return false
 	}
 	indexed, err := b.db.Indexed(ctx)
-	if errors.Is(err, errors.ErrUnsupported) { // the driver needs a transaction
+	if errors.Is(err, errors.ErrUnsupported) {
 		return !b.db.LacksIndexes(ctx)
 	}
 	return indexed

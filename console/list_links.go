@@ -22,10 +22,12 @@ type pageLinks struct{ Earlier, Next template.URL }
 // pageLinksOf returns the links of page p, which the filter f has selected. earlier holds the cursors
 // of the earlier pages with matches, from the URL. Only a search links back to those pages.
 func pageLinksOf(f filter, earlier []string, p page) (links pageLinks) {
+	// Ignore the URL's cursors without a search, and on the first page, which has no earlier pages.
 	if !f.Search.Active() || !f.Continued() {
 		earlier = nil
 	}
 
+	// An empty cursor leads to the first page, whose link needs neither parameter.
 	link := func(after string, earlier []string) template.URL {
 		v := f.values()
 		if after != "" {
@@ -35,6 +37,7 @@ func pageLinksOf(f filter, earlier []string, p page) (links pageLinks) {
 		return template.URL(v.Encode())
 	}
 
+	// The link back goes to the latest of the earlier pages, and carries the cursors before that one.
 	if last := len(earlier) - 1; last >= 0 {
 		links.Earlier = link(earlier[last], earlier[:last])
 	}
@@ -55,8 +58,8 @@ func pageLinksOf(f filter, earlier []string, p page) (links pageLinks) {
 	return links
 }
 
-// limitCursors applies maxEarlier. It keeps the latest cursors and the first, from which every match
-// can be reached again.
+// limitCursors drops cursors from the middle, until those after the first fit in maxEarlier bytes. It retains the
+// latest ones for stepping back, and the first, from which every match can be reached again.
 func limitCursors(cursors []string) []string {
 	size := 0
 	for i := len(cursors) - 1; i > 0; i-- {

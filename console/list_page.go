@@ -22,8 +22,9 @@ func (c *console) readPage(ctx context.Context, b *box, t tab, f filter, s *sear
 	began := time.Now()
 	steps := 0
 
-	// The retrying and scheduled lists must read and skip rows in other states, even without a
-	// filter. Users often leave the first page open with auto-refresh, so limit its queries.
+	// The retrying and scheduled lists must read and skip rows in other states, even without a filter, so filling a
+	// page can take many queries. Users often leave the unfiltered first page open with auto-refresh. brief limits
+	// that page to briefSteps steps, even if it is not full by then.
 	skipsRows := t.State == "retrying" || t.State == "scheduled"
 	brief := skipsRows && !f.HasConditions() && !f.Continued()
 
@@ -41,6 +42,7 @@ func (c *console) readPage(ctx context.Context, b *box, t tab, f filter, s *sear
 			return false, nil
 		}
 
+		// The list has more rows to scan. If this step turns out to be the last, the next page continues from here.
 		if !end.isZero() {
 			p.Next = end.String()
 			p.Reached = t.reached(end)

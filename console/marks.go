@@ -29,11 +29,12 @@ func (b *box) readMarks(ctx context.Context, rows []row) error {
 		switch r.State {
 		case "processed", "forwarded":
 			seqs = append(seqs, r.Seq)
-		case "handled": // a row of inbox_messages has no number
+		case "handled": // a deduplication record, whose Queue is its consumer
 			names = append(names, name{Consumer: r.Queue, ID: r.MessageID})
 		}
 	}
 
+	// The statements are in console_marks.sql. Each takes a JSON array, and returns the marks of those messages.
 	var statement, list string
 	switch {
 	case len(seqs) > 0:
@@ -46,6 +47,8 @@ func (b *box) readMarks(ctx context.Context, rows []row) error {
 		return nil
 	}
 
+	// Detach keeps the query out of a transaction of the application, but lets it join the page's shared transaction.
+	// ErrUnsupported means that the tables of marks are unavailable.
 	marked, err := optional.Query(b.db.Detach(ctx), b.marks, statement, []any{list}, msgrow.ScanMarked)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return nil

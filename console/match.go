@@ -22,19 +22,22 @@ type match struct {
 	Before, Text, After string // the match in the payload, if any, and its surroundings
 	Entry               string // the matching metadata entry, if any
 
-	wholeWord bool
+	wholeWord bool // the match is not part of a longer word or number; see wholeWordsFirst
 }
 
 // matchOf copies the displayed part of a match in a payload. entry is the matching metadata entry, if any.
 func matchOf(found search.Match, entry string) *match {
-	// Indentation is collapsed, so read more than the preview shows.
+	// Take previewBytes on each side, which is more than the excerpt shows, because collapsing the indentation
+	// shortens the text.
 	before := found.Before[max(0, len(found.Before)-previewBytes):]
 	after := found.After[:min(len(found.After), previewBytes)]
 	cutBefore := len(before) < len(found.Before)
 	cutAfter := len(after) < len(found.After)
 
+	// A cut at a byte offset can split a UTF-8 character, so remove the fragment. TrimLeft reads each invalid byte as
+	// RuneError.
 	if cutBefore {
-		before = bytes.TrimLeft(before, string(utf8.RuneError)) // a partial character
+		before = bytes.TrimLeft(before, string(utf8.RuneError))
 	}
 	if cutAfter {
 		after = trimPartialRune(after)
@@ -58,7 +61,8 @@ func matchOf(found search.Match, entry string) *match {
 	return m
 }
 
-// leadingText returns at most limit characters of text. cut reports that text is already incomplete.
+// leadingText returns at most limit characters of text, with its white space collapsed. It appends "…" if it has
+// omitted any, or if cut says that the caller has already shortened text.
 func leadingText(text []byte, limit int, cut bool) string {
 	line := collapseSpace(text)
 	if cut || len(line) > limit {
@@ -79,8 +83,9 @@ func collapseSpace(text []byte) []rune {
 	return slices.CompactFunc(line, func(a, b rune) bool { return a == ' ' && b == ' ' })
 }
 
-// wholeWordsFirst sorts the matches of a page, so that a search for 526 lists order 526 before order
-// 4526. It reports whether the order has changed.
+// wholeWordsFirst sorts rows in place, so that whole-word matches come first: a search for 526 lists order 526 before
+// order 4526. The rows otherwise retain their sequence. It reports whether any row has moved, so that the page can say
+// so.
 func wholeWordsFirst(rows []row) bool {
 	rank := func(r row) int {
 		if r.Match != nil && r.Match.wholeWord {

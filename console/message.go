@@ -18,7 +18,8 @@ import (
 // content cannot be edited in the console.
 const maxShown = 256 << 10
 
-// parseMessageNumber parses the message number in the request path.
+// parseMessageNumber parses the message number in the request path. An invalid number names no message, so its error
+// is errMessageNotFound.
 func parseMessageNumber(r *http.Request) (int64, error) {
 	seq, err := strconv.ParseInt(r.PathValue("seq"), 10, 64)
 	if err != nil || seq < 1 {
@@ -35,7 +36,8 @@ type messagePage struct {
 	attemptsErr error // the page is shown even if the attempts cannot be read
 }
 
-// readMessagePage runs the queries for the message whose number is in the path of r.
+// readMessagePage runs the queries for the message whose number is in the path of r. It reads the payload only if the
+// user may see it.
 func (c *console) readMessagePage(ctx context.Context, r *http.Request, a Access, b *box) (p messagePage, err error) {
 	seq, err := parseMessageNumber(r)
 	if err != nil {
@@ -67,8 +69,8 @@ func (c *console) messageHandler(b *box) func(http.ResponseWriter, *http.Request
 
 		p, err := c.readMessagePage(ctx, r, a, b)
 
-		// A replay gives the message a new number, which outdates its links. They also have the message ID, so
-		// redirect to wherever that message is now.
+		// A replay gives the message a new number, so an older link can name a number that no longer exists. The
+		// console's links also have the message ID, by which movedURL finds where the message is now.
 		if errors.Is(err, errMessageNotFound) {
 			moved, err := movedURL(ctx, c, b, r)
 			if err != nil {
@@ -86,9 +88,13 @@ func (c *console) messageHandler(b *box) func(http.ResponseWriter, *http.Request
 		}
 
 		d := p.message
+
+		// Offer the actions of the list that has the message's state, except those that cannot change this message.
 		t, _ := tabOf(b, d.ActionState())
 		actions := slices.DeleteFunc(c.offeredActions(b, t, a), func(candidate action) bool { return !candidate.appliesToMessage(d) })
 
+		// "Self" is the relative URL of this page. "Raw" says that the page shows the stored payload, which can then
+		// be downloaded.
 		data := map[string]any{
 			"Self":     fmt.Sprintf("%s/%d", b.name, d.Seq),
 			"Box":      b.name,

@@ -15,7 +15,11 @@ import (
 )
 
 func main() {
+	// A signal cancels ctx instead of ending the process, so that a command such as forward can shut down cleanly.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+
+	// Commands reach the streams and the environment through app. Interactive decides whether they can ask for
+	// confirmation, and Terminal whether a raw payload must be checked for control characters.
 	app := &cli.App{
 		Stdin:       os.Stdin,
 		Interactive: isatty.IsTerminal(os.Stdin.Fd()),
@@ -24,7 +28,8 @@ func main() {
 		Getenv:      os.Getenv,
 		Terminal:    isatty.IsTerminal(os.Stdout.Fd()) || isatty.IsCygwinTerminal(os.Stdout.Fd()),
 	}
+
 	code := run(ctx, app, os.Args[1:])
-	stop()
+	stop() // not deferred, because os.Exit runs no deferred calls
 	os.Exit(code)
 }

@@ -53,10 +53,13 @@ func run(ctx context.Context, app *cli.App, args []string) int {
 	return exitFailed
 }
 
-// execute runs root with the typed arguments, after cleanArguments has removed their stray characters. Selectors,
-// the arguments that are compared with stored data, keep those characters, and must be checked against the database
-// instead. That needs the connection string, so execute extends root.PersistentPreRunE to check them after it has
-// loaded the settings.
+// execute runs root with the arguments that the user has typed. It returns the command that ran, so that the caller
+// can name that command's flags in an error.
+//
+// cleanArguments first removes stray characters: the carriage returns and byte order marks that come with text from a
+// file. It leaves them in selectors, the arguments that are compared with stored data, because a stored value can have
+// them too. Check rejects such a selector unless the database has that value. Check needs the connection string, so
+// execute extends root.PersistentPreRunE to call it after the settings are loaded.
 func execute(ctx context.Context, app *cli.App, root *cobra.Command, typed []string) (*cobra.Command, error) {
 	args, selectors, err := cleanArguments(root, typed)
 	if err != nil {
@@ -86,6 +89,8 @@ func execute(ctx context.Context, app *cli.App, root *cobra.Command, typed []str
 // line and the settings are loaded, so that run can tell cobra's errors from those of a command.
 func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 	root := cli.Group("watermill-inbox", "Inspect and manage inbox and outbox messages")
+
+	// Cobra must not print errors, because run first redacts their secrets.
 	root.SilenceUsage = true
 	root.SilenceErrors = true
 
@@ -119,6 +124,7 @@ func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 			app.DSN = strings.TrimSpace(app.DSN)
 		}
 
+		// From here on, errors and logs redact the connection string and its password.
 		app.Secrets.Add(app.DSN)
 		*started = true
 		return nil
@@ -154,6 +160,8 @@ func explainFlagError(_ *cobra.Command, err error) error {
 	}
 
 	flag := invalid.GetFlag()
+
+	// A list with CR line endings arrives as one value. Report that cause instead of the expected format.
 	if err := cli.RejectJoinedLines("--"+flag.Name, invalid.GetValue()); err != nil {
 		return err
 	}

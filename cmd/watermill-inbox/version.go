@@ -45,6 +45,8 @@ compile. To build both from one commit, run "go install ./cmd/watermill-inbox" i
 	}
 }
 
+// printVersion prints the versions as JSON with --json, and otherwise as a table. app.Print calls the function only
+// for the table, so the remark that it appends to v.Commit never reaches the JSON.
 func printVersion(app *cli.App) error {
 	v := currentVersion()
 	return app.Print(v, func(w io.Writer) {
@@ -96,8 +98,10 @@ func versionFromBuildInfo(info *debug.BuildInfo) versionJSON {
 
 	v.Version = cmp.Or(info.Main.Version, v.Version)
 
+	// The library is the dependency whose module path is a prefix of the program's. A replacement by a local directory
+	// can lack a version.
 	for _, module := range info.Deps {
-		if strings.HasPrefix(info.Main.Path, module.Path+"/") { // the CLI's module is nested in the library's
+		if strings.HasPrefix(info.Main.Path, module.Path+"/") {
 			if module.Replace != nil {
 				module = module.Replace
 			}

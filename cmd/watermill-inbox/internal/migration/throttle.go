@@ -12,6 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
+// throttleCommand returns the command "migrate throttle". The throttle tables are optional, so the numbered migrations
+// of "migrate up" do not create them.
 func throttleCommand(app *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "throttle",
@@ -25,10 +27,14 @@ on a large or busy table waits for open transactions. On SQLite and Galera, it b
 For another migration tool, use "migrate print --throttle".`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-				existed, _ := db.HasThrottleTables(ctx) // Throttle reports an unreadable catalog
+				// The checks before and after the migration only decide whether to write an audit line, so their
+				// errors are ignored. If the catalog cannot be read, migrate.Throttle returns that error.
+				existed, _ := db.HasThrottleTables(ctx)
 				err := migrate.Throttle(ctx, db.DB, db.Dialect)
 
-				// Audit the creation of the tables even if a later step, such as an index build, has failed.
+				// Audit the creation of the tables even if a later step, such as an index build, has failed. An audit
+				// line takes one target and a count of changes. The table of stored messages stands for the whole
+				// migration, which counts as one change.
 				if exists, _ := db.HasThrottleTables(ctx); exists && !existed {
 					app.Audit("migrate throttle", db.Dialect.Names().Stored, 1)
 				}
@@ -43,7 +49,8 @@ For another migration tool, use "migrate print --throttle".`,
 	}
 }
 
-// throttleSQL returns the script that [migrate.Throttle] applies. d must be valid.
+// throttleSQL returns the script that [migrate.Throttle] applies, with the table names of d, for "migrate print
+// --throttle". It does not validate d.
 func throttleSQL(d dialect.Dialect) (string, error) {
 	script, err := fs.ReadFile(d.Migrations, "optional/throttle.sql")
 	return d.Rewrite(string(script)), err

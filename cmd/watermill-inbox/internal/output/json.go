@@ -24,5 +24,7 @@ func (w JSONWriter) Write(p []byte) (int, error) {
 	if _, err := w.To.Write(escaped); err != nil {
 		return 0, err
 	}
+
+	// An io.Writer reports how much of p it has consumed, and escaped can be longer than p.
 	return len(p), nil
 }

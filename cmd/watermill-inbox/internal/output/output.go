@@ -12,10 +12,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// Alignment multiplies the size of text, so these limits apply to it.
+// A table pads every row to the width of its longest cell, so one huge cell, or a text with very many lines, would
+// multiply the size of the output. These limits prevent that.
 const (
-	// maxCell limits the bytes of a cell to whose width other rows are padded. It exceeds the length
-	// of every valid name and ID.
+	// maxCell limits the bytes of each cell but the last of a row. It exceeds the length of every valid name and ID,
+	// so those are never truncated.
 	maxCell = 512
 	// maxLines limits the lines that [Multiline] indents.
 	maxLines = 200
@@ -45,7 +46,8 @@ func Row(w io.Writer, cells ...any) {
 	_, _ = fmt.Fprintln(w, strings.Join(texts, "\t"))
 }
 
-// Field writes a name and a value, unless the value is empty or 0.
+// Field writes a row with a name and a value, unless the value is the string "" or the int 0. A zero of another type,
+// such as int64, is written.
 func Field(w io.Writer, name string, value any) {
 	if value != "" && value != 0 {
 		Row(w, name+":", value)
@@ -75,7 +77,8 @@ func Multiline(w io.Writer, name, text string) {
 	}
 }
 
-// literalTab is a tab that does not end a cell of a [tabwriter.Writer].
+// literalTab is a tab that does not end a cell, because a [tabwriter.Writer] does not interpret the text between two
+// Escape bytes.
 var literalTab = string([]byte{tabwriter.Escape, '\t', tabwriter.Escape})
 
 // Line prepares a line of a payload for [Row]. It removes the line ending and expands tabs, both of which Row would
@@ -111,7 +114,7 @@ func Time(t time.Time) string {
 	return t.UTC().Format(time.RFC3339)
 }
 
-// JSONTime returns t in UTC, or nil for the zero time.
+// JSONTime returns t in UTC. It returns nil for the zero time, which JSON would otherwise show as a date in year 1.
 func JSONTime(t time.Time) *time.Time {
 	if t.IsZero() {
 		return nil
@@ -125,7 +128,8 @@ func Clean(text string, limit int) string { return printable(inbox.Clean(text, l
 
 // CleanLines applies [Clean] to each line of text.
 func CleanLines(text string, limit int) string {
-	lines := strings.Split(strings.ReplaceAll(text, "\n\t", "\n  "), "\n") // pgx indents its errors
+	// pgx indents the further lines of an error with a tab, which is not printable. Spaces preserve the indentation.
+	lines := strings.Split(strings.ReplaceAll(text, "\n\t", "\n  "), "\n")
 	for i, line := range lines {
 		lines[i] = Clean(line, limit)
 	}

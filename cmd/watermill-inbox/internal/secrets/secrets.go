@@ -25,8 +25,9 @@ func (r *Redactor) Add(address string) {
 
 	isServerURL := strings.Contains(address, "://") && !strings.HasPrefix(address, "file:")
 
-	// The address is taken for the path of a SQLite file, which errors should show. It may instead be a server's
-	// address without its scheme, so a password in it is still registered.
+	// An address that is neither a server's URL nor key=value pairs is taken for the path of a SQLite file, which
+	// errors should show. It may instead be a server's address without its scheme, so a password in it is still
+	// registered.
 	if !strings.Contains(address, "=") && !isServerURL {
 		if match := bareUserinfo.FindStringSubmatch(address); match != nil {
 			r.secrets = append(r.secrets, match[1])
@@ -43,12 +44,14 @@ func (r *Redactor) Add(address string) {
 		r.secrets = append(r.secrets, u.Query().Get("password"))
 	}
 
+	// This finds the password in the key=value format, and in a URL that url.Parse rejects.
 	for _, match := range passwordParameter.FindAllStringSubmatch(address, -1) {
 		r.secrets = append(r.secrets, strings.Trim(match[1], "'"))
 	}
 }
 
 var (
+	// passwordParameter captures the value of password=, which is either in single quotes, or ends at a space or "&".
 	passwordParameter = regexp.MustCompile(`password\s*=\s*('(?:[^'\\]|\\.)*'|[^\s&]+)`)
 	// bareUserinfo captures the password in user:password@host. Without a scheme, such an address
 	// is taken for a file path, but its password must still be redacted.
@@ -64,6 +67,7 @@ var (
 // Redact replaces the secrets in text and makes it safe for a terminal.
 func (r *Redactor) Redact(text string) string {
 	for _, secret := range r.secrets {
+		// Add registers "" for a missing password, and ReplaceAll would match that between all characters.
 		if secret != "" {
 			text = strings.ReplaceAll(text, secret, Placeholder)
 		}
@@ -78,12 +82,15 @@ func (r *Redactor) Redact(text string) string {
 	return output.CleanLines(text, maxLineBytes)
 }
 
-// mysqlDSN matches the MySQL driver's format, user:password@tcp(host:port)/database. The address of
-// a local server may be omitted.
+// mysqlDSN matches the start of the MySQL driver's format, and captures the password. It accepts
+// user:password@tcp(host:port)/database, user:password@/database for a local server, and tcp(host:port)/database
+// without credentials.
 var mysqlDSN = regexp.MustCompile(`^(?:[^:@/]*(?::(.*))?@(?:[\w-]*\(|(?:tcp|unix)?/)|(?:tcp|unix)\()`)
 
 // MySQLPassword returns the password in dsn and reports whether dsn has the MySQL driver's format.
 func MySQLPassword(dsn string) (password string, ok bool) {
+	// A URL such as postgres://user@/db can match the pattern too, with its scheme as the user. The same holds for a
+	// SQLite "file:" URI, so both are excluded.
 	scheme, rest, _ := strings.Cut(dsn, ":")
 	match := mysqlDSN.FindStringSubmatch(dsn)
 	if match == nil || scheme == "file" || strings.HasPrefix(rest, "//") {

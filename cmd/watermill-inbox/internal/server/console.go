@@ -20,7 +20,7 @@ import (
 type ConsoleConfig struct {
 	listen, UserHeader string
 	ReadOnly           bool
-	user               string // the local user
+	user               string // the user who started the program; changes are logged under this name unless UserHeader is set
 }
 
 // ConsoleCommand returns the console command.
@@ -66,6 +66,7 @@ func runConsole(ctx context.Context, app *cli.App, db *database.DB, c ConsoleCon
 		return err
 	}
 
+	// console.New runs no query, so check the tables here. A missing migration then fails at startup.
 	if err := db.Inbox.Check(ctx); err != nil {
 		return err
 	}
@@ -78,7 +79,8 @@ func runConsole(ctx context.Context, app *cli.App, db *database.DB, c ConsoleCon
 	// The bound address decides, because --listen can be a host name.
 	loopback := server.listener.Addr().(*net.TCPAddr).IP.IsLoopback()
 
-	// Behind an authenticating proxy, the Host header can be the proxy's public name, so it is not checked.
+	// The Host header is checked only for a console that is used locally. Behind an authenticating proxy, or on an
+	// address that other machines can reach, legitimate requests carry other host names.
 	if loopback && c.UserHeader == "" {
 		server.Handler = LoopbackOnly(handler)
 	}

@@ -174,12 +174,16 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 		return err
 	}
 
+	// NewMetrics also starts to save the outbox's activity counts for the console, so it is needed even without
+	// --listen.
 	metrics, err := NewMetrics(db.Outbox)
 	if err != nil {
 		return err
 	}
 	defer metrics.Close()
 
+	// NewPublisher does not connect, and its settings come from the flags. Its error is therefore a usage error, as is
+	// that of NewForwarder below.
 	publisher, err := rabbitmq.NewPublisher(c.Publisher(), logger)
 	if err != nil {
 		return cli.Usagef("%w", err)
@@ -194,6 +198,7 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 		return cli.Usagef("%w", err)
 	}
 
+	// Fail at startup if the database is unavailable or lacks the outbox's tables.
 	if err := db.Outbox.Check(ctx); err != nil {
 		return err
 	}
@@ -238,7 +243,8 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 	return err
 }
 
-// Publisher returns the configuration of a publisher that declares no exchanges or queues.
+// Publisher returns the configuration of the RabbitMQ publisher for these flags. The publisher declares no exchanges
+// or queues, so they must already exist.
 func (c ForwardConfig) Publisher() rabbitmq.PublisherConfig {
 	name := func(pattern string) func(topic string) string {
 		return func(topic string) string { return strings.ReplaceAll(pattern, TopicPlaceholder, topic) }
@@ -248,8 +254,9 @@ func (c ForwardConfig) Publisher() rabbitmq.PublisherConfig {
 	// --publish-timeout, so both get the same value.
 	confirmTimeout := c.PublishTimeout
 	if confirmTimeout < time.Millisecond {
-		// Select the publisher's default. If the value is invalid, NewForwarder rejects it, with an error that
-		// config.TranslateError can attribute to --publish-timeout.
+		// The flag is either 0 or invalid. Select the publisher's default in both cases, so that NewPublisher
+		// succeeds. NewForwarder then rejects an invalid value, with an error that config.TranslateError can attribute
+		// to --publish-timeout.
 		confirmTimeout = 0
 	}
 

@@ -17,7 +17,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/amqpurl"
 )
 
-// brokerFiles holds the paths of the files that are read for each connection to RabbitMQ.
+// brokerFiles holds the paths of the credentials and TLS files for RabbitMQ. An empty path means that the flag is not
+// set. The files are read again for each connection, so they can be rotated without a restart.
 type brokerFiles struct {
 	credentials string
 	ca          string
@@ -34,11 +35,13 @@ func (b *brokerFiles) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&b.key, "amqp-key-file", "", "PEM file of the client certificate's private key, read for each connection")
 }
 
-// addBrokerSecrets registers the URLs in list as secrets. It skips those without a password, so that
-// log lines can name the node.
+// addBrokerSecrets registers the URLs in list, the value of --amqp-url, for redaction from errors and logs. It skips
+// those without a password, so that log lines can name the broker's node.
 func addBrokerSecrets(app *cli.App, list string) {
 	for _, address := range amqpurl.Split(list) {
 		u, err := url.Parse(address)
+
+		// Redacted differs from String only by masking the password. A URL that cannot be parsed may have one too.
 		mayHavePassword := err != nil || u.Redacted() != u.String()
 		if mayHavePassword {
 			app.Secrets.Add(address)
@@ -109,9 +112,11 @@ func (b *brokerFiles) checkKeyPair() error {
 	return err
 }
 
-// withoutPath removes the path from a file error, because the user may have put the secret itself in the flag
-// instead of a path. The result does not wrap the cause. DB.Run could otherwise take the system error for a failed
-// database connection, and advise the user to check the database.
+// withoutPath removes the path from a file error, because the user may have put the secret itself in the flag instead
+// of a path.
+//
+// The result does not wrap the cause. The command runs inside database.With, which could otherwise take the system
+// error for a failed database connection, and advise the user to check the database.
 func withoutPath(err error) error {
 	var pathErr *os.PathError
 	if errors.As(err, &pathErr) {
@@ -144,8 +149,9 @@ func (b *brokerFiles) readCredentials(context.Context) (username, password strin
 	return username, password, nil
 }
 
-// withTLS adds the TLS files to each URL in list as query parameters, which makes the driver read
-// the files for each connection. They precede the URL's own parameters and so override them.
+// withTLS adds the TLS files to each URL in list as query parameters, which makes the AMQP client read the files for
+// each connection. The client uses the first value of a repeated parameter, so the flags override the URL's own
+// parameters.
 func (b *brokerFiles) withTLS(list string) string {
 	params := url.Values{}
 	for name, path := range map[string]string{"cacertfile": b.ca, "certfile": b.cert, "keyfile": b.key} {

@@ -19,10 +19,12 @@ type pinger interface {
 func Endpoints(db *database.DB, broker pinger, metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
 
-	// Liveness ignores the database and the broker, because the forwarder recovers from outages.
+	// A supervisor restarts a process that fails /healthz. The forwarder recovers from outages without a restart, so
+	// this check ignores the database and the broker.
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "ok") })
 
-	// Readiness requires both.
+	// The forwarder can publish only if the database and the broker are both available. The timeout turns a server
+	// that does not answer into status 503, instead of a request that hangs.
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 		defer cancel()

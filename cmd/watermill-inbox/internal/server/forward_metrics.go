@@ -31,6 +31,8 @@ func NewMetrics(outbox *outboxstore.Store) (*Metrics, error) {
 	}
 
 	provider := sdk.NewMeterProvider(sdk.WithReader(reader))
+
+	// With ContinueOnError, a metric that cannot be collected does not fail the whole scrape.
 	return &Metrics{
 		provider: provider,
 		Handler:  promhttp.HandlerFor(registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}),

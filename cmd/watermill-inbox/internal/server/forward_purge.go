@@ -27,6 +27,8 @@ func purgeLoop(
 	provider metric.MeterProvider,
 	logger watermill.LoggerAdapter,
 ) {
+	// The lag is measured against the same retention that the purge applies. On databases other than PostgreSQL and
+	// MySQL, Pace adds a delay between the chunks of deleted rows.
 	retention := purge.Retention{Forwarded: policy.Forwarded, Dead: policy.Dead}
 	loop := purge.Loop{
 		Every:    purgeInterval,

@@ -28,8 +28,12 @@ func addTopicFlags(f *pflag.FlagSet) {
 	f.Var(new(topicList), "except-topics", "leave these topics to other forwarders; same format as --topics")
 }
 
-// topicFilter returns the filter that --topics and --except-topics describe.
+// topicFilter returns the filter that --topics and --except-topics describe: a topic must pass both. Without these
+// flags, it returns the zero filter, which selects all topics. An invalid name, or a filter that selects no topic, is
+// a usage error.
 func topicFilter(app *cli.App, f *pflag.FlagSet) (outboxstore.TopicFilter, error) {
+	// outboxstore.TopicFilter is converted from the internal storage.TopicFilter, whose methods Fault and None let the
+	// loop validate each flag and name it in the error.
 	options := []struct {
 		flag   string
 		create func(...string) storage.TopicFilter

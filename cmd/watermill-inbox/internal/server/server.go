@@ -25,7 +25,9 @@ type httpServer struct {
 	listener net.Listener
 }
 
-// listen binds the address immediately, so that an unusable address fails at startup.
+// listen binds the address immediately, so that an unusable address fails at startup. Requests are not handled until
+// the caller calls serve. The server rejects overlong URLs, and its timeouts keep a slow client from holding a
+// connection indefinitely.
 func listen(app *cli.App, address string, handler http.Handler) (*httpServer, error) {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
@@ -83,10 +85,11 @@ func (s *httpServer) serve(ctx context.Context, logger watermill.LoggerAdapter, 
 		failureLine.Log(logger, err, nil)
 	}
 
-	// Serve returns as soon as Shutdown begins, while requests may still be running. preventShutdown returns false
-	// if the function above has already started; wait for it, because the caller closes the database next. It
-	// returns true if Serve failed before ctx was canceled. The function then never runs, so there is nothing to
-	// wait for.
+	// Serve returns as soon as Shutdown begins, while requests may still be running. The caller closes the database
+	// next, so wait until the shutdown has finished.
+	//
+	// preventShutdown returns true if Serve has failed before ctx was canceled. The shutdown then never starts, so
+	// there is nothing to wait for.
 	if !preventShutdown() {
 		<-shutdownDone
 	}
