@@ -22,6 +22,8 @@ func decodeMetadata(text string) map[string]string {
 
 // withoutHeader returns an inbox message's metadata as JSON, without the internal entry in which
 // the library records how the message arrived.
+//
+// It returns metadata that is not valid JSON unchanged, so that the user can still see it.
 func withoutHeader(d messageDetail) string {
 	msg := message.NewMessage(d.MessageID, nil)
 	if json.Unmarshal([]byte(d.Metadata), &msg.Metadata) != nil {
@@ -33,11 +35,13 @@ func withoutHeader(d messageDetail) string {
 	queue, _, _, _ := d.decodeOriginal()
 	rowformat.Decode(queue, msg) // removes the internal entry
 
+	// TextMetadata replaces invalid text and truncates long entries. Encoding a map of strings cannot fail.
 	text, _ := json.Marshal(rowformat.TextMetadata(msg.Metadata))
 	return string(text)
 }
 
-// message returns the argument of Config.Payload.
+// message builds the Watermill message that is passed to Config.Payload, the application's function that formats or
+// redacts a payload for display.
 func (d messageDetail) message() *message.Message {
 	msg := message.NewMessage(d.MessageID, d.Payload)
 	msg.Metadata = decodeMetadata(d.Metadata)

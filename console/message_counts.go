@@ -26,19 +26,22 @@ type messageCounts struct {
 	// The next three fields break down Delayed, the number of messages with a future due time:
 	//
 	//   - Scheduled counts those that have never failed.
-	//   - failed counts those that await a retry, except in a retry queue.
+	//   - failed counts those that await a retry. It omits retry queues; readDelayedSplits says why.
 	//   - unrecorded counts the failed ones that have no row in the table of failed deliveries.
 	Scheduled          limitedCount
 	failed, unrecorded int64
 
-	Cut bool // the scan of messages with an ordering key reached its limit
+	// Cut reports that the query stopped after maxCounted messages with an ordering key. One scan counts those
+	// for Pending, Delayed and Running together, so all three are then lower bounds.
+	Cut bool
 
 	Throttle *throttle // nil unless pending messages wait for a limit
 
 	Retrying, Dead limitedCount // from the failure groups, which are read less often
 }
 
-// State returns the list that an overview row links to: the most urgent state that has messages.
+// State returns the list that an overview row links to: the most urgent state that has messages. If none has, it
+// returns the list of finished messages, which is "published" for the outbox and "processed" for a consumer.
 func (s messageCounts) State() string {
 	for _, state := range []struct {
 		name string
@@ -84,14 +87,16 @@ func (c *console) readCounts(ctx context.Context) ([]messageCounts, error) {
 	return append(found[c.in], found[c.out]...), nil
 }
 
-// readInboxCounts returns the counts of each consumer, and marks the consumers that are throttled.
+// readInboxCounts returns the counts of each consumer, with Throttle set for those that wait for a limit. It may
+// refresh the cache in c.in.throttles.
 func (c *console) readInboxCounts(ctx context.Context) ([]messageCounts, error) {
 	all, err := c.in.readConsumerCounts(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	// After an error, the counts are still shown, with their backlog alerts.
+	// The counts are useful without the throttles, so an error is only logged. The backlog of a throttled consumer
+	// can then raise an alert like any other.
 	if err := c.in.throttles.setThrottles(ctx, all); err != nil && ctx.Err() == nil {
 		logReadFailed.Log(c.cfg.Logger, err, nil)
 	}
@@ -140,9 +145,10 @@ func (b *box) splitDelayed(ctx context.Context, all []messageCounts) (err error)
 		s := &all[i]
 		split := splits[s.Consumer]
 
-		// Delayed comes from an earlier query, so it can exceed the rows that were read merely because messages
-		// became due in between. The difference therefore makes Scheduled a lower bound only if the read could
-		// reach its limit.
+		// Scheduled is a lower bound if the read missed rows. Reading fewer rows than Delayed does not prove that:
+		// Delayed comes from an earlier query, and some of its messages may have become due since. The read must also
+		// have been able to reach its row limit. Pending and running messages count toward that limit, because the
+		// statement scans all unfinished messages with an ordering key together.
 		mayHaveReachedLimit := !end.isZero() || s.Pending.N+s.Delayed.N+s.Running.N > maxScanUnfinished
 		uncounted := mayHaveReachedLimit && split.read < s.Delayed.N
 		s.Scheduled = limitedCount{N: split.scheduled, More: s.Delayed.More || uncounted}
@@ -184,8 +190,8 @@ func (b *box) readDelayedSplits(ctx context.Context) (map[string]delayedSplit, e
 	return splits, err
 }
 
-// listDelayedSplits is like readDelayedSplits, but counts the rows of a list. The cursor is set if
-// that list reached its limit.
+// listDelayedSplits is like readDelayedSplits, for a dialect without its statement. It lists the messages that are
+// not yet due and counts them here, so it leaves unrecorded at 0. The cursor is set if the list reached its limit.
 func (b *box) listDelayedSplits(ctx context.Context) (map[string]delayedSplit, cursor, error) {
 	rows, end, err := b.scanNotYetDue(ctx, filter{}, maxScanUnfinished)
 	if err != nil {
@@ -233,17 +239,17 @@ func (b *box) readConsumerCounts(ctx context.Context) (all []messageCounts, err 
 			return err
 		}
 
-		// Two kinds of name in the tables are not real consumers, and get no row in the overview. One holds the
-		// originals of edited messages. A real consumer's name can look like that, so it is skipped only if it
-		// has no unfinished messages. The other holds the records of the hooks that run when a message becomes
-		// dead.
+		// When a user edits a dead message, the store saves the original as a processed row, under the consumer's
+		// name plus a suffix. That name is no consumer, and gets no row in the overview. A real consumer's name can
+		// end in the same way, so the name is skipped only if it has no unfinished messages.
 		_, holdsOriginals := rowformat.OriginalOwner(queue)
 		if holdsOriginals && ofQueue.Pending.N+ofQueue.Delayed.N+ofQueue.Running.N == 0 {
-			return nil // this name holds only originals of edited messages
+			return nil
 		}
 
+		// The records of the hooks that run when a message becomes dead also have a name that is no consumer.
 		if rowformat.IsDeadHookConsumer(queue) {
-			return nil // this name holds only the records of dead hooks
+			return nil
 		}
 
 		// A consumer has two queues, whose counts are added up.
@@ -307,14 +313,17 @@ func withFailures(all []messageCounts, found failureGroups, known bool) []messag
 		s.Dead = limitedCount{More: ofBox.MoreDead, Unknown: !known}
 		for _, group := range ofBox.Groups {
 			if group.Consumer == s.Consumer {
-				s.Retrying.N += int64(group.Failing - group.Uncounted) // as in the list of retrying messages
+				// Uncounted messages failed to publish without using up an attempt, as during a broker outage. The
+				// lists show them as pending or scheduled, so they do not count as retrying here either.
+				s.Retrying.N += int64(group.Failing - group.Uncounted)
 				s.Dead.N += int64(group.Dead)
 			}
 		}
 
-		// The error groups can miss retrying messages: those without a row in the table of failed
-		// deliveries, and those beyond the read limit. Correct the total with the counts taken from
-		// the message table itself.
+		// The failure groups can miss retrying messages in two ways, which the counts from the message table correct.
+		// They lack the messages without a row in the table of failed deliveries, so unrecorded is added. They also
+		// stop at their read limit, so the total is raised to at least failed. Both corrections come from the same
+		// read as Scheduled, and are lower bounds if Scheduled is one.
 		if n := max(s.Retrying.N+s.unrecorded, s.failed); n > s.Retrying.N {
 			s.Retrying.N = n
 			s.Retrying.More = s.Retrying.More || s.Scheduled.More

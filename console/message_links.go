@@ -12,8 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
 )
 
-// messageURL returns the relative URL of a stored message. A replay changes the message's number, so
-// the URL also has its ID, and its consumer or outbox topic.
+// messageURL returns the relative URL of a stored message. A replay changes the message's number, so the URL also has
+// its ID, and its consumer or outbox topic. With those, movedURL finds the message from an outdated link.
 func messageURL(f inbox.Finding) template.URL {
 	identity := queryString("id", f.MessageID, "consumer", f.Consumer)
 	if f.Consumer == "" {
@@ -27,8 +27,9 @@ func (r row) URL() template.URL {
 	return messageURL(inbox.Finding{Seq: r.Seq, MessageID: r.MessageID, Consumer: r.Consumer(), Topic: r.TopicName()})
 }
 
-// movedURL returns the current URL of the message that r requests by a number that no longer exists.
-// That is the Find page if the message has no number. It returns errMessageNotFound if r has no valid
+// movedURL returns the current URL of a message whose number in the request r no longer exists, as after a replay. It
+// looks the message up by the ID, and the consumer or topic, that messageURL put into the query string. If no stored
+// message matches, it returns the URL of the Find page for that ID. It returns errMessageNotFound if r has no valid
 // message ID.
 func movedURL(ctx context.Context, c *console, b *box, r *http.Request) (template.URL, error) {
 	v := r.URL.Query()
@@ -61,6 +62,8 @@ func movedURL(ctx context.Context, c *console, b *box, r *http.Request) (templat
 func correlationQuery(metadata map[string]string) template.URL {
 	id := metadata[delivery.CorrelationKey]
 	f := filter{State: anyState, Search: search.Query{Metadata: delivery.CorrelationKey + "=" + id}}
+
+	// The arguments of Validate only name the fields in its error, which is not shown.
 	if id == "" || f.Search.Validate("", "") != nil {
 		return ""
 	}

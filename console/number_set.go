@@ -12,7 +12,7 @@ import (
 // numbers, so its encoding is compact.
 type numberSet []int64
 
-// numberSetOf returns the set of seqs, which it modifies.
+// numberSetOf returns the set of seqs. It sorts seqs and removes the duplicates in place.
 func numberSetOf(seqs []int64) numberSet {
 	slices.Sort(seqs)
 	return slices.Compact(seqs)
@@ -23,7 +23,8 @@ func (n numberSet) has(seq int64) bool {
 	return found
 }
 
-// String encodes the set for a form field. It stores the differences, which mostly take a byte each.
+// String encodes the set for a form field, in base64. It writes each number as a varint of its difference from the
+// previous one. The numbers are usually close together, so most take one byte.
 func (n numberSet) String() string {
 	var data []byte
 	var previous int64
@@ -48,6 +49,9 @@ func parseNumberSet(text string) (n numberSet, _ error) {
 	var seq int64
 	for len(data) > 0 {
 		difference, size := binary.Uvarint(data) // the difference is 0 for malformed data
+
+		// The numbers are positive and strictly ascending, so a valid difference is never 0. The second condition
+		// rejects a number that would overflow.
 		if difference == 0 || difference > uint64(math.MaxInt64-seq) {
 			return nil, errInvalidForm
 		}

@@ -17,13 +17,18 @@ import (
 type searchOffer struct {
 	Text                 string
 	Payload, Correlation template.URL // query strings of lists; empty if the search is not offered
-	Bare                 bool         // Text lacks the punctuation around the typed text
+	Bare                 bool         // Text is the typed text after its surrounding punctuation was removed
 }
 
-// searchOffers returns the searches that the Find page offers for typed text. If the text is the ID of a
-// known message, it offers only the correlation ID, because that is often the first message's ID.
+// searchOffers returns the searches that the Find page offers for typed text, with the permissions a.
+//
+// knownID reports that the text is the ID of a message that was found. The payload search is then not offered. The
+// correlation search still is, because a chain of messages often uses its first message's ID as the correlation ID.
 func searchOffers(typed string, knownID bool, a Access) (all []searchOffer) {
 	typed = strings.TrimFunc(typed, search.IsSpace)
+
+	// Offer nothing for text that a search would reject. The arguments of Validate only name the fields in its error,
+	// which is not shown.
 	if typed == "" || (search.Query{Payload: typed}).Validate("", "") != nil {
 		return nil
 	}

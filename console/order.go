@@ -57,7 +57,8 @@ type workOrder struct {
 	reusedBeforeCountFrom int
 }
 
-// parseWorkOrder is the inverse of [workOrder.Form]. It also reads the totals that a Continue button submits.
+// parseWorkOrder is the inverse of [workOrder.Form]. It also reads the totals that a Continue button submits. It does
+// not check permissions; see [workOrder.allows].
 func (c *console) parseWorkOrder(v url.Values) (o workOrder, err error) {
 	known := false
 	o.action, known = c.lookupAction(v.Get("box"), v.Get("action"), v.Get("state"))
@@ -130,6 +131,8 @@ func (c *console) parseWorkOrder(v url.Values) (o workOrder, err error) {
 		if err != nil {
 			return o, errInvalidForm
 		}
+
+		// Message numbers start at 1, and a selection may have at most MaxPage of them.
 		if seq < 1 || len(o.Seqs) == outboxstore.MaxPage {
 			return o, errInvalidForm
 		}
@@ -147,6 +150,8 @@ func (c *console) parseWorkOrder(v url.Values) (o workOrder, err error) {
 		}
 
 		t, _ := tabOf(o.box, o.state)
+
+		// Reject a filter that the list's scan would ignore, because the action would then change too many messages.
 		if err := o.filter.checkSupportedBy(t); err != nil {
 			return o, err
 		}
@@ -169,6 +174,7 @@ func (o workOrder) Form() url.Values {
 	v.Set("at", strconv.FormatInt(o.At.UnixMicro(), 10))
 	v.Set("last", strconv.FormatInt(o.Last, 10))
 
+	// filter.Form omits the cursor, which a continued action needs to resume its scan.
 	if o.filter.Continued() {
 		v.Set("after", o.filter.after.String())
 	}
@@ -318,6 +324,6 @@ func (o workOrder) settled() filter {
 		f.period.to = f.period.now
 	}
 
-	f.skipDue = o.Name == "retry" // "Retry now" does not apply to messages that are already due
+	f.skipDue = o.Name == "retry" // "Retry now" makes a message due, so it skips those that already are
 	return f
 }

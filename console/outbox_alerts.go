@@ -20,14 +20,15 @@ import (
 // of paused topics, and a forwarder without a recent heartbeat may still be publishing. This file checks both
 // before the summary raises an alert. It also adds publish errors to the failure groups.
 
-// maxPublishedRows is how many finished rows are examined for the last published one.
+// maxPublishedRows is how many of the latest rows in the published state the statement last_published examines. One
+// is not enough, because canceled messages and the originals of edited ones have that state too.
 const maxPublishedRows = 100
 
 // outboxChecks runs the queries that can refute an alert about the outbox. They run only while such
 // an alert is raised. If a query fails, the alert remains.
 type outboxChecks struct {
-	feature *optional.Feature
-	errors  *activity.PublishErrors
+	feature *optional.Feature       // the statements of summary.sql, which a custom dialect may lack
+	errors  *activity.PublishErrors // for withPublishErrors, which runs with or without an alert
 
 	reading   chan struct{} // a semaphore that guards the following fields
 	backlog   cached[topicBacklog]
@@ -42,8 +43,9 @@ func newOutboxChecks(work *uow.UnitOfWork) *outboxChecks {
 	}
 }
 
-// topicBacklog is how long unclaimed messages of a topic had been due when they were read. head is the
-// topic of the first unfinished message with their ordering key.
+// topicBacklog is a row of the statement backlog. micros is how long the oldest unclaimed message of topic had been
+// due at the time of the query, in microseconds. head is the topic of the first unfinished message with the same
+// ordering key, for which that message waits. Without an ordering key, head equals topic.
 type topicBacklog struct {
 	topic, head string
 	micros      int64
@@ -58,6 +60,9 @@ type cached[T any] struct {
 
 // read returns the rows of a statement in summary.sql, and whether they could be read. It reuses the
 // cached rows until they expire or a user changes something in the console.
+//
+// limit is the statement's only argument, the number of rows that it may examine. read stores new rows in cache, and
+// logs a failure unless ctx is done or the dialect lacks the statement.
 func (cache *cached[T]) read(
 	ctx context.Context, c *console, name string, limit int, scan func(sqlrun.Scan) (T, error),
 ) ([]T, bool) {
@@ -73,6 +78,7 @@ func (cache *cached[T]) read(
 		return cache.rows, true
 	}
 
+	// Detach keeps the query out of any transaction of the application that ctx carries.
 	rows, err := optional.Query(uow.Detach(ctx), c.outboxChecks.feature, name, []any{limit}, scan)
 	if err != nil {
 		if ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported) {
@@ -132,6 +138,8 @@ func (c *console) forwarderProcess(ctx context.Context, heartbeats []activity.He
 		err = scan(&at)
 		return at, err
 	}
+
+	// If the query fails, last is empty, and the alert remains.
 	last, _ := c.outboxChecks.published.read(ctx, c, "last_published", maxPublishedRows, scanTime)
 
 	if len(last) > 0 && last[0].UTC().After(active) {
@@ -141,14 +149,15 @@ func (c *console) forwarderProcess(ctx context.Context, heartbeats []activity.He
 	return summary.Forwarders(heartbeats, active)
 }
 
-// withPublishErrors adds to the groups in found the outbox messages that f selects and whose publish errors did
-// not count as rejections, as during a broker outage. Those errors are in a separate table, of which it reads up
-// to limit rows.
+// withPublishErrors returns the outbox's failure groups found, plus the messages whose publish errors did not count
+// as rejections, as during a broker outage. Those errors are in a separate table, of which it reads up to limit rows.
+// It includes only the errors that match the topic and the time range of f.
 func (c *console) withPublishErrors(ctx context.Context, found inbox.Failures, f filter, limit int) (inbox.Failures, error) {
 	selects := func(failure fingerprint.Failure, _ time.Time) bool {
 		inTopic := f.Topic == "" || f.Topic == failure.Topic
 		return inTopic && !f.period.startsAfter(failure.Last) && !f.period.endsBefore(failure.Last)
 	}
 
+	// Detach keeps the query out of any transaction of the application that ctx carries.
 	return c.outboxChecks.errors.AddTo(uow.Detach(ctx), found, limit, selects)
 }

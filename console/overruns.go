@@ -17,13 +17,14 @@ import (
 // namedOverruns is the number of messages that the summary names.
 const namedOverruns = 3
 
-// overrunsRecheck is how long a missing table is remembered, because checking takes statements.
+// overrunsRecheck is how long the console assumes that a missing table of overruns is still missing. Checking at
+// every refresh would cost extra statements.
 const overrunsRecheck = time.Minute
 
 // overrunsView holds the messages that are still running after HandleTimeout, longest run first.
 type overrunsView struct {
 	list    []activity.Overrun
-	ids     map[int64]string // by row, for the longest runs of each consumer
+	ids     map[int64]string // message IDs by Overrun.Seq, for each consumer's first namedOverruns overruns
 	missing bool             // the table is unavailable
 }
 
@@ -34,6 +35,9 @@ func (v overrunsView) count(consumer string) (n limitedCount) {
 			n.N++
 		}
 	}
+
+	// The query returns at most OverrunsRead rows for all consumers together, so a full list may lack some of this
+	// one.
 	n.More = len(v.list) == activity.OverrunsRead
 	return n
 }
@@ -81,7 +85,10 @@ func (c *routersCache) readWithOverruns(ctx context.Context) ([]activity.Heartbe
 	return heartbeats, overrunsView{missing: c.overruns != nil}, err
 }
 
-// messageIDs returns the IDs of each consumer's longest runs. After an error, a message has only its number.
+// messageIDs returns the message IDs of each consumer's longest overruns, by message number. list must start with the
+// longest. The limit of namedOverruns applies per consumer, because describe may be asked about only some consumers.
+//
+// If a lookup fails, the ID is left out, and describe shows only the message's number.
 func (c *routersCache) messageIDs(ctx context.Context, list []activity.Overrun) map[int64]string {
 	ids := map[int64]string{}
 	named := map[string]int{}

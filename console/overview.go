@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// serveOverview serves the overview: the summary, the failure groups and the consumers. The page ends with a
-// list of the routers.
+// serveOverview serves the overview: the summary, the failure groups, the consumers and the routers. The parameter
+// "range" selects the period for which the page shows activity.
 func (c *console) serveOverview(w http.ResponseWriter, r *http.Request, a Access) {
 	span, ok := parseActivityRange(r.URL.Query().Get("range"))
 	if !ok {
@@ -34,15 +34,17 @@ func (c *console) serveOverview(w http.ResponseWriter, r *http.Request, a Access
 		}
 	}
 
+	// "now" is the template of the overview. It shares the table of failure groups with the Failures page. That table
+	// builds its links from "Filter", which is empty because the overview has no filters.
 	newest, groups := found.newestFailures()
 	c.writePage(w, r, a, "now", "Overview", map[string]any{
 		"Summary":         found.summary(),
 		"Failures":        newest,
-		"Groups":          groups,
+		"Groups":          groups, // the number of all groups, of which newest has only a few
 		"Filter":          filter{},
-		"Late":            found.failuresUnread,
-		"Age":             found.age(),
-		"Retrying":        found.hasRetrying(),
+		"Late":            found.failuresUnread, // the query of the failure groups timed out
+		"Age":             found.age(),          // of the oldest cached data on the page
+		"Retrying":        found.hasRetrying(),  // without groups, the table must not say that nothing is retrying
 		"Rows":            found.rows,
 		"Activity":        found.activity,
 		"Charts":          lines,

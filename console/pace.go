@@ -2,8 +2,10 @@ package console
 
 import "time"
 
-// pace holds the intervals that keep a page with auto-refresh under one round trip per second. A
-// change made in the console invalidates the cached counts, failure groups and pauses.
+// pace holds how often the console repeats its queries. Open pages refresh themselves, so the intervals are chosen to
+// keep such a page under one database round trip per second, on average.
+//
+// A user's change in the console expires the cached counts, failure groups and pauses early.
 type pace struct {
 	charts      time.Duration // between background samples
 	counts      time.Duration // how long the overview caches the pending, scheduled and running counts
@@ -13,9 +15,11 @@ type pace struct {
 	tabFailures time.Duration // how long a list caches the dead and retrying counts
 }
 
-// paceOf returns the pace for boxes, which may be nil. Planner settings add three round trips to each
-// transaction. A page's main query then leaves less room for the others, so they run less often. Of
-// the built-in dialects, that applies to PostgreSQL.
+// paceOf returns the pace for the inbox and the outbox. A nil box is one that is not configured.
+//
+// On PostgreSQL, the library changes planner settings for its statements. That requires a transaction, and adds three
+// round trips to each read. If a box's dialect has such settings, the intervals are longer, so that a page still
+// stays under one round trip per second.
 func paceOf(boxes ...*box) pace {
 	for _, b := range boxes {
 		if b != nil && b.db.HasSettings() {

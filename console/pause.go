@@ -16,7 +16,8 @@ import (
 // This file serves the requests that pause and resume a consumer or an outbox topic. The name of an outbox pause
 // is a pattern: a topic, or a prefix followed by "*". pauses.go reads the existing pauses for display.
 
-// servePauseForm serves the page that asks for the reason to pause a consumer.
+// servePauseForm serves the page that asks for the reason to pause a consumer. It changes nothing; the form is
+// submitted to pauseHandler.
 func (c *console) servePauseForm(w http.ResponseWriter, r *http.Request, a Access) {
 	name := r.URL.Query().Get("name")
 	if !c.validPause(w, r, a, c.in, name) {
@@ -26,8 +27,8 @@ func (c *console) servePauseForm(w http.ResponseWriter, r *http.Request, a Acces
 	c.writePage(w, r, a, "pause", "Pause a consumer", map[string]any{"Name": name})
 }
 
-// pauseHandler returns the handler that pauses a consumer or an outbox topic. The result warns if no
-// stored message matches the topic or prefix.
+// pauseHandler returns the handler that pauses a consumer or an outbox topic, and records the request in the audit
+// log. For the outbox, the result page warns if no stored message matches the topic or prefix.
 func (c *console) pauseHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		if !c.readForm(w, r, a) {
@@ -41,7 +42,7 @@ func (c *console) pauseHandler(b *box) func(http.ResponseWriter, *http.Request, 
 		}
 		note := "Its handlers stop starting within 5 s. Running handlers finish."
 		if b == c.out {
-			p.Name = strings.TrimSpace(p.Name) // the user types a topic, but selects a consumer
+			p.Name = strings.TrimSpace(p.Name) // a topic is typed by hand; a consumer's name comes from a link, and is exact
 			note = "Forwarders stop publishing it within 5 s. Its messages wait in the outbox."
 		}
 
@@ -72,6 +73,7 @@ func (c *console) pauseHandler(b *box) func(http.ResponseWriter, *http.Request, 
 // A pause of a mistyped topic succeeds but stops nothing, so the result page warns of it. If the query fails, or
 // a custom dialect lacks it, lacksTopic returns false and there is no warning.
 func (c *console) lacksTopic(ctx context.Context, pattern string) bool {
+	// "*" matches every topic, so it cannot be mistyped.
 	if pattern == "*" || !c.out.hasNextTopic {
 		return false
 	}
@@ -93,7 +95,8 @@ func (c *console) lacksTopic(ctx context.Context, pattern string) bool {
 	return !storage.OnlyTopics(pattern).Selects(next)
 }
 
-// resumeHandler returns the handler that ends the pause of a consumer or an outbox topic.
+// resumeHandler returns the handler that ends the pause of a consumer or an outbox topic, and records the request in
+// the audit log. The name must be exactly that of the pause.
 func (c *console) resumeHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		if !c.readForm(w, r, a) {
@@ -123,7 +126,8 @@ func (c *console) resumeHandler(b *box) func(http.ResponseWriter, *http.Request,
 	}
 }
 
-// validPause reports whether name can be paused. If not, it responds with an error page.
+// validPause reports whether name is well formed for a pause in b: a consumer name for the inbox, or a topic pattern
+// for the outbox. It does not check that the name is in use. If the name is invalid, it responds with an error page.
 func (c *console) validPause(w http.ResponseWriter, r *http.Request, a Access, b *box, name string) bool {
 	subject := "The consumer name "
 	fault := rowformat.ConsumerProblem(name)

@@ -10,7 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
-// missingTableTTL is how long a missing table is remembered. Checking for it takes a transaction.
+// missingTableTTL is how long the console assumes that a missing table is still missing, before it checks again. Each
+// check takes a transaction.
 const missingTableTTL = 2 * time.Minute
 
 // pausesView holds the pauses of the inbox or the outbox. The overview shows each with its user,
@@ -18,7 +19,7 @@ const missingTableTTL = 2 * time.Minute
 // process appears after at most pace.details.
 type pausesView struct {
 	List            []inbox.Pause
-	Missing, Unread bool // the table is unavailable; the query failed or timed out
+	Missing, Unread bool // Missing: the table is unavailable. Unread: the query failed or timed out.
 
 	readAt  time.Time
 	expires time.Time
@@ -43,7 +44,11 @@ func newPausesCache() *pausesCache {
 	return &pausesCache{reading: make(chan struct{}, 1), views: map[*box]pausesView{}}
 }
 
-// readPauses returns the pauses of b, which may be nil. A page is shown even if they cannot be read.
+// readPauses returns the pauses of b from the cache, which it refreshes if necessary. b is nil if that box is not
+// configured, and then has no pauses.
+//
+// A page is useful without the pauses, so a failed query is logged and reported as Unread. That result is not cached,
+// so the next request queries again.
 func (c *console) readPauses(ctx context.Context, b *box) pausesView {
 	if b == nil {
 		return pausesView{}
@@ -87,8 +92,9 @@ func (c *console) readPauses(ctx context.Context, b *box) pausesView {
 	return v
 }
 
-// pausesAffecting returns the pauses of b that can apply to messages with this consumer and topic.
-// An empty name matches every pause.
+// pausesAffecting returns the pauses of b that can apply to messages with this consumer and topic. The inbox is
+// paused by consumer and the outbox by topic, so only one of the two is compared. If that one is empty, as for an
+// unfiltered list, every pause of b is returned.
 func (c *console) pausesAffecting(ctx context.Context, b *box, consumer, topic string) []inbox.Pause {
 	all := slices.Clone(c.readPauses(ctx, b).List) // the cache shares the array
 

@@ -46,16 +46,20 @@ type payloadView struct {
 	Copy     copyButton
 }
 
-// LeadingNewline reports whether the text starts with a newline, which HTML drops after <pre>.
+// LeadingNewline reports whether the text starts with a newline. HTML drops the first newline after <pre>, so the
+// template must then add one. Segments is never empty.
 func (v payloadView) LeadingNewline() bool { return strings.HasPrefix(v.Segments[0].Text, "\n") }
 
-// textView returns the view of a payload's text, whose size the caller has limited.
+// textView returns the view of a payload's text, split into segments so that the user can collapse nested JSON
+// values. The caller must limit the size of shown, and sets truncated if that removed a part.
 func textView(shown string, truncated bool) payloadView {
 	return payloadView{Segments: fold(sanitize(shown)), Copy: copyButtonFor("payload", shown, truncated)}
 }
 
 // formatPayload formats a payload for display. JSON is indented without changing its numbers. A binary
 // payload is shown as the hex values of its first bytes, and has no copy button.
+//
+// If the application has set Config.Payload, for example to redact secrets, only that function's result is shown.
 func (c *console) formatPayload(d messageDetail) payloadView {
 	if c.cfg.Payload != nil {
 		custom := c.cfg.Payload(d.TopicName(), d.message())
@@ -65,6 +69,7 @@ func (c *console) formatPayload(d messageDetail) payloadView {
 	payload := d.Payload
 	rest := ""
 	if len(payload) > maxShown {
+		// Cutting inside a character would leave invalid UTF-8, and the text would be taken for binary data below.
 		payload = trimPartialRune(payload[:maxShown])
 		rest = fmt.Sprintf("\n… and %d more bytes", len(d.Payload)-maxShown)
 	}
@@ -86,6 +91,9 @@ func (c *console) formatPayload(d messageDetail) payloadView {
 	// because sanitize would otherwise show a replacement character at the end of each line.
 	shown := strings.ReplaceAll(string(payload), "\r\n", "\n")
 	view := textView(shown+rest, rest != "")
+
+	// textView sees only the converted text, so it cannot warn of the changed line endings. An existing warning
+	// already says that the copy differs.
 	if view.Copy.Warning == "" && len(shown) != len(payload) {
 		view.Copy.Label = "Copy payload as shown"
 		view.Copy.Warning = "The payload has CRLF line endings. The page and a copy have LF in their place."

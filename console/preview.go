@@ -18,7 +18,8 @@ import (
 const (
 	// previewLength is the most characters in a preview.
 	previewLength = 160
-	// previewBytes is how much of a payload a preview reads. It leaves room for indentation.
+	// previewBytes is how much of a payload a preview reads. It exceeds previewLength, because the indentation of a
+	// payload is collapsed and does not count toward that length.
 	previewBytes = 1 << 10
 	// previewLargest is the largest payload that gets a preview. SQLite loads a whole value to
 	// return a part of it.
@@ -37,7 +38,8 @@ type preview struct {
 	Match      *match
 }
 
-// With adds the match of a search, if any. A match in the payload replaces the payload's beginning.
+// With returns p with m, the place where a search matched the message. m is nil without a search. If the match is in
+// the payload, m.Text is set and replaces the payload's beginning. A match in only the metadata is shown in addition.
 func (p preview) With(m *match) preview {
 	if m != nil && m.Text != "" {
 		return preview{Match: m}
@@ -58,6 +60,7 @@ func (c *console) readPreviewSources(ctx context.Context, b *box, rows []row, a 
 	var seqs []int64
 	listed := map[int64]row{}
 	for _, r := range rows {
+		// A row without a number is not stored, and an erased message has no content.
 		if r.Seq != 0 && !r.Erased {
 			seqs = append(seqs, r.Seq)
 			listed[r.Seq] = r
@@ -68,7 +71,9 @@ func (c *console) readPreviewSources(ctx context.Context, b *box, rows []row, a 
 		return nil, nil
 	}
 
-	// Config.Payload must get the whole message, with its metadata.
+	// The statement returns the first bytesToRead bytes of each payload. For a message over sizeLimit, it returns no
+	// content, and fits is false. Config.Payload must get the whole message with its metadata, so the two limits are
+	// then equal.
 	bytesToRead := previewBytes
 	sizeLimit := previewLargest
 	withMetadata := c.cfg.Payload != nil
@@ -85,7 +90,9 @@ func (c *console) readPreviewSources(ctx context.Context, b *box, rows []row, a 
 			return err
 		}
 
-		// The statement does not return these two, which identify the original of an edited message.
+		// The statement does not return the state and the last error, so take them from the list's row. They identify
+		// the original of an edited message, whose stored queue or topic has a suffix that Config.Payload must not
+		// see.
 		h.State = listed[h.Seq].State
 		h.LastError = listed[h.Seq].LastError
 		all = append(all, h)
@@ -99,9 +106,11 @@ func (c *console) readPreviewSources(ctx context.Context, b *box, rows []row, a 
 	return all, nil
 }
 
-// buildPreviews returns the previews by message number. Call it outside a transaction, so that
-// Config.Payload does not hold a connection. A page is still useful without previews, so it only logs
-// its own errors and readErr, the error of readPreviewSources.
+// buildPreviews returns the previews by message number. Call it outside a transaction, so that a slow Config.Payload
+// does not hold a connection. If ctx is done, it returns the previews that it has so far.
+//
+// A page is still useful without previews, so errors are only logged, in one line: readErr, which is the error of
+// readPreviewSources, and the last panic of Config.Payload.
 func (c *console) buildPreviews(ctx context.Context, sources []previewSource, readErr error) map[int64]preview {
 	var lastPanic error
 	all := map[int64]preview{}
@@ -162,15 +171,15 @@ func (c *console) callPayloadFunc(d messageDetail) (text string, err error) {
 	}()
 
 	// An inbox message's metadata has an internal entry of the library, which the application must not see.
-	if d.Queue != "" {
+	if d.Queue != "" { // only an inbox message has a queue
 		d.Metadata = withoutHeader(d)
 	}
 
 	return c.cfg.Payload(d.TopicName(), d.message()), nil
 }
 
-// oneLine collapses white space and truncates text to previewLength. cut reports that text is
-// already incomplete.
+// oneLine removes a byte order mark, collapses white space and truncates text to previewLength. The result ends in an
+// ellipsis if it was truncated, or if cut reports that text was already incomplete.
 func oneLine(text string, cut bool) string {
 	words := strings.Fields(strings.TrimPrefix(text, "\ufeff"))
 	line := []rune(strings.Join(words, " "))

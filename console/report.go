@@ -21,7 +21,7 @@ import (
 type report struct {
 	sample                        sample
 	failures                      failureGroups
-	failuresUnread                bool // their query timed out
+	failuresUnread                bool // the query of the failure groups timed out
 	pausedConsumers, pausedTopics pausesView
 	activity                      activityView
 	routers                       routersView
@@ -35,19 +35,21 @@ type consumerRow struct {
 	Process  summary.Process
 	Activity activityRow
 	Overruns limitedCount
-	pauses   int64
+	pauses   int64         // 1 for a paused consumer; for the outbox, the number of its pauses
 	backlog  time.Duration // like Oldest, without the messages that a pause or limit holds
 
 	Unpublished unpublished // only for the outbox
 }
 
-// maxBacklog is the alert threshold in docs/operations/alerts.yml.
+// maxBacklog is how long a pending message may be due before the overview raises an alert. It equals the threshold in
+// docs/operations/alerts.yml.
 const maxBacklog = time.Minute
 
 // Late reports whether a pending message that no pause or limit holds has been due for too long.
 func (r consumerRow) Late() bool { return r.backlog > maxBacklog }
 
-// Quiet reports whether the row has no known messages and needs no attention.
+// Quiet reports whether the row has no known unfinished or dead messages, and no problem with its process. The
+// overview styles such a row differently.
 func (r consumerRow) Quiet() bool {
 	messages := r.Dead.N + r.Retrying.N + r.Pending.N + r.Scheduled.N + r.Running.N + r.Overruns.N
 	return messages == 0 && !r.Process.Expired && !r.Process.TimingOut
@@ -61,8 +63,8 @@ type unpublished struct {
 	cause string // the error of the largest group
 }
 
-// unpublished adds up those messages from the failure groups. It omits paused topics, because their
-// messages are not attempted.
+// unpublished counts the outbox messages that fail to publish without using up attempts, which the failure groups
+// call Uncounted. It omits paused topics, because their messages are not attempted.
 func (r report) unpublished() (u unpublished) {
 	largest := 0
 	for _, g := range r.failures.out.Groups {
@@ -86,8 +88,11 @@ func (r consumerRow) processUnknown() bool {
 	return r.Consumer != "" && r.Process.Live == 0 && !r.Process.Expired
 }
 
-// readReport runs the overview's queries concurrently. It fails if the counts cannot be read, or if the
-// failure groups return an error other than a timeout. Other parts are marked as unread.
+// readReport gathers the overview's data concurrently, from caches that it refreshes as needed. Reading the counts
+// also starts or extends the background sampling. span is the period of the activity.
+//
+// It fails if the counts cannot be read, or if the query of the failure groups returns an error other than a timeout.
+// If that query times out, or any other part fails, the part is marked as unread, so that the rest can be shown.
 func (c *console) readReport(ctx context.Context, span activityRange) (r report, err error) {
 	failuresDone := runInBackground(func() (err error) {
 		r.failures, err = c.sampler.currentFailures(ctx, c.pace.failuresWith(c.in))
@@ -195,7 +200,9 @@ func (r report) consumerRows(processes map[string]summary.Process) (rows []consu
 			backlog:       s.Oldest,
 		}
 
-		// Messages that wait for a pause or a limit do not count as a backlog.
+		// Messages that wait for a pause or a limit do not count as a backlog. A paused consumer is reported only
+		// as paused, even if it has recently reached a limit. In the outbox, a pause may hold only some topics, so
+		// readReport corrects that backlog with a query.
 		switch {
 		case s.Consumer == "":
 			row.pauses = int64(len(r.pausedTopics.List))
@@ -230,6 +237,7 @@ func worstFirst(a, b consumerRow) int {
 		return []int64{expired, r.Unpublished.N, r.Overruns.N, timingOut, r.Dead.N, late, r.Retrying.N, r.pauses}
 	}
 
+	// The first difference decides. b comes first, so that the higher severity sorts first.
 	return slices.Compare(severity(b), severity(a))
 }
 

@@ -14,7 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// rescheduleHandler returns the handler that changes the due time of a message.
+// rescheduleHandler returns the handler that changes the due time of a message, and records the request in the audit
+// log. If the typed time is invalid, it shows the form again with that text and the problem.
 func (c *console) rescheduleHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		if !c.readForm(w, r, a) {
@@ -39,6 +40,10 @@ func (c *console) rescheduleHandler(b *box) func(http.ResponseWriter, *http.Requ
 		}
 
 		extendWriteDeadline(w)
+
+		// The URL has the message's number, but the stores reschedule by ID. changeByID reads the message as d, and
+		// calls setDueTime with its consumer or topic and its ID. If nothing was changed, unchanged is a sentence
+		// that says why. Otherwise it is empty.
 		setDueTime := func(ctx context.Context, name, id string) (inbox.ChangeResult, error) {
 			return c.controls(b).Reschedule(ctx, name, id, due)
 		}
@@ -75,6 +80,8 @@ var explicitDue = regexp.MustCompile(`(?i)^(now|in\s*\d.*|.*\d:\d\d.*(z|utc|[+-]
 func parseDue(input string, now time.Time) (time.Time, error) {
 	input = strings.TrimSpace(input)
 	due, _, err := parseTime(input, now.UTC())
+
+	// A later year cannot be written in RFC 3339.
 	valid := err == nil && explicitDue.MatchString(input) && due.Year() <= 9999
 	if !valid {
 		return due, errors.New(`the due time must be a valid date and time with a time zone, such as "2026-01-31 14:30 UTC" or ` +

@@ -43,7 +43,8 @@ const maxProblem = 4 << 10
 // maxQuoted limits the bytes of an invalid parameter that an error message quotes.
 const maxQuoted = 32
 
-// writeError responds with an error page that has the title what and the explanation why.
+// writeError responds with an error page that has the title what and the explanation why. "refused" is the template
+// of all error pages.
 func (c *console) writeError(w http.ResponseWriter, r *http.Request, a Access, status int, what, why string) {
 	why = inbox.Clean(why, maxProblem)
 	c.render(w, r, a, status, "refused", what, map[string]any{"What": what, "Why": why})
@@ -63,7 +64,7 @@ func (c *console) render(
 		"Title":     title,
 		"Access":    a,
 		"Timeout":   c.cfg.Timeout,
-		"Posted":    r.Method == http.MethodPost,
+		"Posted":    r.Method == http.MethodPost, // tells the script that this page answers a form
 		"Root":      rootURL(r),
 		"Link":      c.cfg.Link,
 		"Page":      name,
@@ -73,7 +74,7 @@ func (c *console) render(
 		"HasInbox":  c.in != nil,
 		"HasOutbox": c.out != nil,
 		"Path":      strings.TrimPrefix(r.URL.Path, "/"),
-		"Search":    r.URL.Query().Get("id"),
+		"Search":    r.URL.Query().Get("id"), // the text of the search box in the header
 	})
 	if err != nil {
 		logRenderFailed.Log(c.cfg.Logger, err, nil)
@@ -116,8 +117,9 @@ func (c *console) readForm(w http.ResponseWriter, r *http.Request, a Access) boo
 	return false
 }
 
-// extendWriteDeadline extends the write deadline. Otherwise the server's WriteTimeout could cut off the
-// result page, and the user would not learn what was changed.
+// extendWriteDeadline replaces the server's WriteTimeout for a request that is about to change something. Otherwise
+// the timeout could cut off the result page, and the user would not learn what was changed. The new deadline is a
+// minute later than changeTime, the time limit of an action on many messages.
 func extendWriteDeadline(w http.ResponseWriter) {
 	// The error is ignored, because some ResponseWriters do not support deadlines.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(changeTime + time.Minute))

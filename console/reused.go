@@ -19,14 +19,14 @@ func (r row) Reused() bool {
 	return r.Queue != "" && r.State == "dead" && rowformat.IsReused(r.MessageID)
 }
 
-// reusedIn returns the number of "reused-" rows that the action would replay.
+// reusedIn returns the number of "reused-" rows among rows if the action is Replay, and 0 for any other action.
 func (a action) reusedIn(rows ...row) int {
 	_, n := a.withoutReused(rows)
 	return n
 }
 
-// withoutReused returns the rows to which an action on all matching messages applies, and the
-// number of skipped rows.
+// withoutReused returns the rows to which an action on all matching messages applies, and the number of "reused-"
+// rows that it skips. Only Replay skips them, because only a replay can repeat an effect. rows is not modified.
 func (a action) withoutReused(rows []row) (rest []row, skipped int) {
 	if a.Name != "replay" {
 		return rows, 0

@@ -19,8 +19,8 @@ type routersView struct {
 	list            []activity.Heartbeat
 	overruns        overrunsView
 	readAt          time.Time
-	Missing, Unread bool // the table is unavailable; the query failed or timed out
-	noReports       bool // the tables of migration 8 are unavailable
+	Missing, Unread bool // Missing: the table is unavailable. Unread: the query failed or timed out.
+	noReports       bool // the tables for publish errors and timeouts (migration 8) are unavailable
 }
 
 // ByName returns the heartbeats in an order that does not change at each refresh.
@@ -52,7 +52,8 @@ func (v routersView) purgeLag() (lag time.Duration) {
 	return lag
 }
 
-// routersCache holds the last result. It expires after freshFor.
+// routersCache holds the last result of readRouters, which also creates table and overruns on its first call. A
+// result expires after freshFor, or after pace.details if the table of heartbeats was missing.
 type routersCache struct {
 	reading chan struct{} // a semaphore that guards the other fields
 	table   *activity.Routers
@@ -63,7 +64,10 @@ type routersCache struct {
 	overrunsMissing time.Time          // when that table was last unavailable
 }
 
-// readRouters returns the heartbeats and the overruns. The overview is shown even if they cannot be read.
+// readRouters returns the heartbeats and the overruns from the cache, which it refreshes if that has expired.
+//
+// The overview is useful without them, so a failed query is logged and reported as Unread. That result is not cached,
+// so the next request queries again.
 func (c *console) readRouters(ctx context.Context) routersView {
 	cache := c.sampler.routers
 	select {
@@ -78,6 +82,7 @@ func (c *console) readRouters(ctx context.Context) routersView {
 	}
 
 	if cache.table == nil {
+		// The heartbeats are read from the inbox's database, or from the outbox's if there is no inbox.
 		cache.table = activity.NewRouters(cmp.Or(c.in, c.out).work)
 		if c.in != nil {
 			cache.overruns = activity.NewOverruns(c.in.work)

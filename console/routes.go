@@ -23,6 +23,7 @@ func (c *console) handler() http.Handler {
 	mux.Handle("POST /erase", c.requirePermission(mayErase, c.serveErase))
 
 	if c.in != nil {
+		// The permission to replay also covers pausing, resuming and rescheduling.
 		mux.Handle("GET /inbox/pause", c.requirePermission(mayReplay, c.servePauseForm))
 	}
 
@@ -34,6 +35,8 @@ func (c *console) handler() http.Handler {
 		mux.Handle("GET /"+b.name, c.requirePermission(maySee, c.listHandler(b)))
 		mux.Handle("GET /"+b.name+"/{seq}", c.requirePermission(maySee, c.messageHandler(b)))
 		mux.Handle("GET /"+b.name+"/{seq}/payload", c.requirePermission(maySeePayloads, c.downloadHandler(b)))
+
+		// A GET of the edit URL only redirects to the message's page, so it needs no permission to edit.
 		mux.Handle("GET /"+b.name+"/{seq}/edit", c.requirePermission(maySee, c.editReloadHandler(b)))
 		mux.Handle("POST /"+b.name+"/{seq}/edit", c.requirePermission(mayEdit, c.editHandler(b)))
 		mux.Handle("POST /"+b.name+"/{seq}/reschedule", c.requirePermission(mayReplay, c.rescheduleHandler(b)))
@@ -41,9 +44,10 @@ func (c *console) handler() http.Handler {
 		mux.Handle("POST /"+b.name+"/resume", c.requirePermission(mayReplay, c.resumeHandler(b)))
 	}
 
-	assets, _ := fs.Sub(embedded, "assets") // cannot fail: the directory is embedded above
+	assets, _ := fs.Sub(embedded, "assets") // cannot fail: "assets" is a valid path
 	for _, name := range []string{"style.css", "script.js", "robots.txt"} {
 		mux.HandleFunc("GET /"+name, func(w http.ResponseWriter, r *http.Request) {
+			// This replaces the "no-store" of withProtections, because static files hold no message data.
 			w.Header().Set("Cache-Control", "no-cache")
 			http.ServeFileFS(w, r, assets, name)
 		})
@@ -72,7 +76,9 @@ func withProtections(next http.Handler) http.Handler {
 		header.Set("Referrer-Policy", "same-origin")
 		header.Set("Cache-Control", "no-store")
 
-		// Relative links resolve correctly only if the URL of the overview ends with a slash.
+		// Relative links resolve correctly only if the URL of the overview ends with a slash, so redirect /prefix to
+		// /prefix/. http.StripPrefix has emptied r.URL.Path in that case, but RequestURI still has the original path.
+		// The location is relative, so that it is correct under any prefix. http.Redirect would drop the prefix.
 		requestedPath, _, _ := strings.Cut(r.RequestURI, "?")
 		if r.URL.Path == "" && !strings.HasSuffix(requestedPath, "/") {
 			header.Set("Location", path.Base(requestedPath)+"/")
@@ -80,7 +86,10 @@ func withProtections(next http.Handler) http.Handler {
 			return
 		}
 
-		if !strings.HasPrefix(r.URL.Path, "/") { // the slash was stripped with the prefix
+		// If the stripped prefix ended with a slash, the path now lacks the leading slash that the routes need. A
+		// handler must not modify its request, so change a copy. RawPath is cleared, because it encodes the former
+		// path.
+		if !strings.HasPrefix(r.URL.Path, "/") {
 			r = r.Clone(r.Context())
 			r.URL.Path = "/" + r.URL.Path
 			r.URL.RawPath = ""

@@ -21,20 +21,20 @@ type row struct {
 
 	msgrow.Mark        // set by readMarks
 	Hold        string // "blocked", "paused" or empty; set by readHolds
-	Match       *match // set by a search
+	Match       *match // where a search matched the content; set by searcher.keepMatches
 
 	part             int  // which scan found the row, if its list has several; see chainScans
-	hasFailureRecord bool // the stored message also has a failure record
+	hasFailureRecord bool // the stored message also has a row in the table of failed deliveries
 }
 
 // State values that the queries in console.sql compute for a listed row. They are never stored.
 const (
-	// stateFailureRecord marks a row of the query inbox_failed. Such a row comes from the table that
+	// stateFailureRecord is the state of a failure record, a row of inbox_failed. It comes from the table that
 	// records failed deliveries, so the message itself may not be stored.
 	stateFailureRecord = "failing"
-	// stateWithFailureRecord marks an unclaimed message in inbox_stored that also has a row in the table of
-	// failed deliveries. The retrying list reads both tables, and uses this mark to show the
-	// message only once.
+	// stateWithFailureRecord is returned for an unclaimed message in inbox_stored that also has a row in the table of
+	// failed deliveries. box.list converts it to "accepted" and sets hasFailureRecord. The retrying list reads both
+	// tables, and uses that field to show the message only once.
 	stateWithFailureRecord = "recorded"
 )
 
@@ -46,7 +46,8 @@ type messageDetail struct {
 
 // cursor returns the cursor that continues the list after r.
 func (r row) cursor() cursor {
-	// The list of failure records is ordered by consumer and ID, even for messages that have a number.
+	// Most lists break ties in time by message number. Those of failure records and of inbox rows use the consumer
+	// and ID instead, because their messages may have no number. A failure record that has a number is no exception.
 	if r.Seq != 0 && r.State != stateFailureRecord {
 		return cursor{at: r.At, seq: r.Seq, part: r.part}
 	}
@@ -58,6 +59,8 @@ func (r row) cursor() cursor {
 // any other row, isOriginal is false, and owner and text are the stored values.
 func (r row) decodeOriginal() (owner, who, text string, isOriginal bool) {
 	name := cmp.Or(r.Queue, r.Topic)
+
+	// An original is always stored as finished: "processed" in the inbox, and "forwarded" in the outbox.
 	if r.State != "processed" && r.State != "forwarded" {
 		return name, "", r.LastError, false
 	}

@@ -21,7 +21,8 @@ type rowSecurityView struct {
 	unread bool // the query failed or timed out
 }
 
-// items returns the summary's items. The result is not nil.
+// items returns a warning for each finding. report.summary appends its other items to the result, which is never nil,
+// so that a summary without problems is an empty list.
 func (v rowSecurityView) items() []summary.Item {
 	items := []summary.Item{}
 	for _, active := range v.active {
@@ -45,7 +46,8 @@ func newRowSecurityCache() *rowSecurityCache {
 	return &rowSecurityCache{reading: make(chan struct{}, 1)}
 }
 
-// readRowSecurity checks the databases of both boxes. The overview is shown even if that fails.
+// readRowSecurity checks whether policies apply in the databases of the inbox and the outbox, and caches the result
+// for pace.details. The overview is useful without it, so a failed check is logged and reported as unread.
 func (c *console) readRowSecurity(ctx context.Context) (view rowSecurityView) {
 	cache := c.rowSecurity
 	select {
@@ -67,6 +69,7 @@ func (c *console) readRowSecurity(ctx context.Context) (view rowSecurityView) {
 
 		checked = b.work // the boxes often share a unit of work
 
+		// Detach keeps the query out of any transaction of the application that ctx carries.
 		active, err := backend.Of(b.work).RowSecurity(uow.Detach(ctx))
 		if err != nil {
 			view.unread = true
@@ -76,6 +79,7 @@ func (c *console) readRowSecurity(ctx context.Context) (view rowSecurityView) {
 			continue
 		}
 
+		// Two units of work can use the same database, so report equal findings only once.
 		if active.Found() && !slices.Contains(view.active, active) {
 			view.active = append(view.active, active)
 		}

@@ -15,10 +15,11 @@ import (
 const (
 	// freshFor is the shortest time for which the overview caches a result.
 	freshFor = 4 * time.Second
-	// sampleEvery is the shortest interval between the background queries that add chart points. To
-	// limit database load, the interval is at least sampleShare times the duration of the last
-	// query.
+	// sampleEvery is the shortest interval between background samples, and also the timeout of each.
 	sampleEvery = 10 * time.Second
+
+	// sampleShare limits the load on a slow database. The next background sample waits at least this many times the
+	// duration of the last read, so sampling takes at most about 5% of the time.
 	sampleShare = 20
 	// chartSpan is the time span of a chart, and how long sampling continues after the last
 	// request.
@@ -28,13 +29,13 @@ const (
 // chartPoint is one data point of a consumer's charts.
 type chartPoint struct {
 	at     time.Time
-	depth  int64
-	oldest time.Duration
+	depth  int64         // pending and running messages
+	oldest time.Duration // how long the oldest pending message had been due
 }
 
 // sample holds the cached counts, chart history and failure groups.
 type sample struct {
-	at      time.Time
+	at      time.Time // when the counts were read; zero if they must be read again
 	counts  []messageCounts
 	history map[string][]chartPoint // by consumer; "" is the outbox
 
@@ -42,9 +43,8 @@ type sample struct {
 	groupedAt time.Time // when the failures were read
 }
 
-// sampler caches the overview and records the chart history. It samples from the first request
-// until an hour after the last. All users share it. A sample takes up to four statements, and
-// loading the overview also takes one. The history is held only in the process's memory.
+// sampler caches the overview's data for all users, and records the chart history in the process's memory. It samples
+// in the background from the first request until chartSpan after the last.
 type sampler struct {
 	pace         pace
 	readCounts   func(context.Context) ([]messageCounts, error)
@@ -57,8 +57,8 @@ type sampler struct {
 
 	mu          sync.Mutex
 	last        sample
-	lastRequest time.Time // the time of the last request
-	changes     int       // counts changes; a read that overlaps a change is not cached
+	lastRequest time.Time // when current was last called
+	changes     int       // how often invalidate was called; a read that overlaps a call is not reused
 	timer       *time.Timer
 }
 
@@ -101,8 +101,8 @@ func (s *sampler) invalidate() {
 	s.changes++
 }
 
-// currentFailures returns the counts of dead and retrying messages by error, for all consumers and topics.
-// It reuses a result that is younger than maxAge.
+// currentFailures returns the counts of dead and retrying messages by error, for all consumers and topics. It reuses
+// a result that is younger than maxAge. Otherwise it queries the database and caches the result.
 func (s *sampler) currentFailures(ctx context.Context, maxAge time.Duration) (failureGroups, error) {
 	select {
 	case s.readingFailures <- struct{}{}:
@@ -125,6 +125,7 @@ func (s *sampler) currentFailures(ctx context.Context, maxAge time.Duration) (fa
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	// If a user changed something during the query, the result may predate that change, so it is not cached.
 	if s.changes == changes {
 		s.last.failures = found
 		s.last.groupedAt = time.Now()
@@ -133,9 +134,11 @@ func (s *sampler) currentFailures(ctx context.Context, maxAge time.Duration) (fa
 	return found, nil
 }
 
-// refresh reads the counts unless the cached ones are younger than maxAge, and then schedules the next
-// background sample. If the read fails, it returns the last sample together with the error. If ctx ends
-// during the wait for another read, the sample is empty.
+// refresh returns the cached sample if its counts are younger than maxAge. Otherwise it reads and caches the counts,
+// adds chart points, and schedules the next background sample.
+//
+// If the read fails, it still schedules that sample, and returns the last one together with the error. If ctx is done
+// during the wait for another read, the returned sample is empty.
 func (s *sampler) refresh(ctx context.Context, maxAge time.Duration) (sample, error) {
 	select {
 	case s.readingCounts <- struct{}{}:
@@ -188,8 +191,8 @@ func (s sample) copy() sample {
 	return s
 }
 
-// addChartPoints appends a point to each chart whose last point is old enough, and drops expired points.
-// The caller holds s.mu.
+// addChartPoints appends the counts in s.last to each chart whose last point is old enough, and drops expired points.
+// It also deletes the charts that have had no new point for chartSpan. The caller holds s.mu.
 func (s *sampler) addChartPoints() {
 	maps.DeleteFunc(s.last.history, func(_ string, points []chartPoint) bool {
 		newest := points[len(points)-1]
@@ -199,7 +202,9 @@ func (s *sampler) addChartPoints() {
 	for _, counts := range s.last.counts {
 		points := s.last.history[counts.Consumer]
 
-		// Requests can refresh the counts more often than the timer does, so limit the density of the points.
+		// Requests can refresh the counts more often than the timer does, so limit the density of the points. The
+		// minimum gap is shorter than sampleEvery, so a request's sample that comes slightly early still adds a
+		// point.
 		if n := len(points); n > 0 && s.last.at.Sub(points[n-1].at) < sampleEvery-freshFor {
 			continue
 		}
@@ -216,8 +221,8 @@ func (s *sampler) addChartPoints() {
 	}
 }
 
-// schedule starts the timer for the next sample, unless the last request was over an hour ago. The
-// caller holds s.mu.
+// schedule cancels the pending background sample, and starts a timer that takes the next one after pause. It starts
+// no timer if the last request is older than chartSpan, which ends the sampling. The caller holds s.mu.
 func (s *sampler) schedule(pause time.Duration) {
 	if s.timer != nil {
 		s.timer.Stop()
@@ -239,6 +244,9 @@ func (s *sampler) schedule(pause time.Duration) {
 func (s *sampler) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
+	// With no recent request, schedule stops the timer and starts no other, here and in a refresh that is still
+	// running.
 	s.lastRequest = time.Time{}
 	s.schedule(0)
 }

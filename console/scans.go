@@ -75,9 +75,12 @@ const (
 	alreadyDue = false
 )
 
-// scanUnfinished returns the scan of the messages whose state column has the value state, in order of
-// their due time. An unclaimed message has the value "accepted" in the inbox, and "pending" in the
-// outbox. A claimed message has "leased".
+// scanUnfinished returns the scan of the messages whose state column has the value state, in order of their due time.
+// An unclaimed message has the value "accepted" in the inbox, and "pending" in the outbox. A claimed message has
+// "leased".
+//
+// For unclaimed messages, dueInFuture selects those that are not yet due, instead of those that are. The statement
+// ignores it for claimed ones. Passing RetrySuffix makes the statement include the retry queues.
 func scanUnfinished(state string, dueInFuture bool) listScan {
 	return func(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
 		from := f.startCursor(f.period.from)
@@ -88,7 +91,8 @@ func scanUnfinished(state string, dueInFuture bool) listScan {
 	}
 }
 
-// scanScheduled scans the messages that are not yet due and have not failed, except those from a broker.
+// scanScheduled scans the messages that are not yet due and have not failed. It omits those in a retry queue, which
+// scanRescheduled lists.
 func (c *console) scanScheduled(ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
 	found, end, err := b.scanNotYetDue(ctx, f, rows)
 	if err != nil {
@@ -112,14 +116,14 @@ func (c *console) scanRescheduled(ctx context.Context, b *box, f filter, rows in
 	return found, end, nil
 }
 
-// scanNotYetDue scans the stored messages that are not yet due. It omits inbox messages that came from a
-// broker and await a retry, unless a custom dialect uses the console.sql of an earlier release.
+// scanNotYetDue scans the stored messages that are not yet due, except those in the inbox's retry queues. A custom
+// dialect with the console.sql of an earlier release returns those too.
 func (b *box) scanNotYetDue(ctx context.Context, f filter, rows int) ([]row, cursor, error) {
 	state := "accepted"
 	suffix := "" // makes inbox_open skip the retry queues
 	if b.name == "outbox" {
 		state = "pending"
-		suffix = rowformat.RetrySuffix // outbox_open requires a suffix
+		suffix = rowformat.RetrySuffix // the outbox has no retry queues, but outbox_open omits rows if this is empty
 	}
 
 	from := f.startCursor(f.period.from)
@@ -146,7 +150,9 @@ func scanRetrying(state string, first ...listScan) listScan {
 // yet due, instead of those that are.
 func scanStoredRetries(state string, dueInFuture bool) listScan {
 	return func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
-		// The time range refers to the last failure, but these rows have only a due time.
+		// The time range refers to the last failure, but these rows have only a due time, so the range is converted.
+		// The scan is unnecessary if no due time can match, or if "Retry now" has set skipDue and these rows are
+		// already due.
 		dueTimes, canMatch := f.period.dueTimes()
 		skipped := f.skipDue && !dueInFuture
 		if !canMatch || skipped {
@@ -166,6 +172,9 @@ func scanStoredRetries(state string, dueInFuture bool) listScan {
 }
 
 // chainScans returns a scan that runs parts one after another. The cursor records the current part.
+//
+// A step continues with the next part whenever one ends, and gives each part the full row limit. It records the part
+// in each row too, so that a cursor can also be made from a row.
 func chainScans(parts ...listScan) listScan {
 	return func(c *console, ctx context.Context, b *box, f filter, rows int) (all []row, _ cursor, _ error) {
 		firstPart := f.after.part // from a URL, so it can be out of range

@@ -33,7 +33,9 @@ var anyTabs = map[string]tab{
 	},
 }
 
-// scanAnyState scans the stored messages in any state, highest number first.
+// scanAnyState scans the stored messages in any state, highest number first. It examines up to rows messages below
+// the number in the cursor of f, and returns those that match its consumer, topic and error filters. end is zero if
+// no messages follow.
 func (*console) scanAnyState(ctx context.Context, b *box, f filter, rows int) (found []row, end cursor, _ error) {
 	listed, err := b.contents.Newest(ctx, cmp.Or(f.after.seq, math.MaxInt64), rows)
 	if err != nil {
@@ -42,7 +44,10 @@ func (*console) scanAnyState(ctx context.Context, b *box, f filter, rows int) (f
 
 	for _, stored := range listed {
 		r := row{Row: stored}
-		if r.At.Unix() == 0 || r.IsOriginal() { // the column does not hold a finish time
+
+		// At is the due or finish time. Clear it where it holds neither, so that the list shows no time: if it is the
+		// Unix epoch, and for the saved original of an edited message, which never finished.
+		if r.At.Unix() == 0 || r.IsOriginal() {
 			r.At = time.Time{}
 		}
 		found = append(found, r)
@@ -57,7 +62,8 @@ func (*console) scanAnyState(ctx context.Context, b *box, f filter, rows int) (f
 	return slices.DeleteFunc(found, f.excludes), end, nil
 }
 
-// Label returns the state name that the list of all stored messages shows.
+// Label returns the state name that the list of all stored messages shows. r.Hold, which is "paused" or "blocked",
+// takes precedence, because the row's own state says only that the message is pending.
 func (r row) Label() string {
 	if r.IsOriginal() {
 		return string(inbox.StateEdited)

@@ -23,14 +23,13 @@ const byNumberPart = 1
 // listToScan returns the list that an action on all matching messages scans. That is the list that the
 // user saw, with two exceptions, which scan by number:
 //
-//   - Replay. A replayed message goes to the end of its ordering key, so a replay cannot use the dead
-//     list, which starts with the newest message.
+//   - Replay. A replayed message goes to the end of its ordering key. The dead list starts with the latest
+//     death, so replaying in that order would reverse the messages of a key.
 //   - Give up on retrying messages. Their list is ordered by the last failure, so it would miss the
-//     messages that fail again meanwhile. A search and a time range accept that, because the scan by
-//     number cannot apply all of their filters.
+//     messages that fail again meanwhile. With a search or a time range, Give up uses that list
+//     anyway, because the scan by number cannot apply all of their filters.
 //
-// Replaying the newest message first would reverse the messages of an ordering key. s is the request's search of
-// payloads and metadata, or nil.
+// s is the request's search of payloads and metadata, or nil.
 func (o workOrder) listToScan(s *searcher) tab {
 	t, _ := tabOf(o.box, o.state)
 	scan := &numberScan{workOrder: o, search: s}
@@ -57,15 +56,16 @@ func (o workOrder) listToScan(s *searcher) tab {
 
 // numberScan reads the stores' lists, which are in order of the message numbers.
 //
-// The stores read until a page is full. To stay within its row limit, a search therefore applies the
-// topic, error and age filters to each page afterward.
+// Given a filter, a store examines as many rows as it takes to fill a page. A search must stay within its row limit,
+// so it requests pages without the topic, error and age filters, and applies those afterward.
 type numberScan struct {
 	workOrder workOrder
 	search    *searcher
-	diedBy    time.Time // the age filter of a search, by the database's clock
+	diedBy    time.Time // in a search, the latest time of death that matches; set by the first call of dead
 }
 
-// storeFilter returns the store's filter for the page after the cursor of f.
+// storeFilter returns the store's filter for a page of up to rows messages after the cursor of f. age is how long a
+// message must have been dead, or 0 for no limit.
 func (n *numberScan) storeFilter(f filter, age time.Duration, rows int) inboxstore.DeadFilter {
 	page := inboxstore.DeadFilter{Consumer: f.Consumer, Limit: rows}
 
@@ -84,7 +84,8 @@ func (n *numberScan) storeFilter(f filter, age time.Duration, rows int) inboxsto
 	return page
 }
 
-// retrying scans the inbox's stored messages that have failed.
+// retrying scans the inbox's stored messages that await a retry. ListWaiting also returns messages that have never
+// failed, such as those blocked behind an ordering key. They have no attempts, and are removed.
 func (n *numberScan) retrying(ctx context.Context, c *console, f filter, rows int) (found []row, end cursor, err error) {
 	page, err := c.cfg.Inbox.ListWaiting(ctx, n.storeFilter(f, 0, rows))
 	if err != nil {
@@ -107,7 +108,8 @@ func (n *numberScan) retrying(ctx context.Context, c *console, f filter, rows in
 	return slices.DeleteFunc(found, func(r row) bool { return r.Attempts == 0 }), end, nil
 }
 
-// dead scans the dead messages.
+// dead scans the dead messages of b that match f and had died when the user confirmed. In a search, its first call
+// also sets n.diedBy.
 func (n *numberScan) dead(ctx context.Context, c *console, b *box, f filter, rows int) (found []row, end cursor, err error) {
 	// The minimum age grows with the time since the confirmation, so it is computed again for each page. That
 	// keeps out the messages that died after the user confirmed.

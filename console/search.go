@@ -20,7 +20,8 @@ const (
 	searchBytes = 64 << 20
 	// searchStep is the most rows that a search lists before it reads their contents.
 	searchStep = 1_000
-	// searchStepWithMetadata replaces searchStep for a list that returns the metadata of each row.
+	// searchStepWithMetadata replaces searchStep for the scans by number (scans_by_number.go). Their lists return
+	// each row's metadata, so a row takes more memory.
 	searchStepWithMetadata = 250
 )
 
@@ -31,18 +32,19 @@ type searcher struct {
 	query    search.Query
 	matcher  *search.Matcher
 	reader   *search.Reader
-	redact   func(messageDetail) (string, error) // nil without Config.Payload
+	redact   func(messageDetail) (string, error) // calls Config.Payload; nil if that is not set
 	deadline time.Time
 
 	rows, bytes int // scanned so far
-	displayable int // how many further matches a page can display
+	displayable int // how many further matches get a row.Match, which only a displayed row needs
 
 	Searched   int // messages whose content was read
 	Unreadable int // messages for which Config.Payload panicked
 }
 
-// newSearcher returns a searcher that stops after the time limit, or nil if f needs none. It sets
-// row.Match in as many matches as are displayed.
+// newSearcher returns a searcher for the payload and metadata filters of f, or nil if f has neither. The searcher
+// stops once the duration limit has passed. It sets row.Match, the excerpt that a page shows, only in the first
+// displayed matches.
 func newSearcher(c *console, b *box, f filter, limit time.Duration, displayed int) *searcher {
 	if !f.Search.Active() {
 		return nil
@@ -63,6 +65,8 @@ func newSearcher(c *console, b *box, f filter, limit time.Duration, displayed in
 
 // reserve returns the number of rows that the next step may scan, which is at most rows, and counts them toward
 // the request's row limit.
+//
+// The result is at least 1, so that every step advances. Without a search, it is rows.
 func (s *searcher) reserve(rows int) int {
 	if s != nil {
 		rows = max(1, min(rows, searchStep, searchRows-s.rows))
@@ -86,11 +90,11 @@ func (s *searcher) exhausted() bool { return s != nil && (s.rows >= searchRows |
 // mustStop reports whether the request must not read another message.
 func (s *searcher) mustStop() bool { return s.bytes >= searchBytes || time.Now().After(s.deadline) }
 
-// keepMatches returns the matches among the rows of a step, and the cursor that continues the search.
-// It reads at least one message, so every request advances.
+// keepMatches reads the contents of rows, the result of one step, and returns the rows that match. It modifies rows,
+// and updates the searcher's counts. It reads at least one message, so every request advances.
 //
-// It modifies rows, and updates the searcher's counts. If it stops within the step, the returned cursor follows
-// the last message that it read, instead of being end.
+// end is the cursor after the step, and is returned if all rows were read. If a limit or a timeout stops the reading
+// earlier, the returned cursor follows the last message that was read.
 func (s *searcher) keepMatches(ctx context.Context, rows []row, end cursor) (matches []row, _ cursor, _ error) {
 	if s == nil {
 		return rows, end, nil
@@ -138,6 +142,8 @@ func (s *searcher) keepMatches(ctx context.Context, rows []row, end cursor) (mat
 
 // matches reports whether m matches the search, and returns the payload that it compared. With
 // Config.Payload, it compares that function's result, so redacted text never matches.
+//
+// If Config.Payload panics, the message does not match, and s.Unreadable is incremented.
 func (s *searcher) matches(m search.Message) (payload []byte, found bool) {
 	if !s.matcher.MatchesMetadata(m) {
 		return nil, false
@@ -158,7 +164,8 @@ func (s *searcher) matches(m search.Message) (payload []byte, found bool) {
 	return m.Payload, s.matcher.MatchesPayload(m.Payload)
 }
 
-// Caveat explains an empty result.
+// Caveat returns the note that a list shows if the search found nothing. It says why an existing message may not
+// match.
 func (s *searcher) Caveat() string {
 	if s.redact != nil {
 		return s.query.Caveat() + " This console searches payloads as it displays them, so decoded text can match, and redacted text cannot."

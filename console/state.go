@@ -11,8 +11,8 @@ import (
 // This file derives the state that the console shows, such as "retrying", from a row's columns. It goes
 // through [inbox.Finding], so that the console and the CLI use the same names.
 
-// finding returns the facts that determine the state of a stored message, except for pauses and
-// ordering keys.
+// finding returns the facts that determine the state of a stored message, except for pauses and ordering keys. A
+// canceled message is stored as processed or published, so only r.Canceled identifies it.
 func (r row) finding() inbox.Finding {
 	f := inbox.Finding{
 		State:    msgstate.Of(r.State),
@@ -31,6 +31,8 @@ func (r row) finding() inbox.Finding {
 
 // ActionState returns the state that decides which actions apply to a stored message. Blocked and paused
 // messages have the actions of pending messages.
+//
+// The state is "erased" for an erased message, unless it is also marked as canceled.
 func (d messageDetail) ActionState() string {
 	if d.Erased && !d.Canceled {
 		return "erased"
@@ -53,6 +55,9 @@ func (d messageDetail) label(found []inbox.Finding) string {
 // readHolds sets Hold in the rows that are due but cannot start: "paused" if their consumer or topic is paused,
 // and "blocked" if they wait for an earlier message with the same ordering key. The lists' queries report both as
 // pending.
+//
+// Explain queries the pauses and the ordering keys, and sets Paused and Blocked in found. Detach keeps those queries
+// out of any transaction of the application, but lets them share the list's own.
 func (b *box) readHolds(ctx context.Context, rows []row) error {
 	found := make([]inbox.Finding, len(rows))
 	for i, r := range rows {

@@ -14,15 +14,17 @@ import (
 // The command "watermill-inbox stats" prints the same summary, through summarize. Each row of the report is a
 // consumer, or the outbox if its Consumer is empty.
 
-// maxPurgeLag is the alert threshold in docs/operations/alerts.yml.
+// maxPurgeLag is how far the purge of expired rows may be behind before the summary reports it. It equals the
+// threshold in docs/operations/alerts.yml.
 const maxPurgeLag = time.Hour
 
 // timeoutRemedy covers the usual causes of deliveries that time out before their handler.
 const timeoutRemedy = "Raise the timeout, reduce the number of messages in flight, or add Throttle before Timeout."
 
-// summarize returns the summary for [summary.Console], without an HTTP request. If consumers is not
-// empty, it omits the other consumers. It stops the background sampling that reading the counts starts.
+// summarize returns the summary for [summary.Console], without an HTTP request. If consumers is not empty, it omits
+// the other consumers, but keeps the outbox. It stops the background sampling that reading the counts starts.
 func (c *console) summarize(ctx context.Context, consumers []string) ([]summary.Item, error) {
+	// readReport needs a period for the activity, so pass the first one that the overview offers.
 	r, err := c.readReport(ctx, activityRanges[0])
 	c.sampler.stop()
 	if err != nil {
@@ -49,10 +51,11 @@ type rowRule struct {
 	kind    summary.Kind
 	affects func(consumerRow) bool
 	text    func(totals) string // gets the totals of the affected rows
-	detail  string
+	detail  string              // the item's Detail, if any
 }
 
-// appendItem appends the item of rule to items, unless the rule affects no row.
+// appendItem returns items plus one item that names all the rows that rule affects. If it affects none, items is
+// returned unchanged.
 func (r report) appendItem(items []summary.Item, rule rowRule) []summary.Item {
 	item := summary.Item{Kind: rule.kind, Detail: rule.detail}
 	var sum totals
@@ -155,6 +158,7 @@ func (r report) summary() []summary.Item {
 		items = append(items, summary.Item{Kind: summary.Incomplete, Text: text})
 	}
 
+	// Without heartbeats, every process is unknown, so one item gives the cause instead of naming each consumer.
 	switch {
 	case r.routers.Unread: // omission has reported it
 	case r.routers.Missing:
@@ -178,7 +182,8 @@ func (r report) summary() []summary.Item {
 	return items
 }
 
-// omission explains why the summary may omit a problem. It returns "" if the summary is complete.
+// omission explains why the summary may omit a problem. If several reasons apply, it returns only the first. It
+// returns "" if the summary is complete.
 func (r report) omission() string {
 	var sum totals
 	for _, row := range r.rows {
@@ -188,7 +193,8 @@ func (r report) omission() string {
 	queryFailed := r.failuresUnread || r.routers.Unread ||
 		r.pausedConsumers.Unread || r.pausedTopics.Unread || r.rowSecurity.unread
 
-	// A count of 0 proves nothing if the failure groups stopped at their limit.
+	// If the inbox's failure groups stopped at their row limit, a count of 0 does not prove that there are no such
+	// messages. A higher count already has its own item.
 	mayMissDead := sum.dead.N == 0 && r.failures.in.MoreDead
 	mayMissRetrying := sum.retrying.N == 0 && r.failures.in.MoreFailing
 

@@ -12,9 +12,11 @@ import (
 // countsWait is how long after the start of its request a list still waits for the tab counts.
 const countsWait = 100 * time.Millisecond
 
-// tabCounts returns the counts for the tabs of b, by state. It omits the counts that are not cached
-// by the deadline. It returns none if f has a filter other than the consumer, because the sampler
-// counts only by consumer. The Processed and Published tabs have no count.
+// tabCounts returns the counts for the tabs of b, by state. It starts a refresh of the sampler's cache, waits for it
+// until the deadline, and then uses what is cached. The Processed and Published tabs have no count.
+//
+// It returns nil if f has a filter other than the consumer, because the sampler counts only by consumer. It also
+// returns nil if the refresh fails, or if the cached counts are too old.
 func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time.Time) map[string]limitedCount {
 	consumer := f.Consumer
 	f.Consumer = ""
@@ -25,14 +27,17 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 	// A refresh that misses the deadline continues in the background, and this page uses older counts.
 	select {
 	case err := <-runInBackground(func() error { return c.refreshCounts(ctx) }):
-		if err != nil { // the overview reports it
+		if err != nil { // the list is useful without counts; the overview reports errors of the same queries
 			return nil
 		}
 	case <-time.After(time.Until(deadline)):
 	}
 
 	known, _ := c.sampler.cached()
-	expiry := 2 * c.pace.tabFailures // older counts are not shown
+
+	// tabFailures is the longer of the two cache times for tabs. Twice that time lets a page show expired counts
+	// while their refresh is still running. Older counts are not shown.
+	expiry := 2 * c.pace.tabFailures
 	if time.Since(known.at) > expiry {
 		return nil
 	}
@@ -56,6 +61,8 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 	}
 
 	counts := map[string]limitedCount{"pending": sum.Pending, "scheduled": sum.Scheduled, "running": sum.Running}
+
+	// The dead and retrying counts come from the failure groups, which are read separately and can be too old alone.
 	if time.Since(known.groupedAt) <= expiry {
 		counts["dead"] = sum.Dead
 		counts["retrying"] = sum.Retrying
@@ -64,9 +71,11 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 	return counts
 }
 
-// refreshCounts updates the sampler's counts and failure groups, if they are too old for the tabs. It ignores the
-// cancellation of ctx, so that a count that is too slow for this page is ready for the next. A page can therefore
-// show counts that are twice as old as their cache time. Config.Timeout limits the refresh.
+// refreshCounts updates the sampler's counts and failure groups, if they are too old for the tabs. It also starts or
+// extends the background sampling.
+//
+// It ignores the cancellation of ctx, so that a count that is too slow for this page is ready for the next.
+// Config.Timeout limits the refresh instead.
 func (c *console) refreshCounts(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.Timeout)
 	defer cancel()
@@ -79,6 +88,7 @@ func (c *console) refreshCounts(ctx context.Context) error {
 		return nil
 	}
 
+	// The groups were too old for the tabs. They are not read again if another request has refreshed them meanwhile.
 	_, err = c.sampler.currentFailures(ctx, c.pace.failures)
 	return err
 }
@@ -92,8 +102,9 @@ func (c *console) countsBelongTo(s messageCounts, b *box, consumer string) bool 
 	return sameBox && (consumer == "" || consumer == s.Consumer)
 }
 
-// reconciled corrects a cached count with the first page of its list, so that the two never
-// contradict each other. whole reports that the page has every message of the list.
+// reconciled returns the cached count n, corrected so that it does not contradict the first page of its list, which
+// has rows messages. whole reports that the page has every message of the list, so rows is the exact count. Otherwise
+// rows is a lower bound, which replaces n only if n is smaller.
 func (n limitedCount) reconciled(rows int, whole bool) limitedCount {
 	if whole || n.N < int64(rows) {
 		return limitedCount{N: int64(rows), More: !whole}

@@ -17,9 +17,9 @@ import (
 type tab struct {
 	State, Label, When string // When is the heading of the time column
 	scan               listScan
-	maxScanRows        int    // the maximum rows that one statement scans
-	filters            string // the supported filters, separated by spaces
-	actions            []string
+	maxScanRows        int      // the maximum rows that one statement scans
+	filters            string   // the supported filters, separated by spaces
+	actions            []string // the names of the actions that the list offers
 }
 
 // Has reports whether the tab supports a filter.
@@ -30,7 +30,8 @@ func (t tab) Has(filter string) bool {
 	return slices.Contains(strings.Fields(t.filters), filter)
 }
 
-// Time returns the time that the tab shows for a row.
+// Time returns the time that the tab shows for a row. The retrying list shows when the retry is due. That differs
+// from r.At in a row from the table of failed deliveries, where r.At is the time of the last failure.
 func (t tab) Time(r row) time.Time {
 	if t.State == "retrying" {
 		return r.due()
@@ -52,9 +53,11 @@ func (t tab) TimePhrase() string {
 	return "with a due time"
 }
 
-// reached describes the position at which a scan of the list stopped.
+// reached describes the position at which a scan of the list stopped. A scan in order of the message numbers has no
+// meaningful time, so its position is a number. The list of all states scans in that way, and so do some bulk
+// actions, whose cursors have endOfTime unless their time range has an end; see pageEnd.
 func (t tab) reached(end cursor) string {
-	if t.State == anyState || end.at.Equal(endOfTime) { // a scan by number
+	if t.State == anyState || end.at.Equal(endOfTime) {
 		return fmt.Sprintf("message %d", end.seq)
 	}
 	return "messages dated " + utc(end.at)
@@ -236,7 +239,9 @@ func tabOf(b *box, state string) (tab, bool) {
 	return all[i], true
 }
 
-// tabsWith returns the standard tabs, plus t if it is not one of them. A search adds "Any state".
+// tabsWith returns the tab bar for a page that shows the list t with the filter f: the standard tabs, plus "Any
+// state" during a search, plus t if it is none of those. It clips before appending, because all requests share the
+// slices in tabs.
 func tabsWith(b *box, t tab, f filter) []tab {
 	all := tabs[b.name]
 	if f.Search.Active() {

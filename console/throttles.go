@@ -23,7 +23,7 @@ const throttledFor = 30 * time.Second
 
 // throttle is the limit of package router/throttle that a consumer last reached.
 type throttle struct {
-	consumer, limit string
+	consumer, limit string // limit is a key of limitNames, unless it is unknown to this release
 	sinceStart      *int64 // microseconds since a message last started; nil if none has
 }
 
@@ -55,14 +55,16 @@ func (t *throttle) item() summary.Item {
 	return item
 }
 
-// throttlesCache holds the limits that consumers have reached. It needs no lock, because the sampler reads
-// one overview at a time.
+// throttlesCache holds the limits that consumers have reached. It needs no lock: setThrottles runs only while the
+// sampler reads the counts, and the sampler allows one such read at a time.
 type throttlesCache struct {
-	feature *optional.Feature
+	feature *optional.Feature // the statements of throttle_operator.sql, which a custom dialect may lack
 	limited []throttle
 	expires time.Time
 
-	installed atomic.Bool // the last read succeeded; pages also use this field
+	// installed reports that the last read succeeded, so the throttle tables exist. It is atomic, because requests
+	// also read it outside the sampler, in pace.failuresWith.
+	installed atomic.Bool
 }
 
 // setThrottles sets Throttle for the consumers whose messages wait for a limit. It runs no query if no message
@@ -85,6 +87,7 @@ func (c *throttlesCache) setThrottles(ctx context.Context, all []messageCounts) 
 		case err != nil:
 			return err
 		default:
+			// Expire well within throttledFor, so that the cache lags the records by at most half of that period.
 			c.expires = time.Now().Add(throttledFor / 2)
 		}
 	}
@@ -99,8 +102,11 @@ func (c *throttlesCache) setThrottles(ctx context.Context, all []messageCounts) 
 	return nil
 }
 
-// read returns the limits that consumers have recently reached, or [errors.ErrUnsupported] without the
-// throttle tables. It checks the catalog first, because the server would log a query of a missing table.
+// read returns the limits that consumers have reached within throttledFor, or [errors.ErrUnsupported] without the
+// throttle tables.
+//
+// Unless the last read succeeded, it first asks the catalog whether the tables are available, because the server
+// would log an error for a query of a missing table.
 func (c *throttlesCache) read(ctx context.Context) ([]throttle, error) {
 	if !c.installed.Load() {
 		available, err := optional.Query(ctx, c.feature, "available", nil, sqlrun.Column[bool])

@@ -28,7 +28,7 @@ type timeRange struct {
 
 // parseTimeRange parses the parameters "from" and "to". Either may be empty.
 func parseTimeRange(from, to string, now time.Time) (s timeRange, err error) {
-	const maxQuotedTime = 48
+	const maxQuotedTime = 48 // the most bytes of an invalid value that the error quotes
 
 	s.now = now.UTC().Truncate(time.Microsecond)
 	s.from, _, err = parseTime(from, s.now)
@@ -59,8 +59,13 @@ var (
 	absoluteTime = regexp.MustCompile(`^([1-9]\d{3}-\d\d-\d\d)(?:[t ](\d\d?:\d\d)(:\d\d(?:[.,]\d+)?)?(?: ?([+-]| )([01]\d|2[0-3])(?::?([0-5]\d))?)?)? ?(z|utc)?$`)
 	// The groups are the duration before "ago", the direction, and the duration after the direction.
 	relativeTime = regexp.MustCompile(`^(?:(\d[\d.a-z]*)ago|(in|\+|-|now\+|now-)?(\d[\d.a-z]*))$`)
-	months       = regexp.MustCompile(`\d ?M\b`)
-	unitNames    = strings.NewReplacer(
+
+	// months matches a capital M as a unit, as in "3M". parseTime rejects it before it converts the text to lower
+	// case, which would turn it into minutes.
+	months = regexp.MustCompile(`\d ?M\b`)
+
+	// unitNames shortens the names of units to the letters that timeutil.ParseAge accepts.
+	unitNames = strings.NewReplacer(
 		"days", "d", "day", "d",
 		"hours", "h", "hour", "h",
 		"minutes", "m", "minute", "m", "mins", "m", "min", "m",
@@ -76,7 +81,7 @@ var errTimeFormat = errors.New("use a date such as 2026-01-31, a UTC time such a
 //
 // The accepted forms are:
 //   - "2026-01-31 14:30" or "2026-01-31T14:30:15": that time in UTC, unless an offset follows
-//   - "2026-01-31": the start of that day in From, and its end in To
+//   - "2026-01-31": the start of that day in UTC; parseTimeRange moves To to the end of the day
 //   - "90m", "36h", "7d" or "2 hours ago": that long ago
 //   - "now" or "in 2h": the current time, or a future time
 func parseTime(text string, now time.Time) (at time.Time, day bool, err error) {
@@ -109,6 +114,7 @@ func parseTime(text string, now time.Time) (at time.Time, day bool, err error) {
 		return at, false, errTimeFormat
 	}
 
+	// A duration is an age, and so means the past, unless its direction is "in", "+" or "now+".
 	if direction == "in" || strings.HasSuffix(direction, "+") {
 		age = -age
 	}
@@ -117,6 +123,8 @@ func parseTime(text string, now time.Time) (at time.Time, day bool, err error) {
 }
 
 // parseAbsolute converts the groups of absoluteTime to a time in UTC. Its results are those of parseTime.
+//
+// hours and minutes belong to the offset, and zone is a trailing "z" or "utc". Every argument but date may be empty.
 func parseAbsolute(date, clock, seconds, sign, hours, minutes, zone string) (at time.Time, day bool, err error) {
 	offset := "Z"
 	if sign != "" {
@@ -169,8 +177,9 @@ func (s timeRange) descendingStart() time.Time {
 	return s.to.Add(time.Microsecond)
 }
 
-// limitAscending restricts the result of one scan to the range. It ends the list once the scan has
-// passed the range, so the statements need no argument for that bound.
+// limitAscending restricts the result of one scan, which starts with the earliest time, to the range. It removes the
+// other rows in place, and passes err through. Once the scan has passed To, it returns the zero cursor, which ends
+// the list. The statements therefore need no argument for To.
 func (s timeRange) limitAscending(found []row, end cursor, err error) ([]row, cursor, error) {
 	if s.endsBefore(end.at) {
 		end = cursor{}
@@ -178,7 +187,8 @@ func (s timeRange) limitAscending(found []row, end cursor, err error) ([]row, cu
 	return s.within(found), end, err
 }
 
-// limitDescending is like limitAscending, for a list that starts with the latest time.
+// limitDescending is like limitAscending, for a list that starts with the latest time. It ends the list once the scan
+// has passed From.
 func (s timeRange) limitDescending(found []row, end cursor, err error) ([]row, cursor, error) {
 	if s.startsAfter(end.at) {
 		end = cursor{}
@@ -186,7 +196,7 @@ func (s timeRange) limitDescending(found []row, end cursor, err error) ([]row, c
 	return s.within(found), end, err
 }
 
-// within removes the rows that are outside the range.
+// within returns the rows whose time At is in the range. It removes the others in place.
 func (s timeRange) within(rows []row) []row {
 	return slices.DeleteFunc(rows, func(r row) bool { return s.startsAfter(r.At) || s.endsBefore(r.At) })
 }
@@ -195,7 +205,9 @@ func (s timeRange) within(rows []row) []row {
 // have no failure record. As in the stores' FailureGroups, such a message counts as having failed
 // at its due time, or now if that is earlier. ok is false if no message can match.
 func (s timeRange) dueTimes() (due timeRange, ok bool) {
-	// If the range includes the current time, every future due time matches, so the upper bound is removed.
+	// A message that is due in the future counts as having failed now. Unless the range ends before now, all such
+	// messages satisfy To, so that bound is removed. No message fails later than now, so a range that starts after
+	// now matches none.
 	if !s.endsBefore(s.now) {
 		s.to = time.Time{}
 	}

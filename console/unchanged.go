@@ -18,17 +18,19 @@ import (
 // they were not changed. It is large enough for a fully selected list page.
 const maxInspected = 2 * pageSize
 
-// explainUnchanged adds a sentence to all.Unchanged for each message in seqs that the action did not change.
+// explainUnchanged adds a sentence to all.Unchanged for each message in seqs that the action did not change. It
+// counts its reads in all.inspected, so that maxInspected limits the whole request.
 //
-// The stores report only a count, so it rereads the messages and compares them with before,
-// their rows from before the action. It can miss some, for example after a concurrent change, a
-// read error or too many reads. The result page shows only a count for those.
+// result is the store's answer for seqs, which has only counts. To learn which messages are unchanged, it rereads
+// each and compares it with its row in before, which was read before the action. It can miss some, for example after
+// a concurrent change, a read error or too many reads. The result page shows only a count for those.
 func (c *console) explainUnchanged(
 	ctx context.Context, o workOrder, all *changeResult, seqs []int64, before []row, result outboxstore.Changed,
 ) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 
+	// left is the number of unchanged messages that have no sentence yet.
 	left := result.Asked - result.Changed
 	for _, seq := range seqs {
 		if left == 0 || all.inspected == maxInspected {
@@ -62,7 +64,8 @@ func (c *console) explainUnchanged(
 // The due time matters because "Retry now" changes nothing else. Every action on a dead message changes its state
 // or removes its number.
 func sameState(before, after row) bool {
-	// A failure record is compared as the stored message that it stands for.
+	// before may come from the table of failed deliveries, but after always comes from the message table. There, a
+	// message that awaits a retry has the state "accepted" and its due time in At, so convert before to that form.
 	if before.State == stateFailureRecord {
 		before.At = before.due()
 		before.State = "accepted"
@@ -81,6 +84,8 @@ func (c *console) unchangedSentence(ctx context.Context, b *box, a action, seq i
 	switch {
 	case d.IsOriginal():
 		state = "the original of an edited message"
+
+	// Apart from Discard, the actions on dead messages replay them. The inbox can reject a replay as a duplicate.
 	case state == "dead" && a.Name != "discard" && a.state == "dead" && b == c.in:
 		state = "still dead. A message cannot be replayed while another message or a delivery in progress holds its ID or idempotency key"
 	case state == "canceled" && a.Name == "cancel":

@@ -20,7 +20,8 @@ import (
 // context.
 var templates = parseTemplates()
 
-// parseTemplates combines the file of each page with the files that all pages share.
+// parseTemplates combines the file of each page with the files that all pages share. The page "now" is the
+// overview, and "refused" is the error page. The files are embedded, so a parse error is a bug, and panics.
 func parseTemplates() map[string]*template.Template {
 	names := []string{
 		"now", "failures", "list", "confirm", "changed", "message", "edited",
@@ -94,7 +95,7 @@ func editorName(stored string) string {
 	return stored
 }
 
-// ago formats a time relative to now, such as "5 min ago" or "in 2 h".
+// ago formats a time relative to now, such as "5 min ago" or "in 2 h". It returns a dash for the zero time.
 func ago(now, at time.Time) string {
 	switch d := now.Sub(at); {
 	case at.IsZero():
@@ -126,6 +127,7 @@ func formatDuration(d time.Duration) string {
 	return fmt.Sprintf("%d s", d/time.Second)
 }
 
+// utc formats a time for display, in UTC. It returns "" for the zero time.
 func utc(at time.Time) string {
 	if at.IsZero() {
 		return ""
@@ -133,7 +135,8 @@ func utc(at time.Time) string {
 	return at.UTC().Format("2006-01-02 15:04:05.000 UTC")
 }
 
-// formatCount formats a number with thousands separators. It appends "+" if more is true.
+// formatCount formats a non-negative integer with thousands separators. n can have any integer type, because the
+// templates pass several. more reports that n is a lower bound, which is shown as a trailing "+".
 func formatCount(n any, more bool) string {
 	digits := fmt.Sprint(n)
 	for i := len(digits) - 3; i > 0; i -= 3 {
@@ -145,6 +148,7 @@ func formatCount(n any, more bool) string {
 	return digits
 }
 
+// formatSize formats a number of bytes. It is exact below 10 KiB, and otherwise rounded down to KiB.
 func formatSize(n int64) string {
 	if n < 10<<10 {
 		return fmt.Sprintf("%d bytes", n)

@@ -41,9 +41,10 @@ var MySQL = Dialect{
 	SQL:        embeddedDir("mysql"),
 	Migrations: embeddedDir("mysql/migrations"),
 	Classify:   classifyMySQL,
-	stepwise:   true,
+	stepwise:   true, // a named statement may consist of several SQL statements; see Dialect.Stepwise
 }
 
+// embeddedDir returns the embedded directory dir as a file system, so that every dialect has its files at the root.
 func embeddedDir(dir string) fs.FS {
 	tree, err := fs.Sub(files, dir)
 	if err != nil {

@@ -13,12 +13,16 @@ var embeddedSQL = []fs.FS{Postgres.SQL, SQLite.SQL, MySQL.SQL}
 // The cached SQL has the default table names, so one entry serves every choice of names.
 var parsedFiles sync.Map
 
-// unknownNames caches the result of [Dialect.Unknown] for the built-in files, because every router
-// asks for it at startup.
+// unknownNames caches the result of [Dialect.Unknown] for the built-in files, as a map from cacheKey to []string.
+// That result lists the statements and files that the library does not recognize. Computing it reads every file, and
+// every router asks for it at startup.
 var unknownNames sync.Map
 
-// cacheKey identifies an entry of parsedFiles. In unknownNames, name is empty. stepwise is part of the key
-// because a custom dialect can use MySQL's files without being stepwise, and parse then returns different SQL.
+// cacheKey identifies an entry of parsedFiles. name is the file's name. It is empty in unknownNames, whose entries
+// cover all files of sql.
+//
+// stepwise is [Dialect.Stepwise]. A custom dialect can use MySQL's files without being stepwise, and parse then
+// returns different SQL for the same file.
 type cacheKey struct {
 	sql      fs.FS
 	name     string
@@ -43,6 +47,8 @@ func (d Dialect) parseCached(file string) (Queries, error) {
 		return nil, err
 	}
 
+	// Concurrent callers may each parse the file. Their results are equal, so it does not matter which is stored
+	// last.
 	parsedFiles.Store(key, queries)
 	return queries, nil
 }

@@ -52,6 +52,9 @@ func isNetworkFailure(err error) bool {
 	if !errors.As(err, &network) {
 		return false
 	}
+
+	// Only the context's own error is excluded. A dial timeout also matches it under errors.Is, but is a network
+	// failure.
 	if error(network) == context.DeadlineExceeded { //nolint:errorlint // errors.Is would also match a dial timeout
 		return false
 	}
@@ -85,6 +88,7 @@ func DiskFailure(err error) bool {
 			return false
 		}
 
+		// PostgreSQL names its shared memory segments "/PostgreSQL.N", and puts its temporary files in pgsql_tmp.
 		sharedMemory := strings.Contains(err.Error(), `"/PostgreSQL.`)
 		temporaryFile := strings.Contains(err.Error(), "pgsql_tmp")
 		return !sharedMemory && !temporaryFile
@@ -106,8 +110,8 @@ func classifyPostgres(err error) Class {
 	case "40001", "40P01": // serialization_failure, deadlock_detected
 		return Retryable
 
-	// These two mean that a statement was prepared before a migration or failover. It will be
-	// prepared again.
+	// The next two cases mean that a statement was prepared before a migration or failover. A retry prepares it
+	// again. 0A000 has other causes too, so its text must match.
 	case "26000": // invalid_sql_statement_name
 		return Retryable
 	case "0A000": // feature_not_supported
@@ -120,7 +124,9 @@ func classifyPostgres(err error) Class {
 		return LockTimeout
 	case "42P01", "42703", "3F000": // undefined_table, undefined_column, invalid_schema_name
 		return Missing
-	case "08P01": // protocol_violation, which a wrong number of arguments causes with lib/pq
+
+	// This code has the prefix of the connection exceptions below, but must not be treated as an outage.
+	case "08P01": // protocol_violation; lib/pq causes it if a statement has the wrong number of arguments
 		return Other
 	case "25006", "58030": // read_only_sql_transaction, io_error
 		return Infrastructure

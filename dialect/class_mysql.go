@@ -17,8 +17,8 @@ const (
 	mysqlForbiddenByOption = 1290 // such as --read-only, --super-read-only or --secure-file-priv
 )
 
-// engineDeadlock matches error 1180 if its cause is the storage engine's error 149, a deadlock.
-// Group Replication reports a conflict with another member in this way, for any statement.
+// engineDeadlock matches the text of error 1180 if it quotes the storage engine's error 149, a deadlock. Group
+// Replication reports a conflict with another member in this way, for any statement.
 var engineDeadlock = regexp.MustCompile(`\b149 - `)
 
 // classifyMySQL classifies err by the server's error number.
@@ -93,11 +93,13 @@ func Duplicate(err error) bool { return MySQLNumber(err) == mysqlDuplicate }
 
 // MySQLNumber returns the MySQL or MariaDB error number in err, or 0 if there is none.
 func MySQLNumber(err error) (number uint64) {
-	return introspect.CodeOf(err).MySQL // the router logs an unreadable driver at startup
+	// CodeOf reads the number from the driver's error type by reflection. If a new version of the driver changes that
+	// type, the number is 0. The router detects that at startup and logs it, so Code.Unreadable is ignored here.
+	return introspect.CodeOf(err).MySQL
 }
 
-// mysqlConnection reports whether err wraps the MySQL driver's ErrInvalidConn. Without importing
-// the driver, only its text identifies it.
+// mysqlConnection reports whether err wraps the MySQL driver's ErrInvalidConn, which means that the connection has
+// failed. The library imports no driver, so it compares the text of each wrapped error.
 func mysqlConnection(err error) bool {
 	return introspect.Within(err, func(err error) bool { return err.Error() == "invalid connection" })
 }

@@ -22,8 +22,8 @@ type Dialect struct {
 	// Classify returns the class of an error from the database driver.
 	Classify func(error) Class
 
-	names    Names
-	stepwise bool // see Stepwise
+	names    Names // as passed to WithNames, without defaults
+	stepwise bool  // see Stepwise
 }
 
 // SchemaVersion is the minimum schema version that this release of the library requires.
@@ -50,6 +50,8 @@ func (d Dialect) Validate() error {
 		return errors.New("dialect: unknown dialect (Name, SQL, Migrations or Classify is not set); use dialect.Postgres, dialect.SQLite or dialect.MySQL, or set all four fields in a custom dialect")
 	}
 	err := d.Names().validate()
+
+	// Both problems are reported together. clip shortens a long name for the message.
 	if d.Name == SQLite.Name && d.names.Schema != "" {
 		err = errors.Join(err, fmt.Errorf("dialect: Names.Schema is %q, but SQLite has no schemas; leave it empty", clip(d.names.Schema)))
 	}

@@ -38,6 +38,8 @@ func (d Dialect) Load(file string) (Queries, error) {
 	available := func(name string) bool { return queries[name] != "" || d.hasReplacement(file, name) }
 
 	var missing []string
+
+	// required is a list of names, separated by spaces. An entry such as "a|b" is satisfied by either statement.
 	for _, names := range strings.Fields(expected.required) {
 		alternatives := strings.Split(names, "|")
 		if !slices.ContainsFunc(alternatives, available) {
@@ -56,6 +58,7 @@ func (d Dialect) Load(file string) (Queries, error) {
 // does not recognize. Such names are usually misspelled or belong to a later release. A file with
 // all required statements of stored.sql counts as a custom queue and is not reported.
 func (d Dialect) Unknown() (unknown []string) {
+	// Only the built-in files are cached, because the files of a custom dialect can change between calls.
 	if !slices.Contains(embeddedSQL, d.SQL) {
 		return d.findUnknown()
 	}
@@ -66,22 +69,25 @@ func (d Dialect) Unknown() (unknown []string) {
 		cached, _ = unknownNames.LoadOrStore(key, d.findUnknown())
 	}
 
+	// The caller gets a copy, so that it cannot modify the cache.
 	return slices.Clone(cached.([]string))
 }
 
 // findUnknown implements [Dialect.Unknown] without the cache.
 func (d Dialect) findUnknown() (unknown []string) {
+	// Dialect.Validate reports a dialect without files.
 	if d.SQL == nil {
 		return nil
 	}
 
-	files, _ := fs.Glob(d.SQL, "*.sql") // Load reports unreadable files when they are needed
+	// Errors are ignored here and below, because Load reports an unreadable file when a store needs it.
+	files, _ := fs.Glob(d.SQL, "*.sql")
 	for _, file := range files {
-		queries, err := d.readFile(file, map[string]string{}) // only the names are needed
+		queries, err := d.readFile(file, map[string]string{}) // only statement names matter, so parts are discarded
 		if err != nil {
 			continue
 		}
-		if len(queries) == 0 {
+		if len(queries) == 0 { // a file without statements, such as one that has only parts
 			continue
 		}
 
@@ -95,7 +101,8 @@ func (d Dialect) findUnknown() (unknown []string) {
 
 		required := strings.FieldsFunc(expected.required, func(r rune) bool { return r == ' ' || r == '|' })
 		for _, name := range slices.Sorted(maps.Keys(queries)) {
-			// Any known statement may have a variant with this suffix, which knownFiles does not list.
+			// Any known statement may have a variant with this suffix, which knownFiles does not list. The stores
+			// prefer the variant once the indexes of migration 5 exist.
 			base := strings.TrimSuffix(name, "_indexed")
 			if !slices.Contains(required, base) && !slices.Contains(expected.optional, base) {
 				unknown = append(unknown, file+": "+name)

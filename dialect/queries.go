@@ -33,6 +33,9 @@ func (d Dialect) Queries(file string) (Queries, error) {
 
 // parse returns the statements of a file, with references to shared SQL fragments (parts) expanded.
 // The statements still use the default table names.
+//
+// In a stepwise dialect, such as MySQL, a statement may consist of several SQL statements, called steps. There, parse
+// also validates the steps, and exempts each UPDATE and DELETE from MariaDB's sql_safe_updates.
 func (d Dialect) parse(file string) (Queries, error) {
 	parts := map[string]string{}
 	for _, shared := range []string{"planner.sql", "parts.sql"} {
@@ -101,6 +104,8 @@ func mayBeMisspelledHeading(line string) bool {
 
 	_, text, _ := strings.Cut(line, "--")
 	text = strings.TrimLeft(text, " \t")
+
+	// The keywords "name" and "part" have the same length, and a heading has more text after its keyword.
 	if len(text) <= len("name") {
 		return false
 	}
@@ -111,6 +116,8 @@ func mayBeMisspelledHeading(line string) bool {
 
 // readFile returns the statements of a file without expanding their references to shared SQL fragments.
 // It adds the fragments that the file defines with "-- part:" to parts.
+//
+// A later definition replaces a part with the same name, so a file can override a shared part.
 func (d Dialect) readFile(file string, parts map[string]string) (Queries, error) {
 	// Validate always fails in this case, and its error tells the user how to set up a dialect.
 	if d.SQL == nil {
@@ -129,6 +136,8 @@ func (d Dialect) readFile(file string, parts map[string]string) (Queries, error)
 	queries := Queries{}
 	for i, entry := range entries {
 		texts := strings.Split(entry, "\n-- part: ")
+
+		// texts[0] is the statement, and the rest are parts. The first line of each is its name.
 		for _, part := range texts[1:] {
 			name, body, _ := strings.Cut(part, "\n")
 			parts[strings.TrimSpace(name)] = body
@@ -154,8 +163,9 @@ func (d Dialect) readFile(file string, parts map[string]string) (Queries, error)
 // partReference matches {NAME} and {NAME TEXT}. The groups are NAME and TEXT.
 var partReference = regexp.MustCompile(`\{([a-z_]+)(?: ([^{}]*))?\}`)
 
-// expandParts replaces each {NAME} in body with the SQL fragment parts[NAME]. Fragments may refer to
-// other fragments.
+// expandParts replaces each {NAME} in body with the SQL fragment parts[NAME]. For {NAME TEXT}, it also replaces {1}
+// in the fragment with TEXT. Fragments may refer to other fragments. An error's text continues the sentence
+// "statement NAME ...", which parse begins.
 func expandParts(body string, parts map[string]string) (string, error) {
 	// Each round expands one level of references. The limit ends the loop if a part includes itself.
 	const depth = 10
