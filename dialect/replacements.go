@@ -12,7 +12,8 @@ import (
 
 const purgeFile = "purge.sql"
 
-// replacement names a statement of purge.sql that the stores use instead of an older statement.
+// replacement pairs an older statement, named older in file, with the statement name of purge.sql that the stores use
+// instead.
 type replacement struct {
 	file, older string
 	name        string
@@ -51,13 +52,15 @@ func (d Dialect) hasReplacement(file, name string) bool {
 	return queries.Require(needed...) == nil
 }
 
-// labelComment matches a comment that labels a statement, which does not make it a custom statement.
+// labelComment matches a leading /* label */. keepCustomPurges removes it before comparing, because a label alone does
+// not make a built-in statement a custom one.
 var labelComment = regexp.MustCompile(`^/\* [^*]*\*/\s*`)
 
 // keepCustomPurges deletes from queries, the statements of purge.sql, each replacement whose older statement the
 // dialect has customized. The stores then fall back to the custom statement. An older statement counts as
 // customized if it differs from that of every built-in dialect.
 func (d Dialect) keepCustomPurges(queries Queries) {
+	// A dialect that uses the built-in SQL files has customized nothing.
 	if slices.Contains(embeddedSQL, d.SQL) {
 		return
 	}
@@ -76,7 +79,9 @@ func (d Dialect) keepCustomPurges(queries Queries) {
 		if !isBuiltIn {
 			delete(queries, r.name)
 
-			// This statement measures the lag by the built-in rule, which the custom statement may not follow.
+			// r.oldest finds the oldest row that the built-in rule would purge, to show how far purging lags behind.
+			// The custom statement may follow another rule, so that result could be wrong. If r.oldest is empty, this
+			// deletes nothing.
 			delete(queries, r.oldest)
 		}
 	}

@@ -51,8 +51,8 @@ var (
 	intoVariable = regexp.MustCompile(`\bINTO\s+@`)
 )
 
-// matchFinalClause matches a clause that starts with keyword, at the end of text. It skips the text
-// before the clause, because a search with the regular expression is slow in long statements.
+// matchFinalClause returns the submatches of clause, which must start with keyword and end the text, or nil if there
+// is no match. It searches only from the last keyword, because the regular expression is slow on a long statement.
 func matchFinalClause(text, keyword string, clause *regexp.Regexp) []string {
 	at := strings.LastIndex(text, keyword)
 	if at < 0 {
@@ -67,9 +67,9 @@ func matchFinalClause(text, keyword string, clause *regexp.Regexp) []string {
 // changesRows matches the start of an UPDATE or DELETE step.
 var changesRows = regexp.MustCompile(`(^|;\n)(UPDATE|DELETE)\b`)
 
-// withoutSafeUpdates exempts each UPDATE and DELETE step from sql_safe_updates on MariaDB. There,
-// the setting rejects a join with a JSON_TABLE even if each changed row is found by its key. MySQL
-// accepts such joins and ignores the added comment.
+// withoutSafeUpdates exempts each UPDATE and DELETE step from sql_safe_updates on MariaDB. There, the setting rejects
+// a join with a JSON_TABLE even if each changed row is found by its key. The exemption is a /*M! */ comment, which
+// only MariaDB executes. MySQL ignores it, and accepts such joins anyway.
 func withoutSafeUpdates(query string) string {
 	return changesRows.ReplaceAllString(query, "$1/*M! SET STATEMENT sql_safe_updates = 0 FOR */ $2")
 }
@@ -117,6 +117,7 @@ func parseStep(text string) (Step, error) {
 		s.Args = append(s.Args, n-1)
 	}
 
+	// Each clause is recognized only at the end of the text, so a step with both must have RETURNING last.
 	if m := matchFinalClause(text, "RETURNING ", returning); m != nil {
 		text = strings.TrimSuffix(text, m[0])
 		for _, constant := range strings.Split(m[1], ", ") {

@@ -45,6 +45,7 @@ func (n *Names) tables() []tableName {
 	}
 }
 
+// withDefaults returns a copy of n in which each empty table name is set to its default.
 func (n Names) withDefaults() Names {
 	for _, table := range n.tables() {
 		if *table.value == "" {
@@ -58,6 +59,8 @@ func (n Names) withDefaults() Names {
 // them, so the pattern must not allow quotes.
 var identifier = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,39}$`)
 
+// validate checks that all names are valid identifiers and that the table names differ. It rejects an empty table
+// name, so call withDefaults first.
 func (n Names) validate() error {
 	var errs []error
 	check := func(field, value string) {
@@ -147,6 +150,8 @@ func (n Names) rewrite(sql string, quote func(string) string) string {
 			end++
 		}
 
+		// Replace the word if it is a default table name, with or without a suffix. Any other word is copied
+		// unchanged, together with the text before the next replacement.
 		for _, table := range tables {
 			suffix, found := strings.CutPrefix(sql[start:end], table.defaultName)
 			if !found || !isSuffix(suffix) {

@@ -23,7 +23,8 @@ func WithKey(ctx context.Context, key Key) context.Context {
 	return WithKeyOf(ctx, key.MessageID, key)
 }
 
-// WithKeyOf is like [WithKey], but for a message whose UUID differs from key.MessageID.
+// WithKeyOf is like [WithKey], but for a message whose UUID differs from key.MessageID, for example because a
+// MessageID function has derived the ID. uuid is the UUID of the delivered message, which [KeyFrom] compares.
 func WithKeyOf(ctx context.Context, uuid string, key Key) context.Context {
 	return context.WithValue(ctx, keyContext{}, deliveredKey{uuid: uuid, key: key})
 }

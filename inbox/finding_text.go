@@ -112,12 +112,12 @@ func (f Finding) describe() string {
 	return fmt.Sprintf("in the unknown state %q", Clean(string(f.State), 64))
 }
 
-// describeWaiting describes an unclaimed message that has no failed attempts.
+// describeWaiting describes an unclaimed message that has no failed attempts. where names its consumer or topic.
 func (f Finding) describeWaiting(where string) string {
 	text := fmt.Sprintf("%s %s (#%d), %s", f.StateName(), where, f.Seq, f.due())
 
-	// During a pause, messages can be stored under a generated ordering key. The pause is then the reason for the
-	// wait, so the sentence does not mention the key.
+	// Paused takes precedence over Blocked, as in StateName, so the sentence of a paused message does not mention the
+	// ordering key.
 	if f.Blocked && !f.Paused {
 		text += "; it waits for an earlier message with the same ordering key"
 	}
@@ -139,7 +139,8 @@ func (f Finding) reason() string {
 	case "":
 		return "no error was recorded"
 
-	// GiveUp stores this text for a message that has never failed, even if it was only paused. The text
+	// An operator can give up a message that has never failed, such as a blocked or paused one. GiveUp then stores
+	// this placeholder as its error, even if no ordering key was involved, so the sentence does not quote it. The text
 	// repeats msgstate.NoError, which this package cannot import.
 	case "waits behind a failed message of its ordering key":
 		return "given up before any attempt failed"

@@ -25,8 +25,8 @@ type Firsts struct {
 	byMessageID map[string]First
 }
 
-// Of returns the earlier message that caused the message with the given ID to be reported as a
-// duplicate. It returns the zero value if no store has recorded such a message in f.
+// Of returns the original of which the message with the given ID is a duplicate. It returns the zero value if f is
+// nil, or if no store has recorded an original for that ID.
 func (f *Firsts) Of(messageID string) First {
 	if f == nil {
 		return First{}

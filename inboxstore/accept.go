@@ -78,9 +78,10 @@ func checkConsumers(envelopes []Envelope) error {
 	return errors.Join(errs...)
 }
 
-// byConsumer returns the sorted consumer names and the envelope indexes for each consumer. Each
-// consumer's rows are also sorted when they are inserted. The consistent order prevents a deadlock
-// between calls that pass the same envelopes in different orders.
+// byConsumer returns the sorted consumer names, and in slots the indexes of each consumer's envelopes.
+//
+// Two calls that inserted the same rows in different orders could deadlock. accept therefore visits the consumers in
+// this order, and the queue sorts the rows of each consumer.
 func byConsumer(envelopes []Envelope) (consumers []string, slots map[string][]int) {
 	slots = map[string][]int{}
 	for i, e := range envelopes {
@@ -116,12 +117,14 @@ func (s *Store) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, er
 		return nil, err
 	}
 
+	// The connection is not needed yet, but this call makes Accept fail early if ctx has no usable transaction.
 	if _, err := s.work.StoreConn(ctx); err != nil {
 		return nil, err
 	}
 
-	// throttle.Intake passes these options when it stores a broker's message for a throttled consumer. Its queue
-	// adds the checks for duplicates and collisions between the two consumers.
+	// throttle.Intake passes these options when it stores a broker's message for a throttled consumer. An intakeQueue
+	// records which intake the message came from, and rejects a different message that another intake sends with the
+	// same ID.
 	if opts, ok := delivery.StoreOptionsIn[delivery.IntakeOptions](ctx); ok {
 		return accept(ctx, intakeQueue{sqlQueue: s.queue, opts: opts}, envelopes)
 	}
@@ -190,6 +193,7 @@ func accept(ctx context.Context, to queueComponent, envelopes []Envelope) ([]Res
 		return nil, err
 	}
 
+	// The queues take envelopes without a consumer. These copies also get the default topic.
 	plain := make([]outboxstore.Envelope, len(envelopes))
 	for i, e := range envelopes {
 		plain[i] = e.Envelope
@@ -206,8 +210,8 @@ func accept(ctx context.Context, to queueComponent, envelopes []Envelope) ([]Res
 	}
 
 	for i, e := range envelopes {
-		// The library keeps its own header in a stored message's metadata, and must not mistake the caller's entry
-		// for it.
+		// The library stores its delivery header, which records where a message came from, as an entry of the
+		// metadata. A caller's entry with that key would be mistaken for the header.
 		if key := rowformat.ReservedEntry(e.Consumer, e.Message); key != "" {
 			return nil, fmt.Errorf("inboxstore: envelope %d: %w: metadata key %q is reserved; remove it", i, outboxstore.ErrInvalid, key)
 		}
@@ -234,13 +238,16 @@ func accept(ctx context.Context, to queueComponent, envelopes []Envelope) ([]Res
 	return results, nil
 }
 
-// acceptResult converts a result of the consumer's queue. For a duplicate, it removes the library's delivery
-// header from the stored message.
+// acceptResult converts a result of the consumer's queue. For a duplicate, r holds the earlier message in its stored
+// form, whose metadata can contain the library's delivery header. The result gets a copy without that header.
 func acceptResult(consumer string, r outboxstore.Result) Result {
 	outcome := Accepted
 	if r.Outcome != outboxstore.Enqueued {
 		outcome = AlreadyAccepted
 		msg := r.Envelope.Message.Copy() // the original may be the caller's message
+
+		// Decode removes the header, and can replace the UUID with the one that the header has saved. The result must
+		// name the ID under which the message is stored, so the next line restores it.
 		rowformat.Decode(consumer, msg)
 		msg.UUID = r.Envelope.Message.UUID
 		r.Envelope.Message = msg

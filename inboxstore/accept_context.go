@@ -27,6 +27,8 @@ func withDelayOf(ctx context.Context, envelopes []outboxstore.Envelope) []outbox
 		if _, own := output.Delay(e.Message.Context()); !own {
 			msg := e.Message.Copy()
 			msg.SetContext(ctx)
+
+			// The row options live in the message's context, which the copy does not share, so they are set again.
 			delivery.SetRowOptions(msg, delivery.RowOptionsOf(e.Message))
 			envelopes[i].Message = msg
 		}

@@ -99,8 +99,9 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	return nil
 }
 
-// accept stores the envelopes in the transaction of ctx. Without one, it uses a separate transaction if
-// [PublisherConfig.Own] is set, or if the message has lost the context of the handler that publishes it.
+// accept stores the envelopes in the transaction of ctx. Without one, it fails, except in two cases in which it
+// commits a separate transaction: if [PublisherConfig.Own] is set, or if a handler has published without its context
+// and the check for lost contexts only logs such a publish.
 func (p publisher) accept(ctx context.Context, envelopes []Envelope) ([]Result, error) {
 	results, err := p.store.Accept(ctx, envelopes...)
 	work := p.store.UnitOfWork()
@@ -115,9 +116,9 @@ func (p publisher) accept(ctx context.Context, envelopes []Envelope) ([]Result, 
 		return p.store.AcceptOwn(ctx, envelopes...)
 	}
 
-	// Report logs context_lost if the error comes from a handler that has not passed on its context, and so its
-	// transaction. It returns true only in a dry run, where the message is committed separately instead of being
-	// rejected.
+	// A handler that publishes without passing on its context loses its transaction, so Accept has failed above.
+	// Report recognizes that error and logs context_lost. It returns true only if the check is in a dry run, which
+	// commits the message separately instead of rejecting it.
 	if lostcontext.Report(ctx, work, err) {
 		ctx, cancel := lostcontext.Separate(ctx)
 		defer cancel()

@@ -36,7 +36,13 @@ type sqlDedup struct {
 
 // dedupStatements holds the statements that differ between dialects; see dialect/statements.go.
 type dedupStatements struct {
-	// Statement names. A name is [sqlrun.Skip] if the dialect lacks an optional statement.
+	// Statement names. A name is [sqlrun.Skip] if the dialect lacks an optional statement, and running it then does
+	// nothing and returns no row.
+	//
+	// begin inserts an inbox row. find and findBatch read existing inbox rows by message ID or idempotency key.
+	// retryLeased returns a row if a delayed retry still has its lease. leaseLeft reads the time left on an inbox
+	// row's lease. fenceLedger marks inbox rows as processed, where the fence updates only inbox_stored. nameConsumer
+	// inserts the marker row of a rename or a split.
 	begin        statementVariants
 	find         statementVariants
 	findBatch    string
@@ -113,8 +119,8 @@ const (
 	stateLeased    = "l" // being handled outside a transaction
 )
 
-// findTries limits how often TryBegin attempts to insert the inbox row. It tries again if the
-// conflicting row has disappeared or had an expired lease.
+// findTries limits how often TryBegin attempts to insert the inbox row. It tries again if the conflicting row has
+// disappeared or had an expired lease. After the last attempt it reports InFlight, so the message is redelivered.
 const findTries = 3
 
 // TryBegin deduplicates a delivery by inserting its inbox row in the unit of work of ctx. If a
@@ -147,8 +153,9 @@ func (s *sqlDedup) tryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, 
 	return outcome, err
 }
 
-// deduplicate inserts the inbox row for key and returns the outcome for TryBegin. If another delivery has
-// leased the message, it also returns the time left on that lease.
+// deduplicate inserts the inbox row for key and returns the outcome for TryBegin. If another delivery has leased the
+// message, it also returns the time left on that lease. A lock timeout means that another transaction is handling the
+// message, so it gives InFlight instead of an error.
 func (s *sqlDedup) deduplicate(
 	ctx context.Context,
 	key inbox.Key,
@@ -161,7 +168,10 @@ func (s *sqlDedup) deduplicate(
 	return outcome, left, err
 }
 
-// insertOrFind is like deduplicate, but returns [delivery.ErrRowLocked] after a lock timeout.
+// insertOrFind implements deduplicate, but returns [delivery.ErrRowLocked] after a lock timeout.
+//
+// Besides the insert, it can delete a conflicting row whose lease has expired, and the new row of a stale retry. For a
+// duplicate, it reports the original message through [inbox.TellFirst].
 func (s *sqlDedup) insertOrFind(
 	ctx context.Context,
 	key inbox.Key,
@@ -194,7 +204,8 @@ func (s *sqlDedup) insertOrFind(
 			}
 
 		case state == stateAccepted && key.Claim != nil:
-			// A subscriber is delivering this very row, but this store has not recognized its lease.
+			// key.Claim shows that a subscriber is delivering this very row, but tryBegin has not fenced it, because
+			// the subscriber uses another store. Reporting a duplicate would lose the message.
 			return inbox.InFlight, 0, errOtherStore
 
 		case isProcessedOrAccepted(state):
@@ -222,11 +233,13 @@ func isProcessedOrAccepted(state string) bool {
 	return state == stateProcessed || state == stateAccepted
 }
 
-// begin inserts the inbox row. It returns stateFresh, or the state and message ID of the
-// conflicting row. If the insert cannot see that row, begin runs a second query. At Read Committed,
-// that query sees rows that were committed while the insert was waiting.
+// begin inserts the inbox row. It returns stateFresh, or the state and message ID of the conflicting row. The state is
+// "" if that row has been deleted since the conflict.
 //
-// It also reads the connection's search path, and passes it to keepTables.
+// The insert reports a NULL state if the conflicting row has another message ID, or was committed while the insert was
+// waiting. begin then runs a second query, which at Read Committed sees that row.
+//
+// begin also reads the connection's search path, stores it in s.searchPath, and passes it to keepTables.
 func (s *sqlDedup) begin(ctx context.Context, key inbox.Key) (state, first string, err error) {
 	// The driver's interfaces move all of these to the heap, so they share one allocation.
 	call := &struct {
@@ -235,8 +248,9 @@ func (s *sqlDedup) begin(ctx context.Context, key inbox.Key) (state, first strin
 		found, path sqlrows.Text
 	}{args: [5]any(s.beginArgs(key))}
 
-	// The destinations have defaults, which stay if the statement returns no row. Its second column is the
-	// connection's search path, where the dialect has one; see keepTables.
+	// Scanning into a Text that already holds the same string allocates nothing. Both destinations therefore start
+	// with their likeliest values: a new message, and the search path of the previous call. If the statement returns
+	// no row, found stays invalid, and find decides.
 	lastPath := deref(s.searchPath.Load())
 	call.found.String = stateFresh
 	call.path.String = lastPath
@@ -263,8 +277,8 @@ func (s *sqlDedup) begin(ctx context.Context, key inbox.Key) (state, first strin
 	return s.find(ctx, key)
 }
 
-// keepTables ensures that later statements in the transaction find the library's tables, even if
-// the handler changes search_path.
+// keepTables ensures that later statements in the transaction find the library's tables, even if the handler changes
+// search_path. path lists the schemas before the handler runs, as a PostgreSQL array such as "{public}".
 func (s *sqlDedup) keepTables(ctx context.Context, path string) error {
 	if !strings.HasPrefix(path, "{") { // the dialect has no schemas, or its statement does not return them
 		return nil
@@ -381,8 +395,10 @@ func (s *sqlDedup) peekState(ctx context.Context, key inbox.Key) (state, id stri
 // Without an inbox row, the retry would look like a new message. TryBegin therefore returns
 // inbox.InFlight for a stale retry, and the handler does not run.
 
-// retryClaim returns the subscriber's lease on the message if a store with the given origin is
-// delivering it from the retry queue, and nil otherwise.
+// retryClaim returns the subscriber's lease on the message if it is being delivered from the retry queue, and nil
+// otherwise. origin identifies the calling store, and the lease of another store's subscriber does not count.
+//
+// The key of a retry has no Claim. The lease therefore comes from opts.Claims, or else from the delivery in ctx.
 func retryClaim(ctx context.Context, origin any, key inbox.Key, opts delivery.BeginOptions) *rowClaim {
 	if key.Claim == nil {
 		key.Claim = opts.Claims[key.MessageID]
@@ -449,6 +465,7 @@ func (s *sqlDedup) requireUnhandled(ctx context.Context, r *record) error {
 		return err
 	}
 
+	// The statement unstage deletes the new inbox row. Its unique key stays locked until the transaction ends.
 	_, err = s.db.Exec(ctx, "unstage", r.key.Consumer, r.key.MessageID)
 	return err
 }

@@ -170,16 +170,19 @@ func (b *keyBatch) has(id identity) bool {
 	return found
 }
 
-// byIdentity defines the order in which rows are inserted. A consistent order prevents deadlocks
-// between transactions that insert the same messages. A message with an idempotency key is sorted
-// by that key, because its duplicates have the same key but often a different ID.
+// byIdentity defines the order in which rows are inserted. A consistent order prevents deadlocks between transactions
+// that insert the same messages.
+//
+// It compares the last identity of each message, which is the idempotency key if there is one, and otherwise the
+// message ID. The key takes precedence because duplicates share it, but often have different IDs.
 func byIdentity(a, b []identity) int {
 	x := a[len(a)-1]
 	y := b[len(b)-1]
 	return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.tenant, y.tenant), cmp.Compare(x.value, y.value))
 }
 
-// insertBatch inserts the rows that do not exist yet and marks their keys as Fresh.
+// insertBatch inserts the rows that do not exist yet and marks their keys as Fresh. wait is the lock timeout. It also
+// calls keepTables, because a handler may change search_path.
 func (s *sqlDedup) insertBatch(ctx context.Context, b *keyBatch, wait time.Duration) error {
 	statement, args := s.insertStatement(b, wait)
 
@@ -220,7 +223,8 @@ func (s *sqlDedup) insertStatement(b *keyBatch, wait time.Duration) (name string
 	return "begin_batch_keyless", append(args, sqlrun.JSON(ids), len(ids))
 }
 
-// markFresh marks the inserted keys. inserted is a JSON array of their message IDs, or "all".
+// markFresh sets the results of the inserted keys to Fresh. inserted is a JSON array of their message IDs, or "all" if
+// the statement has inserted every row.
 func (b *keyBatch) markFresh(inserted string) error {
 	if inserted == "all" {
 		for _, row := range b.rows {
@@ -245,14 +249,16 @@ func (b *keyBatch) markFresh(inserted string) error {
 	return nil
 }
 
-// findBatch reads the existing inbox rows that prevented the insert of some keys. If such a row has
-// been deleted since the insert, its key keeps the outcome InFlight, and the message is checked
-// again when it is redelivered.
+// findBatch reads the existing inbox rows that prevented the insert of some keys. If such a row is processed or
+// accepted, it sets the key's result to Duplicate, and records the original in b.firsts. If the row is leased, or has
+// been deleted since the insert, the key stays InFlight, and is checked again when the message is redelivered.
 func (s *sqlDedup) findBatch(ctx context.Context, b *keyBatch) error {
 	if !slices.Contains(b.results, inbox.InFlight) {
 		return nil
 	}
 
+	// These are the keys whose insert has conflicted. There may be none, because the keys in b.repeats are still
+	// InFlight too.
 	there := slices.DeleteFunc(slices.Clone(b.rows), func(row wireKey) bool { return b.results[row.slot] == inbox.Fresh })
 	if len(there) == 0 {
 		return nil
@@ -268,8 +274,8 @@ func (s *sqlDedup) findBatch(ctx context.Context, b *keyBatch) error {
 
 		slot := b.rows[n].slot
 
-		// A subscriber is delivering this very row, but this store has not recognized its lease. Reporting a
-		// duplicate would lose the message.
+		// The Claim shows that a subscriber is delivering this very row, but the row was not fenced, because the
+		// subscriber uses another store. Reporting a duplicate would lose the message.
 		if deref(state) == stateAccepted && b.keys[slot].Claim != nil {
 			return errOtherStore
 		}
@@ -289,6 +295,9 @@ func (s *sqlDedup) findBatch(ctx context.Context, b *keyBatch) error {
 func (b *keyBatch) outcomes(ctx context.Context) []inbox.Outcome {
 	for _, i := range b.repeats {
 		b.results[i] = inbox.Duplicate
+
+		// The ID and the idempotency key can each match a different earlier key. If that key is Fresh, it is the
+		// original. If it is a duplicate itself, both have the same original.
 		for _, id := range identities(b.keys[i]) {
 			first, found := b.slots[id]
 			if !found {
@@ -356,6 +365,7 @@ func (s *sqlDedup) tryBeginShared(
 		return err
 	}
 
+	// One locked row delays every message of the transaction, so the wait is limited to sharedWait.
 	outcomes, err = s.tryBeginBatch(ctx, keys, min(s.lockWait, sharedWait))
 	if err != nil {
 		return outcomes, unguard, err

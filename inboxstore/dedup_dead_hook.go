@@ -52,13 +52,17 @@ func (s *sqlDedup) hookedFormerly(ctx context.Context, consumer string, key inbo
 	if !renamed {
 		return false, nil
 	}
+
+	// findFormer reads the time of the rename under key.Consumer. That time is recorded under the consumer's name, not
+	// the hook's. It then searches the rows of the former name's hook.
 	key.Consumer = consumer
 	state, _, err := s.findFormer(ctx, key, rowformat.DeadHookConsumer(former.(string)))
 	return isProcessedOrAccepted(state), err
 }
 
-// requireDeadHookRow returns an error if the transaction of ctx has lost the hook's inbox row.
-// After a ROLLBACK statement, PostgreSQL reports a successful commit although nothing is stored.
+// requireDeadHookRow returns an error if the transaction of ctx has lost the hook's inbox row. Bury calls it after the
+// hook has run. A hook that executes ROLLBACK undoes that row and the message's dead state, yet PostgreSQL would
+// report success for the COMMIT that follows.
 func (s *sqlDedup) requireDeadHookRow(ctx context.Context, key inbox.Key) error {
 	state, err := s.inboxState(ctx, key.Consumer, key.MessageID)
 	if err != nil {
@@ -75,11 +79,12 @@ func (s *sqlDedup) requireDeadHookRow(ctx context.Context, key inbox.Key) error 
 // treat the message as dead. Otherwise the message would be retried, and its handler could succeed after the hook
 // has already compensated for its failure.
 func (s *sqlDedup) deadHookCommitted(ctx context.Context, key inbox.Key) bool {
+	// Bury's transaction may have failed because ctx was canceled, and the check must still run then.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
 
-	// abandon only reads the row, in a separate transaction. It returns true unless the row is committed as
-	// processed.
+	// abandon only reads the row, in a separate transaction. It returns true unless the row is committed as processed.
+	// If the read fails, the commit is unproven, and Bury returns its original error.
 	missing, err := s.abandon(ctx, key)
 	return err == nil && !missing
 }

@@ -32,8 +32,9 @@ func fenceOrBegin(ctx context.Context, origin any, keys []inbox.Key, fence, begi
 		case held == nil:
 			unclaimed = append(unclaimed, i)
 		case claimedRows[held.lease.Seq]:
-			// The batch has an old and a new lease on one row. A fence reports only row numbers, so the
-			// leases are fenced separately to see which is valid.
+			// A lease has expired and the row was claimed again, so the batch has an old and a new lease on one row. A
+			// fence reports only row numbers, which would not show which lease is current. Each further lease
+			// therefore gets a separate call of fence.
 			secondLeases = append(secondLeases, []int{i})
 		default:
 			claimedRows[held.lease.Seq] = true
@@ -100,8 +101,9 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 		c.beginTransaction()
 	}
 
-	// Each claim now counts an open transaction, which suspends the renewal of its lease. For a fenced
-	// message, the end of the transaction reverts that. For the others, it is reverted here.
+	// beginTransaction has suspended the renewal of each lease, and needs a matching endTransaction. For a fenced
+	// message, AfterEnd below makes that call when the transaction ends. For the others, this function makes it. The
+	// argument is true for a duplicate, whose result another delivery has already stored.
 	defer func() {
 		for i, c := range claims {
 			if !fenced[i] {
@@ -165,7 +167,8 @@ func (s *sqlDedup) complete(ctx context.Context, leases []outboxstore.Lease) (se
 		return seqs, nil
 	}
 
-	// A dialect whose fence cannot update both tables has a second statement for the inbox rows.
+	// On SQLite, the fence updates only inbox_stored, and fenceLedger then marks the inbox rows as processed. If the
+	// dialect lacks that statement, Run does nothing.
 	tablesErr := s.keepTables(ctx, row.path)
 	inboxRowsErr := s.db.Run(ctx, s.sql.fenceLedger, args...)
 	return seqs, errors.Join(tablesErr, inboxRowsErr)
@@ -173,9 +176,11 @@ func (s *sqlDedup) complete(ctx context.Context, leases []outboxstore.Lease) (se
 
 // runFence runs a fence statement, with table scans disabled while the tables are small.
 //
-// PostgreSQL would otherwise plan a scan for a small table, and keep that plan after the table has grown. settings
-// holds the previous planner settings, or "" if none were changed. They are restored before the handler runs.
+// PostgreSQL would otherwise plan a scan for a small table, and keep that plan after the table has grown. runFence
+// restores the planner settings before it returns successfully, so that they do not affect the handler. After an
+// error, the rollback restores them.
 func (s *sqlDedup) runFence(ctx context.Context, statement string, args []any, read func(sqlrun.Scan) error) error {
+	// settings holds the previous planner settings, or "" if none were changed.
 	settings, err := s.db.UseIndexesIfSmall(ctx, "before_"+statement)
 	if err != nil {
 		return err
@@ -209,7 +214,8 @@ type fencedRow struct {
 	path  string
 }
 
-// parse returns the row number, and sets r.path.
+// parse returns the row number, and sets r.path to the search path that follows it, if any. PostgreSQL returns both in
+// one column, as in "17 {public}". The Go type of the column depends on the dialect and the driver.
 func (r *fencedRow) parse() (seq int64, err error) {
 	var text string
 	switch v := r.value.(type) {

@@ -73,8 +73,8 @@ func (s *Store) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Lea
 		return err
 	}
 
-	// A stored message that a Subscriber delivers has no lease in its inbox row. The Subscriber owns the lease, and
-	// ends it after the nack. settle(false) only notes that this attempt has stored no result.
+	// A message that Accept stored has no lease in its inbox row. The Subscriber owns its lease, and ends it after the
+	// nack. settle(false) only notes in memory that this attempt has stored no result.
 	if c := claimOf(s.work, key); c != nil {
 		c.settle(false)
 		return nil
@@ -107,13 +107,14 @@ func (s *sqlDedup) changeLease(
 	return nil
 }
 
-// expire deletes the message's inbox row if its lease has expired. Otherwise it returns the time
-// left on the lease.
+// expire deletes the inbox rows that have the key's message ID or idempotency key and an expired lease, so that the
+// caller can take the message over. freed reports whether it has deleted a row. left is the time remaining on a lease
+// that has not expired.
 func (s *sqlDedup) expire(ctx context.Context, key inbox.Key) (freed bool, left time.Duration, err error) {
 	args := s.beginArgs(key)
 
-	// A plain read comes first, so that a lease that is still running needs no lock. If the dialect lacks that
-	// statement, micros stays 0.
+	// On SQLite, one statement cannot both delete the expired rows and return the others, so leaseLeft reads the
+	// remaining time first. If the dialect lacks that statement, micros stays 0.
 	var micros int64
 	if _, err := s.db.Row(ctx, s.sql.leaseLeft, args, &micros); err != nil {
 		return false, microseconds(micros), err
@@ -122,8 +123,8 @@ func (s *sqlDedup) expire(ctx context.Context, key inbox.Key) (freed bool, left 
 		return false, microseconds(micros), nil
 	}
 
-	// The statement expire returns the number of deleted rows and the time left on a lease that it has kept. Its
-	// third column is not needed here.
+	// The statement expire returns the number of deleted rows, and the microseconds left on a lease that it has kept.
+	// On PostgreSQL, its third column exists only to restore lock_timeout, so the value is unused.
 	var restored *string
 	var deleted, current int64
 
@@ -140,6 +141,8 @@ func (s *sqlDedup) expire(ctx context.Context, key inbox.Key) (freed bool, left 
 // MinLease is the shortest lease duration that [Store.TakeLease] accepts.
 const MinLease = 100 * time.Millisecond
 
+// validateLease checks the arguments of TakeLease. A key with a Claim is rejected, because its message was stored by
+// Accept, and the subscriber already holds its lease.
 func validateLease(key inbox.Key, d time.Duration) error {
 	if key.Claim != nil {
 		return errors.New("inboxstore: the inbox is already delivering this message under a lease; call TryBegin instead of TakeLease")

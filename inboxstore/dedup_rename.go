@@ -29,10 +29,12 @@ func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept
 	return s.dedup.nameConsumer(ctx, consumer, former)
 }
 
-// nameConsumer records the rename, and reports whether rows of the former name remain. It also remembers the former
-// name in this process, in two maps. Accept reads formerNames, and can stop checking once no rows remain. Dead
-// hooks and intakes read renames, from which nothing is deleted. An empty former records only the consumer's own
-// name.
+// nameConsumer records the rename, and reports whether rows of the former name may remain. If former is empty, it only
+// records since when the consumer has had its name.
+//
+// It also stores the former name in two maps of this process. formerNames has it only while such rows may remain, so
+// that Accept can skip the extra lookup otherwise. renames always has it, because the rows of a dead hook and the
+// headers of an intake's stored messages can still use the former name.
 func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (kept bool, err error) {
 	if !s.sql.hasRenames {
 		return false, nil
@@ -88,6 +90,7 @@ func (s *sqlDedup) markRename(ctx context.Context, consumer, former string) erro
 		return err
 	}
 
+	// ErrUnsupported means that the store cannot pause consumers, so there is no pause to copy.
 	if err := s.pauses.Copy(ctx, former, consumer); !errors.Is(err, errors.ErrUnsupported) {
 		return err
 	}
@@ -108,8 +111,8 @@ func (s *Store) SeenFormerly(ctx context.Context, key inbox.Key, former string) 
 	return s.dedup.seenFormerly(ctx, key, former)
 }
 
-// seenFormerly implements [Store.SeenFormerly]. It tries a query without a transaction first, and falls back to a
-// transaction if that query is unsupported or must be retried.
+// seenFormerly implements [Store.SeenFormerly]. It tries a query without a transaction first. It repeats the lookup
+// with readState if that query is unsupported or must be retried, or if the result depends on the row's state.
 func (s *sqlDedup) seenFormerly(ctx context.Context, key inbox.Key, former string) (seen bool, err error) {
 	if !s.sql.hasRenames {
 		return false, nil
@@ -118,9 +121,9 @@ func (s *sqlDedup) seenFormerly(ctx context.Context, key inbox.Key, former strin
 	readState := func() error {
 		return s.db.Read(ctx, func(ctx context.Context) error {
 			state, _, err := s.findFormer(ctx, key, former)
-			// key.Claim is set when the inbox delivers a message that Accept stored. The caller
-			// would complete that message if seen is true, so require that it was processed under
-			// the former name. If it was only accepted there, its handler may never run.
+			// If key.Claim is set, the inbox is delivering a message that Accept stored, and the caller would finish
+			// that message as a duplicate if seen were true. A row that is only accepted under the former name is not
+			// enough for that, because no handler may ever process it.
 			seen = state == stateProcessed || (state == stateAccepted && key.Claim == nil)
 			return err
 		})
@@ -148,6 +151,7 @@ func formerArgs(key inbox.Key, former string) []any {
 // findFormer is like sqlDedup.find, but searches the rows that a consumer wrote under its former name
 // before the rename.
 func (s *sqlDedup) findFormer(ctx context.Context, key inbox.Key, former string) (state, id string, err error) {
+	// find_former shows only that a processed or accepted row predates the rename. find then reads its state and ID.
 	found, err := s.db.Row(ctx, "find_former", formerArgs(key, former), new(int))
 	if err != nil {
 		return "", "", err

@@ -29,8 +29,9 @@ func (p sqlParts) MarkSplitting(ctx context.Context, consumer string) error {
 
 // markSplit inserts the consumer's split mark, an inbox row with the reserved ID [rowformat.SplitMarker].
 //
-// The row is stored under the name of the consumer's dead hook, so that it does not count as one of the consumer's
-// messages after a rename. The statement name_consumer, which also writes the marker of a rename, inserts it.
+// The row is stored under the name of the consumer's dead hook. Under the consumer's own name, a later rename would
+// mistake it for a message of the former name. The statement name_consumer inserts the row unless it exists, in a
+// state that is never purged.
 func (s *sqlDedup) markSplit(ctx context.Context, consumer string) error {
 	return s.db.Run(ctx, s.sql.nameConsumer, rowformat.DeadHookConsumer(consumer), rowformat.SplitMarker)
 }
@@ -72,6 +73,8 @@ func (p sqlParts) KeepRemainder(
 	wait time.Duration,
 ) error {
 	r := newRecord(postponed, callOptions{Details: details})
+
+	// This only sets the record's error text, and its number of failed deliveries to 0.
 	r.fail(postponed.Error, 0)
 	return p.transitions.keepRemainder(ctx, r, wait)
 }

@@ -86,7 +86,9 @@ func (s *sqlFacts) read(ctx context.Context, messageID string) (rows facts, err 
 	return rows, err
 }
 
-// parse sets the consumer of each row, and recognizes the originals of edited messages.
+// parse sets the consumer of each row, and recognizes the originals of edited messages. An original is stored as a
+// processed row with a suffix on its consumer's name. ParseOriginal removes that suffix, and splits the editor's name
+// from the error text.
 func (rows facts) parse() {
 	for i := range rows {
 		f := &rows[i]
@@ -97,9 +99,9 @@ func (rows facts) parse() {
 	}
 }
 
-// withMarks corrects the findings of canceled and erased messages, which only their marks distinguish from
-// processed messages. The inbox row of a canceled message says that it is processed, so its finding comes from
-// the stored row instead.
+// withMarks corrects the findings of canceled and erased messages in place, and returns found. Such a message was
+// reported as processed, because only the mark of its stored row shows the difference. An erased message gets the
+// Erased flag. The finding of a canceled message is replaced by that of its stored row.
 func (rows facts) withMarks(found []inbox.Finding) []inbox.Finding {
 	for i, finding := range found {
 		j := slices.IndexFunc(rows, func(f fact) bool {
@@ -112,7 +114,9 @@ func (rows facts) withMarks(found []inbox.Finding) []inbox.Finding {
 		row := rows[j]
 		found[i].Erased = row.Erased
 
-		// A later inbox row means that the first one was purged, and a redelivery was then processed.
+		// A cancellation can be outdated: the message is canceled, its inbox row is purged, and a redelivery is then
+		// processed. The new inbox row is later than the mark, and its finding stands. A finding with a Seq comes from
+		// the stored row itself, so there is no such inbox row.
 		stillCanceled := !row.canceledAt.IsZero() && (finding.Seq != 0 || !finding.At.After(row.canceledAt))
 		if stillCanceled {
 			found[i] = row.Finding
@@ -146,15 +150,20 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 		}
 	}
 
-	// The order of the tables matters, because a row's meaning depends on what has been reported before it.
+	// The order of the tables matters. reportedState omits a failure count or a leased stored row if an earlier row
+	// has already given the consumer a finding. A processed stored row does not count as such a row.
 	reported := map[string]bool{}
 	for _, table := range []string{tableInbox, tableStored, tableFailures} {
 		for _, f := range rows {
 			otherConsumer := consumer != "" && f.Consumer != consumer
+
+			// If the consumer has accepted the message, Find reports the accepted row and omits the retry queue's.
 			redundantRetry := accepted[f.Consumer] && rowformat.IsRetryQueue(f.queue)
 			if f.table != table || otherConsumer || redundantRetry {
 				continue
 			}
+
+			// A dead hook records its commit as an inbox row under a separate consumer name.
 			if consumer == "" && rowformat.IsDeadHookConsumer(f.Consumer) { // it would read as "processed"
 				continue
 			}
@@ -220,7 +229,8 @@ func (f fact) reportedState(handled, running, reported bool) inbox.State {
 	return inbox.StateAccepted
 }
 
-// readMessageRows reads a message's rows and their marks, without locks.
+// readMessageRows reads a message's rows, their marks and the times of all renames, without locks. The result singles
+// out the rows of consumer. It returns s.noCopies, an [errors.ErrUnsupported], if the dialect lacks the statements.
 func (s *sqlFacts) readMessageRows(ctx context.Context, tx optional.Tx, consumer, id string) (*messageRows, error) {
 	if s.noCopies != nil {
 		return nil, s.noCopies
@@ -249,8 +259,8 @@ func (s *sqlFacts) readRenames(ctx context.Context) (renameTimes, error) {
 	return renames, err
 }
 
-// A canceled or erased row has the state 'processed'. Its mark, a row in inbox_stored_marks,
-// distinguishes it from a message that a handler has processed.
+// recordProcessed is the state of a row in inbox_stored that is processed, canceled or erased, or that is the original
+// of an edited message.
 const recordProcessed = "processed"
 
 // readMarks sets canceledAt and Erased in the marked rows.
@@ -280,7 +290,8 @@ func (rows facts) readMarks(ctx context.Context, tx optional.Tx) error {
 	})
 }
 
-// readMarksIfAvailable is like readMarks, but does nothing if the store cannot read marks.
+// readMarksIfAvailable is like readMarks, but does nothing if the store cannot read marks. Only a processed stored row
+// can have a mark, so it also skips the query if there is no such row.
 func (s *sqlFacts) readMarksIfAvailable(ctx context.Context, rows facts) error {
 	if !slices.ContainsFunc(rows, func(f fact) bool { return f.state == recordProcessed }) {
 		return nil

@@ -21,13 +21,15 @@ import (
 const (
 	// reusedListed is the most "reused-" IDs that Find lists for one consumer.
 	reusedListed = 100
-	// reusedExamined is the most "reused-" rows of a queue that are searched for rows in row format 3.
+	// reusedExamined limits the search for "reused-" rows in the older row format 3. Their IDs do not show which ID
+	// they derive from, so they must be read one by one. At most this many rows of each queue are examined.
 	reusedExamined = 1000
 )
 
 // reusedOf returns the "reused-" IDs under which other payloads with the given ID are stored, up to
 // limit for each consumer. An empty consumer selects all consumers.
 func (s *sqlFacts) reusedOf(ctx context.Context, consumer, id string, limit int) ([]messageRef, error) {
+	// Only the queues that have at least one "reused-" row are searched.
 	queues, err := queryConsumers(ctx, s.db, s.reusedQueues)
 	if err != nil {
 		return nil, err
@@ -36,6 +38,7 @@ func (s *sqlFacts) reusedOf(ctx context.Context, consumer, id string, limit int)
 	var found []messageRef
 	from, to := ident.ReusedRange(id)
 	for _, queue := range queues {
+		// The queue can also hold the originals of edited messages, under a name derived from their consumer's.
 		owner, _ := rowformat.OriginalOwner(rowformat.Consumer(queue))
 		if consumer != "" && consumer != owner {
 			continue
@@ -83,7 +86,8 @@ func firstOfEach(messages []messageRef, limit int) []messageRef {
 	})
 }
 
-// copyIDs returns the IDs of the "ID#DIGEST" rows that hold the consumer's message id.
+// copyIDs returns the IDs of the "ID#DIGEST" rows that hold copies of the message with the given ID, in both queues of
+// the consumer.
 func (s *sqlFacts) copyIDs(ctx context.Context, consumer, id string) (ids []string, err error) {
 	from, to := ident.CopyRange(id)
 	for _, queue := range []string{consumer, rowformat.RetryQueue(consumer)} {

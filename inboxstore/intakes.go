@@ -23,7 +23,9 @@ type sqlIntakes struct {
 	db    *sqlrun.Runner
 	dedup *sqlDedup
 
-	// A custom dialect can lack these statements.
+	// These statement names are [sqlrun.Skip] if a custom dialect lacks the statement. findRecord reads the number and
+	// state of a stored row by its queue and message ID. findUnprocessed also reads the content, but omits a processed
+	// row. relabelRecord changes a stored row's ID, metadata and error. countWrites counts the transaction's writes.
 	findRecord      string
 	findUnprocessed string
 	relabelRecord   string
@@ -50,8 +52,9 @@ func (s sqlIntakes) release(ctx context.Context, in *rowformat.Intake) error {
 		return nil
 	}
 
-	// Without the inbox row, an earlier failure in the intake would be listed and counted again. A copy that awaits
-	// a retry keeps its count.
+	// The message may have failed in the intake before it was stored. Only the inbox row hides that failure count from
+	// lists, so the statement forget deletes the count too. The exception is a second delivery that awaits a retry in
+	// the intake's retry queue, which still needs the count.
 	var retryState string
 	args := []any{rowformat.RetryQueue(in.Consumer), in.MessageID}
 	if _, err := s.db.Row(ctx, s.findRecord, args, new(int64), &retryState); err != nil {
@@ -63,12 +66,15 @@ func (s sqlIntakes) release(ctx context.Context, in *rowformat.Intake) error {
 		}
 	}
 
+	// The statement unstage deletes the inbox row.
 	_, err := s.db.Exec(ctx, "unstage", in.Consumer, in.MessageID)
 	return err
 }
 
-// reserve inserts the intake's inbox row again. It returns false if another message has taken the idempotency key.
-// The target cannot always tell, because that message can have another tenant or key there.
+// reserve inserts the intake's inbox row again, and so undoes release. It returns false if another message has taken
+// the idempotency key in the intake. The target's deduplication cannot always detect that, because the other message
+// can have another tenant or key in the target. If the intake does not deduplicate, reserve inserts nothing and
+// returns true.
 func (s sqlIntakes) reserve(ctx context.Context, in *rowformat.Intake) (bool, error) {
 	if !in.HasRow() {
 		return true, nil
@@ -79,7 +85,8 @@ func (s sqlIntakes) reserve(ctx context.Context, in *rowformat.Intake) (bool, er
 		return false, err
 	}
 
-	// The row may already exist, because an earlier release leaves a dead message's row in place.
+	// begin returns this message's ID if it has inserted the row, and also if the message still had its row. Both
+	// count as success, because a retained row stays, and older versions of the library delete no intake's row.
 	return firstID == in.MessageID, nil
 }
 
@@ -89,6 +96,9 @@ func (s sqlIntakes) reserve(ctx context.Context, in *rowformat.Intake) (bool, er
 func (c *rowClaim) Return(ctx context.Context, publish func() error) error {
 	in := c.stored.Intake
 	retries, ok := c.store.retries.(*sqlRetries)
+
+	// There is no row to delete for a Memory, for a message in the retry queue, or for one without an inbox row in an
+	// intake. A dialect without lock_record cannot check the lease, so its row stays.
 	if !ok || c.inRetryQueue || !in.HasRow() || !updatesInPlace(retries.db) {
 		return publish()
 	}
@@ -114,8 +124,11 @@ func (c *rowClaim) Return(ctx context.Context, publish func() error) error {
 
 // whileLeased runs fn in a separate transaction, and discards its writes if held has lost its lease.
 //
-// A lost lease is not an error. The lease is checked after fn, which keeps the order in which other transactions
-// lock these rows: the intake's inbox row comes first.
+// A lost lease is not an error, because the message then belongs to another delivery. The lease is checked after fn,
+// because the check locks the stored row, and other transactions lock the intake's inbox row first. The opposite order
+// could deadlock.
+//
+// It runs even if ctx is canceled, so that Return can restore the inbox row after a canceled publish.
 func (s sqlIntakes) whileLeased(ctx context.Context, held *rowClaim, fn func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()

@@ -73,8 +73,11 @@ func withMetadata(e outboxstore.Envelope, metadata message.Metadata) outboxstore
 	return e
 }
 
-// appendStored stores the intake's message in the target's queue, with a delivery header that names the
-// intake. It skips a duplicate or an unchanged redelivery, and fails if another intake's message has the ID.
+// appendStored stores the intake's message in the target's queue, with a delivery header that names the intake. The
+// message replaces a dead predecessor. It fails if a different message from another intake has the ID.
+//
+// It skips a duplicate or an unchanged redelivery, and can then delete the inbox row that this delivery has inserted
+// in the intake; see dropOwnRow.
 func (q intakeQueue) appendStored(
 	ctx context.Context,
 	consumer string,
@@ -118,7 +121,9 @@ func (q intakeQueue) appendStored(
 		return results, q.finishDuplicate(ctx, e, &results[0])
 	}
 
-	// The append has not replaced a dead row with another ID. A replay of that row would run the message again.
+	// If findPredecessor has found a dead row under the unprefixed ID, the append has not replaced it, because the IDs
+	// differ. A replay of that row would run the message again, so discard_dead deletes it, unless appendSuperseding
+	// has kept it as a "reused-" row. queryConsumers serves only to run that statement.
 	if known != nil && !keptKnown && known.message.UUID != e.Message.UUID {
 		err = q.db.Borrowed(func(ctx context.Context) error {
 			_, err := queryConsumers(ctx, q.db, "discard_dead", seqList(known.seq))
@@ -165,6 +170,8 @@ func (q intakeQueue) findPredecessor(ctx context.Context, id string) (*record, e
 		return known, nil
 	}
 
+	// in.MessageID is the message's ID in the intake, without the prefix. A sibling is a further message that the same
+	// delivery stores. Only the first message takes the place of an unprefixed row.
 	mayHaveUnprefixedRow := in.HasRow() && !in.Sibling && in.MessageID != id
 	if !mayHaveUnprefixedRow {
 		return nil, nil
@@ -215,6 +222,8 @@ func (q intakeQueue) isRedelivery(msg *message.Message, known *record) bool {
 		return true
 	}
 
+	// On Kafka, a redelivery is the same record, with the same partition, offset and timestamp. A requeue is a new
+	// record. For other brokers, msg counts as a redelivery if the stored message already has all its metadata.
 	if q.opts.KafkaValues != "" {
 		position := introspect.WithKafkaValues(context.Background(), q.opts.KafkaValues)
 		return introspect.IsSavedRecord(position, known.origin.KafkaValues)
@@ -245,6 +254,8 @@ func (q intakeQueue) finishDuplicate(ctx context.Context, e outboxstore.Envelope
 		r.Conflict = false
 	}
 
+	// If the original is processed, it cannot become dead and free its ID and key again, so the intake's row can stay.
+	// That does not hold if e has another idempotency key, which the target has not recorded.
 	if e.IdempotencyKey == "" || e.IdempotencyKey == r.Envelope.IdempotencyKey {
 		state, _, err := q.dedup.find(ctx, inbox.Key{Consumer: q.opts.Target, MessageID: id})
 		if err != nil {
@@ -274,7 +285,8 @@ func (q intakeQueue) checkReturning(ctx context.Context, originalID string, from
 		return nil
 	}
 
-	// The original's row in the intake proves nothing if this very delivery has inserted it.
+	// If the original still has its inbox row in the intake, it is not leaving. That check is skipped if this delivery
+	// has the same ID in the same intake: it has inserted that row itself, so the original's was gone.
 	if !q.isSameMessage(from) {
 		state, _, err := q.dedup.find(ctx, inbox.Key{Consumer: from.Consumer, MessageID: from.MessageID})
 		if err != nil {
@@ -332,6 +344,8 @@ func hasSameContent(msg, stored *message.Message) bool {
 	given := transport.StableMetadata(msg.Metadata)
 	kept := transport.StableMetadata(stored.Metadata)
 
+	// The append adds a correlation ID and a trace context if the message lacks them, so such an entry is compared
+	// only if msg has it. If either message has passed a dead-letter topic, these entries are never compared.
 	tracing := append([]string{delivery.CorrelationKey}, otel.GetTextMapPropagator().Fields()...)
 	deadLetter := isDeadLetter(msg) || isDeadLetter(stored)
 	added := func(key, _ string) bool {

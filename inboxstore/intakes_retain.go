@@ -39,7 +39,8 @@ func (s sqlIntakes) CountWrites(ctx context.Context) (delivery.WriteCount, error
 // Retain implements [delivery.IntakeStore]. It makes the intake's inbox row outlast the death of the target's
 // message, so that a redelivery does not repeat the intake's other effects.
 func (s sqlIntakes) Retain(ctx context.Context, target, id string, in rowformat.Intake) error {
-	// If the target has skipped the message as a duplicate, Accept has deleted the intake's inbox row.
+	// If the target has skipped the message as a duplicate, Accept has deleted the intake's inbox row, so it is
+	// inserted again. If the row still exists, reserve changes nothing.
 	if _, err := s.reserve(ctx, &in); err != nil {
 		return wrap("retain the intake's deduplication record", err)
 	}
@@ -50,7 +51,9 @@ func (s sqlIntakes) Retain(ctx context.Context, target, id string, in rowformat.
 	return wrap("retain the intake's deduplication record", err)
 }
 
-// markRetained sets [rowformat.Intake.Retained] in the target's row with the given ID, if that row belongs to in.
+// markRetained sets [rowformat.Intake.Retained] in the delivery header of the target's unprocessed row with the given
+// ID. It does nothing unless that header names the intake's message in. text escapes characters that the database's
+// encoding lacks.
 func (s sqlIntakes) markRetained(ctx context.Context, target, id string, in rowformat.Intake, text textFunc) error {
 	var seq int64
 	var metadata string
@@ -85,7 +88,8 @@ func (s sqlIntakes) markRetained(ctx context.Context, target, id string, in rowf
 	return s.relabel(ctx, r, text)
 }
 
-// lockIdle locks and loads a stored message without its payload. It returns nil if the row is gone or leased.
+// lockIdle locks and loads the stored message with the row number seq, without its payload. It returns nil if the row
+// is gone or has an unexpired lease.
 func (s sqlIntakes) lockIdle(ctx context.Context, seq int64) (*record, error) {
 	const noLeaseToken = ""
 

@@ -19,8 +19,11 @@ import (
 // This file reports that case to the router, which logs message_id_reused. Under Strict, it also keeps the first
 // payload, as a dead letter whose ID begins with "reused-".
 
-// appendSuperseding appends encoded, the envelope of msg. known is the target's unprocessed row with that ID, or nil.
-// keptKnown reports whether that row has become a "reused-" dead letter.
+// appendSuperseding appends msg to the target's queue. encoded is its envelope, with the delivery header. known is the
+// target's unprocessed row for the same message ID, or nil.
+//
+// If msg supersedes known, it reports the reuse. Under Strict, it first moves known to a "reused-" ID, so that the
+// append does not overwrite it. keptKnown reports whether known has stayed there.
 func (q intakeQueue) appendSuperseding(
 	ctx context.Context,
 	encoded outboxstore.Envelope,
@@ -71,6 +74,8 @@ func (q intakeQueue) supersedes(msg *message.Message, known *record) bool {
 
 	in := &q.opts.Intake
 	from := known.origin.Intake
+
+	// If both messages have idempotency keys, the keys decide whether they differ. Otherwise the payloads decide.
 	if in.IdempotencyKey != "" && from.IdempotencyKey != "" {
 		return in.IdempotencyKey != from.IdempotencyKey || in.Tenant != from.Tenant
 	}
@@ -98,7 +103,9 @@ func (q intakeQueue) moveAside(ctx context.Context, known *record, cause error, 
 	moved.key.MessageID = ident.ReusedID(original.key, known.message.Payload)
 	moved.lastError.String = inbox.Clean(cause.Error(), MaxErrorLength)
 
-	// The intake's inbox row now belongs to the second payload, so this row's replay or death must not change it.
+	// The intake's inbox row now belongs to the second payload, so a replay or death of the moved row must not change
+	// it. An empty MessageID says that the message has no row in the intake. MessageID also serves as the message's
+	// UUID unless UUID is set, so it is saved there first.
 	from := *known.origin.Intake
 	if from.UUID == nil {
 		from.UUID = []byte(from.MessageID)

@@ -45,8 +45,9 @@ type Memory struct {
 	work *uow.UnitOfWork
 	mu   sync.Mutex // the lock that all components share
 
-	// Each component holds only components that are listed before it. Earlier components share two
-	// pieces of state with later ones: [memoryRecords] and [memoryChanges].
+	// Each component holds only components that are listed before it. To reach the state of later ones, it shares
+	// [memoryRecords] (retries, dead messages and failure counts) and [memoryChanges] (pending calls of Cancel and
+	// Reschedule). dedup also calls back into operator.applyChanges.
 	dedup     memoryDedup
 	queue     memoryQueue
 	retries   memoryRetries
@@ -67,8 +68,8 @@ func NewMemory(work *uow.UnitOfWork) *Memory {
 		failures: map[identity]*Failing{},
 	}
 
-	// This pointer and the method value below stay valid when m.operator is assigned, because both refer to the
-	// field.
+	// m.operator is assigned further down. This pointer and the method value m.operator.applyChanges are valid
+	// nevertheless, because both hold an address inside m, not a copy.
 	changes := &m.operator.changes
 	m.dedup = memoryDedup{
 		mu:           &m.mu,
@@ -102,6 +103,8 @@ func NewMemory(work *uow.UnitOfWork) *Memory {
 		ordering: &m.ordering,
 	}
 	m.retention = memoryRetention{mu: &m.mu, records: records, dedup: &m.dedup}
+
+	// This tells the listeners which queue to wake for a consumer's accepted messages.
 	m.queue.listeners.accepted = func(consumer string) waker { return m.queue.of(consumer) }
 	m.shared = components{
 		origin:    m.dedup.origin(),

@@ -24,9 +24,9 @@ type memoryDedup struct {
 	records *memoryRecords
 	changes *memoryChanges
 
-	// applyChanges applies the committed calls of Cancel and Reschedule. Such a call cannot take effect while its
-	// own transaction still locks the inbox row, so end calls this function after unlocking. The caller holds the
-	// lock.
+	// applyChanges applies the committed calls of Cancel and Reschedule. Such a call cannot take effect while its own
+	// transaction still locks the inbox row, so [memoryDedup.end] calls this function after unlocking the row. The
+	// caller holds the lock.
 	applyChanges func()
 
 	lockWait time.Duration
@@ -173,8 +173,9 @@ func (d *memoryDedup) deduplicate(
 
 	ids := identities(key)
 
-	// A change has afterApply only if its transaction has also erased the message. The message may have no inbox
-	// row until that erasure takes effect, so the delivery waits for the change instead of a row.
+	// Wait if another transaction is erasing the message. The message may have no inbox row to wait for until the
+	// erasure takes effect. That transaction does have a pending change, which is recognized by afterApply, the
+	// function that performs the erasure.
 	for _, c := range d.changes.pending {
 		erasedByOther := c.afterApply != nil && c.conn != conn && c.identity() == ids[0]
 		if erasedByOther { // an uncommitted erasure locks the message
@@ -182,6 +183,8 @@ func (d *memoryDedup) deduplicate(
 		}
 	}
 
+	// row becomes the first match, which is returned as the original. It also decides the outcome, except in the one
+	// case below.
 	var deciding *memoryRow // the row that determines the outcome
 	for _, id := range ids {
 		there, taken := d.rows[id]
@@ -228,7 +231,8 @@ func (d *memoryDedup) deduplicate(
 	return row, inbox.Fresh, nil, nil
 }
 
-// end unlocks a new row when its transaction ends, and deletes it after a rollback.
+// end unlocks a new row when its transaction ends, and deletes it after a rollback. It then wakes the deliveries that
+// wait for the row, and applies the calls of Cancel and Reschedule that its lock has held up.
 func (d *memoryDedup) end(row *memoryRow, committed bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

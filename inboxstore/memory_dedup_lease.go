@@ -95,8 +95,8 @@ func (m *Memory) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Le
 		return err
 	}
 
-	// A stored message that a Subscriber delivers has no lease in its inbox row. The Subscriber owns the lease, and
-	// ends it after the nack. settle(false) only notes that this attempt has stored no result.
+	// A message that Accept stored has no lease in its inbox row. The Subscriber owns its lease, and ends it after the
+	// nack. settle(false) only notes that this attempt has stored no result.
 	if c := claimOf(m.shared.origin, key); c != nil {
 		c.settle(false)
 		return nil
@@ -104,8 +104,11 @@ func (m *Memory) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Le
 	return m.dedup.changeLease(ctx, key, lease, m.dedup.remove)
 }
 
-// changeLease applies change to the leased inbox row when the unit of work of ctx commits. The row
-// is locked until that transaction ends, and other deliveries wait for it.
+// changeLease applies change to the leased inbox row when the unit of work of ctx commits. change runs with d.mu held.
+// The row is locked until that transaction ends, and other deliveries wait for it.
+//
+// It returns [inbox.ErrLeaseLost] unless the row has the given lease token. An expired lease still counts until
+// another delivery replaces the row.
 func (d *memoryDedup) changeLease(ctx context.Context, key inbox.Key, lease inbox.Lease, change func(*memoryRow)) error {
 	conn, err := d.work.Conn(ctx)
 	if err != nil {
@@ -143,6 +146,8 @@ func (d *memoryDedup) changeLease(ctx context.Context, key inbox.Key, lease inbo
 		return err
 	}
 
+	// The row is locked only now that the callback which unlocks it is registered. The callback needs d.mu, so it
+	// cannot run before this.
 	if row.lockedBy == nil {
 		row.lockedBy = conn
 		row.ended = make(chan struct{})

@@ -39,11 +39,8 @@ func (r changeRequest) identity() identity { return messageIdentity(r.consumer, 
 // Only memoryOperator modifies it. Other components read it to find locked messages.
 type memoryChanges struct{ pending []*memoryChange }
 
-// isChanging reports whether an open transaction changes a message of the consumer. The caller
-// holds the lock.
-//
-// The queues claim none of the consumer's messages meanwhile, so that the message cannot start before the change
-// takes effect.
+// isChanging reports whether a message of the consumer has a pending change. The queues claim none of the consumer's
+// messages meanwhile, so that the message cannot start before the change takes effect. The caller holds the lock.
 func (cs *memoryChanges) isChanging(consumer string) bool {
 	return slices.ContainsFunc(cs.pending, func(c *memoryChange) bool { return c.consumer == consumer })
 }
@@ -58,8 +55,9 @@ func (m *Memory) Cancel(ctx context.Context, consumer, messageID string) (inbox.
 	return m.operator.change(ctx, r)
 }
 
-// change implements Cancel and Reschedule. It locks the message and checks its state. The change itself
-// follows the commit, in [memoryOperator.applyChanges].
+// change implements Cancel and Reschedule. It locks the message and checks its state. To cancel a message in the retry
+// queue, it also inserts inbox rows; see reserveRetry. The change itself follows the commit, in
+// [memoryOperator.applyChanges].
 func (o *memoryOperator) change(ctx context.Context, r changeRequest) (result inbox.ChangeResult, err error) {
 	if err := r.validate(); err != nil {
 		return result, err
@@ -135,8 +133,8 @@ func (o *memoryOperator) reschedule(ctx context.Context, r changeRequest) (inbox
 	return result, nil
 }
 
-// lockChange adds a pending change, after waiting for other transactions that change the same
-// message.
+// lockChange adds a pending change, and registers endChange for the end of the transaction. It first waits, for at
+// most the lock timeout, until no other transaction has a pending change of the same message.
 func (o *memoryOperator) lockChange(ctx context.Context, r changeRequest) (*memoryChange, error) {
 	conn, err := o.work.Conn(ctx)
 	if err != nil {
@@ -175,7 +173,9 @@ func (o *memoryOperator) lockChange(ctx context.Context, r changeRequest) (*memo
 	}
 }
 
-// stateFor returns the state of a locked message, as the change's transaction sees it.
+// stateFor returns the state of a locked message, as the change's transaction sees it. Any other pending change of the
+// message belongs to that transaction, because lockChange has waited for the rest. A pending cancellation therefore
+// counts as done.
 func (o *memoryOperator) stateFor(ctx context.Context, change *memoryChange) (inbox.State, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -195,7 +195,9 @@ func (o *memoryOperator) stateFor(ctx context.Context, change *memoryChange) (in
 	notStarted := func(f fact) bool { return !o.queue.hasStarted(id, f.queue) }
 	state := rows.rowsOfConsumer(change.consumer, change.id, nil).stateIfUnclaimed(notStarted)
 
-	// The facts omit uncommitted writes, but a transaction must see its own.
+	// The facts omit uncommitted writes, but a transaction must see its own. If it has inserted the inbox row through
+	// Accept, the message is accepted. If it has inserted or fenced the row to handle the message, the message is
+	// processed.
 	row := o.dedup.rows[id]
 	if row == nil {
 		return state, nil
@@ -257,6 +259,9 @@ func (o *memoryOperator) reserveKey(ctx context.Context, change *memoryChange, k
 		if err := requireInTime(o.change(ctx, cancel)); err != nil {
 			return err
 		}
+
+		// key.MessageID differs from change.id if a middleware has changed the ID or split the message. If the
+		// canceled duplicate has that very ID, its inbox row already makes redeliveries duplicates.
 		if first.MessageID == key.MessageID {
 			return nil
 		}
@@ -316,9 +321,12 @@ func (o *memoryOperator) unlockChange(change *memoryChange) {
 	o.queue.wakeLocked(change.consumer)
 }
 
-// applyChanges applies the committed changes of each message in call order. A transaction's
-// callbacks run in reverse order, so a change may have to wait for the callback of an earlier
-// change or of Accept. The caller holds the lock.
+// applyChanges applies the committed changes of each message in call order, and removes them from the pending list.
+// The caller holds the lock.
+//
+// A transaction's callbacks run in reverse order. When a change learns of the commit, an earlier change of the message
+// may not have learned of it yet, or the inbox row that the transaction has inserted may still be locked. The change
+// then stays pending. The remaining callbacks call applyChanges again.
 func (o *memoryOperator) applyChanges() {
 	if len(o.changes.pending) == 0 {
 		return
@@ -334,6 +342,7 @@ func (o *memoryOperator) applyChanges() {
 			continue
 		}
 
+		// A due time in the past is replaced with the present.
 		if c.cancel {
 			o.markCanceled(id)
 		} else {
@@ -396,11 +405,13 @@ func (o *memoryOperator) setDue(id identity, due time.Time) {
 
 	queue := o.queue.byConsumer[id.consumer]
 
-	// The release fails if the message is not claimed, and there is then no lease to end.
+	// Release ends the subscriber's lease, and Unclaim undoes the attempt that the claim has counted. The result is
+	// ignored: the release fails if the message is not claimed, and there is then no lease to end.
 	unclaim := storage.WithOptions(context.Background(), storage.Options{Unclaim: true})
 	_, _ = queue.Release(unclaim, []outboxstore.Release{{Lease: row.accepted.lease}})
 
-	// The queue's copy has the metadata that Append added, such as the trace context.
+	// The replacement is built from the queue's copy and not from row.accepted.envelope, because only that copy has
+	// the metadata that Append added, such as the trace context.
 	if queued, err := queue.Read(context.Background(), row.accepted.seq); err == nil {
 		queued.Envelope.DueAt = due
 		row.accepted.envelope.DueAt = due
