@@ -66,8 +66,9 @@ func (o *memoryOperator) readDead(seq int64) (DeadRow, error) {
 }
 
 // deadRows returns copies of the dead messages for which fit returns true, ordered by row number.
-// It omits a message that has a committed inbox row, because it has since been redelivered or
-// accepted again.
+//
+// A dead message has no inbox row, so its ID can be delivered or accepted again. A committed inbox row (one without
+// lockedBy) shows that this has happened. The dead row is then out of date, and deadRows omits it.
 func (o *memoryOperator) deadRows(fit func(*memoryDead) bool) (rows []memoryDead) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -107,6 +108,8 @@ func (m *Memory) DiscardDead(_ context.Context, seqs ...int64) (Changed, error) 
 	if err := m.requireInit(); err != nil {
 		return Changed{}, err
 	}
+
+	// A discard only deletes the dead row, which operateDead does when the operation returns true.
 	return m.operator.operateDead(seqs, func(memoryDead) (bool, error) { return true, nil })
 }
 
@@ -169,6 +172,7 @@ func (o *memoryOperator) editDead(ctx context.Context, seq int64, change inbox.E
 		return o.retries.replay(ctx, d)
 	})
 
+	// Only the copy was edited, so a message that was not replayed is unchanged and needs no saved original.
 	if changed.Changed == 0 {
 		return changed, err
 	}

@@ -19,7 +19,7 @@ import (
 // The inbox row stays, so that duplicates are still skipped. It is marked as erased, so that ForgetProcessed keeps
 // it and a rebuild cannot write the erased data again. A dry run only returns the plan's counts.
 //
-// "The lock" is the mutex that all components of a Memory share. A message is "locked" while an open transaction
+// "The mutex" is the one that all components of a Memory share. A message is "locked" while an open transaction
 // handles, cancels or reschedules it.
 
 // Erase is like [Store.Erase]. Memory records no attempt history, so an erasure by tenant does not
@@ -31,8 +31,9 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult,
 	return m.operator.erase(ctx, e)
 }
 
-// erase erases the selected messages. Those of the calling handler are erased when they are finished, and the
-// others as soon as no transaction locks them.
+// erase erases the selected messages. If a handler has called Erase, its own messages are erased when they are
+// finished. The others are erased as soon as no transaction locks them. Those that are still locked at the lock
+// timeout are counted in progress.locked, and progress.result then returns [inbox.ErrInFlight].
 func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
 	const poll = 10 * time.Millisecond
 	var progress eraseProgress
@@ -49,6 +50,7 @@ func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.Eras
 		}
 	}
 
+	// Count before erasing, because eraseUnlocked empties the map others.
 	progress.total.Unattributed = o.unattributed(ctx, e, others)
 
 	// A locked message is tried again until the lock timeout, like a statement that waits for a row lock.
@@ -81,7 +83,7 @@ func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.Eras
 }
 
 // eraseUnlocked erases the messages that no transaction locks, adds them to progress, and deletes them from ids. It
-// holds the lock throughout. Canceling a message unblocks the next one with its ordering key, which a subscriber
+// holds the mutex throughout. Canceling a message unblocks the next one with its ordering key, which a subscriber
 // could otherwise start before it is erased too.
 func (o *memoryOperator) eraseUnlocked(
 	ctx context.Context,
@@ -255,7 +257,7 @@ func (o *memoryOperator) eraseOwn(
 
 // planErasure returns the consumer's rows of a message, and the changes that e requires for them. It changes
 // nothing. The nil arguments stand for the renames and the attempt history, which a Memory lacks. The caller holds
-// the lock.
+// the mutex.
 func (o *memoryOperator) planErasure(ctx context.Context, e inbox.Erasure, id identity) (*messageRows, erasePlan, error) {
 	rows, err := o.lockedFacts(ctx, id.value)
 	if err := errors.Join(err, ctx.Err()); err != nil {
@@ -275,7 +277,7 @@ func (o *memoryOperator) eraseMessage(ctx context.Context, e inbox.Erasure, id i
 
 // applyErasure erases one message now, and returns the counts. It returns errLockWait if a transaction locks the
 // message. If the caller's own transaction is canceling or rescheduling the message, the erasure follows that
-// commit instead. The caller holds the lock.
+// commit instead. The caller holds the mutex.
 func (o *memoryOperator) applyErasure(ctx context.Context, e inbox.Erasure, id identity) (inbox.EraseResult, error) {
 	c, plan, err := o.planErasure(ctx, e, id)
 	if err != nil {
@@ -285,6 +287,7 @@ func (o *memoryOperator) applyErasure(ctx context.Context, e inbox.Erasure, id i
 		return plan.counts, nil
 	}
 
+	// changes.pending holds the calls of Cancel and Reschedule whose transactions are still open.
 	if i := slices.IndexFunc(o.changes.pending, func(c *memoryChange) bool { return c.identity() == id }); i >= 0 {
 		return o.eraseAfter(ctx, o.changes.pending[i], e, plan)
 	}
@@ -294,6 +297,8 @@ func (o *memoryOperator) applyErasure(ctx context.Context, e inbox.Erasure, id i
 		return inbox.EraseResult{}, errLockWait
 	}
 
+	// The inbox row records the cancellation, so a message without one gets one first. markCanceled sets
+	// row.accepted, also for a message from a broker.
 	if plan.cancel {
 		if row == nil {
 			row = o.recordErased(c, plan.tenant)
@@ -309,8 +314,10 @@ func (o *memoryOperator) applyErasure(ctx context.Context, e inbox.Erasure, id i
 	return plan.counts, nil
 }
 
-// eraseAfter erases a message when a change of the caller's transaction commits. It returns
-// errLockWait if another transaction locks the message. The caller holds the lock.
+// eraseAfter handles a message that an uncommitted Cancel or Reschedule, change, has locked. If change belongs to the
+// transaction of ctx, waiting for it would never end. eraseAfter then schedules the erasure for that commit, and
+// returns the counts that it will have. It returns errLockWait if another transaction locks the message. The caller
+// holds the mutex.
 func (o *memoryOperator) eraseAfter(
 	ctx context.Context,
 	change *memoryChange,
@@ -327,6 +334,7 @@ func (o *memoryOperator) eraseAfter(
 		return inbox.EraseResult{}, errLockWait
 	}
 
+	// Erase has returned by the time of the commit, so no caller remains to receive the counts or an error.
 	change.afterApply = func() { _, _ = o.applyErasure(context.WithoutCancel(ctx), e, change.identity()) }
 
 	// If the caller's transaction cancels the message, the erasure does not count as canceling it.
@@ -338,7 +346,9 @@ func (o *memoryOperator) eraseAfter(
 	return plan.counts, nil
 }
 
-// eraseRows removes the data of a message that is processed or canceled. The caller holds the lock.
+// eraseRows removes the data of a message that is processed or canceled, as plan selects it. It deletes the failure
+// count and any dead row or retry, and empties the accepted message and the originals that EditDead has saved. With
+// plan.mark, it also flags the inbox row as erased. The caller holds the mutex.
 func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 	if plan.failure {
 		delete(o.records.failures, id)
@@ -379,7 +389,7 @@ func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 // recordErased inserts committed inbox rows for a message that is being erased and has none, such as a retrying or
 // dead message. They make every redelivery a duplicate, so that no handler writes the erased data again. There is
 // one row for each ID under which the message is deduplicated. recordErased returns the row with the message's own
-// ID. The caller holds the lock.
+// ID. The caller holds the mutex.
 func (o *memoryOperator) recordErased(c *messageRows, tenant string) *memoryRow {
 	keys := []inbox.Key{{Consumer: c.consumer, MessageID: c.id, Tenant: tenant}}
 	current := c.current()
@@ -389,7 +399,9 @@ func (o *memoryOperator) recordErased(c *messageRows, tenant string) *memoryRow 
 
 	isDead := current != nil && current.state == recordDead
 	for _, key := range keys {
-		// Another message may have the idempotency key, and a dead message has freed its key.
+		// rowOf matches by ID or by idempotency key. If it finds a row, that row may be another message's with the
+		// same key, so only the ID is reserved. A dead message reserves no key either, so that a corrected message
+		// can use it.
 		if o.dedup.rowOf(key) != nil || isDead {
 			key.IdempotencyKey = ""
 		}

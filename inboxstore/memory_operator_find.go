@@ -39,6 +39,9 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 // rows of that ID, and a lookup by idempotency key selects the messages that have the key.
 func (o *memoryOperator) find(ctx context.Context, l inbox.Lookup) (found []inbox.Finding, err error) {
 	var named []messageRef
+
+	// A lookup without a message ID is a lookup by idempotency key. reusedListed limits the "reused-" rows per
+	// consumer.
 	if l.MessageID == "" {
 		named = o.holders(l)
 	} else {
@@ -73,6 +76,8 @@ func (o *memoryOperator) holders(l inbox.Lookup) []messageRef {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
+	// A holder is a message whose committed inbox row has the key. former has the retrying and dead messages that
+	// carry the key, but do not reserve it because they have no inbox row.
 	holding := map[messageRef]bool{}
 	former := map[messageRef]bool{}
 
@@ -111,10 +116,15 @@ func (o *memoryOperator) facts(ctx context.Context, messageID string) (facts, er
 
 // lockedFacts is like facts, for a caller that holds the lock. It omits an inbox row that an open transaction
 // locks, because a query would not see an uncommitted insert.
+//
+// The result has the inbox rows, dead messages, retries, saved originals, failure counts and queued accepted messages
+// with that ID, for all consumers. It is sorted by queue and row number.
 func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (rows facts, err error) {
 	now := time.Now()
 
 	for id, row := range o.dedup.rows {
+		// The map has a second entry for a row with an idempotency key. Taking only the entries by ID lists each row
+		// once.
 		if id.kind != "id" || id.value != messageID || row.lockedBy != nil {
 			continue
 		}
@@ -131,6 +141,8 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 			f.state = stateAccepted
 		}
 
+		// The consumer's queue no longer reports an accepted message that is finished or that a handler's transaction
+		// has locked. The other accepted messages are added from the queues below.
 		if row.accepted != nil && (row.accepted.handled || row.accepted.fencedBy != nil) {
 			rows = append(rows, row.storedFact())
 		}
@@ -152,6 +164,7 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 			f := r.fact(r.queue, recordPending)
 			f.at = r.due
 
+			// A retry has a receipt, its lease token, only while a subscriber has leased it.
 			if r.receipt != "" {
 				f.state = recordLeased
 				f.Until = r.until

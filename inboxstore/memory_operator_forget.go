@@ -31,6 +31,8 @@ func (o *memoryOperator) forgetProcessed(
 	consumer string,
 	progress func(int64),
 ) (forgotten int64, err error) {
+	// guard.check fails if a router can still start a handler of the consumer. awaitHandlers repeats the function
+	// below while it reports a running handler, and fails after handlerWait.
 	guard := forgetGuard{
 		consumer:  consumer,
 		pauses:    &o.pauses,
@@ -85,7 +87,8 @@ func (o *memoryOperator) deleteProcessed(consumer string) (n int64) {
 			continue
 		}
 
-		// A row with an idempotency key has two entries in the map. This removes both, so the row is counted once.
+		// A row with an idempotency key has two entries in the map. remove deletes both, so the row is counted once.
+		// ids[0] is the message ID, under which its retry, dead row and failure count are stored.
 		o.dedup.remove(row)
 		o.records.drop(row.ids[0])
 		n++

@@ -33,6 +33,7 @@ func (o *memoryOperator) resume(ctx context.Context, consumer string) (changed b
 		return false, err
 	}
 
+	// The start of the pause is read first, because Resume deletes it.
 	if since, found := pausedSince(list, consumer); found {
 		// A Memory cannot undo the extension, so it waits for the commit of the caller's transaction, if there is
 		// one.

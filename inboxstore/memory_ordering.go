@@ -73,12 +73,13 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 	head := o.head(p)
 	row := o.dedup.rows[id]
 
-	// The inbox may already store this message.
+	// With KeepStored, any retrying or dead message with this ID stands in for the delivery, which is acked.
 	if known != nil && how.KeepStored {
 		return true, false, nil
 	}
 
-	// An unchanged redelivery is left to the stored message.
+	// With KeepIdentical, the stored message stands in only for an unchanged redelivery. If that message is being
+	// delivered, the redelivery gets leasedErr instead of an ack.
 	if r.repeats(known, how) {
 		return leasedErr == nil, false, leasedErr
 	}
@@ -98,6 +99,7 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 		return true, false, nil
 	}
 
+	// From here on, behind would store p. With Refuse, the caller wants an error instead.
 	if how.Refuse {
 		return false, false, delivery.ErrBlocked
 	}
@@ -105,8 +107,9 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 		return false, false, idTakenErr
 	}
 
-	// If the broker redelivers a failed message whose retry is the head, the redelivery overtakes nothing. It may
-	// run now instead of that retry.
+	// If the broker redelivers a failed message whose retry is the head, the redelivery overtakes nothing. It may run
+	// now instead of that retry. With KeepFirst, the retry must wait for its full backoff, and with Force, the
+	// message must be stored in any case.
 	ownRetryIsFirst := head == p.Key.MessageID
 	if ownRetryIsFirst && !how.KeepFirst && !how.Force && yieldsToRedelivery(known) {
 		return false, true, nil
@@ -116,7 +119,9 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 		return false, false, leasedErr
 	}
 
-	// Keep means that p is a duplicate of a stored message that has not run yet, whose row stays as it is.
+	// The verdict Keep means that p is a duplicate of a stored message that has not run yet, whose row stays as it
+	// is. Otherwise p is stored. If it replaces a row and has no idempotency key, inheritKey preserves the key and
+	// tenant of that row.
 	if verdict != ident.Keep {
 		r.inheritKey(known)
 		o.retries.enqueue(r)
@@ -137,6 +142,7 @@ func (o *memoryOrdering) head(p inbox.Postponed) string {
 		return ""
 	}
 
+	// accepted is the row number of the key's first accepted message. It does not count while it is only scheduled.
 	accepted, hasAccepted := o.queue.acceptedHeads(p.Key.Consumer)[p.OrderingKey]
 	hasAccepted = hasAccepted && !o.queue.isScheduledAfter(p.Key.Consumer, accepted, time.Now())
 	for _, r := range o.records.retriesOf(p.Key.Consumer) {
@@ -181,6 +187,9 @@ func (o *memoryOrdering) isBlocked(f inbox.Finding) bool {
 	if row := o.dedup.rows[id]; row != nil && row.isAccepted() {
 		key := row.accepted.envelope.OrderingKey
 		seq := row.accepted.seq
+
+		// CanBlock excludes the empty key and the generated key of a paused backlog. A message that fails loses that
+		// key, so it never holds up the others.
 		if !rowformat.CanBlock(key) {
 			return false
 		}
@@ -188,7 +197,8 @@ func (o *memoryOrdering) isBlocked(f inbox.Finding) bool {
 			return true
 		}
 
-		// A retry blocks an accepted message if it was stored first, is running, or is due before a scheduled message.
+		// The key's first retry blocks this accepted message in three cases: the retry was stored first, the retry
+		// is running, or this message has never run and is scheduled for a time after the retry is due.
 		r := retries[key]
 		return r != nil && (r.after < seq || r.receipt != "" || o.queue.isScheduledAfter(f.Consumer, seq, r.due))
 	}

@@ -33,11 +33,11 @@ type memoryQueue struct {
 // message's inbox row, so that Accept can return it when a duplicate arrives.
 type memoryAccepted struct {
 	envelope outboxstore.Envelope
-	seq      int64
-	handled  bool // processed or canceled
-	canceled bool
-	erased   bool
-	stripped bool // the content is purged
+	seq      int64 // the message's row number
+	handled  bool  // processed or canceled
+	canceled bool  // Cancel or Erase has finished the message without its handler
+	erased   bool  // Erase has removed the content
+	stripped bool  // only the flags remain, because the content is purged or was never stored
 
 	// fencedBy is the open transaction of the message's handler, or nil. Its commit marks the message as processed,
 	// and the message cannot be claimed or changed until it ends.
@@ -116,11 +116,15 @@ func (q *memoryQueue) isHandling(ctx context.Context, consumer string) (locked b
 			return true, nil
 		}
 
+		// There are two kinds of lease: a handler in leased mode has one on the inbox row, and a subscriber has one
+		// on an accepted message in the queue. The loop continues, because a locked row takes precedence over the
+		// error.
 		if left, _ := row.leaseLeft(); left > 0 || (row.isAccepted() && q.isClaimed(ctx, row)) {
 			err = errStillHandling
 		}
 	}
 
+	// An uncommitted Cancel or Reschedule also locks a message.
 	if q.changes.isChanging(consumer) {
 		return true, nil
 	}
@@ -152,6 +156,8 @@ func (q *memoryQueue) stats(ctx context.Context, consumer string) (outboxstore.S
 		defer q.mu.Unlock()
 
 		var stats outboxstore.Stats
+
+		// OldestAge is how long a retry has been due without being claimed, so leased retries are left out of it.
 		for _, r := range q.records.retriesOf(rowformat.Consumer(consumer)) {
 			stats.Pending++
 			if r.receipt == "" {

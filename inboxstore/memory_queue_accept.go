@@ -22,6 +22,8 @@ func (m *Memory) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, e
 	if err := m.Validate(); err != nil {
 		return nil, err
 	}
+
+	// Accept writes in the transaction of ctx, and fails here if there is none.
 	if _, err := m.work.Conn(ctx); err != nil {
 		return nil, err
 	}
@@ -34,6 +36,7 @@ func (m *Memory) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results 
 		return nil, err
 	}
 
+	// Detach hides any transaction in ctx, so that the messages commit regardless of its outcome.
 	err = m.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
 		results, err = m.Accept(ctx, envelopes...)
 		return err
@@ -51,8 +54,8 @@ func (q *memoryQueue) checkStored(envelopes []outboxstore.Envelope) error {
 	return q.of("").CheckEnvelopes(envelopes...)
 }
 
-// appendStored inserts the inbox row of each message, in a consistent order to prevent deadlocks.
-// It then appends the new messages to the consumer's queue.
+// appendStored inserts an inbox row for each new message, and appends it to the consumer's queue, in the transaction
+// of ctx. It returns one result per envelope, in the order of envelopes. A duplicate changes nothing.
 func (q *memoryQueue) appendStored(
 	ctx context.Context,
 	consumer string,
@@ -63,7 +66,8 @@ func (q *memoryQueue) appendStored(
 		return nil, err
 	}
 
-	// Set aside the envelopes that repeat an earlier envelope of this call.
+	// An envelope repeats an earlier one of this call if it has the same ID or idempotency key. order gets the
+	// indexes of the envelopes that repeat none.
 	keys := make([]inbox.Key, len(envelopes))
 	slots := make([]int, len(envelopes)) // for each envelope, the index of its first occurrence
 	var order []int
@@ -91,7 +95,8 @@ func (q *memoryQueue) appendStored(
 		}
 	}
 
-	// Insert or find the inbox row of each remaining envelope.
+	// Insert or find the inbox row of each envelope in order. An inserted row stays locked until the commit, so all
+	// calls insert in the same order, or two of them could deadlock. fresh gets the indexes of the new messages.
 	slices.SortFunc(order, func(i, j int) int { return compareKeys(keys[i], keys[j]) })
 	rows := make([]*memoryRow, len(envelopes))
 	var fresh []int
@@ -153,6 +158,7 @@ func (q *memoryQueue) appendFresh(
 	rows []*memoryRow,
 	results []outboxstore.Result,
 ) error {
+	// fresh is in lock order. Sorting restores the caller's order, in which messages with one ordering key must run.
 	slices.Sort(fresh)
 	kept := make([]outboxstore.Envelope, len(fresh))
 	for n, i := range fresh {

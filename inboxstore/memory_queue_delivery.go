@@ -63,8 +63,9 @@ func (s memoryQueueSource) awaitInboxRow(ctx context.Context, id string) {
 	}
 }
 
-// claim leases rows of the consumer's queue. It leases none while an open transaction cancels or reschedules
-// one of the consumer's messages.
+// claim leases rows of the consumer's queue, and saves the leases in their inbox rows. It leases none while an open
+// transaction cancels or reschedules one of the consumer's messages, which must not start before that change takes
+// effect.
 func (s memoryQueueSource) claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	s.queue.mu.Lock()
 	defer s.queue.mu.Unlock()
@@ -73,9 +74,10 @@ func (s memoryQueueSource) claim(ctx context.Context, request outboxstore.ClaimR
 		return nil, nil
 	}
 
-	// A retry blocks the later accepted messages with its ordering key. The limit of a key admits only the messages
-	// that were accepted before its first retry, except those that are scheduled for a later time than that retry.
-	// The loop runs backward, so that the first retry of each key sets the limit.
+	// A retry blocks the later accepted messages with its ordering key. The queue does not know the retries, so it
+	// gets a limit for each such key. The limit admits a message that was accepted before the key's first retry
+	// (Seq), unless it is scheduled for a time after that retry (Due). The zero limit admits none. The loop runs
+	// backward, so that the first retry of each key sets the limit.
 	limits := map[string]storage.ClaimLimit{}
 	for _, r := range slices.Backward(s.queue.records.retriesOf(s.consumer)) {
 		if r.orderingKey == "" {
@@ -101,6 +103,8 @@ func (s memoryQueueSource) Complete(ctx context.Context, leases []outboxstore.Le
 	s.queue.mu.Lock()
 	defer s.queue.mu.Unlock()
 
+	// The queue's error lists the leases that were lost. filterLost returns nil if err concerns only other leases
+	// than l, which means that the queue has completed l.
 	for _, l := range leases {
 		leaseErr := filterLost(err, func(lost outboxstore.Lease) bool { return lost == l })
 		if leaseErr == nil {
@@ -155,7 +159,8 @@ func (q *memoryQueue) start(ctx context.Context, held *rowClaim) (current bool, 
 	}
 }
 
-// recordStart marks the delivery as started, if held is the lease. The caller holds the lock.
+// recordStart marks the delivery as started and returns true, if held is still the message's lease. The message can
+// be a retry or an accepted message. The caller holds the lock.
 func (q *memoryQueue) recordStart(ctx context.Context, id identity, held *rowClaim) (current bool) {
 	if held.inRetryQueue {
 		retry := q.records.retrying[id]
@@ -171,6 +176,8 @@ func (q *memoryQueue) recordStart(ctx context.Context, id identity, held *rowCla
 		return false
 	}
 
+	// The inbox row retains the latest lease after it has ended, so only the queue shows whether it is still in
+	// force.
 	queued, err := q.byConsumer[id.consumer].Read(context.WithoutCancel(ctx), held.lease.Seq)
 	if err != nil { // the row is gone
 		return false
@@ -272,7 +279,8 @@ func (q *memoryQueue) lockAccepted(ctx context.Context, c *rowClaim) (bool, erro
 	return fenced, err
 }
 
-// fenceBatch calls fence for each key. Every key must carry the lease of a subscriber on this store.
+// fenceBatch is fence for a batch of accepted messages, and returns one outcome per key. Every key must carry the
+// lease of a subscriber on this store, which claimOf extracts.
 func (q *memoryQueue) fenceBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
 	outcomes := make([]inbox.Outcome, len(keys))
 	for i, key := range keys {

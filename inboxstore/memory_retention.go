@@ -42,6 +42,8 @@ func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 		return age > 0 && time.Since(at) > age && purged < int64(limit)
 	}
 
+	// Both sets name inbox rows that stored messages still rely on. A row in hooks stays whole. A row in needed stays
+	// too, but can lose its content.
 	needed := rt.neededKeys()
 	hooks := rt.neededDeadHooks()
 	var processed, stored, dead int64
@@ -55,6 +57,7 @@ func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 			stored++
 		}
 
+		// The tenant is left out, because neededKeys protects a key in all tenants.
 		idempotencyKey := inbox.Key{Consumer: row.key.Consumer, IdempotencyKey: row.key.IdempotencyKey}
 		if old(row.at, keep.Processed, processed) && !needed[idempotencyKey] {
 			// The row has a map entry for its ID and one for its idempotency key, but counts once. A leftover retry
@@ -67,6 +70,7 @@ func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 		}
 	}
 
+	// Failure counts and dead messages share one limit, so both loops count in dead.
 	for id, f := range rt.records.failures {
 		if old(f.LastFailedAt, keep.failures(), dead) {
 			delete(rt.records.failures, id)

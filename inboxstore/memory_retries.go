@@ -111,6 +111,8 @@ func (rs *memoryRetries) schedule(ctx context.Context, held *rowClaim, failed *r
 			Delay:   wait,
 			Allowed: math.MaxInt32,
 		}
+
+		// If no row was changed, the lease is lost, and another delivery may be handling the message.
 		if n, err := rs.queue.of(held.key.Consumer).Reject(ctx, []outboxstore.Rejection{rejection}); n == 0 {
 			return errors.Join(inbox.ErrInFlight, err)
 		}
@@ -129,7 +131,7 @@ func (rs *memoryRetries) schedule(ctx context.Context, held *rowClaim, failed *r
 		return err
 	}
 
-	r.receipt = ""
+	r.receipt = "" // ends the lease, if the retry has one
 	r.due = time.Now().Add(wait)
 	return nil
 }
@@ -261,6 +263,9 @@ func (rs *memoryRetries) bury(ctx context.Context, held *rowClaim, d inbox.Dead,
 	}
 
 	var buryErr error
+
+	// Detach hides any transaction in ctx, so that the hook commits separately. limited makes the transaction
+	// count toward the pool's limit.
 	err := rs.work.Do(uow.Detach(hook.limited(ctx)), func(ctx context.Context) error {
 		// If the message failed before its idempotency key was confirmed, it may be a duplicate of a processed
 		// message. This check then suppresses the hook, which would undo that message's work.
@@ -332,19 +337,24 @@ func (rs *memoryRetries) reserveAccepted(ctx context.Context, held *rowClaim, _ 
 	return nil
 }
 
-// buryAccepted marks a message that Accept stored as dead, if held is still its lease.
+// buryAccepted marks a message that Accept stored as dead, if held is still its lease. The message leaves its queue
+// and loses its inbox row, which frees its ID and idempotency key. r is overwritten with the accepted key and
+// content, so that a replay repeats the message as it was accepted.
 func (rs *memoryRetries) buryAccepted(ctx context.Context, held *rowClaim, r *record) error {
 	return rs.queue.removeAccepted(ctx, held, func(e outboxstore.Envelope) {
+		// markDead would reuse the row number of an earlier dead message with this ID. Deleting that one gives r a
+		// new number.
 		delete(rs.records.dead, messageIdentityOf(held.key))
 		r.key = held.key
 		r.message = e.Message
-		r.origin = rowformat.Origin{}
+		r.origin = rowformat.Origin{} // the zero origin makes replay accept the message again
 		rs.records.markDead(r, e)
 	})
 }
 
-// reserveUnhandled inserts an inbox row for the message, which buryUnhandled removes again. It
-// returns an error if the message is processed, accepted or being handled.
+// reserveUnhandled reserves a message that has no inbox row: one from a broker or from the retry queue. It inserts
+// that row, so that no other delivery can process the message while the dead hook runs, and buryUnhandled removes it
+// again. It returns an error if the message is processed, accepted or being handled, or if the lease held is lost.
 func (rs *memoryRetries) reserveUnhandled(ctx context.Context, held *rowClaim, r *record) error {
 	if err := unlessFresh(rs.queue.tryBegin(ctx, r.confirmedKey())); err != nil {
 		return err
@@ -363,15 +373,16 @@ func (rs *memoryRetries) reserveUnhandled(ctx context.Context, held *rowClaim, r
 	return nil
 }
 
-// buryUnhandled marks a message that reserveUnhandled has reserved as dead.
+// buryUnhandled marks a message that reserveUnhandled has reserved as dead. It deletes the reserving inbox row,
+// because a dead message must not make a later delivery a duplicate.
 func (rs *memoryRetries) buryUnhandled(_ context.Context, held *rowClaim, r *record) error {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 
 	rs.dedup.remove(rs.dedup.rowOf(r.confirmedKey()))
 
-	// The new dead row replaces the message's row under another ID. If that row is gone, it may have been erased,
-	// and its content must not be stored again.
+	// movedFrom is another ID under which the message is stored, and the new dead row replaces that row. If that row
+	// is gone, it may have been erased, and its content must not be stored again.
 	if r.movedFrom != "" {
 		id := messageIdentity(r.key.Consumer, r.movedFrom)
 		if rs.records.retryingOrDead(id) == nil {
@@ -404,6 +415,8 @@ func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued boo
 		rs.mu.Lock()
 		defer rs.mu.Unlock()
 
+		// d is a copy that was read before the lock was taken. The message may since have been replayed, discarded or
+		// marked as dead again. enqueue deletes the dead row.
 		row := rs.dedup.rowOf(d.confirmedKey())
 		current := rs.records.dead[id]
 		if row.isProcessedOrAccepted() || current == nil || current.seq != d.seq {

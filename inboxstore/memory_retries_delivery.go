@@ -22,6 +22,7 @@ type memoryRetrySource struct {
 	wake            chan struct{}
 }
 
+// openRetries returns the source from which one subscription claims the consumer's retries.
 func (rs *memoryRetries) openRetries(consumer, topic string) retryQueue {
 	return memoryRetrySource{retries: rs, consumer: consumer, topic: topic, wake: make(chan struct{}, 1)}
 }
@@ -86,6 +87,7 @@ func (s memoryRetrySource) Claim(
 		free = append(free, r)
 	}
 
+	// Lease the retries that have been due longest, until the request's limit of messages or bytes is reached.
 	slices.SortStableFunc(free, func(a, b *memoryRetry) int { return a.due.Compare(b.due) })
 
 	for _, r := range free {
@@ -131,7 +133,8 @@ func (s memoryRetrySource) change(lease outboxstore.Lease, fn func(*memoryRetry)
 	return 0
 }
 
-// Complete deletes acked messages from the retry queue.
+// Complete deletes acked messages from the retry queue. It ignores the request to keep finished rows, because the
+// retry queue holds only unfinished messages.
 func (s memoryRetrySource) Complete(_ context.Context, leases []outboxstore.Lease, _ bool) (n int, _ error) {
 	for _, lease := range leases {
 		n += s.change(lease, func(r *memoryRetry) { delete(s.retries.records.retrying, messageIdentityOf(r.key)) })

@@ -18,6 +18,7 @@ import (
 // Fail behaves like [Store.Fail].
 func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err error) {
 	if err := m.requireInit(); err != nil {
+		// An invalid key is reported together with the missing initialization.
 		return 0, errors.Join(inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}.Validate(), err)
 	}
 	m.retries.counting.Lock()
@@ -44,8 +45,9 @@ func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOpt
 	id := messageIdentityOf(key)
 	row := rs.dedup.rows[id]
 
-	// The message was erased while its handler ran. The error text may contain the erased data, so it is not
-	// stored.
+	// If the message was erased while its handler ran, the error text may contain the erased data, so the failure is
+	// rejected. mayBeErased exempts a provisional count, which has no error text, and an ID that other messages may
+	// share.
 	erased := row != nil && row.accepted != nil && row.accepted.erased
 	if erased && mayBeErased(ctx, f.Consumer, f.MessageID, opts) {
 		return 0, inbox.ErrInFlight // see sqlFailures.requireUnerased
@@ -62,8 +64,11 @@ func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOpt
 		known.Attempts++
 	}
 
-	// A failure is not counted within the message's grace period, or if the broker has redelivered the message
-	// before its backoff has passed. Rapid redeliveries would otherwise use up its attempts.
+	// attemptNumber limits the count to the one that this delivery got before its handler ran, if it got one.
+	//
+	// The count is taken back within the message's grace period, or if the broker has redelivered the message before
+	// its backoff has passed. Rapid redeliveries would otherwise use up its attempts. excusedFor returns for how long
+	// after the first failure that applies.
 	attempts = opts.attemptNumber(known.Attempts)
 	if period := opts.excusedFor(attempts); period > 0 && time.Since(known.FirstFailedAt) < period {
 		known.Attempts--
@@ -83,11 +88,11 @@ func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOpt
 
 // requireCountable returns an error if a failure must not be counted, because the broker has redelivered a message
 // that the inbox already stores unchanged. The stored message has its own schedule of retries, and counting the
-// redeliveries too would use up its attempts early. opts.Copy is the delivered message, or nil if no check is
-// needed.
+// redeliveries too would use up its attempts early. opts.Copy is the delivered message, or nil if no check is needed.
 //
-// With [delivery.ErrAlreadyStored] after a real failure, it also passes the delivery to enqueue. The stored retry
-// can then take the delivery's metadata and idempotency key, which the producer may have corrected.
+// requireCountable can also write. If it returns [delivery.ErrAlreadyStored] for a delivery whose handler has failed,
+// it first passes that delivery to enqueue. The stored retry can then take the delivery's metadata and idempotency
+// key, which the producer may have corrected. A provisional count, made before the handler runs, writes nothing.
 func (rs *memoryRetries) requireCountable(opts callOptions) error {
 	if opts.Copy == nil {
 		return nil
@@ -125,7 +130,10 @@ func (m *Memory) Uncount(ctx context.Context, consumer, messageID string) error 
 }
 
 // uncount takes back a count that was made before the handler ran, for a delivery that has not failed after all. It
-// deletes the record at zero. With keepRecord, a count of 1 stays, because it belongs to the stored message.
+// deletes the record at zero.
+//
+// keepRecord is set if the delivery was a redelivery of a message that the inbox stores. The two share one record, so
+// a count of 1 then stays for the stored message.
 func (rs *memoryRetries) uncount(id identity, keepRecord bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -146,6 +154,7 @@ func (m *Memory) Forget(_ context.Context, consumer, messageID string) error {
 	return nil
 }
 
+// forget deletes a message's failure count and last error, so that its next failure counts as the first.
 func (rs *memoryRetries) forget(id identity) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -241,6 +250,7 @@ func (rs *memoryRetries) failing(filter DeadFilter) (found []Failing) {
 // FailureGroups is like [Store.FailureGroups], but groups at most [MaxPage] dead messages and
 // [MaxPage] retrying messages.
 func (m *Memory) FailureGroups(ctx context.Context, filter DeadFilter) (inbox.Failures, error) {
+	// The groups cover the first MaxPage matches, whichever page the filter asks for.
 	filter.After = 0
 	filter.Limit = MaxPage
 

@@ -55,6 +55,7 @@ type memoryDead struct {
 
 // row returns the dead message as operators see it, with a separate copy of its content.
 func (d *memoryDead) row() DeadRow {
+	// The record holds the message, and details holds the other fields of the envelope.
 	e := d.details
 	e.Message = d.envelope().Message
 	return DeadRow{
@@ -124,6 +125,7 @@ func (t *memoryRecords) retryingOrDead(id identity) *record {
 // delivery gets such a row if sharing the row of its ID could lose a message. Reschedule and Erase must reach these
 // rows too. An empty consumer matches all. The caller holds the lock.
 func (t *memoryRecords) copiesOfID(consumer, messageID string) (found []identity) {
+	// All IDs of the form "ID#DIGEST" for this message sort between from and to.
 	from, to := ident.CopyRange(messageID)
 	stored := slices.AppendSeq(slices.Collect(maps.Keys(t.retrying)), maps.Keys(t.dead))
 
@@ -160,9 +162,14 @@ func (t *memoryRecords) markDead(r *record, e outboxstore.Envelope) {
 	}
 
 	dead.message = copyMessage(r.message)
-	dead.details.Message = nil
-	dead.details.DueAt = time.Time{}
+	dead.details.Message = nil       // the record holds the only copy
+	dead.details.DueAt = time.Time{} // a dead message is never due
+
+	// Invalid makes a retry run only the dead hook, and not the handler. The hook is done now, so a replay must not
+	// inherit that restriction.
 	dead.origin.Invalid = ""
+
+	// The dead row has the last error and the number of attempts, and replaces the retry.
 	t.dead[id] = dead
 	delete(t.failures, id)
 	delete(t.retrying, id)

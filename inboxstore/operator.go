@@ -21,36 +21,40 @@ type sqlOperator struct {
 
 	// These need the tables of migration 3 or later. An optional.Feature runs the statements of one SQL file, and
 	// returns errors.ErrUnsupported if their tables are unavailable.
-	pauses                     *pauses.Table
-	states                     *msgstate.Reader
-	routers                    *activity.Routers
+	pauses  *pauses.Table     // the paused consumers
+	states  *msgstate.Reader  // tells Find why a message is not running
+	routers *activity.Routers // the heartbeats, from which ForgetProcessed learns which consumers run
+
+	// These run the statements of Erase, of ForgetProcessed, and of Resume's extension of grace periods.
 	erasing, forgetting, grace *optional.Feature
 
 	throttles *optional.Feature // needs the tables of package router/throttle
 }
 
-// operatorStatements holds the statements that differ between dialects; see dialect/statements.go.
+// operatorStatements holds the statements that differ between dialects; see dialect/statements.go. Each string is a
+// statement's name, or [sqlrun.Skip] if the dialect lacks the statement.
 type operatorStatements struct {
-	listWaiting string
-	retryNow    string
-	readEdited  string
-	lockWait    string
+	listWaiting string // lists a page of retrying messages
+	retryNow    string // makes failed messages due now
+	readEdited  string // reads the original that EditDead has saved
+	lockWait    string // sets the transaction's lock timeout, and returns the previous one
 
 	// inbox_erase.sql
-	scanStored     string
-	payload        string
-	insertStripped string
+	scanStored     string // reads a page of inbox_stored, and flags a tenant's rows
+	payload        string // reads a row's payload, to compare it with an outbox message
+	insertStripped string // inserts empty rows, which carry the erasure marks of processed messages
 
 	// inbox_forget.sql
-	lockStored string
-	writers    string
+	lockStored string // locks the stored rows that ForgetProcessed will delete
+	writers    string // lists the open transactions that have written inbox rows
 
 	// Optional statements that the dialect has.
-	unclaim       bool
-	extendGrace   bool
-	scanProcessed bool
+	unclaim       bool // ends the lease of a message that is claimed but has not started
+	extendGrace   bool // extends the grace periods of a consumer's failed messages after a pause
+	scanProcessed bool // pages through the inbox rows, to mark a tenant's processed messages as erased
 
-	// Each error is nil unless the dialect cannot support the command.
+	// Each error is nil unless the dialect cannot support a command. In order, they are for Find, EditDead,
+	// FailureGroups, ForgetProcessed, and reading the database's clock, which ForgetProcessed needs too.
 	noFind, noEdit, noGroups, noForget, noClock error
 }
 
@@ -102,6 +106,7 @@ func newSQLOperator(
 		noClock:  unsupported(db, retention.sql.db.Has("clock"), "dialect %s needs purge.sql"),
 	}
 
+	// The rows of insert_stripped exist only to carry the marks of mark_stripped, so a dialect needs both statements.
 	if s.erasing.Has("mark_stripped") {
 		s.sql.insertStripped = s.erasing.Choose("insert_stripped")
 	}

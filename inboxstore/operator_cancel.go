@@ -78,6 +78,7 @@ func (s *sqlOperator) rescheduleCopies(ctx context.Context, r changeRequest) (in
 		return result, nil
 	}
 
+	// The result describes the message itself. A copy that can no longer be changed does not alter it.
 	var ids []string
 	err = s.facts.marks.Do(ctx, func(ctx context.Context, _ optional.Tx) (err error) {
 		ids, err = s.facts.copyIDs(ctx, r.consumer, r.id)
@@ -156,14 +157,18 @@ type tooLateError inbox.State
 
 func (e tooLateError) Error() string { return "the message is " + string(e) }
 
-// change implements Cancel and Reschedule for one message ID. It reads the message's rows without locks, and
-// locks and changes them only if their state allows that. If they change in between, it starts again.
+// change implements Cancel and Reschedule for one message ID, in the transaction of ctx or in a new one. It reads the
+// message's rows without locks, and locks and changes them only if their state allows that. If the rows change in
+// between, a step returns errUnstable, and untilStable starts again. A new transaction uses Read Committed, so that
+// the second read under the locks sees such a change.
 func (s *sqlOperator) change(ctx context.Context, r changeRequest) (result inbox.ChangeResult, err error) {
-	// timeout is the lock timeout of an earlier try. Once it is set, try only reads the state: it returns the state
-	// if the message is no longer changeable, and otherwise that error.
+	// A lock timeout often means that a handler has started the message, which is a result and not an error. After
+	// one, change sets timeout and calls try once more, only to read the state. That call reports the state if the
+	// message is no longer changeable, and otherwise returns timeout.
 	var timeout error
 	try := func() error {
 		return s.facts.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+			// Require fails if this inbox has no usable table of marks.
 			if err := tx.Require(ctx); err != nil {
 				return err
 			}
@@ -182,8 +187,9 @@ func (s *sqlOperator) change(ctx context.Context, r changeRequest) (result inbox
 				state = c.stateIfUnclaimed(func(fact) bool { return true })
 			}
 
-			// A message without an inbox row is not deduplicated under its consumer's new name,
-			// so a handler may be processing a redelivery.
+			// The consumer has been renamed since the message was stored, and the message has no inbox row. Its
+			// redeliveries are not deduplicated under the new name, so a handler may be processing one. It is
+			// therefore left unchanged.
 			storedBeforeRename := c.inboxRow == nil && !c.renamedAt().IsZero()
 			if !isChangeable(state) || storedBeforeRename {
 				return nil
@@ -218,6 +224,7 @@ func (s *sqlOperator) change(ctx context.Context, r changeRequest) (result inbox
 
 // applyChange locks the rows in c, and cancels or reschedules their message.
 func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeRequest, c *messageRows) error {
+	// Either change can make a message claimable: this one, or the next with its ordering key.
 	s.queue.wakeAfterCommit(ctx, r.consumer)
 	if r.cancel {
 		return s.cancelPending(ctx, tx, c)
@@ -230,6 +237,8 @@ func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeR
 	due := timeutil.DueMicros(r.due)
 	now := c.now.UnixMicro()
 	for _, row := range c.queued() {
+		// Only a pending row has a due time that matters. lockQueued has made the claimed rows pending where it
+		// could.
 		if row.state != recordPending {
 			continue
 		}
@@ -263,7 +272,8 @@ func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *mess
 	}
 
 	if c.failure == nil {
-		// If the message has failed in the meantime, start again to keep the lock order.
+		// The message may have failed after c was read, and then has a count. Deleting that count now would lock it
+		// after the queued rows, in the wrong order, so start again.
 		rows, err := s.facts.read(ctx, c.id)
 		if err != nil {
 			return err
@@ -275,7 +285,8 @@ func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *mess
 
 	row := c.current()
 	if c.inboxRow == nil {
-		// A message in the retry queue has no inbox row, so its broker may be delivering it again.
+		// A message in the retry queue has no inbox row, so its broker may be delivering it again. Inserting the
+		// inbox rows detects such a delivery, and makes later ones duplicates.
 		reserveKey := func(key inbox.Key) error { return s.reserveKey(ctx, c.id, key) }
 		if err := c.reserveKeys(row, reserveKey); err != nil {
 			return err
@@ -285,9 +296,11 @@ func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *mess
 	return s.markCanceled(ctx, tx, c, row.Seq)
 }
 
-// reserveKey inserts an inbox row for the message id, which is being canceled. It also cancels an
-// accepted duplicate, which would otherwise run instead of the message.
+// reserveKey inserts an inbox row for key, which is one of the keys under which the message id is deduplicated. That
+// message is being canceled. reserveKey returns a tooLateError if another delivery has the key and cannot be stopped.
+// It also cancels an accepted duplicate, which would otherwise run instead of the message.
 func (s *sqlOperator) reserveKey(ctx context.Context, id string, key inbox.Key) error {
+	// If an inbox row already has the ID or the idempotency key, state and firstID describe that row.
 	state, firstID, err := s.dedup.begin(ctx, key)
 
 	// A running handler either locks the inbox row or has leased it.
@@ -302,7 +315,8 @@ func (s *sqlOperator) reserveKey(ctx context.Context, id string, key inbox.Key) 
 	case state == stateFresh:
 		return nil
 
-	// The conflicting row belongs to another message.
+	// The conflicting row belongs to another message, which is canceled too. If that row has the ID of key, nothing
+	// remains to reserve. Otherwise it has only the idempotency key, and the ID still needs a row.
 	case firstID != "" && firstID != id:
 		cancel := changeRequest{consumer: key.Consumer, id: firstID, cancel: true}
 		if err := requireInTime(s.change(ctx, cancel)); err != nil {
@@ -337,9 +351,12 @@ func requireInTime(result inbox.ChangeResult, err error) error {
 	return nil
 }
 
-// markCanceled finishes row seq as the canceled message, and deletes the message's row in the other
-// queue. The caller has locked the rows, and has inserted an inbox row if c has none.
+// markCanceled records the cancellation. It sets the inbox row and the stored row seq to processed, marks row seq as
+// canceled, and deletes the message's other queued rows. The caller has locked the rows, and has inserted an inbox
+// row if c has none.
 func (s *sqlOperator) markCanceled(ctx context.Context, tx optional.Tx, c *messageRows, seq int64) error {
+	// from is the state in which the statement record expects the inbox row. A row that the caller has just inserted
+	// is already processed, and gets only its time.
 	from := stateProcessed
 	if c.inboxRow != nil {
 		from = c.inboxRow.state

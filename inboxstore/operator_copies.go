@@ -21,11 +21,11 @@ import (
 // messageRows holds one consumer's rows of one message, as Cancel, Reschedule and Erase read them.
 type messageRows struct {
 	consumer, id      string
-	now               time.Time
-	inboxRow, failure *fact   // the inbox row and the failure count, or nil
-	stored            []*fact // the rows of both queues, and the originals of edits
-	all               facts   // the message's rows for all consumers
-	renames           renameTimes
+	now               time.Time   // the store's clock when the rows were read
+	inboxRow, failure *fact       // the inbox row and the failure count, or nil
+	stored            []*fact     // the rows of both queues, and the originals of edits
+	all               facts       // the message's rows for all consumers
+	renames           renameTimes // for recognizing the rows of a consumer's former name
 }
 
 // rowsOfConsumer selects the rows of one consumer. renames may be nil.
@@ -52,7 +52,8 @@ func (rows facts) rowsOfConsumer(consumer, id string, renames renameTimes) *mess
 	return c
 }
 
-// queued returns the rows of the main queue and the retry queue.
+// queued returns the stored rows without the originals of edits. They can be in any state. Each is in the retry queue
+// or in the main queue, which has the consumer's name and holds its accepted and dead messages.
 func (c *messageRows) queued() []*fact {
 	return slices.DeleteFunc(slices.Clone(c.stored), func(f *fact) bool { return f.isOriginal })
 }
@@ -89,6 +90,8 @@ func (c *messageRows) state() inbox.State {
 		}
 	}
 
+	// The rows can disagree, for example if a dead message was delivered again. An unfinished state comes first,
+	// because the message can still run. Dead comes last, because a later delivery supersedes a dead row.
 	byPrecedence := []inbox.State{
 		inbox.StateRunning,
 		inbox.StateAccepted,
@@ -107,12 +110,14 @@ func (c *messageRows) state() inbox.State {
 	return ""
 }
 
-// keys returns the keys under which a redelivery of the message in the locked row is deduplicated.
+// keys returns the keys under which a redelivery of the message in row is deduplicated. They depend on row.origin,
+// which a SQL store loads only when it locks the row, so the caller must have locked it.
 func (c *messageRows) keys(row *fact) []inbox.Key { return append(c.ownKeys(row), c.partKeys(row)...) }
 
 // partKeys returns the keys of the other known parts of a message that a middleware splits.
 func (c *messageRows) partKeys(row *fact) (keys []inbox.Key) {
 	for _, id := range ident.PartsOf(row.origin) {
+		// ownKeys covers the row's ID and the inner ID. An invalid ID cannot have an inbox row.
 		if id != c.id && id != row.origin.InnerID && ident.ValidID(id) {
 			keys = append(keys, inbox.Key{Consumer: c.consumer, MessageID: id, Tenant: row.Tenant})
 		}
@@ -151,14 +156,14 @@ func (c *messageRows) ownKeys(row *fact) []inbox.Key {
 	// The message was stored before the inbox stage had computed its idempotency key, so the stored key is an
 	// estimate. Reserving a wrong key would make an unrelated message a duplicate.
 	if row.origin.Broker && !row.origin.KeyConfirmed && !row.origin.KeyFromMessage {
-		key.IdempotencyKey = "" // an estimate could make another message a duplicate
+		key.IdempotencyKey = ""
 	}
 
 	return []inbox.Key{key}
 }
 
-// renamedAt returns the time at which the consumer was renamed, if one of the message's rows
-// precedes that time. Otherwise it returns the zero time.
+// renamedAt reports when c.consumer was replaced by a new name, if one of the message's rows was written before that.
+// If several names qualify, it returns the earliest time. If none does, it returns the zero time.
 func (c *messageRows) renamedAt() (at time.Time) {
 	for successor, renamed := range c.renames {
 		former := func(f fact) bool { return f.Consumer == c.consumer && c.renames.isFormer(successor, f) }
@@ -169,8 +174,9 @@ func (c *messageRows) renamedAt() (at time.Time) {
 	return at
 }
 
-// recordTime returns the time for the inbox row of a canceled message. A renamed consumer honors
-// only those rows of its former name that precede the rename, so the new row must precede it too.
+// recordTime returns the time for the inbox row of a canceled message, which is usually now. If c.consumer is a
+// former name, the consumer with the new name honors only the inbox rows that precede the rename. The row is then
+// dated just before the rename, so that this consumer skips the message too.
 func (c *messageRows) recordTime() time.Time {
 	if renamed := c.renamedAt(); !renamed.IsZero() {
 		return renamed.Add(-time.Microsecond)

@@ -122,6 +122,9 @@ func (s *Store) ListDead(ctx context.Context, filter DeadFilter) ([]DeadRow, err
 	list := func(ctx context.Context, f DeadFilter) ([]DeadRow, error) {
 		return s.operator.listDead(ctx, f, withoutPayload)
 	}
+
+	// SQL cannot evaluate the pattern in filter.Group, so inGroup matches the listed rows' errors against it. It
+	// also validates the filter.
 	rows, err := inGroup(ctx, filter, list, func(row DeadRow) (int64, string) { return row.Seq, row.LastError })
 	return rows, wrap("list dead messages", err)
 }
@@ -132,6 +135,7 @@ func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
 		return DeadRow{}, err
 	}
 
+	// The list returns the first dead row from seq on, which is another row if seq is not dead.
 	rows, err := s.operator.listDead(ctx, DeadFilter{After: seq - 1, Limit: 1}, withPayload)
 	if err != nil {
 		return DeadRow{}, wrap("read dead message", err)
@@ -173,7 +177,8 @@ func scanDead(scan sqlrun.Scan) (row DeadRow, err error) {
 	e.OccurredAt = occurred.UTC()
 	row.DiedAt = died.UTC()
 
-	// ReadEdited scans the original of an edited message, whose consumer column has a suffix.
+	// ReadEdited scans the original of an edited message, whose consumer column has a suffix. Decoding the metadata
+	// needs the name without it.
 	consumer, _, _, _ := rowformat.ParseOriginal(row.Consumer, row.LastError)
 	e.Message = displayedMessage(consumer, id, payload, metadata)
 
@@ -214,8 +219,9 @@ func (s *Store) ReplayAllDead(ctx context.Context, filter DeadFilter) (Changed, 
 	return replayPage(ctx, filter, s.ListDead, s.ReplayDead)
 }
 
-// replayPage implements ReplayAllDead. Every call of a loop passes the same "reused-" rows again,
-// so only the call that reaches the end of the list reports them.
+// replayPage implements ReplayAllDead for both stores. It replays one page of the listed messages, without the
+// "reused-" rows. Those rows stay dead, so each call of a caller's loop skips the same ones again. Only the call that
+// reaches the end of the list sets Skipped, so that the caller does not count them twice.
 func replayPage(
 	ctx context.Context,
 	filter DeadFilter,
@@ -251,6 +257,8 @@ func replayPage(
 			if atEnd {
 				return page, nil
 			}
+
+			// The page is not full yet. Read the largest pages from here on, in case many more rows are skipped.
 			f.Limit = MaxPage
 		}
 	}
@@ -272,6 +280,8 @@ func (s *Store) DiscardDead(ctx context.Context, seqs ...int64) (Changed, error)
 	return s.operator.discardDead(ctx, seqs...)
 }
 
+// discardDead deletes those of the rows that are still dead. It wakes no subscriber, because dead messages block no
+// others.
 func (s *sqlOperator) discardDead(ctx context.Context, seqs ...int64) (Changed, error) {
 	changed, _, err := s.operateDead(ctx, seqs, func(ctx context.Context, page []int64) ([]string, error) {
 		return queryConsumers(ctx, s.db, "discard_dead", seqList(page...))
@@ -314,10 +324,11 @@ func (s *sqlOperator) operateDead(
 	return total, slices.Compact(consumers), nil
 }
 
-// operatePage runs an operation in one transaction and returns the consumer of each changed row.
-// After a lock timeout, it divides the page, and skips the single rows that time out.
+// operatePage runs an operation in one separate transaction, and returns the consumer of each changed row.
 //
-// One locked row therefore does not keep the others from being changed.
+// One locked row makes the whole transaction time out and roll back. operatePage then divides the page and repeats
+// the operation for each part, so that the other rows are still changed. A single row that times out is skipped
+// without an error.
 func (s *sqlOperator) operatePage(
 	ctx context.Context,
 	page []int64,
@@ -337,7 +348,7 @@ func (s *sqlOperator) operatePage(
 		return nil, nil
 	}
 
-	changed = nil
+	changed = nil // the rollback has undone these changes
 	for _, part := range dividePage(page) {
 		more, err := s.operatePage(ctx, part, operation)
 		if err != nil {
@@ -358,8 +369,10 @@ func dividePage(page []int64) [][]int64 {
 	return slices.Collect(slices.Chunk(page, partSize))
 }
 
-// onPage applies an operation to one page of the messages that match filter. If nothing on a full
-// page changes, it moves on to the next page, so that a caller that loops makes progress.
+// onPage applies an operation to one page of the messages that match filter. number returns a row's number.
+//
+// Rows that the operation cannot change stay in the list. If they filled a page, a caller that loops would get that
+// page every time. onPage therefore moves on to the next page until a row changes or the list ends.
 func onPage[Row any](
 	ctx context.Context,
 	filter DeadFilter,

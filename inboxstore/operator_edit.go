@@ -29,8 +29,8 @@ func (s *Store) EditDead(ctx context.Context, seq int64, m Edit) (Changed, error
 	return s.operator.editDead(ctx, seq, m)
 }
 
-// editDead edits and replays a dead message in one transaction. A message that cannot be replayed, or that
-// stays locked, is not an error and is not changed.
+// editDead edits and replays a dead message in one separate transaction, and then wakes its consumer's subscribers in
+// all processes. A message that cannot be replayed, or that stays locked, is not an error and is not changed.
 func (s *sqlOperator) editDead(ctx context.Context, seq int64, m Edit) (Changed, error) {
 	if s.sql.noEdit != nil {
 		return Changed{}, s.sql.noEdit
@@ -44,6 +44,8 @@ func (s *sqlOperator) editDead(ctx context.Context, seq int64, m Edit) (Changed,
 			return err
 		}
 
+		// replay returns the consumer of each row that it has replayed. If there is none, the error rolls back the
+		// edit.
 		consumers, err = s.retries.transitions.replay(ctx, []int64{seq})
 		if err != nil {
 			return err
@@ -76,7 +78,8 @@ func validateEdit(ctx context.Context, read func(context.Context, int64) (DeadRo
 		return err
 	}
 
-	// The message is read only for an edit that has failed the check.
+	// The message is read only for an edit that has failed the check. If the read fails, all entries are checked
+	// again, so the caller gets the validation error.
 	if row, err := read(ctx, seq); err == nil {
 		e.Metadata = maps.Clone(e.Metadata)
 		maps.DeleteFunc(e.Metadata, func(key, value string) bool {
@@ -108,11 +111,12 @@ func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, text func(str
 		return err
 	}
 
+	// The metadata column also holds the library's header, which must survive the edit. r.edit applies the edit to
+	// the copy in memory, and updates its header. The column's new value is encoded from that copy.
 	r.edit(m)
-
-	// The metadata column also holds the library's header, which must survive the edit and record it.
 	m.Metadata = rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
 
+	// keep_as_was inserts the copy of the original. edit then replaces the payload and metadata of the dead row.
 	statements := storage.EditStatements{
 		Keep: "keep_as_was",
 		Edit: "edit",
@@ -130,7 +134,8 @@ func (s *sqlOperator) deadRecord(ctx context.Context, seq int64) (*record, error
 	var metadata string
 	skip := new(any)
 
-	// The statement returns the first dead row from seq on, which may be another row.
+	// The statement returns the first listed dead row after seq - 1. That is another row, or none, if the message has
+	// been delivered again since its death. Only the row number, queue, message ID and metadata are scanned.
 	_, err := s.db.Row(ctx, "list_dead", []any{anyConsumer, anyTopic, anyError, anyAge, seq - 1, oneRow, withoutPayload},
 		&r.seq, &r.queue, skip, &r.key.MessageID, skip, skip, skip, skip, &metadata, skip, skip, skip, skip, skip, skip)
 	if err != nil {
@@ -161,6 +166,9 @@ func (s *Store) ReadEdited(ctx context.Context, seq int64) (EditedRow, error) {
 	return s.operator.readEdited(ctx, seq)
 }
 
+// readEdited reads the saved original in row seq. Such a row has a suffix on its consumer, which contains
+// OriginalMark, and the editor's name in the first line of its last error. readEdited returns both columns without
+// these additions. A row that lacks either is an ordinary processed message, and yields ErrNoRow.
 func (s *sqlOperator) readEdited(ctx context.Context, seq int64) (EditedRow, error) {
 	rows, err := sqlrun.OwnAll(ctx, s.db, s.sql.readEdited, []any{seq, rowformat.OriginalMark}, scanDead, uow.ReadOnly())
 	if err != nil {

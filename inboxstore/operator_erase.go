@@ -109,13 +109,15 @@ type eraser struct {
 	op      *sqlOperator
 	erasure inbox.Erasure
 	caller  eraseCaller
-	seen    map[messageRef]bool // a message can have rows in several places
-	blocked []lockedMessage
+	seen    map[messageRef]bool // the messages already visited, because several scans can find the same one
+	blocked []lockedMessage     // the messages that stayed locked, for a second attempt in eraseAll
 
-	unattributed map[messageRef]bool // see inbox.EraseResult
+	// unattributed holds the unfinished or dead messages whose tenant is unknown. They are not erased, although
+	// they may be the tenant's.
+	unattributed map[messageRef]bool
 
-	sources    erasure.Sources // the outbox messages whose copies are erased too
-	unverified []erasure.Message
+	sources    erasure.Sources   // the outbox messages whose copies are erased too
+	unverified []erasure.Message // the possible copies of sources, which are reported but not erased
 }
 
 // lockedMessage is a message that was locked for too long, with the plan that could not be applied.
@@ -124,18 +126,21 @@ type lockedMessage struct {
 	plan erasePlan
 }
 
-// eraseAll erases the selected messages. The work in the transaction of ctx comes last, because its locks
-// could block the separate transactions.
+// eraseAll erases the selected messages in three steps: other messages in separate transactions, then those that
+// stayed locked, and then the caller's own. The last two steps use the transaction of ctx. They come last, because
+// its locks could block the separate transactions.
 func (r *eraser) eraseAll(ctx context.Context) error {
+	// Apart removes the caller's transaction from ctx, unless a second transaction would have to wait for it, as on
+	// SQLite.
 	apart := optional.Apart(ctx, r.op.db.Work())
 	if err := r.eraseOthers(apart); err != nil {
 		return err
 	}
 
-	// The caller's own transaction may hold the locks that the separate transactions have waited for.
+	// The caller's own transaction may hold the locks that the separate transactions have waited for. The blocked
+	// messages therefore get a second attempt in it. r.locked restarts at zero, because tally counts each message
+	// that is still locked once more.
 	callerHasOtherTx := optional.InTransaction(ctx, r.op.db.Work()) && !optional.InTransaction(apart, r.op.db.Work())
-
-	// The blocked messages get a second attempt in that transaction, and tally counts those that stay locked again.
 	if callerHasOtherTx {
 		r.locked = 0
 		for _, m := range r.blocked {
@@ -154,7 +159,9 @@ func (r *eraser) eraseAll(ctx context.Context) error {
 	return nil
 }
 
-// eraseOthers erases the selected messages, except those of the calling handler.
+// eraseOthers erases the selected messages, except those of the calling handler. An erasure without an ID also marks
+// the tenant's processed messages as erased, and deletes the tenant's rate limits. It fails first if the table of
+// marks is unavailable.
 func (r *eraser) eraseOthers(ctx context.Context) error {
 	if err := r.op.facts.marks.Require(ctx); err != nil {
 		return err
@@ -164,6 +171,8 @@ func (r *eraser) eraseOthers(ctx context.Context) error {
 		return r.eraseByID(ctx)
 	}
 
+	// No index starts with the tenant, so three tables are scanned: the stored messages, the failure counts and the
+	// history of attempts. A message that only its broker retries appears only in the last two.
 	for _, statement := range []string{r.op.sql.scanStored, "scan_failures", "scan_attempts"} {
 		if err := r.eraseScanned(ctx, statement); err != nil {
 			return err
@@ -215,7 +224,8 @@ func (tx eraseTx) attempts(ctx context.Context, id string) (map[string]map[strin
 	})
 }
 
-// eraseByID erases the message for each consumer that has a record of it.
+// eraseByID erases the message for each consumer that has a row or a recorded attempt of it. It then erases the rows
+// that have IDs derived from the message's: its "ID#DIGEST" rows and its "reused-" rows.
 func (r *eraser) eraseByID(ctx context.Context) error {
 	if err := r.deleteDeliveredAttempts(ctx); err != nil { // first, because it needs the message's own attempts
 		return err
@@ -224,6 +234,8 @@ func (r *eraser) eraseByID(ctx context.Context) error {
 	var consumers []string
 	id := r.erasure.MessageID
 	err := r.op.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
+		// The consumer is empty because only c.all is used, which has the rows of all consumers. eraseFound skips
+		// repeated consumers, and those that the erasure does not select.
 		c, err := r.op.facts.readMessageRows(ctx, tx.cancel, "", id)
 		if err != nil {
 			return err
@@ -284,18 +296,20 @@ func (r *eraser) eraseEach(ctx context.Context, messages []messageRef) error {
 // eraseCopies erases the rows that hold the message under an ID of the form "ID#DIGEST", in the queues of all
 // consumers. A delivery gets such a row if sharing the row of its ID could lose a message.
 func (r *eraser) eraseCopies(ctx context.Context) error {
-	if r.op.facts.findCopies == sqlrun.Skip {
+	if r.op.facts.findCopies == sqlrun.Skip { // a custom dialect can lack the statement
 		return nil
 	}
 
 	var found []messageRef
 	err := r.op.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) error {
-		found = nil
+		found = nil // the transaction may be retried
 		queues, err := queryConsumers(ctx, r.op.db, "consumers")
 		if err != nil {
 			return err
 		}
 
+		// The statement returns each value of inbox_stored's consumer column. That includes the names of retry queues
+		// and of edited messages' originals, so their suffixes are removed to get the consumers.
 		for i, queue := range queues {
 			queues[i], _ = rowformat.OriginalOwner(rowformat.Consumer(queue))
 		}
@@ -345,14 +359,14 @@ func (r *eraser) eraseScanned(ctx context.Context, statement string) error {
 	return nil
 }
 
-// scan reads one table in pages, and returns the tenant's rows and possible copies. A replay gives
-// a row a higher sequence number, so the row cannot move behind the scan.
+// scan reads one table in pages, and returns the tenant's rows and the rows that have the ID of a source. A
+// concurrent replay cannot hide a row from the scan, because it gives the row a higher sequence number.
 //
-// It also notes the unfinished rows whose tenant is unknown, which Erase reports as Unattributed.
+// scan also adds the unfinished rows whose tenant is unknown to r.unattributed.
 func (r *eraser) scan(ctx context.Context, statement string) (selected []messageRef, _ error) {
 	type scanned struct {
 		messageRef
-		seq, selected int64
+		seq, selected int64   // selected is not 0 if the row belongs to the tenant
 		metadata      *string // set for an unfinished message without a tenant
 	}
 
@@ -365,6 +379,7 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []message
 		}
 
 		page, err := optional.Query(ctx, r.op.erasing, statement, args, func(scan sqlrun.Scan) (row scanned, err error) {
+			// scan_stored, which a custom dialect can have instead of scan_messages, lacks the metadata column.
 			dest := []any{&row.seq, &row.consumer, &row.id, &row.selected}
 			if statement == "scan_messages" {
 				dest = append(dest, &row.metadata)
@@ -417,6 +432,9 @@ func (r *eraser) eraseFound(ctx context.Context, m messageRef) error {
 	}
 
 	r.seen[m] = true
+
+	// Load queries the outbox for whether other messages share the ID, and does nothing if m has no source. It runs
+	// before the transaction of eraseMessage begins, where it could need a second connection.
 	if err := r.sourceOf(m.id).Load(ctx); err != nil {
 		return err
 	}
@@ -444,8 +462,9 @@ func (r *eraser) eraseAsCaller(m lockedMessage, wait time.Duration) (erasePlan, 
 		return plan, err
 	}
 
-	// If this transaction cannot see the message, it is newer than the caller's snapshot, so the lock is not
-	// the caller's.
+	// The first attempt, m.plan, found data to erase. If the caller's transaction sees no row at all, the message is
+	// newer than its snapshot, so the lock was not the caller's. errUnstable makes the message count as still locked
+	// instead of erased.
 	invisible := plan.isEmpty() && !plan.stored
 	if invisible && m.plan.counts.Messages > 0 {
 		return plan, errUnstable
@@ -518,14 +537,14 @@ func (r *eraser) eraseMessage(
 }
 
 // eraseOption returns the option of a transaction that erases data, or only counts it in a dry run.
+//
+// At Read Committed, the second read in lockAndRecheck sees what other transactions have committed since the first.
 func eraseOption(e inbox.Erasure) uow.Option {
 	if e.DryRun {
 		return uow.ReadOnly()
 	}
 	return uow.At(sql.LevelReadCommitted)
 }
-
-// The tenant is not sent to the broker, so the inbox's copy of an outbox message often has none.
 
 // sourceOf returns the tenant's outbox messages that have the ID of an inbox row, or nil. For an ID of the form
 // "ID#DIGEST", it also tries the ID without the digest.
@@ -562,6 +581,8 @@ func (r *eraser) plan(ctx context.Context, tx eraseTx, c *messageRows, attempts 
 		return plan, err
 	}
 
+	// A processed message may have left no payload to compare. It is then marked as erased only if its ID alone
+	// identifies the source, because a rebuild would skip an unrelated message with that mark.
 	whole.mark = whole.mark && !ofOtherTenant && (matches || source.IdentifiesCopy())
 	onlyErrorTexts := whole.counts.Messages == 0 // a finished message may have left nothing else
 
@@ -579,8 +600,9 @@ func (r *eraser) plan(ctx context.Context, tx eraseTx, c *messageRows, attempts 
 	return plan, nil
 }
 
-// matches reports whether the stored rows of a message have the payload of source. If the message
-// was edited, only its original has that payload.
+// matches reports whether a message has the payload of source. All of its stored rows must have that payload, and
+// there must be at least one. The exception is an edited message, for which one matching original is enough, because
+// the edit may have changed the payload of the other rows.
 func (tx eraseTx) matches(ctx context.Context, source *erasure.Source, rows []*fact) (bool, error) {
 	all := len(rows) > 0
 	for _, row := range rows {
@@ -608,9 +630,12 @@ func (tx eraseTx) matches(ctx context.Context, source *erasure.Source, rows []*f
 // changed. The first group is the ID with which the broker delivered the message.
 var qualifiedID = regexp.MustCompile(`(?s)^(.+)#[0-9A-V]{26}$`)
 
-// deleteDeliveredAttempts deletes the attempts that were recorded under a message's delivered ID, before
-// the inbox stored the message under another ID. Several messages can share a delivered ID, so
-// only the attempts with the consumer and tenant of the message's own attempts are deleted.
+// deleteDeliveredAttempts applies to an erasure of an ID of the form "ID#DIGEST". Before the inbox stored the message
+// under that ID, its attempts were recorded under the ID that the broker delivered. They hold error texts, so they
+// are deleted and counted in r.total.Errors. A dry run only counts them.
+//
+// Several messages can share a delivered ID, so only the attempts with the consumer and tenant of the message's own
+// attempts are deleted.
 func (r *eraser) deleteDeliveredAttempts(ctx context.Context) error {
 	e := r.erasure
 	match := qualifiedID.FindStringSubmatch(e.MessageID)
@@ -620,7 +645,7 @@ func (r *eraser) deleteDeliveredAttempts(ctx context.Context) error {
 
 	var deleted int
 	err := r.op.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
-		deleted = 0
+		deleted = 0 // the transaction may be retried
 		own, err := tx.attempts(ctx, e.MessageID)
 		if err != nil {
 			return err

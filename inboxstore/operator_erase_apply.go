@@ -15,7 +15,8 @@ import (
 // then loses its content and gets a mark, which records the erasure so that ForgetProcessed keeps the message's
 // inbox row. Finally the history of attempts is deleted, because it holds error texts.
 
-// applyErasure carries out a plan. It returns errUnstable if the message has changed since c was read.
+// applyErasure carries out a plan in the transaction of ctx. It returns errUnstable if the message has changed since
+// c was read, and the caller then starts again.
 func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, c *messageRows, plan erasePlan) error {
 	if plan.cancel || plan.failure || plan.mark {
 		// The statement fail creates or locks the failure count, and forget deletes it. Deleting alone would lock
@@ -40,6 +41,7 @@ func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, 
 			return err
 		}
 
+		// The canceled message may have blocked others with its ordering key.
 		r.op.queue.wakeAfterCommit(ctx, c.consumer)
 
 		// The cancellation has left one queued row, seq, and deleted the others. The originals of edits remain too.
@@ -53,6 +55,7 @@ func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, 
 		}
 	}
 
+	// A mark belongs to a stored row. A processed message that has none gets an empty row to carry it.
 	if plan.mark {
 		if err := tx.insertMarks(ctx, inbox.Key{Consumer: c.consumer, MessageID: c.id}); err != nil {
 			return err
@@ -66,12 +69,16 @@ func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, 
 // eraseRow removes the content of a finished row and marks it as erased. It deletes any other row.
 func (r *eraser) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
 	if row.state != recordProcessed { // a dead or retrying copy that another delivery has superseded
+
+		// Despite its name, unpostpone deletes the message's row in any given queue.
 		_, err := r.op.db.Exec(ctx, "unpostpone", row.queue, row.MessageID)
 		return err
 	}
 
+	// The statement erase replaces the last error with editor, so nil clears it. The original of an edited message
+	// must retain its first line, which names the editor, because that line identifies the row as an original.
 	var editor any
-	if row.isOriginal { // the line identifies the row as an original
+	if row.isOriginal {
 		editor = rowformat.EditorLine(row.By)
 	}
 
@@ -86,6 +93,7 @@ func (r *eraser) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
 // cancelErased cancels an unfinished or dead message, even if it is running, and returns its row
 // number. A message that only its broker has gets an empty row, which carries the mark.
 func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *messageRows, tenant string) (seq int64, err error) {
+	// A message that only its broker has is not stored. The zero fact, with row number 0, stands in for its row.
 	row := cmp.Or(c.current(), &fact{})
 
 	// Insert an inbox row for each ID under which the message is deduplicated, so that its redeliveries are
@@ -94,11 +102,14 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *messageRows, t
 		for _, key := range c.keys(row) {
 			key.Tenant = cmp.Or(key.Tenant, tenant)
 
-			// A dead message has freed its idempotency key. Another tenant's key has another scope.
+			// A dead message has freed its idempotency key, so that a corrected message can use it. A key is also
+			// scoped by its tenant, so it is not reserved under a tenant that the row did not have.
 			if row.state == recordDead || row.Tenant != key.Tenant {
 				key.IdempotencyKey = ""
 			}
 
+			// begin inserts the inbox row and returns stateFresh, unless a row already has the ID or the idempotency
+			// key.
 			state, _, err := r.op.dedup.begin(ctx, key)
 			if err != nil {
 				return 0, err
@@ -116,7 +127,9 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *messageRows, t
 				return 0, errUnstable
 			}
 
-			if state == stateFresh && key.MessageID != c.id { // markCanceled sets the time of the other row
+			// The statement record dates the new inbox row, so that it also counts after a rename; see recordTime.
+			// markCanceled does the same for the row with the message's own ID.
+			if state == stateFresh && key.MessageID != c.id {
 				_, err := tx.cancel.Exec(ctx, "record", c.consumer, key.MessageID, stateProcessed, c.recordTime().UnixMicro())
 				if err != nil {
 					return 0, err
@@ -151,6 +164,7 @@ func (r *eraser) insertEmpty(ctx context.Context, c *messageRows, tenant string)
 		topic = c.failure.Topic
 	}
 
+	// The last argument is the idempotency key. bury does not return the row's number, so findRecord reads it.
 	_, err = r.op.db.Exec(ctx, "bury", c.consumer, c.id, topic, []byte{}, noMetadata, noError, noAttempts, tenant, nil)
 	if err != nil {
 		return 0, err

@@ -80,11 +80,13 @@ var errYield = fmt.Errorf("another handler locks one of the messages; return thi
 // yields to no other, and all others yield to it. They wait for only half of the lock timeout, so their rollbacks
 // release their messages before its full timeout expires.
 func (c eraseCaller) yieldsTo(m messageRef) bool {
-	// Such a caller locks no message that the erasure selects, so yielding would release nothing.
+	// A handler in leased mode has no transaction, and a caller without own messages locks none that the erasure
+	// selects. Yielding would release nothing in either case.
 	if c.Mode == delivery.InLease || len(c.own) == 0 {
 		return false
 	}
 
+	// precedes reports whether one of the caller's messages sorts before m.
 	precedes := func(own messageRef) bool {
 		return cmp.Or(cmp.Compare(own.id, m.id), cmp.Compare(own.consumer, m.consumer)) < 0
 	}
