@@ -29,7 +29,8 @@ type erasePlan struct {
 	unverified bool // the message is not selected, but may be a copy of the tenant's outbox message
 }
 
-// planErasure returns the plan for c. attempts holds the number of recorded attempts per tenant.
+// planErasure returns what e does to c, one consumer's rows of one message. attempts holds the number of errors in
+// the message's history, by tenant. The key "" counts the errors that were recorded without a tenant.
 //
 // A row may lack its tenant, for example if the message failed before a middleware computed it.
 // Such a row is selected together with the message's other rows. Rows of another tenant are never
@@ -37,10 +38,12 @@ type erasePlan struct {
 func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p erasePlan) {
 	p.stored = c.inboxRow != nil || len(c.stored) > 0
 
-	// The rows that name a tenant. The tenant of the first one owns the ID.
+	// named holds the rows that name a tenant, and the first one decides whose message this is. The inbox row comes
+	// first, because it reserves the ID. The current row, the stored row that represents the message now, is next.
 	named := slices.Concat([]*fact{c.inboxRow, c.current()}, c.stored)
 	named = slices.DeleteFunc(named, func(f *fact) bool { return f == nil || f.Tenant == "" })
 
+	// An erasure by tenant leaves the message alone unless one of its rows or recorded errors names that tenant.
 	namesTenant := func(f *fact) bool { return f.Tenant == e.Tenant }
 	if e.Tenant != "" && attempts[e.Tenant] == 0 && !slices.ContainsFunc(named, namesTenant) {
 		return p
@@ -71,7 +74,8 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 		}
 	}
 
-	// An unfinished or dead message is canceled.
+	// An unfinished or dead message is canceled. Dead messages and a broker's retrying messages have no inbox row, so
+	// a failure count or an unprocessed stored row identifies them.
 	if c.inboxRow != nil {
 		p.cancel = c.inboxRow.state != stateProcessed
 	} else {
@@ -80,7 +84,9 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 
 	p.cancel = p.cancel && selects(p.tenant) && !foreign
 
-	// A processed message needs a new row for its mark, unless one of its rows remains in the main queue.
+	// A processed message needs a new row for its mark, unless one of its rows remains in the main queue. That queue
+	// holds only one row per ID: either a processed row, which can carry the mark, or another tenant's row, which
+	// must stay. A dead hook's inbox row needs no mark, because ForgetProcessed never deletes it.
 	remainsInMainQueue := func(f *fact) bool {
 		return f.queue == c.consumer && (f.state == recordProcessed || !selects(f.Tenant))
 	}
@@ -118,8 +124,8 @@ func coversID(e inbox.Erasure, id string) bool {
 	return e.MessageID == "" || e.MessageID == id || ident.IsReusedOf(id, e.MessageID)
 }
 
-// mayHaveTenant reports whether the application's middlewares may still reveal the tenant of a row
-// that has none.
+// mayHaveTenant reports whether a row without a tenant may still belong to one. That is so if a broker's message was
+// stored before the inbox stage computed its key, because a middleware may set the tenant on the way there.
 func mayHaveTenant(origin rowformat.Origin) bool { return origin.Broker && !origin.KeyConfirmed }
 
 // eraseProgress sums the results of an erasure.

@@ -16,8 +16,8 @@ import (
 // A mark belongs to a row of inbox_stored. The erasure therefore inserts a stripped row, one without content, which
 // the purge deletes together with the inbox row.
 
-// markProcessed marks the tenant's processed messages that the other scans have not found. They can be
-// numerous, so it uses one transaction per page.
+// markProcessed marks the tenant's processed messages that the erasure has not found through their other rows. It
+// reads the whole inbox table in pages, ordered by consumer and ID, and uses one transaction per page.
 func (r *eraser) markProcessed(ctx context.Context) error {
 	type scanned struct {
 		messageRef
@@ -37,6 +37,9 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 
 		var selected []inbox.Key
 		for _, row := range page {
+			// The row is skipped if it is unprocessed, if the erasure has already visited it (seen), or if it belongs
+			// to an unselected consumer or to the handler that called Erase (isOther is false). A dead hook's row
+			// needs no mark, because ForgetProcessed never deletes it.
 			last = row.messageRef
 			if row.tenant == nil || r.seen[last] || !r.isOther(last) || rowformat.IsDeadHookConsumer(last.consumer) {
 				continue
@@ -60,8 +63,9 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 	}
 }
 
-// ownsProcessed reports whether a processed message without stored rows belongs to the erasure's tenant,
-// or is a copy of one of the tenant's outbox messages; see [eraser.plan].
+// ownsProcessed reports whether the erasure covers a processed message without stored rows. If the inbox row names a
+// tenant, that tenant decides. Otherwise the message is covered if it is a copy of one of the tenant's outbox
+// messages. No payload is left to compare, so the ID alone must identify the copy.
 func (r *eraser) ownsProcessed(ctx context.Context, id, tenant string) (bool, error) {
 	source := r.sourceOf(id)
 	if tenant != "" || source == nil {
@@ -71,7 +75,8 @@ func (r *eraser) ownsProcessed(ctx context.Context, id, tenant string) (bool, er
 	return source.IdentifiesCopy(), err
 }
 
-// markPage marks messages in one transaction. If one of them is locked, it erases them separately.
+// markPage marks messages in one transaction. If another transaction locks one of them for too long, markPage erases
+// each message separately, so that the locked one does not hold up the others.
 func (r *eraser) markPage(ctx context.Context, keys []inbox.Key) error {
 	if len(keys) == 0 {
 		return nil
@@ -95,7 +100,8 @@ func (r *eraser) markPage(ctx context.Context, keys []inbox.Key) error {
 	return nil
 }
 
-// insertMarks marks processed messages as erased, unless they have a row in the main queue.
+// insertMarks inserts a stripped row for each processed message, and marks that row as erased. It skips a message
+// that already has a row in its consumer's main queue, because that queue holds only one row per ID.
 func (tx eraseTx) insertMarks(ctx context.Context, keys ...inbox.Key) error {
 	seqs, err := sqlrun.All(ctx, tx.erase.Runner, tx.sql.insertStripped, []any{messageList(keys)}, sqlrun.Column[int64])
 	if err != nil {

@@ -43,11 +43,13 @@ func (r *eraser) eraseThrottles(ctx context.Context) error {
 	return nil
 }
 
-// eraseThrottle clears the tenant from one consumer's row, which names the tenant that was served last, and deletes
-// the state of the tenant's rate limit. It uses one transaction per consumer, so that a lock wait blocks no other
-// consumer. Like a claim, it locks the consumer's row before the rate, which prevents a deadlock.
+// eraseThrottle removes the tenant from two rows of one consumer. The consumer's throttle row names the tenant that
+// was served last, and that name is cleared. The tenant's rate row holds the state of its rate limit, and is deleted.
+// A claim locks the rows in the same order, which prevents a deadlock. Each consumer has a separate transaction, so
+// that a lock wait blocks no other consumer.
 func (r *eraser) eraseThrottle(ctx context.Context, consumer string) error {
-	// Both calls of Do share one transaction. The outer one only provides the statement that sets the lock timeout.
+	// Both calls of Do share one transaction. No mark is read or written: the statement that sets the lock timeout is
+	// in inbox_cancel.sql, and marks.Do provides that file's statements as cancel.
 	return r.op.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
 		return r.op.withLockWait(ctx, cancel, r.op.dedup.lockWait, func() error {
 			return r.op.throttles.Do(ctx, func(ctx context.Context, tx optional.Tx) error {

@@ -45,6 +45,9 @@ func (s *Store) Failing(ctx context.Context, filter DeadFilter) (found []Failing
 func (s *sqlOperator) failing(ctx context.Context, filter DeadFilter) (found []Failing, err error) {
 	err = s.db.Read(ctx, func(ctx context.Context) error {
 		found = nil
+
+		// The statement takes one substring. With a group, the exact match discards some of the rows, so the
+		// statement must read more than the caller's limit.
 		part := filter.Error
 		limit := filter.Limit
 		if filter.Group != "" {
@@ -109,13 +112,16 @@ func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inb
 }
 
 // failureGroups reads the errors of dead and retrying messages in one transaction, and groups them. A message that
-// crashes its process has no failure count, only expired leases. The statement errors includes those messages, but
-// needs the table of expired leases. Without that table, failing_errors reads only the failure counts.
+// crashes its process has no failure count, only expired leases. The statement named "errors" includes those
+// messages, but needs the optional table of expired leases. If that table is unavailable, a second transaction reads
+// everything again with "failing_errors", which covers only the failure counts.
 func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (found inbox.Failures, err error) {
 	if s.sql.noGroups != nil {
 		return found, s.sql.noGroups
 	}
 
+	// SQL cannot evaluate a group's pattern, so the statements preselect rows by a substring. The exact match follows
+	// below.
 	part := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
 	limit := outboxstore.FailuresRead
 	if filter.Consumer != "" || filter.Topic != "" || part != "" {
@@ -124,6 +130,9 @@ func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (fou
 	args := []any{filter.Consumer, filter.Topic, part, filter.Age.Microseconds(), limit}
 
 	var dead, failing failureRows
+
+	// Every transaction starts with readDead. It resets both results, because an earlier transaction may have failed
+	// after reading some rows.
 	readDead := func(ctx context.Context) error {
 		dead = failureRows{dead: true}
 		failing = failureRows{}
@@ -160,7 +169,7 @@ func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (fou
 
 // failureRows collects the result of a statement like those of failures.sql.
 type failureRows struct {
-	dead bool
+	dead bool // the rows are dead messages, not retrying ones
 	all  []fingerprint.Failure
 	more bool // the statement has reached its limit
 }
@@ -204,7 +213,8 @@ func latestFailures(all []fingerprint.Failure) []fingerprint.Failure {
 
 // inGroup returns one page of messages from list. If f.Group is set, it keeps only messages whose
 // error matches that pattern. SQL cannot evaluate the pattern, so the query preselects rows by a
-// substring, and the exact match is checked here.
+// substring, and the exact match is checked here. inGroup reads further pages until its result is full. The function
+// of returns a row's number, after which the next page starts, and its error text.
 func inGroup[Row any](
 	ctx context.Context,
 	f DeadFilter,

@@ -56,6 +56,7 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 		if l.MessageID == "" {
 			named, err = s.holders(ctx, l)
 		} else {
+			// A "reused-" row holds another payload that arrived with this ID. The message itself is listed first.
 			named, err = s.facts.reusedOf(ctx, l.Consumer, l.MessageID, reusedListed)
 			named = slices.Insert(named, 0, messageRef{consumer: l.Consumer, id: l.MessageID})
 		}
@@ -64,6 +65,8 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 		}
 
 		for _, message := range named {
+			// read returns the rows of all consumers with this ID, and findings keeps those of message.consumer, or
+			// all if that is empty. A canceled message's rows say processed, so only its mark shows the difference.
 			more, err := s.facts.read(ctx, message.id)
 			if err != nil {
 				return err
@@ -109,6 +112,7 @@ func (s *sqlOperator) holders(ctx context.Context, l Lookup) ([]messageRef, erro
 		return selectHolders(l, holding, nil), nil
 	}
 
+	// latest limits how many dead and retrying rows the statement scans. It has no value for "unlimited".
 	latest := l.Latest
 	if latest == 0 {
 		latest = math.MaxInt32
@@ -118,7 +122,8 @@ func (s *sqlOperator) holders(ctx context.Context, l Lookup) ([]messageRef, erro
 	return selectHolders(l, holding, former), err
 }
 
-// queryByKey runs a statement that selects messages by idempotency key.
+// queryByKey runs a statement that selects messages by idempotency key. A stored row can name a retry queue instead
+// of a consumer, so queryByKey converts each name to the consumer's.
 func (s *sqlOperator) queryByKey(ctx context.Context, statement string, args ...any) (found []messageRef, err error) {
 	return sqlrun.All(ctx, s.db, statement, args, func(scan sqlrun.Scan) (h messageRef, err error) {
 		err = scan(&h.consumer, &h.id)
@@ -138,6 +143,7 @@ func selectHolders(l Lookup, holding, former []messageRef) (chosen []messageRef)
 
 	former = slices.DeleteFunc(former, func(h messageRef) bool { return held[h.consumer] })
 	for _, h := range slices.Concat(holding, former) {
+		// Dead hooks are deduplicated under separate consumer names. Those are listed only if the lookup names one.
 		selected := l.Consumer == h.consumer || (l.Consumer == "" && !rowformat.IsDeadHookConsumer(h.consumer))
 		if selected && !slices.Contains(chosen, h) {
 			chosen = append(chosen, h)

@@ -70,6 +70,8 @@ func (s *Store) ForgetProcessed(ctx context.Context, consumer string, progress f
 
 	f := &forgetter{op: s.operator, consumer: consumer, progress: progress}
 	err := f.run(ctx)
+
+	// A lock timeout means that another transaction still holds one of the rows.
 	if s.work.Class(err) == dialect.LockTimeout {
 		err = errStillHandling
 	}
@@ -85,8 +87,9 @@ type forgetter struct {
 	total    int64
 }
 
-// run checks that the consumer is not running, deletes its records, and then checks that it has processed
-// nothing meanwhile.
+// run checks that the consumer is not running, deletes its records, and then checks that it has processed nothing
+// meanwhile. A renamed consumer also skips the messages in its former name's inbox rows, so run checks both
+// directions: whether a running consumer needs these records, and whether this consumer uses another name's.
 func (f *forgetter) run(ctx context.Context) error {
 	renames, err := f.readRenames(ctx)
 	if err != nil {
@@ -106,7 +109,8 @@ func (f *forgetter) run(ctx context.Context) error {
 		return err
 	}
 
-	// A process without a heartbeat, or one that ignores pauses, shows only in the rows that it writes.
+	// The guard cannot detect a process that has no heartbeat or ignores pauses. Such a process shows only in the
+	// inbox rows that it writes, so wait for open transactions and then check that no record is left.
 	if err := f.awaitWriters(ctx); err != nil {
 		return err
 	}
@@ -126,13 +130,15 @@ func (f *forgetter) run(ctx context.Context) error {
 	return f.checkFormerNames(ctx, renames)
 }
 
-// deleteAll deletes the records in chunks, and checks the guard before each. It returns errStillHandling at
-// the end if it has passed a leased message.
+// deleteAll deletes the records in chunks. It checks the guard before each chunk, and updates f.total and reports
+// progress after it. A leased message is skipped, but its handler may still mark it as processed. deleteAll therefore
+// returns errStillHandling at the end if it has seen one.
 func (f *forgetter) deleteAll(ctx context.Context, guard *forgetGuard) error {
 	if err := f.awaitWriters(ctx); err != nil {
 		return err
 	}
 
+	// pace delays the chunks on SQLite, so that other writers get their turn. Its Do returns whether to continue.
 	pace := purge.NewPace(f.op.db.Work())
 	leased := false
 	after := ""
@@ -170,17 +176,20 @@ func (f *forgetter) deleteAll(ctx context.Context, guard *forgetGuard) error {
 
 // forgetRow is the inbox row of a processed message.
 type forgetRow struct {
-	id               string
-	at               time.Time
-	stored, original int64 // the rows that can carry its mark, or 0
+	id string
+	at time.Time // when the inbox row was recorded
+
+	// The numbers of the rows that can carry the message's mark, or 0 if there is no such row. stored is its
+	// processed row in the consumer's main queue, and original is the copy saved before an operator first edited it.
+	stored, original int64
 }
 
 // forgetPage is the result of reading one chunk of inbox rows.
 type forgetPage struct {
 	rows   []forgetRow // the processed messages that are neither canceled nor erased
 	last   string      // the greatest message ID that was read
-	more   bool
-	leased bool // a message is running under a lease
+	more   bool        // the chunk was full, so further rows may follow
+	leased bool        // a message is running under a lease
 }
 
 // forgetTx runs the statements of inbox_cancel.sql and inbox_forget.sql in one transaction.
@@ -189,7 +198,9 @@ type forgetTx struct {
 	sql            *operatorStatements
 }
 
-// transact runs fn in a new transaction, with the store's lock timeout.
+// transact runs fn in a new transaction, with the store's lock timeout. The nested calls of Do share that
+// transaction, and each provides one file's statements. At Read Committed, a statement that follows a lock wait sees
+// the marks that the lock's holder has committed.
 func (f *forgetter) transact(ctx context.Context, fn func(context.Context, forgetTx) error) error {
 	return f.op.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
 		if err := cancel.Require(ctx); err != nil { // without the marks, canceled messages would look processed
@@ -203,7 +214,8 @@ func (f *forgetter) transact(ctx context.Context, fn func(context.Context, forge
 	}, uow.At(sql.LevelReadCommitted))
 }
 
-// deleteChunk deletes the processed messages of one page, which begins after the given message ID.
+// deleteChunk deletes the unmarked processed messages of one page, which begins after the given message ID. It
+// deletes their stored rows and inbox rows, and then their failure counts, dead rows and retries.
 func (f *forgetter) deleteChunk(ctx context.Context, after string) (page forgetPage, err error) {
 	err = f.transact(ctx, func(ctx context.Context, tx forgetTx) (err error) {
 		page, err = tx.readPage(ctx, f.consumer, after)
@@ -308,7 +320,8 @@ func (tx forgetTx) lockMarked(ctx context.Context, messages []forgetRow) (map[in
 	})
 }
 
-// hasRecord reports whether ForgetProcessed would delete a matching row of the consumer.
+// hasRecord reports whether ForgetProcessed would delete a row of the consumer for which match is true. It changes
+// nothing, but briefly locks each page's stored rows, because it reads the pages as deleteChunk does.
 func (f *forgetter) hasRecord(ctx context.Context, consumer string, match func(forgetRow) bool) (found bool, err error) {
 	pace := purge.NewPace(f.op.db.Work())
 	after := ""
@@ -332,8 +345,9 @@ func (f *forgetter) hasRecord(ctx context.Context, consumer string, match func(f
 	return found, err
 }
 
-// awaitWriters waits for the transactions that may hold an uncommitted inbox row. It ignores those that
-// start later.
+// awaitWriters waits for the open transactions that have written to the inbox table. A running handler's inbox row is
+// invisible until it commits, so the pages would miss it. Transactions that start later are ignored, because other
+// consumers can keep starting them.
 func (f *forgetter) awaitWriters(ctx context.Context) error {
 	var earlier []string
 	return awaitHandlers(ctx, func() (running bool, err error) {
@@ -358,19 +372,20 @@ func (f *forgetter) readRenames(ctx context.Context) (renames renameTimes, err e
 	if f.op.sql.noForget != nil {
 		return nil, f.op.sql.noForget
 	}
-	err = f.transact(ctx, func(ctx context.Context, _ forgetTx) (err error) { // also reports missing tables before any wait
+	err = f.transact(ctx, func(ctx context.Context, _ forgetTx) (err error) {
 		renames, err = f.op.facts.readRenames(ctx)
 		return err
 	})
 	return renames, err
 }
 
-// hasFormerRecord reports whether a record of the name former may make consumer skip a message.
+// hasFormerRecord reports whether a record of the name former may make consumer skip a message. That requires the two
+// names to differ by a service prefix, and the record to be older than consumer's rename.
 func (f *forgetter) hasFormerRecord(ctx context.Context, renames renameTimes, consumer, former string) (bool, error) {
 	isFormer := func(row forgetRow) bool {
 		return renames.isFormer(consumer, fact{Finding: inbox.Finding{Consumer: former}, at: row.at})
 	}
-	if !isFormer(forgetRow{}) { // not even the oldest possible row would count
+	if !isFormer(forgetRow{}) { // even a row with the zero time does not count, so no page needs reading
 		return false, nil
 	}
 	return f.hasRecord(ctx, former, isFormer)

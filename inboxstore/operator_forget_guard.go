@@ -66,9 +66,9 @@ func wrapForget(consumer string, err error) error {
 type forgetGuard struct {
 	consumer   string
 	pauses     pauses.Source
-	observers  *observers
-	now        func(context.Context) (time.Time, error) // the clock of the pauses
-	heartbeats func(context.Context) ([]activity.Heartbeat, error)
+	observers  *observers                                          // the consumers that run in this process
+	now        func(context.Context) (time.Time, error)            // the clock of the pauses
+	heartbeats func(context.Context) ([]activity.Heartbeat, error) // of all routers; nil for a Memory
 
 	settledPause time.Time // the start of the pause that has reached all routers, or zero
 }
@@ -93,8 +93,8 @@ func (s *sqlOperator) now(ctx context.Context) (time.Time, error) {
 	return time.UnixMicro(micros), err
 }
 
-// check returns [ErrConsumerRunning] unless the consumer is paused or not live. It waits until a new
-// pause has reached all routers.
+// check returns [ErrConsumerRunning] unless the consumer is paused or stopped. A pause takes pauseDelay to reach all
+// routers, so check waits until the pause is that old.
 //
 // It remembers that pause in g.settledPause, so later calls do not wait again, and fail if the consumer has been
 // resumed.
@@ -119,6 +119,8 @@ func (g *forgetGuard) check(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
+		// Sleep for the rest of pauseDelay. min limits the wait if the pause's start is ahead of the clock.
 		if !timeutil.Sleep(ctx, min(pauseDelay, pauseDelay-now.Sub(since))) {
 			return ctx.Err()
 		}
@@ -131,6 +133,8 @@ func (g *forgetGuard) check(ctx context.Context) error {
 // requireStopped returns [ErrConsumerRunning] if this process runs the consumer, or if a live heartbeat lists
 // it.
 func (g *forgetGuard) requireStopped(ctx context.Context) error {
+	// The errors exclude Kafka from the advice to pause, because Kafka rejects a rewind while the consumer is only
+	// paused.
 	if g.observers.include(g.consumer) {
 		return fmt.Errorf("%w: this process runs it; close its router, or pause it unless it reads from Kafka", ErrConsumerRunning)
 	}
@@ -155,7 +159,8 @@ func (g *forgetGuard) requireStopped(ctx context.Context) error {
 	return err
 }
 
-// awaitHandlers polls until running returns false, for at most handlerWait.
+// awaitHandlers polls, with a growing delay, until running returns false. It returns errStillHandling if that takes
+// longer than handlerWait.
 func awaitHandlers(ctx context.Context, running func() (bool, error)) error {
 	deadline := time.Now().Add(handlerWait)
 	for delay := time.Millisecond; ; delay = min(2*delay, pauses.Tick) {
@@ -176,12 +181,12 @@ func awaitHandlers(ctx context.Context, running func() (bool, error)) error {
 	}
 }
 
-// observers holds the consumers arguments of the Observe calls that have not stopped. They identify the
-// consumers that run in this process, which have no heartbeat in their first seconds or on Memory. The
-// zero value is ready to use.
+// observers records which consumers run in this process. Heartbeats cannot show that in a router's first seconds, or
+// on a Memory. A router calls Observe with a function that lists its consumers, and observers holds that function
+// until the observation stops. The zero value is ready to use.
 type observers struct {
 	mu    sync.Mutex
-	funcs map[*func() []string]bool
+	funcs map[*func() []string]bool // a set of pointers, because functions cannot be map keys
 }
 
 // addUntil registers consumers, and replaces *stop with a function that also removes the registration. Observe

@@ -47,8 +47,9 @@ func (c *messageRows) stateIfUnclaimed(selected func(fact) bool) inbox.State {
 	return rows.rowsOfConsumer(c.consumer, c.id, c.renames).state()
 }
 
-// lockQueued locks the rows of both queues, and ends their leases. It returns a tooLateError if a
-// delivery has started.
+// lockQueued locks the message's rows in the consumer's main queue and retry queue. It first ends the lease of each
+// row that a subscriber has claimed but not started, if the dialect has the statement unclaim. It returns a
+// tooLateError if a delivery has started, and errUnstable if the message has changed since c was read.
 //
 // It updates the rows in c to match.
 func (s *sqlOperator) lockQueued(ctx context.Context, tx optional.Tx, c *messageRows) error {
@@ -66,7 +67,9 @@ func (s *sqlOperator) lockQueued(ctx context.Context, tx optional.Tx, c *message
 			continue
 		}
 
-		if c.state() == inbox.StateRunning { // otherwise the row is a redundant retry
+		// The row's delivery has started. If the message is nevertheless not running, the row is a redundant retry:
+		// another delivery has already processed or accepted the message, so this one will be skipped.
+		if c.state() == inbox.StateRunning {
 			return tooLateError(inbox.StateRunning)
 		}
 	}
@@ -74,9 +77,10 @@ func (s *sqlOperator) lockQueued(ctx context.Context, tx optional.Tx, c *message
 	return s.lockAndRecheck(ctx, tx, c, c.queued())
 }
 
-// unclaim cannot tell a handler's lock from that of a lease renewal or release. Those end quickly, so
-// unclaim is retried with backoff, for about 300 ms in total. Waiting for the lock could deadlock with
-// a release. SQLite has one writer at a time, and needs no retry.
+// The statement unclaim skips a locked row. A running handler holds that lock, but so does a subscriber that renews
+// or releases the lease. A renewal or release ends quickly, so the statement is retried with backoff, for about 300
+// ms in total. Waiting for the lock instead could deadlock with a release. SQLite has one writer at a time, and needs
+// no retry.
 const (
 	unclaimRetries = 6
 	unclaimBackoff = 5 * time.Millisecond
@@ -86,6 +90,7 @@ const (
 // message has changed since c was read, for example because the subscriber has released it.
 func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *messageRows, seq int64) (ended bool, err error) {
 	for retries := 0; ; retries++ {
+		// A lease's owner has ClaimedSuffix until the delivery starts, and the statement changes only such a row.
 		unclaimed, err := tx.Exec(ctx, "unclaim", seq, rowformat.ClaimedSuffix)
 		if err != nil {
 			return false, err
@@ -147,8 +152,9 @@ func isSameRow(a, b *fact) bool {
 	return a.Seq == b.Seq && a.queue == b.queue && a.state == b.state && a.Tenant == b.Tenant
 }
 
-// withLockWait calls fn with the lock timeout set to wait. If fn fails, the
-// rollback restores the setting. A dialect without the statement uses the connection's timeout.
+// withLockWait calls fn with the lock timeout of tx set to wait, and then restores the previous timeout, because the
+// transaction may continue. If fn fails, the rollback restores it. The statement sets a timeout and returns the
+// previous one. In a dialect without that statement, the connection's timeout applies.
 func (s *sqlOperator) withLockWait(ctx context.Context, tx optional.Tx, wait time.Duration, fn func() error) error {
 	var before string
 	if _, err := tx.Row(ctx, s.sql.lockWait, []any{lockTimeout(wait)}, &before); err != nil {

@@ -78,12 +78,14 @@ func checkPause(storeErr error, consumer string) error {
 	return nil
 }
 
-// A message's grace period is measured from its first failure; see [sqlFailures.isExcused]. The end of a
-// pause moves that time forward, so that the pause does not use up the period.
+// A handler that returns a RetryAfter error gets a grace period, which starts at the message's first failure.
+// Failures within that period do not count as attempts; see [sqlFailures.isExcused]. The end of a pause moves the
+// time of the first failure forward, so that the pause does not use up the period.
 
 // resume ends a pause and extends the grace periods of the consumer's messages, in one transaction.
 func (s *sqlOperator) resume(ctx context.Context, consumer string) (changed bool, err error) {
 	end := func(ctx context.Context) error {
+		// Resume deletes the pause, so its start time must be read first.
 		list, err := s.pauses.Pauses(ctx)
 		if err != nil {
 			return err
@@ -110,18 +112,20 @@ func (s *sqlOperator) resume(ctx context.Context, consumer string) (changed bool
 	return changed && err == nil, err
 }
 
-// extendGrace moves the first failure of the consumer's messages forward by the length of the pause. A grace period
-// is the time after the first failure in which further failures do not count as attempts. list holds the pauses
-// from before the resume, because the resume has deleted the pause's start time.
+// extendGrace moves the first failure of the consumer's messages forward by the length of the pause, at most to the
+// present. list holds the pauses from before the resume. extendGrace does nothing if the pause began after list was
+// read, or if the dialect lacks the statement.
 func (s *sqlOperator) extendGrace(ctx context.Context, list []inbox.Pause, consumer string) error {
 	since, found := pausedSince(list, consumer)
 	if !found || !s.sql.extendGrace {
 		return nil
 	}
-	// A role that may only pause must still be able to resume.
+	// The update is unsupported if the database role cannot write inbox_failures. Such a role must still be able to
+	// resume, so that error is ignored.
 	return optional.IgnoreUnsupported(s.grace.Exec(ctx, "extend_grace", []any{consumer, since.UnixMicro()}))
 }
 
+// pausedSince returns when the consumer's pause began, if list has one.
 func pausedSince(list []inbox.Pause, consumer string) (since time.Time, found bool) {
 	i := slices.IndexFunc(list, func(p inbox.Pause) bool { return p.Name == consumer })
 	if i < 0 {

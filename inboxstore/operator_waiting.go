@@ -50,7 +50,8 @@ func (s *Store) ListWaiting(ctx context.Context, filter DeadFilter) ([]WaitingRo
 		return s.operator.listWaiting(ctx, f, withoutPayload)
 	}
 	return inGroup(ctx, filter, list, func(row WaitingRow) (int64, string) {
-		// A message that has not failed does not belong to the group of empty errors.
+		// inGroup matches this text against the filter's group. A message that has not failed gets blockedErrorText,
+		// so that it does not join the group of messages that failed with an empty error.
 		return row.Seq, cmp.Or(row.LastError, blockedErrorText)
 	})
 }
@@ -62,6 +63,7 @@ func (s *Store) ReadWaiting(ctx context.Context, seq int64) (WaitingRow, error) 
 		return WaitingRow{}, err
 	}
 
+	// Read the one-row page that starts at seq. If that message is not retrying, the page holds a later one.
 	rows, err := s.operator.listWaiting(ctx, DeadFilter{After: seq - 1, Limit: 1}, withPayload)
 	if err != nil {
 		return WaitingRow{}, err
@@ -107,6 +109,8 @@ func scanWaiting(scan sqlrun.Scan) (row WaitingRow, err error) {
 	e.Source = deref(source)
 	e.Message = displayedMessage(rowformat.RetryQueue(row.Consumer), id, payload, metadata)
 
+	// A message with an ordering key but no error was stored only to wait for an earlier message. CanBlock excludes
+	// the generated key of a paused backlog.
 	if rowformat.CanBlock(e.OrderingKey) {
 		row.LastError = cmp.Or(row.LastError, blockedErrorText)
 	}
@@ -137,6 +141,7 @@ func (s *sqlOperator) retryNow(ctx context.Context, seqs ...int64) (Changed, err
 		consumers[i] = rowformat.Consumer(queue)
 	}
 
+	// Wake even after an error, because the earlier transactions have committed.
 	s.queue.wakeEverywhere(ctx, consumers...)
 	return changed, err
 }
@@ -158,13 +163,14 @@ func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 	return s.operator.giveUpRows(ctx, seqs...)
 }
 
-// giveUpRows implements [Store.GiveUp]. It starts with the last page, because giving up an earlier message
-// would unblock the later ones with its ordering key.
+// giveUpRows implements [Store.GiveUp]. Giving up a message unblocks the next one with its ordering key, which could
+// then start before its own page is given up. giveUpRows therefore starts with the last page, and wakes the
+// subscribers only at the end.
 func (s *sqlOperator) giveUpRows(ctx context.Context, seqs ...int64) (Changed, error) {
 	seqs = slices.Compact(slices.Sorted(slices.Values(seqs)))
 	total := Changed{Asked: len(seqs)}
 	consumers := map[string]bool{}
-	defer func() { // wake last, or blocked messages could be delivered before they are marked dead
+	defer func() {
 		s.queue.wakeEverywhere(ctx, slices.Collect(maps.Keys(consumers))...)
 	}()
 
@@ -188,8 +194,9 @@ func (s *sqlOperator) giveUpRows(ctx context.Context, seqs ...int64) (Changed, e
 // possible. After a lock timeout or repeated deadlocks, it divides the page, so that a locked message
 // does not affect the others.
 func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (changed []string, _ error) {
-	// rest holds the rows that need a transaction each: all of them without the bulk statements, and otherwise
-	// those that giveUpMany could not decide.
+	// rest holds the rows that need a transaction each. Those are the rows that giveUpMany could not decide, or the
+	// whole page if it has one row or the dialect lacks the bulk statements. Dividing a page thus ends at single
+	// rows.
 	rest := page
 	if s.retries.transitions.hasBulk(len(page)) {
 		err := writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {

@@ -25,12 +25,12 @@ type sqlOrdering struct {
 	listeners *listeners
 	lookups   lookupGroups
 
-	summarize string // a statement's name
+	summarize string // the statement that lists the ordering keys and IDs with stored rows; see Summarize
 
 	// What the dialect's statements support.
 	sharesLookups bool // concurrent calls of Behind share a query; see ordering_lookup.go
-	hasRecordKeys bool
-	mergesKeys    bool
+	hasRecordKeys bool // findRecordLane can check which of two ordering keys is in use
+	mergesKeys    bool // findLane can give all stored messages of a topic the topic's key
 }
 
 func newSQLOrdering(db *sqlrun.Runner, dedup *sqlDedup, retries *sqlRetries, listeners *listeners) *sqlOrdering {
@@ -69,13 +69,18 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bo
 // behind implements [Store.Behind]. It first checks without a transaction whether anything can block the
 // message.
 func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bool, err error) {
+	// A message that an inbox subscriber delivers was already claimed in order. Without a retry queue, there is no
+	// place in which a message could wait.
 	if heldBy(ctx, p.Key) != nil || !s.retries.hasQueue {
 		return false, false, nil
 	}
 
 	opts := optionsOf(ctx)
 	how := opts.Queueing
-	if how.OnlyAhead && !s.sharesLookups { // a custom dialect would need a transaction per message
+
+	// KeepIdentical needs a search for the message's own stored row. Without the shared query, that search would cost
+	// a transaction for every message, so its limited form, OnlyAhead, is dropped.
+	if how.OnlyAhead && !s.sharesLookups {
 		how.KeepIdentical = false
 	}
 
@@ -84,13 +89,16 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 		return false, false, wrap("check the ordering key", err)
 	}
 
-	// The usual case ends here, after one round trip.
+	// The usual case ends here, after one round trip: nothing is ahead of the message. Three options can have the
+	// inbox keep a message even then, and need the transaction below unless the shared query has ruled them out.
 	mayKeepUnblocked := how.Force || how.KeepStored || how.KeepIdentical
 	if unaffected || (head == "" && !mayKeepUnblocked) {
 		return false, false, nil
 	}
 
-	// If block would only return ErrBlocked, its transaction can be saved.
+	// With Check, the caller wants ErrBlocked for a new message that must wait, so that it can identify the message
+	// before it is stored. If another message is the head, that answer needs no transaction. The shortcut is not
+	// taken if a middleware changes IDs, because different messages can then arrive with one ID.
 	behindOtherMessage := head != "" && head != p.Key.MessageID
 	if how.Check && behindOtherMessage && opts.IDs != delivery.IDsChanged {
 		return false, false, delivery.ErrBlocked
@@ -105,14 +113,15 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 		return false, false, wrap("check the ordering key", err)
 	}
 
-	// The retry queue may now have a row with an ordering key; see [retryListener.wakeBlocked].
+	// A listener sets drained to skip its checks for blocked rows. The retry queue may now have such a row, so the
+	// checks must resume; see [retryListener.wakeBlocked].
 	for _, l := range s.listeners.of(p.Key.Consumer) {
 		l.drained.Store(false)
 	}
 
-	// If the earlier message with this ordering key finished while the new one was being stored,
-	// the subscribers were woken too early. Wake them again, so that the new message does not wait
-	// for the next poll.
+	// The head may have finished while the new message was being stored. Its wakeup then came before the new row was
+	// visible, and that row would wait for the next poll. So wake the subscribers if the head has changed or cannot
+	// be read. With Force, there may be no earlier message whose end would wake them.
 	if now, known := s.peekHead(ctx, p); !known || now != head || how.Force {
 		s.listeners.unblocked(p.Key.Consumer)
 	}
@@ -120,15 +129,17 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 	return kept, hasCopy, nil
 }
 
-// block decides, in the transaction of ctx, whether r must wait for an earlier message with its ordering key.
-// If so, it stores r in the retry queue. It has the results of [Store.Behind].
+// block decides, in the transaction of ctx, whether r must wait for an earlier message with its ordering key. If so,
+// it stores r in the retry queue. It has the results of [Store.Behind]. It also deletes the retries of processed
+// messages that it finds at the head. text adapts a string to the database's encoding.
 func (s *sqlOrdering) block(
 	ctx context.Context,
 	r *record,
 	how delivery.Queueing,
 	text textFunc,
 ) (kept, hasCopy bool, err error) {
-	// The inbox may already store this message.
+	// With KeepStored or KeepIdentical, the delivery is acked if the inbox already stores this message as retrying or
+	// dead. KeepIdentical also requires the same content.
 	if how.KeepStored {
 		seq, _, err := s.retries.transitions.findRetryingOrDead(ctx, r)
 		if err != nil {
@@ -158,6 +169,7 @@ func (s *sqlOrdering) block(
 		return false, false, nil
 	}
 
+	// The message must wait. With Check, the caller identifies a new message first, and then calls Behind again.
 	if how.Check {
 		isNew, err := s.retries.transitions.isNew(ctx, r)
 		if err != nil {
@@ -179,10 +191,12 @@ func (s *sqlOrdering) block(
 		return true, false, nil
 	}
 
+	// With Refuse, the caller does not want a blocked message stored.
 	if how.Refuse {
 		return false, false, delivery.ErrBlocked
 	}
 
+	// known is the stored row with the ID of r, if any. compare fails if that row holds a different message.
 	known, verdict, err := s.retries.transitions.compare(ctx, r, text)
 	if err != nil {
 		return false, false, err
@@ -215,8 +229,8 @@ func (s *sqlOrdering) block(
 	return true, false, s.retries.transitions.enqueue(ctx, r, text, "behind", r.keyColumns()...)
 }
 
-// yieldsToRedelivery reports whether a redelivery may run instead of the stored message, which may be
-// nil. A message that has never failed is waiting for its due time, not for a retry.
+// yieldsToRedelivery reports whether a redelivery may run now instead of the stored message known. It may if known is
+// nil, or has failed and only waits out its backoff. A stored message that has never failed must keep its due time.
 func yieldsToRedelivery(known *record) bool { return known == nil || known.attempts > 0 }
 
 // head returns the ID of the first unprocessed message with the ordering key of r, or "". It

@@ -26,14 +26,15 @@ const lookupStall = time.Second
 // lookupCall lists the ordering keys and the message ID whose rows can affect one call of Behind. Unused
 // fields are empty.
 type lookupCall struct {
-	keys [4]string
-	id   string
+	keys [4]string // the message's ordering key, the topic's key, and the two delivery.RecordKeys
+	id   string    // set only if the message's own stored row matters
 }
 
-// newLookupCall returns false if the call cannot use the shared query.
+// newLookupCall returns what the shared query must search for on behalf of p. ok is false if the call cannot use that
+// query.
 func newLookupCall(p *inbox.Postponed, details *delivery.Details) (l lookupCall, ok bool) {
 	how := details.Queueing
-	hasTopicKey := details.TopicKey != "" && details.TopicKey == p.OrderingKey // every other key affects it
+	hasTopicKey := details.TopicKey != "" && details.TopicKey == p.OrderingKey
 
 	// The shared query cannot rule anything out for these calls. With Force, the message is stored in any case.
 	// With KeepStored, the call checks its stored row itself. With the topic's key, a row with any other key
@@ -65,8 +66,9 @@ func (r *lookupResult) rulesOut(l lookupCall) bool {
 	return !r.ids[l.id] && !slices.ContainsFunc(l.keys[:], hasRows)
 }
 
-// findLaneShared is findLane for Behind. unaffected is set if the shared query has ruled out all rows
-// that can affect the message, including its own stored copy.
+// findLaneShared returns the ID of the first stored message that p must wait for, or "". unaffected is set if the
+// shared query has ruled out all rows that can affect the message, including its own stored copy. Otherwise the
+// answer comes from findLane, which can change the ordering keys of p and of stored messages.
 func (s *sqlOrdering) findLaneShared(
 	ctx context.Context,
 	p *inbox.Postponed,
@@ -87,12 +89,14 @@ func (s *sqlOrdering) findLaneShared(
 			ranOwn := false
 			s.lookups.run(ctx, g, func() *lookupResult {
 				if len(g.calls) > 1 {
-					// The values of one message could restrict the connection to its tenant's rows. The
-					// handler's retries are claimed with the subscription's values too.
+					// A pool's hooks can read the context's values, so those of one message could restrict the
+					// connection to its tenant's rows. The group's query therefore uses the subscription's values, as
+					// the claims of the handler's retries do.
 					return s.findStored(delivery.WithValuesOf(ctx, d.Subscription), g)
 				}
 
 				if l.id != "" {
+					// findLane does not search for the message's own row.
 					return s.findStored(ctx, g)
 				}
 
@@ -158,6 +162,9 @@ func (s *sqlOrdering) findStored(ctx context.Context, g *lookupGroup) *lookupRes
 	}
 
 	args := []any{rowformat.RetryQueue(g.scope.consumer), g.scope.consumer, sqlrun.JSON(keys), sqlrun.JSON(ids)}
+
+	// LookEach reads without a transaction. If Fallback repeats the read in one, the rows of the failed read stay in
+	// result. That is safe, because an extra entry only makes a call run its own statements.
 	err := s.db.LookEach(ctx, "find_stored", args, add)
 	err = s.db.Fallback(sqlrun.IfRetryable, err, func() error {
 		return s.db.Read(ctx, func(ctx context.Context) error { return s.db.Each(ctx, "find_stored", args, add) })
@@ -214,7 +221,7 @@ func completeSet(texts []string) map[string]bool {
 
 // lookupScope identifies the calls that can share a query.
 type lookupScope struct {
-	handler  any // see delivery.Route
+	handler  any // identifies the router's handler; see delivery.Route
 	consumer string
 }
 
@@ -263,7 +270,8 @@ func (gs *lookupGroups) run(ctx context.Context, g *lookupGroup, query func() *l
 		return
 	}
 
-	// Yield for as long as that lets deliveries that have already started join the group.
+	// Let other goroutines run, so that deliveries that have already started can join the group. Stop when a yield
+	// adds no call. join limits the group to MaxBatch calls, so the loop ends.
 	gs.mu.Lock()
 	for joined := 0; joined < len(g.calls); {
 		joined = len(g.calls)
@@ -273,9 +281,10 @@ func (gs *lookupGroups) run(ctx context.Context, g *lookupGroup, query func() *l
 	}
 
 	g.started = true
-	g.previous = nil
+	g.previous = nil // otherwise each group would retain all earlier ones
 	gs.mu.Unlock()
 
+	// If the query stalls, release the waiting calls without a result. Each then runs its own statements.
 	stalled := time.AfterFunc(lookupStall, func() { gs.finish(g, nil) })
 	defer stalled.Stop()
 

@@ -35,7 +35,8 @@ type sqlQueue struct {
 	pollers   pollers
 	// startOnce records the start of a delivery; see [queueComponent].
 	startOnce func(context.Context, *rowClaim) (current bool, err error)
-	// ownerSuffix marks a new lease as not started.
+	// ownerSuffix is appended to the owner of a new lease, and means that the delivery has not started. recordStart
+	// removes it. It is empty if the dialect cannot record a start.
 	ownerSuffix string
 
 	mu   sync.Mutex
@@ -44,15 +45,15 @@ type sqlQueue struct {
 
 // queueStatements holds the statements that differ between dialects; see dialect/statements.go.
 type queueStatements struct {
-	beforePoll      string
-	countRetrying   string
-	countByTopic    string
-	findUnprocessed string
+	beforePoll      string // sets the planner's options for the poll
+	countRetrying   string // counts the accepted messages that wait for a retry
+	countByTopic    string // counts a broker's stored messages by topic
+	findUnprocessed string // reads a stored message by ID, for an intake
 
 	// Optional statements that the dialect has.
-	poll        bool
-	firstKeyed  bool
-	countQueues bool
+	poll        bool // finds the queues that may have due rows
+	firstKeyed  bool // checks whether a queue has an unfinished row with an ordering key
+	countQueues bool // counts the rows of several queues together
 }
 
 func newSQLQueue(db *sqlrun.Runner, stored *outboxstore.Store, dedup *sqlDedup, facts *sqlFacts) *sqlQueue {
@@ -109,6 +110,7 @@ func (s *sqlQueue) subscribed(consumer string) *outboxstore.Store {
 	return s.subs[consumer]
 }
 
+// checkStored validates envelopes for appendStored. It stores nothing.
 func (s *sqlQueue) checkStored(envelopes []outboxstore.Envelope) error {
 	return s.stored.CheckEnvelopes(envelopes...)
 }
@@ -147,7 +149,7 @@ func (s *sqlQueue) appendRenamed(
 ) ([]outboxstore.Result, error) {
 	results := make([]outboxstore.Result, len(envelopes))
 	var fresh []outboxstore.Envelope
-	var slots []int
+	var slots []int // the position in envelopes of each element of fresh
 	for i, e := range envelopes {
 		key := inbox.Key{
 			Consumer:       consumer,
@@ -161,6 +163,7 @@ func (s *sqlQueue) appendRenamed(
 		}
 
 		if state == stateProcessed {
+			// If the idempotency key has matched, the processed message can have another ID, which the result names.
 			key.MessageID = cmp.Or(id, key.MessageID)
 			results[i] = identityOnly(key)
 		} else {
@@ -177,15 +180,17 @@ func (s *sqlQueue) appendRenamed(
 	return results, err
 }
 
-// hideErased corrects the Accept results for duplicates of erased messages, and of canceled
-// messages whose content is purged. The empty payload would otherwise be reported as a conflict.
+// hideErased corrects results in place. An erased message has lost its payload, and so has a canceled one whose
+// content is purged. If such a message is accepted again, Append compares it with the empty payload and reports a
+// conflict. hideErased finds those rows by their marks, and reports plain duplicates instead.
 func (s *sqlQueue) hideErased(ctx context.Context, consumer string, results []outboxstore.Result) error {
 	var rows facts
 	for _, r := range results {
 		msg := r.Envelope.Message
 		conflictsWithEmpty := r.Conflict && len(msg.Payload) == 0
 
-		// A row that still names its intake has its content.
+		// Removing a row's content also removes the intake from its metadata. If the intake is still there, the
+		// payload was empty from the start, and the conflict is real.
 		if conflictsWithEmpty && rowformat.Decode(consumer, msg.Copy()).Intake == nil {
 			rows = append(rows, fact{state: recordProcessed, Finding: inbox.Finding{Seq: r.Seq}})
 		}
@@ -224,14 +229,17 @@ type sqlAccepted struct {
 	queue *sqlQueue
 }
 
+// openQueue returns the source from which a subscriber claims the consumer's accepted messages. It caches the queue,
+// so that Accept can wake that subscriber.
 func (s *sqlQueue) openQueue(consumer string) outboxstore.Source {
 	return sqlAccepted{Store: s.subscribed(consumer), queue: s}
 }
 
 // Complete marks messages as processed.
 //
-// It is called for acked messages that no handler's transaction has already finished, and reports lost leases in
-// its error.
+// It is called for acked messages that no handler's transaction has already finished, and reports lost leases in its
+// error. The unused argument tells an outbox whether to retain completed rows. The inbox always retains them until a
+// purge.
 func (q sqlAccepted) Complete(ctx context.Context, leases []outboxstore.Lease, _ bool) (int, error) {
 	if len(leases) == 0 {
 		return 0, nil
@@ -256,8 +264,9 @@ func (q sqlAccepted) Complete(ctx context.Context, leases []outboxstore.Lease, _
 	return len(seqs), lost
 }
 
-// completeOwn runs [sqlDedup.complete] in a separate transaction. It ignores the cancellation of ctx,
-// because messages that were already handled must still be marked as processed.
+// completeOwn marks the leased messages as processed in a separate transaction, and returns the row numbers of those
+// whose leases were still current. It ignores the cancellation of ctx, because messages that were already handled
+// must still be marked as processed.
 func (s *sqlQueue) completeOwn(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
@@ -273,11 +282,11 @@ func (s *sqlQueue) completeOwn(ctx context.Context, leases []outboxstore.Lease) 
 // skipped as a duplicate. A message from a broker that is filtered out in this way leaves no inbox
 // row either.
 func (s *sqlQueue) completeUnhandled(ctx context.Context, held *rowClaim) error {
+	// Record in held that a transaction is about to finish its row. endTransaction records whether it did.
 	held.beginTransaction()
 
-	// The statement forget deletes the failure count, and unstage the inbox row. If the message came through a
-	// throttled consumer's intake, its inbox row there is deleted too.
 	err := s.db.Own(ctx, func(ctx context.Context) error {
+		// If the message came through a throttled consumer's intake, delete its inbox row there too.
 		if err := s.intakes.release(ctx, held.stored.Intake); err != nil {
 			return err
 		}
@@ -290,6 +299,7 @@ func (s *sqlQueue) completeUnhandled(ctx context.Context, held *rowClaim) error 
 			return inbox.ErrInFlight
 		}
 
+		// The statement forget deletes the failure count, and unstage the inbox row.
 		if _, err := s.db.Exec(ctx, "forget", held.key.Consumer, held.key.MessageID); err != nil {
 			return err
 		}
@@ -327,13 +337,15 @@ func (s *sqlQueue) isUnavailable(err error) bool {
 	return class == dialect.Infrastructure || class == dialect.Retryable || class == dialect.LockTimeout
 }
 
-// startUnrecorded is startOnce for a dialect without the statement start. It writes nothing, and only checks that
-// the message is still unprocessed.
+// startUnrecorded is startOnce for a dialect without the statement start. It writes nothing. In such a dialect, only
+// Erase ends a lease early, and it marks the message as processed. So the lease counts as current while the message
+// is unprocessed, which is all that abandon checks, despite its name.
 func (s *sqlQueue) startUnrecorded(ctx context.Context, held *rowClaim) (current bool, err error) {
-	if held.inRetryQueue { // the inbox row of a canceled message makes its retry a duplicate
+	// A retry needs no check here. If it was canceled, it has an inbox row, and the inbox stage skips it.
+	if held.inRetryQueue {
 		return true, nil
 	}
-	return s.dedup.abandon(ctx, held.key) // only Erase ends such a lease early, and it marks the message as processed
+	return s.dedup.abandon(ctx, held.key)
 }
 
 // recordStart marks the lease as started, so that Cancel and Reschedule can no longer end it. It returns false

@@ -46,8 +46,9 @@ func (s *Store) Backlog(ctx context.Context) (all []Backlog, err error) {
 	return all, nil
 }
 
-// backlogOf returns one entry for each topic of the consumer's messages from a broker, and one without a topic
-// for the remaining messages.
+// backlogOf returns one entry for each topic of the consumer's messages from a broker. If other messages remain, such
+// as those that Accept stored, a last entry without a topic counts them. counts supplies the totals of the consumer's
+// two queues.
 func (s *sqlQueue) backlogOf(ctx context.Context, counts queueCounts, consumer string) (byTopic []Backlog, err error) {
 	// rest starts as the total of both queues. The counts by topic are subtracted from it below.
 	rest := Backlog{Consumer: consumer}
@@ -64,13 +65,14 @@ func (s *sqlQueue) backlogOf(ctx context.Context, counts queueCounts, consumer s
 		leased = leased || stats.Leased > 0
 	}
 
+	// A running message shows that a subscriber is working, so the consumer is not stalled.
 	if leased {
 		rest.Stalled = 0
 	}
 
 	if rest.Pending+rest.Dead > 0 {
 		scanTopic := func(scan sqlrun.Scan) (Backlog, error) {
-			b := rest
+			b := rest // for Consumer and Stalled; the scan replaces the other fields
 			err := scan(&b.Topic, &b.Pending, &b.Dead)
 			return b, err
 		}

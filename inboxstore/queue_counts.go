@@ -53,12 +53,15 @@ func countStored(ctx context.Context, store queueCounter, consumer string) (Stor
 		return counts, age, nil
 	}
 
-	// The pending messages include those that are retrying, which count as Waiting instead.
+	// The pending messages include those that are retrying, which count as Waiting instead. The two counts may come
+	// from different moments, so min keeps Accepted from becoming negative.
 	retrying, err := store.countRetrying(ctx, consumer)
 	retrying = min(retrying, own.Pending)
 	counts.Waiting += retrying
 
-	if own.Pending < outboxstore.StatsLimit { // otherwise the two counts cover different rows
+	// A count that has reached the limit covers only some of the pending rows, and means "at least that many".
+	// Subtracting from it would make it look exact.
+	if own.Pending < outboxstore.StatsLimit {
 		counts.Accepted -= retrying
 	}
 
@@ -112,12 +115,14 @@ type queueCounts struct {
 	byQueue map[string]queueCount
 }
 
+// queueCount holds the counts of one queue.
 type queueCount struct {
 	outboxstore.Stats
-	retrying int64
+	retrying int64 // the pending messages that have failed before
 }
 
-// countTogether counts the queues of the consumers in one statement, if the store supports that.
+// countTogether counts the queues of the consumers in one statement, if the store supports that. Otherwise its result
+// holds no counts, and queries the store for each queue when asked.
 //
 // If the statement fails, the queues are counted separately, which reports any lasting error. Those
 // shorter statements may also succeed under the server's statement timeout.
@@ -137,8 +142,10 @@ func countTogether(ctx context.Context, store queueCounter, consumers []string) 
 		return queueCounts{queueCounter: store}
 	}
 
+	// If the statement has left out a consumer's main queue, that queue is counted later. Its retry queue must then
+	// be counted again after it, or a message that is replayed in between would be missing from both counts.
 	for _, consumer := range consumers {
-		if _, counted := byQueue[consumer]; !counted { // the retry queue must not be counted first; see countStored
+		if _, counted := byQueue[consumer]; !counted {
 			delete(byQueue, rowformat.RetryQueue(consumer))
 		}
 	}

@@ -36,8 +36,9 @@ const maxObserved = 100
 // handlers of this process. It writes them every 10 seconds if there are any. During that time,
 // [Store.ForgetProcessed] treats the names that consumers returns as live.
 func (s *Store) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
-	// Both deferred calls wrap the returned stop function. The first makes ForgetProcessed treat the consumers as
-	// running, and the second saves the activity counts. An invalid store has no operator component.
+	// Both deferred calls run after the return statement has set stop, and wrap it, so that stop also ends what they
+	// start. addUntil makes ForgetProcessed treat the consumers as running, and Accompany starts saving the activity
+	// counts. An invalid store has no operator component.
 	if s.Validate() == nil {
 		defer s.operator.observers.addUntil(&stop, consumers)
 	}
@@ -60,7 +61,8 @@ func consumerNames(consumers func() []string) []string {
 	return consumers()
 }
 
-// observedStore is a *Store or a *Memory, which may be nil. Its Pauses method then fails.
+// observedStore is a *Store or a *Memory. If that pointer is nil, Pauses returns an error, so observe calls Pauses
+// before it uses the store's components.
 type observedStore interface {
 	Acceptor
 	pauses.Source
@@ -79,11 +81,14 @@ func observe(
 			return nil, err
 		}
 
+		// A database without the table of pauses is observed as having no paused consumer.
 		list, err := store.Pauses(ctx)
 		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 			return nil, err
 		}
 
+		// A paused consumer is reported even if it has no handler here and no stored message. Clip makes append copy
+		// names, whose array belongs to the consumers function.
 		paused := map[string]bool{}
 		limit := len(names) + maxObserved
 		for _, p := range list {

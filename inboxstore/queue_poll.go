@@ -35,7 +35,8 @@ type watchedQueue struct {
 	claimed *atomic.Int64 // rows since the last poll
 }
 
-// watch adds notifications and the shared poll to the named queue. A queue in memory needs neither.
+// watch adds notifications and the shared poll to the named queue. A queue in memory needs neither. routerPauses only
+// identifies the router; see pollerKey.
 func (s *Subscriber) watch(
 	name string,
 	cfg *SubscriberConfig,
@@ -55,7 +56,8 @@ func (s *Subscriber) watch(
 	return queue
 }
 
-// Claim counts the claimed rows for the poll; see busyRows.
+// Claim claims rows from the underlying queue, and counts them so that the poller can recognize a busy queue; see
+// busyRows.
 func (q watchedQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	rows, err := q.pausable.Claim(ctx, request)
 	q.claimed.Add(int64(len(rows)))
@@ -70,6 +72,8 @@ func (q watchedQueue) Watch(
 	standby *notify.Standby,
 	notified, wake func(),
 ) (stop func(), polled bool) {
+	// The notifier calls Wake when this queue is announced, and Poll when any queue may have changed, as after a
+	// reconnect. Local is the channel that this store's own appends signal.
 	w := notify.Watcher{
 		Queue:   q.name,
 		Wake:    notified,
@@ -81,6 +85,7 @@ func (q watchedQueue) Watch(
 	stopPolling := func() {}
 	polled = q.owner.sql.poll
 	if polled {
+		// With a shared poll, Poll requests one query for all queues, instead of waking each to claim.
 		w.Poll, stopPolling = q.owner.poll(ctx, q.poller, &polledQueue{name: q.name, wake: wake, claimed: q.claimed})
 	}
 
@@ -106,8 +111,9 @@ func (s *sqlQueue) wakeEverywhere(ctx context.Context, consumers ...string) {
 	}
 }
 
-// wakeAfterCommit wakes the consumer's subscribers when the transaction of ctx commits. The commit
-// of a joined transaction cannot be observed, so they then rely on repeated notifications or a poll.
+// wakeAfterCommit wakes the consumer's subscribers when the transaction of ctx commits. The library cannot observe
+// the commit of a joined transaction, one that the application has begun. In that case, the queues are announced
+// before the commit, and the subscribers rely on repeated notifications or a poll.
 func (s *sqlQueue) wakeAfterCommit(ctx context.Context, consumer string) {
 	err := s.db.Work().AfterEnd(ctx, func(committed bool) {
 		if committed {
@@ -132,7 +138,7 @@ const busyRows = 8
 // A poller finds the due queues of many subscriptions with one query, so that the cost of an idle
 // process does not depend on its number of handlers.
 type poller struct {
-	timeout  timeutil.Timeout
+	timeout  timeutil.Timeout // limits each query, so that one that hangs cannot stop the polling
 	owner    *sqlQueue
 	interval time.Duration
 	early    chan struct{} // requests a poll now
@@ -146,8 +152,8 @@ type poller struct {
 // polledQueue is one subscription's queue, as its poller sees it.
 type polledQueue struct {
 	name    string
-	wake    func()
-	claimed *atomic.Int64
+	wake    func()        // makes the queue's forwarder claim
+	claimed *atomic.Int64 // rows since the last poll; shared with the watchedQueue
 }
 
 // pollers holds the running pollers of a store.
@@ -164,8 +170,9 @@ type pollerKey struct {
 	router *pauses.Cache
 }
 
-// poll calls q.wake whenever a poll finds that the queue may have due rows, until stop is called.
-// Calling early requests a poll immediately.
+// poll adds q to the poller for key, and starts that poller if q is its first queue. The poller calls q.wake whenever
+// the queue may have due rows. Calling early requests a poll immediately. Calling stop removes q, and if no queue is
+// left, ends the poller and waits for it.
 func (s *sqlQueue) poll(ctx context.Context, key pollerKey, q *polledQueue) (early, stop func()) {
 	s.pollers.mu.Lock()
 	defer s.pollers.mu.Unlock()
@@ -173,6 +180,9 @@ func (s *sqlQueue) poll(ctx context.Context, key pollerKey, q *polledQueue) (ear
 	p := s.pollers.all[key]
 	if p == nil {
 		p = &poller{owner: s, interval: key.interval, early: make(chan struct{}, 1)}
+
+		// The poller can outlive the subscription that starts it, so it keeps only that context's values, without its
+		// cancellation or transaction.
 		ctx, p.cancel = context.WithCancel(context.WithoutCancel(uow.Detach(ctx)))
 		p.running.Go(func() { p.run(ctx) })
 
@@ -224,14 +234,15 @@ func (p *poller) request() {
 	}
 }
 
-// run polls until ctx is canceled. The first polls come sooner, because a restart often leaves
-// messages that are due shortly.
+// run polls until ctx is canceled. The first polls come sooner, because a restart often leaves messages that are due
+// shortly: the wait starts at a sixteenth of the interval, and doubles up to the interval. Jitter shortens each wait
+// by up to a fifth, so it never makes a poll late.
 func (p *poller) run(ctx context.Context) {
 	wait := max(p.interval/16, time.Millisecond)
 	for n := 1; ; n++ {
 		jitter := rand.N(wait / 5)
 		sleptFully := timeutil.Sleep(ctx, wait-jitter, p.early)
-		if sleptFully { // double the wait, up to the interval
+		if sleptFully { // a requested poll does not lengthen the wait
 			wait += min(wait, p.interval-wait)
 		}
 
@@ -263,13 +274,14 @@ func (p *poller) pollOnce(ctx context.Context, queues []*polledQueue) {
 		due, err = p.owner.dueQueues(ctx, queues)
 	}()
 
-	// While the query is slow, wake all queues once per interval.
+	// While the query is slow, wake all queues once per interval, but at most once per second. Sleep returns false
+	// when the query has finished or ctx is canceled.
 	for timeutil.Sleep(ctx, max(p.interval, time.Second), done) {
 		wakeAll(p.snapshot())
 	}
 
-	// Wait at most a second for the canceled query, because with lib/pq, a query on a half-open connection ends
-	// late.
+	// The poller is stopping. With lib/pq, a canceled query on a half-open connection ends late, so wait at most a
+	// second for it.
 	if ctx.Err() != nil {
 		timeutil.Sleep(context.Background(), time.Second, done)
 		return
@@ -301,7 +313,8 @@ func wakeAll(queues []*polledQueue) {
 	}
 }
 
-// dueQueues returns the queues in which a claim may find rows.
+// dueQueues returns the queues in which a claim may find rows. The statement identifies each by its position in
+// queues, counted from 1.
 func (s *sqlQueue) dueQueues(ctx context.Context, queues []*polledQueue) (due []*polledQueue, err error) {
 	names := make([]string, len(queues))
 	for i, q := range queues {
@@ -309,7 +322,7 @@ func (s *sqlQueue) dueQueues(ctx context.Context, queues []*polledQueue) (due []
 	}
 
 	err = s.db.OwnPlain(ctx, func(ctx context.Context) error {
-		due = nil
+		due = nil // the transaction can be retried
 		if err := s.db.Setup(ctx, s.sql.beforePoll); err != nil {
 			return err
 		}

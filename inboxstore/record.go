@@ -76,27 +76,31 @@ type record struct {
 	topic, orderingKey string
 	message            *message.Message
 	origin             rowformat.Origin
-	ids                delivery.IDs // set only for a delivery
-	keepPayloads       bool         // see delivery.Details
-	movedFrom          string       // see delivery.Details
-	direct             bool         // the application has called the store, and cannot choose another ID
-	skipsStored        bool         // see delivery.Details
-	dueAt              time.Time    // set only for a row of the retry queue that a copy is compared with
-	attempts           int
-	lastError          sql.NullString
-	rawMetadata        string // the metadata column of a locked row
-	undecodable        string // the metadata column, if it cannot be decoded
+
+	// These fields are set only for a new delivery, from the options of its call.
+	ids          delivery.IDs // whether the application's middlewares are known to change message IDs
+	keepPayloads bool         // the delivery must not replace a row that has its ID but another payload
+	movedFrom    string       // the ID of a retrying or dead row that this dead row replaces, if any
+	direct       bool         // the application has called the store, and cannot choose another ID
+	skipsStored  bool         // the caller does not deliver the retry queue
+
+	dueAt       time.Time // set only for a row of the retry queue that a delivery is compared with
+	attempts    int       // the number of failed deliveries
+	lastError   sql.NullString
+	rawMetadata string // the metadata column of a locked row
+	undecodable string // the metadata column, if it cannot be decoded
 }
 
 // newRecord returns the record of a broker's message that enters the retry queue.
 func newRecord(p inbox.Postponed, opts callOptions) *record {
+	// A direct call has no stages that describe the origin. The application has supplied the key, so it is final.
 	if opts.direct {
 		opts.Origin = rowformat.Origin{Broker: true, KeyConfirmed: true}
 	}
 
 	msg := message.NewMessage(p.UUID, p.Payload)
 	maps.Copy(msg.Metadata, p.Metadata)
-	p.Key.Claim = nil
+	p.Key.Claim = nil // a lease belongs to one delivery, not to the stored message
 
 	return &record{
 		queue:        rowformat.RetryQueue(p.Key.Consumer),
@@ -150,7 +154,8 @@ func (r *record) fail(cause string, attempts int) {
 	r.attempts = attempts
 }
 
-// canGiveUp reports whether the message is retrying or is in the retry queue.
+// canGiveUp reports whether an operator may mark the message as dead. It must be unfinished, and either have failed
+// or be in the retry queue. An accepted message that has never failed does not qualify.
 func (r *record) canGiveUp() bool {
 	unfinished := r.state == recordPending || r.state == recordLeased
 	return unfinished && (r.lastError.Valid || rowformat.IsRetryQueue(r.queue))
@@ -207,8 +212,9 @@ func (r *record) edit(e Edit) {
 		r.message.Metadata = rowformat.WithBytes(e.Metadata, r.message.Metadata)
 	}
 
-	// The flag keeps a redelivery from the broker from overwriting the edit. The stored idempotency key was
-	// computed for the old content, so it is no longer confirmed.
+	// Edited keeps a redelivery from the broker from overwriting the edit, so only a broker's message needs it. The
+	// stored idempotency key was computed for the old content. It therefore no longer proves a duplicate
+	// (KeyConfirmed), and a cancellation no longer covers it (KeyFromMessage).
 	r.origin.Edited = r.origin.Broker
 	r.origin.KeyConfirmed = false
 	r.origin.KeyFromMessage = false
@@ -253,12 +259,14 @@ func unlessFresh(outcome inbox.Outcome, err error) error {
 	}
 }
 
-// content returns the first arguments of the statements that store a message in the retry queue.
+// content returns the first arguments of the statements that store a message in the retry queue. text adapts a string
+// to the database's encoding.
 func (r *record) content(text textFunc) []any {
 	return []any{r.queue, r.key.MessageID, text(r.topic), r.payload(), text(r.metadata())}
 }
 
-// keyColumns returns the last arguments of the statement behind.
+// keyColumns returns the arguments that follow those of content in the statement named "behind", which inserts a
+// blocked message into the retry queue.
 func (r *record) keyColumns() []any {
 	return []any{r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey)}
 }
@@ -268,7 +276,8 @@ func (r *record) lockedColumns() []any {
 	return []any{&r.queue, &r.key.MessageID, &r.state, &r.key.Tenant, &r.key.IdempotencyKey, &r.rawMetadata, &r.lastError, &r.attempts}
 }
 
-// decode sets the fields that derive from the scanned columns.
+// decode sets the fields that derive from the scanned columns. If the metadata is not a valid JSON object of strings,
+// decode saves it in undecodable, so that [record.metadata] writes it back unchanged.
 func (r *record) decode() {
 	r.key.Consumer = rowformat.Consumer(r.queue)
 	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, []byte{}, r.rawMetadata)
@@ -288,8 +297,10 @@ func (r *record) copy() ident.Copy {
 	}
 }
 
-// compare returns the verdict on storing r in the row of known, which may be nil. It returns
-// [delivery.ErrIDTaken] if r needs a separate row.
+// compare decides whether r may replace the stored row known, which may be nil, or whether that row stays. If they
+// are different messages (Apart), r needs a separate row, and the error says why: [delivery.ErrSecondPayload] if r is
+// another payload under the same ID, and otherwise [delivery.ErrIDTaken]. A direct call always replaces the row,
+// because its caller cannot choose another ID.
 func (r *record) compare(known *record) (ident.Verdict, error) {
 	if known == nil || r.direct {
 		return ident.Replace, nil
@@ -320,9 +331,10 @@ func (r *record) isUnchanged(known *record) bool {
 // requireKept checks that the delivery r can be acked in reliance on the stored row known, which may be nil. It
 // returns [delivery.ErrRowLeased] if a subscriber is delivering that row and may still delete it unprocessed.
 //
-// That happens if a middleware filters the message, or if the message has only waited and goes to a dead-letter
-// topic. r may be that very message, requeued, so an ack would lose it. A message that has already failed in its
-// handler becomes dead instead of being deleted, so an unchanged r is safe then.
+// The subscriber deletes the row if a middleware filters the message, or if the message has never failed and now goes
+// to a dead-letter topic. If that message is then requeued at the broker and arrives as r, acking r would lose it. A
+// message that has already failed in its handler becomes dead instead of being deleted, so an unchanged r can be
+// acked in that case.
 func (r *record) requireKept(known *record) error {
 	if known == nil || known.state != recordLeased {
 		return nil
@@ -366,11 +378,13 @@ func (r *record) inheritKey(known *record) {
 		return
 	}
 
+	// An unconfirmed idempotency key may be wrong, so r then inherits only a missing tenant.
 	if known.confirmedKey().IdempotencyKey == "" {
 		r.key.Tenant = cmp.Or(r.key.Tenant, known.key.Tenant)
 		return
 	}
 
+	// The inherited key is confirmed. It was not computed from r, so a retry must use it as it is stored.
 	r.key.Tenant = known.key.Tenant
 	r.key.IdempotencyKey = known.key.IdempotencyKey
 	r.origin.KeyConfirmed = true

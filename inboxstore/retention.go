@@ -47,11 +47,11 @@ type sqlRetention struct {
 	db         *sqlrun.Runner
 	sql        purgeStatements
 	dedup      *sqlDedup
-	marks      *optional.Feature
-	expiries   *expiries
+	marks      *optional.Feature // records which messages are canceled or erased
+	expiries   *expiries         // counts each message's expired leases
 	history    *activity.History
-	series     purge.Series
-	sweeper    optional.Sweeper
+	series     purge.Series     // where the next chunk of each kind starts
+	sweeper    optional.Sweeper // deletes the marks of deleted rows
 	protection protectedKeyCache
 }
 
@@ -98,9 +98,11 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 	return s.retention.purge(ctx, keep, limit)
 }
 
-// purge deletes one chunk of each kind of row, and then sweeps the tables that refer to those rows. The
-// history is purged only by the last call of a series.
+// purge deletes one chunk of each kind of row, and then sweeps the tables that refer to those rows. The caller
+// repeats the call until it deletes fewer than limit rows, and those calls form a series. Only the last call of a
+// series purges the history, which holds the activity counts and the errors of failed attempts.
 func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (int64, error) {
+	// MySQL allocates row numbers from a table that grows with each append. That table has no retention.
 	if err := purge.Numbers(ctx, s.db, s.sql.purgeNumbers, limit); err != nil {
 		return 0, wrap("purge sequence numbers", err)
 	}
@@ -150,6 +152,9 @@ func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 	dead := func(ctx context.Context, c *purge.Chunk) (int64, error) {
 		return s.sql.deleteStored(ctx, c, recordDead)
 	}
+
+	// Own disables table scans in its transaction. Inbox rows use OwnPlain, which does not, because deleteInboxRows
+	// may need a scan.
 	return []purge.Kind{
 		{Name: "processed", Age: keep.Processed, Delete: in(s.db.OwnPlain, s.purgeProcessed), Oldest: "oldest_inbox"},
 		{
@@ -184,6 +189,7 @@ func (s *sqlRetention) purgeProcessed(ctx context.Context, c *purge.Chunk) (int6
 		return 0, err
 	}
 
+	// A stored message with another ID may still need some of the deleted rows, so those are inserted again.
 	last := len(keys) < c.Limit
 	if err := s.restoreProtected(ctx, keys, last); err != nil {
 		return 0, err
@@ -198,13 +204,14 @@ func (s *sqlRetention) purgeProcessed(ctx context.Context, c *purge.Chunk) (int6
 	return int64(len(keys)), nil
 }
 
-// deleteInboxRows deletes a chunk of inbox rows and returns their keys. It also disables table scans
-// for the rest of the transaction.
+// deleteInboxRows deletes a chunk of inbox rows and returns their keys. It also disables table scans for the rest of
+// the transaction, so that the caller's later statements use indexes.
 func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (keys []inbox.Key, err error) {
 	var key inbox.Key
 
-	// With the statement delete_inbox and its index, rows are deleted in order of age, and each chunk continues
-	// where the previous one ended.
+	// The statement delete_inbox deletes rows in order of age, and each chunk continues where the previous one ended.
+	// It needs the index of migration 2, so hasAgeIndex overwrites ordered with whether that index exists. A dialect
+	// without that check leaves ordered set.
 	ordered := s.sql.deleteInbox
 	if ordered {
 		if _, err := s.sql.db.Row(ctx, s.sql.hasAgeIndex, nil, &ordered); err != nil {
@@ -217,6 +224,7 @@ func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (key
 			return nil, err
 		}
 
+		// Scan reads each deleted row into key, and then calls collect.
 		collect := func(purge.Cursor) { keys = append(keys, key) }
 		_, err = c.Scan(ctx, s.sql.db, "delete_inbox", nil, []any{&key.Consumer, &key.MessageID}, collect)
 		return keys, err
@@ -241,7 +249,8 @@ func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (key
 	return keys, err
 }
 
-// deleteRelated deletes the other rows of the listed messages, whose inbox rows are deleted.
+// deleteRelated deletes the failure counts, dead rows, stripped rows and retries of messages whose inbox rows the
+// caller has deleted. list is a [messageList].
 func (s *sqlRetention) deleteRelated(ctx context.Context, list string) error {
 	for _, statement := range s.sql.related {
 		if _, err := statement.db.Exec(ctx, statement.name, append([]any{list}, statement.args...)...); err != nil {
@@ -267,8 +276,9 @@ func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk) (n int64
 			return errors.ErrUnsupported
 		}
 
-		// lockStored sets marked for each row before it calls add. A row with the mark of a cancellation or erasure
-		// is stripped, and any other is deleted.
+		// lockStored sets marked for each row before it calls add. The value is positive if the row has the mark of a
+		// cancellation or erasure and its message still has an inbox row. Such a row is stripped, and any other is
+		// deleted. seqs holds the row numbers for each of the two statements.
 		var marked int64
 		seqs := map[string][]int64{}
 		add := func(row purge.Cursor) {

@@ -20,8 +20,9 @@ import (
 // is deduplicated, so only copies protect rows. A series is the sequence of Purge calls that ends with a chunk
 // below the limit.
 
-// protectedKeys returns the inbox rows that must outlive r, because a purge would not delete r
-// together with them. A replay of r could otherwise repeat the handler or the dead hook.
+// protectedKeys returns the inbox rows that must outlive r. For each other ID under which r is deduplicated, those
+// are the handler's row and the dead hook's row. A purge of such a row does not delete r, because the IDs differ, so
+// a replay of r could then repeat the handler or the dead hook.
 func (r *record) protectedKeys() (keys []inbox.Key) {
 	for _, id := range ident.Others(r.key.MessageID, r.origin) {
 		keys = append(keys, inbox.Key{
@@ -39,8 +40,8 @@ func (r *record) protectedKeys() (keys []inbox.Key) {
 // copies, or all dead and retrying rows if the database has no index of the copies.
 type protectedKeyCache struct {
 	mu    sync.Mutex
-	keys  map[inbox.Key]bool
-	until time.Time
+	keys  map[inbox.Key]bool // nil if nothing is cached
+	until time.Time          // when keys must be read again
 }
 
 // restoreProtected inserts the protected rows among the purged inbox rows again, in the purge's transaction. It
@@ -54,6 +55,7 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 	p.keys = nil
 	p.mu.Unlock()
 
+	// A custom dialect can lack both statements that list copies. It then protects no rows.
 	canListCopies := s.sql.copies != sqlrun.Skip || s.sql.listCopies != sqlrun.Skip
 	if len(purged) == 0 || !canListCopies {
 		return nil
@@ -87,6 +89,8 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 		if !keys[key] {
 			continue
 		}
+
+		// begin inserts a processed inbox row with the current time, so the row's retention starts again.
 		if _, _, err := s.dedup.begin(ctx, key); err != nil {
 			return err
 		}
@@ -95,7 +99,8 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 	return nil
 }
 
-// hasStoredMessages reports whether the consumer of one of the keys has a stored message.
+// hasStoredMessages reports whether the consumer of one of the keys has a stored message. For a dead hook's key, that
+// is the consumer to which the hook belongs. The check saves the costlier readProtected.
 func (s *sqlRetention) hasStoredMessages(ctx context.Context, keys []inbox.Key) (bool, error) {
 	queues, err := queryConsumers(ctx, s.db, "consumers")
 	if err != nil {

@@ -16,17 +16,30 @@ import (
 type purgeStatements struct {
 	db *sqlrun.Runner // purge.sql
 
+	// deleteStored deletes a chunk of expired stored rows in the given state, and deleteFailures a chunk of expired
+	// failure counts. Both return the number of deleted rows.
 	deleteStored   func(ctx context.Context, c *purge.Chunk, state string) (int64, error)
 	deleteFailures func(context.Context, *purge.Chunk) (int64, error)
-	// lockStored locks expired rows of processed messages. For each, it sets marked and calls add. It is
-	// nil if the dialect cannot strip rows.
-	lockStored func(ctx context.Context, tx optional.Tx, c *purge.Chunk, marked *int64, add func(purge.Cursor)) error
-	related    []listStatement // delete the other rows of messages whose inbox rows are deleted
-	maxList    int             // of messages in one such statement
 
-	deleteInbox                            bool
+	// lockStored locks a chunk of expired stored rows of processed messages. For each row, it sets *marked and then
+	// calls add. *marked is positive if the row records a cancellation or erasure, so that the caller must strip its
+	// content instead of deleting it. lockStored is nil if the dialect cannot strip rows.
+	lockStored func(ctx context.Context, tx optional.Tx, c *purge.Chunk, marked *int64, add func(purge.Cursor)) error
+
+	related []listStatement // delete the other rows of messages whose inbox rows are deleted
+	maxList int             // the most messages that one statement of related receives
+
+	// deleteInbox is set if the dialect can delete inbox rows in order of age, from a cursor.
+	deleteInbox bool
+
+	// These are statement names, or sqlrun.Skip if the dialect lacks the statement. purgeNumbers deletes used row
+	// numbers from the table in which MySQL allocates them. hasAgeIndex checks for the index that deleteInbox needs.
+	// beforePurge sets the planner's options for deleting inbox rows without a cursor.
 	purgeNumbers, hasAgeIndex, beforePurge string
-	copies, listCopies                     string // copies is faster only with the indexes of migration 5
+
+	// Both statements list the dead and retrying rows that are deduplicated under another ID than their own, whose
+	// inbox rows the purge must retain. copies is faster, but only with the indexes of migration 5.
+	copies, listCopies string
 }
 
 // listStatement is a statement whose first argument is a [messageList].
@@ -36,8 +49,9 @@ type listStatement struct {
 	args []any
 }
 
-// choosePurges selects the newest statement that the dialect has for each step of a purge. older runs the
-// statements that precede purge.sql.
+// choosePurges selects a statement for each step of a purge: that of purge.sql if the dialect has it, and otherwise
+// the older one without a cursor. older runs the store's statements outside purge.sql. marks has those of
+// inbox_cancel.sql, which strip the rows of canceled and erased messages.
 func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements {
 	db := sqlrun.New(older.Work(), purge.File)
 	either := func(name, olderName string, olderArgs ...any) listStatement {
@@ -57,8 +71,11 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 		listCopies:   older.Choose("list_copies"),
 		maxList:      math.MaxInt,
 		related: []listStatement{
+			// Failure counts, dead rows and stripped rows.
 			either("delete_related", "purge_rest"),
+			// Rows in retry queues.
 			either("delete_retries", "purge_waiting", rowformat.RetrySuffix),
+			// Failure counts, in a dialect such as SQLite that needs a separate statement for them.
 			{db: older, name: older.Choose("purge_rest_failures")},
 		},
 		deleteStored: func(ctx context.Context, c *purge.Chunk, state string) (int64, error) {
@@ -85,6 +102,7 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 		}
 	}
 
+	// The caller of lockStored runs strip on the marked rows, and delete_expired on the others.
 	if !marks.Has("strip", "delete_expired") {
 		return p // lockStored stays nil
 	}

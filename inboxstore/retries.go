@@ -54,7 +54,7 @@ type sqlRetries struct {
 	rows        *storedRows
 	transitions transitions
 
-	hasQueue        bool   // the dialect has retry.sql
+	hasQueue        bool   // the dialect has retry.sql, and thus a retry queue
 	fenceBuryLedger string // deletes the inbox row, in a dialect whose fence_bury does not
 }
 
@@ -70,6 +70,8 @@ func newSQLRetries(db *sqlrun.Runner, dedup *sqlDedup, queue *sqlQueue, facts *s
 		fenceBuryLedger: db.Choose("fence_bury_ledger"),
 	}
 
+	// An older custom dialect lacks the statements that change a row in place. Its transitions copy the message to a
+	// new row instead.
 	if updatesInPlace(db) {
 		s.transitions = &inPlaceTransitions{
 			db:       db,
@@ -130,6 +132,7 @@ func (s *sqlRetries) postpone(
 		return 0, 0, err
 	}
 
+	// held is the lease under which an inbox subscriber delivers the message. It is nil for a broker's delivery.
 	held := heldBy(ctx, p.Key)
 	if held != nil && !held.belongsTo(s.db.Work()) {
 		return held.store.public.Postpone(ctx, p, backoff)
@@ -151,6 +154,7 @@ func (s *sqlRetries) postpone(
 		wait = backoff(attempts)
 
 		if wait <= 0 { // the failure is counted, but no retry is scheduled
+			// Nothing is stored here, so no write would notice that a different message has this ID.
 			if held == nil {
 				if err := s.requireOwnRow(ctx, r); err != nil {
 					return err
@@ -163,6 +167,8 @@ func (s *sqlRetries) postpone(
 		if err != nil {
 			return err
 		}
+
+		// The error joins the message's history only if a retry was stored and the failure was counted.
 		if !scheduled || opts.Uncounted {
 			return nil
 		}
@@ -173,6 +179,7 @@ func (s *sqlRetries) postpone(
 		return 0, 0, wrap("schedule retry", s.refreshCopy(ctx, opts, err))
 	}
 
+	// Tell this process's subscribers when the retry is due, so that it does not wait for a poll.
 	if wait > 0 {
 		s.queue.listeners.scheduled(held, r, wait)
 	}
@@ -246,8 +253,9 @@ func (s *sqlRetries) fail(ctx context.Context, f inbox.Failure) (attempts int, e
 // requireCountable returns an error if the failed delivery is an unchanged copy of a message that the inbox
 // already stores; see [delivery.Details.Copy]. That error rolls back the count.
 //
-// Call it after the count. The count locks the failure record, so requireCountable then finds the row of a copy
-// that has failed at the same time.
+// Call it after incrementing the count. If two copies fail at the same time, the first one locks the failure record
+// until it has stored its retry. The second one waits for that lock in its increment, so its check then finds the
+// retry.
 func (s *sqlRetries) requireCountable(ctx context.Context, opts callOptions) error {
 	if opts.Copy == nil || !updatesInPlace(s.db) {
 		return nil
@@ -282,9 +290,11 @@ func (s *sqlRetries) requireCountable(ctx context.Context, opts callOptions) err
 	return r.requireCountable(known)
 }
 
-// refreshCopy returns countErr, the error of a count. After [delivery.ErrAlreadyStored], it first gives the row the
-// metadata and key of the failed copy, because the producer may have corrected them. If a delivery has taken the
-// row meanwhile, it returns [delivery.ErrRowLeased], so that the caller repeats the count.
+// refreshCopy handles countErr, the error of a transaction that counted a failure, and usually returns it unchanged.
+// [delivery.ErrAlreadyStored] means that the failed delivery is a copy of a stored retry. refreshCopy then writes the
+// copy's metadata and key to that row, in a new transaction, because the producer may have corrected them. If a
+// subscriber has taken the row meanwhile, it returns [delivery.ErrRowLeased], so that the caller repeats the count. A
+// provisional count, which precedes the handler, refreshes nothing.
 func (s *sqlRetries) refreshCopy(ctx context.Context, opts callOptions, countErr error) error {
 	if opts.Provisional || !errors.Is(countErr, delivery.ErrAlreadyStored) {
 		return countErr
@@ -308,8 +318,9 @@ func (s *sqlRetries) refreshCopy(ctx context.Context, opts callOptions, countErr
 			return err
 		}
 
-		// Read the state again. A delivery that claimed the row before that update does not know that the
-		// middlewares have seen the copy.
+		// The update can record that the middlewares have seen the message, so that a deduplicating middleware cannot
+		// drop the retry unnoticed. A subscriber that claimed the row before the update lacks that information, and
+		// may delete the row unprocessed. Read the state again to detect such a claim.
 		_, known.state, err = s.rows.findRecord(ctx, r.queue, r.key.MessageID)
 		if err != nil {
 			return err
@@ -347,7 +358,8 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 func (s *sqlRetries) bury(ctx context.Context, d inbox.Dead, failed *record, opts callOptions) error {
 	held := heldBy(ctx, failed.key)
 	if held != nil && !held.belongsTo(s.db.Work()) {
-		// The subscriber's store has the message's row, but Fail has counted in this store.
+		// A subscriber on another store has delivered the message, so that store has the row to mark as dead. Fail
+		// has counted the failures in this store, so the count is deleted here.
 		buryErr := held.store.public.Bury(ctx, d)
 		forgetErr := s.failures.forget(ctx, d.Consumer, d.MessageID)
 		return errors.Join(buryErr, forgetErr)
@@ -380,6 +392,7 @@ func (s *sqlRetries) bury(ctx context.Context, d inbox.Dead, failed *record, opt
 			return nil
 		}
 
+		// The hook may have rolled the transaction back. Its inbox row shows whether the writes above still exist.
 		return s.dedup.requireDeadHookRow(ctx, hook.key)
 	}, hook.options(ctx)...)
 	if err != nil {
@@ -394,13 +407,15 @@ func (s *sqlRetries) bury(ctx context.Context, d inbox.Dead, failed *record, opt
 	s.queue.listeners.buried(held, failed)
 
 	if hookErr != nil {
+		// The hook committed and then failed. The message is dead, and the caller only learns of the error.
 		return delivery.DeadHookError{Text: inbox.Clean(hookErr.Error(), MaxErrorLength), Committed: true}
 	}
 	return nil
 }
 
-// writeDeath is the part of Bury's transaction that precedes the dead hook. It deletes the failure count,
-// stores the message as dead, and notes in hook what an earlier death may already have compensated.
+// writeDeath is the part of Bury's transaction that precedes the dead hook. It deletes the failure count and any row
+// that the dead row replaces, stores the message as dead, and adds the error to its history. It also updates hook, so
+// that the hook is skipped if it has already committed for this message under another ID or key.
 func (s *sqlRetries) writeDeath(
 	ctx context.Context,
 	d inbox.Dead,
@@ -409,7 +424,8 @@ func (s *sqlRetries) writeDeath(
 	hook *deadHook,
 	text textFunc,
 ) error {
-	// The failure count is locked first, as in Postpone and Cancel. The same order prevents deadlocks.
+	// The statement forget deletes the failure count. Postpone and Cancel also lock that row first, and the same
+	// order prevents deadlocks.
 	if _, err := s.db.Exec(ctx, "forget", d.Consumer, d.MessageID); err != nil {
 		return err
 	}
@@ -418,6 +434,8 @@ func (s *sqlRetries) writeDeath(
 		return err
 	}
 
+	// The message may have failed before its idempotency key was confirmed. If that provisional key is processed, or
+	// its hook has committed, this suppresses the hook.
 	if err := hook.checkProvisional(ctx, s.dedup.requireFree); err != nil {
 		return err
 	}
@@ -426,7 +444,8 @@ func (s *sqlRetries) writeDeath(
 		return err
 	}
 
-	// If the hook has another ID than the row, the row is a second copy of the message with that ID.
+	// If the hook has another ID than the row, the row is a second copy of the message with that ID. The hook must
+	// not run if another delivery has processed that message, or is handling it.
 	if hook.key.MessageID != d.MessageID {
 		original := &record{key: inbox.Key{Consumer: d.Consumer, MessageID: hook.key.MessageID}}
 		if err := s.dedup.requireUnhandled(ctx, original); err != nil {
@@ -462,11 +481,14 @@ func (s *sqlRetries) storeDead(ctx context.Context, held *rowClaim, failed *reco
 
 // buryAccepted marks a message that Accept stored as dead and deletes its inbox row, if held is still its lease.
 func (s *sqlRetries) buryAccepted(ctx context.Context, held *rowClaim, failed *record, text textFunc) error {
-	// The intake's inbox row comes first, because an intake locks the rows in this order.
+	// If an intake has stored the message, delete its inbox row there. That comes first, because an intake locks the
+	// rows in this order.
 	if err := s.rows.intakes.release(ctx, held.stored.Intake); err != nil {
 		return err
 	}
 
+	// fence_bury marks the stored row as dead if the lease token is current. The inbox row is deleted by the same
+	// statement, or by fenceBuryLedger in a dialect that needs two.
 	args := []any{held.lease.Seq, held.lease.Receipt, text(failed.lastError.String), failed.attempts}
 	if err := s.rows.execFenced(ctx, "fence_bury", args...); err != nil {
 		return err
@@ -475,6 +497,7 @@ func (s *sqlRetries) buryAccepted(ctx context.Context, held *rowClaim, failed *r
 		return err
 	}
 
+	// A broker's delivery with the same ID may have left a retry, which must not run after the message is dead.
 	return s.rows.deleteRetry(ctx, held.key)
 }
 
@@ -531,6 +554,7 @@ func (s *sqlRetries) deleteMoved(ctx context.Context, consumer, id string) error
 		r.queue = consumer
 	}
 
+	// Despite its name, unpostpone deletes the row with this ID from any queue.
 	deleted, err := s.db.Exec(ctx, "unpostpone", r.queue, id)
 	if err != nil {
 		return err

@@ -32,6 +32,8 @@ type wireRecord struct {
 	Metadata string `json:"metadata,omitempty"`
 }
 
+// wire returns the JSON form of r, without metadata. Only a confirmed idempotency key counts, because an unconfirmed
+// one may be wrong.
 func (r *record) wire() wireRecord {
 	w := wireRecord{Seq: r.seq}
 	if r.confirmedKey().IdempotencyKey != "" {
@@ -72,8 +74,8 @@ func (s *inPlaceTransitions) eachRecord(
 	return s.db.Each(ctx, name, []any{sqlrun.JSON(rows)}, fn)
 }
 
-// lockPage is like lock without a lease token. It returns the rows for which keep is true, in order
-// of their numbers.
+// lockPage locks the stored rows with the given numbers, except those with an unexpired lease. It returns the rows
+// for which keep is true, in order of their numbers.
 func (s *inPlaceTransitions) lockPage(
 	ctx context.Context,
 	seqs []int64,
@@ -97,8 +99,9 @@ func (s *inPlaceTransitions) lockPage(
 	return records, err
 }
 
-// findRecords is like [sqlDedup.find]. It returns the state of the conflicting inbox row, if any,
-// by row number.
+// findRecords returns, by row number, the state of the inbox row that has each record's ID or confirmed idempotency
+// key, or "" if there is none. If both have a row, the key's row decides, unless the ID's row is processed or
+// accepted. [sqlDedup.find] does the same for one message.
 func (s *inPlaceTransitions) findRecords(ctx context.Context, records []*record) (states map[int64]string, err error) {
 	states = make(map[int64]string, len(records))
 	err = s.eachRecord(ctx, "find_records", wireRecords(records), func(scan sqlrun.Scan) error {
@@ -127,8 +130,9 @@ func (set identitySet) hasAny(ids ...identity) bool {
 	return slices.ContainsFunc(ids, func(id identity) bool { return set[id] })
 }
 
-// replayMany is like replayEach, but the number of statements does not depend on the number of
-// messages.
+// replayMany makes the dead messages among seqs pending again, deletes their failure counts, and returns the consumer
+// of each replayed row. A message stays dead if it would be a duplicate. Unlike replayEach, it uses a fixed number of
+// statements, except for intakes and for the rows that it must try again.
 func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (consumers []string, err error) {
 	records, err := s.lockPage(ctx, seqs, func(r *record) bool { return r.state == recordDead })
 	if err != nil {
@@ -143,13 +147,15 @@ func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (cons
 	// Choose the rows to replay. Accepted messages also need new inbox rows.
 	var (
 		wanted           []*record
-		accepted, losers []int64 // a loser has the ID or idempotency key of an earlier row of the page
+		accepted, losers []int64 // a loser's ID or idempotency key is taken by an earlier row, or in its intake
 		taken            = identitySet{}
 	)
 
 	for _, r := range records {
+		// The message stays dead if a processed or accepted message has its ID or key. A leased inbox row stops only
+		// an accepted message, which needs an inbox row now. A broker's message is deduplicated on delivery.
 		state := states[r.seq]
-		if isProcessedOrAccepted(state) || (state == stateLeased && !r.origin.Broker) { // another inbox row has its ID or key
+		if isProcessedOrAccepted(state) || (state == stateLeased && !r.origin.Broker) {
 			continue
 		}
 
@@ -165,6 +171,7 @@ func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (cons
 			continue
 		}
 
+		// A message that came through an intake needs its inbox row there again too.
 		reserved, err := s.rows.intakes.reserve(ctx, r.origin.Intake)
 		if err != nil {
 			return nil, err
@@ -185,6 +192,8 @@ func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (cons
 		}
 	}
 
+	// requeue_records gives the rows new numbers, and returns those. It skips an accepted message that got no inbox
+	// row, and a broker's message whose ID is already in the retry queue.
 	var requeued []wireRecord
 	err = s.eachRecord(ctx, "requeue_records", wireRecords(wanted), func(scan sqlrun.Scan) error {
 		var row wireRecord
@@ -207,6 +216,7 @@ func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (cons
 		return consumers, nil
 	}
 
+	// Delete the intakes' inbox rows that were inserted above for the messages that have stayed dead.
 	if err := s.rows.releaseIfDead(ctx, wanted...); err != nil {
 		return nil, err
 	}
@@ -216,9 +226,9 @@ func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (cons
 	return append(consumers, more...), err
 }
 
-// giveUpMany is like giveUp, but the number of statements does not depend on the number of messages.
-// It returns the consumer of each changed row. rest holds the numbers of the rows that the caller must
-// pass to giveUp, after this transaction.
+// giveUpMany marks the retrying and blocked messages among seqs as dead. Unlike giveUp, it uses a fixed number of
+// statements, except for intakes and large metadata. It returns the consumer of each changed row. rest holds the
+// numbers of the rows that it could not decide, which the caller must pass to giveUp after this transaction.
 func (s *inPlaceTransitions) giveUpMany(
 	ctx context.Context,
 	seqs []int64,
@@ -229,7 +239,8 @@ func (s *inPlaceTransitions) giveUpMany(
 		return nil, nil, err
 	}
 
-	// Only a retry can be redundant. An accepted message would find its own inbox row.
+	// A retry is redundant if another delivery has processed or accepted its message. Only retries are checked,
+	// because an accepted message would find its own inbox row.
 	isAccepted := func(r *record) bool { return !rowformat.IsRetryQueue(r.queue) }
 	states, err := s.findRecords(ctx, slices.DeleteFunc(slices.Clone(records), isAccepted))
 	if err != nil {
@@ -271,6 +282,7 @@ func (s *inPlaceTransitions) giveUpMany(
 		}
 	}
 
+	// A dead message has no inbox row. Delete those of the accepted messages, and those inserted for the check.
 	if err := s.execRecords(ctx, "unstage_records", wireRecords(slices.Concat(accepted, inserted))); err != nil {
 		return nil, nil, err
 	}
@@ -319,6 +331,7 @@ func (s *inPlaceTransitions) beginRecords(
 		return err
 	})
 
+	// A record is free if its own inbox row was inserted, and so was that of the record that carried its key.
 	free = map[int64]bool{}
 	for _, r := range records {
 		if fresh[ids[r][0]] {
@@ -336,8 +349,9 @@ func (s *inPlaceTransitions) beginRecords(
 // statement below MySQL's max_allowed_packet.
 const maxBulkMetadata = 1 << 20
 
-// buryRecords completes markDead for locked rows that have no inbox row, and deletes their failure
-// records.
+// buryRecords marks locked rows as dead, after the caller has deleted their inbox rows. It also deletes their failure
+// counts, and any row with the same ID in the consumer's other queue. It changes the records' queue and origin to
+// match. A row without an error has only waited for its ordering key, and gets blockedErrorText.
 func (s *inPlaceTransitions) buryRecords(ctx context.Context, records []*record, text textFunc) error {
 	all := wireRecords(records)
 	if err := s.execRecords(ctx, "unpostpone_records", all); err != nil {
@@ -352,7 +366,7 @@ func (s *inPlaceTransitions) buryRecords(ctx context.Context, records []*record,
 		// A dead row is in the consumer's own queue, and the header in its metadata depends on the queue. The
 		// metadata is sent only if it changes.
 		r.queue = r.key.Consumer
-		r.origin.Invalid = ""
+		r.origin.Invalid = "" // this error applies only while the message waits in the retry queue
 
 		if metadata := r.metadata(); metadata != r.rawMetadata {
 			row.Metadata = text(metadata)
