@@ -113,12 +113,12 @@ func messageList(keys []inbox.Key) string {
 		ID       string `json:"id"`
 	}
 
-	gone := make([]wireMessage, len(keys))
+	messages := make([]wireMessage, len(keys))
 	for i, key := range keys {
-		gone[i] = wireMessage{Consumer: key.Consumer, ID: key.MessageID}
+		messages[i] = wireMessage{Consumer: key.Consumer, ID: key.MessageID}
 	}
 
-	return sqlrun.JSON(gone)
+	return sqlrun.JSON(messages)
 }
 
 // nullable returns the statement argument for a column in which NULL stands for an empty text.

@@ -154,8 +154,8 @@ func (s *trackedQueue) Reject(ctx context.Context, rejections []outboxstore.Reje
 // row a handler's transaction has locked. A row that gets locked during the call is not reported as
 // a lost lease, because the lock keeps other subscribers from claiming it.
 func (s *trackedQueue) Renew(ctx context.Context, leases []outboxstore.Lease, lease time.Duration) (int, error) {
-	var waiting []outboxstore.Lease
-	before := map[outboxstore.Lease]int{} // how often each row had been fenced before the renewal
+	var toRenew []outboxstore.Lease
+	fencesBefore := map[outboxstore.Lease]int{} // how often each row had been fenced before the renewal
 	for _, l := range leases {
 		fences := 0
 		renew := true
@@ -164,14 +164,14 @@ func (s *trackedQueue) Renew(ctx context.Context, leases []outboxstore.Lease, le
 		}
 
 		if renew {
-			waiting = append(waiting, l)
-			before[l] = fences
+			toRenew = append(toRenew, l)
+			fencesBefore[l] = fences
 		}
 	}
 
 	until := time.Now().Add(lease)
-	n, err := s.Source.Renew(ctx, waiting, lease)
-	s.noteRenewal(waiting, until, err)
+	n, err := s.Source.Renew(ctx, toRenew, lease)
+	s.noteRenewal(toRenew, until, err)
 
 	// The renewal also skips a row that its own delivery has locked or finished meanwhile. That lease is not lost.
 	err = filterLost(err, func(l outboxstore.Lease) bool {
@@ -180,7 +180,7 @@ func (s *trackedQueue) Renew(ctx context.Context, leases []outboxstore.Lease, le
 			return true
 		}
 		fences, renew := c.renewalState()
-		return renew && fences == before[l] && !c.isStoringFailure()
+		return renew && fences == fencesBefore[l] && !c.isStoringFailure()
 	})
 
 	err = s.withoutObsolete(ctx, err)
