@@ -13,12 +13,12 @@ import (
 // A broker can deliver a message whose ID already has a retrying or dead row. This file reads that row, and
 // decides whether the delivery replaces it, leaves it unchanged, or needs a separate row.
 
-// compare returns the stored row with the ID of r, or nil, and the verdict on storing r in it; see
+// compare returns the stored row with the ID of r, or nil, and the verdict on storing r in that row; see
 // [record.compare]. It also lets r inherit that row's keys; see [record.inheritKey].
 //
-// If no row has the ID, compare inserts one and then compares the row that exists, because a concurrent
-// transaction may have inserted the ID first.
+// compare can write: if no row has the ID, it usually inserts r into the retry queue, in the transaction of ctx.
 func (s *inPlaceTransitions) compare(ctx context.Context, r *record, text textFunc) (*record, ident.Verdict, error) {
+	// An application that calls the store itself cannot choose another ID, so its message always replaces the row.
 	if r.direct {
 		return nil, ident.Replace, nil
 	}
@@ -28,9 +28,10 @@ func (s *inPlaceTransitions) compare(ctx context.Context, r *record, text textFu
 		return nil, ident.Replace, err
 	}
 
-	// The statement behind inserts the row if it is missing, so that two concurrent deliveries cannot both find the
-	// ID free. A failed message whose ID and key are final can skip that step, because it would replace the other's
-	// row anyway.
+	// Two concurrent deliveries can both find the ID free, and the second would then overwrite the first without a
+	// comparison. Each therefore runs the statement "behind", which inserts the row only if it is missing, and then
+	// reads the row that exists. A failed message whose ID and key are final skips those steps, because it would
+	// replace the other delivery's row anyway.
 	failedAndIdentified := r.lastError.Valid && r.origin.KeyConfirmed && r.ids != delivery.IDsChanged
 	if known == nil && !failedAndIdentified {
 		if _, err := s.db.Exec(ctx, "behind", append(r.content(text), r.keyColumns()...)...); err != nil {
@@ -63,8 +64,8 @@ func (s *inPlaceTransitions) isNew(ctx context.Context, r *record) (bool, error)
 
 // readKnown returns the retrying or dead message with the ID of r, or nil.
 func (s *inPlaceTransitions) readKnown(ctx context.Context, r *record) (*record, error) {
-	// A retrying row can become dead between the two statements, and the second then misses it. One more round
-	// finds the dead row.
+	// findRetryingOrDead can find a retrying row that becomes dead before readContent runs. readContent then searches
+	// the retrying rows and misses it, so a second round looks the row up again.
 	for range 2 {
 		seq, state, err := s.findRetryingOrDead(ctx, r)
 		if err != nil {
@@ -83,7 +84,7 @@ func (s *inPlaceTransitions) readKnown(ctx context.Context, r *record) (*record,
 		}
 	}
 
-	return nil, nil // the row is no longer listed
+	return nil, nil // the row has changed state or disappeared in both rounds
 }
 
 // findRetryingOrDead returns the sequence number and state of the retrying or dead row that has the message
@@ -106,7 +107,7 @@ func (s *inPlaceTransitions) findRetryingOrDead(ctx context.Context, r *record) 
 }
 
 // readContent returns the message in row seq, which is the retrying or dead row with the ID of r.
-// It returns nil if that row is no longer listed.
+// It returns nil if that row has since been deleted, or has left the list of retrying or of dead messages.
 func (s *inPlaceTransitions) readContent(
 	ctx context.Context,
 	r *record,
@@ -115,7 +116,8 @@ func (s *inPlaceTransitions) readContent(
 ) (known *record, err error) {
 	row := &record{queue: r.key.Consumer, state: state, key: r.key}
 
-	// Both statements return the first matching row from seq on, which may be another row.
+	// The content is read with the statements that list dead and retrying messages, without filters. Both return the
+	// first row after seq-1, which is another message if row seq has left the list.
 	statement := "list_dead"
 	args := []any{anyConsumer, anyTopic, anyError, int64(anyAge), seq - 1, oneRow, withPayload}
 	if state != recordDead {

@@ -24,19 +24,22 @@ import (
 // deadHook runs the application's dead hook during one call of Bury. The hook is deduplicated like
 // a consumer, by an inbox row in the same transaction; see [rowformat.DeadHookConsumer].
 type deadHook struct {
-	fn        delivery.DeadHook // nil if there is no hook
-	limit     func(context.Context) context.Context
-	dead      inbox.Dead
-	key       inbox.Key         // the hook's inbox row
-	formerIDs []string          // the hook may have committed under these IDs
-	intake    *rowformat.Intake // the hook is also recorded under the name of this intake
-	ran       bool              // fn was called in the latest transaction
-	// provisional is the key from before the application's middlewares, if the message has an
-	// idempotency key but has not passed them. It can suppress the hook, but never discards the message.
+	fn        delivery.DeadHook                     // nil if there is no hook
+	limit     func(context.Context) context.Context // makes Bury's transaction count toward the pool's limit
+	dead      inbox.Dead                            // the argument of fn
+	key       inbox.Key                             // the hook's inbox row
+	formerIDs []string                              // the hook may have committed under these IDs
+	intake    *rowformat.Intake                     // the hook is also recorded under the name of this intake
+	ran       bool                                  // fn was called in the latest transaction
+	// provisional is the message's key with an estimated idempotency key, or nil. A message has only an estimate if it
+	// failed before the inbox middleware computed its key. The estimate can suppress the hook, but never discards the
+	// message.
 	provisional *inbox.Key
-	suppressed  bool // see checkProvisional
+	suppressed  bool // the provisional key is already processed or has had its hook, so fn must not run
 
-	handling *delivery.Handling // the context of that call
+	// handling is the context that fn received, or nil. Bury uses it to run the work that fn has deferred until the
+	// message is dead.
+	handling *delivery.Handling
 }
 
 // newDeadHook determines the keys under which the hook for a failed message is deduplicated. fn may be nil.
@@ -65,7 +68,10 @@ func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOp
 		}
 	}
 
-	if opts.RowID != d.MessageID { // a wrapper has changed the ID, so the other IDs could belong to another message
+	// The stages pass the ID under which to record the hook (MessageID) and an earlier ID (FormerID). Both describe the
+	// row with RowID. If an application's wrapper of the store has passed another ID to Bury, they could belong to
+	// another message.
+	if opts.RowID != d.MessageID {
 		opts.MessageID = ""
 		opts.FormerID = ""
 	}
@@ -79,6 +85,8 @@ func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOp
 	// become dead under either name, so the hook is recorded under both.
 	if in := failed.origin.Intake; in.HasRow() {
 		h.intake = in
+
+		// The row's idempotency key was rewritten to include the intake's name. The hook gets the original key.
 		if in.Scoped {
 			h.dead.IdempotencyKey = in.IdempotencyKey
 		}
@@ -116,7 +124,7 @@ func (h *deadHook) requireProvisionalFree(ctx context.Context, requireFree func(
 		return err
 	}
 
-	if h.key.IdempotencyKey != "" { // run checks the key under the hook's name
+	if h.key.IdempotencyKey != "" { // h.key has the estimate too, so [deadHook.run] checks it under the hook's name
 		return nil
 	}
 
@@ -132,7 +140,8 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 		return nil
 	}
 
-	// Every ID is recorded even for a duplicate, because a replay that fails early knows only the ID of its row.
+	// committed means that the hook must not run again. The loop still inserts the remaining inbox rows: if the message
+	// is replayed and fails before the middlewares compute its IDs, only the ID of its stored row is checked.
 	committed := h.suppressed || (h.intake != nil && h.intake.Hooked)
 	for _, key := range h.keys() {
 		outcome, err := begin(ctx, key)
@@ -181,6 +190,7 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 		return err
 	}
 
+	// A hook that returns nil after its context was canceled counts as failed.
 	return ctx.Err()
 }
 
@@ -190,14 +200,16 @@ func (h *deadHook) keys() (keys []inbox.Key) {
 	for _, id := range append([]string{h.key.MessageID}, formerIDs...) {
 		key := h.key
 
-		// Only the first row can hold the idempotency key. A suppressed hook does not record it at all, because an
-		// accepted message with that key may still become dead and need its hook.
+		// An idempotency key is unique among inbox rows, so only the first row holds it. A suppressed hook does not
+		// record it at all, because an accepted message with that key may still become dead and need its hook.
 		if id != key.MessageID || h.suppressed {
 			key = inbox.Key{Consumer: key.Consumer, MessageID: id}
 		}
 		keys = append(keys, key)
 	}
 
+	// One delivery to an intake can store several messages, and each needs its own hook. Only the first, which is no
+	// sibling, shares the intake's record.
 	if h.intake != nil && !h.intake.Sibling {
 		keys = append(keys, h.intake.HookKey())
 	}

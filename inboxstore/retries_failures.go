@@ -29,8 +29,12 @@ type sqlFailures struct {
 	history *activity.History
 	options []uow.Option // of Fail's transaction
 
+	// These are names of statements, or empty if the dialect lacks them, in which case running them does nothing.
+	// failingFor returns the time since a message's first failure. For releaseBacklog, see leaveBacklog.
 	failingFor, releaseBacklog string
-	readCount                  func(context.Context, inbox.Key) (int, error)
+
+	// readCount returns a failure count, in the transaction of ctx.
+	readCount func(context.Context, inbox.Key) (int, error)
 }
 
 func newSQLFailures(db *sqlrun.Runner, dedup *sqlDedup, facts *sqlFacts) *sqlFailures {
@@ -87,12 +91,14 @@ func (s *sqlFailures) increment(
 	opts callOptions,
 	text func(string) string,
 ) (attempts int, err error) {
+	// A delivery that was counted before its handler ran only adds its error.
 	increment := 1
 	if f.Counted {
 		increment = 0
 	}
 
-	// The count comes first, because its lock orders the failures of concurrent copies.
+	// The statement "fail" inserts or updates the row with the failure count. It runs first, because its row lock makes
+	// concurrent deliveries of the message record their failures one at a time.
 	topic := text(inbox.Clean(f.Topic, inbox.MaxID))
 	lastError := text(inbox.Clean(f.Error, MaxErrorLength))
 	args := []any{f.Consumer, f.MessageID, topic, lastError, increment}
@@ -148,8 +154,8 @@ func (s *Store) Uncount(ctx context.Context, consumer, messageID string) error {
 	return s.retries.failures.uncount(ctx, consumer, messageID, optionsOf(ctx).KeepRecord)
 }
 
-// uncount takes back a provisional count, in a separate transaction. With keepRecord, a count of 1 stays, because
-// it belongs to the stored message.
+// uncount takes back a provisional count, in a separate transaction. With keepRecord, a count of 1 stays, because it
+// records the failure of an earlier delivery whose message is already stored.
 func (s *sqlFailures) uncount(ctx context.Context, consumer, messageID string, keepRecord bool) error {
 	err := s.db.Own(ctx, func(ctx context.Context) error {
 		n, err := s.db.Exec(ctx, "uncount", consumer, messageID)
@@ -160,7 +166,7 @@ func (s *sqlFailures) uncount(ctx context.Context, consumer, messageID string, k
 			return nil
 		}
 
-		// uncount leaves a count of 1 unchanged. Undoing the last failure deletes the record.
+		// The statement "uncount" changes only a count above 1. A count of 1 is undone by deleting its row.
 		_, err = s.db.Exec(ctx, "uncount_last", consumer, messageID)
 		return err
 	})
@@ -180,8 +186,11 @@ func (s *sqlFailures) forget(ctx context.Context, consumer, messageID string) er
 	return wrap("reset failure count", err)
 }
 
-// countPostponed counts the failure of a message that is about to be postponed, and returns the number
-// of its failed deliveries. With [delivery.Details.Uncounted], it only reads that number.
+// countPostponed counts the failure of a message that is about to be postponed, and returns the number of its failed
+// deliveries. With [delivery.Details.Uncounted], it leaves the count unchanged and returns it, or 0 if the dialect
+// cannot read counts.
+//
+// In both modes, it takes the message out of a paused backlog, and fails if the message has been erased.
 func (s *sqlFailures) countPostponed(
 	ctx context.Context,
 	p inbox.Postponed,
@@ -206,7 +215,8 @@ func (s *sqlFailures) countPostponed(
 	return attempts, s.requireUnerased(ctx, p.Key.Consumer, p.Key.MessageID, opts)
 }
 
-// findFailureCount implements Find for middleware.Attempt; see [delivery.FindOptions].
+// findFailureCount answers the special Find call with which middleware.Attempt reads a message's failure count; see
+// [delivery.FindOptions]. It always returns one finding, whose Attempts field holds the count.
 func findFailureCount(ctx context.Context, store *components, l Lookup) ([]inbox.Finding, error) {
 	key := inbox.Key{Consumer: l.Consumer, MessageID: l.MessageID}
 	n, err := store.retries.failureCount(ctx, key)
@@ -214,7 +224,8 @@ func findFailureCount(ctx context.Context, store *components, l Lookup) ([]inbox
 		return nil, wrap("read failure count", err)
 	}
 
-	// Postpone counts in the store that delivers the message, and Fail in the handler's store.
+	// The subscriber and the handler can use different stores. Postpone counts in the subscriber's store, and Fail in
+	// the handler's, so the higher count is returned.
 	if held := heldBy(ctx, key); held != nil && !held.belongsTo(store.origin) {
 		other, err := held.store.retries.failureCount(ctx, key)
 		if err != nil {
@@ -261,6 +272,8 @@ func (s *sqlFailures) recordAttempt(
 
 	key.Tenant = cmp.Or(key.Tenant, opts.Tenant)
 
+	// A stored message is still running if its lease token is current, which lock_leased tests by locking the row. Any
+	// other message is still running unless its inbox row says that it is processed, as it does after an erasure.
 	stillRunning := func(ctx context.Context, tx optional.Tx) (bool, error) {
 		if held := heldBy(ctx, key); held != nil && held.belongsTo(s.db.Work()) {
 			return tx.Row(ctx, "lock_leased", []any{held.lease.Seq, held.lease.Receipt}, new(int64))
@@ -305,6 +318,8 @@ func (s *sqlFailures) addAttempt(
 	}
 
 	added, err := s.history.RecordFailure(ctx, f, wanted)
+
+	// The delivery remembers the entry only after the commit, so that a rolled-back entry is written again.
 	if added && d != nil {
 		_ = uow.AfterCommit(ctx, func() { d.Recorded.Store(f) })
 	}
@@ -320,7 +335,8 @@ func (s *sqlFailures) requireUnerased(ctx context.Context, consumer, id string, 
 		return nil
 	}
 
-	// The inbox row of an erased message says that it is processed. Only then are the marks worth reading.
+	// An erasure is recorded in a table of marks, and leaves an inbox row that says "processed". Without such an inbox
+	// row, the marks need not be read.
 	state, err := s.dedup.inboxState(ctx, consumer, id)
 	if err != nil {
 		return err
@@ -340,19 +356,26 @@ func (s *sqlFailures) requireUnerased(ctx context.Context, consumer, id string, 
 		}
 		return nil
 	})
+
+	// A database without the table of marks has no record of erasures.
 	return optional.IgnoreUnsupported(err)
 }
 
-// mayBeErased reports whether an erasure of the given ID applies to the failure that opts describes.
-// A provisional count has no error text to reject. An ID that a middleware changes can be shared
-// by other messages, whose failures must still be counted.
+// mayBeErased reports whether requireUnerased must check the failure that opts describes. It need not in two cases:
+//
+// A provisional count stores no error text, so it cannot bring back erased data.
+//
+// A broker's message can fail before a middleware has given it its final ID. Other messages can arrive with the same
+// ID, and the erasure of one must not keep their failures from being counted.
 func mayBeErased(ctx context.Context, consumer, id string, opts callOptions) bool {
 	idMayChange := opts.Broker && !opts.KeyConfirmed && !opts.GeneratedID
 	shared := idMayChange && heldBy(ctx, inbox.Key{Consumer: consumer, MessageID: id}) == nil
 	return !opts.Provisional && !shared
 }
 
-// mayLeaveBacklog reports whether f is the failure of a message that may be part of a paused backlog.
+// mayLeaveBacklog reports whether f is the failure of a message that may be part of a paused backlog, which is a row of
+// the retry queue with an ordering key; see [sqlFailures.leaveBacklog]. A provisional count is no failure yet, so it
+// leaves the message in its place.
 func mayLeaveBacklog(ctx context.Context, f inbox.Failure, opts callOptions) bool {
 	held := heldBy(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID})
 	return held != nil && held.inRetryQueue && held.ordered && !opts.Provisional

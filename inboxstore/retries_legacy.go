@@ -16,10 +16,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Many methods below do nothing, because such a dialect lacks the statements to find, read or lock a single stored
-// row. Their results say that no row is known and that no bulk statement exists. The callers then store each
-// delivery without comparing it with an earlier one, and change rows one at a time. The remainder of a split
-// message is not stored, and a row that cannot be decoded is not marked as dead.
+// This file supports old custom dialects, which lack the statements to find, read or lock a single stored row. Many
+// methods below therefore do nothing. Their results say that no row is known and that no bulk statement exists. The
+// callers then store each delivery without comparing it with an earlier one, and change rows one at a time. The
+// remainder of a split message is not stored, and a row that cannot be decoded is not marked as dead.
 
 // copyingTransitions implements [transitions] for a custom dialect that was copied before lifecycle.sql and retry.sql
 // existed. It is frozen.
@@ -30,6 +30,8 @@ type copyingTransitions struct {
 	db   *sqlrun.Runner
 	rows *storedRows
 
+	// These are names of statements, or empty if the dialect lacks them. takeRow deletes a retrying row and returns its
+	// columns. describeDead sets the content type, source and time of occurrence of a dead row.
 	takeRow, describeDead string
 }
 
@@ -63,6 +65,8 @@ func (*copyingTransitions) buryRejected(context.Context, outboxstore.Rejection) 
 	return errors.ErrUnsupported
 }
 
+// enqueue runs a statement that adds a broker's message to the retry queue. It does not replace the content of an
+// earlier copy, or delete a dead one.
 func (s *copyingTransitions) enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error {
 	_, err := s.db.Exec(ctx, statement, slices.Concat(r.content(text), args)...)
 	return err
@@ -86,7 +90,8 @@ func (s *copyingTransitions) replay(ctx context.Context, seqs []int64) (consumer
 	return s.rows.replayAccepted(ctx, seqs...)
 }
 
-// giveUp deletes a retrying row, and inserts a dead row with its content.
+// giveUp deletes a retrying row, and inserts a dead row with its content. It also deletes the message's failure count.
+// It returns [inbox.ErrInFlight] if takeRow finds no row to delete.
 func (s *copyingTransitions) giveUp(ctx context.Context, seq int64, text textFunc) (consumer string, err error) {
 	var (
 		r                   record
@@ -108,11 +113,13 @@ func (s *copyingTransitions) giveUp(ctx context.Context, seq int64, text textFun
 
 	r.key.Consumer = rowformat.Consumer(r.queue)
 	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, payload, metadata)
+
+	// A message that has only waited behind its ordering key has no error of its own.
 	r.fail(cmp.Or(cause, blockedErrorText), r.attempts)
 
 	consumer = r.key.Consumer
 	id := r.key.MessageID
-	if r.queue == consumer { // an accepted message has an inbox row, which must be deleted
+	if r.queue == consumer { // an accepted message has an inbox row, which would make insertDead see a duplicate
 		if _, err := s.db.Exec(ctx, "unstage", consumer, id); err != nil {
 			return "", err
 		}
@@ -122,6 +129,7 @@ func (s *copyingTransitions) giveUp(ctx context.Context, seq int64, text textFun
 		return "", err
 	}
 
+	// insertDead does not store these three columns, so they are copied afterward.
 	occurredAt := sql.NullInt64{Int64: occurred.UTC().UnixMicro(), Valid: !occurred.UTC().IsZero()}
 	if err := s.db.Run(ctx, s.describeDead, consumer, id, contentType, source, occurredAt); err != nil {
 		return "", err
@@ -131,7 +139,8 @@ func (s *copyingTransitions) giveUp(ctx context.Context, seq int64, text textFun
 	return consumer, err
 }
 
-// countFromFacts returns sqlFailures.readCount for a dialect without the statement failure_count.
+// countFromFacts returns sqlFailures.readCount for a dialect without the statement failure_count. The function reads
+// all rows that Find would read for the message ID, and picks the failure count of the consumer.
 func countFromFacts(facts *sqlFacts) func(context.Context, inbox.Key) (int, error) {
 	missing := unsupported(facts.db, facts.db.Has("find_message"), "dialect %s has no statement failure_count; add it to dead.sql")
 	return func(ctx context.Context, key inbox.Key) (n int, _ error) {

@@ -16,7 +16,7 @@ import (
 // retryQueue is one subscription's view of a consumer's retry queue.
 type retryQueue interface {
 	outboxstore.Source
-	WakeUp()
+	WakeUp() // causes a claim that searches all rows
 }
 
 // sqlRetryQueue is the retryQueue of a Store.
@@ -39,9 +39,10 @@ func (s *sqlRetries) openRetries(consumer, topic string) retryQueue {
 
 // Claim leases due messages of the subscription's topic.
 //
-// It passes on only some of the forwarder's options, and drops the one that asks for a cheap check before the
-// claim. A retry whose message is already processed can be claimed before it is due, so that it stops blocking its
-// ordering key, and that check would not find it.
+// Of the caller's options, it passes on Expired, which reports rows whose earlier lease has expired, and Gate, which
+// applies a throttled consumer's limits. It drops the option that first checks cheaply whether any row is due. A retry
+// whose message is already processed can be claimed before it is due, so that it stops blocking its ordering key, and
+// that check would not find it.
 func (q sqlRetryQueue) Claim(
 	ctx context.Context,
 	request outboxstore.ClaimRequest,
@@ -59,6 +60,7 @@ func (q sqlRetryQueue) Claim(
 	// The topic may be stored with \uXXXX escapes even if the database's encoding can represent it:
 	// writeSeparately escapes all text of a row when any field needs it. Look for that spelling too.
 	if escaped := storage.EscapeASCII(q.topic); len(claimed) == 0 && escaped != q.topic {
+		// No gate is needed here, because a throttled subscription has no topic.
 		claimOpts := storage.Options{Topic: escaped, Expired: opts.Expired}
 		return q.escaped.Claim(storage.WithOptions(ctx, claimOpts), request)
 	}
@@ -81,13 +83,16 @@ func asReleases(rejections []outboxstore.Rejection) []outboxstore.Release {
 	return releases
 }
 
-// Complete deletes acked messages from the retry queue. It skips a row whose lease token no longer
-// matches, for example because another delivery has rescheduled it.
+// Complete deletes acked messages from the retry queue. It skips a row whose lease token no longer matches, for example
+// because another delivery has rescheduled it, and counts that row as completed too.
+//
+// The last argument asks to retain finished rows. It is ignored, because the retry queue never retains any.
 func (q sqlRetryQueue) Complete(ctx context.Context, leases []outboxstore.Lease, _ bool) (int, error) {
 	if len(leases) == 0 {
 		return 0, nil
 	}
 
+	// The messages are already acked, so their rows are deleted even during a shutdown.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
 

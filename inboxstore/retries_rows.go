@@ -19,7 +19,7 @@ type storedRows struct {
 	db         *sqlrun.Runner
 	dedup      *sqlDedup
 	intakes    sqlIntakes
-	unpostpone string
+	unpostpone string // the statement that deletes a message's row from one queue; empty if the dialect lacks it
 }
 
 // findRecord returns the number and state of a message's row in one queue. The state is "" if there is no row.
@@ -61,12 +61,13 @@ func (s *storedRows) replace(ctx context.Context, r *record, content []any, conf
 // It is used for dialects without lifecycle.sql and, on any dialect, when the application calls
 // Bury itself rather than through the middlewares.
 func (s *storedRows) insertDead(ctx context.Context, r *record, text textFunc) error {
+	// A message that another delivery has processed, or is handling, must not become dead.
 	if err := s.dedup.requireUnhandled(ctx, r); err != nil {
 		return err
 	}
 
 	key := r.key
-	r.origin.Invalid = ""
+	r.origin.Invalid = "" // only a retry needs this note that the message has no valid ID
 
 	metadata := rowformat.Encode(key.Consumer, key.MessageID, r.message, r.origin)
 
@@ -107,7 +108,9 @@ func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
 	return err
 }
 
-// postponeAgain is like [inPlaceTransitions.reschedule], but does not refine the row's key.
+// postponeAgain ends the lease of a failed delivery, stores its error and attempt count, and makes its row due after
+// wait. Unlike [inPlaceTransitions.reschedule], it leaves the row's tenant and idempotency key unchanged. It returns
+// [inbox.ErrInFlight] if the lease is lost.
 func (s *storedRows) postponeAgain(
 	ctx context.Context,
 	held *rowClaim,
@@ -126,7 +129,8 @@ func (s *storedRows) replayAccepted(ctx context.Context, seqs ...int64) (consume
 		return nil, nil
 	}
 
-	// The three statements insert the messages' inbox rows, delete their failure counts, and make the rows pending.
+	// replay_ledger inserts each message's inbox row, unless that conflicts with another row. For the messages that got
+	// one, replay_failures deletes the failure count, and replay moves the row to the end of its queue.
 	list := seqList(seqs...)
 	if _, err := s.db.Exec(ctx, "replay_ledger", list, lockTimeout(s.dedup.lockWait)); err != nil {
 		return nil, err
@@ -139,7 +143,9 @@ func (s *storedRows) replayAccepted(ctx context.Context, seqs ...int64) (consume
 	return queryConsumers(ctx, s.db, "replay", list)
 }
 
-// replayFromIntake is like replayAccepted for the locked row of a message from an intake.
+// replayFromIntake is like replayAccepted for the locked row of a message from an intake. It first inserts the intake's
+// inbox row again, and leaves the message dead if it cannot. If the replay itself leaves the message dead, that inbox
+// row is deleted again.
 func (s *storedRows) replayFromIntake(ctx context.Context, r *record) (requeued bool, err error) {
 	reserved, err := s.intakes.reserve(ctx, r.origin.Intake)
 	if err != nil {
@@ -160,7 +166,8 @@ func (s *storedRows) replayFromIntake(ctx context.Context, r *record) (requeued 
 	return false, s.releaseIfDead(ctx, r)
 }
 
-// releaseIfDead reverts [sqlIntakes.reserve] for the records that a replay has left dead.
+// releaseIfDead deletes the intake's inbox row, which [sqlIntakes.reserve] has inserted, for each record that a replay
+// has left dead.
 func (s *storedRows) releaseIfDead(ctx context.Context, records ...*record) error {
 	for _, r := range records {
 		if !r.origin.Intake.HasRow() {
@@ -172,8 +179,8 @@ func (s *storedRows) releaseIfDead(ctx context.Context, records ...*record) erro
 			return err
 		}
 
-		// The message has an inbox row in the throttled consumer, so it is not dead, and needs its row in the
-		// intake.
+		// If the throttled consumer has an inbox row with this ID, the message is accepted or processed there. The
+		// intake's row then stays, so that the intake still recognizes a redelivery.
 		if isProcessedOrAccepted(state) {
 			continue
 		}

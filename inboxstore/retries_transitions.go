@@ -37,15 +37,19 @@ type transitions interface {
 	giveUp(ctx context.Context, seq int64, text textFunc) (consumer string, err error)
 	replay(ctx context.Context, seqs []int64) (consumers []string, err error)
 
-	hasBulk(n int) bool // reports whether giveUpMany can be used
+	hasBulk(n int) bool // reports whether the statements for many rows apply to n rows
 	giveUpMany(ctx context.Context, seqs []int64, text textFunc) (consumers []string, rest []int64, err error)
 }
 
-// insertRetry puts a broker's message in the retry queue, or reschedules it if it is already there.
+// insertRetry puts a broker's message in the retry queue, or reschedules it if it is already there. The message is due
+// after wait.
 func insertRetry(ctx context.Context, t transitions, r *record, wait time.Duration, text textFunc) error {
+	// compare fails if the row with this ID holds another message, which must not be overwritten.
 	if _, _, err := t.compare(ctx, r, text); err != nil {
 		return err
 	}
+
+	// The last three arguments are the content type, source and time of occurrence, which a broker's message lacks.
 	return t.enqueue(ctx, r, text, "postpone", text(r.lastError.String), r.attempts,
 		r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey), wait.Microseconds(), nil, nil, nil)
 }
@@ -83,8 +87,9 @@ func (s *inPlaceTransitions) enqueue(ctx context.Context, r *record, text textFu
 		return err
 	}
 
-	// A replay may have added a row with the old content since the lookup, and the statement above does not replace
-	// content.
+	// An operator may have replayed a dead copy since findRecord ran. The statement above has then found that row and
+	// left its old content, so the content is replaced now. In the usual case, the statement has inserted the row with
+	// the same payload, and keyConfirmed = false makes replace leave it unchanged.
 	if !queued {
 		const keyConfirmed = false
 		if err := s.rows.replace(ctx, r, content, keyConfirmed); err != nil {
@@ -97,9 +102,9 @@ func (s *inPlaceTransitions) enqueue(ctx context.Context, r *record, text textFu
 	return s.rows.deleteSuperseded(ctx, r)
 }
 
-// keepRemainder stores r in the retry queue, in a savepoint of the transaction of ctx. r is a message that a
-// middleware has split. The transaction finishes its row for one part, and the new row keeps the other parts in
-// case of a crash.
+// keepRemainder stores r in the retry queue, in a savepoint of the transaction of ctx. r is a message that a middleware
+// has split into parts. The transaction that handles one part also finishes the message's stored row, so a crash would
+// lose the other parts. The new row lets them be delivered again.
 func (s *inPlaceTransitions) keepRemainder(ctx context.Context, r *record, wait time.Duration) error {
 	return writeNested(ctx, s.db, func(ctx context.Context, text textFunc) error {
 		return insertRetry(ctx, s, r, wait, text)
@@ -114,6 +119,8 @@ func (s *inPlaceTransitions) reschedule(
 	wait time.Duration,
 	text textFunc,
 ) error {
+	// An accepted message got its final key from Accept. A broker's message may have been stored with an estimate,
+	// which lockFailed corrects below.
 	if !held.inRetryQueue {
 		return s.rows.postponeAgain(ctx, held, failed, wait, text)
 	}
@@ -195,6 +202,7 @@ func (s *inPlaceTransitions) giveUp(ctx context.Context, seq int64, text textFun
 		return "", inbox.ErrInFlight
 	}
 
+	// A message that has only waited behind its ordering key has no error of its own.
 	r.lastError.String = cmp.Or(r.lastError.String, blockedErrorText)
 	if err := s.markDead(ctx, r, text); err != nil {
 		return "", err
@@ -216,7 +224,8 @@ func (s *inPlaceTransitions) markDead(ctx context.Context, r *record, text textF
 			return err
 		}
 	} else {
-		// An accepted message gives up its inbox rows.
+		// An accepted message has an inbox row, and a second one if it came through an intake. Both would make a
+		// later delivery a duplicate, so they are deleted.
 		otherQueue = rowformat.RetryQueue(r.key.Consumer)
 		if err := s.rows.intakes.release(ctx, r.origin.Intake); err != nil {
 			return err
@@ -232,9 +241,10 @@ func (s *inPlaceTransitions) markDead(ctx context.Context, r *record, text textF
 		return err
 	}
 
+	// Dead rows are in the consumer's main queue, wherever they came from.
 	r.queue = r.key.Consumer
 	r.state = recordDead
-	r.origin.Invalid = ""
+	r.origin.Invalid = "" // only a retry needs this note that the message has no valid ID
 	return s.update(ctx, r, 0, text)
 }
 
@@ -311,6 +321,8 @@ func (s *inPlaceTransitions) replayFromBroker(ctx context.Context, r *record) (r
 		return false, nil
 	}
 
+	// requeue_record moves the row to the end of the retry queue. It changes nothing if that queue already has a row
+	// with the ID, and the message then stays dead.
 	moved, err := s.db.Exec(ctx, "requeue_record", rowformat.RetryQueue(r.key.Consumer), r.key.MessageID, r.seq)
 	if err != nil {
 		return false, err
@@ -361,9 +373,11 @@ func (s *inPlaceTransitions) update(ctx context.Context, r *record, delay time.D
 	return err
 }
 
-// neverFailed reports whether the leased row is known to have no last error.
+// neverFailed reports whether the leased row is known to have no last error. It briefly locks the row, in a separate
+// transaction.
 //
-// Such a message was stored only to wait. The attempt count cannot show that, because a replay resets it.
+// A message without a last error was stored only to wait, for example behind an ordering key. An attempt count of 0
+// cannot show that, because a replay resets the count.
 func (s *inPlaceTransitions) neverFailed(ctx context.Context, held *rowClaim) (never bool, err error) {
 	err = s.db.Own(ctx, func(ctx context.Context) error {
 		r, err := s.lock(ctx, held.lease)

@@ -50,11 +50,12 @@ func writeSeparately(
 	}, opts...)
 }
 
-// writeShared is like writeSeparately, for a transaction in which the application's code runs too.
-// fn must call restore before that code, to restore the planner settings.
+// writeShared is like writeSeparately, for a transaction in which the application's code runs too. The transaction
+// begins with table scans disabled, so that the library's statements use their indexes. fn must call restore before the
+// application's code runs, which enables table scans again.
 //
-// An error from before the first call of fn is wrapped in [delivery.NotBegunError], which tells the stages that
-// nothing was written.
+// An error from before the first call of fn is wrapped in [delivery.NotBegunError], which tells the stages that nothing
+// was written.
 func writeShared(
 	ctx context.Context,
 	db *sqlrun.Runner,
@@ -86,8 +87,8 @@ func writeNested(ctx context.Context, db *sqlrun.Runner, fn func(ctx context.Con
 	})
 }
 
-// peekRow scans the first row of a query, if there is one. It begins a transaction only if the query
-// fails without one, which some drivers do not support.
+// peekRow scans the first row of a query, if there is one. It first runs the query without a transaction, which saves
+// round trips. Some drivers cannot do that, so after a failure it repeats the query in a separate transaction.
 func peekRow(ctx context.Context, db *sqlrun.Runner, name string, args []any, dest ...any) error {
 	_, err := db.LookRow(ctx, name, args, dest...)
 	return db.Fallback(sqlrun.IfFailed, err, func() error {
@@ -98,7 +99,8 @@ func peekRow(ctx context.Context, db *sqlrun.Runner, name string, args []any, de
 	})
 }
 
-// queryConsumers runs a statement that returns consumer names.
+// queryConsumers runs a statement that returns consumer names, in the transaction of ctx. The statement can write: a
+// replay, for example, returns the consumer of each row that it has changed.
 func queryConsumers(ctx context.Context, db *sqlrun.Runner, name string, args ...any) (consumers []string, err error) {
 	return sqlrun.All(ctx, db, name, args, sqlrun.Column[string])
 }

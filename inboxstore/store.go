@@ -23,7 +23,7 @@ type Store struct {
 	db         *sqlrun.Runner
 	lockWait   time.Duration
 	maxPayload int
-	configErr  error
+	configErr  error // the result of Validate
 
 	// A component uses only those above it. All are nil if the store is invalid.
 	dedup     *sqlDedup
@@ -33,7 +33,7 @@ type Store struct {
 	retention *sqlRetention
 	operator  *sqlOperator
 
-	shared components
+	shared components // the components that Store and Memory both provide; see [Store.components]
 	handle
 }
 
@@ -71,7 +71,9 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 		opt(s)
 	}
 
-	api := storeapi.Inbox{Erase: s.erase} // an erasure must report an invalid store, not skip it
+	// An invalid store has no components, so most operations stay nil. Erase is always set, so that an erasure reports
+	// the invalid store instead of skipping it.
+	api := storeapi.Inbox{Erase: s.erase}
 	s.configErr = s.build()
 	if s.configErr == nil {
 		api.Lanes = s.ordering
@@ -92,6 +94,7 @@ func (s *Store) build() error {
 		return err
 	}
 
+	// The inbox's queues are an outbox queue with other statements. Its Validate also checks LockWait and MaxPayload.
 	stored := outboxstore.NewQueue(s.work, outboxstore.QueueConfig{Package: "inboxstore", Statements: "stored.sql"},
 		outboxstore.LockWait(s.lockWait), outboxstore.MaxPayload(s.maxPayload))
 	if err := s.db.Err(); err != nil {

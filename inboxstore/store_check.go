@@ -20,6 +20,7 @@ func (s *Store) Check(ctx context.Context) error {
 		return err
 	}
 
+	// The statement "version" reads the schema version, and "probe" fails if a required table or column is missing.
 	if err := s.work.CheckSchema(ctx, s.db.Text("version"), s.db.Text("probe")); err != nil {
 		return fmt.Errorf("inboxstore: %w", err)
 	}
@@ -32,8 +33,8 @@ func (s *Store) Check(ctx context.Context) error {
 			return err
 		}
 
-		// The statement patience reads SQLite's busy timeout. Other dialects skip it, and busyTimeout keeps its
-		// passing value.
+		// The statement "patience" reads SQLite's busy timeout. Other dialects lack it, so Row does nothing, and
+		// busyTimeout keeps the initial value 1, which passes the check below.
 		if _, err := s.db.Row(ctx, s.db.Choose("patience"), nil, &busyTimeout); err != nil {
 			return err
 		}
@@ -66,6 +67,8 @@ func (s *Store) Check(ctx context.Context) error {
 
 // tableProblem describes a change to the inbox table that would lose or repeat messages, or returns "".
 func (s *Store) tableProblem(ctx context.Context) (problem string, err error) {
+	// The statement "faults" returns a description if the table has lost a unique index that deduplication needs. If a
+	// dialect lacks one of the statements in this function, Row finds no row.
 	found, err := s.db.Row(ctx, s.db.Choose("faults"), nil, &problem)
 	if err != nil {
 		return problem, err
@@ -84,7 +87,7 @@ func (s *Store) tableProblem(ctx context.Context) (problem string, err error) {
 		return "", nil
 	}
 
-	// If the table itself has rows, its trigger lets them pass and is harmless.
+	// If the table itself has rows, not counting its child tables, the trigger has let inserts pass and is harmless.
 	var hasOwnRows bool
 	if _, err := s.db.Row(ctx, s.db.Choose("has_own_rows"), nil, &hasOwnRows); err != nil {
 		return "", err

@@ -40,8 +40,8 @@ type Subscriber struct {
 	cfg   SubscriberConfig
 
 	closing  *closeSignal
-	mu       sync.Mutex // synchronizes Subscribe and Close
-	sessions sync.WaitGroup
+	mu       sync.Mutex     // keeps Subscribe from adding to sessions once Close has begun to wait
+	sessions sync.WaitGroup // the subscriptions whose channels are still open
 }
 
 // inherited and subscriberHandle give the router access to a Subscriber's properties and unexported operations. The
@@ -69,7 +69,7 @@ func (a subscriberAPI) SubscribeGated(
 	started <-chan struct{},
 	gate func(queue string) storage.Gate,
 ) (<-chan *message.Message, error) {
-	cfg.Consumer = "" // a gate has no topic filter
+	cfg.Consumer = "" // selects all topics, because a gate cannot filter by topic
 	cfg.setDefaults()
 
 	return a.subscriber.subscribe(ctx, consumer, cfg, func(queue string, forwarder *outboxstore.Forwarder) func(context.Context) error {
@@ -160,11 +160,13 @@ func (s *Subscriber) subscribe(
 		return nil, ErrClosed
 	}
 
-	// A router passes its settings in the context.
+	// A router passes three things in the context: how its handler wants messages delivered, a context that is canceled
+	// when the router stops waiting for handlers, and its cache of paused consumers.
 	plan := internal.InboxPlanIn(ctx)
 	interrupt := internal.InterruptIn(ctx)
 	routerPauses := internal.PausesIn(ctx)
 
+	// ReportInbox tells the router which consumer and topic this subscription reads from the inbox.
 	ctx, cancel := context.WithCancel(internal.ReportInbox(ctx, consumer, topic))
 	out := make(chan *message.Message)
 	workerSlots := make(chan struct{}, cfg.Workers)
@@ -174,6 +176,9 @@ func (s *Subscriber) subscribe(
 	if queue := s.store.retries.openRetries(consumer, topic); queue != nil {
 		queues[rowformat.RetryQueue(consumer)] = queue
 		retries = &retryListener{consumer: consumer, topic: topic, queue: queue, logger: cfg.Logger}
+
+		// add registers the listener now, so that new retries wake it. Its result removes the listener when ctx is
+		// canceled.
 		context.AfterFunc(ctx, s.store.listeners.add(retries))
 	}
 
@@ -194,11 +199,15 @@ func (s *Subscriber) subscribe(
 			pauses:      paused,
 			plan:        plan,
 		}
+
+		// backOffExpired also inserts a wrapper into d.source, which delays a message whose earlier lease has expired.
 		d.expiries = d.source.backOffExpired(name, cfg)
 		d.starting = make(chan struct{}, firstStarts)
 		d.answered = make(chan struct{})
 
 		settings := cfg.forwarder()
+
+		// The queue of accepted messages has the consumer's name, so this is the retry queue.
 		if name != consumer {
 			settings = cfg.retryForwarder()
 		}
@@ -232,17 +241,19 @@ func (s *Subscriber) subscribe(
 		})
 	}
 
-	// The channel is closed only after the forwarders, their deliveries and the watchdog have finished.
+	// The alarms wake the queues when a retry is due. They run only while the consumer has a subscription.
 	stopAlarms := s.store.listeners.alarmsOf(consumer).subscribe()
 	s.sessions.Go(func() {
 		defer cancel()
 
-		// Close ends the subscription. So does the router's interrupt, because a wrapper may have detached ctx.
+		// Close ends the subscription. So does the router's interrupt, because an application's wrapper of this
+		// subscriber may have passed a ctx that the router cannot cancel.
 		stopWatchingClose := context.AfterFunc(s.closing, cancel)
 		defer stopWatchingClose()
 		stopWatchingInterrupt := context.AfterFunc(interrupt, cancel)
 		defer stopWatchingInterrupt()
 
+		// The channel is closed only after the forwarders, their deliveries and the watchdog have finished.
 		running.Wait()
 		watchdog.runs.Wait()
 		stopAlarms()
@@ -252,7 +263,8 @@ func (s *Subscriber) subscribe(
 	return out, nil
 }
 
-// TransportProperties implements [transport.Describer]. The subscriber itself keeps the order of each ordering key.
+// TransportProperties implements [transport.Describer]. It reports Unordered, because the subscriber itself keeps the
+// order of each ordering key, and needs no help from the router.
 func (*Subscriber) TransportProperties(string) transport.Properties {
 	return transport.Properties{Ordering: transport.Unordered, Nack: transport.NackRequeues}
 }

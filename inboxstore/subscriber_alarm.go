@@ -24,8 +24,8 @@ type alarm struct {
 
 	mu            sync.Mutex
 	start         time.Time     // next and later are offsets from start
-	next          time.Duration // 0 if no retry is waiting
-	later         []alarmWord   // sorted
+	next          time.Duration // the earliest time, or 0 if no retry is waiting
+	later         []alarmWord   // the other times, rounded up to ticks and sorted by index
 	subscriptions int
 	timer         *time.Timer
 }
@@ -45,12 +45,17 @@ func (a *alarm) add(wait time.Duration) {
 	if a.subscriptions == 0 {
 		a.expire()
 	}
+
+	// An empty alarm holds no offsets, so its start can move to the present.
 	if a.next == 0 {
 		a.start = time.Now()
 	}
 
 	due := time.Since(a.start) + wait
-	if due <= 0 || due == a.next { // due overflows after 292 years
+
+	// due is negative only if the sum has overflowed, which takes a wait of about 292 years. A time that equals a.next
+	// already has its wake-up.
+	if due <= 0 || due == a.next {
 		return
 	}
 
@@ -67,13 +72,15 @@ func (a *alarm) add(wait time.Duration) {
 	a.reset()
 }
 
-// mark sets the bit of the first tick that is not before due.
+// mark adds due to the bitmap a.later. It rounds up to the next tick, so that the wake-up is never early. The caller
+// holds a.mu.
 func (a *alarm) mark(due time.Duration) {
 	tick := int64((due-1)/alarmTick) + 1
 	i, found := slices.BinarySearchFunc(a.later, tick/64, func(w alarmWord, index int64) int {
 		return cmp.Compare(w.index, index)
 	})
 	if !found {
+		// The alarm is full, and due is later than all of its times. Polling finds that retry.
 		if i == maxAlarmWords {
 			return
 		}
@@ -110,7 +117,7 @@ func (a *alarm) expire() (expired bool) {
 	return expired
 }
 
-// reset replaces the timer with one for the earliest time, if the queue has subscriptions.
+// reset replaces the timer with one for the earliest time, if the queue has subscriptions. The caller holds a.mu.
 func (a *alarm) reset() {
 	if a.timer != nil {
 		a.timer.Stop()

@@ -131,9 +131,9 @@ func (c SubscriberConfig) validate() error {
 	return errors.Join(errs...)
 }
 
-// retryForwarder returns the settings for delivering from the retry queue. They have no timeout, because
-// [deliverer.deliver] sets the limit of each retry. Polls can be rare, because a timer wakes the
-// subscriber for each retry that this process schedules.
+// retryForwarder returns the settings for delivering from the retry queue. PublishTimeout is unlimited, because
+// [deliverer.deliver] sets the time limit of each retry. This queue is polled less often than the queue of accepted
+// messages, because a timer wakes the subscriber for each retry that this process schedules.
 func (c SubscriberConfig) retryForwarder() outboxstore.ForwarderConfig {
 	cfg := c.forwarder()
 	cfg.Poll = 3 * c.Poll
@@ -142,9 +142,9 @@ func (c SubscriberConfig) retryForwarder() outboxstore.ForwarderConfig {
 }
 
 // forwarder returns the settings for the outboxstore.Forwarder that a subscription reuses to claim
-// and deliver stored messages. MaxRejections is very high so that the forwarder does not mark a
-// nacked message as dead. The middleware around the handler counts the attempts and makes that
-// decision.
+// and deliver stored messages. MaxRejections has the highest value that the forwarder allows, so that
+// the forwarder does not mark a nacked message as dead. The middleware around the handler counts the attempts
+// and makes that decision.
 func (c SubscriberConfig) forwarder() outboxstore.ForwarderConfig {
 	return outboxstore.ForwarderConfig{
 		Batch:          c.Batch,

@@ -39,8 +39,8 @@ type deliverer struct {
 	workerSlots chan struct{}   // limits the concurrent deliveries of both queues
 	out         chan *message.Message
 	pauses      *pauses.Cache
-	plan        func() transport.InboxPlan
-	inProgress  sync.WaitGroup // the running calls of deliver
+	plan        func() transport.InboxPlan // how the router's handler wants messages delivered
+	inProgress  sync.WaitGroup             // the running calls of deliver
 
 	// These fields decide whether the start of a delivery needs a statement; see subscriber_start.go.
 	middlewaresFence atomic.Bool   // the handler's middlewares record the start
@@ -61,12 +61,15 @@ var (
 	errFailed = fmt.Errorf("the message is retrying or dead: %w", context.Canceled)
 )
 
-// deliver sends one message to the subscription's channel and waits for its ack or nack. The forwarder
-// then cancels ctx; see [pausable.Subscribed].
+// deliver sends one message to the subscription's channel and waits for its ack or nack. Its error tells the forwarder
+// what to write; see [deliverer.result]. When deliver returns, the forwarder cancels ctx, and with it the message's
+// context.
 func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outboxstore.Claimed) error {
 	d.inProgress.Add(1)
 	defer d.inProgress.Done()
 
+	// Decode changes msg: it removes the library's header from the stored message, and returns what that header says
+	// about the message's origin.
 	origin := rowformat.Decode(d.queue, msg)
 
 	// The forwarder limits the time of an accepted message. A retry has a limit only if its broker had an
@@ -115,13 +118,16 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 		return errPaused
 	}
 
+	// A replayed message may have to wait behind other messages of its topic. requireFirst checks that, and can rewrite
+	// the ordering keys of stored rows to do so.
 	plan := d.plan()
 	if err := requireFirst(ctx, held, row.Envelope, plan.TopicKey); err != nil {
 		return err
 	}
 
-	// Cancel and Reschedule can end the lease until its start is recorded. If the message must still wait for
-	// the handler's in-flight limit, the handler's stages record the start after that wait.
+	// Cancel and Reschedule can end the lease until its start is recorded. With StartsLate, the message must still
+	// wait for the handler's in-flight limit, so the handler's stages call Start after that wait. run is the
+	// watchdog's timer for a hung handler, and begins only once all waits are over.
 	run := &watchedRun{watchdog: d.watchdog, held: held}
 	if plan.StartsLate {
 		state.Stored.Start = sync.OnceValue(func() error {
@@ -165,6 +171,8 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 		run.start()
 	}
 
+	// Once this delivery has ended, result may have learned that starts need no statement. The deferred call then lifts
+	// the limit on concurrent starts; see firstStarts.
 	acked := d.awaitAck(ctx, msg)
 	started := run.end()
 	defer d.firstAnswer.Do(func() { close(d.answered) })
@@ -273,7 +281,11 @@ func (d *deliverer) prepare(
 	}
 
 	msg.SetContext(state)
-	if !origin.Broker { // a broker's message had no envelope on its first delivery
+
+	// The application can read the envelope that it passed to Accept from the message. The idempotency key is flagged
+	// as inherited, so that publishing the message does not reuse it. A broker's message gets no envelope, because it
+	// had none on its first delivery.
+	if !origin.Broker {
 		e.Topic = ""
 		e.Message = nil
 		delivery.SetRowOptions(msg, delivery.Options{Envelope: e, KeyInherited: e.IdempotencyKey != ""})
@@ -282,9 +294,11 @@ func (d *deliverer) prepare(
 	return held, state
 }
 
-// awaitAck waits until msg is acked or nacked, and reports whether it was acked. It also returns
-// false once ctx is done and the subscription has ended. Either one alone does not end the wait.
-// The router's close timeout always ends it.
+// awaitAck waits until msg is acked or nacked, and reports whether it was acked.
+//
+// A canceled ctx alone does not end the wait, and neither does the end of the subscription, because the handler may
+// still be running. awaitAck gives up and returns false once both have happened, or once the router has stopped waiting
+// for handlers.
 func (d *deliverer) awaitAck(ctx context.Context, msg *message.Message) (acked bool) {
 	// The loop waits for each of the two channels in turn, so it ends only when both are closed.
 	for _, done := range []<-chan struct{}{ctx.Done(), d.ending.Done()} {
@@ -295,6 +309,8 @@ func (d *deliverer) awaitAck(ctx context.Context, msg *message.Message) (acked b
 			return false
 		case <-done:
 		case <-d.overdue:
+			// The router's interrupt also ends the subscription. Waiting for that lets result see a shutdown instead of
+			// a nack.
 			<-d.ending.Done()
 		}
 	}
@@ -329,10 +345,15 @@ func (d *deliverer) acknowledged(held *rowClaim, state *delivery.Delivery, row o
 	store := d.source.store
 	key := held.key
 
+	// The stored message already includes the changes of the subscriber decorators. They run again on a retry, and one
+	// of them may ack its own output as invalid. The message then never enters the inbox middlewares, and completing it
+	// would lose it.
 	ackedBeforeInbox := outcome == delivery.Unknown && state.Stored.Decorated && !state.Entry().Set
 
 	var err error
 	switch {
+	// The stages have decided to delete the message unprocessed: it has only waited and a middleware has swallowed its
+	// error, or it is a copy of another row. Only its failure count must be deleted here.
 	case state.Stored.Dropped.Load():
 		err = store.public.Forget(ctx, key.Consumer, key.MessageID)
 
@@ -342,6 +363,8 @@ func (d *deliverer) acknowledged(held *rowClaim, state *delivery.Delivery, row o
 			return errFailed
 		}
 
+	// A middleware has acked an accepted message without running the handler. Its inbox row is deleted, so that a later
+	// message with the same ID is not skipped.
 	case outcome == delivery.Filtered && !held.inRetryQueue:
 		err = store.queue.completeUnhandled(ctx, held)
 
@@ -350,6 +373,8 @@ func (d *deliverer) acknowledged(held *rowClaim, state *delivery.Delivery, row o
 		// as processed. Delete its failure count, or it would still be listed as retrying.
 		err = store.public.Forget(ctx, key.Consumer, key.MessageID)
 	}
+
+	// ErrDuplicate means that Bury has found the message already processed or accepted, so this row can be completed.
 	if err != nil && !errors.Is(err, delivery.ErrDuplicate) {
 		return outboxstore.Rejected(err)
 	}

@@ -33,21 +33,21 @@ const aloneAfter = 3
 
 // expiries holds the counts. Without their table, a message is delivered as soon as its lease has expired.
 type expiries struct {
-	table    *optional.Feature
-	sweeper  optional.Sweeper
-	soloSlot chan struct{} // full while a message with aloneAfter expired leases runs
+	table    *optional.Feature // runs the statements of expiries.sql, if the migration has been applied
+	sweeper  optional.Sweeper  // the progress of purge
+	soloSlot chan struct{}     // full while a message with aloneAfter expired leases runs
 }
 
 func newExpiries(work *uow.UnitOfWork) *expiries {
 	return &expiries{table: optional.New(work, "expiries.sql"), soloSlot: make(chan struct{}, 1)}
 }
 
-// unexplainedClaims returns how many earlier claims of an accepted message did not end in a failure.
-// Each expired lease leaves one.
+// unexplainedClaims returns how many earlier claims of an accepted message did not end in a failure. Each expired lease
+// leaves one such claim. row.Attempt counts the claims, including the current one, and row.Rejections the failures.
 func unexplainedClaims(row outboxstore.Claimed) int { return row.Attempt - 1 - row.Rejections }
 
-// count returns the expired leases of a row, or 0 if they are fewer than aloneAfter. After an error,
-// the message gets another delivery. e may be nil.
+// count returns the number of a row's expired leases, or 0 if they are fewer than aloneAfter. It also returns 0 if the
+// query fails, so the message is then delivered like any other. e may be nil.
 func (e *expiries) count(ctx context.Context, row outboxstore.Claimed) (n int) {
 	// Each counted lease takes two claims: the one that expires, and the one that finds it and makes the message
 	// back off. A row with fewer claims cannot have reached aloneAfter, and needs no query.
@@ -98,7 +98,8 @@ func (s *trackedQueue) backOffExpired(name string, cfg SubscriberConfig) *expiri
 	return queue.expiries
 }
 
-// Claim leases due messages, and returns those that need no backoff.
+// Claim leases due messages, and returns those that can be delivered now. If a row's earlier lease has expired during a
+// delivery, Claim counts that expiry and ends the new lease with a backoff, instead of returning the row.
 func (q *expiryBackoff) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	// started gets an entry for each row whose earlier lease has expired. The value reports whether the start
 	// of that delivery was recorded.
@@ -136,13 +137,13 @@ func (q *expiryBackoff) releaseExpired(
 		}
 	}
 
-	_, _ = q.Release(ctx, releases) // after an error, these leases expire
-	q.source.store.listeners.wake(rowformat.Consumer(q.name))
+	_, _ = q.Release(ctx, releases)                           // after an error, these leases expire
+	q.source.store.listeners.wake(rowformat.Consumer(q.name)) // the released rows need another claim
 	return others
 }
 
-// withoutCrashed makes the rows that may have been running during a crash back off. It returns the rows
-// that are still leased.
+// withoutCrashed makes the rows that may have been running during a crash back off. It also releases the later rows of
+// their ordering keys, which must not overtake them. It returns the rows that are still leased.
 func (q *expiryBackoff) withoutCrashed(
 	ctx context.Context,
 	rows []outboxstore.Claimed,
@@ -158,7 +159,8 @@ func (q *expiryBackoff) withoutCrashed(
 		if !errors.Is(backoffErr, errors.ErrUnsupported) {
 			logExpiryNotRecorded.Log(q.cfg.Logger, backoffErr, watermill.LogFields{"consumer": consumer})
 		}
-		// The backoff may have committed. The delivery is safe nevertheless, because it checks its lease.
+		// All rows are delivered without a backoff. If the backoff has committed despite the error, it has ended their
+		// leases. That is safe, because each delivery checks its lease before the handler runs.
 		return rows
 	}
 
@@ -171,7 +173,9 @@ func (q *expiryBackoff) withoutCrashed(
 		_, _ = q.Release(ctx, blocked) // after an error, these leases expire
 	}
 
-	q.source.store.listeners.wake(consumer) // the caller would take the short result for an empty queue
+	// The forwarder gets fewer rows than were claimed, and would conclude that no more are due. The wake-up makes it
+	// claim again.
+	q.source.store.listeners.wake(consumer)
 	return ready
 }
 
@@ -188,11 +192,14 @@ func (q *expiryBackoff) divide(
 	mayHaveRun := func(row outboxstore.Claimed) bool {
 		recorded, expired := started[row.Lease.Seq]
 
-		// A fence that served as the start does not survive a crash, so an accepted message may have run without
-		// a record. After an earlier unexplained claim, every start is recorded.
+		// An accepted message often has no record of its start, because the row lock of the handler's transaction
+		// serves as the start, and a crash rolls that transaction back. Its first expired lease therefore counts
+		// without a record. From then on, the subscriber records each start of that message, so a missing record means
+		// that it did not run.
 		unrecorded := expired && !retries && unexplainedClaims(row) <= 1
 
-		// A handler that fails after its lease has expired unlocks the row before it stores its failure.
+		// An expired lease is no crash if this subscription is still delivering the row. A slow handler outlasts its
+		// lease and fails. Its rollback unlocks the row, and this claim takes the row before the failure is stored.
 		return (recorded || unrecorded) && !q.source.isDelivering(row.Lease.Seq)
 	}
 
@@ -225,9 +232,10 @@ func (q *expiryBackoff) divide(
 	return ready, crashed, blocked
 }
 
-// backOff counts an expired lease for each row, and ends the new leases with a delay.
+// backOff counts an expired lease for each row, and ends the new leases with a delay, in a separate transaction. Unless
+// a message has only waited, its row also gets an error text and one more rejection.
 //
-// It also sets alarms, which wake this process's subscribers when the delays have passed.
+// backOff also sets alarms, which wake this process's subscribers when the delays have passed.
 func (q *expiryBackoff) backOff(ctx context.Context, rows []outboxstore.Claimed) error {
 	type backoff struct {
 		Seq     int64  `json:"seq"`
@@ -247,6 +255,7 @@ func (q *expiryBackoff) backOff(ctx context.Context, rows []outboxstore.Claimed)
 	defer cancel()
 
 	err := q.table.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		// The statement "add" increments the counts. The new counts are then read, because they decide the delays.
 		if _, err := tx.Exec(ctx, "add", seqList(seqs...)); err != nil {
 			return err
 		}
@@ -280,14 +289,15 @@ func (q *expiryBackoff) backOff(ctx context.Context, rows []outboxstore.Claimed)
 	}
 
 	for _, b := range list {
-		alarm.add(microseconds(b.Delay) + time.Millisecond) // the database's clock may be coarser
+		alarm.add(microseconds(b.Delay) + time.Millisecond) // the margin covers a database with a coarser clock
 	}
 
 	return nil
 }
 
-// delay returns the backoff after n expired leases. Its range is wide, so that the messages of one crash
-// do not run together again.
+// delay returns a random backoff after n expired leases. Its upper limit starts at MinRetry and doubles with each of
+// the first 5 expired leases, up to MaxRetry. The range is wide, so that the messages of one crash do not run together
+// again.
 func (q *expiryBackoff) delay(n int) time.Duration {
 	limit := q.cfg.MaxRetry
 	if doublings := min(n, 5); q.cfg.MinRetry <= limit>>doublings {

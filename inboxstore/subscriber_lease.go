@@ -23,12 +23,12 @@ type rowClaim struct {
 	lease          outboxstore.Lease
 	store          *components
 	key            inbox.Key
-	acked          <-chan struct{}
+	acked          <-chan struct{} // closed when the message is acked
 	state          *delivery.Delivery
-	stored         delivery.Stored // state.Stored
-	withdrawn      atomic.Bool     // the lease was lost before a late start
+	stored         delivery.Stored // the value to which state.Stored points
+	withdrawn      atomic.Bool     // the lease was lost while the message waited for the handler's in-flight limit
 	interrupted    atomic.Bool     // a shutdown has canceled the running handler
-	obsolete       atomic.Bool     // see [rowClaim.isObsolete]
+	obsolete       atomic.Bool     // the message needs no lease anymore; see [rowClaim.isObsolete]
 	inRetryQueue   bool            // the row is in the retry queue
 	ordered        bool            // the row has an ordering key
 	failedBefore   bool            // an earlier delivery has failed
@@ -44,7 +44,9 @@ type rowClaim struct {
 	progress         claimProgress
 	until            time.Time // the lease lasts at least until this time, by the local clock
 
-	notRenewed chan struct{} // guarded by mu; nil until a leased handler runs
+	// notRenewed tells a handler in leased mode that a renewal has reported the lease as lost. It is guarded by mu, and
+	// is nil until such a handler asks for it.
+	notRenewed chan struct{}
 }
 
 // claimProgress says whether the outcome of a delivery is stored. It only advances.
@@ -82,7 +84,8 @@ func claimOf(origin any, key inbox.Key) *rowClaim {
 	return nil
 }
 
-// belongsTo reports whether the subscriber's store has the given origin; see [components].
+// belongsTo reports whether the subscriber's store has the given origin. An origin identifies where a store keeps its
+// rows: for a [Store], it is the unit of work.
 func (c *rowClaim) belongsTo(origin any) bool { return c.store.origin == origin }
 
 // errOtherStore is returned when the subscriber and the handler use stores with the same tables but
@@ -93,6 +96,8 @@ var errOtherStore = errors.New("inboxstore: the subscriber and the handler use t
 // heldBy returns the lease under which an inbox subscriber is delivering the message, or nil if the
 // message comes directly from a broker. The subscriber may use a different store than the caller.
 func heldBy(ctx context.Context, key inbox.Key) *rowClaim {
+	// The lease can be in three places: in the caller's key, in the delivery of ctx, or in the key that the subscriber
+	// has put into the message's context.
 	held := key.Claim
 	if d := delivery.In(ctx); held == nil && d != nil && d.Stored != nil {
 		held = d.Stored.Claim
@@ -103,6 +108,7 @@ func heldBy(ctx context.Context, key inbox.Key) *rowClaim {
 		held = given.Claim
 	}
 
+	// A handler can pass its context to a call about another message, to which its lease does not apply.
 	if c, ok := held.(*rowClaim); ok && c.key.Consumer == key.Consumer && c.key.MessageID == key.MessageID {
 		return c
 	}
@@ -162,9 +168,9 @@ func (c *rowClaim) hasTransitioned() bool {
 	return c.progress == claimTransitioned
 }
 
-// renewalState returns how many attempts were made to finish the message, and whether the subscriber must
-// still renew the lease. Renewal is unnecessary while a handler's transaction locks the row, and
-// after the result of the delivery is stored.
+// renewalState returns how often the row has been fenced, and whether the subscriber must still renew the lease.
+// Renewal is unnecessary while a handler's transaction locks the row, and after the outcome of the delivery is stored.
+// A caller can compare two results of fences to detect a transaction that began and ended between its calls.
 func (c *rowClaim) renewalState() (fences int, renew bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

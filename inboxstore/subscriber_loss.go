@@ -17,9 +17,14 @@ import (
 // which no other subscriber has claimed the message, so that they are not logged as errors. It
 // affects only the report: the fence and the start check the lease token themselves.
 
-// noteRenewal records the expiry of the leases that a renewal has extended. err lists the others.
+// noteRenewal records until as the new expiry of the leases that a renewal has extended. err is the renewal's error,
+// which lists the leases that it has skipped. noteRenewal also advances s.until, the expiry that a claimed message gets
+// when its delivery begins.
 func (s *trackedQueue) noteRenewal(leases []outboxstore.Lease, until time.Time, err error) {
 	var skipped []outboxstore.Lease
+
+	// The callback collects the skipped leases and removes them all from the error, so only another kind of error
+	// remains.
 	otherErr := filterLost(err, func(l outboxstore.Lease) bool {
 		skipped = append(skipped, l)
 		return false
@@ -85,15 +90,19 @@ func (c *rowClaim) mayHaveExpired() bool {
 	return !time.Now().Before(c.until)
 }
 
-// isStoringFailure reports whether the delivery has failed within its lease. Postpone or Bury then
-// locks the row and ends the lease, before it calls [rowClaim.transitioned].
+// isStoringFailure reports whether the delivery has failed within its lease, so that Postpone or Bury may be storing
+// the failure. They lock the row and end the lease first, and call [rowClaim.transitioned] only afterward. A renewal in
+// between skips the row, although no other subscriber has claimed it.
 func (c *rowClaim) isStoringFailure() bool {
 	outcome, _ := c.state.Outcome()
 	return outcome == delivery.Failed && !c.mayHaveExpired()
 }
 
-// withoutObsolete removes the obsolete leases from an error of the queue; see [filterLost]. Like the
-// queue's writes, its queries continue during a graceful shutdown.
+// withoutObsolete returns err, an error of the queue, without the lost leases whose messages need no lease anymore; see
+// [rowClaim.isObsolete]. It returns nil if no lost lease remains.
+//
+// Like the queue's writes, its queries continue during a graceful shutdown, until the forwarder's shutdown deadline
+// cancels opts.Abort.
 func (s *trackedQueue) withoutObsolete(ctx context.Context, err error) error {
 	if !errors.Is(err, outboxstore.ErrLeaseLost) {
 		return err
@@ -119,7 +128,8 @@ func (s *trackedQueue) withoutObsolete(ctx context.Context, err error) error {
 //   - The message is a retry, and was processed. Any process may then delete its row before the ack;
 //     see [sqlOrdering.head].
 //
-// It queries the store only while the lease cannot have expired, and remembers a positive result.
+// It queries the store only while the lease cannot have expired. After that, another subscriber may have claimed the
+// message, so the loss must be reported. A positive result is remembered, and still holds after the expiry.
 func (c *rowClaim) isObsolete(ctx context.Context) bool {
 	if !c.obsolete.Load() && !c.mayHaveExpired() {
 		// After an error, the lease is reported as lost.

@@ -23,15 +23,16 @@ type trackedQueue struct {
 	retries *retryListener // the subscription's retry queue; nil if the dialect has none
 
 	mu     sync.Mutex
-	claims map[outboxstore.Lease]*rowClaim
-	until  time.Time // the earliest expiry of the leases that are not in claims yet
+	claims map[outboxstore.Lease]*rowClaim // the deliveries that have begun and are not written back yet
+	until  time.Time                       // the earliest expiry of the leases that are not in claims yet
 }
 
 func newSource(store *components, queue outboxstore.Source, retries *retryListener) *trackedQueue {
 	return &trackedQueue{Source: queue, store: store, retries: retries, claims: map[outboxstore.Lease]*rowClaim{}}
 }
 
-// hold adds c, the lease of a message that is about to be delivered, to s.claims.
+// hold adds c, the lease of a message that is about to be delivered, to s.claims. It also gives c its first expiry
+// time, which renewals then advance.
 func (s *trackedQueue) hold(c *rowClaim) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,8 +87,8 @@ func writeBack[T any](
 
 	err = s.withoutObsolete(ctx, err)
 
-	ordered := false // a finished message has an ordering key
-	delayed := false // and it was a retry, or had failed before
+	ordered := false // some finished message has an ordering key
+	delayed := false // some finished message has an ordering key, and was a retry or had failed before
 
 	s.mu.Lock()
 	for _, entry := range list {
@@ -100,7 +101,9 @@ func writeBack[T any](
 	s.mu.Unlock()
 
 	// Finishing a message can unblock the next one with the same ordering key. That message can be
-	// in the consumer's other queue (accepted messages or retries), so wake that queue too.
+	// in the consumer's other queue (accepted messages or retries), so wake that queue too. After a delayed
+	// message, both queues are woken. Other ordered messages are ordinary traffic, so wakeBlocked first checks
+	// whether the retry queue has anything to unblock.
 	if s.retries != nil {
 		if delayed {
 			s.store.listeners.unblocked(s.retries.consumer)
@@ -173,7 +176,9 @@ func (s *trackedQueue) Renew(ctx context.Context, leases []outboxstore.Lease, le
 	n, err := s.Source.Renew(ctx, toRenew, lease)
 	s.noteRenewal(toRenew, until, err)
 
-	// The renewal also skips a row that its own delivery has locked or finished meanwhile. That lease is not lost.
+	// The renewal also skips a row that its own delivery has locked or finished meanwhile. A skipped lease is therefore
+	// lost only if it still needs renewal, no transaction has fenced its row during the call, and no failure is being
+	// stored.
 	err = filterLost(err, func(l outboxstore.Lease) bool {
 		c := s.claimFor(l)
 		if c == nil {
@@ -287,6 +292,7 @@ func (pausable) Subscribed() {}
 // Claim leases due messages. During a pause, it waits for the resume and returns no messages,
 // because the caller measures their leases from the start of the call.
 func (q pausable) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+	// Verify would query in a transaction that ctx carries, which Detach removes.
 	paused, err := q.pauses.Verify(uow.Detach(ctx), q.consumer)
 	if err != nil {
 		return nil, err
@@ -300,6 +306,8 @@ func (q pausable) Claim(ctx context.Context, request outboxstore.ClaimRequest) (
 	}
 
 	resumed := q.pauses.Wait(ctx, q.consumer, nil)
+
+	// This call returns no messages, so the wake-up makes the forwarder claim again without waiting for its next poll.
 	if resumed {
 		q.store.listeners.wake(q.consumer)
 	}

@@ -12,8 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// A subscriber claims more messages than it has workers. Cancel and Reschedule can end the lease of
-// a claimed message until it starts, so every start checks the lease and excludes them:
+// A subscriber claims more messages than it has workers, so a claimed message can wait before it starts. During that
+// wait, Cancel and Reschedule can end its lease. Recording the start checks that the lease is still current, and keeps
+// those two operations from ending it afterward. There are two ways to record it:
 //   - The subscriber records the start before it delivers the message, or after the message has
 //     waited for the handler's in-flight limit.
 //   - If the handler has the inbox middlewares, they do so instead for an accepted message. A
@@ -28,11 +29,12 @@ const startRetry = time.Second
 // workers would run the statement together, and that first handler would wait behind them for a connection.
 const firstStarts = 4
 
-// errWithdrawn ends a delivery whose lease was lost before the start; see errEnding.
+// errWithdrawn ends a delivery whose lease was lost before the start. It wraps context.Canceled, so that the forwarder
+// counts no failed attempt.
 var errWithdrawn = fmt.Errorf("the message was canceled, rescheduled or claimed again: %w", context.Canceled)
 
-// start records the start of a delivery, unless the handler's middlewares do that. Their record
-// does not survive a crash, so it is not enough for a message that may have caused one.
+// start records the start of a delivery in its row, unless the handler's middlewares do that. It returns errWithdrawn
+// if the lease has ended, and errEnding if ctx is canceled or the subscription ends.
 func (d *deliverer) start(ctx context.Context, held *rowClaim) error {
 	if d.middlewaresRecordStart(held) {
 		return nil
@@ -73,17 +75,20 @@ func (d *deliverer) start(ctx context.Context, held *rowClaim) error {
 	return nil
 }
 
-// middlewaresRecordStart reports whether the subscriber can leave the start of held to the handler's middlewares.
+// middlewaresRecordStart reports whether the subscriber can leave the start of held to the handler's middlewares. A
+// crash rolls back their record, so the subscriber itself records the start of a message that may have caused a crash.
+// The next expired lease then shows whether that message was running.
 func (d *deliverer) middlewaresRecordStart(held *rowClaim) bool {
 	return d.middlewaresFence.Load() && !held.mayHaveCrashed
 }
 
-// noteFence records whether an acked delivery has shown that the subscription's handler has the
-// inbox middlewares, on the subscriber's store. Only accepted messages are fenced. A Memory has no
-// statement to save, so its fence does not count as a start.
+// noteFence sets d.middlewaresFence if an acked delivery has shown that the subscription's handler has the inbox
+// middlewares, on the subscriber's store. The evidence is that a fence has stored the outcome. The fence is the first
+// statement of the handler's transaction, which checks the lease and locks the row. Once the flag is set, later
+// deliveries skip the statement that records their start.
 //
-// The fence is the first statement of the handler's transaction, which checks the lease and locks the row. Once the
-// flag is set, later deliveries skip the statement that records their start.
+// The flag is never set for the retry queue, whose rows are not fenced, or for a Memory, where recording a start costs
+// no statement.
 func (d *deliverer) noteFence(held *rowClaim, state *delivery.Delivery) {
 	_, inDatabase := held.store.queue.(*sqlQueue)
 	fences, _ := held.renewalState()
@@ -111,11 +116,13 @@ func (c *rowClaim) Start(ctx context.Context) (inbox.Outcome, error) {
 		return slices.ContainsFunc(found, func(f inbox.Finding) bool { return f.State == state })
 	}
 
-	// A middleware's early ack deletes a retry's row, and completes an accepted message. The handler must still run.
+	// A middleware can ack the message before the handler runs. The subscriber then deletes a retry's row, or marks an
+	// accepted message as processed, which ends the lease. No handler has seen the message, so this one must still run.
 	if (c.inRetryQueue || hasState(inbox.StateHandled)) && c.isAcked() {
 		return inbox.Fresh, nil
 	}
 
+	// Another delivery has processed the message, or it was canceled. The subscriber has nothing left to write.
 	if hasState(inbox.StateHandled) || hasState(inbox.StateCanceled) {
 		c.settle(true)
 		return inbox.Duplicate, nil

@@ -23,7 +23,7 @@ type retryListener struct {
 	queue           retryQueue
 	logger          watermill.LoggerAdapter
 	drained         atomic.Bool // the retry queue had no row with an ordering key, and this process has not added to it since
-	warned          sync.Once
+	warned          sync.Once   // limits the warning of warnOfTopic
 }
 
 // listeners holds a store's subscriptions in this process, so that they can be woken. Other
@@ -72,6 +72,7 @@ func (q queueAlarms) subscribe() (stop func()) {
 	}
 }
 
+// add registers a subscription to a retry queue for wake-ups, until remove is called.
 func (ls *listeners) add(l *retryListener) (remove func()) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -96,7 +97,8 @@ func (ls *listeners) wake(consumer string) {
 	ls.wakeRetries(consumer, waker.WakeUp)
 }
 
-// unblocked is like wake, after a message has stopped blocking its ordering key.
+// unblocked is like wake, after a message has stopped blocking its ordering key. That happens often, so it causes the
+// cheaper claim of [wakeAtMarks].
 func (ls *listeners) unblocked(consumer string) {
 	wakeAtMarks(ls.accepted(consumer))
 	ls.wakeRetries(consumer, wakeAtMarks)
@@ -117,6 +119,7 @@ func wakeAtMarks(queue waker) {
 	}
 
 	select {
+	// The send never blocks. If the channel is full, a wake-up is already pending.
 	case wake <- struct{}{}:
 	default:
 	}
@@ -162,6 +165,9 @@ func (l *retryListener) wakeBlocked(ctx context.Context, store *components) {
 func keyedRetries(ctx context.Context, store *components, consumer string) (found, due bool, err error) {
 	queue := rowformat.RetryQueue(consumer)
 	s, ok := store.queue.(*sqlQueue)
+
+	// A Memory, or a dialect without the statement first_keyed, can only count the queue's rows. Any row may then have
+	// an ordering key and be due.
 	if !ok || !s.sql.firstKeyed {
 		stats, err := store.queue.stats(ctx, queue)
 		found = stats.Pending+stats.Leased > 0
@@ -214,6 +220,8 @@ func (ls *listeners) warnOfTopic(r *record) {
 	if len(all) == 0 || slices.ContainsFunc(all, func(l *retryListener) bool { return matchesTopic(l.topic, r.topic) }) {
 		return
 	}
+
+	// Any of the subscriptions could log the warning. Always choosing the first keeps the others from repeating it.
 	all[0].warned.Do(func() {
 		logRetryTopicNotSubscribed.Log(all[0].logger,
 			watermill.LogFields{"consumer": r.key.Consumer, "topic": r.topic, "subscribed_topic": all[0].topic})

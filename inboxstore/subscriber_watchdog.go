@@ -16,8 +16,8 @@ import (
 type watchdog struct {
 	timeout time.Duration
 	logger  watermill.LoggerAdapter
-	table   *activity.Overruns // nil for a Memory
-	runs    sync.WaitGroup     // counts the timers and their reports
+	table   *activity.Overruns // shows the overdue runs to other processes; nil for a Memory
+	runs    sync.WaitGroup     // counts the timers and their reports, for which a subscription waits when it ends
 }
 
 func newWatchdog(store *components, cfg SubscriberConfig) *watchdog {
@@ -35,9 +35,9 @@ type watchedRun struct {
 	held *rowClaim
 
 	mu        sync.Mutex
-	timer     *time.Timer
+	timer     *time.Timer // calls report after the timeout; nil until start
 	ended     bool
-	endReport context.CancelFunc
+	endReport context.CancelFunc // makes report delete its row and return; nil until report sets it
 }
 
 // start starts the timer, unless the delivery has already ended.
@@ -50,7 +50,8 @@ func (r *watchedRun) start() {
 	}
 }
 
-// end stops the timer or the report, and reports whether the run had started.
+// end stops the timer or the report, and returns whether the run had started. It logs a run that HandleTimeout has
+// canceled, if the timer has not done so.
 func (r *watchedRun) end() (started bool) {
 	r.mu.Lock()
 	r.ended = true
@@ -67,7 +68,8 @@ func (r *watchedRun) end() (started bool) {
 		return true
 	}
 
-	// If the timer has fired, report is running, and sees that the run has ended.
+	// If Stop succeeds, report never runs, so its call of runs.Done is made here. Otherwise report has begun but has
+	// not set endReport yet. It will see r.ended and store nothing.
 	if timer.Stop() {
 		defer r.runs.Done()
 
@@ -81,7 +83,8 @@ func (r *watchedRun) end() (started bool) {
 	return true
 }
 
-// report logs the message, and records it for other processes until the run ends.
+// report runs when the timer fires. It logs the message, and stores a row that shows the overdue run to other
+// processes. It blocks and renews that row until [watchedRun.end] calls endReport, and then deletes the row.
 func (r *watchedRun) report() {
 	defer r.runs.Done()
 	r.log()

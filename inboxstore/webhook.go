@@ -83,6 +83,7 @@ func (c *WebhookConfig) prepare() error {
 		c.Logger = watermill.NopLogger{}
 	}
 
+	// During an outage, every event would log the same failure. This logger summarizes such repeated lines.
 	c.Logger = logline.Summarizing(c.Logger)
 	var errs []error
 
@@ -158,8 +159,8 @@ func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	// readBody has replaced r.Body with a rewindable copy. It is saved here, because a callback may replace r.Body
-	// again.
+	// readBody has replaced r.Body with a rewindable copy. That copy is saved here, because a callback (Verify, ID or
+	// Describe) may replace r.Body again, and the next callback needs the original.
 	sent := r.Body
 
 	if h.cfg.Verify != nil {
@@ -171,6 +172,9 @@ func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	rewindBody(r, sent)
 	id, err := h.id(r, body)
+
+	// This error comes from the library's own CloudEventID, so its text is safe to send. Other errors of ID are not
+	// quoted.
 	if errors.Is(err, errCloudEventBatch) {
 		respond(w, http.StatusBadRequest, errCloudEventBatch.Error())
 		return
@@ -184,8 +188,8 @@ func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.accept(w, r, id, sent, body)
 }
 
-// explainMissingID returns the response to an event without an ID. It does not quote idErr, the error of
-// [WebhookConfig.ID], which may contain private details.
+// explainMissingID returns the response to an event without an ID. idErr is the error of [WebhookConfig.ID], or nil. It
+// may contain private details, so only a JSON syntax error is quoted, and only if the body itself is invalid JSON.
 func (h *webhook) explainMissingID(r *http.Request, body []byte, idErr error) string {
 	const noID = "the event has no valid ID"
 	var syntax *json.SyntaxError
@@ -208,6 +212,8 @@ func rewindBody(r *http.Request, sent io.ReadCloser) {
 	r.Body = sent
 }
 
+// id returns the event's ID. A missing header yields an empty ID without an error. The store rejects that ID later,
+// unless Describe sets another one.
 func (h *webhook) id(r *http.Request, body []byte) (string, error) {
 	if h.cfg.ID != nil {
 		return h.cfg.ID(r, body)
@@ -261,6 +267,8 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 		return
 	}
 
+	// The event counts as accepted if it is new to at least one consumer. The transaction has already committed, so a
+	// 409 below does not undo it for those consumers.
 	outcome := AlreadyAccepted
 	for i, result := range results {
 		if result.Outcome == Accepted {

@@ -17,8 +17,8 @@ import (
 
 // This file reads and decompresses a webhook's request body. Much of it detects that other code, such as a
 // middleware, has already read some or all of the body. The webhook would otherwise store the rest as the event and
-// respond with 200, and the sender would never send the event again. Without a known length, only the content can
-// show that.
+// respond with 200, and the sender would never send the event again. If the request has no known length, only the
+// content can show that a part is missing.
 
 // maxEncodings limits the work for a request that is not yet authenticated. Each encoding can expand
 // to MaxBody bytes.
@@ -100,6 +100,7 @@ func decompress(body []byte, encoding string, bound int64) ([]byte, error) {
 		return nil, fmt.Errorf("decode %s: %w", encoding, err)
 	}
 
+	// Reading one byte more than bound reveals an oversized body without decompressing all of it.
 	text, err := io.ReadAll(io.LimitReader(decoded, bound+1))
 	if err != nil {
 		return nil, fmt.Errorf("decode %s: %w", encoding, err)
@@ -159,11 +160,15 @@ func checkComplete(r *http.Request, sent []byte) error {
 	content := bytes.TrimSpace(sent)
 	switch {
 	case length >= 0:
-		// A middleware can replace the body with a shorter one and leave ContentLength unchanged.
+		// A short body usually means that its beginning was read. But a middleware can also replace the body with a
+		// shorter one and leave ContentLength unchanged, so a whole JSON object or array is accepted.
 		if int64(len(sent)) < length && !isJSONDocument(content) {
 			return fmt.Errorf("%w: %d of %d bytes are left", errConsumed, len(sent), length)
 		}
-	case len(content) == 0: // a JSON decoder can leave the final newline
+
+	// In the remaining cases, the length is unknown. Whitespace counts as nothing, because a JSON decoder that has read
+	// the body can leave the final newline.
+	case len(content) == 0:
 		return fmt.Errorf("%w: nothing is left, and an empty event needs Content-Length: 0", errConsumed)
 	case r.MultipartForm != nil && !startsWithBoundary(r, content):
 		return fmt.Errorf("%w: it was parsed as a multipart form", errConsumed)
@@ -176,6 +181,7 @@ func checkComplete(r *http.Request, sent []byte) error {
 
 // bodyLength returns the number of bytes that an unread r.Body yields, or -1 if that is unknown.
 func bodyLength(r *http.Request) int64 {
+	// A middleware may have wrapped the body in a decompressor of the standard library.
 	switch r.Body.(type) {
 	case *gzip.Reader, flate.Resetter: // zlib's reader also matches flate.Resetter
 		return -1 // ContentLength describes the compressed body
@@ -183,8 +189,8 @@ func bodyLength(r *http.Request) int64 {
 	return r.ContentLength
 }
 
-// isJSONDocument reports whether content is a JSON object or array. Neither the beginning nor the
-// end of such a document is itself an object or array.
+// isJSONDocument reports whether content is a JSON object or array, after an optional byte order mark. If a part of
+// such a document has been read, the rest is not a valid object or array, so true shows that nothing is missing.
 func isJSONDocument(content []byte) bool {
 	content = bytes.TrimSpace(bytes.TrimPrefix(content, []byte("\ufeff")))
 	return json.Valid(content) && (content[0] == '{' || content[0] == '[')
@@ -195,16 +201,17 @@ func declaresJSON(r *http.Request) bool {
 	return mediaType == "application/json" || strings.HasSuffix(mediaType, "+json")
 }
 
-// isEndOfJSON reports whether the request declares JSON, and content is the end of an object or array.
-// Other syntax errors are the sender's, and do not show that anything is missing.
+// isEndOfJSON reports whether the request declares JSON, and content is an object or array that lacks its beginning.
+// Other syntax errors are the sender's, and do not show that anything is missing. Compressed content cannot be judged.
+// content must not be empty.
 func isEndOfJSON(r *http.Request, content []byte) bool {
-	encodings, _ := contentEncodings(r.Header)
+	encodings, _ := contentEncodings(r.Header) // readBody has already checked the error
 	last := content[len(content)-1]
 	if !declaresJSON(r) || len(encodings) > 0 || (last != '}' && last != ']') {
 		return false
 	}
 
-	// UTF-16 and UTF-32 have zero bytes, which JSON in UTF-8 cannot contain.
+	// A zero byte means UTF-16 or UTF-32, because JSON in UTF-8 cannot contain one. The loop below reads only UTF-8.
 	if bytes.IndexByte(content, 0) >= 0 {
 		return false
 	}

@@ -19,13 +19,17 @@ var errCloudEventBatch = errors.New("batches of CloudEvents are not supported; s
 // A structured event can be in UTF-8, UTF-16 or UTF-32, with or without a byte order mark. Its body
 // is stored unchanged. Batches are rejected.
 func CloudEventID(r *http.Request, body []byte) (string, error) {
+	// In binary mode, the attributes are in headers. A Ce-Id header takes precedence, whatever the content type is.
 	source := r.Header.Get("Ce-Source")
 	id := r.Header.Get("Ce-Id")
+
+	// A missing or unparsable media type is empty, and matches neither type below.
 	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if id == "" && strings.HasPrefix(kind, "application/cloudevents-batch") {
 		return "", errCloudEventBatch
 	}
 
+	// In structured mode, the attributes are fields of the JSON body.
 	if id == "" && kind == "application/cloudevents+json" {
 		var event struct{ Source, ID string }
 		if err := json.Unmarshal(jsonedit.ToUTF8(body), &event); err != nil {

@@ -12,12 +12,13 @@ import (
 )
 
 // On PostgreSQL, a failed statement aborts its transaction. The errors of later calls do not say which
-// statement that was, so the session adds it.
+// statement that was. A Session, the state that the calls in one transaction share, therefore remembers that
+// statement, and adds it to the final error of the unit of work.
 
 // abortingStatement is a statement that has aborted the transaction.
 type abortingStatement struct {
 	err              error
-	site             string
+	site             string      // where the application ran the statement
 	causedLaterError atomic.Bool // a later call has failed because of it
 }
 
@@ -60,8 +61,9 @@ func (s *Session) recordResult(err error) error {
 	return err
 }
 
-// forgetFailure is called after a rollback to a savepoint, which makes the transaction usable again. It keeps
-// the failed statement if that has caused a later error, which the caller may still return.
+// forgetFailure is called after a rollback to a savepoint, which makes the transaction usable again. It forgets the
+// failed statement, unless a later call has already failed with "current transaction is aborted". The caller may still
+// return that later error, and [Session.Explain] then needs the statement.
 func (s *Session) forgetFailure() {
 	if last := s.abortedBy.Load(); last != nil && !last.causedLaterError.Load() {
 		s.abortedBy.Store(nil)
@@ -70,8 +72,9 @@ func (s *Session) forgetFailure() {
 
 // Explain adds the failed statement to the error of an aborted transaction. s may be nil.
 //
-// Only the final error of a unit of work gets the cause, and only as text. A repository that treats a
-// duplicate key as "already done" would otherwise treat the error of a later statement that way too.
+// Only the final error of a unit of work gets the cause, and the cause is quoted instead of wrapped. Suppose that an
+// insert fails with a duplicate key, and a later statement fails because the transaction is aborted. If the second
+// error wrapped the first, code that treats a duplicate key as "already done" would treat the second as a success.
 func (s *Session) Explain(err error) error {
 	if s == nil || err == nil {
 		return err
@@ -83,6 +86,8 @@ func (s *Session) Explain(err error) error {
 	}
 
 	text := fmt.Sprint(err) // unlike err.Error(), this does not panic if err holds a nil pointer
+
+	// The text is checked too, because the application may have formatted the driver's error without wrapping it.
 	if !dialect.Aborted(err) && !txmark.SaysAborted(text) {
 		return err
 	}

@@ -20,16 +20,18 @@ import (
 
 // Unit is a unit of work during a dry run, which never uses its connection.
 type Unit struct {
-	// Reporter is nil outside a handler.
+	// Reporter sends warnings to the router's logger. It is nil outside a handler.
 	Reporter connpool.Reporter
 	// Level is the configured isolation level.
 	Level sql.IsolationLevel
+
+	// MySQL is set if the database is MySQL, on which a unit of work rejects some further statements.
 	MySQL bool
 
 	// Transfers counts the open batches and running copies of native pgx. In a unit of work, each would occupy the
 	// only connection, so a statement that runs while the count is positive would be rejected.
 	Transfers *atomic.Int32
-	// Conflicts is [Transaction.Conflicts].
+	// Conflicts reports whether err requires a new transaction, as a serialization failure or a deadlock does.
 	Conflicts func(err error) bool
 	// AfterSuccess calls fn if the unit of work succeeds, and so does every nested Do that is open now.
 	AfterSuccess func(fn func())
@@ -41,8 +43,8 @@ type Observer struct {
 	ctx  context.Context
 	unit Unit
 	log  Logger
-	site string
-	inTx bool // the call runs in a transaction of the repository
+	site string // where the application made the call
+	inTx bool   // the call runs in a transaction that the application's repository has begun itself
 
 	committed atomic.Bool // the call was a Begin, and Commit has followed
 }
@@ -68,6 +70,7 @@ func (o *Observer) report(line logline.Advisory, cause error) { o.log.once(o.ctx
 // ErrBusy is the error for a statement during a batch or copy of native pgx.
 var ErrBusy = errors.New("pgxuow: the transaction is busy with SendBatch or CopyFrom; close the batch results or finish the copy before the next statement")
 
+// setsIsolation matches a statement that asks for a level above Read Committed.
 var setsIsolation = regexp.MustCompile(`(?i)^\s*SET\s+TRANSACTION\s+ISOLATION\s+LEVEL\s+(REPEATABLE|SERIALIZABLE)`)
 
 // Statement logs a statement that a unit of work would reject, or whose isolation level it would ignore.
@@ -79,6 +82,8 @@ func (o *Observer) Statement(query string) {
 	switch {
 	case o.unit.Transfers.Load() > 0:
 		o.report(logRejected, ErrBusy)
+
+	// A control statement begins or ends a transaction. The second argument only separates reads from writes.
 	case Classify(query, discardsRows).Kind == Control:
 		o.report(logRejected, errControl)
 	case setsIsolation.MatchString(query):
@@ -90,7 +95,8 @@ func (o *Observer) Statement(query string) {
 	}
 }
 
-// Transfer checks a batch or copy, which would occupy the connection until the call of end.
+// Transfer counts a batch or copy as open until end is called. In a unit of work, it would occupy the only connection
+// for that time, so Transfer logs a warning if another one is already open.
 func (o *Observer) Transfer() (end func()) {
 	if o == nil {
 		return func() {}
@@ -107,6 +113,7 @@ func (o *Observer) Result(err error) error {
 		return err
 	}
 
+	// On the pool, a cancellation affects only this call. In a unit of work, it would fail that whole unit.
 	if o.ctx.Err() != nil {
 		o.report(logCanceled, err)
 		return err
@@ -157,6 +164,8 @@ func (o *Observer) Begin(level sql.IsolationLevel) {
 func (o *Observer) Commit() {
 	if o != nil {
 		o.committed.Store(true)
+
+		// Inside makes the warning name the call site of Commit instead of that of Begin.
 		o.Inside(o.ctx).report(logCommit, nil)
 	}
 }

@@ -20,8 +20,8 @@ type Logger struct {
 // LostContext logs a call that lacks the context of its unit of work.
 func (l Logger) LostContext(ctx context.Context, site string) { l.once(ctx, logContextLost, site, nil) }
 
-// Refusal logs a call that has an unsuitable context. In a dry run, that call still runs, so Refusal also logs once
-// that the writes of a dry run are not atomic.
+// Refusal logs a call whose context does not lead to a usable transaction of its unit of work. In a dry run, that call
+// still runs, so Refusal also logs once that the writes of a dry run are not atomic.
 func (l Logger) Refusal(ctx context.Context, refusal *Refusal, dryRun bool) {
 	if dryRun {
 		l.once(ctx, logNotAtomic, "", nil)
@@ -31,6 +31,7 @@ func (l Logger) Refusal(ctx context.Context, refusal *Refusal, dryRun bool) {
 
 // once writes line, unless the pool has already logged that event for site. site and cause are optional.
 func (l Logger) once(ctx context.Context, line logline.Advisory, site string, cause error) {
+	// FirstAt also records the event and site, so it returns true only once for them.
 	if !l.Gate.FirstAt(line.Event + site) {
 		return
 	}
@@ -42,6 +43,9 @@ func (l Logger) once(ctx context.Context, line logline.Advisory, site string, ca
 	if cause != nil {
 		fields["err"] = cause.Error()
 	}
+
+	// A call that has lost its context does not know its handler. The reporter of any open handler transaction on the
+	// pool also reaches a router's logger. l is a copy, so the choice lasts only for this call.
 	if l.reporter == nil {
 		l.reporter = l.Gate.Reporter()
 	}

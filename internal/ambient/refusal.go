@@ -20,15 +20,20 @@ var ErrLostContext = errors.New("uow: a database call bypasses the transaction o
 
 // The reasons for a [Refusal] that wrap ErrLostContext.
 var (
+	// ErrNoContext is for a call whose context has no transaction, although a unit of work is running it.
 	ErrNoContext = fmt.Errorf("%w; pass that context to the call, or uow.Detach(ctx) to commit it separately", ErrLostContext)
-	ErrLostDo    = fmt.Errorf("%w, because the enclosing Do did not get that context; pass it to Do, or uow.Detach(ctx) to commit separately", ErrLostContext)
-	errOnPool    = fmt.Errorf("%w; pass that context to pgxuow.Ambient instead of the pool, or uow.Detach(ctx) to commit the call separately", ErrLostContext)
+
+	// ErrLostDo is for a call inside a nested Do that did not get the context of the enclosing unit of work.
+	ErrLostDo = fmt.Errorf("%w, because the enclosing Do did not get that context; pass it to Do, or uow.Detach(ctx) to commit separately", ErrLostContext)
+
+	// errOnPool is for a call that belongs to a unit of work, but was made directly on a guarded pgx pool.
+	errOnPool = fmt.Errorf("%w; pass that context to pgxuow.Ambient instead of the pool, or uow.Detach(ctx) to commit the call separately", ErrLostContext)
 )
 
 // Refusal is the error for a call that would silently run outside its unit of work.
 type Refusal struct {
 	Reason error
-	Site   string
+	Site   string // the place in the application's code that lost the context
 }
 
 // Refuse returns a refusal for the current call site.
@@ -40,8 +45,8 @@ func (r *Refusal) Unwrap() error { return r.Reason }
 
 // The context of a refused call may not lead to its unit of work, so the refusal is recorded for its goroutine.
 var (
-	refusals atomic.Uint64 // counts all refusals
-	enforced sync.Map      // the *enforcement of each goroutine whose units of work must fail
+	refusals atomic.Uint64 // counts the refusals that were recorded in enforced
+	enforced sync.Map      // maps a goroutine ID to its *enforcement, if its units of work must fail
 )
 
 // enforcement is the latest refusal in a goroutine. number is the count of refusals at that time, which
@@ -57,6 +62,9 @@ func (r *Refusal) enforce(ctx context.Context) *Refusal {
 	if carrier, ok := ctx.Value(txmark.Carried{}).(Carrier); ok && carrier.HasOpen() {
 		carrier.Fail(r)
 	}
+
+	// Enclosing searches the call stack for the callback of a unit of work. Without one, no unit of work would read or
+	// delete the record.
 	if inUnit, _ := introspect.Enclosing(); inUnit {
 		enforced.Store(goroutineID(), &enforcement{number: refusals.Add(1), refusal: r})
 	}

@@ -27,8 +27,9 @@ func (s Scope) failIfRolledBack(ctx context.Context) error {
 		return nil
 	}
 
-	// BEGIN fails in an open transaction. If it succeeds, SQLite has rolled back, and the unit of work
-	// later rolls back the new transaction.
+	// SQLite rejects BEGIN inside a transaction, so an error means that the transaction is intact. A canceled ctx would
+	// cause an error too, and is therefore ignored. If BEGIN succeeds, SQLite had rolled back. The unit of work then
+	// fails, and its own rollback ends the transaction that this BEGIN has opened.
 	stillOpen := s.Tx.Exec(context.WithoutCancel(ctx), "BEGIN") != nil
 	if stillOpen {
 		return nil

@@ -27,23 +27,25 @@ type Transaction interface {
 
 	// Conflicts reports whether err requires a new transaction, as a serialization failure or a deadlock does.
 	Conflicts(err error) bool
-	// CheckIsolation reports a request for a stricter level than the transaction has. The caller must
-	// not have the session's turn.
+	// CheckIsolation reports a request for a stricter level than the transaction has. The caller must not have the
+	// session's turn, which is the exclusive use of the connection.
 	CheckIsolation(ctx context.Context, asked sql.IsolationLevel) error
-	// Callbacks is called when a savepoint begins. If that savepoint is rolled back, drop removes the
-	// callbacks that were registered since, and call tells them about the rollback.
+	// Callbacks is called when a savepoint begins. If that savepoint is rolled back, the caller runs drop, which
+	// removes the commit and rollback callbacks that were registered since. It then runs call, which tells the removed
+	// callbacks about the rollback.
 	Callbacks() (drop func() (call func()))
 	// Discard closes the connection when the transaction ends. It has no effect afterward, on SQLite, or
 	// in a joined transaction.
 	Discard()
 
 	// Native returns the driver's transaction, and first sends a deferred BEGIN. Exec runs a statement of this
-	// package, such as SAVEPOINT. Both require the session's turn, which is the exclusive use of the connection.
+	// package, such as SAVEPOINT. Both require the session's turn.
 	Native() (any, error)
 	Exec(ctx context.Context, statement string) error
 }
 
-// Options holds the values of uow.AmbientOption.
+// Options holds the values of uow.AmbientOption. With DryRun, every call runs on the pool and is only observed. With
+// LogOnly, a call that would be refused is logged and runs.
 type Options struct{ DryRun, LogOnly bool }
 
 // Apply returns the options that opts set.
@@ -57,7 +59,8 @@ func Apply[Option ~func(*Options)](opts []Option) (o Options) {
 // Router decides where a call runs.
 type Router struct {
 	Options
-	// Find returns the scope of ctx, which has no session for the pool. It returns a *[Refusal] if ctx is unsuitable.
+	// Find returns the transaction in which a call with ctx runs, or a scope without a session if the call runs on the
+	// pool. It returns a *[Refusal] if the call belongs to a unit of work whose transaction ctx does not provide.
 	Find func(ctx context.Context) (Scope, error)
 	Log  Logger
 }
@@ -114,8 +117,9 @@ func Guard(o Options) Router {
 	return Router{Options: o, Find: findBypass, Log: Logger{Gate: connpool.Unknown()}}
 }
 
-// findBypass rejects a call on the pool that belongs to a unit of work. If ctx has neither a transaction
-// nor the mark of uow.Detach, the call stack decides.
+// findBypass rejects a call on the pool that belongs to a unit of work. If ctx carries a transaction, the call belongs
+// to it while it is open. If ctx has the mark of uow.Detach, which matches neither case below, the call is allowed. If
+// ctx has neither, the call stack shows whether a unit of work is running the call.
 func findBypass(ctx context.Context) (Scope, error) {
 	var inUnit bool
 	switch value := ctx.Value(txmark.Carried{}).(type) {
