@@ -16,23 +16,25 @@ import (
 // A fault is a recorded error that keeps the whole transaction from committing. A foreign write is one that other code
 // made while a savepoint was open: a rollback to that savepoint undoes it, although its author has seen it succeed.
 
-// Savepoint is a transaction that the application began inside a unit of work, or a nested Do.
+// Savepoint is a transaction that the application began inside a unit of work, or the callback of a nested Do or a
+// Join.
 //
-// Other goroutines wait for its end. The savepoints of one goroutine can overlap in any way, but the server
-// keeps them on a stack. A release is therefore sent when the later savepoints have ended. A rollback also
-// undoes those savepoints, and the writes that were made beside it. That is a fault of the session.
+// Calls of other goroutines wait until the savepoint ends, unless they are made through it. One goroutine, however, can
+// begin savepoint A, then an unrelated savepoint B, and end A first. The server keeps both on a stack, so ending A
+// would end B too. The RELEASE of A is therefore delayed until B has ended. A rollback of A cannot be delayed: it
+// undoes B and any other foreign write, and so records a fault.
 type Savepoint struct {
 	SavepointOptions
 	session       *Session
 	tx            Transaction
 	parent        *Savepoint
 	name          string
-	dropCallbacks func() (call func()) // see [Transaction.Callbacks]
-	goroutine     uint64               // that began it
+	dropCallbacks func() (call func()) // removes the commit and rollback callbacks registered since Begin
+	goroutine     uint64               // the ID of the goroutine that began it; 0 if Outermost
 
 	// The session's turn guards these fields.
-	foreignWrites int            // counts the writes that the savepoint covers, but that do not belong to it
-	foreignAtMark map[string]int // foreignWrites when each savepoint was created with SQL, by name
+	foreignWrites int            // counts the foreign writes that a rollback would undo
+	foreignAtMark map[string]int // foreignWrites at each SAVEPOINT statement of the application, by name
 	wrote         bool           // a statement of this savepoint or its children may have written
 	ended         bool
 }
@@ -45,7 +47,7 @@ type SavepointOptions struct {
 	ReadOnly bool
 	// Callback is set for the savepoint of a Do or Join.
 	Callback bool
-	// Outermost is set if the savepoint contains every call. The session ends with it.
+	// Outermost is set for the savepoint of a Join, which contains every call. The session ends with it.
 	Outermost bool
 }
 
@@ -59,6 +61,7 @@ var (
 // rollbackTimeout limits a rollback, which must run even if its context is canceled.
 const rollbackTimeout = 5 * time.Second
 
+// savepoints counts the names that SavepointName has returned.
 var savepoints atomic.Int64
 
 // SavepointName returns a name that is unique in the process, because a transaction passed to Join may
@@ -203,11 +206,13 @@ func (sp *Savepoint) Rollback(ctx context.Context) error {
 	if sp.ended || s.ended {
 		return sql.ErrTxDone
 	}
+	// The outermost savepoint ends the session, even if its rollback fails.
 	defer func() { s.ended = sp.Outermost }()
 	return sp.rollBack(ctx)
 }
 
-// rollBack implements Rollback for a caller that has the turn.
+// rollBack implements Rollback for a caller that has the turn. If a step fails, the savepoint's writes may remain in
+// the transaction, so the fault is permanent.
 func (sp *Savepoint) rollBack(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
 	defer cancel()
@@ -215,7 +220,9 @@ func (sp *Savepoint) rollBack(ctx context.Context) error {
 	s := sp.session
 	busyErr := s.freeConnection(ctx)
 
-	// With nothing to undo, a release is enough, and the work that was done beside sp can stay.
+	// If sp has nothing to undo, a release is enough, and preserves the foreign writes. Neither field proves that
+	// alone: ReadOnly is not enforced, and wrote misses a SELECT that calls a writing function. If the release fails,
+	// the rollback below still runs.
 	nothingToUndo := sp.ReadOnly && !sp.wrote
 	if busyErr == nil && nothingToUndo {
 		if err := sp.release(ctx); err == nil {
@@ -223,7 +230,8 @@ func (sp *Savepoint) rollBack(ctx context.Context) error {
 		}
 	}
 
-	// The savepoint ends even if the rollback cannot be sent.
+	// The savepoint ends even if the rollback cannot be sent. dropCallbacks removes its callbacks now, and returns the
+	// function that tells them of the rollback, which endTurn calls after the turn.
 	s.rollbackCallbacks = append(s.rollbackCallbacks, sp.dropCallbacks())
 	defer s.wake()
 	sp.endWithLaterSavepoints()
@@ -272,8 +280,9 @@ func (sp *Savepoint) endWithLaterSavepoints() {
 	s.open = s.open[:end]
 }
 
-// rollBackCanceled rolls back the savepoints whose contexts are canceled. database/sql does that too, but in
-// another goroutine. The next statement could run before then, and be undone with the savepoint.
+// rollBackCanceled rolls back the savepoints whose Until is canceled. database/sql does that too, but in another
+// goroutine. If the next statement ran before that goroutine, it would run inside the savepoint, and the late rollback
+// would undo it.
 func (s *Session) rollBackCanceled(ctx context.Context) {
 	for {
 		i := slices.IndexFunc(s.open, func(sp *Savepoint) bool { return !sp.ended && sp.canceled() })

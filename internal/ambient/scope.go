@@ -18,7 +18,9 @@ type Scope struct {
 	Session   *Session
 	Tx        Transaction
 	Savepoint *Savepoint // nil at the top level
-	Observer  *Observer  // replaces the other fields in a dry run
+	// Observer is set instead of the other fields in a dry run (uow.DryRun), in which every call runs on the pool. It
+	// logs what would differ in the transaction.
+	Observer *Observer
 }
 
 // StallTimeout is how long a call waits for other code that holds the transaction but runs no statement.
@@ -32,8 +34,8 @@ var (
 		"end it before waiting for other goroutines, or let them use it", StallTimeout)
 )
 
-// Run runs a statement of the application in its turn. fn receives the driver's transaction, and returns
-// the statement's result if that stays open.
+// Run runs a statement of the application in its turn. fn receives the driver's transaction. If the statement leaves
+// rows open, fn returns them as a Reader; otherwise it returns nil.
 func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any) (Reader, error)) error {
 	session := s.Session
 	return s.Use(ctx, statement.Kind, func() (Reader, error) {
@@ -41,6 +43,8 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 		if statement.Kind == Control {
 			return nil, session.failPermanently(errControl)
 		}
+		// This call records the position of a SAVEPOINT statement. It returns false for a ROLLBACK TO that would undo a
+		// write that other code has made since then.
 		if !s.Savepoint.trackSQLSavepoint(statement) {
 			return nil, session.failPermanently(ErrForeignWrite)
 		}
@@ -72,9 +76,12 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 	})
 }
 
-// interleaves reports whether statement writes in an application's transaction that overlaps other work, from
-// a goroutine that did not begin it. Transactions wait for each other only if different goroutines begin them.
-// If one goroutine begins two and passes them on, neither has waited.
+// interleaves reports whether statement is a write that could mix with the writes of another transaction of the
+// application. Suppose that one goroutine begins two transactions, and passes each to a worker. A goroutine does not
+// wait for its own savepoints, so both are open together, and no row lock keeps the workers apart.
+//
+// interleaves recognizes that case by two signs: other code has run inside the savepoint, and the writing goroutine did
+// not begin it. It exempts the savepoint of a Do or Join.
 func (s Scope) interleaves(statement Statement) bool {
 	sp := s.Savepoint
 	if sp == nil || sp.Callback {
@@ -102,6 +109,9 @@ func (s Scope) Observe(err error) error {
 
 // Use calls fn with exclusive use of the connection, unless the transaction can no longer continue. kind
 // describes fn's statement. If fn returns a Reader, the next statement first makes it free the connection.
+//
+// Use also records the statement in each open savepoint, as its own write or as a foreign write, which is one that the
+// savepoint's rollback would undo although other code made it.
 func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (err error) {
 	session := s.Session
 	if err := s.enter(ctx); err != nil {
@@ -157,8 +167,10 @@ func (s Scope) Await(fn func()) {
 	fn()
 }
 
-// enter takes the turn when no other goroutine has a savepoint open. Row locks cannot keep transactions
-// apart that share a connection, so they must not interleave.
+// enter takes the turn once mustWait allows it. On a pool, row locks would keep the transactions of different
+// goroutines apart. Here they share a connection and thus its locks, so they must run one after another.
+//
+// If enter returns nil, the caller must call endTurn. If the wait stalls for StallTimeout, enter fails the session.
 func (s Scope) enter(ctx context.Context) error {
 	session := s.Session
 	var goroutine uint64
@@ -189,7 +201,7 @@ func (s Scope) enter(ctx context.Context) error {
 
 		select {
 		case <-changed:
-		case <-ctx.Done():
+		case <-ctx.Done(): // takeTurn returns the error in the next iteration
 		case <-time.After(StallTimeout):
 			callsAtTimeout = calls
 		}
@@ -201,12 +213,14 @@ func (s Scope) enter(ctx context.Context) error {
 // goroutine, which is costly to read; 0 means that it has not been read.
 func (s Scope) mustWait(goroutine *uint64) bool {
 	for _, sp := range slices.Backward(s.Session.open) {
+		// The search runs from the newest savepoint, and stops at the first that contains the call.
 		if sp.contains(s.Savepoint) {
 			return false
 		}
 		if s.Session.fault != nil { // the call is going to fail anyway
 			return false
 		}
+		// An ended savepoint cannot roll back any more, and Use rolls back a canceled one before the statement.
 		if sp.ended || sp.canceled() {
 			continue
 		}

@@ -23,14 +23,14 @@ type Session struct {
 
 	// The turn guards these fields.
 	reader            Reader               // the result that may still occupy the connection
-	open              []*Savepoint         // as on the server, oldest first
+	open              []*Savepoint         // the server's stack of savepoints, oldest first
 	calls             int                  // counts the statements, so that a waiting call can detect a stall
 	savepointEnded    chan struct{}        // closed when a savepoint ends; nil unless a call waits for that
-	rollbackCallbacks []func()             // of the savepoints that were rolled back in this turn
+	rollbackCallbacks []func()             // announce this turn's rollbacks of savepoints; endTurn calls them
 	fault             error                // why the transaction must not commit
 	faultIn           *Savepoint           // a rollback to this savepoint, or to its parents, removes the fault
 	ended             bool                 // the unit of work has returned, so all further calls fail
-	statements        map[string]*sql.Stmt // prepared in the transaction, which closes them
+	statements        map[string]*sql.Stmt // prepared statements by query; the end of the transaction closes them
 }
 
 // NewSession returns the session for a transaction.
@@ -49,7 +49,8 @@ var (
 	ErrOpenRows = txmark.Unusable(errors.New("uow: the rows of a query are still open; close them before the next statement"))
 
 	errUsedAfterEnd = fmt.Errorf("%w; wait for all goroutines that use it before returning", ErrEnded)
-	// errConflict hides its cause, or a repository's retry loop would keep trying with the same snapshot.
+	// errConflict is returned for each statement after a conflict. It does not wrap the database's error. Application
+	// code that retries on that error would otherwise retry inside the same transaction, whose snapshot cannot change.
 	errConflict = txmark.Unusable(errors.New("uow: the unit of work must start again after a conflict with another transaction"))
 )
 
@@ -85,7 +86,9 @@ func (s *Session) wake() {
 	}
 }
 
-// Exclusive calls fn in a turn, but leaves open rows on the connection. If s is nil, it only calls fn.
+// Exclusive calls fn in a turn, without checking whether the transaction can continue, and without making open rows
+// free the connection. Package uow uses it to guard its own state of the transaction, and to get the driver's
+// transaction. s is nil for a transaction without a session; Exclusive then only calls fn.
 func (s *Session) Exclusive(fn func()) {
 	if s != nil {
 		s.turn <- struct{}{}
@@ -156,8 +159,9 @@ func (s *Session) freeConnection(ctx context.Context) error {
 		return err
 	}
 
-	// If reading the remaining rows has revealed a failure, the recorded call site is that of the
-	// current call, not that of the failed query.
+	// Yield reads the remaining rows of an earlier query, and records any failure in abortedBy with the current call
+	// site. That site belongs to the call that needs the connection, not to the failed query, so the text is reworded
+	// to say so.
 	if last := s.abortedBy.Load(); last != before {
 		s.abortedBy.Store(&abortingStatement{err: last.err, site: "a query whose rows were still open at " + last.site})
 	}
@@ -182,8 +186,12 @@ func (s *Session) fail(err error, in *Savepoint) error {
 	return err
 }
 
-// Check is called when a handler or callback has returned. It waits for the running statement, and
-// returns an error if the transaction must not commit. If last is set, later calls fail. s may be nil.
+// Check is called when a handler or callback has returned. It waits for the running statement, and returns an error if
+// the transaction must not commit, for example because a savepoint is still open. Like a statement, it first frees the
+// connection and rolls back the canceled savepoints.
+//
+// If last is set, Check also ends the session, so later calls fail. It is unset if the transaction continues after the
+// callback, as a shared one does. Check returns nil if s is nil or has already ended.
 func (s *Session) Check(last bool) error {
 	if s == nil {
 		return nil

@@ -11,16 +11,20 @@ import (
 
 // This file keeps a virtual connection in one database session while database/sql has checked it out.
 // The application may hold it as a *sql.Conn, and rely on that session's settings and locks.
+//
+// "Session" here means the server's state for one real connection. The field Scope.Session only identifies it: each
+// unit of work has its own value, and nil stands for the pool. In a dry run (uow.DryRun), every call runs on the pool,
+// and the library only logs what would differ.
 
 // checkout is the state of a virtualConn until it returns to its pool.
 type checkout struct {
 	pinned             *sql.Conn // the real connection, once a call outside a unit of work has needed one
 	slot               slot      // held against the limit of SetMaxOpenConns
-	firstScope         Scope     // of the first statement
+	firstScope         Scope     // where the first statement ran
 	hasFirstScope      bool      // firstScope is set
 	hasSecondStatement bool      // a second statement has followed, so the caller has a *sql.Conn
-	inUnit             bool      // the context of the checkout has a transaction
-	prepared           bool      // a statement was prepared, possibly on a *sql.Conn
+	inUnit             bool      // the connection was checked out with the context of a unit of work
+	prepared           bool      // Prepare was called, so later prepared statements avoid the shared pool
 	mustDiscard        bool      // the session must not be reused
 
 	// In a dry run: whether the caller is known to hold a *sql.Conn, and whether that has been logged.
@@ -35,6 +39,7 @@ var errMoved = errors.New("uow: the call would move a *sql.Conn to another datab
 // stay in it, whatever their context carries.
 func (c *virtualConn) route(ctx context.Context) (Scope, error) {
 	if c.inTransaction() {
+		// c.savepoint is the zero Scope if the transaction is a real one, outside a unit of work.
 		scope := c.savepoint
 		scope.Observer = c.txObserver.Inside(ctx)
 		return scope, nil
@@ -43,6 +48,9 @@ func (c *virtualConn) route(ctx context.Context) (Scope, error) {
 	scope, err := c.db.router.Find(ctx)
 	c.observeConn(ctx, scope)
 
+	// Find fails if, for example, a call inside a unit of work lacks its context. reject logs that, and either fails
+	// the call and its unit of work, or, with DryRun or LogOnly, lets the call run on the pool.
+	//
 	// A rejected call may have been meant to free a lock or reset a setting, so the session must not be reused.
 	if err != nil {
 		scope, err = c.db.router.reject(ctx, err)
@@ -52,6 +60,7 @@ func (c *virtualConn) route(ctx context.Context) (Scope, error) {
 		return scope, err
 	}
 	if c.changesSession(scope) {
+		// enforce also makes the unit of work fail, in case the caller ignores the error.
 		refusal := Refuse(errMoved).enforce(ctx)
 		c.markForDiscard()
 		return Scope{}, refusal
@@ -75,8 +84,9 @@ func (c *virtualConn) bindToScope(ctx context.Context, scope Scope) error {
 	c.firstScope = scope
 	c.hasFirstScope = true
 
-	// A *sql.Conn that was opened without the context of the unit of work can outlive the transaction.
-	// It can then neither reset nor discard the session.
+	// Suppose that the application opens a *sql.Conn outside a unit of work, and takes a session lock through it inside
+	// one. The lock belongs to the transaction's connection, which returns to the pool at the commit. By the time the
+	// application unlocks or closes the Conn, it can no longer reach that connection.
 	mayOutliveTx := scope.Session != nil && !c.inUnit
 	if mayOutliveTx && !c.db.router.LogOnly {
 		scope.Tx.Discard()
@@ -85,8 +95,8 @@ func (c *virtualConn) bindToScope(ctx context.Context, scope Scope) error {
 	return nil
 }
 
-// takeSlot waits until the connection limit admits c. It never waits while c has a real connection,
-// because the holders of the slots may need that connection.
+// takeSlot waits until the connection limit admits c, and stores the slot in c. It skips the wait if c already has a
+// real connection. The holders of the slots may be waiting for that connection, so the wait could deadlock.
 func (c *virtualConn) takeSlot(ctx context.Context) (err error) {
 	if c.slot == nil && c.pinned == nil {
 		c.slot, err = c.db.limit.statements.acquire(ctx)
@@ -119,7 +129,8 @@ func (c *virtualConn) changesSession(scope Scope) bool {
 	return c.hasFirstScope && scope.Session != c.firstScope.Session && !c.db.router.LogOnly
 }
 
-// markForDiscard keeps the real connection from returning to the pool.
+// markForDiscard arranges for the real connection to be closed instead of reused. That is the pinned connection at
+// release, or the connection of the unit of work at the end of its transaction.
 func (c *virtualConn) markForDiscard() {
 	c.mustDiscard = true
 	if c.firstScope.Session != nil {
@@ -127,7 +138,8 @@ func (c *virtualConn) markForDiscard() {
 	}
 }
 
-// IsValid ends the checkout. It is the only call that database/sql makes when a connection returns to its pool.
+// IsValid ends the checkout: it releases the real connection and the slot. It has that side effect because it is the
+// only call that database/sql makes when a connection returns to its pool. c itself is always reusable.
 func (c *virtualConn) IsValid() bool {
 	c.release()
 	return true
@@ -137,7 +149,9 @@ func (c *virtualConn) IsValid() bool {
 // reuses a connection. It also takes over a limit that the application has set on the ambient database; see [limit].
 func (c *virtualConn) ResetSession(ctx context.Context) error {
 	_, c.inUnit = ctx.Value(txmark.Carried{}).(Carrier)
-	if db := c.db; db.virtual.Stats().MaxOpenConnections > 0 { // database/sql does not report a new limit
+	// database/sql does not tell a driver about SetMaxOpenConns, so each checkout looks for a limit. takeFrom moves the
+	// limit to db.limit, after which the statistics show none.
+	if db := c.db; db.virtual.Stats().MaxOpenConnections > 0 {
 		db.router.Log.once(ctx, logLimitMisplaced, "", nil)
 		if !db.router.DryRun {
 			db.limit.takeFrom(db.virtual)

@@ -30,13 +30,15 @@ type virtualConn struct {
 	checkout
 	tx         *sql.Tx        // set while a transaction is open outside a unit of work
 	savepoint  Scope          // set while a transaction is open inside a unit of work
-	txObserver *Observer      // of tx, in a dry run
-	boundStmts []*virtualStmt // the statements whose field own is set
+	txObserver *Observer      // in a dry run, logs how tx would differ in a unit of work; otherwise nil
+	boundStmts []*virtualStmt // hold a real statement that must be closed with the transaction or checkout
 }
 
 func (c *virtualConn) inTransaction() bool { return c.tx != nil || c.savepoint.Session != nil }
 
-// run calls fn with the transaction of scope, or with the real connection.
+// run calls fn with the first of these that exists: the transaction of scope's unit of work, the real transaction of c,
+// or a real connection. fn returns the rows that it leaves open, if any. Only a unit of work needs them and statement,
+// because only there do several callers share a connection.
 func (c *virtualConn) run(ctx context.Context, scope Scope, statement Statement, fn func(querier) (Reader, error)) error {
 	if scope.Session != nil {
 		return c.runInUnit(ctx, scope, statement, fn)
@@ -68,7 +70,9 @@ func (c *virtualConn) runInUnit(ctx context.Context, scope Scope, statement Stat
 		return nil
 	}
 
-	// On a *sql.Conn, a statement that could not run may have been meant to free a lock or reset a setting.
+	// A second statement in one checkout shows that the caller holds a *sql.Conn. If the transaction was already
+	// broken, this statement never ran. It may have been meant to free a session lock or reset a setting, so the real
+	// connection must not be reused.
 	if c.hasSecondStatement && (dialect.Aborted(err) || txmark.IsUnusable(err)) {
 		c.markForDiscard()
 	}
@@ -90,9 +94,10 @@ func (c *virtualConn) onPool(ctx context.Context, fn func() error) (err error) {
 
 	err = fn()
 	if errors.Is(err, driver.ErrBadConn) {
-		// After a restart of the server, all idle connections of the real pool are stale. database/sql retries a few
-		// times, and finally on a new connection. That connection is only virtual, so it would get another stale one,
-		// and the call would fail. Remove the stale connections first.
+		// After a restart of the server, all idle connections of the real pool are stale. On ErrBadConn, database/sql
+		// retries the call a few times, the last time on a new connection. Here that is a new virtual connection, which
+		// would take another stale one from the real pool, so the call would fail. The stale connections are therefore
+		// removed before the retry, beginning with that of c.
 		c.release()
 
 		// Each failed ping discards one stale connection. The first success shows that the pool works again.
@@ -106,6 +111,8 @@ func (c *virtualConn) onPool(ctx context.Context, fn func() error) (err error) {
 	return err
 }
 
+// ExecContext runs a statement where route directs it. In a dry run, scope.Observer sees the statement and its error,
+// and logs what would differ in a unit of work. Otherwise the Observer is nil, and Result only returns the error.
 func (c *virtualConn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (result driver.Result, err error) {
 	scope, err := c.route(ctx)
 	if err != nil {
@@ -120,6 +127,8 @@ func (c *virtualConn) ExecContext(ctx context.Context, query string, args []driv
 	return result, scope.Observer.Result(err)
 }
 
+// QueryContext is like ExecContext. It wraps the rows, so that the next statement of a unit of work can make them free
+// the connection.
 func (c *virtualConn) QueryContext(ctx context.Context, query string, args []driver.NamedValue) (result driver.Rows, err error) {
 	scope, err := c.route(ctx)
 	if err != nil {
@@ -186,6 +195,7 @@ func (c *virtualConn) BeginTx(ctx context.Context, opts driver.TxOptions) (drive
 			return err
 		})
 	} else {
+		// A savepoint has the isolation level of its transaction, so a request for a stricter level cannot be met.
 		if err := scope.Tx.CheckIsolation(ctx, level); err != nil {
 			return nil, err
 		}
@@ -203,7 +213,8 @@ func (c *virtualConn) BeginTx(ctx context.Context, opts driver.TxOptions) (drive
 // transaction ends the transaction that is open on a virtualConn.
 type transaction struct{ c *virtualConn }
 
-// end detaches the transaction from its connection. It returns either a real transaction or a savepoint.
+// end closes the transaction's prepared statements, and detaches the transaction from its connection. It returns either
+// a real transaction or a savepoint, for the caller to commit or roll back.
 func (t transaction) end() (*sql.Tx, *Savepoint) {
 	t.c.closeBoundStmts()
 	tx := t.c.tx
@@ -214,6 +225,8 @@ func (t transaction) end() (*sql.Tx, *Savepoint) {
 	return tx, sp
 }
 
+// Commit commits a real transaction, or releases a savepoint. database/sql calls no Rollback after a failed Commit, so
+// Commit itself rolls back a savepoint that it cannot release.
 func (t transaction) Commit() error {
 	t.c.txObserver.Commit()
 	tx, sp := t.end()
@@ -221,7 +234,7 @@ func (t transaction) Commit() error {
 		return tx.Commit()
 	}
 
-	// database/sql has already checked that the transaction's context is not canceled. A cancellation during RELEASE
+	// sp.Until is the context of BeginTx, which database/sql has just checked. A cancellation during RELEASE
 	// would make the driver close the connection, and so fail the whole unit of work.
 	err := sp.Release(context.WithoutCancel(sp.Until))
 	if err != nil {

@@ -9,6 +9,9 @@ import (
 
 // Open returns a database whose connections are virtual. They pass each call to the transaction that
 // router finds, or to pool, so a call in a transaction needs no connection of the pool.
+//
+// The result is called an ambient database. Code that was written for a pool can use it unchanged, and its statements
+// join the unit of work that their context carries.
 func Open(pool *sql.DB, router Router) *sql.DB {
 	c := &connector{pool: pool, router: router}
 	c.virtual = sql.OpenDB(c)
@@ -31,17 +34,19 @@ func Is(db *sql.DB) bool {
 // connector creates the virtual connections. It also acts as the database's driver, because the pool's
 // driver would open connections that bypass the router.
 type connector struct {
-	pool      *sql.DB
+	pool      *sql.DB // the application's real pool
 	virtual   *sql.DB // the result of Open
 	router    Router
-	configErr error
-	limit     limit
-	prepared  poolStatements
+	configErr error          // set only by Invalid
+	limit     limit          // enforces SetMaxOpenConns of virtual
+	prepared  poolStatements // shared by all virtual connections
 }
 
 func (c *connector) Open(string) (driver.Conn, error) { return c.Connect(context.Background()) }
 func (c *connector) Driver() driver.Driver            { return c }
 
+// Connect returns a virtual connection, without contacting the server. database/sql calls ResetSession only for a
+// reused connection, so Connect calls it to record the context of the first checkout.
 func (c *connector) Connect(ctx context.Context) (driver.Conn, error) {
 	if c.configErr != nil {
 		return nil, c.configErr
@@ -50,5 +55,6 @@ func (c *connector) Connect(ctx context.Context) (driver.Conn, error) {
 	return opened, opened.ResetSession(ctx)
 }
 
-// discard closes conn instead of returning it to its pool.
+// discard closes conn instead of returning it to its pool. database/sql does that if the callback of Raw returns
+// ErrBadConn. Raw returns the same error, so it is dropped.
 func discard(conn *sql.Conn) { _ = conn.Raw(func(any) error { return driver.ErrBadConn }) }

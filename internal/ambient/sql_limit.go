@@ -12,20 +12,22 @@ import (
 )
 
 // limit replaces database/sql's own enforcement of SetMaxOpenConns on an ambient database, and exempts the calls of
-// units of work. Otherwise calls that wait for a handler's row locks could hold all virtual connections. The handler's
-// next statement would wait for one of those, and neither side could continue.
+// units of work. database/sql's enforcement could deadlock: a handler locks a row, other requests take all virtual
+// connections and wait for that row, and the handler's next statement then waits for a virtual connection.
 type limit struct {
-	mu         sync.Mutex
-	statements semaphore
+	mu         sync.Mutex // serializes takeFrom
+	statements semaphore  // has a slot for each virtual connection that is running statements
 
-	// prepares limits Prepare separately. GORM makes a handler wait if another request is already preparing the same
-	// statement. If that request needed a slot of statements, the handler would wait for those slots indirectly.
+	// prepares limits Prepare separately. GORM makes a handler wait while another request prepares the same statement.
+	// If that request had to wait for the semaphore above, whose holders wait for the handler's locks, the deadlock
+	// would return.
 	prepares semaphore
 }
 
 // semaphore admits every call until it has a size.
 type semaphore struct{ slots atomic.Pointer[chan struct{}] }
 
+// resize replaces the semaphore with an empty one of n slots. Slots that are already taken do not count against it.
 func (s *semaphore) resize(n int) {
 	slots := make(chan struct{}, n)
 	s.slots.Store(&slots)
@@ -47,13 +49,15 @@ func (l *limit) takeFrom(db *sql.DB) {
 	defer l.mu.Unlock()
 
 	n := db.Stats().MaxOpenConnections
-	if n == 0 {
+	if n == 0 { // a concurrent call has already moved the limit
 		return
 	}
 
 	l.statements.resize(n)
 	l.prepares.resize(n)
 	db.SetMaxOpenConns(0)
+	// SetMaxOpenConns(n) had also lowered the idle limit to n. An idle virtual connection holds no real one, so it
+	// needs no limit.
 	db.SetMaxIdleConns(math.MaxInt)
 
 	// Raising the limit does not wake the calls that already wait for a virtual connection. database/sql opens
@@ -69,10 +73,12 @@ func (l *limit) takeFrom(db *sql.DB) {
 // because the holders of the slots may be waiting for that unit of work's locks.
 func (s *semaphore) acquire(ctx context.Context) (slot, error) {
 	slots := s.slots.Load()
-	if slots == nil || ctx.Value(txmark.Carried{}) != nil { // a unit of work may wait for a detached call too
+	// The value is set in the context of a unit of work, and also in one from uow.Detach.
+	if slots == nil || ctx.Value(txmark.Carried{}) != nil {
 		return nil, nil
 	}
 
+	// The call stack reveals a unit of work whose context was not passed on.
 	if inUnit, _ := introspect.Enclosing(); inUnit {
 		return nil, nil
 	}

@@ -16,20 +16,22 @@ import (
 // On a pool, code can run a statement while it iterates over rows, because it gets a second connection. In a
 // transaction, there is only one, so the session calls Yield first. The caller of Next notices no difference.
 type yieldingRows struct {
-	scope Scope
+	scope Scope // where the query ran; it is told of read errors
 
-	// Only ScanColumn, which exists since Go 1.27, needs these fields.
+	// Only ScanColumn, which exists since Go 1.27, needs these fields. current is the row that it scans.
 	origin  *sql.Rows      // source, even after it is closed
 	current []driver.Value //nolint:unused,nolintlint // used since Go 1.27
 
+	// mu guards the fields below, because Yield can be called by another goroutine than the one that reads the rows.
 	mu       sync.Mutex
 	source   *sql.Rows    // nil when it has been read or closed
-	sets     []resultSet  // the first is the current set, and source is at the last
-	err      error        // follows the last set
+	sets     []resultSet  // the caller is reading the first, and source is positioned at the last
+	err      error        // the error that ended source; the caller gets it after the last buffered row
 	targets  []any        // the arguments of source.Scan
 	firstSet [1]resultSet // backs sets, because most results have one
 }
 
+// resultSet holds the columns of one result set, and the rows that Yield has read but the caller has not.
 type resultSet struct {
 	names    []string
 	types    []*sql.ColumnType // read on demand
@@ -49,10 +51,12 @@ func (r *yieldingRows) addSet() {
 	r.sets = append(r.sets, resultSet{names: names})
 }
 
-// streaming reports whether source is at the current set.
+// streaming reports whether the caller's next row comes directly from source, which is open and has not moved on to a
+// later set.
 func (r *yieldingRows) streaming() bool { return r.source != nil && len(r.sets) == 1 }
 
-// read scans the next row of source into dest. At the end of a set, it moves on and returns false.
+// read scans the next row of source into dest, and reports whether there was one. At the end of a set, it appends the
+// next set to r.sets. After the last set or a failure, it closes source. The caller holds r.mu.
 func (r *yieldingRows) read(dest []driver.Value) bool {
 	if !r.source.Next() {
 		if r.source.Err() == nil && r.source.NextResultSet() {
@@ -66,6 +70,8 @@ func (r *yieldingRows) read(dest []driver.Value) bool {
 	if len(r.targets) != len(dest) {
 		r.targets = make([]any, len(dest))
 	}
+	// Scan stores the driver's value unconverted in an *any. It copies a []byte, so the row stays valid after source
+	// advances.
 	for i := range dest {
 		r.targets[i] = (*any)(&dest[i])
 	}
@@ -89,7 +95,8 @@ func (r *yieldingRows) closeSource() {
 	r.source = nil
 }
 
-// Yield implements [Reader]. It reads all remaining rows and result sets into memory.
+// Yield implements [Reader]. It reads all remaining rows and result sets into memory. A read error is stored for the
+// reader of the rows, so Yield itself never fails.
 func (r *yieldingRows) Yield(context.Context) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -139,12 +146,16 @@ func (r *yieldingRows) end() error {
 	return io.EOF
 }
 
+// HasNextResultSet relies on database/sql calling it only at the end of a set. By then, read has appended the next set,
+// if there is one.
 func (r *yieldingRows) HasNextResultSet() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.sets) > 1
 }
 
+// NextResultSet discards the rest of the current set. source must be read to the end of that set, because only then
+// does read find the next one.
 func (r *yieldingRows) NextResultSet() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -162,6 +173,8 @@ func (r *yieldingRows) NextResultSet() error {
 	return nil
 }
 
+// Close closes source if it is still open. Otherwise it returns the stored error, unless the caller has already
+// received it.
 func (r *yieldingRows) Close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -169,7 +182,8 @@ func (r *yieldingRows) Close() error {
 	source := r.source
 	r.source = nil
 
-	// The caller stopped before the last row. A dry run must still learn whether the query was canceled.
+	// The caller stopped before the last row. In a dry run (uow.DryRun), Abandon logs a warning if the query was
+	// canceled, because that would fail a unit of work and source.Close does not report it.
 	if source != nil {
 		r.scope.Observer.Abandon()
 		return r.scope.Observe(source.Close())

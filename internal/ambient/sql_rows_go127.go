@@ -14,6 +14,10 @@ import (
 )
 
 // Since Go 1.27, a driver can decode each column itself. This file passes that ability of the real driver on.
+//
+// The source is the real driver's result. If another statement needs the connection, Yield reads the rest of the
+// source into memory and closes it. A column is therefore decoded from the source before Yield, and from the stored
+// row after it.
 
 // NextRow stores the values of the row, because Yield can advance the source before the row is scanned.
 func (r *yieldingRows) NextRow() error {
@@ -35,7 +39,7 @@ func (r *yieldingRows) ScanColumn(scanCtx driver.ScanContext, i int, dest any) e
 	return r.scanBuffered(scanCtx, i, dest)
 }
 
-// scanSource scans a column of the source, if the source is still at the current row.
+// scanSource scans column i from the source. If Yield has advanced the source, it scans nothing and returns false.
 func (r *yieldingRows) scanSource(i int, dest any) (streaming bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -44,10 +48,12 @@ func (r *yieldingRows) scanSource(i int, dest any) (streaming bool, err error) {
 		return false, nil
 	}
 
+	// Scan needs a destination for every column.
 	targets := slices.Repeat([]any{skipColumn{}}, len(r.current))
 	targets[i] = dest
 	if err := r.source.Scan(targets...); err != nil {
-		// database/sql adds the column's index and name again.
+		// A failure of the source itself takes precedence. Otherwise err wraps the decoding error with the column's
+		// index and name. That wrapper is removed, because database/sql adds them again for the virtual rows.
 		return true, r.scope.Observe(cmp.Or(r.source.Err(), errors.Unwrap(err), err))
 	}
 
@@ -62,6 +68,8 @@ func (skipColumn) Scan(any) error { return nil }
 // scanBuffered scans a column after Yield. The result must equal that of scanSource, because another
 // goroutine can cause a Yield at any time.
 func (r *yieldingRows) scanBuffered(scanCtx driver.ScanContext, i int, dest any) error {
+	// convert is the fallback without the driver: database/sql's own conversion. cause says why the driver could not be
+	// used, or is nil if the driver does no decoding. It is reported only if the conversion fails too.
 	convert := func(cause error) error {
 		err := sql.ConvertAssign(scanCtx, dest, r.current[i])
 		if err == nil || cause == nil {
@@ -71,6 +79,7 @@ func (r *yieldingRows) scanBuffered(scanCtx driver.ScanContext, i int, dest any)
 			"cannot decode them there (%w); scan into an sql.Scanner, or close the rows before the next statement starts", err, cause)
 	}
 
+	// Only pgx's decoding can be repeated for a stored value. It needs the connection, which Borrow reserves.
 	inner, err := introspect.DriverRows(r.origin)
 	if _, decodes := inner.(driver.RowsColumnScanner); !decodes || r.scope.Session == nil {
 		return convert(err)

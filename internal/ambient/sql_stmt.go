@@ -13,9 +13,10 @@ import (
 
 // virtualStmt is a prepared statement of a virtual connection. The real statement depends on where each call runs:
 //
-//   - On the pool, it is the pool's statement, which all virtual connections share.
-//   - In a unit of work, it belongs to the session.
-//   - On a pinned connection or in its transaction, it belongs to this stmt.
+//   - On the pool, it is the pool's statement in the field shared, which all virtual connections use.
+//   - In a unit of work, it is cached in the session of that transaction.
+//   - On a pinned connection, which is a real connection that conn has reserved, it is the field own. The same
+//     applies in a transaction on that connection.
 type virtualStmt struct {
 	conn   *virtualConn
 	shared *poolStatement
@@ -26,8 +27,11 @@ func (c *virtualConn) Prepare(query string) (driver.Stmt, error) {
 	return c.PrepareContext(context.Background(), query)
 }
 
-// PrepareContext writes nothing, so it is never refused. If ctx is unsuitable, the statement is prepared
-// at its first call.
+// PrepareContext registers a user of the pool's entry for query, and prepares the real statement where a call with ctx
+// would run.
+//
+// A statement would be rejected if ctx lacks the enclosing unit of work, or belongs to another database session than c.
+// Preparing writes nothing, so PrepareContext succeeds in those cases, and leaves the preparation to the first call.
 func (c *virtualConn) PrepareContext(ctx context.Context, query string) (driver.Stmt, error) {
 	s := &virtualStmt{conn: c, shared: c.db.prepared.acquire(query)}
 	scope := c.savepoint
@@ -42,6 +46,7 @@ func (c *virtualConn) PrepareContext(ctx context.Context, query string) (driver.
 	// still prepare the pool's shared statement.
 	defer func() { c.prepared = true }()
 
+	// A dry run (uow.DryRun) rejects nothing, and runs every call on the pool.
 	unsuitableContext := refusal != nil && !c.db.router.DryRun
 	if unsuitableContext || c.changesSession(scope) {
 		return s, nil
@@ -61,6 +66,7 @@ func (c *virtualConn) PrepareContext(ctx context.Context, query string) (driver.
 func (s *virtualStmt) run(ctx context.Context, scope Scope, statement Statement, fn func(*sql.Stmt) (Reader, error)) error {
 	c := s.conn
 
+	// The call is outside a unit of work, and nothing ties this checkout to one real connection.
 	anyConnectionWillDo := scope.Session == nil && c.pinned == nil && !c.prepared
 	if anyConnectionWillDo {
 		prepared, err := s.shared.get(ctx, c.db)
@@ -73,7 +79,8 @@ func (s *virtualStmt) run(ctx context.Context, scope Scope, statement Statement,
 	}
 
 	return c.run(ctx, scope, statement, func(q querier) (Reader, error) {
-		// A COPY statement of lib/pq holds the rows of one transfer, so it cannot be reused.
+		// A COPY statement of lib/pq holds the rows of one transfer, so it must not enter the session's cache, from
+		// which a later transfer would reuse it.
 		word, _ := keyword(s.shared.query)
 		isCopy := c.inTransaction() && strings.EqualFold(word, "COPY")
 		if scope.Session == nil || isCopy {
@@ -119,7 +126,9 @@ func (s *virtualStmt) runInSession(ctx context.Context, q querier, scope Scope, 
 
 	reader, err := fn(prepared)
 	if err != nil {
-		delete(session.statements, query) // a statement from StmtContext repeats its error at every call
+		// If tx.StmtContext cannot prepare a statement, it returns one that fails at every call. Removing the entry
+		// lets the next call prepare it again.
+		delete(session.statements, query)
 	}
 	return reader, err
 }
@@ -138,6 +147,8 @@ func (s *virtualStmt) prepare(ctx context.Context, q querier, scope Scope) (*sql
 	return q.PrepareContext(ctx, s.shared.query)
 }
 
+// ExecContext runs the statement where ctx belongs, which can differ from where it was prepared. scope.Observer is set
+// only in a dry run, and logs what would differ in a unit of work.
 func (s *virtualStmt) ExecContext(ctx context.Context, args []driver.NamedValue) (result driver.Result, err error) {
 	scope, err := s.conn.route(ctx)
 	if err != nil {
@@ -152,6 +163,8 @@ func (s *virtualStmt) ExecContext(ctx context.Context, args []driver.NamedValue)
 	return result, scope.Observer.Result(err)
 }
 
+// QueryContext is like ExecContext. It wraps the rows, so that the next statement of a unit of work can make them free
+// the connection.
 func (s *virtualStmt) QueryContext(ctx context.Context, args []driver.NamedValue) (result driver.Rows, err error) {
 	scope, err := s.conn.route(ctx)
 	if err != nil {
@@ -179,6 +192,8 @@ func (*virtualStmt) Query([]driver.Value) (driver.Rows, error)  { return nil, er
 // NumInput leaves the check to the real statement.
 func (*virtualStmt) NumInput() int { return -1 }
 
+// Close closes the real statement that belongs to s, and gives up its use of the pool's statement. A statement in a
+// session's cache stays open until its transaction ends.
 func (s *virtualStmt) Close() error {
 	defer s.conn.db.prepared.release(s.shared)
 	s.conn.boundStmts = slices.DeleteFunc(s.conn.boundStmts, func(other *virtualStmt) bool { return other == s })
@@ -201,7 +216,8 @@ func (s *virtualStmt) closeOwn() error {
 	return scope.Use(context.Background(), Read, func() (Reader, error) { return nil, own.Close() })
 }
 
-// closeBoundStmts closes the statements that belong to the real connection or to the transaction.
+// closeBoundStmts closes the real statement in the field own of each virtual statement, because the transaction or the
+// checkout on which it was prepared is ending. The virtual statements stay usable, and prepare again when called.
 func (c *virtualConn) closeBoundStmts() {
 	for _, s := range c.boundStmts {
 		_ = s.closeOwn() // the next use of the connection reports a failure

@@ -8,9 +8,9 @@ import "strings"
 // Kind describes a statement's effect on its transaction.
 type Kind int
 
-// The kinds of statements. A batch has the greatest kind of its statements.
+// The kinds of statements. Their order matters: a pgx batch is treated as the greatest kind among its statements.
 const (
-	Read    Kind = iota // a rollback does not change its outcome
+	Read    Kind = iota // a SELECT that returns rows, which a rollback does not take back
 	Write               // any statement of no other kind
 	Mark                // creates a savepoint with SQL, as the nested transactions of ORMs do
 	Undo                // rolls back to such a savepoint
@@ -57,7 +57,8 @@ func Classify(sql string, returnsRows bool) Statement {
 	return Statement{Kind: Control}
 }
 
-// keyword splits off the first word of a statement. It skips comments, with which sqlc begins each query.
+// keyword splits off the first word of a statement. It skips opening parentheses, as in "(SELECT ...) UNION ...", and
+// comments, with which sqlc begins each query. The word also ends at a star, as in "SELECT*".
 func keyword(sql string) (word, rest string) {
 	for {
 		sql = strings.TrimLeft(sql, " \t\r\n(")

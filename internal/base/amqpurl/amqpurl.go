@@ -1,4 +1,7 @@
 // Package amqpurl splits the address of a RabbitMQ cluster into the URLs of its nodes.
+//
+// An address can list several URLs, and each URL can list several hosts. To get one URL per node, call [Split], and
+// then [ExpandHosts] for each result.
 package amqpurl
 
 import (
@@ -11,8 +14,9 @@ var (
 	// nextURL matches the separator before a URL. The scheme is required, because a comma or a
 	// semicolon alone can be part of a password or a virtual host.
 	nextURL = regexp.MustCompile(`(?i)[,;\s]+(amqps?://)`)
-	// hostList captures the text before a list of hosts, the list, and the text after it. It does
-	// not match if an @ follows the list, because the list may then be part of a password.
+	// hostList captures the text before a list of hosts, the list, and the text after it. For
+	// "amqp://user:pw@a,b/vhost", those are "amqp://user:pw@", "a,b" and "/vhost". It does not match if an @ follows
+	// the list, because the list may then be part of a password.
 	hostList = regexp.MustCompile(`^(\w+://(?:[^/?#]*@)?)([^/?#@]*[,;][^/?#@]*)([/?#][^@]*)?$`)
 )
 
@@ -24,6 +28,7 @@ func Split(list string) []string {
 	var urls []string
 	start := 0
 	for _, match := range nextURL.FindAllStringSubmatchIndex(list, -1) {
+		// match holds the start and end of the whole match, and then those of the scheme.
 		separatorStart := match[0]
 		schemeStart := match[2]
 

@@ -1,7 +1,10 @@
 // Package backend lets the library's packages call each other without exporting more names.
 //
 // A public type embeds a [Handle], through an unexported alias, and its constructor sets that handle.
-// Other packages read it with [Of]. Applications cannot, because they cannot import this package.
+// Other packages read it with [Of]. Applications cannot, because they cannot import this package. The alias makes
+// the embedded field unexported, as in inboxstore:
+//
+//	type subscriberHandle = backend.Handle[subscriberAPI]
 package backend
 
 // A Handle holds the internal API of the type that embeds it.
@@ -10,6 +13,8 @@ type Handle[T any] struct{ api T }
 // New returns the handle for api.
 func New[T any](api T) Handle[T] { return Handle[T]{api: api} }
 
+// backend is promoted to the embedding type, which thereby implements [Owner]. It is unexported, so it adds nothing to
+// that type's public API.
 func (h Handle[T]) backend() T { return h.api }
 
 // An Owner is a type that embeds a [Handle].

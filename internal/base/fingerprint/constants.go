@@ -1,7 +1,8 @@
 package fingerprint
 
 // This file recognizes the status code in "404 NOT_FOUND". That rule is the third version of the
-// fingerprint; see versions.
+// fingerprint; see versions. A fingerprint is an error's text with # in place of its numbers, so that similar errors
+// form one group. Status codes are put back, because they distinguish causes.
 
 import (
 	"bytes"
@@ -21,13 +22,13 @@ var reasonConstants = func() []string {
 	return all
 }()
 
-// slotBeforeConstant reports which status codes the placeholder text[i] can stand for, if it precedes one of the
-// reasonConstants, as in "# NOT_FOUND". text is the second version of the fingerprint, in which # has replaced each
-// number that [slotAt] did not take for a status code, and e-mail addresses are replaced too.
+// slotBeforeConstant returns httpError if the placeholder text[i] stands for a status code before one of the
+// reasonConstants, as in "# NOT_FOUND", and otherwise noStatus. text is the second version of the fingerprint, which
+// has already restored the codes that [slotAt] recognizes, and replaced e-mail addresses.
 //
-// A fingerprint of this version must not equal an earlier version's fingerprint of a different error, or a saved
-// filter would select both; see [Matches]. The function therefore returns noStatus for each position in which
-// slotAt could have kept the code of another error with the same text.
+// Users save fingerprints as filters, and [Matches] compares a filter with every version. If this version restored a
+// code where the second version can also have one, two different errors could get the same text in different versions,
+// and a filter would select both. The function returns noStatus wherever it cannot rule that out.
 func slotBeforeConstant(text []byte, i int) statusSlot {
 	before := text[:i]
 	after := text[i+1:]
@@ -38,13 +39,15 @@ func slotBeforeConstant(text []byte, i int) statusSlot {
 		return noStatus
 	}
 
-	// shorten can drop everything after maxCut bytes. A constant that ends this late could be cut off, which would
-	// leave a code without the evidence that this version has added it.
+	// For a truncated error, shorten drops everything after maxCut bytes. It could then keep the restored code but drop
+	// the constant, which is the only sign that this version restored the code.
 	mayBeCutOff := i+len("404")+n >= maxCut
 	if followsAddress(before) || mayBeCutOff {
 		return noStatus
 	}
 
+	// The number must start a clause or follow a keyword, because in "order 404 NOT_FOUND" it is an ID. Passing nil as
+	// the following text keeps slotAfterKeyword from taking the constant for a unit, as in "got 429 rows".
 	if startsClause(before) || slotAfterKeyword(text, before, nil) != noStatus {
 		return httpError
 	}
@@ -52,8 +55,8 @@ func slotBeforeConstant(text []byte, i int) statusSlot {
 	return noStatus
 }
 
-// constantLength returns the length of a space and a constant at the start of text, or 0 if there
-// is none. A name before = is a field, not a constant.
+// constantLength returns the length of a space and one of the reasonConstants at the start of text, or 0 if there is
+// none. It reads = as part of the word, so that a field such as "NOT_FOUND=3" matches no constant.
 func constantLength(text []byte) int {
 	if len(text) == 0 || text[0] != ' ' {
 		return 0

@@ -11,10 +11,11 @@ import (
 // group. Numbers and IDs have already become the placeholder #, so an address can contain that character. These
 // rules are released, so their results must not change; see Matches.
 
-// withoutAddresses replaces each e-mail address in text, a result of [withoutValues], together with
-// any quotes or angle brackets around it. It updates the offsets of codes.
+// withoutAddresses replaces each e-mail address in text with addressPlaceholder, together with any quotes or angle
+// brackets around it. The numbers and IDs in text are already placeholders.
 //
-// codes holds the positions of the placeholders that may stand for status codes, which a later step restores.
+// codes holds the positions of the placeholders that may stand for status codes, which a later step restores. A
+// replacement shifts the text, so withoutAddresses updates those positions in place.
 func withoutAddresses(text []byte, codes []codeCandidate) []byte {
 	var out []byte
 	done := 0 // text[:done] has been copied to out or replaced
@@ -34,6 +35,7 @@ func withoutAddresses(text []byte, codes []codeCandidate) []byte {
 			continue
 		}
 
+		// Include the enclosing pairs, so that <ann@example.com> and ann@example.com get the same fingerprint.
 		for start > done && end < len(text) && encloses(text[start-1], text[end]) {
 			start--
 			end++
@@ -47,7 +49,7 @@ func withoutAddresses(text []byte, codes []codeCandidate) []byte {
 		from = end
 	}
 
-	if out == nil {
+	if out == nil { // text has no address
 		return text
 	}
 
@@ -77,7 +79,8 @@ func localLength(text []byte) int {
 		start -= size
 	}
 
-	return len(bytes.TrimLeft(text[start:], "'")) // an opening quote, unlike in o'brien
+	// An apostrophe belongs to the address in o'brien, but at the start it is an opening quote.
+	return len(bytes.TrimLeft(text[start:], "'"))
 }
 
 // domainLength returns the length of the domain at the start of text, or 0 if there is none. A
@@ -98,6 +101,7 @@ func domainLength(text []byte) int {
 		end += size
 	}
 
+	// Trailing punctuation, such as the period that ends a sentence, is not part of the domain.
 	domain := bytes.TrimRight(text[:end], ".-_")
 	if bytes.IndexByte(domain, '.') <= 0 {
 		return 0
@@ -109,9 +113,11 @@ func domainLength(text []byte) int {
 // continuesAddress reports whether r belongs to an address, when scanning away from its @. previous is the
 // character that was scanned before r, and punctuation lists the signs that this part of the address allows.
 func continuesAddress(previous, r rune, punctuation string) bool {
+	// Chinese and Japanese put no space around an address, so a change from an ASCII letter to such a character ends
+	// it. firstCJK is the start of Unicode's blocks for those scripts.
 	const firstCJK = 0x2e80
 	if r >= firstCJK && previous < utf8.RuneSelf && isLetter(byte(previous)) {
-		return false // Chinese and Japanese put no space around an address
+		return false
 	}
 
 	return r == placeholder ||

@@ -1,5 +1,5 @@
 // Package fingerprint groups error messages that differ only in numbers, IDs and e-mail addresses.
-// Status codes are not ignored.
+// Errors with different status codes, such as HTTP 402 and 503, stay in different groups.
 //
 // The fingerprint of an error is its text with placeholders for those values. The lists of failures group messages
 // by it, and the logger uses it to recognize repeated errors. Users also pass a fingerprint as a filter, so those
@@ -20,9 +20,9 @@ const (
 	maxText    = 300
 	firstBytes = 180
 	lastBytes  = 90
-	// maxCut is how many leading bytes are fingerprinted if an error text was truncated for
-	// storage. The end is ignored because the same error is cut at a different word when a number
-	// in it is longer.
+	// maxCut is how many leading bytes of the fingerprint count if the error was truncated for storage. Storage cuts at
+	// a fixed length, so two errors that differ only in the length of a number are cut at different words. Ignoring
+	// their ends keeps them in one group.
 	maxCut = 1024
 	// minID is the minimum length of a hexadecimal ID.
 	minID = 8
@@ -32,9 +32,9 @@ const (
 	Empty = "(no text)"
 	// placeholder replaces a number or an ID.
 	placeholder = '#'
-	// otherValue replaces a number or an ID in the position of a status code, and
-	// addressPlaceholder replaces an e-mail address. Both contain ##, which [withoutValues] never
-	// writes; see [Matches].
+	// otherValue replaces a value that is in the position of a status code but is not one, and addressPlaceholder
+	// replaces an e-mail address. Both contain ##, which the first version never writes, so they cannot be mistaken for
+	// a fingerprint of that version; see [Matches].
 	otherValue         = "##"
 	addressPlaceholder = "##@##"
 	// blank (two spaces) replaces any white space other than a single space, such as a tab or a
@@ -59,6 +59,8 @@ func Text(message string) string {
 //  2. The second keeps status codes and replaces e-mail addresses.
 //  3. The third also keeps the status code in "404 NOT_FOUND".
 func versions(line string) [3][]byte {
+	// codes remembers the three-digit numbers that became #, and their positions. Each step below updates those
+	// positions, and withStatuses restores the numbers that its last argument takes for status codes.
 	first, codes := withoutValues(line, make([]codeCandidate, 0, usualCodes))
 
 	second := withStatuses(first, codes, slotAt)
@@ -72,12 +74,15 @@ func versions(line string) [3][]byte {
 // Matches reports whether the filter group selects an error message. group is a result of [Text],
 // or a fingerprint from an earlier release; see [versions].
 //
-// Fingerprints of different versions are equal only if they select the same messages. Three rules
-// ensure that, and any change to the fingerprint must keep them:
+// A filter does not say which version produced it, so Matches compares it with every version of the message's
+// fingerprint. That is correct only if equal fingerprints of different versions select the same messages. Three
+// rules ensure that, and any change to the fingerprint must keep them:
 //
 //   - A released version never changes. A change adds a version, which edits the previous one.
 //   - Whether a version changes the previous fingerprint depends only on that fingerprint, and not on
-//     the values that it hides. "got 17" thus becomes "got ##", because "got #" also selects "got 503".
+//     the values that it hides. The first version turns both "got 17" and "got 503" into "got #". The second
+//     restores 503, so it must change the other too, to "got ##". If "got #" stayed the fingerprint of "got 17",
+//     that filter would also select "got 503", through its first version.
 //   - Every change adds digits or ## in a position where no earlier version can have them.
 func Matches(group, message string) bool {
 	message = firstLine(strings.TrimSpace(message))
@@ -95,6 +100,9 @@ func Matches(group, message string) bool {
 
 // shorten returns pattern, the fingerprint of message, with at most maxText bytes. A longer one keeps its start and
 // its end, with a checksum between them.
+//
+// message is needed only to see whether it is empty, or ends in the ellipsis that inbox.Clean appends when it truncates
+// a text for storage.
 func shorten(message string, pattern []byte) string {
 	if message == "" {
 		return Empty
@@ -147,6 +155,9 @@ func Literal(text string) string {
 
 // firstLine returns the first line of text. It also includes the next line after a line that ends
 // in a colon, and any directly following list items that start with "* ".
+//
+// Such a line is only a heading, as in "2 errors occurred:", and would not distinguish errors. Blank lines are skipped
+// over.
 func firstLine(text string) string {
 	end := 0
 	// afterHeading is true if the next line belongs to the result in any case, as the first line does.

@@ -11,9 +11,9 @@ import (
 // Failure is one failed message.
 type Failure struct {
 	Consumer, Topic, MessageID, Error string
-	Seq                               int64
-	Dead                              bool
-	First, Last                       time.Time
+	Seq                               int64     // the row's number; 0 for a retrying inbox message
+	Dead                              bool      // false if the message is still being retried
+	First, Last                       time.Time // when the message first and last failed
 }
 
 // Groups summarizes failed messages for the lists of failures. It groups them by consumer and fingerprint, which is
@@ -21,12 +21,12 @@ type Failure struct {
 // topic and fingerprint. The zero value is ready to use.
 type Groups struct {
 	groups map[groupKey]*inbox.FailureGroup
-	texts  map[string]string // fingerprints by error message
+	texts  map[string]string // caches the fingerprint of each error text
 }
 
 type groupKey struct{ consumer, topic, text string }
 
-// Add adds a failure to its group.
+// Add counts a failure in its group, which it creates if necessary, and extends the group's time span to cover it.
 func (g *Groups) Add(f Failure) {
 	if g.groups == nil {
 		g.groups = map[groupKey]*inbox.FailureGroup{}
@@ -40,7 +40,7 @@ func (g *Groups) Add(f Failure) {
 	}
 
 	key := groupKey{consumer: f.Consumer, text: text}
-	if f.Consumer == "" {
+	if f.Consumer == "" { // an outbox message
 		key.topic = f.Topic
 	}
 
@@ -91,8 +91,8 @@ func Join(a, b inbox.Failures) inbox.Failures {
 	return all
 }
 
-// sortLargestFirst sorts groups by their number of messages, and then by their latest failure. The remaining
-// comparisons only make the order independent of a map's.
+// sortLargestFirst sorts groups by their number of messages, and then by their latest failure, newest first. The
+// remaining comparisons break ties, because the groups come from a map in random order.
 func sortLargestFirst(groups []inbox.FailureGroup) {
 	slices.SortFunc(groups, func(a, b inbox.FailureGroup) int {
 		return cmp.Or(

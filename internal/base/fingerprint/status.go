@@ -14,12 +14,12 @@ import (
 
 // codeCandidate is a three-digit number that a placeholder replaced, and that may be a status code.
 type codeCandidate struct {
-	offset int // of the placeholder
-	value  int
+	offset int // the placeholder's position in the fingerprint; -1 once an edit has replaced it
+	value  int // the original number
 }
 
-// moveCodes keeps the offsets in codes correct after an edit of the fingerprint. The edit has replaced a number of
-// bytes (removed) at the offset start with another number of bytes (added).
+// moveCodes updates the offsets in codes after an edit of the fingerprint. The edit began at the offset start, and
+// replaced `removed` bytes with `added` bytes.
 func moveCodes(codes []codeCandidate, start, removed, added int) {
 	for i := range codes {
 		switch c := &codes[i]; {
@@ -35,16 +35,17 @@ func moveCodes(codes []codeCandidate, start, removed, added int) {
 type statusSlot int
 
 const (
-	noStatus  statusSlot = iota
-	anyStatus            // 100 to 599
-	httpError            // only HTTP error codes, because counts and amounts are also common there
+	noStatus  statusSlot = iota // none: the placeholder stays
+	anyStatus                   // 100 to 599
+	httpError                   // only HTTP error codes, because counts and amounts are also common there
 )
 
 // accepts reports whether value is a status code in a position of this kind.
 func (s statusSlot) accepts(value int) bool {
 	if s == httpError {
 		isStandard := value >= 400 && http.StatusText(value) != ""
-		isFromProxy := value == 499 || (520 <= value && value <= 530) // also from CDNs
+		// These codes are not standard: nginx uses 499, and CDNs such as Cloudflare use 520 to 530.
+		isFromProxy := value == 499 || (520 <= value && value <= 530)
 		return isStandard || isFromProxy
 	}
 	return 100 <= value && value <= 599
@@ -73,6 +74,7 @@ func withStatuses(text []byte, codes []codeCandidate, classify func(text []byte,
 		out = append(out, text[done:i]...)
 		done = i + 1
 
+		// The offsets in codes already include the earlier edits, so they refer to out, not to text.
 		start := len(out)
 		j := slices.IndexFunc(codes, func(c codeCandidate) bool { return c.offset == start })
 		if j >= 0 && s.accepts(codes[j].value) {
@@ -106,11 +108,13 @@ func slotAt(text []byte, i int) statusSlot {
 		return s
 	}
 
+	// This is a status line such as "HTTP/1.1 503", whose version has become a placeholder.
 	if bytes.HasSuffix(before, []byte("HTTP/# ")) {
 		return anyStatus
 	}
 
-	// In "Order 404 Not Found", the number is an ID, so a status line must start a clause.
+	// A code can also precede its reason phrase, as in "404 Not Found". It must then start a clause, because in "Order
+	// 404 Not Found" the number is an ID.
 	precedesCapital := len(after) > 1 && after[0] == ' ' && 'A' <= after[1] && after[1] <= 'Z'
 	if precedesCapital && startsClause(before) && startsWithReason(after[1:]) {
 		return httpError
@@ -129,6 +133,7 @@ func slotAfterKeyword(text, before, after []byte) statusSlot {
 	// direct stays true if the number directly follows a keyword that names a code, as in "status 429".
 	// Otherwise the number may be a quantity, which the words after it must rule out.
 	direct := true
+	// hasWith is set if "with" is among the skipped words. "failed with 503" names a status, but "failed 503" may not.
 	hasWith := false
 
 	// Skip up to two filler words, as in "responded with a 503".

@@ -15,18 +15,19 @@ import (
 func withoutValues(text string, codes []codeCandidate) ([]byte, []codeCandidate) {
 	out := make([]byte, 0, len(text))
 
-	// signed is true if the previous token added nothing to out, as the sign of a number does.
+	// signed is true if the previous token did not change the length of out. That is the case for the sign of a number,
+	// which is dropped, and a signed number is not a status code.
 	signed := false
 	for len(text) > 0 {
 		before := len(out)
 		var n int
 		out, n = appendToken(out, text)
 
-		// Track the numbers that may be status codes, so that withStatuses can restore them. If out still ends in
-		// the last candidate's placeholder, this token has merged into it, so the candidate was only part of a
-		// longer value.
+		// Record the numbers that may be status codes, so that withStatuses can restore them. In "503.50", 503 is
+		// recorded first. The token 50 then merges into the same placeholder, which shows that 503 was only part of a
+		// longer value, so it is removed again.
 		last := len(codes) - 1
-		continuesLastCode := last >= 0 && codes[last].offset == len(out)-1 // as in 503.50
+		continuesLastCode := last >= 0 && codes[last].offset == len(out)-1
 		hasThreeDigits := n == 3 && isDigit(text[0]) && isDigit(text[1]) && isDigit(text[2])
 		switch {
 		case continuesLastCode:
@@ -55,16 +56,20 @@ func appendToken(out []byte, text string) (_ []byte, n int) {
 		}
 		return appendWord(out, text[:word]), word
 
+	// A # in the error itself counts as a value. Adjacent ones merge, so the result never contains ##, which later
+	// versions use as their own marker.
 	case c == placeholder:
 		return appendPlaceholder(out), 1
 
 	case startsWithSign(out, text):
 		return out, 1 // the sign is dropped
 
+	// Printable ASCII, and a single space before it, are copied without the Unicode checks below.
 	case isVisible(c), c == ' ' && len(text) > 1 && isVisible(text[1]):
 		return append(out, c), 1
 	}
 
+	// Any white space other than a single space becomes blank.
 	spaces := len(text) - len(strings.TrimLeftFunc(text, unicode.IsSpace))
 	if spaces == 1 && c == ' ' {
 		return append(out, c), 1
@@ -73,6 +78,7 @@ func appendToken(out []byte, text string) (_ []byte, n int) {
 		return append(out, blank...), spaces
 	}
 
+	// What remains is a control character or a character outside ASCII. An unprintable one becomes U+FFFD.
 	r, size := utf8.DecodeRuneInString(text)
 	if !unicode.IsPrint(r) {
 		r = utf8.RuneError
@@ -114,8 +120,9 @@ func wordLength(text string) int {
 	return len(text)
 }
 
-// valueLength returns the length of the UUID, hexadecimal ID or number, duration, or number with an
-// exponent at the start of text, or 0 if there is none. word is the length of the first word.
+// valueLength returns the length of the value at the start of text, or 0 if there is none. A value is a UUID, a
+// hexadecimal ID, a number with the prefix 0x, a duration, or a number with an exponent. A short plain number is left
+// to appendWord. word is the length of the first word of text.
 func valueLength(text string, word int) int {
 	const uuid = 36
 	first := text[:word]

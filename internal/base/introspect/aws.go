@@ -13,11 +13,12 @@ import (
 // AWSPublisher describes how a publisher of watermill-aws encodes messages.
 type AWSPublisher struct {
 	Service         string // "SQS" or "SNS"; empty for any other publisher
-	CustomMarshaler bool
-	CustomInput     bool // the application has set GenerateSendMessageInput
+	CustomMarshaler bool   // the marshaler comes from another package than the publisher
+	CustomInput     bool   // the application has set GenerateSendMessageInput
 }
 
-// ReadAWSPublisher inspects a publisher of watermill-aws. After an error, only Service is set.
+// ReadAWSPublisher inspects a publisher of watermill-aws. It returns the zero value for any other publisher. An error
+// means that the module has changed; only Service is then set.
 func ReadAWSPublisher(publisher any) (p AWSPublisher, err error) {
 	defer recoverAs(&err, publisher)
 	t := TypeOf(publisher)
@@ -43,6 +44,7 @@ func ReadAWSPublisher(publisher any) (p AWSPublisher, err error) {
 		}
 	}
 
+	// Only the SQS publisher is checked for a function that builds the request, and so can change the encoding.
 	if p.Service == "SQS" {
 		// A function from outside the publisher's package is the application's.
 		input := r.kind("config.GenerateSendMessageInput", reflect.Func)

@@ -12,7 +12,7 @@ import (
 
 // CancelTarget holds what a PostgreSQL cancel request needs.
 type CancelTarget struct {
-	PID, Secret uint32
+	PID, Secret uint32                                  // the server's process ID and its cancel key
 	Dial        func(context.Context) (net.Conn, error) // connects as the driver does
 }
 

@@ -6,6 +6,7 @@ import (
 )
 
 // modulePath is the import path of this module, with a final slash.
+// It is derived from this package's own path.
 var modulePath = strings.TrimSuffix(TypeOf(Type{}).Package, "internal/base/introspect")
 
 // skipToCaller makes runtime.Callers omit its own frame and that of the function that calls it.
@@ -36,6 +37,7 @@ func Callers(yield func(function string) bool) {
 // *sql.DB or *sql.Tx. database/sql does not tell the driver, so OnSQLConn searches the nearest frames of the call
 // stack. The dry run of an ambient database uses it to warn of a unit of work that uses a *sql.Conn.
 func OnSQLConn() bool {
+	// The search relies on a method of *sql.Conn being within 16 frames of the driver's call.
 	var callers [16]uintptr
 	n := runtime.Callers(skipToCaller, callers[:])
 

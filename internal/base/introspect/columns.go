@@ -17,6 +17,8 @@ import (
 
 // IsStandardDestination reports whether dest points to a scalar, a byte slice, a time or an [sql.Scanner].
 // Those are assigned from a [driver.Value], even by pgx, which decodes other destinations itself.
+//
+// For a standard destination, the caller can use database/sql's conversion, and needs no type map.
 func IsStandardDestination(dest any) bool {
 	switch dest.(type) {
 	case nil, sql.Scanner:
@@ -27,7 +29,9 @@ func IsStandardDestination(dest any) bool {
 	}
 
 	t := reflect.TypeOf(dest)
-	for t.Kind() == reflect.Pointer && t.Name() == "" { // a named pointer can point to itself
+	// Follow pointers such as **T to the destination's type. The loop stops at a named pointer type, because one such
+	// as "type P *P" would make it endless.
+	for t.Kind() == reflect.Pointer && t.Name() == "" {
 		t = t.Elem()
 		if t.Implements(reflect.TypeFor[sql.Scanner]()) {
 			return true
@@ -106,7 +110,9 @@ func pgxOID(types reflect.Value, typeName string) (uint64, error) {
 		oids = append(oids, t.Elem().FieldByName("OID").Uint())
 	}
 
-	for name, t := range types.Elem().FieldByName("nameToType").Seq2() { // custom types can have mixed case
+	// TypeForName needs the exact name, so it misses a custom type with mixed case. This loop reads the private map of
+	// all registered names.
+	for name, t := range types.Elem().FieldByName("nameToType").Seq2() {
 		if strings.EqualFold(name.String(), typeName) {
 			oids = append(oids, t.Elem().FieldByName("OID").Uint())
 		}
@@ -134,7 +140,9 @@ func wrappedRows(wrapper driver.Rows) driver.Rows {
 	return nil
 }
 
-// Scan decodes a value that pgx has returned for the column.
+// Scan decodes a value that pgx has returned for the column into dest. The type map scans only PostgreSQL's wire
+// formats, so Scan first recovers one. A string, or the bytes of a column other than bytea, already are the text
+// format.
 func (c PGXColumn) Scan(value driver.Value, dest any) error {
 	if v := reflect.ValueOf(dest); v.Kind() == reflect.Pointer && v.IsNil() {
 		return errors.New("destination pointer is nil") // the type map would panic
@@ -157,7 +165,8 @@ func (c PGXColumn) Scan(value driver.Value, dest any) error {
 		}
 	}
 
-	// pgx has already decoded any other value, but its type map scans only the wire format.
+	// Any other value is encoded in the binary format. The buffer is not nil, so that an empty value does not become
+	// nil, which means NULL.
 	encoded, err := c.types.Encode(c.oid, binaryFormat, value, []byte{})
 	if err != nil {
 		return err

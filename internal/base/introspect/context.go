@@ -16,7 +16,8 @@ import (
 // the chain of contexts by reflection.
 
 // contextEntries yields the type and the key of each context from ctx up to, but not including,
-// ancestor. The key is nil for a context that does not come from context.WithValue.
+// ancestor. The key is nil for a context that does not come from context.WithValue. If ancestor is nil, the walk
+// continues to the root. It also ends at a context whose parent it cannot find, and after maxDepth contexts.
 func contextEntries(ctx, ancestor context.Context) iter.Seq2[reflect.Type, any] {
 	return func(yield func(reflect.Type, any) bool) {
 		const maxDepth = 256
@@ -47,8 +48,8 @@ func contextEntries(ctx, ancestor context.Context) iter.Seq2[reflect.Type, any] 
 	}
 }
 
-// contextLayout holds the indexes of a context type's fields. An index is nil if the type has no such
-// field.
+// contextLayout holds the indexes of two fields of a context type: its parent context, and the key of
+// context.WithValue. An index is nil if the type has no such field.
 type contextLayout struct{ parent, key []int }
 
 // contextLayouts caches the results of layoutOf, because the contexts of every message are read.
@@ -85,7 +86,8 @@ func fieldAt(v reflect.Value, index []int) (field reflect.Value) {
 // contextEntries depends on private fields of package context, and would silently find no keys if they changed.
 var CheckContexts = sync.OnceValue(func() error { return checkContexts(context.WithValue) })
 
-// checkContexts hides a key below each kind of standard context, and checks that contextEntries finds it.
+// checkContexts stores a key, wraps that context in each kind of standard context, and checks that contextEntries still
+// finds the key. withValue is a parameter so that a test can substitute an unreadable context.
 func checkContexts(withValue func(context.Context, any, any) context.Context) error {
 	want := new(int)
 	ctx, cancel := context.WithCancel(context.WithoutCancel(withValue(context.Background(), want, true)))
@@ -121,11 +123,14 @@ func HasOnlyKeys(ctx context.Context, known func(key any) bool) bool {
 // Such a value means that the module has changed, so the library may miss a message's transaction or Kafka
 // position.
 func CheckValues(ctx, subscription context.Context) error {
+	// SQLTxKey prefers a key that holds a transaction. If the result holds none, watermill-sql has added only other
+	// values.
 	if key := SQLTxKey(ctx, subscription); key != nil && !isTx(ctx.Value(key)) {
 		return unreadable(TypeOf(key), fmt.Sprintf("its value has type %T", ctx.Value(key)))
 	}
 
 	for _, key := range contextEntries(ctx, subscription) {
+		// kafkaNumber returns 0 for an unknown key, or for a value of an unexpected type.
 		if isKafkaKey(key) && kafkaNumber(key, ctx.Value(key)) == 0 {
 			return unreadable(TypeOf(key), fmt.Sprintf("the value of key %v has type %T", key, ctx.Value(key)))
 		}
@@ -151,6 +156,7 @@ var dispensablePackages = []string{
 // contexts are unreadable.
 func HasOwnValues(ctx, subscription context.Context) bool {
 	for t, key := range contextEntries(ctx, subscription) {
+		// owner is the package that added this context: that of its key, or of its type if it has no key.
 		owner := t.PkgPath()
 		if key != nil {
 			owner = TypeOf(key).Package
@@ -176,5 +182,6 @@ func HasOwnValues(ctx, subscription context.Context) bool {
 		}
 	}
 
+	// Finding no value proves nothing if contextEntries cannot read the contexts of this Go release.
 	return CheckContexts() != nil
 }

@@ -15,9 +15,9 @@ import (
 type Code struct {
 	SQLState string // PostgreSQL
 	MySQL    uint64 // the error number of MySQL or MariaDB
-	SQLite   int    // the primary result code
+	SQLite   int    // the primary result code, such as 5 for every variant of SQLITE_BUSY
 
-	SQLiteError error // the error that has the result code
+	SQLiteError error // the driver's own error in the chain, from which SQLite was read
 	Unreadable  error // set if the MySQL driver's error type has changed
 }
 
@@ -33,7 +33,8 @@ func CodeOf(failure error) (code Code) {
 	return code
 }
 
-// sqlState returns PostgreSQL's SQLSTATE in failure or in an error that it wraps, or "".
+// sqlState returns PostgreSQL's SQLSTATE in failure or in an error that it wraps, or "". Here and below, IsNil excludes
+// an error that holds a nil pointer, whose methods could panic.
 func sqlState(failure error) string {
 	var server interface{ SQLState() string } // lib/pq and pgx
 	if errors.As(failure, &server) && !IsNil(server) {
@@ -66,6 +67,7 @@ func sqliteCode(failure error) (code int, cause error) {
 	Within(failure, func(err error) bool {
 		switch t := TypeOf(err); {
 		case driverDeclaring(t) == mattn && t.Name == "Error":
+			// mattn keeps the extended code in a separate field, so Code needs no mask. An unreadable field yields 0.
 			code = int(readFields(err).int("Code"))
 
 		case driverDeclaring(t) == ncruces:
@@ -127,17 +129,20 @@ func mysqlNumber(failure error) (number uint64, err error) {
 		return field.Uint(), nil
 	}
 
+	// The error comes from the driver's package, but has no readable number. Either the driver has changed, or this is
+	// another of its error types.
 	if !field.CanUint() && driverDeclaring(t) == mysql {
 		if match := mysqlErrorText.FindStringSubmatch(failure.Error()); match != nil {
 			number, _ = strconv.ParseUint(match[1], 10, 64)
 		}
 
-		// Only an error with the usual text or name is expected to have a number.
+		// A number in the text, or the name MySQLError, shows that the driver has changed.
 		if number != 0 || t.Name == "MySQLError" {
 			return number, unreadable(t, "it is not a MySQLError with an unsigned field Number")
 		}
 	}
 
+	// This error has no number, so search the errors that it joins or wraps.
 	if joined, ok := failure.(interface{ Unwrap() []error }); ok {
 		for _, inner := range joined.Unwrap() {
 			number, err = mysqlNumber(inner)

@@ -23,7 +23,7 @@ type Driver struct {
 	// SkipsCanceled is set if Exec can report success without running a statement whose context is canceled.
 	SkipsCanceled bool
 
-	socket   string            // the path of the connection's net.Conn; "" if the library does not close it
+	socket   string            // the field path to the connection's net.Conn, for [Socket]; "" if not needed
 	spelling *strings.Replacer // see [Driver.Spell]
 }
 
@@ -47,12 +47,12 @@ var (
 	)}
 )
 
-// driverDeclaring returns the driver that declares t.
+// driverDeclaring returns the driver whose package declares t, or otherDriver.
 func driverDeclaring(t Type) *Driver {
 	switch {
-	case t.In("lib/pq"): // with the owner, because tracing libraries also have packages named pq
+	case t.In("lib/pq"): // "pq" alone would also match packages of tracing libraries
 		return libPQ
-	case t.inPGX() && t.Package != "github.com/jackc/pgx/stdlib": // v3 was never supported
+	case t.inPGX() && t.Package != "github.com/jackc/pgx/stdlib": // that path is pgx v3, which is unsupported
 		return pgx
 	case t.In("bun/driver/pgdriver"):
 		return bun
@@ -76,7 +76,8 @@ func IsPGX(v any) bool { return TypeOf(v).inPGX() }
 
 func (t Type) inPGX() bool { return strings.Contains(t.Package, "/jackc/pgx/") }
 
-// DriverOf describes a driver, which can be wrapped. The result is never nil.
+// DriverOf describes a driver, which can be wrapped. For an unknown driver, it returns a Driver without defects, and
+// false.
 func DriverOf(d driver.Driver) (_ *Driver, recognized bool) {
 	found, _ := unwrapDriver[driver.Driver](d)
 	return found, found != otherDriver

@@ -17,11 +17,13 @@ import (
 // ErrUnreadable means that a type lacks the fields or methods that a probe expects.
 var ErrUnreadable = errors.New("unreadable")
 
+// unreadable returns an [ErrUnreadable] that names the changed type. detail says what the probe expected of it.
 func unreadable(t Type, detail string) error {
 	return fmt.Errorf("%s.%s is %w: %s", t.Package, t.Name, ErrUnreadable, detail)
 }
 
-// recoverAs converts a panic in a probe of v to an error. It must be deferred directly.
+// recoverAs converts a panic in a probe of v to an [ErrUnreadable], which it stores in *err. Package reflect panics if
+// a field or method has changed. recoverAs must be deferred directly, or recover has no effect.
 func recoverAs(err *error, v any) {
 	if cause := recover(); cause != nil {
 		*err = unreadable(TypeOf(v), fmt.Sprint(cause))
@@ -44,9 +46,10 @@ func typeOf(t reflect.Type) Type {
 	return Type{Package: t.PkgPath(), Name: t.Name()}
 }
 
-// In reports whether t belongs to a package. path is the end of its import path, from at least the
-// repository's name and without a major version, as in "watermill-amqp/pkg/amqp". Forks therefore match,
-// including "watermill-amqp-fork".
+// In reports whether t is declared in a package. path is the end of that package's import path, without the owner and
+// the major version, so that forks and all versions match. For example, "watermill-amqp/pkg/amqp" matches
+// "github.com/ThreeDotsLabs/watermill-amqp/v3/pkg/amqp". A repository whose name begins with "watermill-" may also have
+// a suffix, as in "watermill-amqp-fork".
 func (t Type) In(path string) bool {
 	// The elements of both paths are compared from the end.
 	rest := t.Package

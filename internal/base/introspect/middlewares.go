@@ -13,11 +13,12 @@ import (
 // Watermill's router has no accessor for its middlewares. This file reads its private list, and identifies each
 // middleware by the name and source file of its function.
 
-// CustomMiddlewares returns the function names of the middlewares that a *message.Router applies to a
-// handler, except Watermill's and this library's. newRouter is message.NewRouter, which locates Watermill's source files.
+// CustomMiddlewares returns the function names of the middlewares that a *message.Router applies to a handler, except
+// Watermill's and this library's. newRouter must be the function message.NewRouter. It is not called; its source file
+// locates the directory of Watermill's middlewares.
 //
-// The router names them in its warning that a middleware may expect the handler's returned messages, which it does
-// not receive.
+// With an outbox, an outer middleware does not receive the messages that the handler returns. Package router lists
+// these names in its warning about that.
 func CustomMiddlewares(router any, handler string, newRouter any) (names []string, err error) {
 	messageDir := sourceDir(runtime.FuncForPC(reflect.ValueOf(newRouter).Pointer()))
 	builtIn := messageDir + "/router/middleware"
@@ -43,7 +44,7 @@ func HasMiddlewares(router any, handler string) bool {
 	if err != nil {
 		return true
 	}
-	if handler == "" {
+	if handler == "" { // without its name, the handler's own middlewares cannot be found
 		return true
 	}
 
@@ -52,7 +53,8 @@ func HasMiddlewares(router any, handler string) bool {
 	})
 }
 
-// middlewares returns the functions of a handler's middlewares. An unknown function is nil.
+// middlewares returns the functions of the middlewares that apply to a handler: the router-level ones and its own. An
+// element is nil if the runtime cannot identify the function. It holds Watermill's own lock while it reads the list.
 func middlewares(router any, handler string) (functions []*runtime.Func, err error) {
 	r := readFields(router)
 	list := r.kind("middlewares", reflect.Slice)
@@ -80,6 +82,7 @@ func middlewares(router any, handler string) (functions []*runtime.Func, err err
 
 // describeFunc adds the position to a function's name, because a closure has no useful name.
 func describeFunc(f *runtime.Func) string {
+	// The compiler adds "-fm" to the name of a method value.
 	name, isMethod := strings.CutSuffix(path.Base(f.Name()), "-fm")
 	if isMethod { // a method value has no position
 		return name
@@ -98,6 +101,7 @@ func isBuiltIn(f *runtime.Func, dir string) bool {
 		sourceDir(f) == dir
 }
 
+// isFromRouterPackage reports whether f is declared in this library's package router or routertest.
 func isFromRouterPackage(f *runtime.Func) bool {
 	return strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/router.") ||
 		strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/router/routertest.")

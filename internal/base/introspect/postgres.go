@@ -17,16 +17,19 @@ import (
 // PostgresConn holds the parts of a driver's connection that LISTEN needs. database/sql has no interface
 // for them. Importing lib/pq would register the name "postgres", which the application may use for another driver.
 type PostgresConn struct {
-	Execer driver.ExecerContext
-	PID    uint32
+	Execer driver.ExecerContext // runs statements such as LISTEN
+	PID    uint32               // the ID of the connection's server process
 
 	// Only for pgx:
-	Borrowed bool // the connection belongs to a pgx pool, and the other fields are not set
+	//
+	// Borrowed is set if the connection belongs to a pgx pool. Listening would keep it from that pool, so the
+	// other fields are not set. Wait blocks until a notification arrives.
+	Borrowed bool
 	Wait     func(context.Context) (payload string, err error)
 
 	// Only for lib/pq:
 	Socket net.Conn
-	Reader *bufio.Reader
+	Reader *bufio.Reader // the driver's buffer for reading Socket
 }
 
 // Postgres reads a connection of lib/pq or pgx, which can be wrapped. It returns nil for other drivers.
@@ -69,18 +72,21 @@ func readPGX(conn any) (_ *PostgresConn, err error) {
 
 	r := readFields(conn)
 	config := r.field("connConfig")
-	// Without that field, the connection may belong to a pgx pool, so it is reported as borrowed.
+
+	// If pgx has removed that field, a pool's connection cannot be recognized. Borrowed is the safe assumption.
 	if r.err != nil {
 		return &PostgresConn{Borrowed: true}, r.err
 	}
 
-	// A connection that is borrowed from a pgx pool has no configuration. Neither has one from stdlib.OpenDB2,
-	// which closesItsConn tells apart. That call can also record an error in r.
+	// A connection that is borrowed from a pgx pool has a zero configuration. So does one from stdlib.OpenDB2, which is
+	// not borrowed; closesItsConn tells the two apart. If closesItsConn cannot read its field, it records an error in r
+	// and returns false.
 	borrowed := config.IsZero() && !closesItsConn(r)
 	if borrowed {
 		return &PostgresConn{Borrowed: true}, r.err
 	}
 
+	// The rest checks and calls conn.Conn().PgConn().PID(), and wraps conn.Conn().WaitForNotification.
 	execer, ok := conn.(driver.ExecerContext)
 	native := callGetter(reflect.ValueOf(conn).MethodByName("Conn"))
 	if !ok || !native.IsValid() {
@@ -106,7 +112,7 @@ func readPGX(conn any) (_ *PostgresConn, err error) {
 		}
 
 		notification := results[0]
-		if notification.IsNil() { // the application has set OnNotification
+		if notification.IsNil() { // pgx has passed it to the application's OnNotification instead
 			return "", nil
 		}
 

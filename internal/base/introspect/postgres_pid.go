@@ -24,7 +24,8 @@ func PostgresPID(conn any) (pid uint32, err error) {
 		return c.PID, nil
 	}
 
-	// Postgres does not read the ID of a borrowed connection, so call conn.Conn().PgConn().PID().
+	// The function Postgres leaves PID unset for a connection that is borrowed from a pgx pool. These lines remove any
+	// wrappers and call conn.Conn().PgConn().PID(). If Conn is missing, reflect panics, which recoverAs reports.
 	_, conn = unwrapDriver[driver.Conn](conn)
 	native := callGetter(reflect.ValueOf(conn).MethodByName("Conn"))
 	pgConn := callGetter(native.MethodByName("PgConn"))

@@ -12,11 +12,11 @@ var databasePackages = []string{
 	"/watermill-inbox/uow", "/watermill-inbox/inboxstore",
 }
 
-// UsesDatabase reports whether the publisher or any of its fields has a type from the [databasePackages].
-// It depends on no names of types or fields, so it cannot fail.
+// UsesDatabase reports whether the publisher or one of its direct fields has a type from the [databasePackages]. It
+// compares only import paths, so it cannot fail when a module renames a type or field.
 //
-// Each call of such a publisher takes a connection that the application may need, so the forwarder uses fewer
-// workers by default.
+// Such a publisher probably takes a database connection for each call, and the application may need those connections.
+// The forwarder therefore uses fewer workers by default.
 func UsesDatabase(publisher any) bool {
 	v := indirect(reflect.ValueOf(publisher))
 	if v.Kind() == reflect.Struct {

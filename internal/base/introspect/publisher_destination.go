@@ -17,7 +17,7 @@ func PublishersDiffer(a, b any, topic string) bool {
 	if !SameType(a, b) {
 		return true
 	}
-	if TransportName(a) == "gochannel.GoChannel" { // each instance is a broker
+	if TransportName(a) == "gochannel.GoChannel" { // each instance is a separate in-memory broker
 		return !Identical(a, b)
 	}
 
@@ -33,6 +33,9 @@ func PublishersDiffer(a, b any, topic string) bool {
 // destination returns the settings that decide where and how a publisher sends the messages of topic, or nil for a
 // publisher of another transport than RabbitMQ or Kafka. The settings can contain a password, so they must not be
 // logged.
+//
+// The result is only compared with that of another publisher of the same type, so its elements have no labels.
+// destination calls the configured functions that derive the exchange and the routing key from topic.
 func destination(publisher any, topic string) (settings []string, err error) {
 	defer recoverAs(&err, publisher)
 
@@ -49,6 +52,8 @@ func destination(publisher any, topic string) (settings []string, err error) {
 			r.string(config + ".Connection.AmqpURI"),
 			r.string(config + ".Connection.AmqpConfig.Vhost"),
 		}
+		// Only this library's publisher has this setting, which decides whether a message that reaches no queue is an
+		// error.
 		if r.rootType.In(rabbitMQPackage) {
 			settings = append(settings, fmt.Sprint(r.bool(config+".AllowUnroutable")))
 		}
@@ -60,6 +65,7 @@ func destination(publisher any, topic string) (settings []string, err error) {
 		}
 
 	case r.rootType.Is(kafkaPackage, "Publisher"), r.rootType.Is(nativeKafkaPackage, "Publisher"):
+		// The order of the brokers does not change the cluster.
 		settings = slices.Sorted(slices.Values(fieldAs[[]string](r, config+".Brokers")))
 
 	default:

@@ -26,8 +26,9 @@ func (r *fieldReader) fail(detail string) {
 	}
 }
 
-// lookup follows a path such as "config.Consume" through pointers and interfaces, and returns the last
-// field. v is the zero Value if a field is missing or the path leads through nil.
+// lookup follows a path such as "config.Consume" through pointers and interfaces, and returns the last field. It
+// records no failure. v is the zero Value in two cases: if a field does not exist, missing is true; if the path leads
+// through nil, missing is false, because that is an unset value and not a changed type.
 func (r *fieldReader) lookup(path string) (v reflect.Value, missing bool) {
 	v = r.root
 	for name := range strings.SplitSeq(path, ".") {
@@ -56,7 +57,8 @@ func (r *fieldReader) field(path string) reflect.Value {
 	return v
 }
 
-// kind returns the value that a field holds or points to. It returns the zero Value for nil and after a failure.
+// kind returns the value that a field holds or points to, and records a failure unless that value has the given kind.
+// It returns the zero Value if the field is nil, missing or of another kind.
 func (r *fieldReader) kind(path string, kind reflect.Kind) reflect.Value {
 	v := indirect(r.field(path))
 	if v.IsValid() && v.Kind() != kind {
@@ -66,7 +68,7 @@ func (r *fieldReader) kind(path string, kind reflect.Kind) reflect.Value {
 	return v
 }
 
-// bool, string and int return the value of a field, or the zero value for nil and after a failure.
+// bool, string and int return the value of a field, or the zero value if it is nil, missing or of another kind.
 
 func (r *fieldReader) bool(path string) bool {
 	v := r.kind(path, reflect.Bool)
@@ -97,8 +99,9 @@ func (r *fieldReader) typeAt(path string) Type {
 	return Type{}
 }
 
-// fieldAs returns the value of a field, which can be unexported. It returns the zero T for nil and after a
-// failure. r must read a pointer.
+// fieldAs returns the value of a field, which can be unexported. It returns the zero T if the field is nil. If the
+// field is missing or holds no T, it also records a failure. r must have been created from a pointer, because only then
+// do the fields have addresses.
 func fieldAs[T any](r *fieldReader, path string) (value T) {
 	v := r.field(path)
 	if !indirect(v).IsValid() {

@@ -34,7 +34,8 @@ func (r *Record) value(number int64) any {
 	return nil
 }
 
-// set stores value in the field of its type. No two fields have the same type.
+// set stores one of watermill-kafka's context values in r. No two fields have the same type, so the type of value
+// selects the field. A value of any other type is ignored.
 func (r *Record) set(value any) {
 	switch v := value.(type) {
 	case int32:
@@ -48,15 +49,17 @@ func (r *Record) set(value any) {
 	}
 }
 
+// recordKey is the context key of the whole *Record. It is unrelated to the Kafka key in Record.Key.
 type recordKey struct{}
 
-// WithRecord returns a context that carries r. watermill-kafka's functions can read it too, because
-// a service that replaces its subscriber may still derive message IDs from them.
+// WithRecord returns a context that carries r. watermill-kafka's accessors, such as MessagePartitionFromCtx, also work
+// on it. A service that switches to this library's subscriber may still use them to derive message IDs.
 func WithRecord(ctx context.Context, r Record) context.Context {
 	return &RecordContext{Context: ctx, Record: r}
 }
 
-// RecordContext is the result of [WithRecord]. It must not change once it is in use.
+// RecordContext is the result of [WithRecord]. It is exported so that a subscriber can make it a field of its own
+// state, which saves an allocation. It must not change once it is in use.
 type RecordContext struct {
 	context.Context
 	Record Record

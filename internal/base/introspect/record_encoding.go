@@ -12,7 +12,12 @@ import (
 // This file saves the position of a Kafka record as text, and restores it. A message that is retried from
 // the inbox can then have the context values that its subscriber provided.
 //
-// The text is a URL query from the numbers of watermill-kafka's context keys to "TYPE VALUE".
+// The text is a URL query from the numbers of watermill-kafka's context keys to "TYPE VALUE". Key 1 is the
+// partition, 2 the offset, 3 the timestamp and 4 the record's key:
+//
+//	1=int32+0&2=int64+17&3=time+2024-05-01T10%3A00%3A00Z&4=bytes+order-1
+//
+// A record without a key has "4=nil", which differs from an empty key.
 
 // IsSavedRecord reports whether encoded, a result of [SaveKafkaValues], has the partition, offset and timestamp of
 // the record in ctx. The inbox uses it to tell a redelivery of a stored record from another record with the same
@@ -57,7 +62,8 @@ func SaveKafkaValues(ctx context.Context) string {
 	return saved.Encode()
 }
 
-// encode returns the result of [SaveKafkaValues] with few allocations, because it runs for every record.
+// encode writes the same format as the loop in [SaveKafkaValues], but with few allocations, because it runs for every
+// record. A + is an escaped space.
 func (r *Record) encode() string {
 	b := make([]byte, 0, 160)
 
@@ -97,7 +103,7 @@ type savedKafkaContext struct {
 func (c savedKafkaContext) Value(key any) any {
 	if key == (recordKey{}) {
 		r := new(Record)
-		for number := range kafkaTypes {
+		for number := range kafkaTypes { // the numbers of all four context keys
 			r.set(c.value(number))
 		}
 		return r
@@ -111,7 +117,8 @@ func (c savedKafkaContext) Value(key any) any {
 	return c.value(k.Int())
 }
 
-// value decodes the saved value of the context key with this number. It returns nil if there is none.
+// value decodes the saved value of the context key with this number. It returns nil if there is none. SaveKafkaValues
+// wrote the text, so parse errors are ignored; a malformed number or time becomes zero.
 func (c savedKafkaContext) value(number int64) any {
 	kind, text, _ := strings.Cut(c.saved.Get(strconv.FormatInt(number, 10)), " ")
 	switch kind {

@@ -16,7 +16,7 @@ func Socket(conn any) (_ net.Conn, err error) {
 	defer recoverAs(&err, conn)
 
 	found, inner := unwrapDriver[driver.Conn](conn)
-	if found.socket == "" {
+	if found.socket == "" { // no field path to a socket is listed for this driver
 		return nil, nil
 	}
 
@@ -28,6 +28,7 @@ func Socket(conn any) (_ net.Conn, err error) {
 // InnermostConn removes TLS and the wrappers of custom dialers from conn, so that the caller reaches the operating
 // system's socket. It follows the first field of each wrapper that holds a net.Conn.
 func InnermostConn(conn net.Conn) net.Conn {
+	// Each pass removes one wrapper. Once conn wraps nothing, the remaining passes leave it unchanged.
 	for range maxConnWrappers {
 		for _, field := range structFields(conn) {
 			if !field.Type().Implements(reflect.TypeFor[net.Conn]()) {

@@ -18,6 +18,8 @@ var runningUnits atomic.Int64
 
 // CallInUnit calls fn, the callback of a unit of work, in a stack frame that [Enclosing] recognizes. handler is set
 // for the transaction of a message handler.
+//
+// The frame lets the library notice a call that is made inside the callback but without its context.
 func CallInUnit(ctx context.Context, handler bool, fn func(context.Context) error) error {
 	runningUnits.Add(1)
 	defer runningUnits.Add(-1)
@@ -42,7 +44,8 @@ var (
 	handlerFrame = frameOf(inHandler)
 )
 
-// frameOf returns the address in call to which its callback returns.
+// frameOf returns the address that a stack trace shows for call, which is inUnit or inHandler, while its callback runs.
+// It finds that address by invoking call once, with a callback that records its own caller.
 func frameOf(call func(context.Context, func(context.Context) error) error) uintptr {
 	var frame [1]uintptr
 	_ = call(context.Background(), func(context.Context) error {
@@ -77,7 +80,8 @@ func Enclosing() (unit, handler bool) {
 	}
 }
 
-// libraryPrefixes lists the prefixes of the functions that [CallSite] omits.
+// libraryPrefixes lists the prefixes of the functions that [CallSite] omits. They belong to Go, drivers, ORMs and
+// Watermill, so their lines would not show users where to fix their code.
 var libraryPrefixes = []string{
 	"runtime.", "reflect.", "sync.", "database/sql.",
 	"entgo.io/", "gorm.io/", "github.com/jackc/", "github.com/jmoiron/sqlx", "github.com/uptrace/",

@@ -29,8 +29,9 @@ func Address(v any) *byte {
 	return nil
 }
 
-// Identical is like ==, but compares functions, maps and slices by address instead of panicking.
-// Unlike reflect.DeepEqual, it follows no pointers, so it cannot race with a publisher in use.
+// Identical is like ==, but compares functions, maps and slices by address instead of panicking. The router uses it to
+// recognize the same publisher, whose type can contain such fields. Unlike reflect.DeepEqual, it follows no pointers,
+// so it cannot race with a publisher in use.
 func Identical(a, b any) bool { return identical(reflect.ValueOf(a), reflect.ValueOf(b)) }
 
 func identical(a, b reflect.Value) bool {

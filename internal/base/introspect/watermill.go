@@ -11,6 +11,7 @@ import (
 
 // This file recognizes Watermill's publishers and subscribers, and reads their settings.
 
+// These are the ends of import paths, as [Type.In] expects them.
 const (
 	amqpPackage     = "watermill-amqp/pkg/amqp"
 	kafkaPackage    = "watermill-kafka/pkg/kafka"
@@ -18,6 +19,7 @@ const (
 	rabbitMQPackage = "watermill-inbox/router/rabbitmq"
 )
 
+// transportPackages lists the packages whose types [TransportName] recognizes.
 var transportPackages = []string{
 	amqpPackage, kafkaPackage, sqlPackage, rabbitMQPackage,
 	"watermill/pubsub/gochannel",
@@ -41,7 +43,8 @@ func TransportName(v any) string {
 
 // deadlineFields holds the path of the ack deadline in each type of subscriber, by [TransportName].
 var deadlineFields = map[string]string{
-	"jetstream.Subscriber":   "ackWait",
+	"jetstream.Subscriber": "ackWait",
+	// Kafka has no ack deadline, but a rebalance waits only this long for a consumer.
 	"kafka.Subscriber":       "config.OverwriteSaramaConfig.Consumer.Group.Rebalance.Timeout",
 	"nats.Subscriber":        "config.AckWaitTimeout",
 	"redisstream.Subscriber": "config.MaxIdleTime",
@@ -76,14 +79,14 @@ type Setting int
 
 // These are the results of [UnsafeSettings].
 const (
-	AMQPNoConfirms Setting = iota
-	AMQPQuorumMarshaler
-	KafkaLeaderAcks
-	KafkaNewestOffset
-	NATSCore
-	NATSAutoAck
-	NATSReconnectLimit
-	RedisNoGroup
+	AMQPNoConfirms      Setting = iota // Publish returns before the broker has accepted the message
+	AMQPQuorumMarshaler                // the default marshaler cannot decode a quorum queue's redeliveries
+	KafkaLeaderAcks                    // Publish returns before the replicas have the message
+	KafkaNewestOffset                  // without a committed offset, existing messages are skipped
+	NATSCore                           // without JetStream, messages are neither stored nor redelivered
+	NATSAutoAck                        // the client can ack a message that was not handled
+	NATSReconnectLimit                 // the client stops reconnecting during a long outage
+	RedisNoGroup                       // without a consumer group, Redis does not record acks
 )
 
 // These are the values of sarama.WaitForAll and sarama.OffsetNewest.
@@ -97,8 +100,9 @@ const (
 func UnsafeSettings(v any) (found []Setting, errs []error) {
 	r := readFields(v)
 
-	// add records the result of one check. It clears the reader's error, so that an unreadable setting
-	// does not hide the following ones.
+	// add records the result of one check. The reads for that check have already run, and have left any failure in
+	// r.err. add then reports the failure instead of the result, and clears it, so that the following checks still
+	// count.
 	add := func(setting Setting, unsafe bool) {
 		if r.err != nil {
 			errs = append(errs, r.err)

@@ -56,6 +56,7 @@ func queueArgument(r *fieldReader, name string) reflect.Value {
 // If only one of a publisher and its subscriber does, the messages may never reach the queue.
 func AMQPUsesExchange(v any) (bool, error) {
 	r := readFields(v)
+	// Watermill's types hold their settings in the field config, and this library's in cfg.
 	config := "config"
 	if r.rootType.In(rabbitMQPackage) {
 		config = "cfg"
@@ -70,10 +71,11 @@ type AMQPConn interface {
 	CloseDeadline(time.Time) error
 }
 
-// AMQPConnection returns a function that returns the subscriber's current connection, or nil.
+// AMQPConnection returns a function that returns the subscriber's current connection, or nil if it has none. The result
+// is a function because the subscriber replaces its connection when it reconnects.
 //
-// If a nack would not requeue a message, the router closes that connection instead, which makes the broker requeue
-// it. The result is a function because the subscriber replaces its connection when it reconnects.
+// With NoRequeueOnNack, a nack cannot return a message to its queue. The router closes the connection instead, which
+// makes the broker requeue the unacked messages.
 func AMQPConnection(subscriber any) (current func() AMQPConn, err error) {
 	method := reflect.ValueOf(subscriber).MethodByName("Connection")
 	returnsConn := isGetter(method) &&
@@ -84,7 +86,9 @@ func AMQPConnection(subscriber any) (current func() AMQPConn, err error) {
 	}
 
 	return func() AMQPConn {
-		defer func() { _ = recover() }() // the method can be promoted from a nil pointer
+		// The subscriber inherits Connection from an embedded pointer. If that pointer is nil, the call panics, and the
+		// result is nil.
+		defer func() { _ = recover() }()
 		conn, _ := nonNil[AMQPConn](method.Call(nil)[0])
 		return conn
 	}, nil

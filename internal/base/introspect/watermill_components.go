@@ -16,8 +16,9 @@ func SlogLogger(adapter any) (*slog.Logger, error) {
 	return nil, unreadable(t, "its *slog.Logger was not found")
 }
 
-// DelayConfig returns the configuration of a publisher from Watermill's delay.NewPublisher. Config must
-// be delay.PublisherConfig. found is false for other publishers.
+// DelayConfig returns the configuration of a publisher from Watermill's delay.NewPublisher. Config must be
+// delay.PublisherConfig, which this package does not import. found is false for other publishers. An error means that
+// the publisher comes from package delay, but no longer has a field of that type.
 //
 // A handler's messages go to the outbox instead of that publisher, so the router must apply its default delay.
 func DelayConfig[Config any](publisher any) (cfg Config, found bool, err error) {
@@ -38,7 +39,7 @@ func IsSubscriberDecorator(v any) bool {
 }
 
 // IsMetricsPublisher reports whether v is Watermill's metrics decorator. Unlike an unknown wrapper, it is known not
-// to change messages, so bypassing it loses only metrics.
+// to change messages, so only metrics are lost if a handler's messages go to the outbox instead of through it.
 func IsMetricsPublisher(v any) bool {
 	return TypeOf(v).Is(metricsPackage, "PublisherPrometheusMetricsDecorator")
 }

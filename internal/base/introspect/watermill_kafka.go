@@ -10,7 +10,7 @@ import (
 // This file reads the values that watermill-kafka puts in a message's context. Its context keys are
 // integers of an unexported type.
 
-// These are the numbers of watermill-kafka's context keys. Stored rows contain them.
+// These are the numbers of watermill-kafka's context keys. Stored rows contain them, so they must not change.
 const (
 	kafkaPartition = 1
 	kafkaOffset    = 2
@@ -26,9 +26,12 @@ var kafkaTypes = map[int64]reflect.Type{
 	kafkaRecordKey: reflect.TypeFor[[]byte](),
 }
 
+// isKafkaKey reports whether key is a context key of watermill-kafka. Its type is unexported, so only the package is
+// compared.
 func isKafkaKey(key any) bool { return TypeOf(key).In(kafkaPackage) }
 
-// kafkaNumber returns the number of a key of watermill-kafka, or 0 if the key or its value is unexpected.
+// kafkaNumber returns the number of key, for which the caller has checked isKafkaKey. It returns 0 if kafkaTypes lacks
+// that number or lists another type than that of value, which means that watermill-kafka has changed.
 func kafkaNumber(key, value any) int64 {
 	k := reflect.ValueOf(key)
 	if !k.CanInt() || value == nil {
@@ -58,8 +61,9 @@ func kafkaValues(ctx context.Context) iter.Seq2[int64, any] {
 	}
 }
 
-// Partition returns the partition that watermill-kafka has put in a message's context. The router uses found to
-// tell that the message comes from a partitioned log. Partition does not see a record from [WithRecord].
+// Partition returns the partition that watermill-kafka has put in a message's context. The router uses found to tell
+// that the message comes from a partitioned log. Partition lists only the keys of context.WithValue, so it does not see
+// a record from [WithRecord].
 func Partition(ctx context.Context) (partition int32, found bool) {
 	for key, value := range kafkaValues(ctx) {
 		if key == kafkaPartition {

@@ -33,20 +33,26 @@ func SQLTxKey(ctx, ancestor context.Context) (found any) {
 	return found
 }
 
+// isTx reports whether value looks like a transaction. The type depends on the version of watermill-sql and on the
+// driver, but each has this method.
 func isTx(value any) bool {
 	_, ok := value.(interface{ Rollback() error })
 	return ok
 }
 
-// SameTx reports whether value is the watermill-sql transaction tx, or wraps the same *sql.Tx.
+// SameTx reports whether value is the watermill-sql transaction tx, or wraps the same *sql.Tx. A wrapper around a
+// subscriber can store the transaction under another context key, and SameTx recognizes it there.
 func SameTx(value, tx any) bool {
 	if standard := StandardTx(tx); standard != nil {
 		return standard == StandardTx(value)
 	}
+	// tx does not come from database/sql. == would panic if its type were not comparable.
 	return reflect.ValueOf(tx).Comparable() && value == tx
 }
 
 // StandardTx returns the *sql.Tx in a transaction of watermill-sql v3 or v4, or nil if there is none.
+//
+// v3 delivers the *sql.Tx itself, and v4 a struct that wraps it.
 func StandardTx(tx any) *sql.Tx {
 	standard, ok := tx.(*sql.Tx)
 	if !ok && tx != nil {
@@ -66,6 +72,9 @@ func BelongsTo(tx any, pool *sql.DB) (bool, error) {
 }
 
 // SQLIsolation returns the isolation level of a watermill-sql subscriber.
+//
+// If a handler joins the subscriber's transactions, the router uses the result to avoid running its stored messages at
+// a weaker level.
 func SQLIsolation(subscriber any) (level sql.IsolationLevel, err error) {
 	defer recoverAs(&err, subscriber)
 
@@ -84,6 +93,7 @@ func SQLIsolation(subscriber any) (level sql.IsolationLevel, err error) {
 func SQLQueueFetchesBatches(subscriber any) (bool, error) {
 	const size = "config.SchemaAdapter.SubscribeBatchSize"
 	r := readFields(subscriber)
+	// A queue schema is recognized by its offsets adapter, such as PostgreSQLQueueOffsetsAdapter.
 	if !strings.HasSuffix(r.typeAt("config.OffsetsAdapter").Name, "QueueOffsetsAdapter") {
 		return false, r.err
 	}
