@@ -20,16 +20,18 @@ type Gate struct {
 	// still counts them, but they may never return, so the gate subtracts them from the pool's size.
 	Lost atomic.Int32
 
-	// Ambient is set once the application has created an ambient database on the pool. Package uow then lets
-	// goroutines take turns on each transaction. The flag is here because all units of work on a pool share the gate.
+	// Ambient is set once the application has created an ambient database (uow.Ambient) on the pool. Goroutines can
+	// then use one transaction concurrently, so package uow makes them take turns. The gate does not use this flag or
+	// the next. They are here because all units of work on a pool share the gate.
 	Ambient atomic.Bool
-	// DryRun is set instead if that database leaves every call on the pool.
+	// DryRun is set instead of Ambient if that database has the option uow.DryRun, with which its calls run on the
+	// pool and not in the handler's transaction.
 	DryRun atomic.Bool
 
-	sites sync.Map // the call sites that have been logged; see FirstAt
-	stats func() Stats
-	size  func() int // returns stats().Size
-	fixed bool       // the pool's size never changes, and its statistics are costly
+	sites sync.Map     // the call sites that have been logged; see FirstAt
+	stats func() Stats // the statistics of the pool, without the Lost connections
+	size  func() int   // returns stats().Size
+	fixed bool         // the pool's size never changes, and its statistics are costly
 
 	mu     sync.Mutex
 	open   map[*Request]struct{} // admitted and not yet released
@@ -49,7 +51,7 @@ func newGate(fixed bool, stats func() Stats) *Gate {
 	g.stats = func() Stats {
 		s := stats()
 
-		// A size of 0 means unlimited, so the subtraction must leave at least 1.
+		// Leave out the lost connections, unless they are the whole pool, because a size of 0 would mean unlimited.
 		if lost := int(g.Lost.Load()); lost < s.Size {
 			s.Size -= lost
 			s.InUse -= lost
@@ -74,7 +76,10 @@ func (g *Gate) Acquire(r *Request) error {
 	if g == nil {
 		return nil
 	}
-	if r.gate == nil { // on a retry, other goroutines may be reading the field
+
+	// A Request is reused for a retry, while goroutines of the earlier run may still read r.gate without the lock.
+	// The field is therefore written only once.
+	if r.gate == nil {
 		r.gate = g
 	}
 
@@ -94,6 +99,7 @@ func (g *Gate) Acquire(r *Request) error {
 	r.ready = ready
 	g.shares.enqueue(r)
 
+	// A request with parents is also listed in g.nested, from which dispatch can admit it above the limit.
 	r.parents = g.parentsOf(r)
 	if len(r.parents) > 0 {
 		r.nested = g.nested.PushBack(r)
@@ -104,7 +110,8 @@ func (g *Gate) Acquire(r *Request) error {
 	return g.wait(r, ready)
 }
 
-// wait blocks until the queued request r is admitted, or until its context or that of a member is canceled.
+// wait blocks until the queued request r is admitted, or until its context or one of r.Members is canceled. After a
+// cancellation, it removes r from the queue and admits any requests that r was holding up.
 func (g *Gate) wait(r *Request, ready <-chan struct{}) error {
 	ctx := r.Context
 	if len(r.Members) > 0 {
@@ -145,6 +152,8 @@ func (r *Request) Began() {
 	g := r.gate
 	now := time.Now()
 
+	// The statistics of a fixed pool are too costly to read for every transaction. The next check for a stall fills in
+	// the count instead.
 	waits := int64(waitsUnread)
 	if !g.fixed {
 		waits = g.stats().Waits
@@ -197,6 +206,7 @@ func (g *Gate) isOpen(r *Request) bool {
 	return open
 }
 
+// admit gives r a slot, and starts the checks for a stall unless they are running.
 func (g *Gate) admit(r *Request) {
 	g.open[r] = struct{}{}
 	g.shares.hold(r, 1)
@@ -214,7 +224,8 @@ func (g *Gate) dispatch() {
 		g.wake(r)
 	}
 
-	// A nested request may be what its parent is waiting for, so admit one of them above the limit.
+	// A parent may be waiting for the ack of a nested request's message. The parent would then never release its slot,
+	// so admit one nested request above the limit.
 	for e := g.nested.Front(); e != nil; e = e.Next() {
 		if r := e.Value.(*Request); g.mayExceed(r) {
 			g.excess = append(g.excess, r)
@@ -224,12 +235,14 @@ func (g *Gate) dispatch() {
 	}
 }
 
+// wake admits the waiting request r, and ends its call of wait.
 func (g *Gate) wake(r *Request) {
 	g.dequeue(r)
 	g.admit(r)
 	close(r.ready)
 }
 
+// dequeue removes the waiting request r from its consumer's queue and from g.nested.
 func (g *Gate) dequeue(r *Request) {
 	g.shares.dequeue(r)
 	if r.nested != nil {
@@ -239,8 +252,9 @@ func (g *Gate) dequeue(r *Request) {
 	r.parents = nil
 }
 
-// mayExceed reports whether the nested request r can be admitted above the limit. If others already have
-// been, r must be nested in the latest of them, so the excess grows only with the depth of nesting.
+// mayExceed reports whether the nested request r can be admitted above the limit. The first such request only needs a
+// parent that is still open. Each further one must be nested in the latest request in g.excess, so the excess grows
+// only with the depth of nesting.
 func (g *Gate) mayExceed(r *Request) bool {
 	if len(g.excess) > 0 {
 		return slices.Contains(r.parents, g.excess[len(g.excess)-1])
@@ -262,7 +276,8 @@ func (g *Gate) parentsOf(r *Request) (parents []*Request) {
 
 // Waits reports whether a request of the consumer is waiting for a slot. g may be nil.
 //
-// The throttle then claims no further messages, which would also wait and later all start together.
+// A throttled consumer claims no messages during such a wait. They would wait for slots too, and could then all start
+// together, faster than its rate allows.
 func (g *Gate) Waits(consumer string) bool {
 	if g == nil {
 		return false

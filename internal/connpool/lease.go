@@ -7,13 +7,13 @@ import (
 
 type leaseKey struct{}
 
-// maxLeaseWait limits the wait for the pool. An eighth of a long lease could otherwise use up the timeout of
-// the write itself.
+// maxLeaseWait limits the wait that [ForLease] allows. An eighth of a long lease could otherwise use up the timeout of
+// the transaction that is waiting.
 const maxLeaseWait = 2 * time.Second
 
 // ForLease marks the transactions of ctx as those on which a lease of duration d depends, such as its renewal. If such
 // a transaction waited for a full pool, the lease could expire and another process could repeat the work. It therefore
-// waits only an eighth of d, and package uow then runs it on a connection outside the pool.
+// waits only an eighth of d, at most maxLeaseWait, and package uow then runs it on a connection outside the pool.
 //
 // The mark travels in the context, because the application can wrap a store.
 func ForLease(ctx context.Context, d time.Duration) context.Context {

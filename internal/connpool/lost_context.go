@@ -1,7 +1,9 @@
 package connpool
 
-// Reporter returns the reporter of an open handler transaction, or nil if there is none. A call that
-// has lost its handler's context has no other way to reach the router's logger. g may be nil.
+// Reporter returns the reporter of an arbitrary open handler transaction, or nil if there is none. g may be nil.
+//
+// It serves the warning about a database call that has lost its handler's context. Without that context, the call
+// cannot tell which handler made it, and has no other way to reach a router's logger.
 func (g *Gate) Reporter() Reporter {
 	if g == nil {
 		return nil
@@ -17,7 +19,8 @@ func (g *Gate) Reporter() Reporter {
 	return nil
 }
 
-// FirstAt reports whether this is the first call with site, so that a warning is logged once per pool and call site.
+// FirstAt records site, the place in the application's code that causes a warning, and reports whether it is new. The
+// caller logs only then, so each warning appears once per pool and call site.
 func (g *Gate) FirstAt(site string) bool {
 	_, seen := g.sites.LoadOrStore(site, nil)
 	return !seen

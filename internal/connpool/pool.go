@@ -36,15 +36,19 @@ const (
 	variableSize = false
 )
 
-// For returns the gate of pool, or nil if pool is nil. All callers get the same gate for the same
-// pool. stats must not need a connection or keep a reference to pool.
+// For returns the gate of pool, and creates it on the first call. It returns nil if pool is nil. All callers get the
+// same gate for the same pool.
+//
+// The gate calls stats while the pool is full, so stats must not need a connection. It also retains stats, so a
+// reference to pool in stats would keep the pool from being collected.
 func For[P any](pool *P, stats func(*P) Stats) *Gate { return gateFor(pool, stats, variableSize) }
 
-// ForFixed is like [For], for a pool whose size never changes and whose statistics are costly. The gate
-// reads the size once. It reads the rest only when it checks for a stall, so it overlooks an increase of
-// [Stats.Waits] in the first second of a transaction.
+// ForFixed is like [For], for a pool whose size never changes and whose statistics are costly, such as pgxpool's. The
+// gate reads the size once, and does not read [Stats.Waits] when a transaction begins. The next check for a stall
+// reads it instead, so the gate overlooks waits in up to the first second of a transaction.
 func ForFixed[P any](pool *P, stats func(*P) Stats) *Gate { return gateFor(pool, stats, fixedSize) }
 
+// gateFor implements For and ForFixed. It adds a new gate to gates, and removes it once the pool has been collected.
 func gateFor[P any](pool *P, stats func(*P) Stats, fixed bool) *Gate {
 	if pool == nil {
 		return nil

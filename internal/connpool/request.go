@@ -20,8 +20,9 @@ type Request struct {
 	// least one. A negative value exempts the transaction from the limit.
 	Spare int
 
-	// Urgent makes the request count as the oldest. It does not increase its consumer's share. The write that records
-	// a failed attempt sets it, so that the delivery does not wait for its consumer's whole backlog.
+	// Urgent puts the request at the front of its consumer's queue, as if it had waited longest. It does not increase
+	// that consumer's share. The transaction that stores a failed attempt is urgent, so that its delivery does not
+	// wait behind all the consumer's other requests.
 	Urgent bool
 	// Members holds the contexts of the messages, if several share the transaction. The wait for a
 	// slot ends when any of them is canceled.
@@ -64,11 +65,12 @@ func (r *Request) Value(key any) any {
 	return r.Context.Value(key)
 }
 
-// Carrier is the context of a message that is handled in a request's transaction, but whose context is
-// not derived from that request.
+// Carrier adds a Request to the context of a message that is handled in that request's transaction. Batches and shared
+// transactions need it, because their messages' contexts do not derive from the request.
 //
-// Batches and shared transactions use it. Without it, the gate would not recognize a delivery that such a handler
-// causes as nested, and that delivery could wait for the slot of the handler that waits for it.
+// Suppose that such a handler publishes to an in-process broker and waits for the ack. The new delivery inherits the
+// message's context and needs a slot. Without the Carrier, the gate would not recognize that delivery as nested, and
+// it could wait indefinitely for the slot that the handler holds.
 type Carrier struct {
 	context.Context
 	Request *Request
@@ -104,7 +106,8 @@ func (r *Request) Limit() int {
 	return r.limit(r.gate.size())
 }
 
-// limit returns the number of slots in a pool of the given size, or 0 if there is no limit.
+// limit returns the number of slots in a pool of the given size, or 0 if there is no limit. A pool has at least one
+// slot, even if that leaves fewer connections free than r.Spare asks for.
 func (r *Request) limit(size int) int {
 	if size <= 0 || r.isExempt() {
 		return 0

@@ -13,9 +13,9 @@ type shares struct {
 	slots int            // held by all consumers
 	held  map[string]int // by consumer, without zeros
 
-	waiting  int
+	waiting  int                   // the number of requests in all queues
 	queues   map[string]*list.List // the waiting requests by consumer, without empty lists
-	arrivals int64
+	arrivals int64                 // counts the requests that have been queued; the source of Request.arrival
 
 	firstConsumer       *string // the first consumer that asked for a slot
 	hasSeveralConsumers bool    // another consumer has asked since
@@ -38,7 +38,8 @@ func (s *shares) noteConsumer(r *Request) {
 	}
 }
 
-// hold adds n to the slots that the consumer of r holds.
+// hold adds n to the slots that the consumer of r holds: 1 when r is admitted, and -1 when it is released. An exempt
+// request holds no slot.
 func (s *shares) hold(r *Request, n int) {
 	if r.isExempt() {
 		return
@@ -69,7 +70,7 @@ func (s *shares) hasRoom(r *Request, size int) bool {
 		return !s.hasSeveralConsumers || s.held[r.Consumer] == 0
 	case free == 0:
 		return s.mayBorrow(r, size-limit)
-	default:
+	default: // the limit is already exceeded, for example by a borrowed connection or a nested request
 		return false
 	}
 }
@@ -86,6 +87,8 @@ func (s *shares) mayBorrow(r *Request, spare int) bool {
 	return spareIsDefault && spare > 1 && oneOtherConsumerHoldsAll
 }
 
+// enqueue adds r to the end of its consumer's queue. An urgent request goes to the front instead, and gets the arrival
+// number 0, so that it is also older than the ordinary requests of other consumers.
 func (s *shares) enqueue(r *Request) {
 	queue := s.queues[r.Consumer]
 	if queue == nil {
@@ -114,8 +117,9 @@ func (s *shares) dequeue(r *Request) {
 	r.queued = nil
 }
 
-// next returns the waiting request that gets the next slot, or nil if there is no room for it. Later
-// requests do not overtake it, because a handler with fewer spare connections would then starve it.
+// next returns the waiting request that gets the next slot, or nil if there is no room for that request. It does not
+// try the others then. Requests can have different limits (see [Request.Spare]), and those with a higher limit would
+// otherwise take every slot that becomes free, and starve this one.
 func (s *shares) next(size int) (best *Request) {
 	for _, queue := range s.queues {
 		if r := queue.Front().Value.(*Request); best == nil || s.precedes(r, best) {

@@ -42,23 +42,29 @@ type stallDetector struct {
 	lastProgress time.Time // when a transaction last began or ended
 	fullSince    time.Time // since when every check has found the pool full, or zero
 
+	// When any stall, and when an exhausted pool, was last reported; see reportEvery.
 	reportedStall, reportedExhausted time.Time
 }
 
+// startStallTimer starts the periodic checks unless they are running. The caller holds g.mu.
 func (g *Gate) startStallTimer() {
 	if g.stalls.timer == nil {
-		// A timer is not reused, because it belongs to the testing/synctest bubble that created it.
+		// Each busy period gets a new timer. In a test, a timer belongs to the testing/synctest bubble that created
+		// it, and the gate can outlive that bubble.
 		g.stalls.timer = time.AfterFunc(checkEvery, g.checkForStall)
 	}
 }
 
+// stopStallTimer stops the checks when the last open request is released. It resets fullSince, because no check will
+// notice if the pool stops being full. The caller holds g.mu.
 func (g *Gate) stopStallTimer() {
 	g.stalls.timer.Stop()
 	g.stalls.timer = nil
 	g.stalls.fullSince = time.Time{}
 }
 
-// checkForStall runs on the timer. It reports a stall after releasing g.mu.
+// checkForStall runs on the timer. It schedules the next check, admits waiting requests if the pool has grown, and
+// reports a stall if one is due. The report calls the application's logger, so it is made without g.mu.
 func (g *Gate) checkForStall() {
 	g.mu.Lock()
 
@@ -69,7 +75,7 @@ func (g *Gate) checkForStall() {
 	}
 
 	g.stalls.timer.Reset(checkEvery)
-	g.dispatch() // the pool may have grown
+	g.dispatch()
 	stall, oldest := g.takeDueStall(time.Now())
 	g.mu.Unlock()
 
@@ -99,6 +105,7 @@ func (g *Gate) takeDueStall(now time.Time) (s Stall, oldest *Request) {
 		}
 	}
 
+	// exhaustedAfter is the shorter of the two thresholds, so no report of either kind is due before it.
 	if s.Duration < exhaustedAfter {
 		return s, nil
 	}
@@ -121,13 +128,15 @@ func (g *Gate) takeDueStall(now time.Time) (s Stall, oldest *Request) {
 		return s, nil
 	}
 
-	// pgxpool does not count a wait until it ends, so waiting messages are evidence too. Waiters on
-	// a pool of one prove nothing, because background work waits there for any slow handler.
+	// A full pool is exhausted only if callers wait for it. One sign is that the pool's count of waits has grown since
+	// the oldest transaction began. pgxpool does not count a wait until it ends, so a waiting handler transaction is a
+	// sign too. On a pool of one, neither proves anything, because background work waits there for any slow handler.
 	hasWaiters := s.Pool.Size > 1 && (s.Pool.Waits > oldest.waits || s.Waiting > 0)
 	stayedFull := !w.fullSince.IsZero() && now.Sub(w.fullSince) >= exhaustedAfter
 	s.Exhausted = hasWaiters && stayedFull
 
 	switch {
+	// Exhaustion is the more severe report. It suppresses the next reports of an ordinary stall, but not vice versa.
 	case s.Exhausted && now.Sub(w.reportedExhausted) >= reportEvery:
 		w.reportedExhausted = now
 		w.reportedStall = now

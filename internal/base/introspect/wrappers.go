@@ -11,10 +11,10 @@ import (
 // the optional methods of the value inside it. This file finds that value, and decides whether the library may call
 // it directly.
 
-// Unwrap calls the Unwrap method of v, which can have any result type. inner is the zero T if the
-// result is nil or is not a T.
+// Unwrap calls the Unwrap method of v, which can have any result type. inner is the zero T if the result is nil or is
+// not a T, and also if the method panics. hasMethod is true in all these cases.
 func Unwrap[T any](v T) (inner T, hasMethod bool) {
-	defer func() { _ = recover() }() // Unwrap can be promoted from a nil pointer
+	defer func() { _ = recover() }() // the method panics if v inherits it from an embedded nil pointer
 
 	m := reflect.ValueOf(v).MethodByName("Unwrap")
 	hasMethod = isGetter(m)
@@ -73,6 +73,7 @@ func PassesThrough[T any](wrapper T) bool {
 		}
 	}
 
+	// With a second embedded field, an inherited method could come from that field instead of the store.
 	if len(embedded) != 1 || !embedded[0].AssignableTo(reflect.TypeFor[T]()) {
 		return false
 	}
@@ -119,6 +120,7 @@ func Wrapped[T any](v any) (none T, ok bool) {
 		switch {
 		case t.AssignableTo(want):
 			matches = append(matches, field)
+		// The field holds the value directly, but its methods have pointer receivers.
 		case pointer.Type().AssignableTo(want):
 			matches = append(matches, pointer)
 		// A mutex suggests that the wrapper replaces its wrapped value at run time.

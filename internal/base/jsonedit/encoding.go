@@ -16,8 +16,9 @@ const (
 	saveUTF8 = "save the file as UTF-8"
 )
 
-// decode converts data to UTF-8 without a byte order mark, and describes the conversion in note. If
-// data is malformed, text includes everything before the problem.
+// decode converts data to UTF-8 without a byte order mark. note is a sentence that tells the operator about the
+// conversion, or "" if none was needed. If data is malformed, p says why, and text includes at least everything before
+// p.offset, so that the caller can compute the line and column.
 func decode(data []byte) (text []byte, note string, p *problem) {
 	if name, width, order := wideEncoding(data); width > 0 {
 		text, ok := decodeWide(data, width, order)

@@ -33,6 +33,7 @@ func Prepare(old, edited []byte, force bool) (payload []byte, note string, err e
 	// A valid edit needs no conversion. If the old payload is not JSON, the new one need not be either.
 	case isValidJSON(edited) || !isValidJSON(old):
 		return edited, "", nil
+	// The old payload is valid JSON and the edit is not. In the next two cases, the operator only gets a note.
 	case force:
 		note = "The new payload is not valid JSON in UTF-8. The edit is forced, so its bytes are used unchanged."
 		return edited, note, nil

@@ -9,15 +9,15 @@ import "strings"
 type grammarPlace int
 
 const (
-	inValue grammarPlace = iota
-	inString
-	inEscape
-	inNumber
-	beforeKey
-	afterKey
-	afterValue
-	afterEnd
-	tooDeep
+	inValue    grammarPlace = iota // where a value must start, or inside true, false or null
+	inString                       // between the quotes of a string or key
+	inEscape                       // after a backslash in a string
+	inNumber                       // after a number's sign or first digit
+	beforeKey                      // where a key must start
+	afterKey                       // where a colon must follow
+	afterValue                     // where a comma or closing bracket must follow
+	afterEnd                       // after the outermost value, where only white space is allowed
+	tooDeep                        // at a bracket that exceeds maxDepth
 )
 
 const (
@@ -30,6 +30,7 @@ const (
 func locate(text []byte) (offset int, in grammarPlace) {
 	p := parser{text: text}
 	if p.value(0) {
+		// The value is valid but the text is not, so the error is whatever follows the value.
 		p.advanceTo(afterEnd)
 	}
 	return p.at, p.in
@@ -153,8 +154,9 @@ func (p *parser) restOfString() bool {
 	return true
 }
 
-// number consumes a number. It changes the place only after a sign or a digit, because any other text
-// is an invalid value and not an invalid number.
+// number consumes a number. The method value calls it for any text that starts no other kind of value. It therefore
+// sets p.in to inNumber only after a sign or a digit, so that other text is reported as an invalid value and not as an
+// invalid number.
 func (p *parser) number() bool {
 	if p.accept("-") {
 		p.in = inNumber

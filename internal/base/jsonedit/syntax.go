@@ -18,6 +18,9 @@ func checkSyntax(text []byte) *problem {
 	}
 
 	at, in := locate(text)
+
+	// The parser ran out of text. The problem is placed before any trailing white space, where the operator must
+	// continue.
 	if at >= len(text) {
 		return &problem{
 			offset: len(bytes.TrimRight(text, space)),
@@ -69,10 +72,12 @@ func explain(text []byte, at int, in grammarPlace) *problem {
 		return problemHere("JSON does not allow NaN or Infinity", "use a number, a string or null")
 	case nextIs("'", "‘", "’", "“", "”", "„"):
 		return problemHere(unexpected, `enclose strings in straight double quotes (")`)
+	// Outside a string, JSON allows no non-ASCII characters, and no control characters other than white space.
 	case r >= utf8.RuneSelf || r < ' ':
 		return problemHere(unexpected+" outside a string", "remove it")
 	}
 
+	// Any other mistake is described by what the grammar expected in its place.
 	switch in {
 	case afterEnd:
 		return problemHere(unexpected+" after the end of the JSON value", "remove the extra text")

@@ -15,13 +15,15 @@ import (
 // Message IDs, keys and error texts come from other systems. Watermill's standard logger prints them
 // verbatim, so a newline could forge a log line, and an escape sequence could control a terminal.
 
-// needsEscaping reports whether logger may print control characters. The handlers of log/slog quote them.
+// needsEscaping reports whether logger may print control characters verbatim. Watermill's slog adapter does not,
+// because the handlers of log/slog quote them. Neither does a logger that discards its lines.
 func needsEscaping(logger watermill.LoggerAdapter) bool {
 	_, quotes := withoutPolicy(logger).(*watermill.SlogLoggerAdapter)
 	return !quotes && !Discards(logger)
 }
 
-// safeFields returns fields with control characters escaped. It does not modify its argument.
+// safeFields returns fields with control characters escaped, if logger needs that. It does not modify fields, but
+// returns that same map if no value changes.
 func safeFields(logger watermill.LoggerAdapter, fields watermill.LogFields) watermill.LogFields {
 	if !needsEscaping(logger) {
 		return fields
@@ -49,12 +51,13 @@ func safeFields(logger watermill.LoggerAdapter, fields watermill.LogFields) wate
 	return safe
 }
 
-// safeError returns err, or wraps it if its text has control characters.
+// safeError returns err. If logger needs escaping and the text of err has control characters, it returns a wrapper
+// with the escaped text instead.
 func safeError(logger watermill.LoggerAdapter, err error) error {
 	if !needsEscaping(logger) {
 		return err
 	}
-	if text := fmt.Sprint(err); hasControls(text) { // unlike Error, Sprint accepts a nil pointer
+	if text := fmt.Sprint(err); hasControls(text) { // err.Error() could panic if err is or holds nil
 		return escapedError{text: escape(text), cause: err}
 	}
 	return err

@@ -25,9 +25,11 @@ func logFailedDelivery(logger watermill.LoggerAdapter, message string, err error
 	var repeatsAnotherLine bool
 	switch message {
 	case "Handler returned error", "Cannot publish messages":
+		// The library has logged this failure itself if the error comes from MarkLogged.
 		repeatsAnotherLine = errors.As(err, new(loggedError))
 	case "Publishing produced messages failed":
-		// This line follows "Cannot publish messages", unless the handler has no publisher.
+		// Watermill logs "Cannot publish messages" for a failed publish, and then this line for the same error. If the
+		// handler returned messages but has no publisher, Watermill logs only this line.
 		repeatsAnotherLine = !errors.Is(err, wmessage.ErrOutputInNoPublisherHandler)
 	default:
 		return false

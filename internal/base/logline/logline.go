@@ -61,15 +61,15 @@ type Info line
 // Debug is a line that is logged at debug level.
 type Debug line
 
-// Log writes the line with err and fields.
+// Log writes the line with err and fields, and escapes their control characters.
 //
-// Like the other Log methods, it escapes control characters and then writes to the application's logger. It
-// bypasses the router's wrapper (withoutPolicy), which would escape the line again.
+// logger can be a policyLogger, the router's wrapper that escapes the lines of Watermill itself. The Log methods in
+// this file have already escaped their line, so they bypass that wrapper (withoutPolicy).
 func (l Error) Log(logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
 	withoutPolicy(logger).Error(l.Message, safeError(logger, err), safeFields(logger, line(l).with(fields)))
 }
 
-// Log writes the line with fields.
+// Log writes the line with fields, at warning or info level; see [Info].
 func (l Info) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
 	log := withoutPolicy(logger).Info
 	if strings.HasPrefix(l.Message, warningPrefix) {
@@ -87,7 +87,7 @@ func (l Debug) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
 }
 
 // with returns a copy of fields with the line's fixed fields added. A "detail" or "remedy" in
-// fields replaces the fixed text.
+// fields replaces the fixed text, but an "event" does not, because alerts match that name.
 func (l line) with(fields watermill.LogFields) watermill.LogFields {
 	all := make(watermill.LogFields, len(fields)+3)
 	if l.Detail != "" {

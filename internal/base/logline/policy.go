@@ -16,10 +16,10 @@ import (
 // startup. The router attaches it to the loggers that it passes to other packages. A logger without a
 // policy neither accepts nor rejects a risk.
 type Policy struct {
-	Strict   bool
-	Accepted []string // events
+	Strict   bool     // Config.Strict: a recorded risk fails the startup
+	Accepted []string // the event names of the risks that the application has accepted
 
-	parent *Policy // records the risks instead; see Accepting
+	parent *Policy // in a result of Accepting, the router's policy, whose fields below are used instead
 
 	mu      sync.Mutex
 	started bool     // EndStartup has been called, so no further risk is recorded
@@ -47,7 +47,8 @@ func (p *Policy) SharesStartup(other *Policy) bool {
 // root returns the router's policy, which holds the state of the startup.
 func (p *Policy) root() *Policy { return cmp.Or(p.parent, p) }
 
-// Attach returns a logger that writes to logger and carries p, which may be nil.
+// Attach returns a logger that writes to logger and carries p, which may be nil. p replaces any policy that logger
+// carries. The result shares the counts of repeated lines with logger; see [Summarizing].
 func (p *Policy) Attach(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
 	return policyLogger{
 		LoggerAdapter: withoutPolicy(logger),
@@ -56,8 +57,9 @@ func (p *Policy) Attach(logger watermill.LoggerAdapter) watermill.LoggerAdapter 
 	}
 }
 
-// EndStartup stops the recording. It returns the sorted events of the risks that were logged and not
-// accepted. If p is strict, it also returns an error for each line. Later calls return nothing.
+// EndStartup stops the recording and clears the recorded risks, so later calls return nothing. It returns the event
+// names of the risks that were logged and not accepted, sorted and without duplicates. If the policy is strict, it
+// also returns an error for each time that such a risk was logged.
 func (p *Policy) EndStartup() (events []string, errs []error) {
 	p = p.root()
 	p.mu.Lock()
@@ -128,6 +130,8 @@ type policyLogger struct {
 	repeats *repeats // see Summarizing
 }
 
+// With returns a logger that adds fields to every line. It wraps the result again, because the application's With
+// would return a logger without the policy and the counts.
 func (l policyLogger) With(fields watermill.LogFields) watermill.LoggerAdapter {
 	return policyLogger{
 		LoggerAdapter: l.LoggerAdapter.With(safeFields(l.LoggerAdapter, fields)),

@@ -18,7 +18,8 @@ import (
 const (
 	// repeatsLogged is how many lines of one group are logged before the group is summarized.
 	repeatsLogged = 10
-	// repeatsPeriod is the time between two summaries. A group ends after a period without a summary.
+	// repeatsPeriod is the time between two summaries. A group ends when a period passes in which no line had to wait
+	// for a summary. The next similar line then starts a new group.
 	repeatsPeriod = 10 * time.Second
 	// maxGroups limits the groups of distinct errors. Further errors form one group per event and consumer.
 	maxGroups = 100
@@ -97,7 +98,8 @@ func (l Error) LogRepeating(logger watermill.LoggerAdapter, err error, fields wa
 	logRepeating(logger, l.Message, err, line(l).with(fields))
 }
 
-// LogRepeating is like [Error.LogRepeating]. It groups the lines by cause, which is not logged.
+// LogRepeating is like [Error.LogRepeating]. An Info line has no error, so cause takes its place in grouping similar
+// lines. cause itself is not logged.
 func (l Info) LogRepeating(logger watermill.LoggerAdapter, cause error, fields watermill.LogFields) {
 	summary := func(count int) {
 		l.Log(logger, fields.Add(watermill.LogFields{"count": count}))
@@ -130,6 +132,7 @@ func logRepeating(logger watermill.LoggerAdapter, message string, err error, fie
 	}
 }
 
+// logAsDebug writes an error line at debug level. That level takes no error, so err becomes the field "error".
 func logAsDebug(logger watermill.LoggerAdapter, message string, err error, fields watermill.LogFields) {
 	withoutPolicy(logger).Debug(message, safeFields(logger, fields.Add(watermill.LogFields{"error": fmt.Sprint(err)})))
 }
@@ -137,11 +140,15 @@ func logAsDebug(logger watermill.LoggerAdapter, message string, err error, field
 // admit counts a line in its group, and reports whether the caller should log it now at its usual level. If not,
 // admit keeps the function summary, and starts the group's timer unless it is running. At the end of the period,
 // the timer calls the summary of the latest such line. A nil r admits every line.
+//
+// event identifies the kind of line. logRepeating passes the line's text instead of an event name, because Watermill's
+// own lines have none.
 func (r *repeats) admit(event string, err error, fields watermill.LogFields, summary func(count int)) bool {
 	if r == nil {
 		return true
 	}
 
+	// The fingerprint ignores the numbers and IDs in the error, which differ between messages with the same problem.
 	key := groupKey{event: event, error: fingerprint.Text(fmt.Sprint(err))}
 	now := time.Now()
 	key.consumer, _ = fields["consumer"].(string)
@@ -195,7 +202,8 @@ func (r *repeats) currentGroup(key groupKey, now time.Time) *repeatGroup {
 	return r.groups[key]
 }
 
-// summarize logs the lines that g has counted, and starts its next period.
+// summarize logs one summary for the lines that wait in g, if any, and starts the next period of g. It leaves g.logged
+// unchanged, so a continuing outage logs only summaries.
 func (r *repeats) summarize(g *repeatGroup) {
 	r.mu.Lock()
 	count := g.count

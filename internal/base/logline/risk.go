@@ -32,7 +32,8 @@ func (l Risk) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
 }
 
 // Log writes the line with fields, as a warning. If the application has accepted the event, the line is written at
-// info level instead. If the application has set no logger, a warning goes to slog's default logger.
+// info level instead, with the field "accepted". If the application has set no logger, a warning goes to slog's
+// default logger.
 func (l Advisory) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
 	all := safeFields(logger, line(l).with(fields))
 	if policyOf(logger).Accepts(l.Event) {
@@ -47,8 +48,9 @@ func (l Advisory) Log(logger watermill.LoggerAdapter, fields watermill.LogFields
 		return
 	}
 
-	// The logger has no warning level, so the line is logged at error level, which needs an error.
-	// Watermill's standard logger overwrites the field "err" with it, so the error repeats that field.
+	// The logger has no warning level, so the line is logged at error level, which needs an error. Watermill's
+	// standard logger prints that error as the field "err", and overwrites any such field of the line. If the line has
+	// that field, its text therefore becomes the error, so that it is not lost.
 	text := "unsafe setup"
 	if cause, ok := all["err"].(string); ok {
 		text = cause
@@ -86,6 +88,8 @@ func (l Risk) Rejected(logger watermill.LoggerAdapter) bool {
 func (l Risk) describe(fields watermill.LogFields) error {
 	all := line(l).with(fields)
 
+	// The subjects are the fields that say what the risk affects, such as the consumer. The three fixed fields have
+	// other places in the text.
 	var subjects []string
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if name != "event" && name != "detail" && name != "remedy" {

@@ -13,8 +13,9 @@ func (u Unset) With(watermill.LogFields) watermill.LoggerAdapter { return u }
 // OrDefault returns logger, or slog's default logger if logger is [Unset].
 func OrDefault(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
 	if _, unset := withoutPolicy(logger).(Unset); unset {
-		// The application has not asked for logs, so only a high level is certain to be noticed. The
-		// struct hides the adapter's type from warnFunc, so that a risk is logged at error level.
+		// The application has not asked for logs, so only a high level is certain to be noticed. warnFunc would
+		// recognize the slog adapter and log at warning level. The struct hides the adapter's type from warnFunc, so
+		// that a risk is logged at error level.
 		return struct{ watermill.LoggerAdapter }{watermill.NewSlogLogger(nil)}
 	}
 	return logger

@@ -8,6 +8,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 )
 
+// warningPrefix starts the message of every warning. [Info.Log] chooses the level by it.
 const warningPrefix = "WARNING: "
 
 // warnFunc returns the function that logs a warning with logger, or nil if logger has no
@@ -35,7 +36,8 @@ func warnFunc(logger watermill.LoggerAdapter) func(string, watermill.LogFields) 
 		return l.Warn
 	}
 
-	// Watermill's slog adapter has no method for warnings, but a second adapter can map Info to that level.
+	// Watermill's slog adapter has no method for warnings. Read the *slog.Logger inside it, and build a second adapter
+	// whose Info method logs at warning level. CheckWarningLevel reports the error that is ignored here.
 	if inner, _ := introspect.SlogLogger(withoutPolicy(logger)); inner != nil {
 		infoAsWarning := map[slog.Level]slog.Level{slog.LevelInfo: slog.LevelWarn}
 		return watermill.NewSlogLoggerWithLevelMapping(inner, infoAsWarning).Info

@@ -12,11 +12,13 @@ import (
 // BacklogKeyPrefix starts every result of [BacklogKey]. The statement inbox_blocked repeats it.
 const BacklogKeyPrefix = "(paused backlog of "
 
-// BacklogKey returns the ordering key of a topic's paused backlog. It is for a subscriber that delivers one message
-// at a time, but lets later messages overtake a failed one. To preserve that behavior, a message loses this key
-// when it fails or is rescheduled.
+// BacklogKey returns the ordering key of a topic's paused backlog. The key is used for a subscriber that delivers one
+// message at a time, but lets later messages overtake a failed one. The backlog must behave the same way, so the inbox
+// removes this key from a message that fails or is rescheduled.
 func BacklogKey(topic string) string {
-	const limit = 200 // every database can store the result
+	// Every database must be able to store the key. Quoting makes any topic printable ASCII, which can be cut at
+	// any byte, and the limit leaves room for the prefix in the ordering key's column.
+	const limit = 200
 	quoted := strconv.QuoteToASCII(topic)
 	return BacklogKeyPrefix + quoted[:min(len(quoted), limit)] + ")"
 }

@@ -41,6 +41,8 @@ func ResolveConsumer(s Naming) (name, former string) {
 	switch {
 	case s.Explicit == "" && !s.NewService:
 		return qualified, s.Handler
+	// The application has chosen the unqualified name. The handler may have run under its default name before, so that
+	// is the former name.
 	case s.Explicit == s.Handler:
 		return s.Handler, qualified
 	}
@@ -55,6 +57,9 @@ func ResolveConsumer(s Naming) (name, former string) {
 // handler from a backlog of another service.
 func MayBelongTo(name string, s Naming) bool {
 	hasServicePrefix := s.Service != "" && strings.HasPrefix(name, s.Service+"/")
+
+	// A name without any service prefix can date from before this service set Service, unless the service has always
+	// had it.
 	mayPredateService := !s.NewService && !strings.Contains(name, "/")
 	return hasServicePrefix || mayPredateService
 }
@@ -67,8 +72,9 @@ func ConsumerProblem(name string) string {
 	return inbox.TextFault(name, inbox.MaxID)
 }
 
-// ImplicitOrderingKey returns the ordering key under which the router stores the messages of an
-// ordered subscription that have no key from the application. scope names the topic or partition.
+// ImplicitOrderingKey returns the ordering key under which the router stores the messages of an ordered subscription
+// that have no key from the application. Sharing a key keeps them in order. scope names the topic or partition, as in
+// "topic orders, partition 3". The result can be too long to store, so pass it to [StorableKey].
 func ImplicitOrderingKey(scope string) string { return "(" + scope + ")" }
 
 // StorableKey returns key, or its hash if the database cannot store the key.

@@ -12,9 +12,10 @@ import (
 // can die again, and the hook's effect, such as a refund, must not repeat. The hook is therefore deduplicated like
 // a handler: it commits with an inbox row, under a consumer name that this file derives.
 
-// deadHookPrefix has the form of a service prefix on purpose. The purge statements keep the inbox
-// row of "service/name" while "name" has a dead or retrying message with the same ID or idempotency
-// key. The record of a dead hook therefore outlives its dead message.
+// deadHookPrefix has the form of a service prefix on purpose. The purge statements keep an inbox row of the consumer
+// "service/name" while the consumer "name" has a dead or retrying message with the same ID or idempotency key. They
+// treat "(dead hook)/name" the same way, so the row that records a hook is not purged while its message can still be
+// replayed.
 const deadHookPrefix = "(dead hook)/"
 
 // DeadHookConsumer returns the consumer name of the inbox rows that record for which of consumer's

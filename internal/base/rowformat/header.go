@@ -30,7 +30,8 @@ type header struct {
 	Accepted bool `json:"accepted,omitempty"`
 }
 
-// rowName returns the value of [header.Row]. It is the same in both queues of a consumer.
+// rowName returns the value of [header.Row]. It omits the suffix of a retry queue, so it is the same in both queues of
+// a consumer.
 func rowName(queue, id string) string { return Consumer(queue) + " " + id }
 
 // Encode returns the JSON for the metadata column of the row that stores msg. queue and id are the
@@ -52,8 +53,9 @@ func EncodeMap(queue, id string, msg *message.Message, origin Origin) map[string
 		Accepted:  !origin.Broker,
 	}
 
-	// The header also holds the exact metadata if the text form has changed an entry, or if the header
-	// will overwrite one.
+	// The column holds only text, so TextMetadata may have replaced or truncated an entry. The message may also have
+	// its own entry under headerKey, which the header overwrites below. If either happens, the header gets an exact
+	// copy of all the metadata, from which Decode restores it.
 	_, usesHeaderKey := text[headerKey]
 	if usesHeaderKey || !maps.Equal(text, msg.Metadata) {
 		for key, value := range msg.Metadata {
@@ -61,7 +63,8 @@ func EncodeMap(queue, id string, msg *message.Message, origin Origin) map[string
 		}
 	}
 
-	// Decode takes a row without a header for a message that Accept has stored unchanged.
+	// The header is omitted if Decode does not need it. Outside a retry queue, Decode takes a row without a header for
+	// a message that Accept has stored, with the ID and metadata that the row shows.
 	plainlyAccepted := !origin.Broker && origin.Intake == nil && !IsRetryQueue(queue)
 	storedUnchanged := msg.UUID == id && h.Metadata == nil
 	if !plainlyAccepted || !storedUnchanged {
@@ -88,10 +91,13 @@ func Decode(queue string, msg *message.Message) Origin {
 	}
 
 	switch {
-	// Headers of row format 1 have no Row to check, and record their origin only in Accepted.
-	case h.Row == "" && IsRetryQueue(queue): // row format 1
+	// Headers of row format 1, the oldest (see the package comment), have no Row to check. They record their origin
+	// only in Accepted.
+	case h.Row == "" && IsRetryQueue(queue):
 		h.Broker = !h.Accepted
-	case h.Row != rowName(queue, msg.UUID): // the header was copied from another message
+	// The header was written for another row, and was copied here with that message's metadata. It stays in msg
+	// as an ordinary entry.
+	case h.Row != rowName(queue, msg.UUID):
 		return Origin{Broker: IsRetryQueue(queue)}
 	}
 
@@ -108,9 +114,10 @@ func Decode(queue string, msg *message.Message) Origin {
 		text := TextMetadata(exact)
 		delete(text, headerKey)
 
-		// The row holds the metadata twice: as text, and as exact bytes in the header. Earlier
-		// releases applied an operator's edit only to the text. If the two differ, apply that edit
-		// to the exact bytes too.
+		// The row holds the metadata twice: as text, now in msg.Metadata, and as exact bytes in the header. Earlier
+		// releases apply an operator's edit only to the text. If the text is not what the exact bytes would produce,
+		// it was edited, so the edited entries win and the others get their exact bytes. A header of row format 1,
+		// which has no Row, is used as it is.
 		if h.Row != "" && !maps.Equal(text, msg.Metadata) {
 			exact = WithBytes(msg.Metadata, exact)
 		}
@@ -128,11 +135,12 @@ func Decode(queue string, msg *message.Message) Origin {
 	return h.Origin
 }
 
-// ReservedEntry returns the key of a metadata entry of msg that [Decode] would mistake for the
-// library's own header if msg were stored in queue. It returns "" if there is none.
+// ReservedEntry returns headerKey if msg has a metadata entry that [Decode] would take for the header of its row in
+// queue. Otherwise it returns "".
 //
-// Accept rejects such a message, because Decode would let that entry replace the message's UUID, metadata and
-// origin.
+// Accept rejects such a message, because Decode would let that entry replace the message's UUID, metadata and origin.
+// Later in the same call, package outboxstore uses ReservedEntry to recognize a message to which the inbox itself has
+// added the header.
 func ReservedEntry(queue string, msg *message.Message) string {
 	encoded, found := msg.Metadata[headerKey]
 	if !found {

@@ -43,7 +43,8 @@ type Intake struct {
 	Retained bool `json:"retained,omitempty"`
 }
 
-// HasRow reports whether the intake deduplicates. in may be nil.
+// HasRow reports whether the intake deduplicates its messages, and so has written an inbox row for this one. in may be
+// nil.
 func (in *Intake) HasRow() bool { return in != nil && in.MessageID != "" }
 
 // Key returns the key of the intake's inbox row.
@@ -63,10 +64,15 @@ func (in *Intake) HookKey() inbox.Key {
 	return key
 }
 
-// ScopedKey returns the idempotency key with which the message is stored under another tenant. That tenant's
-// other messages can have equal keys, so the result names the intake and the original tenant. It omits the
-// prefix of the router's service, because adding that prefix must not change the key. earlier is the number
-// of messages that the delivery has already stored for the same target.
+// ScopedKey returns the idempotency key for a message that the intake stores under another tenant than in.Tenant. An
+// idempotency key is unique only within its tenant, so in.IdempotencyKey could match an unrelated message of the new
+// tenant. The result therefore also names the intake and the original tenant.
+//
+// service is the router's Config.Service. Its prefix is removed from the intake's name, so that setting Service later
+// does not change the key.
+//
+// earlier is the number of messages that this delivery has already stored for the same target. Each further message
+// gets a number in its key, so that it is not a duplicate of the first.
 func (in *Intake) ScopedKey(service string, earlier int) string {
 	scope := fmt.Sprintf("intake %+q, tenant %+q", strings.TrimPrefix(in.Consumer, service+"/"), in.Tenant)
 	if earlier > 0 {

@@ -13,7 +13,8 @@ import (
 // maxValue limits the text form of a metadata value, in bytes.
 const maxValue = 64 << 10
 
-// TextMetadata returns a copy of metadata in which invalid text is replaced and long entries are truncated.
+// TextMetadata returns a copy of metadata that a text column can store. Invalid UTF-8 and NUL bytes become "?", and
+// long keys and values are truncated.
 func TextMetadata(metadata map[string]string) map[string]string {
 	text := make(map[string]string, len(metadata))
 
@@ -33,6 +34,7 @@ func WithBytes(edited, original map[string]string) map[string]string {
 	for key, value := range original {
 		textKey := fitText(key, inbox.MaxID)
 		if given, ok := edited[textKey]; ok && given == fitText(value, maxValue) {
+			// The entry is unchanged. Its exact key can differ from its text key, so remove the latter first.
 			delete(metadata, textKey)
 			metadata[key] = value
 		}

@@ -105,9 +105,12 @@ func AddedMetadata(original, decorated message.Metadata) string {
 	return added.Encode()
 }
 
-// RestoreAdded copies o.AddedMetadata, the entries that subscriber decorators added on the first
-// delivery, into a retried msg. It does not overwrite a non-empty value. It also skips any key in
-// stored, the row's metadata, so that a value that an operator has cleared stays empty.
+// RestoreAdded copies o.AddedMetadata, the entries that subscriber decorators added on the first delivery, into the
+// metadata of a retried msg. A decorator may have derived them from a context value of the broker's subscriber, which
+// a retry lacks.
+//
+// It does not overwrite a non-empty value. It also skips any key in stored, the metadata as it was read from the row,
+// so that a value that an operator has cleared stays empty.
 func (o Origin) RestoreAdded(msg *message.Message, stored message.Metadata) {
 	added, _ := url.ParseQuery(o.AddedMetadata) // malformed entries are left out
 	for key := range added {

@@ -42,7 +42,7 @@ func OriginalOwner(name string) (owner string, ok bool) {
 // column. In such a copy, name ends in an [OriginalSuffix] and text starts with an [EditorLine].
 // ParseOriginal then returns the name without the suffix, the editor's name, and the rest of text.
 //
-// Both signs are required, because a user can choose a name that happens to end like the suffix.
+// The suffix alone is not enough, because a user can choose a name that happens to end like it.
 func ParseOriginal(name, text string) (owner, editor, lastError string, ok bool) {
 	owner, suffixed := OriginalOwner(name)
 	editor, lastError, hasEditor := strings.Cut(text, "\n")

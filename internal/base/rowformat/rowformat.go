@@ -56,12 +56,12 @@ func Consumer(queue string) string { return strings.TrimSuffix(queue, RetrySuffi
 // current name.
 const RenameMarker = "(since then the consumer has this name)"
 
-// SplitMarker is the message ID of the inbox row that records that a consumer's middleware splits messages, and has
-// given one of the resulting parts the ID of the whole message. An inbox row with that ID then does not prove that
-// the whole message was processed.
+// SplitMarker is the message ID of an inbox row that records a fact about a consumer: its middleware splits messages
+// into parts, and has given one part the ID of the whole message. For such a consumer, the inbox row of a message's ID
+// may stand for that part alone, so it does not prove that the whole message was processed.
 //
-// Like a [RenameMarker], the row is never purged. It belongs to the [DeadHookConsumer], so that it does not count
-// as a message under a consumer's former name.
+// Like a [RenameMarker], the marker is never purged. It is stored under the name from [DeadHookConsumer]. Under the
+// consumer's own name, it would count as a processed message of the former name after a rename.
 const SplitMarker = "(the consumer splits messages)"
 
 // IsReused reports whether id is the generated ID of a row whose payload arrived with the ID of another message.

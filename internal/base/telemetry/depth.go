@@ -54,12 +54,15 @@ const (
 	maxQueryWait = time.Second
 )
 
-// Observe reports the result of query as the queue's "depth" and "oldest_age" gauges until stop is
-// called. A nil provider means OpenTelemetry's global provider.
+// Observe reports the result of query as the "depth" and "oldest_age" gauges until stop is called. queue is the prefix
+// of their names, [Outbox] or [Stored]. For Stored, it also reports which consumers are paused. A nil provider means
+// OpenTelemetry's global provider.
 //
-// It calls query only when metrics are collected, at most every few seconds, and never concurrently.
-// After query fails, the gauges have no values until a later call succeeds. Meanwhile, collecting
-// metrics does not wait for query, so an outage does not slow it down.
+// It calls query only when metrics are collected, at most every few seconds, and never concurrently. After query
+// fails, the gauges have no values until a later call succeeds. Until then, a collection does not wait for query, so
+// an outage does not slow it down.
+//
+// stop cancels a running query, and waits for it to return.
 func Observe(provider metric.MeterProvider, queue string, query func(context.Context) ([]Depth, error)) (stop func()) {
 	m := newMeter(provider, "")
 	depth, _ := m.Int64ObservableGauge(queue+"depth", metric.WithUnit("{message}"),
@@ -163,6 +166,8 @@ func (w *queryCache) refresh(queryDone chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
+	// A slow query is cached for longer, which limits its load on the database. w.took is still the duration of the
+	// previous query; see cacheFactor.
 	usualDuration := min(took, w.took)
 	cacheFor := min(max(minCached, cacheFactor*usualDuration), maxCached)
 	if err != nil {

@@ -25,6 +25,8 @@ func ObserveLag(provider metric.MeterProvider, group, topic string, lag func() m
 		}
 		return nil
 	}, gauge)
+
+	// The gauge is optional, so a failed registration is not reported. It leaves nothing to stop.
 	if err != nil {
 		return func() {}
 	}

@@ -27,10 +27,10 @@ var buckets = []float64{0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5,
 type meter struct {
 	metric.Meter
 	label          string
-	router         []attribute.KeyValue // the router's name, if the provider comes from WithRouter
-	counters       []metric.Int64Counter
-	durations      []Duration
-	optionsByValue sync.Map // value of the label → *attributeOptions
+	router         []attribute.KeyValue  // the router's name, if the provider comes from WithRouter
+	counters       []metric.Int64Counter // optionsFor starts their series at 0
+	durations      []Duration            // Timed asks whether any of them is recorded
+	optionsByValue sync.Map              // value of the label → *attributeOptions
 
 	placeholder metric.MeterProvider // set if the application has installed no provider yet
 
@@ -124,6 +124,8 @@ func (m *meter) enabled(instrument any) func(context.Context) bool {
 		return func(context.Context) bool { return otel.GetMeterProvider() != m.placeholder }
 	}
 
+	// The provider is the application's choice. Only a no-op provider is known to record nothing, and it is recognized
+	// by the types of its instruments.
 	wanted := true
 	switch instrument.(type) {
 	case noop.Int64Counter, noop.Float64Histogram:
@@ -133,10 +135,11 @@ func (m *meter) enabled(instrument any) func(context.Context) bool {
 	return func(context.Context) bool { return wanted }
 }
 
-// optionsFor returns the cached attribute options for a consumer or topic name. An empty name is omitted. Once the
-// meter has reached its limit, all further names share the options of otherTopics.
+// optionsFor returns the attribute options for value, the name of a consumer or topic, and caches them on first use.
+// For an empty value, the options lack the meter's label. Once m.limit values have separate series, all further values
+// share the options of otherTopics.
 //
-// For a new name, optionsFor also initializes every counter to 0. Without that, a series would start at 1, and a
+// For a new non-empty value, optionsFor also adds 0 to every counter. Without that, a series would start at 1, and a
 // rate query would miss the first event.
 func (m *meter) optionsFor(value string) *attributeOptions {
 	if known, ok := m.optionsByValue.Load(value); ok {
@@ -156,6 +159,7 @@ func (m *meter) optionsFor(value string) *attributeOptions {
 		}
 	}
 
+	// The options exist if a concurrent call has added them, or if value is now otherTopics and that was used before.
 	if known, ok := m.optionsByValue.Load(value); ok {
 		return known.(*attributeOptions)
 	}
@@ -232,9 +236,9 @@ type Duration struct {
 	enabled    func(context.Context) bool
 }
 
-// Since records the time elapsed since start, and returns the current time for the next
-// measurement. If start is zero, which means that metrics are off, it records nothing and returns
-// the zero time.
+// Since records the time elapsed since start for the consumer or topic that the last argument names. It returns the
+// current time, as the start of the next measurement. A zero start, which meter.Now returns while metrics are off,
+// records nothing and is returned unchanged.
 func (d Duration) Since(ctx context.Context, start time.Time, of string) time.Time {
 	if start.IsZero() {
 		return start

@@ -56,11 +56,12 @@ const (
 	Stored = "watermill_inbox.stored." // with the attribute "consumer"
 )
 
-// NewQueue creates the metrics of queue, which is [Outbox] or [Stored]. A nil provider means
-// OpenTelemetry's global provider.
+// NewQueue creates the metrics of queue, which is [Outbox] or [Stored]. label is the name of the attribute that
+// distinguishes their series: "topic" or "consumer". A nil provider means OpenTelemetry's global provider.
 func NewQueue(provider metric.MeterProvider, queue, label string) *Queue {
 	m := newMeter(provider, label)
 	if queue == Outbox {
+		// A topic's name can contain an ID, so the number of the outbox's series must be limited.
 		m.limit = maxTopics
 	}
 

@@ -27,9 +27,11 @@ const (
 	OutboxPurgeLag = Outbox + "purge_lag"
 )
 
-// ObservePurgeLag reports the result of query as the named gauge while enabled returns true, until
-// stop is called. It calls query in the same way as [Observe]. The gauge is at least overdue, so that
-// a failing purge is visible even if query fails or misses rows.
+// ObservePurgeLag reports the named gauge until stop is called. The gauge has no value while enabled returns false.
+//
+// Its value is the larger of two durations. query returns how far the oldest deletable row is past its retention
+// period. It reads the database, so it runs in the background and is cached, as in [Observe]. overdue returns how late
+// the purge itself is, so that a failing purge is visible even if query fails or misses rows.
 func ObservePurgeLag(
 	provider metric.MeterProvider,
 	name string,

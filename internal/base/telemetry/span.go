@@ -52,13 +52,15 @@ type Tracer struct {
 	off         bool                 // the provider is a noop.TracerProvider
 	placeholder trace.TracerProvider // set if the application has installed no provider yet
 
+	// Root spans are skipped until idleUntil, a time.Duration since created; see idlePeriod.
 	created   time.Time
-	idleUntil atomic.Int64 // a time.Duration since created; see idlePeriod
+	idleUntil atomic.Int64
 }
 
-// idlePeriod is how long a Tracer without a provider skips root spans, after one was not recorded. It
-// cannot skip them permanently: automatic instrumentation needs no provider and can attach at any time,
-// and starting a span is the only way to detect it.
+// idlePeriod is how long a Tracer without a provider starts no root spans, after it has found that nothing records
+// them. That saves the cost of a span for most messages. The Tracer cannot stop permanently: OpenTelemetry's automatic
+// instrumentation records spans without a provider and can attach to the process at any time, and starting a span is
+// the only way to detect it.
 const idlePeriod = time.Second
 
 // NewTracer returns a tracer for an operation such as "process".
@@ -81,8 +83,9 @@ func NewTracer(operation string, kind trace.SpanKind) *Tracer {
 	return t
 }
 
-// Start starts a span as a child of the trace context in a message's metadata. Samplers see the
-// results of describe. Without a provider, describe is not called.
+// Start starts a span as a child of the trace context in a message's metadata. describe returns the topic for the
+// span's name, and its attributes. With a provider, Start calls describe first, so that samplers see its results.
+// Without one, describe is called only if automatic instrumentation records the span.
 func (t *Tracer) Start(
 	ctx context.Context,
 	metadata map[string]string,
@@ -97,6 +100,8 @@ func (t *Tracer) Start(
 
 	topic, attributes := describe()
 	options := []trace.SpanStartOption{t.kind, trace.WithAttributes(attributes...)}
+
+	// A remote parent comes from the message's metadata, so it is the producer's span. The span also links to it.
 	if producer := trace.SpanContextFromContext(ctx); producer.IsRemote() {
 		options = append(options, trace.WithLinks(trace.Link{SpanContext: producer}))
 	}
@@ -104,15 +109,16 @@ func (t *Tracer) Start(
 	return t.tracer.Start(ctx, t.name(topic), options...)
 }
 
-// startWithoutProvider starts a span that only automatic instrumentation can record; see idlePeriod. It
-// calls describe only if the span is recorded.
+// startWithoutProvider starts a span that only automatic instrumentation can record. It calls describe only if
+// the span is recorded. If no instrumentation is attached, it sets t.idleUntil; see idlePeriod.
 func (t *Tracer) startWithoutProvider(
 	ctx context.Context,
 	describe func() (string, []attribute.KeyValue),
 ) (context.Context, trace.Span) {
 	now := time.Since(t.created)
 	idle := now < time.Duration(t.idleUntil.Load())
-	// A message with a trace context always goes to the tracer. Only a span without a parent is skipped.
+	// Only a span without a parent is skipped. If ctx has a span, such as that of an in-process publisher, returning
+	// ctx unchanged would give that span to the handler.
 	if idle && !trace.SpanContextFromContext(ctx).IsValid() {
 		return ctx, unrecorded
 	}

@@ -30,8 +30,8 @@ func parseDays(text string) (time.Duration, error) {
 		return 0, errors.New(invalidAge)
 	}
 
-	// Check the range first, because the conversion of an out-of-range float depends on the CPU.
-	// NaN fails both comparisons.
+	// The limit of 100 years keeps the result within a time.Duration. It is checked before the conversion, whose
+	// result for an out-of-range float depends on the CPU. NaN fails both comparisons.
 	inRange := days >= 0 && days <= 36500
 	if !inRange {
 		return 0, errors.New("the number of days must be between 0 and 36500")

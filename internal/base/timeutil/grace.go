@@ -13,6 +13,7 @@ import (
 func WithGrace(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
 	late, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
+		// AfterFunc runs this in its own goroutine. The sleep ends early if the work ends, which cancels late.
 		Sleep(late, grace)
 		cancel()
 	})

@@ -28,11 +28,9 @@ func Sleep(ctx context.Context, d time.Duration, signals ...<-chan struct{}) boo
 // time. SQLite has a single writer, so a purge without delays between its chunks would starve other writers.
 func Throttle(ctx context.Context, began time.Time) { Sleep(ctx, time.Since(began)) }
 
-// AfterConflict sleeps before a retry and returns false if ctx is canceled first. The backoff doubles from
-// 10 ms to 1 s. The actual delay is a random 50–100% of that, so that conflicting transactions do
-// not retry in lockstep.
-//
-// try selects the backoff: 0 gives 10 ms, and each further try doubles it.
+// AfterConflict sleeps before the retry of a transaction that had a conflict, and returns false if ctx is canceled
+// first. The backoff is 10 ms if try is 0, and doubles with each further try, up to 1 s. The actual delay is a random
+// 50–100% of that, so that conflicting transactions do not retry in lockstep.
 func AfterConflict(ctx context.Context, try int) bool {
 	doublings := min(try, 10) // a larger shift could overflow
 	delay := min(10*time.Millisecond<<doublings, time.Second)

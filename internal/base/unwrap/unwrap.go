@@ -3,7 +3,7 @@ package unwrap
 
 import "github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 
-const maxDepth = 16 // stops cycles
+const maxDepth = 16 // ends the walk if wrappers refer to each other
 
 // Layers returns v and the values that it wraps, outermost first. It follows a wrapper's Unwrap
 // method, or else the result of [introspect.Wrapped]. T must be an interface type.
@@ -26,7 +26,9 @@ func As[I, T any](store T) (found I, ok bool) {
 	return found, ok
 }
 
-// walk is like Layers, but reads a wrapper's fields only if follow returns true.
+// walk returns v and the values that it wraps, outermost first. It always follows an Unwrap method, and stops if that
+// returns nil. For a wrapper without that method, it reads the wrapped value from the fields, but only if follow
+// returns true for the wrapper.
 func walk[T any](v T, follow func(T) bool) (layers []T) {
 	for !introspect.IsNil(v) && len(layers) < maxDepth {
 		layers = append(layers, v)

@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// A Link behaves like its parent, except that it has no values once it is cut.
+// A Link is a context that behaves like its parent until [Link.Cut]. From then on, it has no values, but still has the
+// parent's deadline and Done channel.
 type Link struct {
 	done     <-chan struct{}
 	deadline time.Time
@@ -22,7 +23,8 @@ type Link struct {
 // To returns a link to ctx.
 func To(ctx context.Context) *Link { return new(Link).To(ctx) }
 
-// To makes l a link to ctx, and returns l. l must be unused.
+// To makes l a link to ctx, and returns l. Unlike the function [To], it allocates nothing, so a Link can be a field of
+// another struct. It does not lock l.mu, so l must be a zero Link that no other goroutine uses yet.
 func (l *Link) To(ctx context.Context) *Link {
 	l.deadline, _ = ctx.Deadline()
 	l.done = ctx.Done()
@@ -30,7 +32,7 @@ func (l *Link) To(ctx context.Context) *Link {
 	return l
 }
 
-// WithoutCancel is like [Link.To], but l has only the values of ctx.
+// WithoutCancel is like [Link.To], but l gets only the values of ctx. It has no deadline and is never canceled.
 func (l *Link) WithoutCancel(ctx context.Context) *Link {
 	l.parent = ctx
 	return l
@@ -38,8 +40,10 @@ func (l *Link) WithoutCancel(ctx context.Context) *Link {
 
 // Cut drops the reference to the parent, so that a driver that retains l no longer retains the message. l may be nil.
 //
-// Call Cut only after the driver's call has ended. A context that the driver derives from l registers with the parent,
-// and finds it again through Value when it is canceled. After Cut, it could not remove that registration.
+// Call Cut only after the driver's call has ended. When the driver derives a cancelable context from l, package
+// context finds the parent through l.Value, and registers the new context there. When the driver cancels that context,
+// package context calls l.Value again to remove the registration. After Cut, it would not find the parent, and the
+// registration would stay.
 func (l *Link) Cut() {
 	if l == nil {
 		return
@@ -64,7 +68,7 @@ func (l *Link) Done() <-chan struct{} { return l.done }
 // Err returns the parent's error. After Cut, only the Done channel is left, so a timeout is reported as
 // context.Canceled too.
 func (l *Link) Err() error {
-	if l.done == nil {
+	if l.done == nil { // the parent cannot be canceled, or l comes from WithoutCancel
 		return nil
 	}
 

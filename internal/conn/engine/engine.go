@@ -85,8 +85,9 @@ func Wrap(cause string, err error) error {
 	return fmt.Errorf("%s (%s): %w", cause, Remedy, err)
 }
 
-// Explain wraps err with the name of the server's engine if that is unsupported, and otherwise
-// returns err itself. It runs no query if err is nil or a connection failure.
+// Explain wraps err with the name of the server's engine if that is unsupported, and otherwise returns err itself. An
+// unsupported engine otherwise shows only as an obscure SQL error. Explain queries the server's version, unless err is
+// nil or a connection failure, after which that query would fail too.
 func Explain(ctx context.Context, d dialect.Dialect, read Reader, err error) error {
 	if err == nil || dialect.Connection(err) {
 		return err

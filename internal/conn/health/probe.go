@@ -11,8 +11,9 @@ import (
 // Timeout limits each call of a check.
 const Timeout = 2 * time.Second
 
-// abandonAfter is how long a call that ignores its context prevents a new call. It doubles with
-// each such call, so a check recovers from a dead connection while few goroutines accumulate.
+// abandonAfter is how long callers share a call that hangs, before [Probe.Start] starts another beside it. The new
+// call lets a check recover from a dead connection. The time doubles with each call that still hangs, so that few
+// goroutines accumulate.
 const abandonAfter = 10 * time.Second
 
 // Probe runs a check in a goroutine, and shares the call among concurrent callers. The zero value
@@ -22,8 +23,8 @@ const abandonAfter = 10 * time.Second
 // request return anyway, and the sharing keeps frequent requests from piling up hung calls.
 type Probe struct {
 	mu      sync.Mutex
-	last    *Call
-	running int
+	last    *Call // the most recent call, which callers share while it runs
+	running int   // the calls that have not returned, including abandoned ones
 }
 
 // Call is one call of a check.
@@ -33,8 +34,9 @@ type Call struct {
 	err     error
 }
 
-// Start returns the call in progress, or starts a new call of check. The check's context is
-// canceled after [Timeout] or when abort is closed. A panic in check becomes the call's error.
+// Start returns the call in progress. If there is none, or it has hung for too long (see abandonAfter), Start begins a
+// new call of check. The check's context is canceled after [Timeout] or when abort is closed. A panic in check becomes
+// the call's error.
 func (p *Probe) Start(abort <-chan struct{}, check func(context.Context) error) *Call {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -55,6 +57,8 @@ func (p *Probe) Start(abort <-chan struct{}, check func(context.Context) error) 
 	p.last = c
 	p.running++
 
+	// Several callers share the call, so its context derives from none of theirs. The goroutine cancels it on abort,
+	// and releases it when the call ends.
 	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 	go func() {
 		defer cancel()

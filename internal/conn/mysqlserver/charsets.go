@@ -2,8 +2,8 @@ package mysqlserver
 
 import "strings"
 
-// CharsetsQuery returns the fields of [Charsets], in order. The casts keep the character sets from
-// converting their own names.
+// CharsetsQuery returns the fields of [Charsets], in order. The server converts text results to the session's
+// character set, which could garble these names too. It does not convert binary results, hence the casts.
 const CharsetsQuery = `SELECT CAST(@@character_set_client AS BINARY), CAST(@@character_set_connection AS BINARY), CAST(@@character_set_results AS BINARY)`
 
 // CharsetCheck is the name of the check that [Charsets.Problem] reports.

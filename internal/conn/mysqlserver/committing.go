@@ -53,22 +53,26 @@ func Refuse(words [4]string, query string) error {
 	}
 }
 
+// errImplicitCommit rejects a statement that has a purpose of its own, such as CREATE TABLE, and can run outside the
+// unit of work instead.
 func errImplicitCommit(words [4]string, query string) error {
 	return fmt.Errorf("mysqluow: %s %w: %.60s", words[0], ErrCommits, query)
 }
 
+// errTransaction rejects a statement that controls transactions or locks, such as COMMIT, and should be removed.
 func errTransaction(words [4]string, query string) error {
 	return fmt.Errorf("mysqluow: %s can commit the unit of work early, even if the message later fails; remove the statement, because the unit of work begins and ends the transaction: %.60s", words[0], query)
 }
 
-// FirstWords returns the first four words of a statement in upper case, skipping comments. It stops
-// at a string literal or a digit.
+// FirstWords returns the first four words of a statement in upper case, which is as many as [Refuse] needs. It skips
+// comments and the punctuation between words, so "SET @@session.autocommit=1" yields SET, SESSION and AUTOCOMMIT. It
+// stops at any other character, such as a quote or a digit, and leaves the remaining words empty.
 func FirstWords(query string) (words [4]string) {
 	for n := 0; n < len(words); {
 		query = strings.TrimLeft(query, " \t\r\n(=@:;,.`")
 		switch {
 		case strings.HasPrefix(query, "/*!"), strings.HasPrefix(query, "/*M!"):
-			// The server executes these comments.
+			// The server executes the content of these comments, so skip only the opening and its version number.
 			query = strings.TrimLeft(query, "/*M!0123456789")
 		case strings.HasPrefix(query, "/*"):
 			_, query, _ = strings.Cut(query, "*/")

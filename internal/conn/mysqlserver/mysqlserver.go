@@ -23,7 +23,8 @@ type Rows interface {
 // Settings maps variable names to their values in upper case.
 type Settings map[string]string
 
-// Read reads and closes the result of [Query]. If err is not nil, Read only returns it.
+// Read reads and closes the result of [Query]. It takes both results of the query call, so that the caller can pass
+// them on directly. If err is not nil, Read only returns it.
 func Read(rows Rows, err error) (Settings, error) {
 	if err != nil {
 		return nil, err
@@ -124,10 +125,14 @@ func (s Settings) staleReads() (setting, required string) {
 			return syncWait, strconv.Itoa(mask | 1)
 		}
 	case MultiPrimary:
+		// Any node can write, so every transaction must wait for the earlier commits. Only these two levels make it
+		// wait.
 		if level != "BEFORE" && level != "BEFORE_AND_AFTER" {
 			return consistency, "'BEFORE'"
 		}
 	case SinglePrimary:
+		// Only the primary writes, so a read can be stale only on a new primary that is still applying its
+		// predecessor's commits. Every level but EVENTUAL waits for those.
 		if level == "EVENTUAL" {
 			return consistency, "'BEFORE_ON_PRIMARY_FAILOVER'"
 		}

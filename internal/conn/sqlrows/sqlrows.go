@@ -21,7 +21,8 @@ func Each(rows Rows, fn func(Scan) error) error {
 	return each(rows, func() error { return fn(scan) })
 }
 
-// each implements Each and First. fn takes no Scan, because that would cost First an allocation for every delivery.
+// each implements Each and First. It calls fn for each row until fn fails, reads past the remaining rows, and closes
+// rows. fn takes no Scan, because creating that function value would cost First an allocation for every delivery.
 func each(rows Rows, fn func() error) (err error) {
 	defer func() { err = errors.Join(err, rows.Close()) }()
 	for rows.Next() {

@@ -11,17 +11,19 @@ import (
 // non-nil in a context from [Separate], which marks the calls that are meant to run outside them.
 type Carried struct{}
 
+// separate is the mark of [Separate]. It is stored under [Carried], where it hides any transactions.
 type separate struct{}
 
-// Required is set once the process has an ambient database or a pgxuow.Guard. Both reject a call inside a unit of work
-// whose context has neither a transaction nor the mark of [Separate]. uow.Detach reads Required, and from then on
-// marks every context.
+// Required is set once the process has an ambient database (uow.Ambient) or a pgxuow.Guard. Both reject a call inside
+// a unit of work whose context has neither a transaction nor the mark of [Separate], because that call has lost its
+// handler's context. Once Required is set, uow.Detach therefore adds the mark even to a context that has no
+// transaction to hide.
 var Required atomic.Bool
 
 // Separate returns a context that carries no transaction, and marks its calls as deliberately outside one.
 //
-// A [connpool.Request] without a transaction is returned unchanged. It needs no mark, and Do would not
-// recognize it inside another context.
+// A [connpool.Request] without a transaction is returned unchanged. uow's Do applies the pool's limit only if its
+// context is the Request itself, so wrapping the Request would exempt the transaction from that limit.
 func Separate(ctx context.Context) context.Context {
 	value := ctx.Value(Carried{})
 	_, isRequest := ctx.(*connpool.Request)

@@ -5,8 +5,10 @@ import "context"
 // An Observer learns what application code does with a context, as far as the library can see it.
 // The library cannot see the statements that run on a driver's transaction.
 //
-// delivery.Effects implements it for throttle.Intake. A message whose handler did nothing else may pass that handler
-// again after it dies. If the handler had any other effect, a second run would repeat it.
+// delivery.Effects implements it for throttle.Intake, a handler that stores a broker's messages for a throttled
+// consumer. If such a message later dies, the inbox deletes the intake's inbox row, so that the message can pass the
+// intake again. That is safe only if the intake's handler did nothing but store the message, because a second run
+// would repeat any other effect.
 type Observer interface {
 	// UsedDatabase is called before a call gets a transaction or an ambient database, with which it can read or write.
 	UsedDatabase()

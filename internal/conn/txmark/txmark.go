@@ -16,10 +16,13 @@ func IsSet(ctx context.Context) bool { return ctx.Value(key{}) != nil }
 
 type statementKey struct{}
 
-// Statement returns a context for running one of the library's own statements.
+// Statement returns a context for running one of the library's own statements. The mark has two effects on MySQL.
 //
-// Package mysqluow always interpolates the arguments of such a statement, and package uow relies on MySQL listing it
-// while it runs.
+// Package mysqluow always lets the driver interpolate the statement's arguments, whatever the application has chosen
+// for its own statements.
+//
+// Package uow's watch for half-open connections relies on the server's list of sessions while the statement runs. That
+// list can hide the application's statements, but it shows the library's.
 func Statement(ctx context.Context) context.Context {
 	return context.WithValue(ctx, statementKey{}, true)
 }

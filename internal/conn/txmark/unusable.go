@@ -9,8 +9,8 @@ import (
 // FailedCommit matches the errors that lib/pq and pgx return for a commit after a failed statement.
 var FailedCommit = regexp.MustCompile(`(?i)operation in a failed transaction|commit unexpectedly resulted in rollback`)
 
-// SaysAborted reports whether an error text is that of a statement or commit in an aborted PostgreSQL transaction.
-// The text survives code that wraps errors without %w.
+// SaysAborted reports whether an error text is that of a statement or commit in an aborted PostgreSQL transaction. It
+// takes the text, because code that wraps an error without %w loses the error's type and code.
 func SaysAborted(text string) bool {
 	return FailedCommit.MatchString(text) || strings.Contains(text, "current transaction is aborted")
 }

@@ -18,8 +18,9 @@ type Backlog struct {
 	previous   atomic.Pointer[message.Message] // the message that arrived last
 }
 
-// Observe records the arrival of msg from a subscriber of unknown concurrency. If the previous
-// message is still in flight, the subscription has no order to keep from then on.
+// Observe records the arrival of msg from a subscriber of unknown concurrency. If the previous message has been
+// neither acked nor nacked, the subscriber delivers concurrently and has no order to keep. [Backlog.Ordered] is then
+// permanently false.
 func (b *Backlog) Observe(msg *message.Message) {
 	previous := b.previous.Swap(msg)
 	if previous == nil {
@@ -41,5 +42,6 @@ func (b *Backlog) Ordered() bool { return b != nil && !b.concurrent.Load() }
 func (b *Backlog) Pending() bool { return b.Ordered() && !b.drained.Load() }
 
 // SetPending records whether the inbox may still hold messages of the backlog. The stages set it when they store a
-// paused message, and clear it when a lookup finds none left.
+// paused message, and clear it when a lookup finds none left. The router also clears it for a subscriber whose
+// messages have their own context values, because a pause never stores such messages.
 func (b *Backlog) SetPending(pending bool) { b.drained.Store(!pending) }

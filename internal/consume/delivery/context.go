@@ -13,8 +13,8 @@ import (
 // parentCache holds the properties of the parent context that every stage and statement reads. Each read would
 // otherwise pass through all contexts of the subscriber. The zero value caches nothing.
 type parentCache struct {
-	handlerName any
-	done        <-chan struct{} // the deadline is valid only if done is set
+	handlerName any             // the value of handlerNameKey, which Watermill's router sets
+	done        <-chan struct{} // if nil, neither it nor the deadline is cached
 	deadline    time.Time
 	hasDeadline bool
 }
@@ -61,6 +61,8 @@ func (d *Delivery) Value(key any) any {
 		return d.parent.handlerName
 	}
 
+	// d.decorating is set from the creation of d until the subscriber decorators have run. It is never set if
+	// d.Subscription, the context that was passed to Subscribe, is nil.
 	value := d.Context.Value(key)
 	if value != nil && d.decorating.Load() {
 		// Watermill's router and the subscription also supply their values to a retry.

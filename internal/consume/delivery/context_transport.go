@@ -34,13 +34,15 @@ type withoutTransportContext struct {
 }
 
 func (m withoutTransportContext) Value(key any) any {
-	// A value that the delivery's parent lacks was added later, so it does not come from the subscriber.
+	// The delivery's parent is the context in which the message arrived. A value that it lacks was added later, for
+	// example by a middleware, which also runs on a retry. Watermill's router supplies its values to a retry too.
 	inParent := m.delivery.Context.Value(key) != nil
 	if !inParent || IsRouterKey(key) {
 		return m.Context.Value(key)
 	}
 
-	// Of the subscriber's values, a retry has only those of the subscription.
+	// The value arrived with the message. A retry has it only if it comes from the context that was passed to
+	// Subscribe.
 	if m.delivery.Subscription == nil {
 		return nil
 	}

@@ -7,8 +7,9 @@ type deliveredContextKey struct{}
 // Mark saves ctx, the context with which a subscriber delivered a message, as a value in the returned context. [From]
 // retrieves it from any derived context.
 //
-// The stages derive contexts with other cancellations, but a Joiner needs the subscriber's own: once that context is
-// canceled, watermill-sql ends its transaction, and the handler must stop using it.
+// A Joiner, which runs the handler in the transaction of a watermill-sql subscriber, needs that context. The
+// subscriber ends its transaction when that context is canceled, and the handler must then stop using it. The
+// handler's own context does not show this, because the stages can replace its cancellation.
 func Mark(ctx context.Context) context.Context {
 	return context.WithValue(ctx, deliveredContextKey{}, ctx)
 }

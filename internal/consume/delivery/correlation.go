@@ -12,8 +12,9 @@ import (
 // CorrelationKey is the metadata key of Watermill's CorrelationID middleware.
 const CorrelationKey = "correlation_id"
 
-// NoteCorrelationID records the current correlation ID of msg, which a middleware or the handler
-// may have changed since the delivery began. d may be nil.
+// NoteCorrelationID saves the current correlation ID of msg in d, for [CorrelationID]. The pipeline calls it before
+// the handler, because a middleware may have changed the ID, and again after a handler that returns messages, because
+// the handler may have changed it too. d may be nil.
 func (d *Delivery) NoteCorrelationID(msg *message.Message) {
 	if d == nil {
 		return
@@ -28,8 +29,8 @@ func (d *Delivery) NoteCorrelationID(msg *message.Message) {
 	d.correlationNoted = true
 }
 
-// severalKey holds the delivery for which ForSeveral was called, so that the mark does not apply to a later
-// delivery whose context derives from the marked one.
+// severalKey is the context key of the mark of ForSeveral. Its value is the delivery that was marked. An in-process
+// broker can derive a later delivery's context from the marked one, and the mark must not apply to that delivery.
 type severalKey struct{}
 
 // ForSeveral marks ctx, which derives from the context of one message, as serving several messages. It then has no
@@ -53,5 +54,6 @@ func CorrelationID(ctx context.Context) (id string, handling bool) {
 		return d.correlationID, true
 	}
 
+	// The message has not reached its handler yet, so use the ID with which it arrived.
 	return d.Original.Metadata[CorrelationKey], true
 }

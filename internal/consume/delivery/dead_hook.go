@@ -20,11 +20,14 @@ type HookedHandler interface {
 	Isolation() sql.IsolationLevel
 }
 
-// DeadHook returns the hook that Bury must run, or nil. The inbox subscriber calls Bury outside the middlewares,
-// without [Details.Hook]. The hook then comes from the [Route.Handler] of the delivery. The result is wrapped, so that
-// the hook's outgoing messages inherit the dead message's tenant.
+// DeadHook returns the hook that Bury must run, or nil. The result is wrapped, so that the hook's outgoing messages
+// inherit the dead message's tenant.
+//
+// The attempts stage passes its choice in [Details.Hook] and [Details.NoHook]. The inbox subscriber also calls Bury,
+// outside the middlewares, and sets no Hook. Unless it sets NoHook, the hook then comes from the [Route.Handler] of
+// the delivery in ctx.
 func (d Details) DeadHook(ctx context.Context) DeadHook {
-	// With NoHook, Hook is nil, and so is the result: the caller has decided against the handler's hook.
+	// A caller that sets NoHook leaves Hook nil, and withTenant returns nil for a nil hook.
 	if d.Hook != nil || d.NoHook {
 		return d.Hook.withTenant()
 	}
