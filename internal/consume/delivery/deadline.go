@@ -14,6 +14,8 @@ var ErrAckDeadline = errors.New("the handler exceeded the subscriber's ack deadl
 //
 // The result does not say whose fault that is. [Delivery.ExceededAckDeadline] reports whether it is the handler's.
 func (d *Delivery) MissedAckDeadline() bool {
+	// A message from the inbox has no ack deadline. Without the subscription's context, a missed deadline cannot be
+	// told from the end of the subscription, because both cancel the delivery.
 	if d == nil || d.FromInbox || d.Subscription == nil {
 		return false
 	}

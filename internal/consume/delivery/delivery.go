@@ -11,8 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// Delivery is one delivery of a message to one handler, including its immediate retries. The
-// exported fields are set before the application's middlewares run, and are read-only afterward.
+// Delivery is one delivery of a message to one handler, including its immediate retries. It is also the message's
+// context, through which the stages share it. Except for HoldUntil and the atomic values, the exported fields are set
+// before the application's middlewares run, and are read-only afterward.
 type Delivery struct {
 	context.Context // embedding the parent saves an allocation per message
 	Pipeline
@@ -29,8 +30,8 @@ type Delivery struct {
 	Recorded atomic.Value
 	// Pause is safe for concurrent use, and can change at any time.
 	Pause Pause
-	// Shortened is set if a consumer pause or a nacked delivery has used part of the ack deadline. A handler that
-	// misses such a deadline spends no attempt.
+	// Shortened is set if the message has used part of its ack deadline to wait, during a pause or between two runs. A
+	// handler that then misses the deadline spends no attempt, because it did not have the whole time.
 	Shortened atomic.Bool
 	// FailureLogged is set once a failure of the handler has been logged. Package router then marks the returned error
 	// as logged, so that it does not appear again in Watermill's log line.
@@ -53,17 +54,19 @@ type Delivery struct {
 	// contains the message's inbox row.
 	Rejoin atomic.Pointer[func(context.Context, func(context.Context) error) error]
 
+	// A retry from the inbox lacks the context values that the broker's subscriber has set for one message. While
+	// decorating is set, [Delivery.Value] notes in transportRead whether a decorator depends on such a value.
 	decorating    atomic.Bool // a broker's message is passing the subscriber decorators
 	transportRead atomic.Bool // a decorator has read a context value of the transport
 
-	bindOnce sync.Once // sets handler
-	handler  string
-	parent   parentCache
-	effects  Effects
+	bindOnce sync.Once   // sets handler
+	handler  string      // Watermill's name of the handler; see Of
+	parent   parentCache // saves lookups in the parent context
+	effects  Effects     // of the handler's latest run
 
 	mu        sync.Mutex
-	begun     bool // a pipeline has adopted the delivery
-	entry     Entry
+	begun     bool      // a pipeline has adopted the delivery
+	entry     Entry     // the identity before the application's middlewares
 	key       inbox.Key // as confirmed after the application's middlewares
 	parts     []string  // see Parts
 	firstID   *string   // see IsFirst
@@ -95,10 +98,12 @@ type Pipeline struct {
 	// Rescue is set if the message must be stored in the inbox before it is handled, because it is
 	// close to the broker's delivery limit.
 	Rescue bool
-	// KeepIdentical is set for a redelivery from a subscriber that orders by key. If the inbox already
-	// stores the message, later messages may have run, so the handler must not run now.
+	// KeepIdentical is set for a redelivery from a subscriber that orders by key. If the inbox already stores the
+	// unchanged message, the redelivery is acked without running the handler. Later messages may have run since, so
+	// running it now would break the order.
 	KeepIdentical bool
-	// KeepFirst is set if the subscriber delivers in order, or orders by key; see [Queueing.KeepFirst].
+	// KeepFirst is set if the subscriber delivers in order, or orders by key. A redelivery is then acked without
+	// running the handler if its stored copy is the first of its ordering key; see [Queueing.KeepFirst].
 	KeepFirst bool
 
 	// SkipsStored is set if the router delivers no stored messages to the handler, as with EnableAccepted off.
@@ -130,7 +135,8 @@ type Route struct {
 	Sent bool
 	// FromInbox is set if the message comes from the inbox table rather than from a broker.
 	FromInbox bool
-	// Probe is set if the message must not reach the handler.
+	// Probe is set if the message passes the application's middlewares only to reveal its final ID and key. It must not
+	// reach the handler.
 	Probe *Probe
 }
 
@@ -218,8 +224,9 @@ func Begin(msg *message.Message, p Pipeline) *Delivery {
 	return d
 }
 
-// adopt attaches p to a delivery that the inbox subscriber has created, unless another pipeline has done so.
-// It reports whether d is then the delivery of msg.
+// adopt makes msg the Message and p the Pipeline of a delivery that the inbox subscriber has created, and marks it as
+// begun. It changes nothing if another pipeline has adopted d, or if msg is not the stored message. It reports whether
+// d is then the delivery of msg.
 func (d *Delivery) adopt(msg *message.Message, p Pipeline) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -228,7 +235,9 @@ func (d *Delivery) adopt(msg *message.Message, p Pipeline) bool {
 		return d.Message == msg
 	}
 
-	// A decorator can have replaced the message with a copy, or have repeated a change of its UUID.
+	// A decorator can have replaced the message with a copy, which has the same UUID. If the row already includes the
+	// decorators' changes, the UUID is not compared: a decorator may have changed it a second time, which [Begin]
+	// undoes.
 	isStoredMessage := d.Message == msg || msg.UUID == d.Original.UUID || d.storedDecorated()
 	if !isStoredMessage {
 		return false
@@ -258,6 +267,7 @@ func AfterDecorators(msg *message.Message, uuidIsID bool) {
 		return
 	}
 
+	// Later lookups in the context are not those of a decorator, so Value must stop noting them.
 	d.decorating.Store(false)
 
 	if d.storedDecorated() {
@@ -284,7 +294,8 @@ func (d *Delivery) isSameMessage(msg *message.Message, uuidIsID bool) bool {
 		return uuidIsID && msg.UUID == d.Original.UUID
 	}
 
-	// If the library has generated the row's ID or decoded its payload, the UUIDs are not compared.
+	// The message from the row may lack its real UUID if the library has generated the row's ID, or if the row held the
+	// message undecoded. A different UUID then does not show a different message.
 	return d.Stored.GeneratedID || d.Stored.Decoded != nil || msg.UUID == d.Original.UUID
 }
 

@@ -29,7 +29,8 @@ const (
 	DoubtIntake      Doubt = "the throttled consumer may already have this message"
 )
 
-// Explain adds d to the error of a dead message. It comes first, because a long error is truncated.
+// Explain adds d to the error of a dead message. The doubt precedes cause in the text, because a long error is
+// truncated at its end.
 func (d Doubt) Explain(cause error) error {
 	return fmt.Errorf("the dead hook did not run, because %s: %w", d, cause)
 }
@@ -100,7 +101,8 @@ func includesFailedStatement(err error) bool {
 		return false
 	}
 
-	// The unit of work joins the error of its own rollback to that of the handler.
+	// The unit of work joins the error of its own rollback to that of the handler. That error is not one of the
+	// handler's statements, so it does not count.
 	if _, fromUnitOfWork := err.(*uow.OpError); fromUnitOfWork { //nolint:errorlint // each error of the tree is examined separately
 		return false
 	}
@@ -116,8 +118,9 @@ func includesFailedStatement(err error) bool {
 		return quotesFailedStatement(fmt.Sprint(err))
 	}
 
-	// Package mysqluow adds the error that caused the server's rollback to the error of every later statement.
-	// The handler has not returned that cause itself.
+	// MySQL can roll back the whole transaction when a statement fails. Package mysqluow then fails each later
+	// statement with an error that wraps both a marker and the first failure. A handler that returns such an error has
+	// ignored the first failure, so the wrapped failure does not count.
 	if slices.ContainsFunc(wrapped, isRollbackMarker) {
 		return false
 	}
@@ -141,7 +144,9 @@ var (
 
 // quotesFailedStatement is like includesFailedStatement, for the text of an error that was wrapped without %w.
 func quotesFailedStatement(text string) bool {
-	// An ambient database adds the ignored statement's error to a later "aborted", as an explanation.
+	// An ambient database runs statements in the transaction of their context. If one fails with "aborted", that
+	// database appends the earlier, ignored error as an explanation. The handler has not returned that error itself, so
+	// the quote does not count.
 	if strings.Contains(text, ambient.AbortedBy) {
 		return false
 	}

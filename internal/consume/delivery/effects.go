@@ -80,7 +80,8 @@ func (e *Effects) UsedDatabase() {
 }
 
 // Measure calls fn. During that call, a use of the database calls onUse instead of counting as an effect.
-// The caller must then find out whether fn has written, and call AddedEffect if it has.
+// throttle.Intake uses onUse to read the transaction's count of writes before the first statement of fn. The caller
+// must compare that count with a later one, and call AddedEffect if fn has written.
 func (e *Effects) Measure(onUse func(), fn func() error) error {
 	e.locked(func() { e.onUse = onUse })
 	defer e.locked(func() { e.onUse = nil })
@@ -88,8 +89,9 @@ func (e *Effects) Measure(onUse func(), fn func() error) error {
 	return fn()
 }
 
-// IfFound registers retain, which [Effects.BeforeCommit] calls if the run turns out to have effects. An intake cannot
-// decide that itself, because the handler can still write or return messages after the intake has returned.
+// IfFound registers retain, which keeps the intake's inbox row from being deleted when the stored message becomes dead.
+// [Effects.BeforeCommit] calls it if the run turns out to have effects. An intake cannot decide that itself, because
+// the handler can still write or return messages after the intake has returned.
 func (e *Effects) IfFound(retain func(context.Context) error) {
 	e.locked(func() { e.retain = append(e.retain, retain) })
 }

@@ -54,12 +54,13 @@ func (h *Handling) Value(key any) any {
 func HandlingIn(ctx context.Context) *Handling {
 	d := In(ctx)
 
-	// An in-process broker can pass the context of another handler on with a message, so a Handling counts only if it
-	// belongs to the same delivery, and its handler is still running.
+	// An in-process broker can pass the context of another handler on with a message. A Handling therefore counts only
+	// if it belongs to the innermost delivery of ctx, and its handler is still running.
 	if h, ok := ctx.Value(handlingKey{}).(*Handling); ok && In(h) == d && !h.hasEnded() {
 		return h
 	}
 
+	// This stand-in has the zero Mode, InTransaction. No stage calls its Finish, so it only describes the run.
 	return &Handling{Context: ctx, Keys: d.keys}
 }
 

@@ -43,9 +43,12 @@ func (d *Delivery) Entry() Entry {
 	return d.entry
 }
 
-// Confirm records the deduplication key that was computed after the application's middlewares ran. A later call
-// replaces that key only while its message ID equals the delivered ID. If a middleware splits the message, the key of
-// the first part with a new ID is therefore kept. Confirm also collects the IDs for [Delivery.Parts].
+// Confirm records the deduplication key that was computed after the application's middlewares ran. It also collects the
+// IDs for [Delivery.Parts].
+//
+// If a middleware splits the message, Confirm is called for each part. A later key replaces the recorded one only if
+// the recorded one still has the delivered ID, [Entry.ID]. The first part with a new ID therefore stays recorded, so
+// the outer stages can see that an ID was changed.
 func (d *Delivery) Confirm(key inbox.Key) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -17,15 +17,19 @@ import (
 
 // IntakeOptions are extra arguments for the inbox store's Accept method, if throttle.Intake calls it.
 type IntakeOptions struct {
-	// Target is the consumer to whose envelope the options apply.
-	Target      string
-	Intake      rowformat.Intake
+	// Target is the throttled consumer. The options apply only to the message that Accept stores for it.
+	Target string
+	// Intake identifies the intake's own inbox row. It is stored in the header of the target's row.
+	Intake rowformat.Intake
+	// KafkaValues holds the encoded context values of watermill-kafka, which are stored in that header too.
 	KafkaValues string
-	// MayBeHooked is set if the dead hook may have committed under the intake's name.
+	// MayBeHooked is set if the message's dead hook may already have committed under the intake's consumer name. The
+	// store then looks that up and notes it in the header, so that the hook does not run again for the target.
 	MayBeHooked bool
 	// KeepIdentical is set if an unchanged redelivery must not replace the target's dead message; see [Pipeline.KeepIdentical].
 	KeepIdentical bool
-	// HoldsRow is set if the transaction has marked the intake's inbox row as processed.
+	// HoldsRow is set if the transaction has marked the intake's inbox row as processed. If the target skips the
+	// message as a duplicate, the store then deletes that row, because no stored message refers to it.
 	HoldsRow bool
 	// Reuse, if set, is told if the message supersedes a dead message that has its ID and another payload.
 	Reuse ReuseReporter
@@ -59,11 +63,14 @@ type transfers struct {
 }
 
 // NoteTransfer records that an intake stores the message with the given ID for target. One delivery can store several
-// messages. A retry gets the same results. d may be nil.
+// messages. If an immediate retry repeats a call, it gets the same results. d may be nil.
 //
-// earlier is the number of earlier messages for that target. The intake includes it in the idempotency key, so that
-// those messages are not duplicates of each other. sibling is set for every message but the delivery's first, because
-// only the first shares the intake's record of the dead hook.
+// earlier is the number of other messages that the delivery has stored for that target before this one. The intake
+// includes it in the idempotency key, so that those messages are not duplicates of each other.
+//
+// sibling is set for every message but the delivery's first. The inbox records a committed dead hook, so that it runs
+// only once. The first message shares that record with the broker's message. A sibling must not, or the hook of one
+// message would suppress those of the others.
 func (d *Delivery) NoteTransfer(target, id string) (earlier int, sibling bool) {
 	if d == nil {
 		return 0, false
@@ -87,13 +94,18 @@ func (d *Delivery) NoteTransfer(target, id string) (earlier int, sibling bool) {
 	return earlier, sibling
 }
 
-// ErrReturning is returned by Accept if a message arrives between [IntakeClaim.Return] and the death of its original.
+// ErrReturning asks an intake to retry later, because the target is still finishing an earlier copy of the message. For
+// example:
+//
+//   - The target's copy fails its last attempt, and [IntakeClaim.Return] publishes it to a broker.
+//   - The broker delivers it to the intake before the target has recorded that copy as dead.
+//   - Accept returns ErrReturning, because skipping the message as a duplicate of that copy would lose it.
 var ErrReturning = errors.New("the throttled consumer has not finished the message's last attempt")
 
 // IntakeClaim is implemented by the claim of an inbox subscriber.
 type IntakeClaim interface {
-	// Return calls publish, which sends a message from an intake back to a broker. The intake does not skip that
-	// message, even if it arrives before this delivery has ended.
+	// Return calls publish, which sends the target's failed message back to a broker. It first deletes the message's
+	// inbox row in the intake, which would otherwise skip the returning message as a duplicate.
 	Return(ctx context.Context, publish func() error) error
 }
 

@@ -16,8 +16,8 @@ import (
 
 // Options are the publishing options of one message, such as its due time and keys.
 type Options struct {
-	// Envelope is an outboxstore.Envelope, or nil. Its Message must be nil, so that the options do
-	// not keep the message alive.
+	// Envelope is an outboxstore.Envelope, or nil. It has no static type, because this package cannot import
+	// outboxstore. Its Message must be nil, so that the options do not keep the message alive.
 	Envelope any
 	// KeyInherited is set if the idempotency key was copied from the message's row in the inbox.
 	// Publishers ignore such a key. It is unique only within one consumer, so elsewhere it could
@@ -50,7 +50,8 @@ func OptionsOf(msg *message.Message) Options {
 	return RowOptionsOf(msg)
 }
 
-// CopyOptions gives a message that stands in for another the same options.
+// CopyOptions gives the message to the options of from, for which it stands in. The options keep their source: those of
+// a row go into the context of to, so that [RowOptionsOf] still finds them.
 func CopyOptions(to, from *message.Message) {
 	if o := attachmentOf(from).load(); o != nil {
 		SetOptions(to, *o)
@@ -72,8 +73,10 @@ type rowOptions struct {
 // attachments maps the ack channel of a message to its *attachment. A message has no field for the
 // options: SetContext replaces its context, and its metadata is copied and sent to brokers.
 //
-// Shallow copies share their channel, and struct literals have none. If the channel is already a key,
-// the key is a messageRef instead. That needs a weak pointer for every lookup, which is slow.
+// The message's pointer cannot be the key, because the map would keep the message alive. The channel usually identifies
+// the message too, but shallow copies share one, and struct literals have none. A message whose channel is already a
+// key is stored under its messageRef instead. That is only the fallback, because each such lookup must make a weak
+// pointer, which is slow.
 var (
 	attachments sync.Map
 	refKeys     atomic.Int64 // the number of keys of type messageRef

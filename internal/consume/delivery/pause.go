@@ -29,15 +29,16 @@ type Pause struct {
 	stopped []part
 }
 
-// part identifies a message that the application's middlewares have passed on. A middleware can
-// split a delivery into several parts, or retry one.
+// part identifies a message that the application's middlewares have passed on. A middleware can split a delivery into
+// several parts, or retry one. The pointer alone is not enough, because a middleware can pass on the same message again
+// with another UUID.
 type part struct {
 	msg  *message.Message
 	uuid string
 }
 
-// Watched returns the innermost watched delivery of ctx, or nil. A middleware that changes the
-// message can have added an unwatched delivery.
+// Watched returns the innermost watched delivery of ctx, or nil. That need not be the innermost delivery: if a
+// middleware derives a new message, [Ensure] can add a delivery for it, on which no stage calls TakeStopped.
 func Watched(ctx context.Context) *Delivery {
 	d := In(ctx)
 	for d != nil && !d.Pause.Watched.Load() {

@@ -6,13 +6,14 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// Probe marks a run of the application's middlewares that ends before the inbox stage. It finds the
-// identity of a message that must be stored. Unless Err is set, the middlewares see a success,
-// because an error would make them retry the message or send it to a poison queue.
+// Probe marks a run of the application's middlewares that ends before the inbox stage, so the handler is not called.
+// Those middlewares can change a message's ID and key. If a message must be stored without being handled, a probe
+// reveals that final identity. Unless Err is set, the middlewares see a success, because an error would make them retry
+// the message or send it to a poison queue.
 type Probe struct {
-	// Of is the delivery of the message.
+	// Of is the real delivery, for which the probe runs.
 	Of *Delivery
-	// Identify runs instead of the stages inside the application's middlewares.
+	// Identify receives each message that the application's middlewares pass on, in place of the inner stages.
 	Identify func(*message.Message)
 	// Err is returned to the application's middlewares after Identify.
 	Err error
@@ -21,8 +22,10 @@ type Probe struct {
 	Passed bool
 }
 
-// NewProbe returns a separate delivery for a probe, with a copy of the entered message. The probe
-// therefore cannot change d, and a middleware that calls the handler late still does not start it.
+// NewProbe returns a separate delivery for a probe. Its Message is a copy of entered, the message before the
+// application's middlewares, so the probe cannot change the real message or the results in d. The new delivery stays a
+// probe permanently, so even a middleware that calls the next stage after the probe has ended does not start the
+// handler.
 func (d *Delivery) NewProbe(ctx context.Context, entered Snapshot, identify func(*message.Message)) *Delivery {
 	d.mu.Lock()
 	probe := &Delivery{
@@ -35,6 +38,8 @@ func (d *Delivery) NewProbe(ctx context.Context, entered Snapshot, identify func
 	}
 	d.mu.Unlock()
 
+	// [Of] finds a delivery only for the handler to which it is bound, so the probe gets the handler of d. If d has
+	// none yet, this also binds d to the handler of ctx.
 	handler := d.bindHandler(message.HandlerNameFromCtx(ctx))
 	probe.bindHandler(handler)
 	probe.Probe = &Probe{Of: d, Identify: identify}

@@ -12,21 +12,25 @@ import (
 type Receipt struct {
 	// Unreadable is set if the marshaler could not decode the message.
 	Unreadable *Unreadable
-	// Rescue asks the router to store the message and ack it without running the handler; see transport.Rescue.
+	// Rescue asks the router to store the message and ack it without running the handler, because the message is close
+	// to the broker's delivery limit; see transport.Rescue.
 	Rescue bool
 	// Keyed is set if the subscriber has ordered the message by OrderingKey.
 	Keyed       bool
 	OrderingKey string
-	// GivenBack is set to true before a nack that must requeue the message. It may be nil.
+	// GivenBack is shared with the subscriber, and may be nil. Setting it before a nack makes the subscriber requeue
+	// the message.
 	GivenBack *atomic.Bool
-	// MayRepeat is set if the message may have been acked before, and the broker cannot tell.
+	// MayRepeat is set if the message may have been acked before, and the broker cannot tell. The stages then ack it
+	// without running the handler if the inbox already stores it; see [Pipeline.KeepIdentical].
 	MayRepeat bool
 	// Arrived is when the message reached a subscriber that keeps a backlog in memory; see [Summaries].
 	Arrived time.Time
 	// Nacked is set if this process has delivered the message before. Package kafka reports such a message as
 	// redelivered, which keeps it out of shared transactions.
 	Nacked bool
-	// Payload is the read-only copy that the subscriber keeps for a redelivery. It may be nil.
+	// Payload is the read-only copy that the subscriber keeps for a redelivery. [Capture] reuses it instead of making
+	// another copy. It may be nil.
 	Payload []byte
 	// Slot is the message's place in the subscriber's in-flight limit. It may be nil.
 	Slot Slot
@@ -34,7 +38,7 @@ type Receipt struct {
 
 // Slot lets other messages run while a message waits unacked.
 type Slot interface {
-	// Yield frees the slot. The message still blocks its key.
+	// Yield frees the slot. Later messages with the same ordering key still wait for this message.
 	Yield()
 	// Resume waits for a slot after Yield. It returns false if ctx is canceled first.
 	Resume(ctx context.Context) bool

@@ -7,6 +7,10 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
+// With Watermill's package requestreply, the handler of a command answers a failure by publishing an "error reply". The
+// handler's writes must then be rolled back, but a reply in the outbox would be rolled back with them. This file
+// buffers such replies until after the rollback.
+
 // These are the metadata keys of Watermill's package requestreply. Importing that package would add
 // dependencies to every service.
 const (
@@ -69,7 +73,8 @@ type Stager interface {
 	Stage(ctx context.Context, topic string, messages ...*message.Message) error
 }
 
-// Stage inserts the replies into outbox.
+// Stage inserts the buffered replies into outbox, in the transaction of ctx. Call it after the rollback of the
+// handler's writes.
 func (r *ErrorReplies) Stage(ctx context.Context, outbox Stager) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -68,9 +68,10 @@ type Result struct {
 // An AbandonedError wraps the error of a run that has "abandoned" a statement. MySQL's driver cancels a statement by
 // closing the connection, but the server can keep executing it, and keeps the message's inbox row locked until then.
 //
-// An immediate retry then fails on that lock with a transient error, which would not count as an attempt and would hide
-// the real failure. The unit of work therefore returns the AbandonedError from [Result.AbandonedBy] in its place.
-// middleware.Retry recognizes that pointer, and repeats the try, because the handler has not run.
+// An immediate retry then times out on that lock, before the handler runs. That error is transient, so it would hide
+// the real failure, and no attempt would be counted. The unit of work therefore returns the AbandonedError from
+// [Result.AbandonedBy] in its place. middleware.Retry recognizes that pointer, and repeats the retry, because the
+// handler has not run.
 type AbandonedError struct{ Err error }
 
 func (e *AbandonedError) Error() string { return e.Err.Error() }
@@ -208,7 +209,8 @@ func (d *Delivery) PassRun() {
 // Interrupted reports whether the delivery is canceled for a reason that does not count as an attempt, such as a
 // shutdown. d may be nil.
 //
-// The two timeouts are no interruptions, because a handler that is always too slow must run out of attempts.
+// An exceeded HandleTimeout or ack deadline is not an interruption, because a handler that is always too slow must run
+// out of attempts.
 func (d *Delivery) Interrupted() bool {
 	return d != nil && d.Err() != nil && !d.ExceededHandleTimeout() && !d.ExceededAckDeadline()
 }

@@ -17,12 +17,13 @@ type Snapshot struct {
 	Metadata message.Metadata
 
 	of      *message.Message // the captured message, if the snapshot comes from Capture
-	options *Options         // see SetOptions
+	options *Options         // the publishing options from SetOptions, or nil
 }
 
 // Capture takes a snapshot of msg. To save copies, it reuses the payload and metadata of
 // [Delivery.Original], or [Receipt.Payload], if they are unchanged.
 func Capture(msg *message.Message) Snapshot {
+	// Start from an earlier read-only copy. The checks below replace its payload and metadata if they differ.
 	var s Snapshot
 	if d := In(msg.Context()); d != nil {
 		s = d.Original
@@ -47,6 +48,7 @@ func Capture(msg *message.Message) Snapshot {
 // Restore resets the UUID, payload and metadata of msg to those of the snapshot. If msg is the
 // captured message, Restore also resets its options.
 func (s Snapshot) Restore(msg *message.Message) {
+	// Publishing options belong to one message, and its copies do not get them; see [SetOptions].
 	if a := attachmentOf(msg); a != nil && s.of == msg {
 		a.options.Store(s.options)
 	}

@@ -26,12 +26,20 @@ type NotBegunError struct{ Err error }
 func (e NotBegunError) Error() string { return e.Err.Error() }
 func (e NotBegunError) Unwrap() error { return e.Err }
 
-// Details are extra arguments for the inbox store's methods Fail, Uncount, Postpone, Behind and Bury.
+// Details are extra arguments for these methods of the inbox store:
+//
+//   - Fail counts a failed delivery, and Uncount takes back a count that was made before the handler ran.
+//   - Postpone stores a failed message in the retry queue.
+//   - Behind stores a message there if an earlier message with its ordering key is unprocessed.
+//   - Bury stores a message as dead, and runs its dead hook.
 type Details struct {
+	// Origin is stored as the header of the message's row.
 	rowformat.Origin
+	// UUID and OrderingKey are those of the message. The UUID can differ from the ID of its row.
 	UUID, OrderingKey string
-	// TopicKey, if set, makes Behind keep the order of messages that were stored with other ordering
-	// settings. If TopicKey is in use besides the application's keys, all these messages get TopicKey.
+	// TopicKey, if set, is the one ordering key that all messages of the topic get if they are handled one at a time.
+	// After a change of the ordering settings, some of the topic's messages can have TopicKey, and others the
+	// application's keys. Behind then gives TopicKey to all of them, so that they keep their order.
 	TopicKey string
 	// RecordKeys is set instead of TopicKey for a record of a partitioned topic.
 	RecordKeys RecordKeys
@@ -42,21 +50,25 @@ type Details struct {
 	// number of times. If less time has passed since the message's first failure, the broker has
 	// redelivered it early, so a new failure does not increment the attempt count.
 	Earliest func(attempts int) time.Duration
+	// Queueing has the options of Behind.
 	Queueing Queueing
 	// Tenant is the message's tenant, which the argument of Fail lacks.
 	Tenant string
 	// Provisional is set if Fail counts a delivery before its handler runs, so there is no error yet.
 	Provisional bool
-	// Copy, if set, is the broker's message that Fail or Postpone counts. If the retry queue holds it unchanged,
-	// they leave its count and due time alone, and return [ErrAlreadyStored] or [ErrRowLeased].
+	// Copy, if set, is the broker's message whose failure Fail or Postpone records. If the retry queue already holds
+	// that message unchanged, those methods leave the count and due time of its row alone, and return
+	// [ErrAlreadyStored] or [ErrRowLeased].
 	Copy *inbox.Postponed
-	// SkipsStored is set if the caller does not deliver the retry queue. Copy then applies only to a row that is leased
-	// or not due yet, which is the work of another handler. A row that is due, such as a replay, may never be delivered.
+	// SkipsStored is set if the caller's handler receives no messages from the retry queue. The rule of Copy then
+	// applies only to a row that is leased or not due yet, because such a row shows that another handler works on it. A
+	// row that is already due, such as a replay, may never be delivered, so the caller cannot rely on it.
 	SkipsStored bool
-	// Number, if set, is the count that the delivery got before its handler ran. It limits the result of Fail and
-	// Postpone, because a higher count includes copies that have arrived since.
+	// Number, if set, is the attempt number with which the delivery was counted before its handler ran. Fail and
+	// Postpone return no higher number, although other deliveries of the message may have raised the count since.
 	Number int
-	// KeepRecord makes Uncount leave a count of 1, which belongs to the stored message.
+	// KeepRecord keeps Uncount from removing a count of 1. It is set if the delivery repeats a stored message, to which
+	// that count belongs.
 	KeepRecord bool
 	// IDs decides whether a message with a provisional identity may replace a row with its ID.
 	IDs IDs
@@ -65,16 +77,18 @@ type Details struct {
 	// MovedFrom, if set, is the ID of a retrying or dead row that Bury deletes. If that row is gone, it
 	// may have been erased, so Bury changes nothing and returns [inbox.ErrInFlight].
 	MovedFrom string
-	// MessageID, if set, is the ID under which Bury deduplicates the dead hook. It can differ from
-	// the ID of the row. A hook that has committed under FormerID does not run again either.
-	// Both apply only if Bury receives a message with RowID.
+	// MessageID, if set, is the ID under which Bury records the dead hook, so that the hook commits only once. It can
+	// differ from RowID, the ID of the dead row. A hook that has committed under FormerID does not run again either. If
+	// Bury receives another ID than RowID, a wrapper of the store has changed the ID. Bury then ignores MessageID and
+	// FormerID, which could belong to another message.
 	MessageID, FormerID, RowID string
-	// KeysStable is set if messages with an idempotency key have passed the application's middlewares,
-	// which have changed no tenant or idempotency key.
+	// KeysStable is set if the application's middlewares are known to leave tenants and idempotency keys unchanged.
+	// Bury can then deduplicate the dead hook under a key that was computed before those middlewares.
 	KeysStable bool
 	// Uncounted makes Postpone leave the failure count and the history unchanged.
 	Uncounted bool
-	// Hook is the dead hook that Bury runs. NoHook is set if it runs none; see [Details.DeadHook].
+	// Hook is the dead hook that Bury runs. If it is nil, Bury runs the hook of the delivery's handler, unless NoHook
+	// is set; see [Details.DeadHook].
 	Hook   DeadHook
 	NoHook bool
 	// LimitHook, if set, returns the context with which Bury begins a transaction that runs a dead
@@ -82,7 +96,8 @@ type Details struct {
 	LimitHook func(context.Context) context.Context
 }
 
-// Postponed returns the argument of the store's Postpone and Behind methods.
+// Postponed returns the argument of the store's Postpone and Behind methods. It has the payload and metadata with which
+// the delivery began, because the retry passes through the application's middlewares again.
 func (d *Delivery) Postponed(key inbox.Key, topic string, details Details) inbox.Postponed {
 	return inbox.Postponed{
 		Key:         key,

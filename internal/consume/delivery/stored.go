@@ -22,24 +22,25 @@ type Stored struct {
 	Claim inbox.Claim
 	// Retry is set if the row is in the retry queue, or the inbox has delivered it before.
 	Retry bool
-	// TimedOut reports whether the delivery has exceeded its Deadline.
+	// TimedOut reports whether the delivery has exceeded its Deadline after having nearly all of its time; see Waited.
 	TimedOut func() bool
 	// OnlyWaited reports whether a broker's message was stored before its handler ran, and has never failed. Its first
-	// call can query the database. If a middleware swallows the error of such a message, the ack drops it, as it would
-	// have on the delivery from the broker.
+	// call can query the database. If a middleware swallows the error of such a message, the row is deleted, because an
+	// ack to the broker would have dropped the message too.
 	OnlyWaited func() (bool, error)
 	// Failed is set if the message has spent an attempt since it was stored or replayed.
 	Failed bool
-	// ExpiredLeases is how often the message's lease has expired during a delivery. It can be 0 for a count below
-	// [MinExpiredLeases].
+	// ExpiredLeases is how often the message's lease has expired during a delivery, which suggests that the message
+	// crashes the process. To save a query, the subscriber can leave it 0 for a count below [MinExpiredLeases].
 	ExpiredLeases int
 	// Dropped is set if the message must be deleted without being processed: it has only waited and a middleware has
 	// swallowed its error, or it is the copy of another row.
 	Dropped atomic.Bool
-	// Start, if set, must be called before the handler runs. Until then, the message can be canceled.
-	// After an error, the delivery must be nacked.
+	// Start, if set, records in the store that the handler starts, and must be called before it runs. Until then,
+	// Cancel and Reschedule can end the lease. After an error, the delivery must be nacked.
 	Start func() error
-	// Waited is how long the delivery has waited for the handler's in-flight limit, as a time.Duration.
+	// Waited is how long the delivery has waited for the handler's in-flight limit, as a time.Duration. After a long
+	// wait, TimedOut returns false, so that the timeout does not count against the handler.
 	Waited atomic.Int64
 	// Deadline is when the subscriber cancels the delivery, or zero if the delivery has no time limit.
 	Deadline time.Time
@@ -76,13 +77,14 @@ type Starter interface {
 	// [inbox.Fresh], the lease is current, and it is too late to cancel the message. The outcome is
 	// [inbox.Duplicate] if the message is canceled, erased or processed.
 	Start(ctx context.Context) (inbox.Outcome, error)
-	// NotRenewed receives a value when a renewal has skipped the row. The lease is then lost, or the row is
-	// only locked. Another call of Start tells which.
+	// NotRenewed returns a channel that receives a value when a renewal of the lease has skipped the row. Either the
+	// lease is lost, or a transaction had merely locked the row. Another call of Start tells which.
 	NotRenewed() <-chan struct{}
 }
 
-// MinExpiredLeases is the lowest number of expired leases that makes a message dead. A crash also ends
-// the leases of healthy messages, which need several rounds to stop running together with its cause.
+// MinExpiredLeases is the lowest number of expired leases that makes a message dead. If one message crashes the
+// process, the leases of the healthy messages that ran beside it expire too. The subscriber runs such suspects one at a
+// time only after repeated expiries, so a lower limit could make healthy messages dead.
 const MinExpiredLeases = 5
 
 // ExpiredLeasesError returns the last error of a stored message after n expired leases.

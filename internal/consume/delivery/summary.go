@@ -38,10 +38,12 @@ const (
 	// minSummaryWait is how long a message must have waited before it reads a Summary. Without a backlog,
 	// no other message could use the result.
 	minSummaryWait = 5 * time.Millisecond
-	// summaryInterval is the shortest time between two reads, and summaryBackoff that after a useless read.
+	// summaryInterval is the shortest time between two reads. summaryBackoff replaces it after a read whose Summary has
+	// no Keys, and so can answer no lookup.
 	summaryInterval = 50 * time.Millisecond
 	summaryBackoff  = time.Second
-	// maxSummaryAge limits how long a waiting message can miss a later replay or Accept.
+	// maxSummaryAge is how long a Summary is used. A replay or an Accept stores a message without calling Invalidate,
+	// so only this limit makes later lookups see that message.
 	maxSummaryAge = 100 * time.Millisecond
 )
 
@@ -83,6 +85,7 @@ func (s *Summaries) Begin(arrived, now time.Time) (finish func(Summary)) {
 		return nil
 	}
 
+	// Load the counter before the caller's query. An Invalidate during that query then makes its result unusable.
 	changes := s.changes.Load()
 	return func(summary Summary) {
 		s.last.Store(&summaryRead{Summary: summary, began: now, changes: changes})
@@ -94,7 +97,8 @@ func (s *Summaries) Begin(arrived, now time.Time) (finish func(Summary)) {
 	}
 }
 
-// RulesOut is like [Summary.RulesOut], for a message that arrived at the given time.
+// RulesOut is like [Summary.RulesOut], for a message that arrived at the given time. It returns false unless the last
+// Summary was read after that arrival, is recent, and has not been invalidated.
 func (s *Summaries) RulesOut(arrived, now time.Time, id string, keys ...string) bool {
 	read := s.last.Load()
 	if read == nil {

@@ -20,15 +20,15 @@ type runTenant struct {
 	delivery *Delivery
 }
 
-// WithTenant returns a context whose outgoing messages inherit tenant, which may be empty. A delivery's
-// confirmed key is not enough: it requires middleware.Attempts, and a batch or a dead hook can have
-// another tenant.
+// WithTenant returns a context whose outgoing messages inherit tenant, which may be empty. Without it, they inherit the
+// tenant of the key from [Delivery.Confirm]. That is not always enough: the key is recorded only with
+// middleware.Attempts, and a batch or a dead hook can have another tenant than the delivery of its context.
 func WithTenant(ctx context.Context, tenant string) context.Context {
 	return context.WithValue(ctx, tenantKey{}, runTenant{name: tenant, delivery: In(ctx)})
 }
 
-// WithoutTenant hides the tenant of ctx. Use it to insert messages with a context that the application
-// did not pass for them.
+// WithoutTenant hides the tenant of ctx. Use it to insert messages that are unrelated to the message being handled. If
+// a handler replays a dead message, for example, that message must not inherit the handler's tenant.
 func WithoutTenant(ctx context.Context) context.Context {
 	if tenant, _ := tenantIn(ctx); tenant == "" {
 		return ctx
@@ -36,8 +36,9 @@ func WithoutTenant(ctx context.Context) context.Context {
 	return WithTenant(ctx, "")
 }
 
-// InheritedTenant returns the tenant for an outgoing message that has neither a tenant nor an
-// idempotency key. The handler whose context msg has takes precedence over that of ctx. msg may be nil.
+// InheritedTenant returns the tenant for an outgoing message that has neither a tenant nor an idempotency key. It is
+// the tenant of the handler run in the context of msg, or, if that context belongs to no run, of the run in ctx. For a
+// nil msg, it is empty.
 func InheritedTenant(ctx context.Context, msg *message.Message) string {
 	if msg == nil {
 		return ""
@@ -48,14 +49,17 @@ func InheritedTenant(ctx context.Context, msg *message.Message) string {
 		tenant, _ = tenantIn(ctx)
 	}
 
-	if inbox.TextFault(tenant, inbox.MaxID) != "" { // the inbox has rejected the incoming message
+	// The incoming message can have a tenant that the database cannot store, for which the inbox has rejected it. An
+	// outgoing message gets no tenant then, because it would be invalid too.
+	if inbox.TextFault(tenant, inbox.MaxID) != "" {
 		return ""
 	}
 
 	return tenant
 }
 
-// tenantIn returns the tenant of the messages that are being handled in ctx, if there are any.
+// tenantIn returns the tenant from [WithTenant], or else that of the delivery's confirmed key. handling is false if ctx
+// has neither such a tenant nor a delivery.
 func tenantIn(ctx context.Context) (tenant string, handling bool) {
 	d := In(ctx)
 	if run, ok := ctx.Value(tenantKey{}).(runTenant); ok && run.delivery == d {

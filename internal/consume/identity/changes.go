@@ -12,7 +12,7 @@ import (
 // A message can be stored before it has passed those middlewares, for example during a pause. Changes then predicts
 // whether its ID and key are final. A message that has passed them needs no prediction.
 type Changes struct {
-	ID, SameID atomic.Bool // a delivery's ID was changed, and a delivery's ID was not
+	ID, SameID atomic.Bool // ID: some delivery's ID was changed; SameID: some delivery kept its ID
 	Key        atomic.Bool // a delivery's tenant or idempotency key was changed
 	SameKey    atomic.Bool // a delivery had an idempotency key, and neither it nor its tenant was changed
 }
@@ -26,7 +26,8 @@ func (c *Changes) Observe(d *delivery.Delivery) (firstChangedID bool) {
 		return false
 	}
 
-	// Every delivery passes here, so the flags for the usual case are written only once.
+	// All of a consumer's deliveries share c. SameKey and SameID are the usual case, so each is read first, which saves
+	// a write to shared memory for every message.
 	entry := d.Entry().Key
 	if key.Tenant != entry.Tenant || key.IdempotencyKey != entry.IdempotencyKey {
 		c.Key.Store(true)

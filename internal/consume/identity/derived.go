@@ -14,8 +14,8 @@ import (
 // library's package kafka derives one from the record's position. The application's MessageID function could therefore
 // give one record different IDs under the two subscribers, and a duplicate would be handled twice after a switch.
 //
-// This file finds out how that function uses the UUID, and keeps the ID that it has returned under watermill-kafka
-// where that is possible. That ID is called the fallback.
+// This file finds out how that function uses the UUID. The ID that the function returns for an empty UUID, as under
+// watermill-kafka, is called the fallback. Where possible, a record keeps its fallback as its ID.
 
 // DerivedUUID returns the UUID of a record that has none. The topic is shortened to fit the inbox's
 // limit. Inbox rows contain the result, so its format must not change.
@@ -54,9 +54,10 @@ const (
 	UUIDNeeded
 	// UUIDReplaced means that the function puts another value in the place of an empty UUID.
 	UUIDReplaced
-	// UUIDAmbiguous means that the UUID changes the ID in any other way. No rule can then choose: for a
-	// function that appends the UUID to a header, the UUID hides duplicates if the header names an event,
-	// and an empty UUID loses messages if the header names a tenant.
+	// UUIDAmbiguous means that the UUID changes the ID in any other way, so neither ID is known to be right. Take a
+	// function that appends the UUID to a header. If the header names an event, the derived UUID gives two records of
+	// that event different IDs, and both are handled. If the header names a tenant, an empty UUID gives all of the
+	// tenant's records one ID, and all but the first are lost.
 	UUIDAmbiguous
 )
 
@@ -111,6 +112,7 @@ func idWithUUID(messageID func(*message.Message) string, probe *message.Message,
 
 // blankRecord returns an empty message that shares only the router's values and the partition with msg.
 func blankRecord(msg *message.Message) *message.Message {
+	// No real record has this offset, so an ID that depends on the offset differs for the blank record.
 	blank := introspect.Record{Offset: -1}
 	if r := introspect.RecordIn(msg.Context()); r != nil {
 		blank.Partition = r.Partition
@@ -120,8 +122,9 @@ func blankRecord(msg *message.Message) *message.Message {
 	return message.NewMessageWithContext(ctx, "", nil)
 }
 
-// messageID calls MessageID, and prefers its [Fallback] to a derived UUID. The subscriber cannot do that
-// without package router, or if the fallback needs a value from a decorator.
+// messageID calls MessageID, and prefers its [Fallback] to an ID from a derived UUID. Package kafka tries to make that
+// choice when it delivers the record. It cannot without package router, or if the fallback needs a value from a
+// decorator, so the choice is repeated here.
 func (f Functions) messageID(msg *message.Message) string {
 	if !HasDerivedUUID(msg) {
 		return f.MessageID(msg)
@@ -132,8 +135,9 @@ func (f Functions) messageID(msg *message.Message) string {
 		return id
 	}
 
-	// Under Strict, an ambiguous record gets no ID. It is then stored under a generated ID, so its replay uses the
-	// corrected function.
+	// Rejected only asks whether Config.Strict forbids an ambiguous ID, and logs nothing. If so, the record gets no ID,
+	// and is stored as dead under a generated one. Its replay then computes the ID again, with the function that the
+	// application has corrected in the meantime.
 	if use == UUIDAmbiguous && LogIDAmbiguous.Rejected(f.Logger) {
 		return ""
 	}

@@ -33,8 +33,9 @@ func (f Functions) idempotencyKey(msg *message.Message) (tenant, key string) {
 	return f.IdempotencyKey(msg)
 }
 
-// Key returns the deduplication key of msg. It runs after the application's middlewares. It also
-// records the key in the delivery, so that the message can be stored under it.
+// Key returns the deduplication key of msg. It runs after the application's middlewares. It also records the key with
+// [delivery.Delivery.Confirm], so that the outer stages can store a failed message under it. If it recomputes the key
+// of a retry, it also records which part of a split message came first; see [delivery.Delivery.IsFirst].
 func (f Functions) Key(msg *message.Message) (key inbox.Key) {
 	d := delivery.Of(msg)
 	if d == nil {
@@ -64,6 +65,7 @@ func (f Functions) storedKey(d *delivery.Delivery, msg *message.Message) inbox.K
 		entry.UUID = d.Original.UUID
 	}
 
+	// Recomputing compares the keys before and after the application's middlewares, so it needs the entry.
 	if entry.Set && !HasFixedKey(d.Stored) {
 		return f.recomputedKey(d, &entry, msg)
 	}
@@ -75,7 +77,8 @@ func (f Functions) storedKey(d *delivery.Delivery, msg *message.Message) inbox.K
 		return derivedKey(d.Stored, f.compute(msg))
 	}
 
-	// The row holds the remaining parts of a message that Accept stored under DeliveredID.
+	// A middleware has split a message that Accept stored under DeliveredID, and this row holds its remaining parts.
+	// The message keeps the ID under which it was accepted, not that of this row.
 	if d.Stored.FromAccepted {
 		return inbox.Key{Consumer: d.Stored.Key.Consumer, MessageID: d.Stored.DeliveredID}
 	}
@@ -106,8 +109,8 @@ func (f Functions) recomputedKey(d *delivery.Delivery, entry *delivery.Entry, ms
 	return retryKey(d.Stored, entry.Key, current, keyFuncReturned, first)
 }
 
-// ChangedID reports whether the application's middlewares have changed the ID of a message from a
-// broker, including its retries from the inbox. Like Key, it records the key in the delivery.
+// ChangedID reports whether the application's middlewares have changed the ID of a message from a broker, including its
+// retries from the inbox. It calls [Functions.Key], and so records the key in the delivery.
 func (f Functions) ChangedID(msg *message.Message) bool {
 	d := delivery.Of(msg)
 	if d == nil || !d.Entry().Set {
@@ -117,8 +120,9 @@ func (f Functions) ChangedID(msg *message.Message) bool {
 		return false
 	}
 
+	// For a retry, Key can return the ID of the row, which would hide a change. The ID is then computed from msg.
 	key := f.Key(msg)
-	if d.Stored != nil { // Key prefers the ID of the row
+	if d.Stored != nil {
 		key, _ = f.estimate(key.Consumer, msg)
 	}
 
@@ -172,17 +176,18 @@ func HasFixedKey(s *delivery.Stored) bool {
 		return false
 	}
 
-	// A key with a lease must stay as it is, because the lease belongs to the row's ID.
+	// A message from Accept has a fixed key. So does any row whose key carries the subscriber's lease (Claim), because
+	// that lease is valid only for the row's ID.
 	return !s.Broker || s.Key.Claim != nil
 }
 
 // lacksKey reports whether the idempotency key in row s is empty and not confirmed by a delivery.
 func lacksKey(s *delivery.Stored) bool { return !s.KeyConfirmed && s.Key.IdempotencyKey == "" }
 
-// derivedKey returns the key for a new message that a middleware created from the message in row s.
-// This is normally key. If s was stored by Accept and key has the same message ID or idempotency
-// key, it returns s.Key instead, which includes the lease on s. Without that lease, the new message
-// would be skipped as a duplicate of s.
+// derivedKey returns the key for a new message that a middleware created from the message in row s. This is normally
+// key. But if Accept stored s, s already has an inbox row, and a new message with the same ID or idempotency key would
+// be skipped as its duplicate. derivedKey then returns s.Key, whose Claim is the lease that lets the inbox stage
+// process that row.
 func derivedKey(s *delivery.Stored, key inbox.Key) inbox.Key {
 	if s.Key.Claim == nil {
 		return key

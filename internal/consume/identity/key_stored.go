@@ -25,9 +25,8 @@ type keyPart struct {
 	fromTransport bool   // stored depends on context values of the broker's subscriber
 }
 
-// refine returns this part of the key for a retry if the stored value might not be the right one for deduplication. The
-// result is the stored value, the value recomputed on this delivery, or a combination of both. storedIsEstimate is true
-// if the stored value was computed before the application's middlewares ran.
+// refine chooses this part of the key for a retry: the stored value, the current value, or a combination of both.
+// storedIsEstimate is true if the stored value was computed before the application's middlewares ran.
 func (p keyPart) refine(storedIsEstimate bool) string {
 	switch {
 	case p.current == p.entry && (storedIsEstimate || p.fromTransport):
@@ -50,16 +49,22 @@ func (p keyPart) resolve(s *delivery.Stored, confirmed bool) string {
 	edited := s.Edited && !s.KeyConfirmed
 
 	switch {
+	// The stored value is outdated or missing, and the retry has all that is needed to compute it.
 	case !p.fromTransport && (edited || p.stored == ""):
 		return p.current
 	case s.RecomputeKey && (confirmed || p.current == p.entry):
-		// Use the recomputed value, or the stored one if it is empty. A new message to which a
-		// middleware gave another key does not get here, as it must not inherit the stored key.
+		// The stored message alone yields the key, so prefer the recomputed value: the application may have corrected
+		// its key function. The condition excludes a new message to which a middleware has given another key, because
+		// that message must not fall back to the stored value.
 		return cmp.Or(p.current, p.stored)
 	case confirmed || edited:
+		// Either a delivery has already deduplicated the message under the stored value, or the message was edited
+		// and the value depends on context values that a retry lacks.
 		return p.stored
 	}
 
+	// A row has a confirmed key or an InnerID once its message has passed the middlewares. A row with a generated ID is
+	// not treated as an estimate either, so its retry may replace the stored value.
 	storedIsEstimate := !s.KeyConfirmed && s.InnerID == "" && !s.GeneratedID
 	return p.refine(storedIsEstimate)
 }
@@ -71,9 +76,9 @@ func (p keyPart) resolve(s *delivery.Stored, confirmed bool) string {
 func retryKey(s *delivery.Stored, entry, current inbox.Key, keyFuncReturned, first bool) inbox.Key {
 	key := s.Key
 
-	// s.TransportID marks an ID that depends on context values that a retry lacks. Under Chain, the
-	// flag can be a false alarm, because a subscriber decorator may add those values again. Ignore
-	// the flag if this retry has reproduced the stored ID.
+	// s.TransportID marks an ID that depends on context values that a retry lacks. With middleware.Chain, the flag can
+	// be wrong, because a subscriber decorator may add those values to the retry too. Ignore the flag if this retry has
+	// reproduced the stored ID.
 	transportID := s.TransportID && !reproducesID(s, entry.MessageID)
 	if s.InnerID == "" {
 		// The row's ID can have the form "ID#DIGEST". Deduplicate under the message's own ID, without the digest.
@@ -91,10 +96,12 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, keyFuncReturned, fir
 			current:       current.MessageID,
 			fromTransport: transportID,
 		}
+		// A generated ID stands in for the message's own ID, so a valid current ID may replace it even if the
+		// middlewares have changed nothing.
 		key.MessageID = id.refine(!s.GeneratedID)
 	}
 
-	// The lease belongs to the row's ID.
+	// Claim is the subscriber's lease, which is valid only for the row's ID. A key with another ID must not carry it.
 	if key.MessageID != s.Key.MessageID {
 		key.Claim = nil
 	}
@@ -120,6 +127,7 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, keyFuncReturned, fir
 
 	// The stored tenant and idempotency key count as confirmed only for the message ID with which they were computed.
 	confirmed := key.MessageID == s.InnerID || (s.KeyConfirmed && key.MessageID == s.Key.MessageID)
+	// A retry that computes no tenant keeps the stored one.
 	key.Tenant = cmp.Or(tenant.resolve(s, confirmed), key.Tenant)
 	key.IdempotencyKey = idempotencyKey.resolve(s, confirmed)
 
@@ -129,7 +137,8 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, keyFuncReturned, fir
 // reproducesID reports whether id, which a retry has computed before the application's middlewares, is the ID
 // with which the broker delivered the message in row s.
 func reproducesID(s *delivery.Stored, id string) bool {
-	// A row can lack DeliveredID. Its ID then still shows the delivered ID, as the prefix before the digest of InnerID.
+	// A row can lack DeliveredID. If its ID is "ID#DIGEST" with the digest of InnerID, the prefix is the delivered ID,
+	// so building that form from id shows whether the two match.
 	if s.Key.MessageID == qualify(id, s.InnerID) {
 		return true
 	}

@@ -14,10 +14,11 @@ import (
 // This file fills in the origin of a message that is about to be stored. The origin (rowformat.Origin) is a header in
 // the stored row, which tells a later retry how far it can trust the stored key, and what it cannot compute again.
 
-// WithOrigin records in r which parts of the message's key and metadata were derived from values
-// that the broker's subscriber put in the context. A retry from the inbox lacks those values, so it
-// must reuse the stored parts instead of recomputing them. ctx is the message's context before the
-// application's middlewares.
+// WithOrigin returns r with its Details completed for the store. They say whether the consumer's middlewares change
+// IDs, and which parts of the key and metadata were derived from values that the broker's subscriber put in the
+// context. A retry from the inbox lacks those values, so it must reuse the stored parts instead of recomputing them. To
+// find those parts, WithOrigin calls the application's key functions on copies of the message. ctx is the message's
+// context before the application's middlewares.
 func (r Record) WithOrigin(ctx context.Context) Record {
 	d := r.Delivery
 	resolver := r.resolver
@@ -40,6 +41,7 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 		return r
 	}
 
+	// Store the context values of watermill-kafka, such as the partition and offset, so that a retry has them too.
 	r.Details.KafkaValues = introspect.SaveKafkaValues(ctx)
 
 	// The marshaler could not decode the message, so the results of the key functions would say nothing about it.
@@ -47,7 +49,8 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 		return r
 	}
 
-	// Only this library's subscribers add such a record, and they ack records ahead of the committed offset.
+	// Only this library's Kafka subscribers put a record in the context. They ack records ahead of the committed
+	// offset, so the partition's next consumer can receive the stored message again.
 	r.Details.AheadOfOffset = introspect.RecordIn(ctx) != nil
 
 	// Compute the key as a retry would, without the subscriber's values. A part that differs depends on them.
@@ -60,6 +63,8 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 	r.Details.TransportID = asRetry.MessageID != entry.MessageID && ValidID(entry.MessageID)
 	r.Details.TransportTenant = asRetry.Tenant != entry.Tenant
 	r.Details.TransportKey = asRetry.IdempotencyKey != entry.IdempotencyKey
+	// The subscriber decorators run again on a retry. Decorated keeps the message from being lost if they then drop
+	// their own output. AddedMetadata lets the retry restore the entries that they cannot add again.
 	r.Details.Decorated = d.HasInbox && !d.Undecorated
 	r.Details.AddedMetadata = d.TransportMetadata(r.Entered.Metadata)
 
@@ -68,20 +73,22 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 		// key function also applies to stored messages.
 		stored, _ := resolver.estimate(consumer, d.Original.Message(d.WithoutTransport(d)))
 		r.Details.RecomputeKey = stored.IdempotencyKey == r.Key.IdempotencyKey && stored.Tenant == r.Key.Tenant
+		// An unconfirmed key is still reliable if no middleware affects it. Canceling the message then covers that key.
 		r.Details.KeyFromMessage = r.Provisional() && !r.KeyNeedsMiddlewares(ctx)
 	}
 
 	return r
 }
 
-// Provisional reports whether the identity of r was computed before the application's middlewares.
+// Provisional reports whether the identity of r was computed before the application's middlewares, which may still
+// change it. A confirmed key, a Distinction or an InnerID each replace that first identity.
 func (r Record) Provisional() bool {
 	return !r.Details.KeyConfirmed && r.Distinction == "" && r.Details.InnerID == ""
 }
 
-// KeyWasWrong reports whether a broker's message that the inbox delivers has reached the inbox stage with another
-// tenant or idempotency key than its provisional key. That shows that a middleware changes keys, so the caller stops
-// trusting the consumer's provisional keys. An edited message is ignored, because the edit can have changed its key.
+// KeyWasWrong reports whether a message was stored with a provisional tenant and idempotency key, and its retry has now
+// reached the inbox stage with different ones. That shows that a middleware changes keys, so the caller stops trusting
+// the consumer's provisional keys. An edited message is ignored, because the edit can have changed its key.
 func (r *Record) KeyWasWrong() bool {
 	stored := r.Delivery.Stored
 	if stored == nil || !stored.Broker || stored.Edited || !r.Provisional() {

@@ -24,8 +24,8 @@ type PartStore interface {
 	// IsSplitting reports whether MarkSplitting was called for the consumer.
 	IsSplitting(ctx context.Context, consumer string) (bool, error)
 	// KeepRemainder adds the unprocessed rest of a split message to the retry queue, due after wait, in a savepoint of
-	// the transaction of ctx. It is called when a part finishes the row of the whole message, because a crash would
-	// otherwise lose the later parts.
+	// the transaction of ctx. It is called in the transaction of a part that marks the whole message as processed. If
+	// the process crashes after that commit, only the new row still delivers the later parts.
 	KeepRemainder(ctx context.Context, p inbox.Postponed, details delivery.Details, wait time.Duration) error
 }
 

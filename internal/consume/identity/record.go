@@ -18,7 +18,8 @@ import (
 //
 // A key is "confirmed" if it was computed after the application's middlewares, or if there are none.
 
-// Resolver identifies the deliveries that pass one middleware.Attempts.
+// Resolver computes the ID and key with which each delivery enters one middleware.Attempts. It also remembers, for each
+// consumer, whether the application's middlewares change them.
 type Resolver struct {
 	Functions
 	// Final is set if the handler has no middlewares, so that a message keeps the identity with which it enters.
@@ -69,6 +70,7 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 		resolver: v,
 	}
 	r.Details.UUID = d.Original.UUID
+	// These are the values for a broker's message. For a message from the inbox, the row's Origin replaces them below.
 	r.Details.Broker = true
 	r.Details.Undecorated = d.Undecorated
 	r.Details.AckDeadlineMillis = d.AckDeadline.Milliseconds()
@@ -87,6 +89,8 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 		}
 
 		r.Key = entry
+		// Without middlewares, the key is already final, unless IdempotencyKey has panicked or the message is
+		// undecoded.
 		r.Details.KeyConfirmed = v.Final && keyFuncReturned && delivery.UnreadableIn(d) == nil
 
 	case HasFixedKey(stored): // the key functions do not apply
@@ -131,7 +135,8 @@ func (r Record) WithKey(key inbox.Key) Record {
 	r.Details.KeyConfirmed = true
 	r.Details.KeyFromMessage = false
 
-	// If the row's ID does not name the message, its header does.
+	// InnerID holds the message's ID unless the row's ID already is that ID. A row with a DeliveredID has an ID that
+	// comes from a middleware or has a digest, so it always needs InnerID.
 	r.Details.InnerID = ""
 	rowHasOtherID := key.MessageID != r.Key.MessageID || r.Details.DeliveredID != ""
 	if ValidID(key.MessageID) && rowHasOtherID {
@@ -182,8 +187,10 @@ func (r Record) Distinct() Record {
 }
 
 // Apart returns the record with which to store the message in a separate row, because the row with its ID holds a
-// message that must not be replaced. The argument taken is the [delivery.ErrIDTaken] that the store has returned for r,
-// or nil. The new ID is derived from the message, so its redeliveries find the same row.
+// message that must not be replaced. The new ID is derived from the message, so its redeliveries find the same row.
+//
+// The argument taken is the [delivery.ErrIDTaken] that the store has returned for r, or nil. If that error says that
+// the row holds another payload, the new row's header records that as SecondPayload.
 func (r Record) Apart(taken error) Record {
 	r.Details.SecondPayload = errors.Is(taken, delivery.ErrSecondPayload)
 
@@ -220,12 +227,14 @@ func (r Record) Message() inbox.Key {
 	key := r.Key
 	details := r.Details
 
-	// The message's own ID is unknown if it has parts, or if it is unconfirmed and middlewares change it.
+	// Replace the row's ID with the message's own ID, if that is known. A split message has no single ID. An
+	// unconfirmed ID is used only if nothing suggests that the middlewares will change it.
 	expectsSameID := details.InnerID == "" && !r.Changes.AllIDs()
 	if details.Parts == "" && (details.KeyConfirmed || expectsSameID) {
 		key.MessageID = OfRow(key.MessageID, details.Origin)
 	}
 
+	// A key with a lease (Claim) is fixed by its row, so it is final even if it is not marked as confirmed.
 	if !details.KeyConfirmed && key.Claim == nil {
 		key.Tenant = ""
 		key.IdempotencyKey = ""
@@ -234,8 +243,8 @@ func (r Record) Message() inbox.Key {
 	return key
 }
 
-// ForDeadHook returns r with the details by which the store deduplicates the dead hook. id is the ID of the
-// message in the row.
+// ForDeadHook returns r with the final ID of its row, and with the details by which the store keeps the dead hook from
+// committing twice. id is the ID of the message in the row, under which the store records the hook.
 func (r Record) ForDeadHook(id string) Record {
 	r = r.Distinct()
 	row := r.Key.MessageID
@@ -244,11 +253,13 @@ func (r Record) ForDeadHook(id string) Record {
 	details.MessageID = id
 	details.KeysStable = r.resolver.Final || (r.Changes.SameKey.Load() && !r.Changes.Key.Load())
 
-	// The hook may already have committed under another ID of the same message.
+	// The hook may already have committed under another ID of the same message, which the store must check too. That is
+	// the row's ID if it differs from id. Otherwise, if the row's ID comes from a middleware, it is the "ID#DIGEST"
+	// under which an earlier release, with row format 2, stored the same message.
 	switch {
 	case id != row:
 		details.FormerID = row
-	case details.InnerID == row: // row format 2 stores every changed ID with a digest
+	case details.InnerID == row:
 		details.FormerID = qualify(r.Delivery.Entry().Key.MessageID, row)
 	}
 

@@ -49,10 +49,12 @@ type idSlot struct {
 	handled         bool   // this process has handled a delivery of the ID
 }
 
-// A Sighting identifies a delivery in [Payloads]. The zero value is ignored.
+// A Sighting identifies a delivery in [Payloads]. id and content are hashes, as in [idSlot], and arrival is the
+// delivery's position in Payloads.arrivals. The zero value stands for a delivery that is not tracked.
 type Sighting struct {
 	id, content, arrival uint64
-	// Contested is set if the ID has arrived with several payloads, and this process has handled none.
+	// Contested is set if the ID has arrived with several payloads, and this process has handled none. A failed message
+	// with another payload may then be stored under the ID, so the caller looks for one.
 	Contested bool
 }
 
@@ -103,7 +105,7 @@ func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 	p.arrivals++
 	s.arrival = p.arrivals
 
-	// Unlike the slots, the mark of a stored message survives a restart.
+	// The slots are lost in a restart, but a row's header still says if it was stored as the second payload of its ID.
 	storedAsSecond := d.Stored != nil && d.Stored.SecondPayload
 	if storedAsSecond || slot.content != s.content {
 		slot.hasMixedContent = true
@@ -163,9 +165,12 @@ func (p *Payloads) Differs(s Sighting, d *delivery.Delivery) bool {
 	return !slot.handled || slot.content != s.content
 }
 
-// Resolve decides about a duplicate for which Differs has returned true. It waits for the concurrent
-// deliveries of the ID, because one of them may have committed. If this process has handled no such
-// delivery, certain is false, and any payload may be the handled payload.
+// Resolve decides about a duplicate for which Differs has returned true. It waits for the concurrent deliveries of the
+// ID, because one of them may have committed without having called Leave yet. Call Leave for s first, or Resolve can
+// wait for its own delivery.
+//
+// If certain is true, this process has handled the ID, and differs says whether it did so with another payload than
+// that of s. Otherwise any payload may be the handled one, and differs means nothing.
 func (p *Payloads) Resolve(s Sighting) (differs, certain bool) {
 	if s == (Sighting{}) {
 		return true, false
@@ -176,8 +181,9 @@ func (p *Payloads) Resolve(s Sighting) (differs, certain bool) {
 
 	slot := &p.slots[s.id%recentIDs]
 
-	// Only the deliveries that have already arrived are awaited, because later ones find this delivery's inbox row.
-	// If a middleware replaces their ID, they may never stop arriving.
+	// Wait only for the deliveries that have already arrived. A later one finds the inbox row that made s a duplicate,
+	// so it cannot be the handled delivery. Waiting for later ones could also last indefinitely, because deliveries
+	// whose ID a middleware replaces may keep arriving with this ID.
 	w := &resolveWaiter{id: s.id, lastArrival: p.arrivals, running: slot.running}
 	p.waiters = append(p.waiters, w)
 
@@ -220,8 +226,8 @@ func sameMessage(d *delivery.Delivery, failed Copy) bool {
 	return bytes.Equal(d.Original.Payload, failed.Message.Payload)
 }
 
-// sameKey reports whether a and failed have the same idempotency key. A message that failed in a middleware
-// can lack its tenant.
+// sameKey reports whether a and failed have the same, non-empty idempotency key and the same tenant. An empty tenant in
+// failed matches any tenant, because that message may have failed before a middleware set its tenant.
 func sameKey(a, failed inbox.Key) bool {
 	if a.IdempotencyKey == "" || a.IdempotencyKey != failed.IdempotencyKey {
 		return false
@@ -249,7 +255,8 @@ func (r Record) Reused() Record {
 	return r.reused(key)
 }
 
-// Superseded is like Reused, for a failed message whose ID the delivery of r has taken.
+// Superseded is like Reused, but returns the record for failed, a stored message whose ID the delivery of r has marked
+// as processed. Storing the record also deletes the old row of failed; see [delivery.Details.MovedFrom].
 func (r Record) Superseded(failed Copy) Record {
 	msg := failed.Message
 	original := delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: msg.Metadata}
@@ -263,7 +270,9 @@ func (r Record) Superseded(failed Copy) Record {
 	return r
 }
 
-// reused returns r with the [ReusedID] of key and of the delivered payload, and without its other details.
+// reused returns r with the [ReusedID] of key and of the delivered payload. It clears the details except the UUID.
+// Without Origin.Broker and GeneratedID, the row has a fixed key (see [HasFixedKey]), so a replay is deduplicated under
+// the new ID instead of the ID that another message has taken.
 func (r Record) reused(key inbox.Key) Record {
 	d := r.Delivery
 	r.Key = inbox.Key{

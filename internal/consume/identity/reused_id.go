@@ -5,13 +5,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
 
-// A message whose ID belongs to another message is stored under "reused-" and 26 characters. The first 13
-// are a hash of the original ID, so that an index finds the row by that ID. The others also depend on the
-// idempotency key and the payload. In row format 3, all 26 are one hash.
+// A producer can send two different payloads with one message ID. The second is then stored as a dead letter under a
+// generated ID: "reused-" and 26 characters. The first 13 are a hash of the original ID, so that a lookup or an erasure
+// by that ID finds the row through an index. The other 13 also depend on the idempotency key and the payload, so that
+// each payload gets one row. Earlier releases, with row format 3, use a single hash for all 26.
 
 const (
 	reusedPrefix = "reused-"
-	halfDigest   = 13
+	halfDigest   = 13  // half the length of a digest
 	afterDigits  = "W" // sorts after every character of a digest
 )
 
@@ -27,6 +28,7 @@ func FormerReusedID(key inbox.Key, payload []byte) string {
 	return reusedPrefix + reuseDigest(key, payload)
 }
 
+// reuseDigest hashes the ID, idempotency key and payload. Stored row IDs contain the result, so it must not change.
 func reuseDigest(key inbox.Key, payload []byte) string {
 	return digest(key.MessageID + "\x00" + key.IdempotencyKey + "\x00" + string(payload))
 }

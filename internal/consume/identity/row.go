@@ -23,7 +23,7 @@ type Copy struct {
 	Key     inbox.Key
 	Message *message.Message
 	Failed  bool // a delivery of this copy has failed
-	// KeepPayloads is [delivery.Details.KeepPayloads].
+	// KeepPayloads is set for a delivery that must not replace a row with another payload, as under Config.Strict.
 	KeepPayloads bool
 }
 
@@ -51,8 +51,8 @@ const (
 // whether the consumer's middlewares are known to change IDs.
 func Compare(stored, delivered Copy, ids delivery.IDs) Verdict {
 	if !stored.Broker || stored.Edited {
-		// Only a broker's unedited message can be compared with a delivery. The store itself keeps an operator's edit
-		// from being overwritten.
+		// Only a broker's unedited message can be compared with a delivery. Replace merely says that no separate row is
+		// needed: the store applies its own rule, which keeps an operator's edit from being overwritten.
 		return Replace
 	}
 
@@ -62,11 +62,14 @@ func Compare(stored, delivered Copy, ids delivery.IDs) Verdict {
 	case mayBeAnotherMessage, IsSecondPayload(stored, delivered):
 		return Apart
 	case stored.Failed || delivered.Failed:
+		// The copies are one message, and it has failed. The newer copy wins, because it may be a correction.
 		return Replace
 	case !samePayload(stored, delivered) && !sameKey(delivered.Key, stored.Key):
-		// The first payload must run first, and the second is needed if the first fails.
+		// Neither payload has run. The stored one must run first, so it cannot be replaced. The delivered one cannot be
+		// dropped either, because it is needed if the stored one fails.
 		return Apart
 	case stored.KeyConfirmed || stored.Key == delivered.Key:
+		// The delivery is a duplicate, and has no better key to offer.
 		return Keep
 	}
 
@@ -89,8 +92,9 @@ func IsDoubtful(s *delivery.Stored) bool {
 // IsCopyOf reports whether d, the delivery of a doubtful row that has reached the inbox stage with the ID of stored, is
 // the same message as stored. The caller then drops d, so that the copy does not give the message further attempts.
 //
-// The identity of stored must be final too. When the doubtful copy arrived, stored was provisional or accepted, so a
-// final identity also shows that stored has run since.
+// The identity of stored must be final too: either Accept has stored it, or it has reached the inbox stage without a
+// change of its ID. A broker's message was still provisional when the doubtful copy arrived, so a final identity also
+// shows that it has run since. stored.Message is nil if there is no such row.
 func IsCopyOf(d *delivery.Delivery, stored Copy) bool {
 	final := !stored.Broker || (stored.KeyConfirmed && stored.InnerID == "")
 	return stored.Message != nil && final && d.Parts() == nil && sameMessage(d, stored)
@@ -118,8 +122,9 @@ func mayDiffer(a, b Copy, ids delivery.IDs) bool {
 // hasFinalID reports whether the copy's ID was computed after the application's middlewares.
 func (c Copy) hasFinalID() bool { return c.KeyConfirmed || c.InnerID != "" }
 
-// Unchanged reports whether delivered is the stored message with the same payload, tenant and idempotency key. It assumes so if
-// an operator has edited the stored message.
+// Unchanged reports whether delivered is the stored message with the same payload, tenant and idempotency key. The
+// store can then ack the delivery and rely on the row. If an operator has edited the stored message, the original is no
+// longer there to compare, and Unchanged returns true.
 func Unchanged(stored, delivered Copy, ids delivery.IDs) bool {
 	if stored.Edited {
 		return true
@@ -133,8 +138,9 @@ func Unchanged(stored, delivered Copy, ids delivery.IDs) bool {
 	return sameIdentity || sameContent(stored, delivered)
 }
 
-// keysDiffer reports whether the copies are known to differ in their tenants or idempotency keys. A key
-// that a middleware may have changed cannot be compared with a key from before the middlewares.
+// keysDiffer reports whether the copies are known to differ in their tenants or idempotency keys. An empty value counts
+// as unknown. A key from after the middlewares cannot be compared with a key from before them, unless the stored
+// message alone yields its key (RecomputeKey).
 func keysDiffer(stored, delivered Copy) bool {
 	canCompare := stored.RecomputeKey || stored.KeyConfirmed == delivered.KeyConfirmed
 	if !canCompare {

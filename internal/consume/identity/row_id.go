@@ -11,13 +11,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
 
-// This file builds and reads row IDs of the form "ID#DIGEST". The package comment says when a row has one.
+// This file builds and reads row IDs of the form "ID#DIGEST". A stored message gets such an ID if a different message
+// may have the same ID, so that each has a separate row. The package comment lists the cases.
 
-// OfRow returns the ID of the message in the row with the given ID. For a message that a middleware
-// splits, it returns the ID of the first part.
+// OfRow returns the ID under which the message in a row is deduplicated. id is the row's ID, and origin its header. The
+// result is the ID that a middleware has given the message (InnerID), or else the row's ID without its digest. For a
+// message that a middleware splits, it is the ID of the first part.
 func OfRow(id string, origin rowformat.Origin) string {
+	// A producer's own ID can look like "ID#DIGEST", so only a generated ID is cut. DeliveredID is preferred, because
+	// the prefix of a long ID is truncated. Rows from earlier releases (row format 2) have only the prefix.
 	if prefix, ok := CutDigest(id); ok && origin.GeneratedID {
-		id = cmp.Or(origin.DeliveredID, prefix) // row format 2 stores only the prefix
+		id = cmp.Or(origin.DeliveredID, prefix)
 	}
 	return cmp.Or(origin.InnerID, id)
 }

@@ -15,12 +15,15 @@ import (
 type Strategy interface {
 	// Waiting returns the record of a message that is stored before its handler runs.
 	Waiting(ctx context.Context) Record
-	// Paused is like Waiting, but does not store a duplicate. known reports whether an ID is processed or
-	// accepted. After an error, the message must stay in its broker.
+	// Paused is like Waiting, for a message whose consumer is paused. If duplicate is true, the caller acks the message
+	// instead of storing it. known reports whether an ID is processed or accepted. After an error, the message must
+	// stay in its broker.
 	Paused(ctx context.Context, known func(inbox.Key) bool) (r Record, duplicate bool, err error)
-	// Queued completes a record for the store's Behind method.
+	// Queued completes a record for the store's Behind method, which stores a message behind the earlier messages with
+	// its ordering key.
 	Queued(ctx context.Context, r Record) Record
-	// Taken returns the record to queue after Behind has returned taken, a [delivery.ErrIDTaken], for r.
+	// Taken returns the record with which to call Behind again, after Behind has rejected r because another message has
+	// the row with its ID. taken is that error, a [delivery.ErrIDTaken].
 	Taken(ctx context.Context, r Record, taken error) Record
 
 	// Failed returns the record of a message whose delivery has failed.
@@ -32,12 +35,13 @@ type Strategy interface {
 	// so its dead hook must not run. hasHook is set if the hook would otherwise run.
 	Bury(r Record, hasHook bool, write func(row Record, mayBeProcessed bool) error) error
 
-	// Repeats returns the overdue messages that the delivery repeats. All of known have its ID, key and
-	// payload, and equal are those that also have its metadata. known is not empty.
+	// Repeats returns the overdue messages of which this delivery is a redelivery. known lists the overdue messages
+	// with the delivery's ID, key and payload, and is not empty. equal lists those of them that also have its metadata.
 	Repeats(ctx context.Context, known, equal []*Overdue) []*Overdue
 }
 
-// Overdue is a failed message that was stored after its ack deadline, so that the broker redelivers it.
+// Overdue is a failed message that was stored after its ack deadline. The ack came too late, so the broker redelivers
+// the message although the inbox has it. middleware.Attempts remembers it to recognize that redelivery.
 type Overdue struct {
 	ID, RowID string            // as delivered, and as stored
 	Payload   [sha256.Size]byte // a digest of the delivered key and the payload
@@ -66,8 +70,9 @@ func (p Plain) Paused(_ context.Context, known func(inbox.Key) bool) (r Record, 
 		return r, duplicate, nil
 	}
 
-	// The ID is known but provisional, so a middleware may still change it. The message therefore gets a separate
-	// row, unless that row's ID is known too, as after an operator has canceled an equal copy.
+	// The ID is known but provisional, so a middleware may still change it, and the message may be new. It therefore
+	// gets a separate row. It is a duplicate only if that row's ID is known too, for example because an equal copy had
+	// that row and an operator has canceled it.
 	r = r.Apart(nil)
 	return r, known(r.Key), nil
 }
@@ -91,6 +96,8 @@ func (p Plain) Failed(ctx context.Context) Record {
 
 	// If the message has reached the inbox stage, the key that was computed there replaces the provisional key.
 	if key, ok := r.Delivery.Confirmed(); ok {
+		// A middleware that deduplicates may remember this run, and ack the retry without calling the handler. PassedOn
+		// keeps that ack from counting as a success.
 		r.Details.PassedOn = r.Delivery.Result().PassedOn
 		if key != r.Key || !r.Details.KeyConfirmed {
 			r = r.WithKey(key)
@@ -121,9 +128,9 @@ func (Plain) Bury(r Record, _ bool, write func(Record, bool) error) error {
 // Repeats decides whether the delivery is the broker's redelivery of a message that was stored after its ack deadline.
 // The caller acks such a redelivery without running the handler.
 //
-// A delivery with equal metadata is one. If the metadata differs, a middleware might tell the two apart, so the first
-// such delivery runs. If that one becomes overdue too, known has several entries. The broker then evidently changes the
-// metadata of each redelivery, so further deliveries count as repeats.
+// A delivery with equal metadata is a redelivery. If only the metadata differs, a middleware might tell the two
+// messages apart, so the first such delivery runs. If it becomes overdue too, known has several entries. That suggests
+// that the broker changes the metadata of each redelivery, so further deliveries count as redeliveries.
 func (p Plain) Repeats(_ context.Context, known, equal []*Overdue) []*Overdue {
 	if len(equal) > 0 {
 		return equal
@@ -134,5 +141,5 @@ func (p Plain) Repeats(_ context.Context, known, equal []*Overdue) []*Overdue {
 		return known
 	}
 
-	return equal
+	return equal // which is empty here, so the delivery runs
 }

@@ -22,8 +22,8 @@ import (
 // the publish that has returned err. Report returns true if it has logged the event in a dry run, so that the caller
 // must commit the message separately.
 //
-// The context is lost if its transaction has ended or belongs to another unit of work, or if a handler or Do callback
-// has replaced it.
+// The context is lost if its transaction has ended or belongs to another unit of work. It is also lost if it has no
+// transaction although the goroutine is running a handler or Do callback, which must then have used another context.
 func Report(ctx context.Context, work *uow.UnitOfWork, err error) (dryRun bool) {
 	if !errors.Is(err, uow.ErrEnded) && !errors.Is(err, uow.ErrNoTransaction) {
 		return false
@@ -40,8 +40,12 @@ func Report(ctx context.Context, work *uow.UnitOfWork, err error) (dryRun bool) 
 	return api.ReportLostPublish(ctx, err)
 }
 
-// Separate returns the context for the separate commit of a dry run. It outlasts ctx, because most transports
-// cancel the context of a handler that has ended. It still ends, because the pool may be deadlocked.
+// Separate returns the context for the separate commit of a dry run. uow.Detach removes the unusable transaction, so
+// that the publisher begins a new one.
+//
+// The result is canceled only a grace period after ctx, because most transports cancel the context of a handler that
+// has returned. It is canceled at all because the commit needs another connection, which never becomes free if waiting
+// handlers hold the whole pool.
 func Separate(ctx context.Context) (context.Context, context.CancelFunc) {
 	const grace = 5 * time.Second
 	return timeutil.WithGrace(uow.Detach(ctx), grace)
@@ -57,13 +61,14 @@ func Possible(ctx context.Context) bool {
 // InUnitOfWork reports whether this goroutine is running a leased handler, or the callback of
 // Do or Join. The call stack is the only evidence of that when the context was not passed on.
 func InUnitOfWork() bool {
-	// The innermost of these functions decides. AfterCommit callbacks run below Do on the stack, but their transaction
-	// has ended, so they may publish without it. The names must follow any rename of those functions.
+	// Callers yields the innermost function first, and the first match decides. An AfterCommit callback still has Do on
+	// its stack, but its transaction has ended, so it may publish without one. The names must follow any rename of
+	// those functions.
 	for function := range introspect.Callers {
 		switch function {
 		case "uow.(*tx).finish": // runs the AfterCommit callbacks
 			return false
-		case "uow.(*UnitOfWork).Do", "uow.(*UnitOfWork).Join", "middleware.(*hold).run":
+		case "uow.(*UnitOfWork).Do", "uow.(*UnitOfWork).Join", "middleware.(*hold).run": // hold.run calls a leased handler
 			return true
 		}
 	}

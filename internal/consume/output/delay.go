@@ -28,11 +28,12 @@ type discardPublisher struct{}
 func (discardPublisher) Publish(string, ...*message.Message) error { return nil }
 func (discardPublisher) Close() error                              { return nil }
 
-// delayKey is the context key of delay.WithContext. Watermill does not export it, so it is recorded
-// when Watermill's publisher reads it. Calling that publisher for every message would allocate.
+// delayKey is the context key of delay.WithContext, which Watermill does not export. To learn it, one message with a
+// delay passes through Watermill's publisher at startup, and its context records the key that is read. [Delay] can then
+// read a delay directly, whereas calling that publisher for every message would allocate.
 var delayKey = func() any {
 	recorder := &keyRecorder{Context: delay.WithContext(context.Background(), delay.Delay{})}
-	_ = SetDelay(delay.PublisherConfig{}, "", message.NewMessageWithContext(recorder, "", nil)) // fails only in a generator
+	_ = SetDelay(delay.PublisherConfig{}, "", message.NewMessageWithContext(recorder, "", nil)) // only a delay generator can fail, and none is set
 	return recorder.key
 }()
 
@@ -56,14 +57,15 @@ func Delay(ctx context.Context) (delay.Delay, bool) {
 	return d, ok
 }
 
-// WithoutDelay hides the delay in ctx. Use it to insert messages with a context that the application
-// did not pass for them, such as that of the incoming message.
+// WithoutDelay hides the delay in ctx. The library uses it when it inserts a handler's messages with the context of the
+// incoming message. A delay in that context was not meant for them.
 func WithoutDelay(ctx context.Context) context.Context {
 	if _, ok := Delay(ctx); !ok {
 		return ctx
 	}
 
-	// Only a *Context itself permits buffering, so it must stay outermost.
+	// A publish may be buffered only if its context is a *Context itself, not a context derived from one. Hide the
+	// delay inside a new *Context, so that the result still permits that.
 	if c, ok := ctx.(*Context); ok {
 		return &Context{Context: WithoutDelay(c.Context), Shared: c.Shared}
 	}

@@ -26,6 +26,7 @@ func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc
 			return nil, nil // the outer stages would retry or dead-letter the message after a failure
 		}
 
+		// A pause does not stop a probe, which never reaches the handler.
 		pausable := s.Pause != nil && d.Probe == nil
 		if pausable {
 			if s.Pause.Cache.Paused(msg.Context(), s.Pause.Consumer(msg)) {
@@ -58,7 +59,7 @@ func runProbe(probe *delivery.Probe, msg *message.Message, next message.HandlerF
 	_, err := next(msg)
 
 	select {
-	case <-msg.Nacked():
+	case <-msg.Nacked(): // a middleware has nacked the message, so even a nil error is no success
 	default:
 		probe.Passed = err == nil
 	}
@@ -113,14 +114,17 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 		}
 
 		if interrupted := s.SubscriberTx.Check(ctx); interrupted != nil {
-			// With ProbeMiddlewares, the middlewares may see a false success. A poison queue then gets no copy
-			// of the message, and SubscriberTx.watch restores the error outside them.
+			// The run has used watermill-sql's transaction without joining it, so the message will be redelivered. If
+			// the middlewares saw an error, a poison queue could publish a copy of it. The setting ProbeMiddlewares
+			// allows showing them a success instead, and SubscriberTx.watch restores the error outside them.
 			if s.Application.Probe {
 				return nil, nil
 			}
 			err = interrupted
 		}
 
+		// endRun records the error, and marks a transient one as the library's, so that it does not count as an
+		// attempt.
 		return produced, endRun(ctx, d, err)
 	}
 }
@@ -146,9 +150,11 @@ func (s *Stages) announcePart(d *delivery.Delivery, msg *message.Message) error 
 	return nil
 }
 
-// aroundHandler runs directly outside the handler. It records the message's correlation ID, which the
-// outbox copies to outgoing messages. Watermill's CorrelationID middleware cannot do that: it runs
-// outside the transaction, after those messages have been stored.
+// aroundHandler runs directly outside the handler. It keeps the handler from starting during a pause, fails a run that
+// has used watermill-sql's transaction without joining it, and makes the handler's errors count as attempts.
+//
+// It also records the message's correlation ID, which the outbox copies to outgoing messages. Watermill's CorrelationID
+// middleware cannot do that: it runs outside the transaction, after those messages have been stored.
 func (s Stages) aroundHandler(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
@@ -174,7 +180,7 @@ func (s Stages) aroundHandler(next message.HandlerFunc) message.HandlerFunc {
 			return nil, interrupted
 		}
 
-		if len(produced) > 0 { // the handler may have set the ID
+		if len(produced) > 0 { // the handler may have changed the correlation ID that its messages inherit
 			d.NoteCorrelationID(msg)
 		}
 

@@ -19,7 +19,8 @@ import (
 // Two wrappers keep the cases apart. To "blame" an error marks it as the application's, so that it counts. To "excuse"
 // an error marks it as the library's, so that it is not blamed after it has passed through the application's code.
 
-// Blame makes err count as an attempt, even if it resembles an error of the library's stages or a shutdown.
+// Blame makes err count as an attempt, even if it resembles a transient error of the library's stages, a failure of the
+// unit of work's own transaction, or a shutdown. Any other error already counts, and is returned unchanged.
 func Blame(err error) error {
 	if err == nil {
 		return nil
@@ -52,6 +53,7 @@ func (b blamedError) Unwrap() error { return b.error }
 // CountsAsAttempt makes [inbox.Transient] ignore the wrapped error.
 func (blamedError) CountsAsAttempt() {}
 
+// isOpError reports whether err comes from an operation of a unit of work, such as beginning or committing.
 func isOpError(err error) bool {
 	var op *uow.OpError
 	return errors.As(err, &op)
@@ -85,7 +87,8 @@ func BlameUnexcused(err error) error {
 	return Blame(err)
 }
 
-// IsBareCancel reports whether err is [context.Canceled] itself, which Watermill's Retry returns at shutdown.
+// IsBareCancel reports whether err is [context.Canceled] itself, without a wrapper. Watermill's Retry returns that at
+// shutdown, so middleware.ShouldDeadLetter does not treat it as a failure.
 func IsBareCancel(err error) bool {
 	return err == context.Canceled //nolint:errorlint // a wrapped error comes from other code
 }

@@ -14,14 +14,15 @@ import (
 // example moving a failed message with the same ID to another row.
 func MayCommitDespite(err error) bool {
 	// If the handler has ended the transaction itself, the write cannot be made, and failing could not undo a commit.
+	// If it did so with a COMMIT statement, the driver may not know, and only PostgreSQL's error code shows it.
 	const noActiveTransaction = "25P01"
 	handlerEndedTx := errors.Is(err, uow.ErrEnded) || introspect.CodeOf(err).SQLState == noActiveTransaction
 	if handlerEndedTx {
 		return true
 	}
 
-	// The write is needless if the message has left its row, or if its payload is already stored or processed
-	// under the new ID.
+	// With these errors, nothing is left to move. ErrInFlight means that the failed message has left its row.
+	// ErrIDTaken and ErrDuplicate mean that its payload is already stored or processed under the new ID.
 	needless := errors.Is(err, inbox.ErrInFlight) ||
 		errors.Is(err, delivery.ErrIDTaken) ||
 		errors.Is(err, delivery.ErrDuplicate)

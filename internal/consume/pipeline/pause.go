@@ -19,10 +19,11 @@ import (
 
 // Pause keeps the handlers of paused consumers from starting. It acts at these points, outermost first:
 //
-//   - [Pause.handle] stores or holds a paused message, outside any transaction.   - [Stages.outsideMiddlewares] and
-//     [Stages.insideMiddlewares] turn a pause that stops a delivery into     [delivery.ErrPaused], whatever the
-//     application's middlewares have done with that error.   - [Pause.Check] runs directly before the handler. It stops
-//     a delivery that was admitted too long ago.
+//   - [Pause.handle] stores or holds a paused message, outside any transaction.
+//   - [Stages.outsideMiddlewares] and [Stages.insideMiddlewares] return [delivery.ErrPaused] for a run that a pause has
+//     stopped, whatever the application's middlewares have done with that error.
+//   - [Pause.Check] runs directly before the handler. It stops a delivery whose consumer was paused while the delivery
+//     waited in the stages between.
 //
 // To "hold" a message is to leave it unacked while its delivery waits.
 type Pause struct {
@@ -45,7 +46,8 @@ type PausePlan struct {
 	// StoreBeforeNack is set if a nack would discard the message. A held message is then stored instead
 	// of being nacked, even if that breaks the order.
 	StoreBeforeNack bool
-	// Hold is how long the message can stay unacked before it is nacked. Zero means no limit.
+	// Hold is how long the message can stay unacked before it is nacked. Zero means no limit. Any other value is capped
+	// at [transport.PauseHold], which stays below RabbitMQ's timeout for an ack.
 	Hold time.Duration
 	// Safe is set if holding and nacking the message cannot make the broker drop it.
 	Safe bool
@@ -54,8 +56,8 @@ type PausePlan struct {
 	Requeue func()
 }
 
-// handle calls next while the consumer is not paused. store moves a message to the inbox, and reports
-// whether the delivery can be acked.
+// handle calls next unless the consumer is paused. A paused message is stored and acked, held until next can run, or
+// nacked; see [Pause.storeOrHold]. store moves a message to the inbox, and reports whether the delivery can be acked.
 func (p *Pause) handle(
 	msg *message.Message,
 	store func(*message.Message) bool,
@@ -116,8 +118,8 @@ func (p *Pause) storeOrHold(
 		return false, nil
 	}
 
-	// The message cannot be held any longer. In the meantime, the database may have recovered, or the subscriber
-	// may have turned out to be concurrent.
+	// The message cannot be held any longer, so try again to store it. The database may have recovered. The plan can
+	// also have changed: if the subscriber has turned out to deliver concurrently, storing breaks no order.
 	if (p.plan(msg).Store || d.Rescue) && tryStore() {
 		return true, nil
 	}
@@ -130,6 +132,7 @@ func (p *Pause) storeOrHold(
 		return true, nil
 	}
 
+	// The flag tells the inbox subscriber that this nack is not a failure of the message.
 	d.Pause.Nacked.Store(true)
 	if plan.Requeue != nil {
 		plan.Requeue()
@@ -144,8 +147,9 @@ func (p *Pause) plan(msg *message.Message) PausePlan {
 		return p.Plan(msg)
 	}
 
-	// The inbox subscriber releases a nacked message. The short hold prevents a busy loop while its
-	// cache disagrees with this one.
+	// A message from the inbox is already stored, so a nack only releases its lease. But the subscriber's list of
+	// paused consumers can be up to MaxAge old, and it would claim the message again immediately. Holding the message
+	// for that long prevents a busy loop.
 	return PausePlan{Hold: pauses.MaxAge, Safe: true}
 }
 
@@ -156,8 +160,9 @@ var errStillPaused = fmt.Errorf("%w: %w", delivery.ErrPaused, context.Canceled)
 // arrived, when the delivery reached the pause stage. If the broker could drop a held message, hold also logs a
 // warning, once per consumer.
 func (p *Pause) hold(ctx context.Context, consumer string, arrived time.Time, plan PausePlan) bool {
+	// Only package routertest sets a Step. It keeps the nacked message until the pause ends, so nothing waits here.
 	if testhook.In[testhook.Step](ctx) != nil {
-		return false // package routertest keeps the nacked message until the pause ends
+		return false
 	}
 
 	if !plan.Safe {
@@ -188,6 +193,8 @@ func (p *Pause) Check(ctx context.Context, msg *message.Message) error {
 		return nil
 	}
 
+	// MayStart can query the database for the list of paused consumers. ErrStore makes its failure transient, so that
+	// it does not count as an attempt.
 	allowed, err := p.Cache.MayStart(ctx, p.Consumer(msg))
 	if err != nil {
 		return fmt.Errorf("%w: %w", inbox.ErrStore, err)

@@ -28,13 +28,13 @@ type Stages struct {
 	Redelivery Redelivery             // reruns the stages where a nack would discard the message or loop
 	Pause      *Pause                 // makes the stages obey a pause of the consumer
 	Outages    *Outages               // is shared by the handlers of a router; must not be nil
-	// SubscriberTx makes the stages notice a use of watermill-sql's transaction.
+	// SubscriberTx interrupts a delivery that uses watermill-sql's transaction without having joined it.
 	SubscriberTx *SubscriberTx
 	// Unpublishable keeps a message from committing again if its output has found no publisher.
 	Unpublishable *Unpublishable
 
 	Telemetry message.HandlerMiddleware // records the span and counts nacks
-	Abandoned message.HandlerMiddleware // acks after a joined transaction is rolled back
+	Abandoned message.HandlerMiddleware // acks a message after the subscriber's transaction, which it joined, is rolled back
 	// Attempts counts a failed delivery. It then waits out the backoff, moves the message to the
 	// retry queue, or marks it as dead.
 	Attempts Attempts
@@ -50,7 +50,7 @@ type Stages struct {
 	RejectUnreadable message.HandlerMiddleware // fails a message that the marshaler could not decode
 	Limit            message.HandlerMiddleware // limits the concurrent runs of the inner stages
 
-	Strict      message.HandlerMiddleware // fails a delivery that reveals a risk
+	Strict      message.HandlerMiddleware // applies Config.Strict, for example by failing a message whose ID was changed
 	FormerName  message.HandlerMiddleware // skips a message that was handled under the consumer's former name
 	AmbiguousID message.HandlerMiddleware // see [Attempts.ReportAmbiguousID]
 	SkipStored  message.HandlerMiddleware // see [Attempts.SkipStored]
@@ -105,14 +105,17 @@ type Attempts interface {
 	ReportAmbiguousID(next message.HandlerFunc) message.HandlerFunc
 }
 
-// NewAttempts is a func(middleware.FailureStore, middleware.AttemptsConfig, Application) Attempts. Package
-// middleware sets it for package router, which keeps it out of the public API.
+// NewAttempts is a func(middleware.FailureStore, middleware.AttemptsConfig, Application) Attempts. Package middleware
+// sets it, and package router calls it. Passing it through this variable keeps it out of the public API.
 //
-// Declaring that type here would be an import cycle, so package router asserts it once, when the program
-// starts. Package backend does not apply: middleware.Attempts returns a function, which cannot embed a handle.
+// Declaring that type here would be an import cycle, so package router asserts it once, when the program starts. The
+// usual route to unexported operations, package backend, needs a value that embeds a handle, and middleware.Attempts
+// returns a plain function.
 var NewAttempts any
 
-// Outer returns the stages outside the application's middlewares. The first is the outermost.
+// Outer returns the stages outside the application's middlewares. The first is the outermost. A stage sees the errors
+// of those after it, so Attempts and DeadLetter see only a failure that has outlasted Retry, and Retry sees a panic as
+// an error.
 func (s Stages) Outer() []message.HandlerMiddleware {
 	var watchTx, trackOutput, rejectCommitted message.HandlerMiddleware
 	if s.SubscriberTx != nil {
@@ -144,7 +147,8 @@ func (s Stages) Outer() []message.HandlerMiddleware {
 	)
 }
 
-// Inner returns the stages between the application's middlewares and the handler.
+// Inner returns the stages between the application's middlewares and the handler. The first is the outermost. The
+// stages after Transaction run in the handler's transaction, so their errors roll back its writes.
 func (s Stages) Inner() []message.HandlerMiddleware {
 	transaction := withoutNil(s.Seen, s.Transaction, s.Inbox, s.Outbox)
 	if s.Shared != nil {

@@ -16,8 +16,8 @@ var (
 	// ErrNacked is the error for a handler that nacked its message and returned nil. The transaction
 	// must be rolled back, or the inbox would skip the redelivery that the handler asked for.
 	ErrNacked = fmt.Errorf("%w: the handler called Nack (or a middleware did), so any open transaction is rolled back and no attempt is counted", inbox.ErrInterrupted)
-	// ErrNackDue reports that the backoff after [ErrNacked] has elapsed. A nack cannot be undone, so the
-	// stages must run again with a new copy of the message.
+	// ErrNackDue is returned by [Stages.Attempts] once it has waited out the backoff after [ErrNacked]. The handler's
+	// copy of the message stays nacked, so Attempts cannot run it again. [Stages.settle] does that, with a new copy.
 	ErrNackDue = fmt.Errorf("%w", ErrNacked)
 )
 
@@ -35,21 +35,21 @@ type Redelivery struct {
 	NackHold time.Duration
 	// Ending is closed when the subscription is about to end. It may be nil.
 	Ending <-chan struct{}
-	// Stores is set if [Stages.Attempts] stores a message that would be discarded, once Ending is closed.
+	// Stores is set if, once Ending is closed, [Stages.Attempts] stores a failed message that a nack would discard.
 	Stores bool
 }
 
 // redeliveryState is the state of [Redelivery] for one delivery.
 type redeliveryState struct {
-	began          time.Time
+	began          time.Time // when the first run began; NackHold counts from then
 	failedRuns     int
 	firstErr       error // the error of the first run
 	ranAfterCancel bool  // the latest run began after the delivery was canceled
 }
 
-// The backoff after a handler's Nack follows Retry.Pauses, or starts at minRedeliveryDelay without
-// a schedule. It starts again after a restart. An accepted message uses Accepted.MinRetry and
-// Accepted.MaxRetry instead.
+// The delay between two runs starts at minRedeliveryDelay, and doubles up to a limit. maxDiscardDelay is the limit if a
+// nack would discard the message, or if a middleware has dropped an interruption. maxNackDelay is the limit after a
+// handler's Nack. With [Stages.Attempts], that stage applies the backoff after a Nack instead.
 const (
 	minRedeliveryDelay = time.Second
 	maxDiscardDelay    = 30 * time.Second
@@ -84,13 +84,15 @@ func (s *Stages) awaitRedelivery(ctx context.Context, r *redeliveryState, err er
 		return true // the backoff has already elapsed
 	}
 
+	// If the broker should deliver the message again, but a nack would discard it, the message must run again here.
 	// ErrPhantom is an empty delivery from a closing AMQP channel, so discarding it loses no message.
 	mustSurviveNack := s.Redelivery.Discards != nil && s.requeues(err) && !errors.Is(err, inbox.ErrPhantom)
 	if mustSurviveNack && s.Redelivery.Discards(ctx, r.firstErr, err) {
 		return s.Redelivery.avoidDiscard(ctx, r)
 	}
 
-	// The remaining cases hold the message for a limited time, which package routertest does not wait for.
+	// The remaining cases hold the message for a limited time. They are skipped if ctx has a testhook.Step, which
+	// package routertest sets, so that a test does not wait in real time.
 	holdUntil := r.began.Add(s.Redelivery.NackHold)
 
 	// The run was interrupted, for example by an outage, and a middleware has replaced or dropped that error. If the
@@ -124,15 +126,17 @@ func (c *Redelivery) hold(ctx context.Context, delay time.Duration, end time.Tim
 	return slept && delay < left
 }
 
-// avoidDiscard waits before the next run of a message that a nack would discard, and reports whether to run it.
-// The message keeps running for as long as its delivery lasts.
+// avoidDiscard waits before the next run of a message that a nack would discard, and reports whether to run it. Unlike
+// hold, it has no time limit: the message runs again until its delivery is canceled. It records that cancellation in r.
 func (c *Redelivery) avoidDiscard(ctx context.Context, r *redeliveryState) bool {
 	if r.ranAfterCancel {
 		return false
 	}
 
 	select {
-	case <-c.Ending: // keep trying until the close timeout cancels ctx
+	case <-c.Ending:
+		// Little time is left before the close timeout cancels ctx, so use the shortest delay. Ending is not passed
+		// to Sleep here, because the closed channel would end the wait immediately.
 		timeutil.Sleep(ctx, minRedeliveryDelay)
 	default:
 		timeutil.Sleep(ctx, r.delay(maxDiscardDelay), c.Ending)

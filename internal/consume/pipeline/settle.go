@@ -17,13 +17,16 @@ import (
 func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		// Reserve the stack in one step, which is cheaper than letting it double repeatedly. In a shared transaction,
-		// the handler runs in another goroutine, so this one needs less.
+		// the handler runs in another goroutine, so this one needs less, unless it runs the application's middlewares.
+		// The argument false only keeps growStack from clearing the reserved space.
 		if s.Shared != nil && s.Application.None {
 			growStack[waitingRoom](false)
 		} else {
 			growStack[handlerRoom](false)
 		}
 
+		// Watermill's subscriber decorators have just run. If one has replaced the message, this starts a new delivery.
+		// On a retry from the inbox, it can instead undo the changes that they have made a second time.
 		delivery.AfterDecorators(msg, !s.CustomID)
 
 		ctx := msg.Context()
@@ -37,6 +40,8 @@ func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 			}
 
 			if !s.awaitRedelivery(ctx, &state, err) {
+				// Watermill nacks the message after an error, which can make the broker dead-letter it. If the message
+				// must be delivered again, Requeue nacks it first, in a way that cannot do that.
 				if s.Requeue != nil && s.requeues(err) {
 					s.Requeue(msg)
 				}
@@ -50,7 +55,8 @@ func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// runCopy runs the stages once, with a shallow copy of msg that receives their Ack or Nack.
+// runCopy runs the stages once, with a shallow copy of msg that receives their Ack or Nack. When they return, it acks
+// or nacks that copy, so that code that waits on its Acked or Nacked channel continues. The broker sees neither.
 func runCopy(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
 	own := message.NewMessageWithContext(msg.Context(), msg.UUID, msg.Payload)
 	own.Metadata = msg.Metadata
@@ -76,8 +82,9 @@ func runCopy(msg *message.Message, next message.HandlerFunc) ([]*message.Message
 
 	own.Ack()
 
-	// A handler can return its input, which is the copy. Watermill then publishes the original message, with
-	// the handler's changes.
+	// A handler can return its input as an outgoing message, and that input is the copy. Give the handler's changes to
+	// msg, and let Watermill publish msg in its place, as it would without this stage. The slice is cloned, because it
+	// belongs to the handler.
 	if i := slices.Index(produced, own); i >= 0 {
 		msg.UUID = own.UUID
 		msg.Payload = own.Payload

@@ -14,7 +14,8 @@ type (
 // For the same reason, the stages keep their rare cases in separate functions, whose large frames are not on
 // the stack while the handler runs. TestDeliveryFitsItsStackReserve checks both sizes.
 //
-// Entering the function reserves the array. Pass false, so that the array is not also cleared.
+// Entering the function reserves the array, whichever branch runs. Callers always pass false, so that the array is not
+// also cleared. The parameter exists only to keep the compiler from removing the array.
 //
 //go:noinline
 func growStack[Room handlerRoom | waitingRoom](use bool) byte {

@@ -88,6 +88,7 @@ func (s *SubscriberTx) Join(ctx context.Context) (with uow.Joined, found bool) {
 
 	// The watch began disabled, because the delivery was expected to join. But a Joiner for another major version of
 	// watermill-sql finds nothing, although the handler can still get the transaction. Enable the watch for that case.
+	// The watch returns itself for the key s; see [txWatch.Value].
 	if w, ok := ctx.Value(s).(*txWatch); ok && !found {
 		w.interruptOnUse.Store(true)
 	}
@@ -186,7 +187,8 @@ func (w *txWatch) Value(key any) any {
 
 	value := w.Context.Value(key)
 
-	// A nil value matters too, because it can be the result of a TxFromContext that has found no transaction.
+	// Ignore a value that cannot be the transaction, unless its type cannot be recognized (Unreadable). A nil value is
+	// not ignored, because it can be the result of a TxFromContext that has found no transaction.
 	_, isTx := value.(rollbacker)
 	unrelated := !isTx && value != nil && !w.owner.Unreadable.Load()
 	if unrelated || !w.interruptOnUse.Load() {
@@ -220,15 +222,17 @@ func (w *txWatch) noteUse(key, value any) {
 // rollbacker matches the transactions of watermill-sql, whose type depends on its version and driver.
 type rollbacker interface{ Rollback() error }
 
-// interrupt rolls back tx, the value of key, and records the error that ends the delivery. tx is nil if the
+// interrupt rolls back tx, the value of key, and records the error that ends the delivery. It also calls OnUse, and if
+// that returns true, stores key in the owner, so that all later deliveries join their transaction. tx is nil if the
 // transaction has an unknown type.
 func (w *txWatch) interrupt(key any, tx rollbacker) {
-	// At the ack deadline, the subscriber ends the transaction itself. A database/sql transaction allows that
-	// concurrent use, but a pgx transaction does not, so it is left alone once the context is canceled.
+	// At the ack deadline, the subscriber cancels the context and ends the transaction itself, so a rollback here could
+	// run concurrently with its own. A database/sql transaction allows that, but a pgx transaction does not. StandardTx
+	// returns nil for the latter, which is rolled back only while the context is not canceled.
 	standard := introspect.StandardTx(tx)
 	safeToRollBack := standard != nil || (tx != nil && w.Err() == nil)
 	if safeToRollBack {
-		_ = tx.Rollback() // the transaction is unusable after an error too
+		_ = tx.Rollback() // even a failed rollback leaves the transaction unusable, which is the goal
 	}
 
 	cause := ErrNeedsJoiner

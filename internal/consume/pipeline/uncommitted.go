@@ -38,7 +38,8 @@ func isUnusable(err error) bool {
 		return true
 	}
 
-	// MySQL's driver fails the commit with the error of an earlier, canceled statement.
+	// MySQL's driver cancels a statement by closing its connection. If the handler ignores that error, the driver
+	// returns it again from the commit, so a context's error there shows a lost connection.
 	var op *uow.OpError
 	if errors.As(err, &op) && op.Op == "commit" {
 		if errors.Is(op.Err, context.Canceled) || errors.Is(op.Err, context.DeadlineExceeded) {
@@ -55,6 +56,7 @@ func isUnusable(err error) bool {
 		errors.Is(err, uow.ErrRollbackOnly)
 }
 
-// unusableText matches the other errors of lib/pq, pgx and SQLite that have no code of their own.
+// unusableText matches the errors with which lib/pq, pgx and SQLite report a connection that is busy, closed or out of
+// step, or a transaction that has ended. These errors have no code, so only their text identifies them.
 var unusableText = regexp.MustCompile(`unexpected transaction status|already a query being processed|` +
 	`pq: unexpected \w+ response|conn busy|conn closed|no transaction is active`)

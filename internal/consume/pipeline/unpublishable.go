@@ -44,9 +44,10 @@ func RejectUnpublishable(next message.HandlerFunc) message.HandlerFunc {
 // maxUnpublishable limits the memory of an [Unpublishable].
 const maxUnpublishable = 10_000
 
-// Unpublishable replaces [RejectUnpublishable] if the application's code might consume the returned
-// messages. That code runs after the commit, so a rollback is impossible. If the messages find no
-// publisher, Unpublishable fails the redeliveries of the incoming message instead.
+// Unpublishable replaces [RejectUnpublishable] if the application's middlewares or publisher decorators might consume
+// the returned messages, so that returning them need not be a mistake. That code runs after the commit, when a rollback
+// is impossible. If the messages then find no publisher, Unpublishable remembers the incoming message, and fails its
+// redeliveries before the handler can commit again.
 //
 // The zero value is ready for a handler without a publisher.
 type Unpublishable struct {
@@ -125,7 +126,9 @@ func (u *Unpublishable) track(next message.HandlerFunc) message.HandlerFunc {
 			return nil, errCommitted
 		}
 
-		if !slices.Contains(produced, nil) { // otherwise Watermill panics before it calls Publish
+		// Only Publish deletes the entry. Watermill panics on a nil message before it calls Publish, so the entry would
+		// stay indefinitely.
+		if !slices.Contains(produced, nil) {
 			u.publishing.Store(produced[0], d)
 		}
 
@@ -144,9 +147,10 @@ func (u *Unpublishable) reject(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// Watch returns the publisher that Watermill must use for the handler. The argument own is the publisher that the
-// application has passed, and decorated is that publisher inside its decorators. Only a call shows whether a decorator
-// or a nil pointer can publish, so the result observes each call. Call Watch before the first message.
+// Watch returns the publisher that Watermill must use for the handler, and makes [Unpublishable.track] leave the
+// decision to it. The argument own is the publisher that the application has passed, and decorated is that publisher
+// inside its decorators. Only a call shows whether a decorator or a nil pointer can publish, so the result observes
+// each call. Call Watch before the first message, because it writes to u without a lock.
 func (u *Unpublishable) Watch(decorated, own message.Publisher) message.Publisher {
 	u.watchesPublisher = true
 
@@ -167,6 +171,7 @@ type watchedPublisher struct {
 // Publish calls the publisher. If the result shows that the handler has none, Publish records the incoming message, so
 // that [Unpublishable.reject] fails its redeliveries. Watermill calls Publish only with at least one message.
 func (p watchedPublisher) Publish(topic string, messages ...*message.Message) error {
+	// Watermill passes on the messages that track has seen, so the first one leads to the delivery that returned them.
 	d, tracked := p.output.publishing.LoadAndDelete(messages[0])
 
 	err := p.publish(topic, messages)
