@@ -25,9 +25,9 @@ const (
 // overdueCall holds the facts about an overdue call, and decides when to end it.
 type overdueCall struct {
 	kind            Kind
-	besideFault     bool // a connection of the pool was found half open after this connection's checkout
-	waited, timeout time.Duration
-	canceledChecks  int // checks since the caller's context was canceled
+	besideFault     bool          // a connection of the pool was found half open after this connection's checkout
+	waited, timeout time.Duration // the time without a response so far, and its limit once the call is half open
+	canceledChecks  int           // checks since the caller's context was canceled
 
 	responses   int  // checks that the server has answered
 	unavailable bool // the server did not answer the latest check
@@ -51,14 +51,17 @@ func (c *overdueCall) observe(s snapshot, held time.Duration) {
 	}
 
 	if c.candidates == nil {
-		// A transaction or statement that began before the checkout cannot be the call's.
+		// The first list supplies the candidates. A transaction or statement that began before the checkout cannot be
+		// the call's.
 		const rounding = 2 * time.Second // MySQL reports whole seconds
 		c.candidates = maps.Clone(s.sessions)
 		maps.DeleteFunc(c.candidates, func(_ string, s Session) bool { return s.Age > held+rounding })
 	} else {
+		// A session that runs the call appears in every list, so one that is missing from this list is ruled out.
 		c.candidates.retain(s.sessions)
 	}
 
+	// Count this list as one without the call. The loop below resets the count if a candidate may be running it.
 	c.absentChecks++
 	if len(c.candidates) == 0 {
 		c.emptyChecks++
@@ -103,7 +106,9 @@ func (c *overdueCall) isEvidence() bool {
 	return alone.halfOpen()
 }
 
-// failsReadiness reports whether the call is half open, or may be waiting for the locks of a half-open transaction.
+// failsReadiness reports whether the router's readiness check must fail because of this call. It must if the call is
+// half open. It must also if the call may be waiting for the locks of a half-open transaction, which the server keeps
+// open. The signs of that are a candidate that waits for a lock, a fault on another connection, and a long wait.
 func (c *overdueCall) failsReadiness() bool {
 	for _, s := range c.candidates {
 		if s.Locked && c.besideFault && c.waited >= defaultTimeout() {
@@ -114,8 +119,11 @@ func (c *overdueCall) failsReadiness() bool {
 }
 
 // expired reports whether to close the socket. Normally that requires a half-open connection and, unless the call is
-// Instant, the end of its timeout. If the caller has canceled and the driver ignores that, no result is wanted any
-// longer. An unavailable server or maxCanceledChecks is then enough too.
+// Instant, the end of its timeout.
+//
+// If the caller has canceled its context and the driver ignores that, no result is wanted any longer. The socket is
+// then closed as soon as the server is unavailable or the connection is half open. On a working connection, it is
+// closed after maxCanceledChecks, which take about 30 seconds.
 func (c *overdueCall) expired() bool {
 	const maxCanceledChecks = 6
 	if c.canceledChecks > 1 { // the driver has had an interval to react

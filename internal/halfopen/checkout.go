@@ -11,8 +11,12 @@ import (
 // This file limits the wait for a pool's connection. A checkout can hang on a half-open connection, which accepts data
 // but never responds, before any [Watch] observes that connection.
 
-// Acquire calls checkOut with a timeout, because a pool may ping or close a half-open connection at
-// checkout. It retries until ctx is canceled, because the cause may be a busy pool or a slow connection attempt.
+// Acquire calls checkOut with a timeout, because a pool may ping or close a half-open connection at checkout. After a
+// timeout, it retries until ctx is canceled, because the cause may be a busy pool or a slow connection attempt. Any
+// other result of checkOut is returned.
+//
+// Acquire also records in m since when checkouts have been timing out. If a busy pool cannot explain a timeout, it
+// reports a fault, which closes the pool's idle connections.
 func Acquire[C any](ctx context.Context, m *Monitor, checkOut func(context.Context) (C, error)) (C, error) {
 	// The timeout doubles, so that a connection attempt that is only slow eventually gets enough time.
 	for timeout := 2 * Interval; ; timeout = min(2*timeout, 12*Interval) {
@@ -30,14 +34,16 @@ func Acquire[C any](ctx context.Context, m *Monitor, checkOut func(context.Conte
 		timer.Stop()
 		cancel()
 
-		// A dial sets the deadline of ctx on its socket, and can time out before the timer of ctx fires. Wait for that
-		// timer, so that the caller sees its own timeout instead of a connection failure.
+		// The driver's dial copies the deadline of ctx to its socket. The socket can time out just before ctx does, and
+		// the error then looks like a connection failure while ctx.Err is still nil. Wait for ctx, so that the caller
+		// sees its own timeout. Sleep returns as soon as ctx is done.
 		if err != nil && pastDeadline(ctx) {
-			timeutil.Sleep(ctx, Interval/5) // a dial can time out before the context's timer fires
+			timeutil.Sleep(ctx, Interval/5)
 		}
 
 		gaveUpWaiting := err != nil && timedOut
 		if !gaveUpWaiting {
+			// The pool has answered, with a connection or an error, so any period of timed-out checkouts is over.
 			m.starvedSince.Store(nil)
 			return conn, err
 		}
@@ -46,7 +52,10 @@ func Acquire[C any](ctx context.Context, m *Monitor, checkOut func(context.Conte
 		if ctx.Err() != nil {
 			return conn, err
 		}
-		if m.pool.Available() || errors.Is(err, ErrUnresponsive) { // the call was not waiting for a busy pool
+
+		// If the checkout was not waiting for a busy pool, it has met a half-open connection. The fault is of the kind
+		// Instant, because a checkout runs no statement that could be merely slow.
+		if m.pool.Available() || errors.Is(err, ErrUnresponsive) {
 			m.Report(Instant)
 		}
 	}
@@ -60,7 +69,9 @@ func pastDeadline(ctx context.Context) bool {
 // awaitStandstill delays the timeout of a checkout: it waits for one period, and for further periods while
 // the pool's queue moves. A checkout that is canceled and retried would lose its place in that queue.
 func (m *Monitor) awaitStandstill(ctx context.Context, period time.Duration) {
-	for range 12 { // limited, because the checkout may be in a ping instead of the queue
+	// The number of periods is limited. This checkout may have left the queue and hang in a ping, while the
+	// checkouts of other callers keep the queue moving.
+	for range 12 {
 		before := m.pool.Served()
 		if !timeutil.Sleep(ctx, period) {
 			return
@@ -76,8 +87,9 @@ func (m *Monitor) awaitStandstill(ctx context.Context, period time.Duration) {
 var errStarved = errors.New("uow: the pool has no free connection, although the server has no long transaction; " +
 	"check for stuck queries on the pool, and set connect_timeout in the connection string")
 
-// noteStarved records a checkout that timed out. It detects a pool whose connections are all stuck in calls that
-// have no watch, such as connection attempts. Long transactions, such as joined ones, make a pool only busy.
+// noteStarved records that a checkout, which started at began, has timed out. Once checkouts have been timing out for
+// defaultTimeout, it starts judgeStarvation in the background. That detects a pool whose connections are all stuck in
+// calls that have no watch, such as connection attempts.
 func (m *Monitor) noteStarved(began time.Time) {
 	// The pool is called starved while every checkout times out. Only the first timeout sets the start of that period.
 	m.starvedSince.CompareAndSwap(nil, &began)
@@ -86,7 +98,9 @@ func (m *Monitor) noteStarved(began time.Time) {
 		return
 	}
 
-	// The pool may only be busy if the library holds connections, or if the server cannot show long transactions.
+	// A connection with a watch is in use by the library, and that watch detects its faults. Without a list of
+	// transactions, as on MySQL, a stuck pool cannot be told from one that the application's long transactions occupy.
+	// In both cases, the pool counts as merely busy.
 	if m.watches.Load() > 0 || !m.server.listsTransactions {
 		return
 	}
@@ -94,8 +108,10 @@ func (m *Monitor) noteStarved(began time.Time) {
 	go m.judgeStarvation(since)
 }
 
-// judgeStarvation asks the server whether a long transaction explains why checkouts have been timing out.
-// If none does, it marks the pool as stuck, which fails readiness.
+// judgeStarvation asks the server whether a long transaction explains why checkouts have been timing out. If one does,
+// the pool is only busy, and the period of starvation starts again. Otherwise judgeStarvation marks the pool as stuck,
+// which fails readiness, and closes the connections whose server process has ended. Without a list of sessions, it
+// changes nothing.
 //
 // since is the value of m.starvedSince that is being judged. [Monitor.Err] compares the pointers, so the verdict
 // lapses as soon as a checkout succeeds.

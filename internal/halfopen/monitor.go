@@ -52,7 +52,7 @@ type Pool interface {
 	// Served returns the number of checkouts so far, or 0 if the pool does not serve them in order. While it grows,
 	// [Acquire] lets a waiting checkout keep its place in the queue.
 	Served() int64
-	// CloseEnded closes the connections that the driver would otherwise hold permanently.
+	// CloseEnded closes the connections whose server process has ended. lib/pq would otherwise hold them permanently.
 	CloseEnded()
 	// DiscardIdle closes the idle connections.
 	DiscardIdle()
@@ -102,6 +102,7 @@ func (m *Monitor) Err() error {
 		return ErrUnresponsive
 	}
 
+	// The pointers are equal only if the pool was judged stuck during the current period of timed-out checkouts.
 	if since := m.starvedSince.Load(); since != nil && since == m.stuckSince.Load() {
 		return errStarved
 	}
@@ -117,7 +118,8 @@ func (m *Monitor) Report(kind Kind) {
 	m.mu.Lock()
 	m.lastFault = now
 
-	// An Instant call cannot be a slow statement, so the fault is certain. End any extension of the timeout.
+	// An Instant call cannot be a slow statement, so the fault is certain. The timeout was extended only in case an
+	// earlier call was slow, so end that extension. CloseEnded queries the server, and so runs in the background.
 	if kind == Instant {
 		m.lastInstantFault = now
 		m.extendedUntil = now
@@ -125,6 +127,7 @@ func (m *Monitor) Report(kind Kind) {
 	}
 	m.mu.Unlock()
 
+	// Many watches can report the same failover, and one running DiscardIdle serves them all.
 	if m.discarding.CompareAndSwap(false, true) {
 		// Discard in the background, because database/sql may be holding the pool's lock in a call on
 		// a half-open connection.
@@ -137,21 +140,25 @@ func (m *Monitor) Report(kind Kind) {
 	time.Sleep(Interval / 10) // keeps the caller's retry from taking an idle connection first
 }
 
-// Suspect records a fault like Report, but closes no connections. It is for a slow ping whose caller gave up before a
-// watch could judge it. The driver has closed that connection, which may have been the only evidence that an [Opaque]
-// call on another connection is half open too.
+// Suspect records a fault like Report, but closes no connections.
+//
+// An [Opaque] call may be judged half open only after a second connection has gone unanswered. Suppose that a ping
+// hangs on that second connection, and its caller gives up before the watch can judge it. The driver then closes the
+// connection, and the evidence would be lost. The pool calls Suspect after such a ping.
 func (m *Monitor) Suspect() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.lastFault = time.Now()
 }
 
+// faultSince reports whether Report or Suspect has recorded a fault after t.
 func (m *Monitor) faultSince(t time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.lastFault.After(t)
 }
 
+// defaultTimeout is the result of [Monitor.timeout] without an extension: 30 seconds.
 func defaultTimeout() time.Duration { return 6 * Interval }
 
 // timeout returns how long to wait for a statement that the server does not list.
@@ -164,9 +171,12 @@ func (m *Monitor) timeout() time.Duration {
 	return defaultTimeout()
 }
 
-// extend doubles an expired timeout for the next hour. A proxy may hide a slow statement by sending the
-// check to another server, and a retry of that statement must be able to finish. It does nothing if an
-// Instant call has confirmed a fault since the checkout.
+// extend sets the pool's timeout to twice expired for the next hour. expired is the timeout that has just ended a call,
+// and checkout is when that call's connection was checked out.
+//
+// The call may only have been slow: a proxy can send the check to another server, which does not list the statement. A
+// retry would then be ended in the same way, unless it gets more time. If an Instant call has confirmed a fault since
+// the checkout, there is no such doubt, and extend does nothing.
 func (m *Monitor) extend(expired time.Duration, checkout time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

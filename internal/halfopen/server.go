@@ -39,7 +39,10 @@ type Session struct {
 // These queries read only the server's list of sessions, and need no privileges. Each row holds an age,
 // an identifier and a state.
 const (
-	// A transaction whose statements follow each other closely counts as active; see [SocketConn].
+	// A session whose state has changed within the last second counts as active, even if it is between two statements.
+	// [SocketConn] can take a series of statements for one long wait, which must not look like an unanswered call. The
+	// identifier includes the start of the transaction, so a session's next transaction counts as another session. A
+	// standby returns no rows, so its list is not trusted.
 	postgresSessions = `SELECT greatest(0, extract(epoch FROM now() - xact_start))::numeric(20, 3) || 's '
 	|| CASE WHEN pid = pg_backend_pid() THEN 'self' ELSE pid || '/' || extract(epoch FROM xact_start) END || ' '
 	|| CASE WHEN wait_event_type = 'Lock' THEN 'locked' WHEN state_change > now() - interval '1 second' THEN 'active' ELSE state END
@@ -67,15 +70,19 @@ func listPostgres(query Query) Sessions {
 	return parseSessions(query(postgresSessions))
 }
 
+// listMySQL is [Server.List] for MySQL and MariaDB.
 func listMySQL(query Query) Sessions {
-	// With several primaries, the statement may be running on another node. Other servers reject these variables.
+	// With several primaries, as in Galera or Group Replication, the statement may be running on another node, so the
+	// list could be incomplete. The errors are ignored, because a server without those features rejects the variables.
 	for _, multiPrimary := range []string{"@@global.wsrep_on", "NOT @@global.group_replication_single_primary_mode"} {
 		if rows, _ := query("SELECT 'yes' FROM DUAL WHERE " + multiPrimary); len(rows) > 0 {
 			return nil
 		}
 	}
 
-	// The list does not identify transactions, so only repeated samples exclude sessions that run short statements.
+	// MySQL's list identifies only connections. A session that runs many short statements can therefore appear in every
+	// check, like one that runs a single slow statement. To exclude it, take up to 20 samples, 10 ms apart and within a
+	// second, and keep only the sessions that are busy in all of them.
 	const samples = 20
 	busy := sampleMySQL(query)
 	began := time.Now()
@@ -100,8 +107,8 @@ func listMySQL(query Query) Sessions {
 func sampleMySQL(query Query) Sessions {
 	sessions := parseSessions(query(mysqlSessions))
 
-	// MySQL hides a session while it runs another user's trigger or procedure. Any running thread
-	// besides this query's could be such a session.
+	// MySQL hides a session while it runs another user's trigger or procedure. Any running thread besides this query's
+	// could be such a session. If the query fails, running is empty, and a hidden session is assumed too.
 	running, _ := query("SHOW GLOBAL STATUS LIKE 'Threads_running'")
 	othersMayRun := !slices.Equal(running, []string{"1"})
 	if sessions != nil && othersMayRun {
@@ -131,6 +138,8 @@ func parseSessions(rows []string, err error) Sessions {
 
 		id := fields[1]
 		state := fields[2]
+
+		// The state "idle in transaction" has several words, of which state is the first.
 		sessions[id] = Session{Age: age, Running: state != "idle", Locked: state == "locked"}
 	}
 

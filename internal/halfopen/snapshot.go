@@ -19,7 +19,8 @@ type snapshot struct {
 // snapshot queries the server, which can take up to Interval, and stores the result in m.latest. It returns the stored
 // result instead if that is recent, so concurrent watches need only one connection.
 func (m *Monitor) snapshot() snapshot {
-	// A check that began after this time can be reused, because it is newer than the caller's previous one.
+	// A watch waits for Interval between its checks. A stored check that is younger than most of an Interval is
+	// therefore not the one that this caller has already seen, and can be reused.
 	oldest := time.Now().Add(-Interval * 4 / 5)
 	m.checking.Lock()
 	defer m.checking.Unlock()
@@ -31,6 +32,7 @@ func (m *Monitor) snapshot() snapshot {
 	ctx, cancel := context.WithTimeout(context.Background(), Interval)
 	defer cancel()
 
+	// If the check times out, this value remains, and says that the server has not responded.
 	m.latest = snapshot{began: time.Now()}
 
 	// The check runs in a goroutine, because lib/pq may ignore ctx.
@@ -48,12 +50,13 @@ func (m *Monitor) snapshot() snapshot {
 // checkServer completes s over a temporary connection, and sends it to result.
 func (m *Monitor) checkServer(ctx context.Context, s snapshot, result chan<- snapshot) {
 	defer func() {
-		_ = recover() // the application's driver hooks run in this goroutine
+		// The application's driver hooks run in this goroutine, and a panic in one must not end the process.
+		_ = recover()
 		result <- s
 	}()
 
 	err := m.pool.Direct(ctx, func(query Query) error {
-		// A pooler accepts connections even if it has no free server connection.
+		// A pooler accepts connections even if it has no free server connection, so only a query proves a response.
 		if _, err := query("SELECT 'ping'"); err != nil {
 			return err
 		}
@@ -63,13 +66,15 @@ func (m *Monitor) checkServer(ctx context.Context, s snapshot, result chan<- sna
 		return nil
 	})
 
-	// This rejection is a response too. Half-open sessions may have used up the limit.
+	// A server that rejects the connection because it has too many has responded too. The sessions of half-open
+	// connections may be what has used up its limit.
 	if !s.responded && health.AtConnectionLimit(err) {
 		s.responded = true
 	}
 }
 
-// Blocks reports whether statement times out on a temporary connection that otherwise responds. m may be nil.
+// Blocks reports whether statement is still waiting when ctx is done, on a temporary connection that has answered
+// BEGIN. Any other failure gives false. The statement is rolled back, so it changes nothing. m may be nil.
 //
 // The readiness check uses it to learn whether writes are blocked, when the pool has no free connection for that test.
 func (m *Monitor) Blocks(ctx context.Context, statement string) (blocks bool) {

@@ -9,11 +9,13 @@ import (
 
 // SocketConn is the [Conn] for a connection without a *sql.Conn.
 //
-// It detects a wait by queuing behind the driver's read or write. That queue is not fair, so consecutive
-// statements can look like a single wait. So can the background read that pgx starts after a slow write.
+// Go's socket has a read lock and a write lock, and the driver holds one of them while it waits for the server.
+// SocketConn detects a wait by taking those locks. They are not fair, so the driver can take a lock again first, and
+// consecutive statements then look like a single wait. The background read that pgx starts after a slow write can also
+// look like a wait.
 type SocketConn struct{ Socket net.Conn }
 
-// AwaitResponse implements [Conn].
+// AwaitResponse implements [Conn]. Without a socket, it returns immediately, so no call is ever seen as overdue.
 func (c SocketConn) AwaitResponse() {
 	raw := c.raw()
 	if raw == nil {
@@ -38,6 +40,8 @@ func (c SocketConn) raw() (raw syscall.RawConn) {
 // IsOpen reports whether the socket is known to be open.
 func (c SocketConn) IsOpen() bool {
 	raw := c.raw()
+
+	// Control fails on a closed socket, and does not wait for the driver's read or write.
 	return raw != nil && raw.Control(func(uintptr) {}) == nil
 }
 

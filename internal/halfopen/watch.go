@@ -21,22 +21,22 @@ type Conn interface {
 // connection is held for more than a second. SetKind, Stop and Explain do nothing on a nil Watch.
 type Watch struct {
 	monitor      *Monitor
-	ctx          context.Context
+	ctx          context.Context // the context of the connection's user
 	conn         Conn
 	checkedOutAt time.Time
-	timer        *time.Timer
-	kind         atomic.Int32
+	timer        *time.Timer  // starts run after a second
+	kind         atomic.Int32 // the Kind of the current call
 
 	mu              sync.Mutex
-	stopped, closed bool
+	stopped, closed bool               // Stop has been called; the watch has closed the socket
 	stopRun         context.CancelFunc // ends run; nil until it starts
 	lastCallCtx     context.Context    // set by OnCancel
 	interrupt       func()             // called when lastCallCtx is canceled
 	disarmInterrupt func() bool        // undoes armInterrupt
 }
 
-// Watch starts watching conn. The caller must call [Watch.Stop]. If the driver ignores the cancellation
-// of ctx, the watch interrupts it.
+// Watch starts watching conn. The caller must call [Watch.Stop]. If ctx is canceled and the driver keeps waiting for
+// the server, the watch eventually closes the socket; see [overdueCall.expired].
 func (m *Monitor) Watch(ctx context.Context, conn Conn) *Watch {
 	m.watches.Add(1)
 	w := &Watch{monitor: m, ctx: ctx, conn: conn, checkedOutAt: time.Now()}
@@ -52,8 +52,8 @@ func (w *Watch) SetKind(kind Kind) Kind {
 	return Kind(w.kind.Swap(int32(kind)))
 }
 
-// CloseOnCancel closes the socket if ctx is canceled before [Watch.Stop]. It is for the last call on the
-// connection. It has no effect during the first second of the watch, so it costs a short transaction nothing.
+// CloseOnCancel closes the socket if ctx is canceled before [Watch.Stop]. It cannot be undone, so it is only for the
+// last call on the connection. It takes effect once the watch is a second old, so it costs a short transaction nothing.
 func (w *Watch) CloseOnCancel(ctx context.Context) { w.OnCancel(ctx, nil) }
 
 // OnCancel is like [Watch.CloseOnCancel], but calls interrupt instead, unless it is nil.
@@ -77,7 +77,7 @@ func (w *Watch) armInterrupt() {
 	w.disarmInterrupt = context.AfterFunc(w.lastCallCtx, w.interrupt)
 }
 
-// Stop ends the watch, which does not close the socket afterward.
+// Stop ends the watch, which does not close the socket afterward. It can be called more than once.
 func (w *Watch) Stop() {
 	if w == nil {
 		return
@@ -151,8 +151,8 @@ func (w *Watch) follow(held context.Context) {
 	m := w.monitor
 	began := time.Now()
 	c := overdueCall{timeout: m.timeout()}
-	blocked := false
-	reported := false
+	blocked := false  // the call counts in m.blockedCalls, which fails readiness
+	reported := false // the call's fault has been passed to m.Report
 
 	defer func() {
 		if blocked {
@@ -176,8 +176,8 @@ func (w *Watch) follow(held context.Context) {
 		c.besideFault = m.faultSince(w.checkedOutAt)
 		c.waited = time.Since(began)
 
-		// The monitor can end an extension of the timeout during the call. A new extension does not apply to this
-		// call.
+		// The pool's timeout can change during the call. A shorter one applies, because the monitor has confirmed a
+		// fault or its extension has lapsed. A longer one is meant for retries, so it does not apply.
 		c.timeout = min(c.timeout, m.timeout())
 		c.observe(s, time.Since(w.checkedOutAt))
 
@@ -191,8 +191,11 @@ func (w *Watch) follow(held context.Context) {
 			m.Report(c.kind)
 		}
 
+		// Report sleeps, so check again that the call is unanswered. Closing the socket makes AwaitResponse return,
+		// which ends the loop.
 		if c.expired() && pending.Err() == nil {
-			if c.canceledChecks == 0 { // the timeout has ended the call, not its caller
+			// If the caller has not canceled, the call may only have been slow, so give its retry more time.
+			if c.canceledChecks == 0 {
 				m.extend(c.timeout, w.checkedOutAt)
 			}
 			w.closeSocket()
@@ -200,6 +203,7 @@ func (w *Watch) follow(held context.Context) {
 	}
 }
 
+// closeSocket ends the driver's wait. It does nothing after Stop, because the connection may then have another user.
 func (w *Watch) closeSocket() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -8,18 +8,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// Receipt has the fields of [delivery.Receipt] that a module's subscriber sets. They tell the router what the
-// subscriber knows about one message, and are documented on that type. Receipt is a separate struct, so that the
-// library's type can change without breaking the modules.
+// Receipt tells the router what a module's subscriber knows about one message. It is unrelated to a lease's token. It
+// repeats fields of [delivery.Receipt] in a separate struct, so that the library's type can change without breaking the
+// modules.
 type Receipt struct {
-	Payload     []byte
-	Unreadable  *Unreadable
-	Keyed       bool
-	OrderingKey string
-	MayRepeat   bool
-	Nacked      bool
-	Slot        Slot
-	Arrived     time.Time
+	Payload     []byte      // the read-only copy that the subscriber keeps for a redelivery; may be nil
+	Unreadable  *Unreadable // set if the marshaler could not decode the message
+	Keyed       bool        // the subscriber has ordered the message by OrderingKey
+	OrderingKey string      // valid only if Keyed is set
+	MayRepeat   bool        // the message may have been acked before, and the broker cannot tell
+	Nacked      bool        // this process has delivered the message before
+	Slot        Slot        // the message's place in the in-flight limit; may be nil
+	Arrived     time.Time   // when the message entered the subscriber's backlog in memory
 }
 
 // Unreadable describes a message that its subscriber cannot decode. The field Original is passed to the function from
@@ -63,8 +63,10 @@ func (l *ContextLayers) Init(ctx context.Context, record Record, r Receipt) cont
 func Nacked(ctx context.Context) bool { return delivery.ReceiptIn(ctx).Nacked }
 
 // DeliveryContext returns the context with which the subscriber delivered the message that ctx belongs to, or
-// context.Background if that is unknown. A Joiner needs it, because the subscriber ends its transaction when that
-// context is canceled, whatever the handler's context says.
+// context.Background if that is unknown.
+//
+// A Joiner runs a handler in the subscriber's own transaction. The subscriber ends that transaction when the delivery's
+// context is canceled. The Joiner therefore needs that context, and not the handler's, which a middleware can replace.
 func DeliveryContext(ctx context.Context) context.Context { return delivery.From(ctx) }
 
 // ContextKeyOf returns the unexported context key that lookup reads. With the key, a module can set a value for which

@@ -6,7 +6,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 )
 
-// A module declares its log lines in logs.go, as package [logline] describes.
+// A module declares each of its log lines as one of these types, in logs.go. They are not aliases, so the other methods
+// of package [logline] do not become part of this API, which must stay compatible.
 type (
 	// LogError is a line that is logged at error level.
 	LogError logline.Error

@@ -32,15 +32,22 @@ func RecordIn(ctx context.Context) *Record {
 // DerivedUUID returns the UUID of a record whose producer has set none. The UUID names the record's position, so it is
 // the same for every delivery. The library recognizes this format, and inbox rows contain it, so a module must not
 // build it itself.
+//
+// digest is a hash of the record's content. It distinguishes records that have the same offset because their topic was
+// recreated or truncated.
 func DerivedUUID(topic string, partition int32, offset int64, digest [8]byte) string {
 	return identity.DerivedUUID(topic, partition, offset, digest)
 }
 
-// UUIDUse reports how messageID uses the derived UUID of msg. The UUID is needed if the function gives no usable ID
-// without it. It is replaced if the function puts another value in the place of an empty UUID.
+// UUIDUse reports how messageID, the application's function for message IDs, depends on the UUID of msg, which must
+// come from [DerivedUUID]. To find out, it calls messageID several times, with and without that UUID.
 //
-// watermill-kafka leaves the UUID of such a record empty. If replaced is true, the subscriber must do the same, so that
-// the record keeps its message ID when an application switches between the two subscribers.
+// needed is true if the function gives no usable ID for an empty UUID. replaced is true if the function normally uses
+// the UUID, but falls back to another value, such as a header, when the UUID is empty.
+//
+// watermill-kafka derives no UUID, so under that subscriber the function has returned its fallback. If replaced is
+// true, the module's subscriber must leave the UUID empty too. Otherwise the record's message ID would change when an
+// application switches between the two subscribers.
 func UUIDUse(messageID func(*message.Message) string, msg *message.Message) (needed, replaced bool) {
 	_, use := identity.Fallback(messageID, msg)
 	return use == identity.UUIDNeeded, use == identity.UUIDReplaced

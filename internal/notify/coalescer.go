@@ -18,7 +18,7 @@ const (
 	// queue names can come from external input.
 	maxTokens = 400
 
-	// flushOnce is the argument times of add for tokens that are not repeated.
+	// flushOnce makes add include a token in only the next flush.
 	flushOnce = 1
 )
 
@@ -31,16 +31,17 @@ type coalescer struct {
 	// flush receives the context of the latest add, and the distinct tokens. It receives no tokens if
 	// there were more than maxTokens.
 	flush   func(ctx context.Context, tokens []string)
-	running sync.WaitGroup
+	running sync.WaitGroup // lets the owner wait for the goroutine
 
 	mu      sync.Mutex
-	ctx     context.Context
-	pending map[string]int // how many more flushes include each token
-	flushed chan struct{}  // closed after the next flush; nil while no goroutine runs
+	ctx     context.Context // from the latest add; nil while idle, so that it retains no message
+	pending map[string]int  // how many more flushes include each token
+	flushed chan struct{}   // closed after the next flush; nil while no goroutine runs
 }
 
-// add includes the tokens in the next few flushes, as given by times. The returned channel is
-// closed after the first of them. Canceling ctx ends the delays.
+// add includes each token in the next flushes, as many as times, and starts the goroutine if none runs. The returned
+// channel is closed after the first of those flushes. Canceling ctx ends the delays between flushes, but drops no
+// token. tokens must not be empty, or the channel may never be closed.
 func (c *coalescer) add(ctx context.Context, times int, tokens ...string) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()

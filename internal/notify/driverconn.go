@@ -29,22 +29,23 @@ func FromDriver(conn any) (Conn, error) {
 	}
 
 	switch {
-	case c == nil:
+	case c == nil: // neither lib/pq nor pgx
 		return Conn{}, fmt.Errorf("%w with the driver connection %T", errors.ErrUnsupported, conn)
 	case c.Borrowed: // listening would keep the connection from the pgx pool
 		return Conn{}, fmt.Errorf("%w on a *sql.DB that borrows its connections from a pgx pool", errors.ErrUnsupported)
-	case c.Wait != nil:
+	case c.Wait != nil: // pgx, which can wait for notifications itself
 		return Conn{PID: c.PID, Exec: execOn(c.Execer), Wait: c.Wait}, nil
 	}
 
 	return fromPQ(c), nil
 }
 
-// CheckDriver opens a connection, and logs [logline.Unreadable] if a listener would do so. It leaves
-// connection failures to the listener.
+// CheckDriver opens and closes a connection as a listener would. It logs [logline.Unreadable] if the library cannot
+// read that connection, because the internals of lib/pq, pgx or database/sql have changed. It ignores connection
+// failures, which the listener reports later.
 //
-// That happens if the internals of lib/pq, pgx or database/sql have changed. Under Strict, the
-// router calls it, and startup then fails.
+// The listener connects in the background, so its own warning cannot fail startup. Under Strict, the router therefore
+// calls CheckDriver during startup.
 func (n *Notifier) CheckDriver(ctx context.Context, logger watermill.LoggerAdapter) {
 	if n == nil {
 		return
@@ -63,6 +64,7 @@ func (n *Notifier) CheckDriver(ctx context.Context, logger watermill.LoggerAdapt
 	}
 }
 
+// pollsInstead is the consequence that the warning about an unreadable driver states.
 const pollsInstead = "The process cannot listen for notifications, so it polls. No message is lost."
 
 // execOn returns the Exec function of a Conn. It bypasses the wrappers of conn.
@@ -79,6 +81,8 @@ func execOn(conn driver.ExecerContext) func(context.Context, string) (int64, err
 // fromPQ reads from the socket of a lib/pq connection. The driver's own Listener needs a connection
 // string, which a pool with a custom connector does not have.
 func fromPQ(c *introspect.PostgresConn) Conn {
+	// interruptOn makes a blocked read fail when ctx is canceled. The deadline is never reset, so the connection is
+	// unusable afterward.
 	interruptOn := func(ctx context.Context) (stop func() bool) {
 		return context.AfterFunc(ctx, func() { _ = c.Socket.SetReadDeadline(time.Now()) })
 	}

@@ -38,9 +38,9 @@ var (
 // tokens, each of which is the hash that identifies a queue.
 type listener struct {
 	cfg      Config
-	incoming coalescer // keeps many producers from causing a claim each
-	cancel   context.CancelFunc
-	done     chan struct{}
+	incoming coalescer          // keeps many producers from causing a claim each
+	cancel   context.CancelFunc // stops the listener; set by start
+	done     chan struct{}      // closed when the listener has stopped
 
 	mu       sync.Mutex
 	watchers map[string][]*Watcher // by token
@@ -69,7 +69,8 @@ func (l *listener) remove(token string, w *Watcher) (last bool) {
 	return len(l.watchers) == 0
 }
 
-// start listens until l.cancel is called. It keeps the values of ctx for the driver's hooks.
+// start listens in the background until l.cancel is called. It keeps the values of ctx for the driver's hooks, but
+// ignores its cancellation, because ctx belongs to only the first of the watchers that share the listener.
 func (l *listener) start(ctx context.Context) {
 	ctx, l.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	go func() {
@@ -83,6 +84,8 @@ func (l *listener) start(ctx context.Context) {
 func (l *listener) run(ctx context.Context) {
 	interrupted := false // an outage has been logged, and has not ended
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+		// This timeout limits only the connection attempt. The callback uses ctx, and runs for as long as the
+		// connection works.
 		connecting, cancel := context.WithTimeout(ctx, maxSilence)
 		err := l.cfg.Driver.Dedicated(connecting, func(conn Conn) error {
 			if err := l.listen(ctx, conn); err != nil {
@@ -128,15 +131,15 @@ func (l *listener) run(ctx context.Context) {
 	}
 }
 
-// listen subscribes conn to the channel, unless conn leads to a connection pooler. A pooler in
-// transaction mode would pass the notifications to its other clients, and pgx buffers those without
-// limit. Poolers are recognized by the process ID, which they make up.
+// listen runs LISTEN on conn, unless conn leads to a connection pooler. A pooler in transaction mode would pass the
+// notifications to its other clients, and pgx buffers those without limit. The test for a pooler is skipped if
+// cfg.Direct assures that the connection keeps its server session.
 func (l *listener) listen(ctx context.Context, conn Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
 
-	// conn.PID is the process ID that the other end announced at startup. Only a real server runs the query in that
-	// process.
+	// conn.PID is the process ID that the other end announced at startup. A real server runs the query in that process.
+	// A pooler makes the ID up, so the query returns no row.
 	if !l.cfg.Direct {
 		matches, err := conn.Exec(ctx, fmt.Sprintf("SELECT 1 WHERE pg_backend_pid() = %d", conn.PID))
 		if err != nil {
@@ -171,6 +174,7 @@ func (l *listener) receive(ctx context.Context, conn Conn) error {
 	for {
 		payload, err := conn.Wait(waiting)
 		if err != nil {
+			// The driver reports only an interrupted read. The cause tells run whether the silence has ended it.
 			if cause := context.Cause(waiting); cause != nil {
 				return cause
 			}
@@ -192,14 +196,17 @@ func (l *listener) receive(ctx context.Context, conn Conn) error {
 	}
 }
 
-// anyQueue is the token for an empty payload.
+// anyQueue is the token for an empty payload, which a sender uses if it has too many queues to list. It makes all
+// watchers poll.
 const anyQueue = ""
 
 // filterTokens returns the tokens that have a watcher in this process. Other services can share the channel, and their
 // tokens would raise the coalescer's delay for ours.
 //
-// A payload can also hold reports, with which replicas tell each other who is claiming; see [Standby]. filterTokens
-// delivers those to the watchers immediately, because the coalescer would lose their order.
+// A payload can also hold reports, with which replicas tell each other who is claiming; see [Standby]. A report is a
+// queue's token, reportSeparator and a text. filterTokens passes that text to the Standby of the queue's watchers
+// immediately, because the coalescer would lose the order of reports. The result omits the reports, and reuses the
+// memory of tokens.
 func (l *listener) filterTokens(tokens []string) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -216,7 +223,8 @@ func (l *listener) filterTokens(tokens []string) []string {
 	})
 }
 
-// wake wakes the watchers of the tokens. Without tokens, it makes all watchers poll.
+// wake calls Wake on the watchers of the tokens. If tokens is empty or contains anyQueue, any queue may have new rows,
+// so it also calls Poll on all watchers.
 func (l *listener) wake(tokens []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

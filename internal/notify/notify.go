@@ -29,10 +29,11 @@ const (
 	channel = "watermill_inbox"
 
 	statementTimeout = 5 * time.Second
-	// firstWait is the time from a Notifier's first announcement during which callers may wait.
+	// firstWait is the period, from a Notifier's first announcement, in which Announce may wait until its notification
+	// is sent. It serves short-lived programs, and keeps a service from paying for that wait later.
 	firstWait = 250 * time.Millisecond
-	// repeats is how often a change in a joined transaction is announced. The growing delays
-	// between notifications spread them over at least 75 ms.
+	// repeats is the number of notifications that AnnounceUncommitted sends. The growing delays between them spread
+	// them over at least 75 ms.
 	repeats = 5
 )
 
@@ -61,18 +62,19 @@ type Conn struct {
 // Config configures a [Notifier].
 type Config struct {
 	Driver Driver
-	// Direct is the application's assurance that the driver's connections keep their server session.
+	// Direct is the application's assurance that the driver's connections keep their server session. The listener then
+	// skips its test for a connection pooler.
 	Direct bool
-	// OutboxTable and InboxTable are the table names without a schema. Processes can reach one table
-	// with or without naming its schema.
+	// OutboxTable and InboxTable are part of each queue's token. They omit the schema: one process may name a table's
+	// schema while another does not, and both must compute the same token.
 	OutboxTable, InboxTable string
 }
 
 // A Notifier sends and receives the notifications of one unit of work. A nil Notifier does nothing.
 type Notifier struct {
 	cfg         Config
-	outgoing    coalescer
-	reports     coalescer   // separate, so that a report never delays an announcement
+	outgoing    coalescer   // merges the tokens of announced queues
+	reports     coalescer   // merges the reports of each [Standby]; separate, so that they never delay an announcement
 	unsupported atomic.Bool // the server has no NOTIFY, or this role may not use it
 
 	mu        sync.RWMutex
@@ -197,6 +199,8 @@ func (n *Notifier) send(ctx context.Context, tokens []string) {
 	ctx, cancel := context.WithTimeout(link, statementTimeout)
 	defer cancel()
 
+	// Tokens and reports contain no quotes, so the payload needs no escaping. Without tokens it is empty, which means
+	// all queues.
 	payload := strings.Join(tokens, " ")
 	err := n.cfg.Driver.ExecOnPool(ctx, "NOTIFY "+channel+", '"+payload+"'")
 	if isPermanentRejection(err) {

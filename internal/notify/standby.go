@@ -23,7 +23,8 @@ const (
 	// busyFor is how long no watcher is on standby after one has reported that it is busy.
 	busyFor = 10 * time.Second
 
-	// A report has the form "TOKEN/GROUP/SENDER", where SENDER is busySender or a watcher's ID.
+	// A report is a word in a notification's payload, of the form "TOKEN/GROUP/SENDER". TOKEN identifies the queue.
+	// SENDER is the ID of a watcher that has claimed rows, or busySender if that watcher needs help.
 	reportSeparator = "/"
 	busySender      = "busy"
 )
@@ -38,7 +39,7 @@ const (
 //     Notifications that bring no rows, as for scheduled messages, therefore delay nothing.
 //   - No watcher is on standby while one has more rows than workers.
 type Standby struct {
-	group, id string
+	group, id string // the hash that peers share, and this watcher's random ID
 
 	mu           sync.Mutex
 	send         func(report string) // nil if notifications are off
@@ -66,16 +67,16 @@ func (s *Standby) join(ctx context.Context, n *Notifier, token string) {
 	}
 }
 
-// sendReports keeps each payload within its size limit, since a report is three times as long as a
-// token. It drops the reports if the coalescer has overflowed.
+// sendReports sends the reports in notifications of at most maxTokens/3, because a report is three times as long as a
+// token and a payload's size is limited. If the coalescer has overflowed, reports is empty, and nothing is sent.
 func (n *Notifier) sendReports(ctx context.Context, reports []string) {
 	for chunk := range slices.Chunk(reports, maxTokens/3) {
 		n.send(ctx, chunk)
 	}
 }
 
-// Notified records a notification, and reports whether the watcher should claim now. If it should
-// not, it must still claim once after the last notification.
+// Notified records a notification, and reports whether the watcher should claim now. If the result is false, the caller
+// must still claim once after the notifications have stopped, in case no peer has taken the rows.
 func (s *Standby) Notified() (claim bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,6 +91,7 @@ func (s *Standby) Notified() (claim bool) {
 		return false
 	}
 
+	// The watcher claims now. If it is on standby, or goes on standby soon, it skips notifications until this time.
 	s.skipUntil = now.Add(minStandby + rand.N(maxStandby-minStandby))
 	return true
 }
@@ -121,8 +123,9 @@ func (s *Standby) Claimed(busy bool) {
 	}
 }
 
-// receive records a report of the form "GROUP/SENDER". Every watcher, including the sender, receives the reports in
-// the same order. They therefore agree on the latest sender, which stays off standby.
+// receive records a report of the form "GROUP/SENDER", from which the listener has removed the token. It ignores the
+// reports of other groups. PostgreSQL delivers notifications in the same order to every listener, including the
+// sender's. The watchers therefore agree on the latest sender, which stays off standby.
 func (s *Standby) receive(report string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

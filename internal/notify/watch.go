@@ -16,6 +16,7 @@ const closeWait = time.Second
 
 // A Watcher receives the notifications for one queue. Its functions must not block.
 type Watcher struct {
+	// Queue is the name of an inbox queue, or [Outbox].
 	Queue string
 	// Wake is called when the queue was announced.
 	Wake func()
@@ -36,6 +37,8 @@ var listeners = struct {
 	byPool map[poolKey]*listener
 }{byPool: map[poolKey]*listener{}}
 
+// poolKey identifies a listener. It includes [Config.Direct], because that decides whether the listener accepts a
+// connection that looks like a pooler's.
 type poolKey struct {
 	pool   any
 	direct bool
@@ -81,6 +84,8 @@ func (n *Notifier) Watch(ctx context.Context, w Watcher) (stop func()) {
 		listeners.Unlock()
 
 		if last {
+			// Wait for the connection to close, after releasing the lock that all pools share. Sleep returns when
+			// l.done is closed.
 			l.cancel()
 			timeutil.Sleep(context.Background(), closeWait, l.done)
 		}

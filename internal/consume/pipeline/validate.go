@@ -19,7 +19,7 @@ const UnwrapRemedy = "If the store wraps an inboxstore store and does not change
 
 // Problems collects configuration errors, so that they are reported together.
 type Problems struct {
-	Prefix string
+	Prefix string // precedes the text of each error
 	Errors []error
 }
 
@@ -45,7 +45,8 @@ func (p *Problems) Tries(name string, tries int, interval, maxInterval time.Dura
 	p.Duration(name+".MaxInterval", maxInterval)
 }
 
-// Backoff checks a backoff schedule. name is the field that contains it.
+// Backoff checks a backoff schedule. name is the field that contains it, and delays are its Pauses. A maxAttempts of 0
+// is unset, and fits any number of delays.
 func (p *Problems) Backoff(name string, delays []time.Duration, maxAttempts int) {
 	for i, delay := range delays {
 		p.Check(delay <= 0, "%s.Pauses[%d] must be positive, got %s", name, i, delay)
@@ -84,7 +85,8 @@ func (p *Problems) Isolation(name string, level sql.IsolationLevel, work *uow.Un
 	p.Check(!slices.Contains(supported, level),
 		"%s must be sql.LevelReadCommitted, sql.LevelRepeatableRead or sql.LevelSerializable, got %s; use 0 for the default", name, level)
 
-	// Only the dialects of MySQL and MariaDB are stepwise.
+	// Stepwise means that a dialect sends a statement in several steps. Only the dialect of MySQL and MariaDB does
+	// that, so it identifies those servers here.
 	p.Check(level == sql.LevelRepeatableRead && work.Dialect().Stepwise(),
 		"%s cannot be Repeatable Read on MySQL and MariaDB, because the inbox would not see a concurrent duplicate; use sql.LevelSerializable", name)
 }

@@ -21,14 +21,17 @@ import (
 // make to the next stage.
 
 var (
-	// errHidden marks an interruption that the application's middlewares have not returned. The message
-	// stays unacked and runs again; see [Stages.awaitRedelivery].
+	// errHidden marks an interruption that the application's middlewares have replaced with another error. The message
+	// then stays unacked, and runs again after a delay. Nacks could use up the broker's delivery limit, because an open
+	// circuit breaker fails each redelivery immediately. See [Stages.awaitRedelivery].
 	errHidden = fmt.Errorf("%w", inbox.ErrInterrupted)
-	// errDropped is the errHidden for middlewares that have returned no error at all.
+	// errDropped is the errHidden for middlewares that have returned no error at all. It has its own delay, because
+	// such a middleware may act on each failure, for example by publishing a copy.
 	errDropped = fmt.Errorf("%w, and a middleware dropped the error", errHidden)
 )
 
-// isInterruption reports whether a run ended in an outage, a wait for the pool or a canceled delivery.
+// isInterruption reports whether a run ended in an outage, a wait for the pool or a canceled delivery. [ErrNacked] also
+// matches inbox.ErrInterrupted, but is excluded: it means that the application has asked for a redelivery.
 func isInterruption(err error) bool {
 	if !inbox.Transient(err) || errors.Is(err, ErrNacked) {
 		return false
@@ -43,7 +46,8 @@ func endRun(ctx context.Context, d *delivery.Delivery, err error) error {
 	switch {
 	case inbox.Transient(err): // a stage has already decided that the error does not count
 	case ctx.Err() != nil && d.Interrupted() && !errors.Is(err, delivery.ErrAckDeadline):
-		// The delivery was canceled, for example by a shutdown, so the failure does not count.
+		// The delivery was canceled, for example by a shutdown, so the failure does not count. A missed ack deadline
+		// does count, because a handler that is always too slow must run out of attempts.
 		err = fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
 	case IsBareCancel(err):
 		// The delivery was not interrupted, so this error must not be taken for a shutdown.
@@ -76,8 +80,9 @@ func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error)
 	runs := d.Result().Runs
 	inner := runs.LastErr
 
-	// A timeout around a retry middleware can always expire before the last retry of a failing handler.
-	// The earlier failure must then count, although the last run was interrupted.
+	// Suppose that a timeout middleware wraps a retry middleware. The handler fails, the retry starts, and the timeout
+	// interrupts it, while the delivery itself is not canceled (d.Err is nil). That can happen in every delivery, so
+	// the earlier failure must count, or the message would never run out of attempts.
 	timedOutAfterFailure := runs.Failed && errors.Is(inner, context.DeadlineExceeded) && d.Err() == nil
 	if timedOutAfterFailure {
 		return blameMiddlewares(d, err)
@@ -106,16 +111,21 @@ func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error)
 
 	switch {
 	case inbox.Transient(inner) && inbox.Transient(err):
+		// The middlewares have kept the error transient, so it already does not count.
 		return err
 	case interrupted:
+		// The middlewares have replaced an interruption with an error that would count.
 		return fmt.Errorf("%w, and the middlewares returned %q: %w", errHidden, err.Error(), inner)
 	case inbox.Transient(inner):
+		// They have replaced another transient error, such as ErrNacked. That is no outage, so it needs no errHidden.
 		return fmt.Errorf("the middlewares returned %q: %w", err.Error(), inner)
 	case !runs.Started && mayBeBreaker(err) && o.hasRecentOutage():
-		// The outage has probably opened the breaker, so the rejection says nothing about this message.
+		// A middleware has rejected the message before any run. The outage has probably opened a circuit breaker, so
+		// the rejection says nothing about this message.
 		return fmt.Errorf("%w: a middleware rejected the message after an outage: %q", errHidden, err.Error())
 	}
 
+	// No transient error of a run explains err, so it is the application's failure.
 	return blameMiddlewares(d, err)
 }
 

@@ -1,7 +1,10 @@
 // Package storeapi declares the operations that the built-in stores offer only to the library.
 //
-// It extends package backend to stores that an application has wrapped. Each handle has a method with
-// its own name, which Go promotes even if the wrapper also embeds a unit of work or the other store.
+// Package backend lets a type carry hidden operations in an embedded field, called a handle. This package adds a handle
+// type for each kind of store, so that the operations are also found through an application's wrapper.
+//
+// The two handles have methods with different names. A wrapper may embed both stores or a unit of work, and Go does not
+// promote a method that two embedded fields have at the same depth.
 package storeapi
 
 import (
@@ -21,21 +24,22 @@ import (
 
 // Inbox is the internal API of an inbox store. A field is nil if the store lacks the operation.
 type Inbox struct {
-	Lanes    delivery.Lanes
-	Parts    identity.PartStore
-	ReadCopy identity.CopyReader
-	MoveCopy identity.CopyMover
-	Intakes  delivery.IntakeStore
-	PurgeLag purge.Probe
-	Erase    erasure.Inbox
+	Lanes    delivery.Lanes       // looks up the stored messages of an ordering key
+	Parts    identity.PartStore   // records that a consumer's middlewares split messages
+	ReadCopy identity.CopyReader  // returns the retrying or dead message with a given ID
+	MoveCopy identity.CopyMover   // replaces a stored row with a dead message
+	Intakes  delivery.IntakeStore // has the operations that only throttle.Intake calls
+	PurgeLag purge.Probe          // measures how far the oldest deletable row is past its retention
+	Erase    erasure.Inbox        // is the inbox's part of [Erase]
 }
 
 // Outbox is the internal API of an outbox store. A field is nil if the store lacks the operation.
 type Outbox struct {
-	PurgeLag purge.Probe
-	Erase    *erasure.Outbox
-	// Wake wakes the forwarders of an inbox queue. Unlike the store's WakeUp, it lets their next claim resume where the
-	// last one stopped, which is cheaper than a search from the start.
+	PurgeLag purge.Probe     // behaves like [Inbox.PurgeLag]
+	Erase    *erasure.Outbox // is the outbox's part of [Erase]
+	// Wake is for an outbox store that serves one of the inbox's queues. A send wakes that queue's forwarders. Unlike
+	// the store's WakeUp, it lets their next claim resume where the last one stopped, which is cheaper than a search
+	// from the start.
 	Wake chan<- struct{}
 }
 
@@ -71,8 +75,9 @@ func OutboxOf[T any](store T) Outbox {
 	return Outbox{}
 }
 
-// Erase calls [erasure.Run] with the SQL stores in and out. A nil store is skipped.
-// The result includes the row-level security of both stores.
+// Erase erases the messages that e selects from the SQL inbox store in and the SQL outbox store out. A nil store is
+// skipped. Row-level security can hide rows from the erasure, so the result also reports the active policies of both
+// stores.
 func Erase(ctx context.Context, in, out erasure.Store, e inbox.Erasure) erasure.Result {
 	r := erasure.Run(ctx, InboxOf(in).Erase, OutboxOf(out).Erase, e)
 	r.AddRowSecurity(ctx, in, out)

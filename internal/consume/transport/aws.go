@@ -36,6 +36,8 @@ func CheckAWS(publisher message.Publisher, logger watermill.LoggerAdapter, rejec
 		logline.IfUnreadable(logger, err,
 			"The library assumes the default marshaler, and checks messages against the limits of "+found.Service+".")
 
+		// With a custom marshaler, only the deduplication ID on SQS can still be checked. On SNS, the marshaler sets
+		// that ID too.
 		needsChecks := found.Service == "SQS" || (found.Service == "SNS" && !found.CustomMarshaler)
 		if needsChecks {
 			checker := &awsChecker{
@@ -46,7 +48,7 @@ func CheckAWS(publisher message.Publisher, logger watermill.LoggerAdapter, rejec
 				reject:    reject,
 			}
 
-			// The result has PublishEach only if publisher does.
+			// Callers detect PublishEach by a type assertion, so the result has that method only if publisher does.
 			if each, ok := publisher.(eachPublisher); ok {
 				return awsEachChecker{awsChecker: checker, each: each}
 			}
@@ -62,11 +64,11 @@ func CheckAWS(publisher message.Publisher, logger watermill.LoggerAdapter, rejec
 // awsChecker is the result of [CheckAWS].
 type awsChecker struct {
 	message.Publisher
-	aws       introspect.AWSPublisher
-	mayEncode bool // the application can change the message after the check
+	aws       introspect.AWSPublisher // the service and settings of the watermill-aws publisher
+	mayEncode bool                    // the application can change the message after the check
 	logger    watermill.LoggerAdapter
-	reject    func(error) error
-	logged    sync.Map // the time of the last warning, by event and topic
+	reject    func(error) error // converts the error of a failed check to the result of Publish
+	logged    sync.Map          // the time of the last warning, by event and topic
 }
 
 // Publish sends no message unless all of them pass the check.
@@ -131,6 +133,8 @@ func (c *awsChecker) check(topic string, msg *message.Message) error {
 			noDeduplicationID = errors.New("the publisher has no GenerateSendMessageInput")
 		}
 	} else {
+		// SNS accepts any valid UTF-8. An SQS queue that subscribes to the topic has stricter limits, but the publisher
+		// cannot see whether there is one.
 		invalid = checkTexts(msg, "SNS", utf8.ValidRune)
 		if invalid == nil {
 			undeliverable = checkSQS(msg, snsGroupKey, snsDeduplicationKey)
@@ -140,6 +144,7 @@ func (c *awsChecker) check(topic string, msg *message.Message) error {
 		}
 	}
 
+	// If the application may still encode the message, an invalid message is only a risk, which is logged below.
 	if invalid != nil && !c.mayEncode {
 		return invalid
 	}

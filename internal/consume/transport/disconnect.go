@@ -21,7 +21,8 @@ type disconnector struct {
 const disconnectTimeout = time.Second
 
 // disconnect closes the subscriber's current connection, and waits until it is closed, so that a later nack cannot
-// reach the broker and discard its message. It remembers the connection for awaitReconnect.
+// reach the broker and discard its message. The wait is limited, and disconnect does not report whether it timed out.
+// It remembers the connection for awaitReconnect.
 func (d *disconnector) disconnect() {
 	conn := d.current()
 	if conn == nil || conn.IsClosed() {
@@ -31,8 +32,9 @@ func (d *disconnector) disconnect() {
 	d.last.Store(&conn)
 	_ = conn.CloseDeadline(time.Now().Add(disconnectTimeout)) // the socket is closed even after an error
 
-	// CloseDeadline returns immediately if another goroutine has begun to close the connection. Until
-	// that goroutine has finished, a nack can still reach the broker.
+	// CloseDeadline returns immediately if another goroutine has begun to close the connection. Until that goroutine
+	// has finished, a nack can still reach the broker. If it is another call of disconnect, it needs up to
+	// disconnectTimeout, so this wait is longer.
 	deadline := time.Now().Add(3 * disconnectTimeout)
 	for !conn.IsClosed() && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)
@@ -43,6 +45,8 @@ func (d *disconnector) disconnect() {
 // watermill-amqp reconnects even after Close, so awaitReconnect closes the new connection of a closed subscriber.
 func (d *disconnector) awaitReconnect(timeout time.Duration) {
 	last := d.last.Load()
+
+	// disconnect has closed no connection, so no reconnect is expected.
 	if last == nil {
 		return
 	}

@@ -11,8 +11,8 @@ import (
 // redelivered, so a high count means that it is real. EmptyCounter is safe for concurrent use.
 type EmptyCounter struct {
 	mu    sync.Mutex
-	count int
-	last  time.Time
+	count int       // empty messages since the last minute without any
+	last  time.Time // when the latest one arrived
 }
 
 // The number of empty messages that can be spurious. It is higher for watermill-amqp, which is known to emit them.
@@ -21,9 +21,8 @@ const (
 	maxSpuriousAMQP = 100
 )
 
-// Sent counts an empty message from the named subscriber. It reports whether the count is so high
-// that the message must come from a producer. The count resets after a minute without empty
-// messages.
+// Sent counts an empty message, and reports whether the count is so high that a producer must have sent it. subscriber
+// is the subscriber's type name, as in [Traits.Name]. The count resets after a minute without empty messages.
 func (c *EmptyCounter) Sent(subscriber string) bool {
 	limit := maxSpurious
 	if subscriber == amqpName {

@@ -19,7 +19,8 @@ type Decoder func(payload []byte, original string) (*message.Message, error)
 //
 // The router fills in the callbacks, and a subscriber reaches them through the functions of this package. A function
 // named Offer announces a capability of the subscriber, and returns the router's answer. A function named Report only
-// informs the router. All of them also work without a Handshake.
+// informs the router. All of them also work without a Handshake. They skip a nil callback, except for OnInbox and
+// OnDecoder, which the router always sets.
 type Handshake struct {
 	// OnInbox is called when an inboxstore.Subscriber subscribes. It tells the router which
 	// consumer's stored messages the subscription delivers, and for which topic ("" for all).
@@ -52,7 +53,8 @@ type Handshake struct {
 	// OnPolicy returns the handler's policy for warnings, so that Strict and AcceptWarnings also apply to those that
 	// the subscriber logs.
 	OnPolicy func() *logline.Policy
-	// CannotRequeue is like [Traits.CannotRequeue], with the statements of the subscriber's outer wrappers.
+	// CannotRequeue reports whether every nack can remove a message from its queue. Unlike the traits that a subscriber
+	// finds for itself, it includes the properties that the wrappers around that subscriber declare.
 	CannotRequeue func() bool
 	// Interrupt returns a context that is canceled when the router stops waiting for the handlers; see [InterruptIn].
 	Interrupt func() context.Context
@@ -110,8 +112,11 @@ func WithHandshake(ctx context.Context, h *Handshake) context.Context {
 	return context.WithValue(ctx, handshakeKey{}, h)
 }
 
-// ReportInbox tells the router, through the [Handshake] in ctx if there is one, that this
-// subscription reads the inbox table for consumer and topic. It returns ctx without the Handshake.
+// ReportInbox tells the router, through the [Handshake] in ctx if there is one, that this subscription reads the inbox
+// table for consumer and topic.
+//
+// It returns ctx without the Handshake, so that code that runs under the result cannot call this subscription's
+// callbacks. The caller must read what it needs, such as [InterruptIn], from the original ctx.
 func ReportInbox(ctx context.Context, consumer, topic string) context.Context {
 	if h := handshakeIn(ctx); h != nil {
 		h.OnInbox(consumer, topic)
@@ -121,10 +126,13 @@ func ReportInbox(ctx context.Context, consumer, topic string) context.Context {
 
 // InboxPlan has the handler's settings that an inboxstore.Subscriber must obey.
 type InboxPlan struct {
-	// StartsLate is set if a delivered message waits for the handler's in-flight limit. The handler's
-	// stages then call delivery.Stored.Start.
+	// StartsLate is set if a delivered message may still wait for a place in the handler's in-flight limit. Its
+	// delivery then does not mean that its handling has begun. The handler's stages report that moment by calling
+	// delivery.Stored.Start.
 	StartsLate bool
-	// TopicKey is delivery.Hold.TopicKey.
+	// TopicKey is the ordering key that the subscription's messages share if it delivers them one at a time, without
+	// the application's ordering keys. The subscriber needs it to keep the order of messages that were stored under
+	// other ordering settings. It is empty if the subscription uses no ordering keys.
 	TopicKey string
 }
 

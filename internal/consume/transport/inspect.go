@@ -17,7 +17,8 @@ import (
 // or the application states, and its unexported settings.
 //
 // A subscriber and its wrappers form a list of layers, outermost first. A depth is an index in that list, so a depth
-// above 0 means that a wrapper could change the behavior of that layer.
+// above 0 means that a wrapper could change the behavior of that layer. A depth of -1 refers to no layer: either no
+// subscriber was recognized, or a property comes from the application's configuration.
 
 // Inspect returns the traits of a subscription to topic, such as its ordering and concurrency.
 // subscribers are the subscriber's wrappers and the subscriber itself, outermost first, as far as
@@ -42,11 +43,13 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 		t.warn(logNackDiscards)
 	}
 
+	// The settings can be read only from a layer whose type was recognized. readSettings changes both t and s.
 	if depth >= 0 && !t.NameOnly {
 		t.readSettings(layers[depth], depth, &s)
 	}
 
 	if t.isOutermost(layers, depth) {
+		// No wrapper changes the subscriber's behavior, so the steps below treat it as unwrapped.
 		depth = 0
 	}
 
@@ -68,6 +71,7 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 	t.setOrdering(s.ordering, depth, subscriptions)
 	t.setLimits(s, subscriptions)
 
+	// A subscriber's own method is more reliable than the metadata key, which survives republishing.
 	t.Redelivered = IsMarkedRedelivered
 	if s, ok := find[interface{ Redelivered(*message.Message) bool }](layers); ok {
 		t.Redelivered = s.Redelivered
@@ -80,9 +84,11 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 	return t
 }
 
-// recognize returns the default traits of the outermost known subscriber and its depth, which is -1 if
-// there is none. If only a name has revealed the subscriber, the depth is beyond the last layer.
+// recognize returns the default traits of the outermost known subscriber, and its depth. The depth is -1 if no
+// subscriber is known. If only a name has revealed the subscriber, the depth is len(layers) or more, so it counts as
+// wrapped and must not be used as an index.
 func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) {
+	// A subscriber that embeds Described states all its properties, so it gets no defaults, whatever its name.
 	if d, ok := find[interface{ described() message.Subscriber }](layers); ok {
 		return Traits{
 			Name:         telemetry.TypeName(d.described()),
@@ -92,7 +98,9 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 		}, -1
 	}
 
-	// names lists the candidates, most reliable first: the layers' types, then two kinds of mere names.
+	// names lists the candidates for a key of knownTraits, most reliable first. It starts with the layers' types, so
+	// the index of such a candidate is its depth. The results of String methods follow, and then the type names without
+	// their import paths.
 	names := make([]string, len(layers))
 	for i, layer := range layers {
 		names[i] = knownName(layer)
@@ -110,7 +118,9 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 	// known name.
 	forwarded := len(names)
 
-	// A type that only shares its name with an ordered subscriber keeps that order, which is the safe side.
+	// A type from another import path can have the name of a known subscriber. If that subscriber is ordered, the type
+	// counts as ordered too. That is the safe side, because the router lets messages of an unordered subscriber
+	// overtake each other.
 	for _, layer := range layers {
 		if name := telemetry.TypeName(layer); knownTraits[name].Ordering == Ordered {
 			names = append(names, name)
@@ -124,6 +134,8 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 		t = knownTraits[name]
 		t.Name = name
 		t.OrderingReason = "the default for " + name
+
+		// A wrapper contains watermill-sql, or forwards its name. A type that merely has that name does not count.
 		t.WrapsSQL = name == sqlName && depth > 0 && depth < forwarded
 
 		// A FIFO queue keeps the order of each message group.
@@ -132,7 +144,7 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 			t.Grouped = true
 		}
 
-		// These defaults hold only if no wrapper can change the subscriber's behavior.
+		// TrustEmpty and the default HoldLimit apply only if no wrapper can change the subscriber's behavior.
 		t.NameOnly = depth >= len(layers)
 		if t.isOutermost(layers, depth) {
 			t.TrustEmpty = name != amqpName
@@ -140,6 +152,7 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 		}
 
 		if name == goChannelName {
+			// The outermost layer must be the GoChannel itself, or present itself under that name.
 			t.InProcess = telemetry.Component(layers[0]) == name
 		}
 	}
@@ -148,7 +161,11 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 	if len(layers) > 0 {
 		outer := introspect.TransportName(layers[0])
 		t.PlainContext = isRabbitMQ(layers[0]) || outer == inboxName
+
+		// An outermost layer from watermill-sql itself is not an application's wrapper.
 		t.WrapsSQL = t.WrapsSQL && !strings.HasPrefix(outer, "sql.")
+
+		// If no layer's type was recognized, watermill-sql may be hidden inside. Only the messages can show that.
 		t.MayWrapSQL = !t.PlainContext && !t.WrapsSQL && (depth < 0 || t.NameOnly)
 	}
 
@@ -177,7 +194,8 @@ func knownName(s message.Subscriber) string {
 // setOrdering applies a stated ordering and the effect of wrappers. depth is that of the recognized subscriber, and
 // subscriptions is the number that [Parallel] opens, or 0.
 func (t *Traits) setOrdering(s statedValue[public.Ordering], depth, subscriptions int) {
-	brokerOrders := t.Ordering == Ordered // across all subscriptions
+	// brokerOrders is true if the broker keeps the order even across several subscriptions.
+	brokerOrders := t.Ordering == Ordered
 
 	// A stated ordering replaces the default. It starts as Ordered, and the switch below corrects that for Unordered.
 	if s.value != 0 {
@@ -185,6 +203,7 @@ func (t *Traits) setOrdering(s statedValue[public.Ordering], depth, subscription
 		t.OrderingReason = "stated by the subscriber"
 		t.MayOrder = false
 
+		// From here on, only a wrapper around the layer that states the ordering can change that ordering.
 		depth = s.depth
 		if s.depth == configuredDepth {
 			t.OrderingReason = "SubscriberConfig.Transport"
@@ -209,7 +228,8 @@ func (t *Traits) setOrdering(s statedValue[public.Ordering], depth, subscription
 		t.Concurrent = t.Ordering == Unordered
 	}
 
-	// Several subscriptions break the order, unless the broker keeps it or the properties state that the topic has one.
+	// Several subscriptions break the order, unless the broker keeps it, or transport.Properties state OrderedByTopic.
+	// The method InOrder alone is not enough, because it describes only one subscription.
 	describedAsOrdered := s.value == public.OrderedByTopic && s.fromProperties
 	parallelBreaksOrder := subscriptions > 1 && !brokerOrders && !describedAsOrdered
 
@@ -226,15 +246,17 @@ func (t *Traits) setOrdering(s statedValue[public.Ordering], depth, subscription
 	}
 }
 
-// setLimits applies the properties of s other than the ordering.
+// setLimits applies the in-flight limit, the ack deadline and the effect of a nack from s. subscriptions is the number
+// that [Parallel] opens, or 0. setLimits must run after setOrdering, because it can overwrite Concurrent.
 func (t *Traits) setLimits(s statedProperties, subscriptions int) {
 	if limit := s.inFlight; limit.value > 0 {
 		t.InFlight = limit.value
 		t.DeclaresInFlight = !t.Serial || limit.fromMethod
 		t.WrapsInFlight = limit.depth > 0
 
-		// If the limit comes from the method InFlight, setOrdering has derived Concurrent from the method InOrder,
-		// unless properties have replaced that method's ordering.
+		// A limit above 1 normally means concurrent deliveries. If the limit comes from the method InFlight, Concurrent
+		// stays as setOrdering has derived it from the method InOrder. The limit decides after all if
+		// transport.Properties have replaced InOrder's result.
 		orderingFromProperties := s.ordering.value != 0 && !s.ordering.fromMethod
 		if !limit.fromMethod || orderingFromProperties {
 			t.Concurrent = limit.value > 1
@@ -253,6 +275,8 @@ func (t *Traits) setLimits(s statedProperties, subscriptions int) {
 	}
 
 	t.Discards = s.nack.value == public.NackDiscards
+
+	// A wrapper might not use the subscriber inside it, so the router cannot rely on that one's dead-lettering.
 	if s.nack.value == public.NackDeadLetters {
 		t.DeadLetters = s.nack.depth <= 0
 		t.WrapsDeadLetters = s.nack.depth > 0

@@ -9,9 +9,9 @@ import (
 // KeyFunc returns the ordering key of a message, or "" if it has none.
 type KeyFunc func(*message.Message) string
 
-// UnknownKey is the result of a [KeyFunc] for a message that may belong to any key. The subscriber must keep its order
-// with all messages that have a key. No stored key contains a NUL byte. The router returns UnknownKey if the
-// application's function for ordering keys panics.
+// UnknownKey is the result of a [KeyFunc] for a message that may belong to any key. The router returns it if the
+// application's function for ordering keys panics. The subscriber must keep that message's order with all messages that
+// have a key. UnknownKey cannot collide with a stored key, because none contains a NUL byte.
 const UnknownKey = "\x00"
 
 // OfferKeyOrder tells the router that a concurrent subscriber can keep the order of each key. If the
@@ -51,14 +51,20 @@ func OfferRecordOrder(ctx context.Context, source string) RecordRules {
 	return RecordRules{}
 }
 
-// OrderRecords adds the traits that follow from [OfferRecordOrder], even if a wrapper hides the subscriber.
+// OrderRecords sets the traits of a subscriber that has called [OfferRecordOrder]. That call reaches the router even
+// through a wrapper that hides the subscriber from [Inspect].
 func (t *Traits) OrderRecords() {
 	t.Records = true
 	t.Grouped = true
 	t.TrustEmpty = true
+
+	// The subscriber orders by key. It can have several messages of a partition in flight, so neither a partition nor
+	// the topic is a single sequence.
 	t.Partitioned = false
 	t.Flat = false
 
+	// A log keeps unacked records, so a delivery can be held for long. With an ack deadline, Inspect has already
+	// derived the limit from that deadline.
 	if t.AckDeadline == 0 {
 		t.HoldLimit = longHold
 	}

@@ -66,11 +66,14 @@ func (q *KeyQueues[T]) Remove(e *KeyEntry[T]) (next T, ok bool) {
 
 // Lanes is [KeyQueues] for messages that each wait in a goroutine. A key's queue is called its lane.
 // The zero value is ready to use, and Lanes is safe for concurrent use.
+//
+// A message with [UnknownKey] may belong to any lane, so it must run alone. It waits in the list held until all queues
+// are empty. Later messages wait in that list too, until it has left.
 type Lanes struct {
 	mu            sync.Mutex
-	queues        KeyQueues[chan struct{}] // a channel is closed when it becomes first; nil if it started first
+	queues        KeyQueues[chan struct{}] // each value is a message's turn from Join; nil if the message never waited
 	queued        int                      // the number of elements in queues
-	hasUnknownKey bool                     // the only element has UnknownKey
+	hasUnknownKey bool                     // the only element has UnknownKey; meaningless while queued is 0
 	held          []*laneEntry             // not yet in queues, because of UnknownKey
 }
 
@@ -122,7 +125,7 @@ func (l *Lanes) admits(key string) bool {
 	return !l.hasUnknownKey && key != UnknownKey
 }
 
-// enter adds e to its queue, and reports whether it is first.
+// enter adds e to its queue, and reports whether it is first. l.mu must be held, and admits must have accepted e's key.
 func (l *Lanes) enter(e *laneEntry) (first bool) {
 	l.hasUnknownKey = e.key == UnknownKey
 	l.queued++

@@ -42,26 +42,29 @@ func isGoChannel(s message.Subscriber) bool {
 	return t.Name == goChannelName
 }
 
-// parallel merges n subscriptions.
+// parallel merges several subscriptions to one topic into one channel.
 type parallel struct {
 	Wrapper
 	subscriptions int
-	err           error
+	err           error // the error of Parallel, which Subscribe returns
 }
 
-// Subscribe subscribes n times. If one of those calls fails, it cancels the other subscriptions.
+// Subscribe opens p.subscriptions subscriptions, and starts a pump for each, which forwards its messages to the
+// returned channel. That channel is closed when all subscriptions have ended. If one cannot be opened, Subscribe
+// cancels the others.
 func (p *parallel) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	if p.err != nil {
 		return nil, p.err
 	}
 
-	// Several subscriptions to some brokers disturb each other, so those get only one.
+	// On some brokers, such as Google Cloud Pub/Sub, several subscriptions disturb each other, so those get only one.
 	traits := Inspect(topic, 0, p.Subscriber)
 	if traits.OneSubscription {
 		return p.Subscriber.Subscribe(ctx, topic)
 	}
 
-	// cancel ends the subscriptions. abandon tells their pumps that out may have no receiver any more.
+	// Stopping has two steps. cancel ends the subscriptions. abandon tells the pumps that out may have no receiver any
+	// more, so that they nack their messages. The steps are separate, because a nack is not always safe; see below.
 	ctx, cancel := context.WithCancel(ctx)
 	out := make(chan *message.Message)
 	var pumps sync.WaitGroup

@@ -18,7 +18,8 @@ type Suspension struct {
 	// Safe is set if the broker keeps the backlog while nothing consumes it. Otherwise the messages could expire or be
 	// dropped there, so the subscription is never suspended.
 	Safe bool
-	// Requeue is [Traits.Requeue].
+	// Requeue nacks a message so that the broker redelivers it instead of dead-lettering it. The pause stages call it
+	// for a message that they can hold no longer.
 	Requeue func(*message.Message)
 
 	routerPaused func() bool                 // reports whether the handler's consumer is paused; nil without package router
@@ -42,8 +43,9 @@ func SuspensionIn(ctx context.Context) *Suspension {
 	return s
 }
 
-// While suspends the subscription until paused returns false. middleware.Chain calls it when it finds a paused message,
-// because it has no router that could report the pause.
+// While makes Active report true until paused returns false, provided that s is Safe. It does not block, and replaces
+// the function of an earlier call. middleware.Chain calls it when it finds a paused message, because it has no router
+// that could report the pause.
 func (s *Suspension) While(paused func() bool) { s.reported.Store(&paused) }
 
 // Active reports whether the subscription should stop consuming. It also forgets the function from While once that

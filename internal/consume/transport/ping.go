@@ -18,8 +18,9 @@ type Pinger interface {
 	Ping(ctx context.Context) error
 }
 
-// SubscriberPinger returns the outermost check of the broker's state, or nil if there is none. The
-// arguments are those of [InspectWith].
+// SubscriberPinger returns a check of the broker's state, or nil if there is none. config holds the properties that the
+// application has configured, and its Ping takes precedence. Otherwise the outermost layer that has a check decides. A
+// layer is the subscriber or one of its wrappers, and subscribers lists them outermost first.
 func SubscriberPinger(config public.Properties, topic string, subscribers ...message.Subscriber) Pinger {
 	if config.Ping != nil {
 		return pingFunc(config.Ping)

@@ -15,18 +15,24 @@ import (
 // This file applies the unexported settings of Watermill's subscribers, and chooses the safe side if
 // a setting is unreadable.
 
-// readSettings applies the settings of the recognized subscriber at the given depth to t, including the warnings about
-// them. If s does not state the ack deadline or the effect of a nack, readSettings also writes what it finds to s.
+// readSettings applies the settings of a recognized subscriber to t, including the warnings about them. depth is the
+// number of wrappers around that subscriber.
+//
+// s holds the properties that the application or the subscriber has declared, with zero values for the others. If s
+// lacks the ack deadline or the effect of a nack, readSettings writes what it finds to s, and the caller later applies
+// s to t.
 func (t *Traits) readSettings(subscriber message.Subscriber, depth int, s *statedProperties) {
 	t.warn(unsafeSettings(subscriber)...)
 
 	deadline, err := introspect.AckDeadline(subscriber)
 	if s.deadline.value != 0 {
-		// The stated deadline applies, but the subscriber still cancels a delivery at its own timeout.
+		// The stated deadline applies, but the subscriber still cancels a delivery at its own timeout. The router must
+		// know that timeout too, so that it can end the handler's run before the earlier of the two.
 		if t.CancelsAtDeadline {
 			t.CancelsAfter = deadline
 		}
 	} else if err != nil {
+		// The deadline is unreadable, so hold a delivery for no longer than the shortest of the default limits.
 		t.HoldLimit = min(cmp.Or(t.HoldLimit, ShortHold), TransactionHold)
 		t.warn(Unreadable(err, "The router assumes a short ack deadline, unless SubscriberConfig.Transport.AckDeadline is set."))
 	} else {
@@ -41,14 +47,19 @@ func (t *Traits) readSettings(subscriber message.Subscriber, depth int, s *state
 	}
 }
 
-// readAMQP finds out what a nack does on a watermill-amqp subscriber. If a nack may not requeue, it sets
-// [Traits.Disconnect] as the way to return messages to the queue.
+// readAMQP records in t the kind of queue that a watermill-amqp subscriber declares. It also finds out what a nack
+// does, and writes that to s.nack unless it is stated. If a nack may not requeue, readAMQP sets [Traits.Disconnect] and
+// [Traits.AwaitReconnect], because closing the connection is then the only way to return messages to the queue.
 func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statedProperties) {
-	if transient, competing, err := introspect.AMQPQueue(subscriber); err == nil { // only advisories depend on these
+	// An error is ignored, because these two traits only select advisories.
+	if transient, competing, err := introspect.AMQPQueue(subscriber); err == nil {
 		t.TransientQueue = transient
 		t.Competes = competing
 	}
 
+	// With NoRequeueOnNack, the broker discards a nacked message unless the queue has a dead-letter exchange. A policy
+	// on the server can set that exchange, which the subscriber's settings do not show. The application can say so by
+	// stating NackDeadLetters, which silences the warning.
 	noRequeue, hasExchange, err := introspect.AMQPNack(subscriber)
 	discards := err == nil && noRequeue && !hasExchange
 	if discards && s.nack.value != public.NackDeadLetters {
@@ -57,9 +68,10 @@ func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statedPro
 
 	if s.nack.value == 0 { // a stated effect takes precedence
 		if err != nil {
+			// The setting is unreadable, so assume the worst.
 			s.nack.value = public.NackDiscards
 			t.warn(logUnknownAMQPVersion)
-		} else if noRequeue { // a policy on the server can set the exchange
+		} else if noRequeue { // even without hasExchange, because of such a policy
 			s.nack.set(public.NackDeadLetters, depth)
 		}
 	}
@@ -80,10 +92,13 @@ func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statedPro
 	t.AwaitReconnect = d.awaitReconnect
 }
 
-// readSQL reads the isolation level of a watermill-sql subscriber, and warns if its schema can lose messages.
+// readSQL stores the isolation level of a watermill-sql subscriber in t. It adds a warning if the subscriber has a
+// queue schema that fetches several rows at a time. Such a schema deletes all those rows once one is acked, and so can
+// lose messages.
 func (t *Traits) readSQL(subscriber message.Subscriber) {
 	isolation, err := introspect.SQLIsolation(subscriber)
 	if err != nil {
+		// Assume the strictest level, so that a replayed message is not less isolated than its first delivery.
 		isolation = sql.LevelSerializable
 		t.warn(Unreadable(err, "A handler with a Joiner runs replayed messages at Serializable, unless SubscriberConfig.Isolation is set."))
 	}
@@ -97,7 +112,7 @@ func (t *Traits) readSQL(subscriber message.Subscriber) {
 	}
 }
 
-// warn adds the lines that Warnings does not have yet.
+// warn adds lines to t.Warnings, without duplicates. It logs nothing.
 func (t *Traits) warn(lines ...logline.Risk) {
 	for _, line := range lines {
 		if !slices.Contains(t.Warnings, line) {

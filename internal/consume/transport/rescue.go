@@ -6,7 +6,8 @@ import "context"
 // them. The subscriber delivers such a message with delivery.Receipt.Rescue, and the router
 // stores and acks it without running the handler.
 type Rescue struct {
-	// Planned is the result that the handler's settings predict for Possible. It is known during Subscribe.
+	// Planned predicts the result of Possible from the handler's settings. Unlike Possible, it is available during
+	// Subscribe, where the subscriber decides whether the delivery limit must fail a Strict startup.
 	Planned bool
 	// Possible reports whether the handler has an inbox that can store messages near the delivery
 	// limit. It blocks until the router has set the handler up, so it must not be called during

@@ -33,19 +33,22 @@ type statedValue[T comparable] struct {
 	value          T
 	depth          int  // of the layer that states value
 	fromMethod     bool // value comes from a method for this property alone, such as InOrder
-	fromProperties bool // value comes from transport.Properties, possibly besides that method
+	fromProperties bool // value comes from transport.Properties; both flags are set if the two sources agree
 }
 
+// set stores a value that was read from the private settings of the layer at depth, so neither source flag is set.
 func (s *statedValue[T]) set(value T, depth int) {
 	*s = statedValue[T]{value: value, depth: depth}
 }
 
-// merge applies one layer's statements of the property. The argument own is the result of the layer's
-// TransportProperties, and method that of the property's own method, such as InOrder. inherited is what an embedded
-// subscriber of this library states. A zero value states nothing.
+// merge replaces s with the value that the layer at depth states for the property. It keeps s if the layer states none.
+// The layer has up to three values, each of which is zero if it is absent. own is from its TransportProperties. method
+// is from the method for this property alone, such as InOrder. inherited is from the TransportProperties of a
+// subscriber of this library that the layer is or embeds.
 //
-// A wrapper that embeds such a subscriber inherits both methods, and may override either. If own equals inherited, the
-// wrapper has not overridden TransportProperties, so the property's method decides.
+// Normally own wins. However, a wrapper that embeds such a subscriber inherits both methods, and may override only
+// InOrder, for example. own then still describes the embedded subscriber, and equals inherited. In that case, method
+// wins.
 func (s *statedValue[T]) merge(depth int, own, method, inherited T) {
 	var none T
 	if own != none && own != inherited {
@@ -86,7 +89,9 @@ func Describe(s message.Subscriber) Described { return Described{subscriber: s} 
 
 func (d Described) described() message.Subscriber { return d.subscriber }
 
-// readStatedProperties applies the layers from the inside out, and config last, so that the outermost value wins.
+// readStatedProperties applies the layers from the inside out, and config last, so that the outermost value wins. s.err
+// likewise reports only the outermost invalid source. attempts is the handler's limit of failed deliveries, which the
+// method DeadLetters compares with the broker's limit.
 func readStatedProperties(config public.Properties, topic string, attempts int, layers []message.Subscriber) (s statedProperties) {
 	for depth, layer := range slices.Backward(layers) {
 		own := propertiesOf(layer, topic)
@@ -102,7 +107,9 @@ func readStatedProperties(config public.Properties, topic string, attempts int, 
 
 // mergeLayer calls merge for each property.
 func (s *statedProperties) mergeLayer(depth int, own, methods, inherited public.Properties) {
-	if methods.Ordering == 0 { // no method overrides the inherited ordering
+	// merge ignores an ordering that is only inherited, in favor of InOrder. If the layer has no InOrder, that would
+	// leave no ordering at all, so the inherited one counts as the layer's own.
+	if methods.Ordering == 0 {
 		inherited.Ordering = 0
 	}
 

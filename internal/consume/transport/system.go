@@ -7,7 +7,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
 )
 
-// PublisherSystem returns the span attribute messaging.system for a publisher, which may be wrapped.
+// PublisherSystem returns the value of the OpenTelemetry span attribute messaging.system, which names the kind of
+// broker. A wrapper's type does not show the broker, so the types of the publishers inside it are considered too.
 func PublisherSystem(publisher message.Publisher) string {
 	var names []string
 	for _, layer := range unwrap.Layers(publisher) {

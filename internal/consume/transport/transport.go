@@ -27,12 +27,16 @@ const (
 type Traits struct {
 	// Name is the type of the subscriber inside all wrappers, as far as it is known. It is safe to
 	// log.
-	Name           string
-	Ordering       Ordering
+	Name     string
+	Ordering Ordering
+
+	// OrderingReason says where Ordering comes from, in words for the application's developer.
 	OrderingReason string
-	// NameOnly is set if only a name shows the type.
+	// NameOnly is set if the subscriber was recognized only by a name, such as the result of a wrapper's String method.
+	// Its private settings cannot be read then.
 	NameOnly bool
-	// WrapsUnordered is set if a wrapper hides a subscriber that is unordered by its statement or its name.
+	// WrapsUnordered is set if a wrapper contains an unordered subscriber, and only a stated ordering or a name shows
+	// that the subscriber is unordered. Ordering is then Unknown, because the wrapper may add an order.
 	WrapsUnordered bool
 	// MayOrder is set if the subscriber is not known to deliver in order but might, as with an SQS
 	// FIFO queue or an unrecognized subscriber.
@@ -44,7 +48,8 @@ type Traits struct {
 	// CancelsAtDeadline is set if the subscriber cancels a message's context when its ack is
 	// overdue, although that context has no deadline.
 	CancelsAtDeadline bool
-	// CancelsAfter is the subscriber's own timeout for that, if AckDeadline is stated.
+	// CancelsAfter is the time after which such a subscriber cancels the context, according to its own settings. It is
+	// set only if AckDeadline is stated, because the two can then differ.
 	CancelsAfter time.Duration
 	// Partitioned is set if the subscriber has one message in flight per partition.
 	Partitioned bool
@@ -106,7 +111,8 @@ type Traits struct {
 	AwaitReconnect func(timeout time.Duration)
 	// TransientQueue is set if a watermill-amqp subscriber declares a queue that is not durable.
 	TransientQueue bool
-	// Competes is set if the subscriptions of a watermill-amqp subscriber receive messages concurrently.
+	// Competes is set if the queue of a watermill-amqp subscriber has no single active consumer, so that several
+	// subscriptions can receive its messages concurrently.
 	Competes bool
 	// Warnings are the log lines about the subscriber's settings.
 	Warnings []logline.Risk
@@ -114,7 +120,8 @@ type Traits struct {
 	Err error
 }
 
-// Partition is like [introspect.Partition], for a message from this subscriber.
+// Partition returns the Kafka partition of the message whose context is ctx. It skips the search of ctx if the
+// subscriber is known not to put a partition there.
 func (t *Traits) Partition(ctx context.Context) (partition int32, found bool) {
 	if t.PlainContext {
 		return 0, false
@@ -122,12 +129,15 @@ func (t *Traits) Partition(ctx context.Context) (partition int32, found bool) {
 	return introspect.Partition(ctx)
 }
 
-// TimeLimit returns the ack deadline if the subscriber cancels ctx, the context of a new delivery, at that
-// deadline. Otherwise it returns 0, even if the broker redelivers the message after AckDeadline.
+// TimeLimit returns how long the subscriber lets a delivery run before it cancels ctx, the context of that delivery.
+// The result is 0 if the subscriber never cancels ctx for being late, even if the broker redelivers the message after
+// AckDeadline.
 func (t *Traits) TimeLimit(ctx context.Context) time.Duration {
 	// AckDeadline is 0 if the setting is unknown. A result of 0 would mean "no limit", so use at least 1 ms.
 	limit := max(t.AckDeadline, time.Millisecond)
 
+	// The time left can be shorter than the limit, because part of it has already passed. It is longer if AckDeadline
+	// is unknown or too low.
 	if deadline, limited := ctx.Deadline(); limited {
 		return max(limit, time.Until(deadline))
 	}
@@ -141,7 +151,8 @@ func (t *Traits) TimeLimit(ctx context.Context) time.Duration {
 // NackRemoves reports whether a plain nack can remove a message from its queue.
 func (t *Traits) NackRemoves() bool { return t.DeadLetters || t.WrapsDeadLetters || t.Discards }
 
-// CannotRequeue reports whether every nack can remove a message from its queue.
+// CannotRequeue reports whether every nack can remove a message from its queue: a plain nack can, and the subscriber
+// has no Requeue function as an alternative.
 func (t *Traits) CannotRequeue() bool { return t.NackRemoves() && t.Requeue == nil }
 
 // These are the names that Watermill gives to subscribers, in every major version.

@@ -54,7 +54,8 @@ func Unreadable(err error, consequence string) logline.Risk {
 }
 
 // TopologyDiffers reports whether a watermill-amqp publisher uses an exchange and a RabbitMQ subscriber does not, or
-// the reverse. It ignores the publisher of package rabbitmq, which reports unroutable messages. publisher may be nil.
+// the reverse. The publisher of package rabbitmq needs no such check, because it fails for an unroutable message.
+// publisher may be nil. subscribers are one subscriber and its wrappers. An error means that a setting is unreadable.
 //
 // With different topologies, the published messages may not reach the subscriber's queue, and RabbitMQ can drop them
 // without an error.

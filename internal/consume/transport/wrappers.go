@@ -61,14 +61,19 @@ func foreignLayers(subscribers []message.Subscriber) (layers []message.Subscribe
 	return layers, subscriptions
 }
 
-// skipDecorators removes Watermill's decorators from around an application's subscriber that states its ordering
-// or its nacks. Around any other subscriber, they count as wrappers, because programs may rely on the resulting order.
+// skipDecorators returns layers without the leading decorators of Watermill, if the first other layer states its own
+// ordering or the effect of its nacks. [Inspect] then trusts those properties as it does for an unwrapped subscriber.
+//
+// Around any other subscriber, the decorators stay and count as wrappers. The router assumes that a wrapper may add an
+// order, and so keeps the order of the messages. Existing programs may rely on that.
 func skipDecorators(topic string, layers []message.Subscriber) []message.Subscriber {
 	inner := slices.IndexFunc(layers, func(s message.Subscriber) bool { return !introspect.IsSubscriberDecorator(s) })
 	if inner <= 0 {
 		return layers
 	}
 
+	// inherited holds what an embedded subscriber of this library states, and is zero if there is none. Only a value
+	// that differs from it was stated by the application's own type.
 	own := propertiesOf(layers[inner], topic)
 	inherited := inheritedBy(layers[inner])
 	if own.Ordering != inherited.Ordering || own.Nack != inherited.Nack {

@@ -21,10 +21,11 @@ import (
 // Kind is an index into [Counts].
 type Kind int
 
-// The kinds of events. In the outbox, they mean published, rejected and dead. Skipped duplicates,
-// broker outages, handlers without an inbox and messages that an operator gave up on are not
-// counted. Each failed immediate retry is counted. A message counts as processed only after its
-// handler has committed.
+// The kinds of events. For the outbox, Processed means published, and Failed means rejected. kinds is their number.
+//
+// A message counts as processed only after its handler has committed. Each failed immediate retry counts as failed.
+// Skipped duplicates, broker outages, handlers without an inbox and messages that an operator gave up on are not
+// counted.
 const (
 	Processed Kind = iota
 	Failed
@@ -115,8 +116,8 @@ func (ts *tallies) of(name string) *tally {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 
-	// The current map is copied over the new entry, which keeps the counters of this name if a
-	// concurrent call has added them.
+	// Another call may have added name between the lookup above and the lock, and may already have counted in it. The
+	// new entry is therefore created first, so that maps.Copy replaces it with the existing one.
 	all := map[string]*tally{name: {}}
 	maps.Copy(all, ts.all())
 	ts.byName.Store(&all)

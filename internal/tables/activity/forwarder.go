@@ -15,6 +15,7 @@ import (
 // table of reports. Without that migration nothing is written, because readers would take the heartbeat for a
 // router's.
 func StartStandalone(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
+	// A standalone forwarder has no startup to wait for, and runs no consumers.
 	reporter := Reporter{
 		Work:       work,
 		Logger:     logger,

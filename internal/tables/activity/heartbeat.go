@@ -18,9 +18,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A heartbeat is a row that a process renews every period (10 seconds), with the names of its running consumers.
-// The console and the stats command read these rows to tell whether a consumer or the outbox has a live process. A
-// [Report] is an addition to a heartbeat, in a separate table. Neither affects the delivery of messages.
+// A heartbeat is a row that a process renews every period (10 seconds), with the names of its running consumers. The
+// console and the stats command read these rows to tell whether a consumer or the outbox has a live process.
+//
+// A [Report] adds to a heartbeat whether the process runs a forwarder, and which consumers keep timing out. It is in a
+// separate table, and is written only when it may differ from the stored one. Neither affects the delivery of messages.
 
 const (
 	// firstHeartbeat delays the first write, so that a process in a crash loop does not look alive.
@@ -51,8 +53,8 @@ type Reporter struct {
 	standalone bool // the heartbeats are those of a forwarder without a router
 }
 
-// Start writes heartbeats until stop is called. stop does not wait for a database that hangs. The last
-// heartbeat is left to expire, so that a quick restart is not reported.
+// Start writes heartbeats in the background until stop is called. stop waits at most stopGrace for a running write. It
+// leaves the last heartbeat to expire instead of deleting it, so that a quick restart does not look like an outage.
 func (r Reporter) Start() (stop func()) {
 	if sqlrun.New(r.Work, heartbeatFile).Empty() { // an invalid unit of work, a memory store or a custom dialect
 		return func() {}
@@ -92,7 +94,8 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 	var lastWrite time.Time // when the last successful write began
 	wait := firstHeartbeat
 	for n := 0; timeutil.Sleep(ctx, wait); n++ {
-		// New consumers get a new row. The old row then shows when a stopped handler was last seen.
+		// When the list of consumers changes, a new ID starts a new row. The old row keeps the old list, and so shows
+		// when a stopped handler was last seen.
 		consumers := r.Consumers()
 		if h.ID == "" || !slices.Equal(consumers, h.Consumers) {
 			h.ID = rand.Text()
@@ -117,6 +120,7 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 			next.Report = report
 		}
 
+		// The first write, and every pruneEvery-th after it, also deletes obsolete heartbeats.
 		prune := n%pruneEvery == 0
 		err := withDeadline(ctx, period, func(ctx context.Context) error {
 			return table.write(ctx, next, prune, progress)
@@ -125,6 +129,9 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 		switch {
 		case err == nil:
 			lastWrite = began
+
+			// The heartbeat can succeed without its report, for example if migration 8 is missing. savedReport then
+			// stays as it is, so the next write includes the report again.
 			if progress.reported.Load() {
 				savedReport = next.Report
 			}
@@ -135,7 +142,8 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 			wait = period
 
 		default:
-			// A timeout is retried immediately, because busy handlers may free a connection only briefly.
+			// The next write starts one period after this one began. A write that timed out is thus retried
+			// immediately, because busy handlers may free a connection only briefly.
 			wait = max(0, period-time.Since(began))
 
 			// The failed write may have locked the row, and if its connection is half-open, the server keeps that

@@ -37,15 +37,16 @@ const (
 // History stores the errors of failed attempts in one box, and purges that box's errors and counts.
 type History struct {
 	box              optional.Box
-	attempts, counts *optional.Feature
-	purgeSQL         *sqlrun.Runner
-	pace             *purge.Pace
+	attempts, counts *optional.Feature         // the tables of errors and of message counts
+	purgeSQL         *sqlrun.Runner            // runs deleteAttempts and deleteCounts
+	pace             *purge.Pace               // spaces the chunks of a purge, where the database needs that
 	failedAt         atomic.Pointer[time.Time] // when a write last failed; see recordBackoff
 
 	// beforeRecord is the statement that precedes a write, or [sqlrun.Skip]. On PostgreSQL, it fails
 	// immediately if the table is locked, so that the caller's transaction does not wait.
 	beforeRecord string
-	// The statements of purge.sql, or [sqlrun.Skip] if the dialect lacks them.
+	// These statements of purge.sql each delete one chunk of expired errors or counts. They are [sqlrun.Skip] if the
+	// dialect lacks them.
 	deleteAttempts, deleteCounts string
 }
 
@@ -69,7 +70,7 @@ func NewHistory(work *uow.UnitOfWork, box optional.Box) *History {
 // Failure is a failed attempt of an inbox message.
 type Failure struct {
 	Consumer, MessageID, Tenant, Error string
-	Number                             int
+	Number                             int // the attempt's number
 }
 
 // RecordFailure adds f in the transaction of ctx, and reports whether it did. If wanted is not nil, it runs first,
@@ -131,6 +132,8 @@ func (h *History) record(ctx context.Context, fn func(context.Context, optional.
 		h.failedAt.Store(&now)
 	}
 
+	// ErrRollbackOnly means that the caller's transaction is lost. After any other error, only the savepoint was rolled
+	// back, and the caller can commit without the entry.
 	if errors.Is(err, uow.ErrRollbackOnly) {
 		return false, err
 	}
@@ -197,22 +200,24 @@ func (h *History) Attempts(ctx context.Context, field, name, messageID string) (
 	})
 }
 
-// Purge deletes all expired counts and errors, in transactions of at most chunk rows. dead is the
-// retention of dead messages. A missing table is not an error.
+// Purge deletes all expired counts and errors, in transactions of at most chunk rows. Errors are kept for dead, the
+// retention of dead messages, or for defaultErrorRetention if dead is not positive. A missing table is not an error.
 func (h *History) Purge(ctx context.Context, dead time.Duration, chunk int) error {
 	if dead <= 0 {
 		dead = defaultErrorRetention
 	}
 
+	// Each chunk must commit separately, so leave any transaction that ctx carries.
 	ctx = uow.Detach(ctx)
 	errs := []error{
 		h.purge(ctx, h.attempts, dead, chunk, h.deleteAttempts),
 		h.purge(ctx, h.counts, countsRetention, chunk, h.deleteCounts, Hour.Minutes),
 	}
 
-	// The counts have rows for each minute and for each hour. The statement of purge.sql deletes only the rows of
-	// one period length, in minutes. The call above passed Hour.Minutes (1), and this one passes Day.Minutes (60).
-	// The fallback for dialects without purge.sql takes no length, so it runs only once.
+	// The counts have rows that cover a minute, and rows that cover an hour. h.deleteCounts deletes only one kind,
+	// which its last argument selects. The call above passed Hour.Minutes (1), the row length in the chart of the last
+	// hour. This call passes Day.Minutes (60). The fallback for dialects without purge.sql takes no length, so it runs
+	// only once.
 	if h.deleteCounts != sqlrun.Skip {
 		errs = append(errs, h.purge(ctx, h.counts, countsRetention, chunk, h.deleteCounts, Day.Minutes))
 	}
@@ -251,6 +256,7 @@ func (h *History) purge(
 		return deleted > 0 && deleted >= int64(limit)
 	}
 
+	// Each chunk starts at the position where the previous one ended, which c.Delete has stored in c.Next.
 	for h.pace.Do(ctx, chunk) {
 		c.From = c.Next
 	}

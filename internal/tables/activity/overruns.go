@@ -28,22 +28,23 @@ const (
 	// as its context is canceled.
 	firstOverrunWrite = time.Second
 
-	// OverrunsRead limits a read to the longest runs.
+	// OverrunsRead is the most overruns that Read returns; it keeps those that have run longest. The statement applies
+	// one limit to heartbeats and overruns, so this equals the limit for heartbeats.
 	OverrunsRead = routersRead
 )
 
 // An Overrun is a delivery of a stored message that is still running after HandleTimeout.
 type Overrun struct {
 	Consumer string
-	Seq      int64 // the message's row; the table has no message IDs, so erasures need not change it
-	Running  time.Duration
+	Seq      int64         // the message's row; the table has no message IDs, so erasures need not change it
+	Running  time.Duration // how long the delivery has been running
 }
 
 // Overruns stores the overruns of all processes. It needs migration 9. Its writes do not depend on
 // heartbeats, because an inbox subscriber can run without package router.
 type Overruns struct {
 	feature *optional.Feature
-	warn    sync.Once
+	warn    sync.Once // only the first failed write is logged
 }
 
 // NewOverruns returns the table in the database of work. It does not query the database.
@@ -55,9 +56,12 @@ func NewOverruns(work *uow.UnitOfWork) *Overruns {
 // and then deletes the row. After a crash, the row expires like a heartbeat. The first write also deletes some of
 // the expired rows that crashed processes have left.
 func (t *Overruns) Report(ctx context.Context, o Overrun, logger watermill.LoggerAdapter) {
-	id := rand.Text()
+	id := rand.Text() // identifies this delivery, because a message can run in several processes
 	began := time.Now().Add(-o.Running)
-	ctx = connpool.ForLease(ctx, period) // hung handlers may hold all connections
+
+	// Hung handlers may hold all of the pool's connections. No lease is involved here, but ForLease lets the writes use
+	// a connection outside the pool after a short wait.
+	ctx = connpool.ForLease(ctx, period)
 
 	// sent is true once the row may exist. A write that returned an error may still have committed.
 	sent := false
@@ -90,7 +94,8 @@ func (t *Overruns) Report(ctx context.Context, o Overrun, logger watermill.Logge
 	}
 }
 
-// Write stores or renews the overrun id. If prune is true, it also deletes some expired rows.
+// Write inserts the overrun id, or updates the time at which it was last seen. If prune is true, it also deletes up to
+// pruneChunk rows that have not been renewed within Expiry. It skips rows that another transaction has locked.
 func (t *Overruns) Write(ctx context.Context, id string, o Overrun, prune bool) error {
 	return t.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		if _, err := tx.Exec(ctx, "write", id, o.Consumer, o.Seq, o.Running.Microseconds()); err != nil {
@@ -116,8 +121,8 @@ func (t *Overruns) Write(ctx context.Context, id string, o Overrun, prune bool) 
 	}, uow.At(sql.LevelReadCommitted))
 }
 
-// Read returns the result of [Routers.ReadWithReports], and the current overruns, longest first. A message
-// that runs in several processes appears once.
+// Read returns the routers' heartbeats with their reports, latest first, and the overruns that were renewed within
+// Expiry, longest first. A message that runs in several processes appears once.
 func (t *Overruns) Read(ctx context.Context) (heartbeats []Heartbeat, overruns []Overrun, err error) {
 	// One statement reads both tables, which saves the console a round trip. Each row is either a heartbeat
 	// or an overrun. The overrun's columns come last, and its consumer is empty in a heartbeat's row.
@@ -150,6 +155,7 @@ func (t *Overruns) Read(ctx context.Context) (heartbeats []Heartbeat, overruns [
 		}
 	}
 
+	// The statement returns its rows in no particular order.
 	slices.SortStableFunc(heartbeats, func(a, b Heartbeat) int { return b.SeenAt.Compare(a.SeenAt) })
 	slices.SortFunc(overruns, func(a, b Overrun) int {
 		return cmp.Or(cmp.Compare(b.Running, a.Running), cmp.Compare(a.Seq, b.Seq))

@@ -39,8 +39,11 @@ func NewPublishErrors(work *uow.UnitOfWork) *PublishErrors {
 	return &PublishErrors{feature: optional.New(work, publishErrorsFile)}
 }
 
-// Record stores errors. They must be in sequence order, so that concurrent writers cannot deadlock.
+// Record stores errs, each in place of its row's previous error. It skips the errors that are already obsolete. errs
+// must be in sequence order, so that concurrent writers cannot deadlock.
 func (p *PublishErrors) Record(ctx context.Context, errs []PublishError) error {
+	// If the database's encoding cannot represent an error's text, RetryEscaped calls the function again, and text then
+	// escapes that string. The clone keeps the caller's errors unchanged.
 	return storage.RetryEscaped(func(text func(string) string) error {
 		errs := slices.Clone(errs)
 		for i := range errs {
@@ -60,9 +63,12 @@ func (p *PublishErrors) Forget(ctx context.Context, seqs []int64) error {
 	return optional.IgnoreUnsupported(p.exec(ctx, "purge", seqs))
 }
 
-// ForgetObsolete deletes all obsolete errors. An erasure needs that, because a row that was discarded or requeued
-// has left its error under a row number that no longer leads to the message. Unlike Purge, ForgetObsolete reads the
-// whole table, and uses the transaction of ctx. A missing table is not an error.
+// ForgetObsolete deletes all obsolete errors. Unlike Purge, it reads the whole table, and uses the transaction of ctx.
+// A missing table is not an error.
+//
+// An erasure needs it in addition to Forget. When an outbox row is discarded or requeued, its error stays under the old
+// row number. A later erasure of that message does not find that number, although the error's text can contain the
+// message's data.
 func (p *PublishErrors) ForgetObsolete(ctx context.Context) error {
 	const page = 1000
 
@@ -104,15 +110,16 @@ func (p *PublishErrors) exec(ctx context.Context, statement string, values any) 
 	return p.feature.Exec(ctx, statement, []any{sqlrun.JSON(values)}, uow.At(sql.LevelReadCommitted))
 }
 
-// Purge examines the next page of errors, and deletes the obsolete ones. chunk is the number of rows that the
-// outbox's purge deletes per call, and last is true for its final call of a series; see [optional.Sweeper.Sweep].
+// Purge examines the next page of errors, and deletes the obsolete ones. The outbox calls it after each chunk of its
+// own purge. chunk is the size of that chunk, from which the page size follows. last is true after the purge's final
+// chunk; see [optional.Sweeper.Sweep].
 func (p *PublishErrors) Purge(ctx context.Context, chunk int, last bool) error {
 	return p.sweeper.Sweep(ctx, p.feature, chunk, last)
 }
 
-// AddTo adds this table's errors to found, the failure groups that the outbox has built from its own rows, and
-// returns the result. It examines the errors of up to limit rows, and includes those for which keep returns true.
-// keep also receives the database's time. A missing table is not an error.
+// AddTo returns found, the failure groups that the outbox has built from its own rows, with this table's errors added.
+// It writes nothing. It examines the errors of the newest rows, up to limit, and includes those that are not obsolete
+// and for which keep returns true. keep also receives the database's time. A missing table is not an error.
 func (p *PublishErrors) AddTo(
 	ctx context.Context,
 	found inbox.Failures,
@@ -149,6 +156,7 @@ func (p *PublishErrors) AddTo(
 	for _, g := range groups.All() {
 		g.Uncounted = g.Failing // no error in this table has counted as a rejection
 
+		// Merge g into the group with the same topic and error, if found has one. Join adds the other groups below.
 		same := func(other inbox.FailureGroup) bool { return other.Topic == g.Topic && other.Error == g.Error }
 		if i := slices.IndexFunc(found.Groups, same); i >= 0 {
 			found.Groups[i] = mergeGroups(found.Groups[i], g)

@@ -40,8 +40,8 @@ var (
 type recorder struct {
 	work      *uow.UnitOfWork
 	table     *Table
-	tallies   tallies
-	timeouts  timeouts
+	tallies   tallies         // the counts since the last flush, by consumer name
+	timeouts  timeouts        // the timeouts that [TimedOut] records; the heartbeats report them
 	scheduled atomic.Bool     // a write is scheduled and has not started
 	ticks     sync.WaitGroup  // counts the calls of tick that are scheduled or running
 	ctx       context.Context // canceled by the last stop
@@ -51,8 +51,8 @@ type recorder struct {
 	unsaved map[string]countsSnapshot // counts whose write has not succeeded
 
 	// Guarded by lifecycleMu.
-	users        int // the calls of Start that have not been stopped
-	timer        *time.Timer
+	users        int         // the calls of Start that have not been stopped
+	timer        *time.Timer // runs the latest scheduled tick
 	logger       watermill.LoggerAdapter
 	warned       bool      // a failed write has been logged
 	stopFailedAt time.Time // when a write in stop last failed or timed out
@@ -170,6 +170,8 @@ func (r *recorder) flush(timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(r.ctx, timeout)
 	defer cancel()
 
+	// A tick and a stop can flush concurrently. Unlike a mutex, the semaphore lets this call give up if the other write
+	// hangs.
 	select {
 	case r.writing <- struct{}{}:
 		defer func() { <-r.writing }()
@@ -198,8 +200,8 @@ func (r *recorder) flush(timeout time.Duration) error {
 	return nil
 }
 
-// stop ends one call of [Start], and writes the remaining counts. The last call also cancels any
-// scheduled or running write.
+// stop ends one call of [Start], and writes the remaining counts. The last call also unregisters the recorder, so that
+// Count ignores its unit of work, and cancels any scheduled or running write.
 func (r *recorder) stop() {
 	lifecycleMu.Lock()
 	r.users--
@@ -229,6 +231,7 @@ func (r *recorder) stop() {
 	}
 
 	if last {
+		// Cancel only now, because the flush above uses r.ctx too. Then wait briefly for a tick that is still running.
 		r.cancel()
 		succeedsWithin(stopGrace, func() error {
 			r.ticks.Wait()
