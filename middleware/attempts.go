@@ -130,8 +130,8 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 	a.consumers = newConsumers(store, cfg)
 	a.backoffs.ends.Limit = maxBackoffs
 
-	// A broker redelivers failed messages in the same order. If a full map evicted its oldest entry,
-	// it would always forget the message that arrives next.
+	// These four maps have a limited size, and evict a random entry when they are full. A broker redelivers failed
+	// messages in the same order, so evicting the oldest entry would always forget the message that arrives next.
 	a.backoffs.ends.EvictRandom = true
 	a.nacks.counts.EvictRandom = true
 	a.unackedFailures.counts.EvictRandom = true
@@ -145,7 +145,8 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 	a.lanes = storeapi.InboxOf(store).Lanes
 	a.readCopy = storeapi.InboxOf(store).ReadCopy
 
-	// Under Config.Strict, a reused ID is more than a warning: the payload that is not handled becomes dead.
+	// Rejected reports whether Config.Strict turns this warning into an error. A message that reuses an ID with another
+	// payload is then stored as dead by the keeper, instead of being skipped as a duplicate.
 	if logIDReused.Rejected(cfg.Logger) {
 		a.keeper = &payloadKeeper{readCopy: a.readCopy, moveCopy: storeapi.InboxOf(store).MoveCopy}
 	}
@@ -176,7 +177,7 @@ type attemptsStage struct {
 	// few spurious ones, so only a high count shows that a producer really sent an empty message.
 	// Package router makes this distinction before the messages reach Attempts.
 	phantoms transport.EmptyCounter
-	// weakIsolation has the consumers whose dead hook has asked for a stricter level than it got.
+	// weakIsolation has the consumers whose dead hook has asked for a stricter isolation level than it got.
 	weakIsolation sync.Map
 	// rescueSlots limits the concurrent calls of [queuer.forceStore]. Storing all prefetched messages concurrently
 	// would exhaust the database's connections.
@@ -202,7 +203,8 @@ func (a *attemptsStage) Handle(msg *message.Message, next message.HandlerFunc) (
 	return newExecutor(a, msg, next).run()
 }
 
-// StorePaused implements [pipeline.Attempts]. It stores the message of a paused consumer without running it.
+// StorePaused implements [pipeline.Attempts]. It stores the message of a paused consumer in the retry queue without
+// running it, and reports whether it did. Like Handle, it restores the context of msg, which newExecutor replaces.
 func (a *attemptsStage) StorePaused(msg *message.Message, next message.HandlerFunc) bool {
 	defer msg.SetContext(msg.Context())
 	defer a.summaries.Invalidate() // a cached summary lacks the message that is stored here
@@ -223,6 +225,7 @@ func (a *attemptsStage) ReportAmbiguousID(next message.HandlerFunc) message.Hand
 			identity.LogIDAmbiguous.Log(a.cfg.Logger, about)
 		}
 
+		// Err returns the warning as an error under Config.Strict, and nil otherwise.
 		if err := identity.LogIDAmbiguous.Err(a.cfg.Logger, about); err != nil {
 			return nil, Permanent(err)
 		}

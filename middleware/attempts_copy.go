@@ -15,13 +15,14 @@ import (
 // the application's middlewares might tell the two apart; see [identity.Plain]. This file deletes such a row once
 // those middlewares have shown that it is only a copy.
 
-// errCopy ends the run of a copy whose message is retrying or dead. It is an error, because the application's
-// middlewares could delete data that the message still needs after a success.
+// errCopy ends the run of a copy whose original is retrying or dead. The copy's delivery is acked, but the
+// application's middlewares must not see a success. They could then delete data that the original's retry or replay
+// still needs.
 var errCopy = fmt.Errorf("%w: the message has failed under its own ID, so this copy is deleted", inbox.ErrInFlight)
 
-// dropCopy returns [errCopy] if msg comes from a doubtful row, and has turned out to be the same message as another
-// row that has failed in its handler since. Such a copy must not give that message further attempts, which could
-// succeed after its dead hook.
+// dropCopy stops the run of a doubtful row that has turned out to be a copy of another row, the original, which has
+// failed in its handler. The copy would give that message further attempts, which could succeed after its dead hook.
+// dropCopy flags the row for deletion, and returns [errCopy]. It returns nil if the run may continue.
 //
 // It runs inside the application's middlewares, where the message's final ID is known.
 func (a *attemptsStage) dropCopy(msg *message.Message) error {
@@ -36,6 +37,8 @@ func (a *attemptsStage) dropCopy(msg *message.Message) error {
 		return nil
 	}
 
+	// The original is the row that is stored under the ID with which both messages arrived. It is read outside any
+	// transaction in the message's context.
 	original, err := a.readCopy(uow.Detach(msg.Context()), key)
 	if err != nil {
 		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
@@ -44,13 +47,14 @@ func (a *attemptsStage) dropCopy(msg *message.Message) error {
 		return nil
 	}
 
-	// A row that has failed is dropped, and so is a row that was stored only to wait for its first run.
+	// The copy is dropped if it has failed before, or if it was stored only to wait for its first run. A copy to which
+	// neither applies has been replayed by an operator, which resets Failed, so it must run.
 	if !d.Stored.Failed {
 		onlyWaited, err := d.Stored.OnlyWaited()
 		if err != nil {
 			return fmt.Errorf("%w: %w", inbox.ErrStore, err)
 		}
-		if !onlyWaited { // an operator's replay must run
+		if !onlyWaited {
 			return nil
 		}
 	}

@@ -14,9 +14,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
-// At an ack deadline, the broker redelivers a message while the expired delivery is still recording
-// its failure. The rollback has already released the inbox row, so the redelivery would run the
-// handler during the backoff or after the last attempt. It waits for the expired delivery instead.
+// This file keeps a redelivery from overtaking the delivery that has missed its ack deadline:
+//
+//  1. The deadline expires. The subscriber cancels the delivery, and the broker redelivers the message.
+//  2. The expired delivery rolls back, which releases the inbox row, and then begins to record its failure.
+//  3. The redelivery finds neither an inbox row nor that failure. It would run the handler during the backoff, or
+//     after the last attempt.
+//
+// The redelivery therefore waits for the expired delivery, if both are in this process.
 
 // timedDelivery is an unfinished delivery that has an ack deadline.
 type timedDelivery struct {
@@ -33,8 +38,9 @@ type timedDeliveries struct {
 	byKey map[inbox.Key]*timedDelivery
 }
 
-// add stores d and returns nil, unless the key has a delivery other than replace. It then returns
-// that delivery.
+// add registers d under key and returns nil. If another delivery is registered there, add changes nothing and returns
+// that delivery. The exception is replace, which d overwrites: the caller has already waited for it, or need not wait
+// for it.
 func (s *timedDeliveries) add(key inbox.Key, d, replace *timedDelivery) *timedDelivery {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -70,7 +76,8 @@ type ackDeadline struct {
 	timed *timedDelivery // nil without an ack deadline
 }
 
-// applies reports whether the subscriber cancels the delivery if its ack is overdue.
+// applies reports whether the subscriber cancels the delivery if its ack is overdue. It is false for a stored message,
+// which has a lease instead, and outside package router, where the subscription is unknown.
 func (e *ackDeadline) applies() bool {
 	d := e.record.Delivery
 	if d.FromInbox || d.Subscription == nil {
@@ -80,8 +87,9 @@ func (e *ackDeadline) applies() bool {
 	return limited || d.CancelsAtDeadline
 }
 
-// awaitEarlier waits for this process's earlier delivery of the message, and registers e.timed in
-// its place. It returns false if the delivery is interrupted first.
+// awaitEarlier waits for this process's earlier delivery of the message, and registers e.timed in its place. It returns
+// false, without registering, if the delivery is interrupted first. holdUntil is the latest time until which this
+// delivery may wait unacked; see [RetryPolicy.Hold].
 func (e *ackDeadline) awaitEarlier(holdUntil time.Time) bool {
 	e.timed = &timedDelivery{delivery: e.record.Delivery, done: make(chan struct{})}
 	key := messageKey(e.record.Key)
@@ -100,7 +108,8 @@ func (e *ackDeadline) awaitEarlier(holdUntil time.Time) bool {
 	}
 }
 
-// await waits for one earlier delivery. It returns false if this delivery is interrupted.
+// await waits for one earlier delivery to end, or for the limit below. It returns false if this delivery is
+// interrupted. Otherwise it notes in e.timed whether the earlier delivery has missed its deadline.
 func (e *ackDeadline) await(earlier *timedDelivery, holdUntil time.Time) bool {
 	// This wait is limited, so that a handler that never returns does not block its message. It takes at most half of
 	// this delivery's remaining time, which leaves the other half for the handler.
@@ -110,7 +119,8 @@ func (e *ackDeadline) await(earlier *timedDelivery, holdUntil time.Time) bool {
 	}
 	timeutil.Sleep(e.ctx, wait, earlier.done, e.policy.Ending)
 
-	// That limit does not apply once the handler has returned, and its failure is being stored.
+	// If the earlier handler has returned and its failure is being stored, the wait continues beyond that limit. The
+	// handler cannot hang any more, and this delivery must see the failure before it runs.
 	if earlier.failing.Load() {
 		select {
 		case <-earlier.done:

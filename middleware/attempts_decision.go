@@ -154,7 +154,8 @@ func (j jitter) apply(wait time.Duration) time.Duration {
 
 // decide returns the disposition of a failure. TestB6_Decide is its specification.
 func decide(p deliveryPolicy, f failure) disposition {
-	// The delivery is a copy of a message in the retry queue, whose schedule it must not advance.
+	// The delivery is a copy of a message in the retry queue. Its failure must not change that message's count or due
+	// time, so the copy is acked, and any advance count is reverted.
 	if f.copyOfStored && f.isExcusable() {
 		if f.advanceCount > 0 {
 			return disposition{action: ackCopy, count: takeBack}
@@ -189,7 +190,8 @@ func decide(p deliveryPolicy, f failure) disposition {
 	case failedRun, invalid: // decided below, together with the cause
 	}
 
-	// An outage does not make a message with a bad ID dead.
+	// A message with a bad ID becomes dead at its first failure, because no count can be stored under that ID. A
+	// transient error, such as an outage, is no such failure.
 	failedWithBadID := f.badID && !inbox.Transient(f.cause)
 
 	switch {
@@ -208,13 +210,16 @@ func decide(p deliveryPolicy, f failure) disposition {
 	return decideAttempt(p, f)
 }
 
-// allowsExpiredLeases reports whether a stored message can run again after n expired leases.
+// allowsExpiredLeases reports whether a stored message can run again after n expired leases. The limit is at least
+// MinExpiredLeases even if MaxAttempts is lower, because a lease also expires if another message crashes the process.
 func (p deliveryPolicy) allowsExpiredLeases(n int) bool {
 	return p.MaxAttempts < 0 || n < max(p.MaxAttempts, delivery.MinExpiredLeases)
 }
 
 // decideAttempt decides about a failure that counts as an attempt.
 func decideAttempt(p deliveryPolicy, f failure) (d disposition) {
+	// A delay that the error requests takes precedence over the schedule in Pauses. Longest limits that delay, and 0
+	// ignores it. The jitter only lengthens a requested delay, so that it does not bring the retry forward.
 	requested := RetryAfter(f.cause)
 	switch {
 	case IsPermanent(f.cause):
@@ -236,13 +241,16 @@ func decideAttempt(p deliveryPolicy, f failure) (d disposition) {
 	// now, so the grace period does not apply again.
 	d.excuseInGrace = requested > 0 && !f.crowded
 
-	// A broker can redeliver a message before its backoff has elapsed: if the message stays unacked and moves to
-	// another process, or if its ack arrives too late.
+	// The rest decides whether this delivery may have come before an earlier failure's backoff had elapsed. That
+	// happens in three ways. First, the message waits unacked, and the broker moves it to another process, which does
+	// not know the backoff.
 	unacked := !d.queue && (f.inPlace || f.queueFailed)
 
-	// A duplicate can also fail before the original is stored: if the original was held first, or is only counted.
+	// Second, the broker delivers a duplicate while the original is not in the retry queue yet. The original may be
+	// held until it is crowded, or may have only its advance count, which makes this delivery's count exceed 1.
 	overlaps := f.source == fromBroker && (p.Crowded != nil || f.advanceCount > 1)
 
+	// Third, an ack misses its deadline, so the broker redelivers the message immediately.
 	mayComeEarly := unacked || overlaps || errors.Is(f.cause, delivery.ErrAckDeadline)
 	followsSchedule := len(p.Pauses) > 0 && requested == 0
 	written := f.counted && f.advanceCount == 0 // an earlier write has decided whether this failure counts
@@ -253,8 +261,11 @@ func decideAttempt(p deliveryPolicy, f failure) (d disposition) {
 	return withBackoffAction(d)
 }
 
-// decideTransient decides about a failure that does not count. If the handler has caused it, the message backs off,
-// because its next delivery would probably end in the same way.
+// decideTransient decides about a failure that is no attempt, so any advance count is reverted. The action is nack
+// unless the function sets another.
+//
+// The handler has caused such a failure if it has nacked the message or spoiled its transaction. The message then backs
+// off, because its next delivery would probably end in the same way.
 func decideTransient(p deliveryPolicy, f failure) (d disposition) {
 	if f.counted {
 		d.count = takeBack
@@ -286,6 +297,7 @@ func decideTransient(p deliveryPolicy, f failure) (d disposition) {
 	case f.source == fromBroker:
 		d.action = holdUnacked
 	default:
+		// A stored message is never held, so one that cannot be rescheduled is nacked without a backoff.
 		d.wait = 0
 	}
 
@@ -345,14 +357,16 @@ func (f failure) isExcusable() bool {
 	return f.kind == leaseLost || mayBeRetried
 }
 
-// mayQueue reports whether the message may wait in the retry queue. usually says whether it normally does. A message
-// that delays others or has no source waits there too, but none does after a write to that queue has failed.
+// mayQueue reports whether the message may wait in the retry queue. usually says whether the caller's rule sends it
+// there. Regardless of that, the message may wait there if holding it delays other messages, or if no broker or row
+// would deliver it again. It never may after a write to the retry queue has failed.
 func (f failure) mayQueue(usually bool) bool {
 	return !f.queueFailed && (usually || f.crowded || f.source == fromNowhere)
 }
 
-// dead returns the decision to mark the message as dead and to log line. It keeps the dead hook from running if the
-// message may be processed, or if the failure is in doubt.
+// dead returns the decision to mark the message as dead and to log line. The dead hook typically compensates for the
+// failure, which would be wrong if the handler's work is done. dead therefore overrides hook, so that the hook does not
+// run, if the message may be processed or the failure is in doubt.
 func (f failure) dead(line logline.Error, count countChange, hook hookMode) disposition {
 	if f.mayBeProcessed {
 		hook = recordHook
@@ -364,7 +378,8 @@ func (f failure) dead(line logline.Error, count countChange, hook hookMode) disp
 	return d
 }
 
-// inDoubt skips the hook without recording it, so that it runs if the message fails after a replay.
+// inDoubt skips the hook without recording it, so that it runs if the message fails after a replay. A disposition that
+// already keeps the hook from running is unchanged.
 func (d disposition) inDoubt(doubt delivery.Doubt) disposition {
 	if d.hook == runHook {
 		d.hook = skipHook

@@ -60,7 +60,9 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 		d.Reuse = a
 	}
 
-	// These details accompany the writes of the message to the store.
+	// These details accompany the writes of the message to the store. KeepPayloads forbids replacing a row that has the
+	// same ID and another payload. TopicKey and RecordKeys let the store order the message behind those that were
+	// stored under other ordering settings.
 	details := &j.record.Details
 	details.KeepPayloads = a.keeper != nil && d.Stored == nil
 	details.OrderingKey = j.policy.OrderingKey
@@ -75,7 +77,9 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 	e.deadline = ackDeadline{job: j}
 	e.chooser.executor = e
 
-	// Only a middleware, or the row of a stored message, can require another strategy.
+	// A strategy names the row in which a failed message is stored, and Plain uses the ID with which it was delivered.
+	// The chooser switches strategies if a middleware changes IDs or splits messages. Without middlewares (ids.Final),
+	// only the row of a stored message can call for that.
 	j.strategy = identity.Plain{Entered: &j.record}
 	if !a.ids.Final || d.Stored != nil {
 		e.chooser.watch()
@@ -91,7 +95,8 @@ func executorOf(msg *message.Message) *executor {
 		return nil
 	}
 
-	// An in-process broker can pass on the context of another handler's delivery.
+	// An in-process broker can pass on the context of another handler's delivery. The executor in that context belongs
+	// to the other delivery.
 	if n.executor.record.Delivery != delivery.Of(msg) {
 		return nil
 	}
@@ -122,7 +127,8 @@ func (e *executor) run() (_ []*message.Message, err error) {
 		return nil, nil
 	}
 
-	// Under CountBeforeStart, concurrent copies would take each other's counts for crashes.
+	// Under CountBeforeStart, a broker's concurrent deliveries of one message take turns. Each adds an advance count,
+	// so one would otherwise mistake the counts of the others for crashes.
 	if e.countsBeforeStart() && e.record.Delivery.Stored == nil {
 		leave, ok := e.turns.take(&e.holder)
 		if !ok {
@@ -180,8 +186,9 @@ var (
 	// for as long as RetryPolicy.Hold allows or is interrupted, for example by a shutdown.
 	errHeld = fmt.Errorf("%w: the message failed earlier and its retry is not due yet", inbox.ErrInterrupted)
 
-	// errUnwound is the result of a delivery that does not return, as after runtime.Goexit. The outer stages cannot hold
-	// such a message, so it is stored if their nack would discard it.
+	// errUnwound is the result of a delivery that does not return, as after runtime.Goexit. The outer stages normally
+	// hold a message that a nack would discard, but they cannot while their goroutine exits. finish therefore stores
+	// such a message.
 	errUnwound = fmt.Errorf("%w: the delivery's goroutine has exited", inbox.ErrInterrupted)
 
 	// errNeverFinished is the error that CountBeforeStart records in advance. It remains after a crash.
@@ -195,15 +202,16 @@ var (
 		"if the middleware deduplicates, remove it and replay the message; if it is a filter, discard the message")
 )
 
-// deliver calls next once and acts on the result. Its frame is on the stack while the handler runs, so
-// everything that copies a record is in other functions.
+// deliver calls next once and acts on the result. Its frame is on the stack while the handler runs, and a deep stack
+// costs every delivery. The code that copies large structs is therefore in other functions.
 func (e *executor) deliver() ([]*message.Message, error) {
 	counted, ok, err := e.begin()
 	if !ok {
 		return nil, err
 	}
 
-	// An earlier attempt in this delivery may have left its results.
+	// An earlier attempt in this delivery may have left its outcome, and the error with which it abandoned a running
+	// statement. Both are cleared, so that afterRun sees only this attempt.
 	e.record.Delivery.Report(delivery.Unknown, nil)
 	e.record.Delivery.SetAbandonedBy(nil)
 
@@ -249,7 +257,8 @@ func (e *executor) afterRun(
 		return nil, err
 
 	case outcome == delivery.Unknown && d.HasInbox:
-		// A middleware has filtered the message. A stored copy stays, because the middleware may deduplicate.
+		// A middleware has filtered the message. A copy in the retry queue is not deleted: the middleware may have
+		// skipped this delivery only because it has seen that copy, which still has to run.
 		d.Report(delivery.Filtered, nil)
 
 	case outcome != delivery.Failed:
@@ -267,7 +276,8 @@ func (e *executor) afterRun(
 			return produced, e.afterSwallowed(cause, counted)
 		}
 
-		// The message was stored only to wait, so the ack means the same as on a delivery from the broker.
+		// The message was stored only to wait, and has never failed. Swallowing the error would have dropped it on the
+		// delivery from the broker, so the flag makes the inbox subscriber delete its row.
 		d.Stored.Dropped.Store(true)
 	}
 
@@ -275,14 +285,18 @@ func (e *executor) afterRun(
 		e.writer.forget(e.record.Key)
 	}
 
+	// Under Config.Strict, a message that was skipped as the duplicate of another payload is stored as dead.
 	if e.keeper != nil {
 		return produced, e.keeper.keepSkipped(e, sighting)
 	}
 	return produced, nil
 }
 
-// call runs the following stages. mixed reports whether the message's ID has arrived with several payloads.
+// call runs the following stages, and then ends the sighting s. mixed reports whether the message's ID has arrived with
+// several payloads.
 func (e *executor) call(s identity.Sighting) (produced []*message.Message, mixed bool, err error) {
+	// Under Config.Strict, a success must not hide a failed message with the same ID and another payload. If there may
+	// be one, the keeper runs the stages instead, and retains that message.
 	if e.keeper != nil && e.keeper.maySupersede(e.record.Delivery, s) {
 		return e.keeper.call(e, s)
 	}
@@ -293,8 +307,9 @@ func (e *executor) call(s identity.Sighting) (produced []*message.Message, mixed
 	return produced, false, err
 }
 
-// begin starts an attempt, and reports whether it was counted in advance. If ok is false, the message is
-// dead or stored instead, and err is the result of the delivery.
+// begin starts an attempt. Under CountBeforeStart, it writes the advance count to the store, and counted reports
+// whether it did. If ok is false, the handler must not run: begin has tried to store the message, as dead or in the
+// retry queue, and err is the result of the delivery.
 func (e *executor) begin() (counted, ok bool, err error) {
 	d := e.record.Delivery
 
@@ -328,7 +343,8 @@ func (e *executor) begin() (counted, ok bool, err error) {
 	e.attempt.start(advanceCount)
 	counted = advanceCount > 0
 
-	// A count above the limit means that the last attempt has started, but never finished.
+	// A count above the limit means that the last allowed attempt has started, but never finished. The message becomes
+	// dead with the count that it had before this delivery, which runs no handler.
 	if counted && advanceCount > e.policy.MaxAttempts {
 		err = e.buryCrashed(e.failure(crashed, errNeverFinished, counted), advanceCount-1)
 		if !errors.Is(err, inbox.ErrInFlight) {
@@ -342,8 +358,9 @@ func (e *executor) begin() (counted, ok bool, err error) {
 	return counted, true, nil
 }
 
-// finish runs when a delivery ends with err, and returns its final error. It forgets the message's uncounted
-// failures after a success, and stores a message that a nack would discard.
+// finish runs when a delivery ends with err, and returns its final error. It forgets the message's uncounted failures
+// after a success, stores a message that a nack would discard, and invalidates the cached summary if the delivery may
+// have stored a message.
 func (e *executor) finish(err error) error {
 	d := e.record.Delivery
 
@@ -360,7 +377,9 @@ func (e *executor) finish(err error) error {
 		err = nil
 	}
 
-	// Any other outcome may have stored a message, which outdates the cached summary of the stored messages.
+	// The summary lists the IDs and ordering keys of the stored messages, and later deliveries skip their lookup if it
+	// shows nothing that blocks them. Unless this message was handled or filtered, it may now be stored, and the
+	// summary would let later messages overtake it. Only a subscriber that sets Hold.Arrived uses summaries.
 	if usesSummaries := !d.Hold.Arrived.IsZero(); usesSummaries {
 		outcome, _ = d.Outcome()
 		storedNothing := err == nil && (outcome == delivery.Handled || outcome == delivery.Filtered)
@@ -372,8 +391,9 @@ func (e *executor) finish(err error) error {
 	return err
 }
 
-// storeBeforeNack stores the message if the delivery is ending, and a nack after cause would discard a message
-// that the broker should redeliver. That can break the order. It reports whether the delivery can be acked.
+// storeBeforeNack stores the message in the retry queue if the delivery is ending, and a nack after cause would discard
+// a message that the broker should redeliver. It reports whether it did, so that the delivery can be acked. Storing the
+// message can break its order, but the nack would lose it. A phantom is no real message, so it is not stored.
 func (e *executor) storeBeforeNack(cause error) bool {
 	d := e.record.Delivery
 	nackDiscards := d.Discards != nil && d.Discards(cause)
@@ -390,10 +410,14 @@ func (e *executor) storeBeforeNack(cause error) bool {
 		}
 	}
 
+	// The delivery's context may already be canceled, so the write has a separate timeout.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(e.ctx), countTimeout)
 	defer cancel()
 
 	e.record.Entered.Restore(e.msg)
+
+	// Another process may have found that the consumer splits messages, which changes how the row is named. If that
+	// cannot be read in time, the current strategy names the row.
 	_ = e.chooser.reload(time.Second) // forceStore logs an unavailable database
 	return e.queuer.forceStore(ctx, e.strategy.Failed(ctx), e.policy.OrderingKey)
 }

@@ -51,8 +51,8 @@ func (r *Routers) LacksReports() bool {
 	return at != nil && time.Since(*at) < reportsRecheck
 }
 
-// withReports calls fn, which uses the table of reports. If fn finds that table unavailable, withReports remembers
-// that for reportsRecheck, and meanwhile returns [errors.ErrUnsupported] without calling fn.
+// withReports calls fn, which uses the table of reports. If fn finds that table unavailable, withReports records the
+// time in r.reportsMissing. For the following reportsRecheck, it returns [errors.ErrUnsupported] without calling fn.
 func (r *Routers) withReports(fn func() error) error {
 	if r.LacksReports() {
 		return errors.ErrUnsupported
@@ -87,6 +87,8 @@ func scanReported(scan sqlrun.Scan) (Heartbeat, error) {
 	if err != nil {
 		return h, err
 	}
+
+	// A stored report always has a list of timeouts, so NULL comes only from the statement's outer join.
 	if !timeouts.Valid { // the heartbeat has no report
 		return h, nil
 	}
@@ -95,7 +97,8 @@ func scanReported(scan sqlrun.Scan) (Heartbeat, error) {
 	return h, json.Unmarshal([]byte(timeouts.String), &h.Report.Timeouts)
 }
 
-// writeReport stores the report of h in the transaction of ctx.
+// writeReport stores the report of h in a savepoint of the transaction in ctx, so that a missing table does not abort
+// the heartbeat's write. If h already has a report, only its timeouts are updated.
 func (r *Routers) writeReport(ctx context.Context, h Heartbeat) error {
 	timeouts := sqlrun.JSON(append([]string{}, h.Report.Timeouts...)) // [] instead of null for a nil slice
 	return r.withReports(func() error {

@@ -31,8 +31,8 @@ const (
 	// Expired heartbeats are limited by age and by number.
 	expiredRetention = 7 * 24 * time.Hour
 	maxExpired       = 500
-	// pruneChunk limits the rows that one write deletes. It exceeds pruneEvery, so a router deletes rows
-	// faster than it can add them.
+	// pruneChunk limits the heartbeats that one write deletes. A router prunes once in pruneEvery writes, and each
+	// write adds at most one row. pruneChunk exceeds pruneEvery, so a router deletes rows faster than it can add them.
 	pruneChunk = 50
 )
 
@@ -45,7 +45,8 @@ type Heartbeat struct {
 	PurgeLag       time.Duration
 	Report         *Report // nil for earlier releases, and without migration 8
 
-	// Read sets these fields from the database's clock.
+	// SeenAt is the time of the last write, and Age is the time from then until the read. Both come from the database's
+	// clock, and Write ignores them.
 	SeenAt time.Time
 	Age    time.Duration
 }
@@ -55,6 +56,8 @@ func (h Heartbeat) Live() bool { return h.Age < Expiry }
 
 // Routers stores the heartbeats of all routers.
 type Routers struct {
+	// feature runs the statements for heartbeats, and reports runs those for their reports. They are separate, because
+	// a database can have the first table without the second.
 	feature, reports *optional.Feature
 	reportsMissing   atomic.Pointer[time.Time] // when the table of reports was last unavailable
 }
@@ -104,6 +107,9 @@ type writeProgress struct {
 }
 
 // write is like [Routers.Write], and records in progress how far it has got.
+//
+// Its transaction uses Read Committed, whatever the database's default. Each statement of deleteObsolete therefore sees
+// the heartbeats that other routers have renewed since the transaction began.
 func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, progress *writeProgress) error {
 	// Only the report says that a heartbeat comes from a forwarder without a router. Without the report, readers
 	// would take it for a router's, so nothing is written.
@@ -119,8 +125,9 @@ func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, progress *
 			err := r.writeReport(ctx, h)
 			progress.reported.Store(err == nil)
 
-			// A router's heartbeat does not depend on its report, which the next write repeats. The error
-			// matters only for a standalone forwarder, or if it has rolled back the whole transaction.
+			// A router writes its heartbeat even if the report has failed, and its next write repeats the report. The
+			// error ends this write in two cases: a standalone forwarder must not have a heartbeat without a report
+			// (see above), or the failure has made the whole transaction unusable.
 			if err != nil && (h.Standalone() || errors.Is(err, uow.ErrRollbackOnly)) {
 				return err
 			}
@@ -179,12 +186,15 @@ func (r *Routers) deleteObsolete(ctx context.Context, tx optional.Tx) error {
 // SplitObsolete separates the heartbeats that still inform an operator from those that can be deleted. all must be
 // sorted newest first. A live heartbeat is always current.
 //
-// An expired heartbeat is obsolete if it is replaced, as after a restart: a newer heartbeat has its name, and newer
-// heartbeats have all its consumers. If its process ran a forwarder, a newer process must possibly run one too. For
-// a forwarder without a router, that newer forwarder is enough, whatever its name.
+// An expired heartbeat tells the operator that some work has lost its process. It is obsolete once newer heartbeats
+// have replaced it, as after a restart:
 //
-// An expired heartbeat is also obsolete if it is older than expiredRetention, or if maxExpired newer ones are
-// retained.
+//   - A router is replaced if a newer heartbeat has its name, and newer heartbeats have all its consumers.
+//   - A router that ran a forwarder also needs a newer forwarder. A newer heartbeat with its name and no report
+//     counts as one, because that heartbeat cannot say whether it forwards.
+//   - A forwarder without a router needs only the newer forwarder.
+//
+// An expired heartbeat is also obsolete if it is older than expiredRetention, or if maxExpired newer ones are retained.
 func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
 	// These variables describe the heartbeats in current, which are all newer than the next one.
 	names := map[string]bool{}

@@ -50,7 +50,8 @@ func (t *Table) add(ctx context.Context, snapshots map[string]countsSnapshot) er
 		})
 	}
 
-	// At a stricter level, replicas that update the same rows would abort each other.
+	// All replicas update the same rows. Under Read Committed they wait for each other, whereas a stricter isolation
+	// level would abort all but one of them.
 	return t.feature.Exec(ctx, "add", []any{sqlrun.JSON(entries)}, uow.At(sql.LevelReadCommitted))
 }
 
@@ -98,13 +99,19 @@ func (t *Table) Read(ctx context.Context, box optional.Box, r Range) (map[string
 	all := map[string]Series{}
 	for _, x := range rows {
 		s := all[x.name]
+
+		// Only the row with the last activity has a time. Any other row holds counts, which are ignored if their period
+		// precedes the range.
 		if at := x.active.UTC(); !at.IsZero() {
 			s.LastActive = at
 		} else if x.ago < r.Periods {
 			if s.Periods == nil {
 				s.Periods = make([]Counts, r.Periods)
 			}
-			i := r.Periods - 1 - max(x.ago, 0) // the database's clock may have been set back
+
+			// ago is negative if the database's clock has been set back since the write. Such counts are added to the
+			// current period.
+			i := r.Periods - 1 - max(x.ago, 0)
 			s.Periods[i] = s.Periods[i].Plus(x.counts)
 		}
 

@@ -14,8 +14,8 @@ import (
 // file tracks such timeouts in memory. The consumers that keep having them are listed in the [Report] of the
 // router's heartbeat, from which the console's summary warns the operator.
 
-// A consumer is reported after minTimeouts timeouts that are at most maxTimeoutGap apart. The report ends
-// if none has occurred for twice the longest gap, and at least for timeoutsEnd.
+// A consumer is reported after minTimeouts timeouts that are at most maxTimeoutGap apart. The report ends once the
+// consumer has had no timeout for twice the longest gap between those timeouts, or for timeoutsEnd if that is longer.
 const (
 	minTimeouts   = 3
 	maxTimeoutGap = 5 * time.Minute
@@ -30,6 +30,7 @@ func TimedOut(work *uow.UnitOfWork, consumer string) {
 		return
 	}
 
+	// The name is stored in the report, so it must be text that the database accepts.
 	validName := consumer != "" && inbox.TextFault(consumer, inbox.MaxID) == ""
 	if validName {
 		found.(*recorder).timeouts.add(consumer)
@@ -69,7 +70,8 @@ func (s timeoutSeries) ended() bool {
 	return time.Since(s.last) > max(timeoutsEnd, 2*s.gap)
 }
 
-// add counts a timeout of consumer. It ignores a new consumer once maxNames have a series.
+// add counts a timeout of consumer, in its current series or in a new one. It ignores a new consumer once maxNames have
+// a series, which limits the memory if consumer names come from external input.
 func (t *timeouts) add(consumer string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -96,8 +96,9 @@ func Run(ctx context.Context, in Inbox, out *Outbox, e inbox.Erasure) Result {
 		return r
 	}
 
-	// The inbox has failed, so copies may remain in it, and the operator must repeat the erasure. That erasure
-	// recognizes copies by the outbox's payloads, so the outbox must stay intact until then.
+	// If the pass over the inbox has failed, copies may remain there, and the operator must repeat the erasure. The
+	// repetition recognizes copies by the outbox's payloads, so the outbox must stay intact until then. Without
+	// sources, there are no copies to recognize, so the outbox is erased despite the error.
 	if len(sources) > 0 && r.Err() != nil {
 		r.NotReached = slices.Insert(r.NotReached, 0, "the outbox, until the inbox is erased")
 		return r
@@ -115,7 +116,9 @@ func Run(ctx context.Context, in Inbox, out *Outbox, e inbox.Erasure) Result {
 	counts, err := out.Erase(ctx, e)
 	r.Outbox = &Box{EraseResult: counts, Err: err}
 
-	// The forwarder may have published more copies since the first pass over the inbox.
+	// Between the first pass over the inbox and the erasure of the outbox, the forwarder may have published a
+	// source, and a consumer may have stored its copy. A second pass erases such copies. It runs whenever outbox
+	// messages were erased, even if the outbox then failed.
 	mayHaveNewCopies := len(sources) > 0 && counts.Messages > 0
 	if mayHaveNewCopies && !e.DryRun {
 		r.eraseInbox(ctx, in, e, sources)
@@ -124,8 +127,9 @@ func Run(ctx context.Context, in Inbox, out *Outbox, e inbox.Erasure) Result {
 	return r
 }
 
-// eraseInbox runs one pass over the inbox. It adds the counts to those of an earlier pass, also after an
-// error, and replaces that pass's error and unverified messages.
+// eraseInbox runs one pass over the inbox, and records the result in r. It adds the counts of erased data to those of
+// an earlier pass, also after an error. It replaces that pass's error, and its results about the messages that were
+// left in place (Unattributed and Unverified), because each pass finds all of those again.
 func (r *Result) eraseInbox(ctx context.Context, in Inbox, e inbox.Erasure, sources Sources) {
 	counts, unverified, err := in(ctx, e, sources)
 

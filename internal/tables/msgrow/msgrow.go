@@ -64,7 +64,8 @@ func ScanDetails(scan sqlrun.Scan) (r Row, d Details, err error) {
 // forwarded, so only its mark, a row in a separate table, shows that it was not delivered normally.
 type Mark struct{ Canceled, Erased bool }
 
-// Marked identifies a message that has a mark.
+// Marked identifies a message that has a mark. Seq identifies a stored inbox message or an outbox message. A row of
+// inbox_messages has no number, so Queue and MessageID identify it.
 type Marked struct {
 	Seq              int64 // 0 for a row of inbox_messages
 	Queue, MessageID string

@@ -69,6 +69,7 @@ func (r *Reader) Explain(ctx context.Context, found []inbox.Finding) error {
 		return nil
 	}
 
+	// inbox_blocked and outbox_blocked return those of seqs that wait for another row with their ordering key.
 	statement := string(r.box) + "_blocked"
 	blocked, err := optional.Query(ctx, r.feature, statement, []any{sqlrun.JSON(seqs)}, sqlrun.Column[int64])
 	if optional.IgnoreUnsupported(err) != nil {

@@ -45,6 +45,7 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, last bool) e
 		return nil
 	}
 
+	// maxChunk limits the marks that one transaction deletes, and thereby a page to ten such transactions.
 	const maxChunk = 1000
 	ctx = uow.Detach(ctx)
 	size := 10 * max(1, min(chunk, maxChunk))
@@ -72,10 +73,14 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, last bool) e
 	}
 
 	for seqs := range slices.Chunk(gone, maxChunk) {
+		// The page was read in an earlier transaction, so "purge" checks each mark again. Under Read Committed, that
+		// check sees the latest committed rows.
 		list := sqlrun.JSON(seqs)
 		err := f.Do(ctx, func(ctx context.Context, tx Tx) error {
-			// A stripped row is what remains of a canceled or erased inbox message after a purge. It exists
-			// only for its mark, so both are deleted together.
+			// A stripped row is what remains of a canceled or erased inbox message after a purge. It exists only for
+			// its mark, so "sweep" reports it as gone once its inbox row is deleted. purge_stripped then deletes the
+			// stripped row. It must run first, because "purge" deletes only marks without a row. If f lacks
+			// purge_stripped, Choose returns a statement that does nothing.
 			if _, err := tx.Exec(ctx, tx.Choose("purge_stripped"), list); err != nil {
 				return err
 			}

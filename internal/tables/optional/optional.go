@@ -16,12 +16,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A Feature runs the statements of one SQL file. Its methods return an error that matches
-// [errors.ErrUnsupported] if the file cannot be loaded, or if a table or privilege is missing. They
-// work again as soon as the database is fixed.
+// A Feature runs the statements of one SQL file. Its methods return an error that matches [errors.ErrUnsupported] if
+// the file cannot be loaded, or if a table or privilege is missing. They work again as soon as the database is fixed.
 //
-// A file may have a statement named "available" that reports whether its tables can be read. After
-// such an error, the Feature runs that statement first, which keeps errors out of the server's log.
+// A file may have a statement named "available" that reports whether its tables can be read. Once a table or privilege
+// has been missing, each call runs "available" first, until a call succeeds. The statement returns false instead of
+// failing, which keeps repeated errors out of the server's log.
 type Feature struct {
 	work        *uow.UnitOfWork
 	load        func() *sqlrun.Runner // loads the file on the first call
@@ -44,7 +44,8 @@ func loadFile(work *uow.UnitOfWork, file string) *sqlrun.Runner {
 		return db // db reports that error
 	}
 
-	// A custom dialect can inherit the file, but override the parts.sql that the file needs.
+	// The file cannot be loaded if a custom dialect inherits it, but overrides parts.sql and omits the SQL fragments
+	// ("parts") that the file includes.
 	if err := db.Err(); err != nil {
 		err = fmt.Errorf("%w; copy %s and its parts from a built-in dialect", err, file)
 		return sqlrun.Failed(unavailableError{error: err})
@@ -65,10 +66,13 @@ func (f *Feature) Has(names ...string) bool { return f.load().Has(names...) }
 // Choose is like [sqlrun.Runner.Choose]. It does not query the database.
 func (f *Feature) Choose(names ...string) string { return f.load().Choose(names...) }
 
-// Do calls fn in a savepoint of the transaction that ctx carries, so a missing table does not abort
-// that transaction. If ctx carries none, Do begins a transaction, and may call fn more than once.
-// Table scans are disabled while fn runs; see package sqlrun. A transaction of
-// [sqlrun.Runner.Share] needs no savepoint.
+// Do calls fn in a transaction in which table scans are disabled; see package sqlrun. The transaction depends on ctx:
+//
+//   - If ctx carries none, Do begins one with opts, and may call fn more than once.
+//   - If ctx carries that of [sqlrun.Runner.Share], fn runs directly in it. Share recovers from an aborted transaction.
+//   - If ctx carries any other, fn runs in a savepoint, so that a missing table does not abort that transaction.
+//
+// Do also records in f whether a table or privilege was missing; see [Feature.classify].
 func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) error, opts ...uow.Option) error {
 	db := f.load()
 	if err := db.Err(); err != nil {
@@ -153,8 +157,8 @@ func query[T any](
 		}, uow.ReadOnly())
 	}
 
-	// A large table needs the planner settings, which only a transaction can change. An unavailable
-	// feature needs Do to check its tables first.
+	// Three cases need Do. A large table needs the planner settings, which only a transaction can change. A read in the
+	// caller's transaction needs a savepoint. An unavailable feature must check its tables first.
 	needsSettings := !small && db.HasSettings()
 	if needsSettings || InTransaction(ctx, f.work) || f.unavailable.Load() {
 		err = inTransaction()

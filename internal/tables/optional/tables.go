@@ -44,12 +44,14 @@ func Tables(inbox, outbox, recurring bool) []Table {
 // Check returns an error that matches [errors.ErrUnsupported] if the table is missing, or if the role
 // cannot read and write it. EXPLAIN tests the privileges of a statement without running it.
 func (t Table) Check(ctx context.Context, work *uow.UnitOfWork) error {
+	// The check uses a separate transaction, because its expected errors would abort a transaction of the caller.
 	err := work.Do(uow.Detach(ctx), func(ctx context.Context) error {
 		conn, err := work.StoreConn(ctx)
 		if err != nil {
 			return err
 		}
 
+		// Each statement tests one privilege. %[1]s is the table, and %[2]s is its column.
 		for _, statement := range []string{
 			"SELECT %[2]s FROM %[1]s WHERE false",
 			"INSERT INTO %[1]s SELECT * FROM %[1]s WHERE false",

@@ -70,11 +70,12 @@ func NewCache(source Source) *Cache {
 // Last returns the latest snapshot without a query.
 func (c *Cache) Last() *Snapshot { return c.last.Load() }
 
-// Expire makes the next check of every cache in this process query its store. If that query finds a pause in c,
-// [Cache.MayStart] applies it immediately, even to deliveries that have already passed [Cache.Paused].
+// Expire makes the next check of every cache in this process query its store. It also records the time in c.
+// [Cache.MayStart] normally lets a delivery start for a few seconds after a pause, but not on the basis of a snapshot
+// from before that time.
 //
-// The router calls Expire when a renamed consumer is paused under its former name. That pause may just have been
-// copied to the new name, and no handler may start before the router has read it.
+// The router calls Expire when a renamed consumer is paused under its former name. That pause may just have been copied
+// to the new name, and no handler may start before the router has read it.
 func (c *Cache) Expire() {
 	now := time.Now()
 	c.expiredAt.Store(&now)
@@ -110,6 +111,7 @@ func (c *Cache) refresh(ctx context.Context, valid func(*Snapshot) bool) (*Snaps
 		return last, nil
 	}
 
+	// The query holds the semaphore, so without a timeout, one that hangs would block every later refresh.
 	ctx, done := c.timeout.Start(ctx)
 	defer done()
 
@@ -119,6 +121,8 @@ func (c *Cache) refresh(ctx context.Context, valid func(*Snapshot) bool) (*Snaps
 // read queries the store, and makes the result the cache's latest snapshot. If the query fails, it returns the
 // previous snapshot and the error.
 func (c *Cache) read(ctx context.Context) (*Snapshot, error) {
+	// The time and the counter are read before the query. If this process changes a pause during the query, the result
+	// may lack that change, and the counter then shows the snapshot as outdated.
 	next := &Snapshot{at: time.Now(), changes: changes.Load()}
 	list, err := c.source.Pauses(ctx)
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
@@ -140,8 +144,9 @@ func (c *Cache) read(ctx context.Context) (*Snapshot, error) {
 	return c.publish(next), nil
 }
 
-// publish stores next and returns it, unless a query that began later has already finished. Queries can
-// overlap, because [Cache.Verify] does not take the semaphore.
+// publish makes next the cache's latest snapshot, and returns it. If a query that began later has already finished,
+// publish keeps and returns that query's snapshot instead. Queries can overlap, because [Cache.Verify] does not take
+// the semaphore.
 func (c *Cache) publish(next *Snapshot) *Snapshot {
 	next.lastRunningAt = make(map[string]time.Time, len(next.Names))
 

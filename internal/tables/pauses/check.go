@@ -23,8 +23,9 @@ const (
 	// queryWait limits the wait for a query in [Cache.Paused]. The caller's subscriber may hold the
 	// pool's only connection.
 	queryWait = 250 * time.Millisecond
-	// pausedQueryWait replaces queryWait while the name is paused. No handler runs then, so no call of
-	// [Cache.Verify] in a handler's transaction can notice the resume instead.
+	// pausedQueryWait replaces queryWait while the name is paused. For a running consumer, [Cache.Verify] reads the
+	// pauses in a handler's transaction if the query of Paused times out. A paused consumer runs no handler, so the
+	// query of Paused gets more time to notice the resume.
 	pausedQueryWait = 2 * time.Second
 	// Tick is how often a waiting goroutine checks a cache.
 	Tick = 250 * time.Millisecond
@@ -61,6 +62,7 @@ func (c *Cache) Paused(ctx context.Context, name string) bool {
 		limit = pausedQueryWait
 	}
 
+	// The query stays out of any transaction in ctx, because canceling it at the limit would abort that transaction.
 	ctx, cancel := context.WithTimeout(uow.Detach(ctx), limit)
 	defer cancel()
 
@@ -91,7 +93,8 @@ func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
 	running := c.Last().runningAt(name)
 	expired := c.expiredAt.Load()
 
-	// A pause that is found after Cache.Expire also stops the deliveries that were already admitted.
+	// The delivery may start if the consumer was seen running recently. That evidence does not count if it precedes
+	// Cache.Expire, which announces a pause that must also stop the deliveries that are already admitted.
 	recentlyRunning := time.Since(running) < startAge
 	runningSinceExpire := expired == nil || running.After(*expired)
 	return recentlyRunning && runningSinceExpire, nil
@@ -105,6 +108,8 @@ func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
 func (c *Cache) Verify(ctx context.Context, name string) (paused bool, err error) {
 	last := c.Last()
 	if !last.trusted() {
+		// Unobserved keeps this query from counting as an effect of the handler. After an error, read returns the
+		// previous snapshot.
 		last, err = c.read(txmark.Unobserved(ctx))
 	}
 	return last.Has(name), err

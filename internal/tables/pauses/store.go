@@ -29,6 +29,8 @@ func NewTable(work *uow.UnitOfWork, box optional.Box) *Table {
 func (t *Table) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
 	p = cleanPause(p)
 
+	// If the database's encoding cannot represent the operator's name or the reason, the write is repeated with a text
+	// function that escapes them. The paused name is never escaped, because it must match its consumer or topic.
 	err = storage.RetryEscaped(func(text func(string) string) error {
 		return t.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
 			// The statement returns a row only if the pause is new.
@@ -96,7 +98,8 @@ func (t *Table) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 	})
 }
 
-// cleanPause makes the operator's name and the reason valid text that fits their columns.
+// cleanPause makes the operator's name and the reason valid text that fits their columns. The limit leaves room for the
+// ellipsis that Clean appends to a shortened text.
 func cleanPause(p inbox.Pause) inbox.Pause {
 	const limit = inbox.MaxID - len("…")
 	p.By = inbox.Clean(p.By, limit)

@@ -76,7 +76,8 @@ func (c *Chunk) Scan(
 		return nil
 	})
 
-	// A chunk that is not full has searched all the way to the cutoff.
+	// A chunk that is not full has searched all the way to the cutoff, so the next chunk can start there. Rows that the
+	// search skipped, such as locked rows, are left for [Series.Purge], which searches from the start before it ends.
 	if n < int64(c.Limit) {
 		c.Next = Cursor{At: c.cutoff}
 	}
@@ -84,9 +85,11 @@ func (c *Chunk) Scan(
 	return n, err
 }
 
-// Numbers deletes used sequence numbers on databases that allocate them from a table (MySQL). That
-// table gains a row with each append, so it is purged regardless of the retention. statement may be
-// [sqlrun.Skip].
+// Numbers deletes used sequence numbers on databases that allocate them from a table (MySQL). That table gains a row
+// with each append, so it is purged regardless of the retention.
+//
+// statement deletes up to limit of those rows. Numbers repeats it, each time in a new transaction, until it deletes
+// fewer. statement is [sqlrun.Skip] on other databases, and Numbers then does nothing.
 func Numbers(ctx context.Context, db *sqlrun.Runner, statement string, limit int) (err error) {
 	if limit <= 0 {
 		return nil

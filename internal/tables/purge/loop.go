@@ -39,7 +39,8 @@ type Loop struct {
 // Run purges until ctx is canceled. It waits one interval before the first purge, so that a process
 // in a crash loop does not purge at every restart.
 func (l Loop) Run(ctx context.Context) error {
-	// The interval varies randomly by up to a tenth in each direction.
+	// The interval varies randomly by up to a tenth in each direction. The loop below therefore adds up to a fifth
+	// of Every to the shortest interval.
 	jitter := l.Every / 10
 
 	// The gauge reads the time of the last complete purge from another goroutine.
@@ -58,9 +59,12 @@ func (l Loop) Run(ctx context.Context) error {
 	stopObserving := telemetry.ObservePurgeLag(l.Provider, l.Gauge, l.enabled, l.Lag, overdue)
 	defer stopObserving()
 
+	// The timeout keeps a call of Purge that hangs from stopping the loop. Its limit grows with the duration of the
+	// previous call, so all calls share one value.
 	var timeout timeutil.Timeout
 	for timeutil.Sleep(ctx, l.Every-jitter+rand.N(l.Every/5)) {
 		if err := l.purgeChunks(ctx, &timeout); err != nil {
+			// An error after ctx is canceled results from the shutdown, and is not reported.
 			if ctx.Err() == nil {
 				l.Failed(err)
 			}
@@ -75,7 +79,8 @@ func (l Loop) Run(ctx context.Context) error {
 
 func (l Loop) enabled() bool { return l.Enabled == nil || l.Enabled() }
 
-// purgeChunks calls Purge until it fails or deletes less than a chunk, or until ctx is canceled.
+// purgeChunks calls Purge until it fails or deletes less than a chunk, or until ctx is canceled. It adds the deleted
+// rows to the counter l.Purged. It does nothing if the purge is disabled.
 func (l Loop) purgeChunks(ctx context.Context, timeout *timeutil.Timeout) error {
 	// purgeChunk leaves its error in err, because the pace passes on only whether another chunk follows.
 	var err error
@@ -110,7 +115,8 @@ type Pace struct {
 	turn      sync.Mutex // held during a chunk and its delay, so that no other chunk fills that delay
 }
 
-// NewPace returns the pace for the database of work.
+// NewPace returns the pace for the database of work. The pace is limited unless the dialect is known to allow
+// concurrent writers, so it is also limited for a custom dialect and for an invalid unit of work.
 func NewPace(work *uow.UnitOfWork) *Pace {
 	if work.Validate() != nil {
 		return &Pace{}

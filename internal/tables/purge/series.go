@@ -41,8 +41,11 @@ type progress struct {
 	drainedAt time.Time // when the latest chunk ended, if it was not full; otherwise zero
 }
 
-// Purge deletes up to limit rows of each kind, and returns their total number. If that is less than
-// limit, every deletable row that had expired before the call is deleted.
+// Purge deletes up to limit rows of each kind, and returns their total number. If that is less than limit, every
+// deletable row that had expired before the call is deleted.
+//
+// It moves each kind's cursor, and records whether the series continues. The first call of a series resets the cursors,
+// so that it searches from the oldest row.
 func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int64, err error) {
 	s.mu.Lock()
 	if !s.running {
@@ -73,7 +76,8 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 			total += n
 
 			if t.From != (Cursor{}) {
-				// The cutoff stays, so that newly expired rows cannot prolong the series.
+				// The second run may delete only what is left of this kind's limit. It keeps the first run's cutoff, so
+				// that newly expired rows cannot prolong the series.
 				t.From = Cursor{}
 				t.Limit -= int(n)
 				resumed = append(resumed, t)
@@ -100,6 +104,7 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 		}
 	}
 
+	// Once the total reaches the limit, the store's caller calls again, so the remaining steps can wait for that call.
 	if err := run(busy); err != nil {
 		return total, err
 	}
@@ -120,7 +125,8 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 	return total, err
 }
 
-// delete deletes one chunk, and then moves the kind's cursor past it.
+// delete deletes one chunk, and then moves the kind's cursor past it. If the chunk was not full, delete also records
+// the time, from which the kind rests for restPeriod.
 func (s *Series) delete(ctx context.Context, kind Kind, c *Chunk) (int64, error) {
 	n, err := kind.Delete(ctx, c)
 	if err != nil {
@@ -162,8 +168,9 @@ func (p Probe) For(keep Retention) func(context.Context) (time.Duration, error) 
 	}
 }
 
-// Lag returns how far the oldest deletable row is past its retention, or 0 if it finds no such row.
-// It reads in a new transaction, and starts at the cursors.
+// Lag returns how far the oldest deletable row is past its retention, or 0 if it finds no such row. It reads in a new
+// transaction. The search starts at each kind's cursor, so that it skips the index entries of the rows that the purge
+// has deleted. It therefore does not see a row that the purge has left behind a cursor.
 func (s *Series) Lag(ctx context.Context, db *sqlrun.Runner, kinds []Kind) (lag time.Duration, err error) {
 	// db runs purge.sql. A custom dialect without that file cannot measure the lag.
 	if !db.Has("clock") {

@@ -61,8 +61,9 @@ func (f *folder) fold(text []byte) []byte {
 			}
 		}
 
-		// The rune may be a mark that combines with the previous character, whose folded form is already in out.
-		// Remove that form, and convert whole characters from there until the rune is consumed.
+		// The rune may be a mark that combines with the previous character. For example, "e" has already been appended
+		// to out, and an accent now follows, so that both must become "é". Remove the previous character from out, and
+		// convert whole characters from its start until the rune is consumed.
 		out = out[:lastOut]
 		for last <= i {
 			folded, size := f.character(text[last:])
@@ -83,7 +84,8 @@ func (f *folder) fold(text []byte) []byte {
 //
 // [Matcher.Locate] needs it to show a match in the original payload, because folding changes lengths.
 func (f *folder) sourceRange(text []byte, start, end int) (from, to int) {
-	// The loop advances through both forms: to is the offset in text, and folded the offset in the result.
+	// The loop advances through both forms: to is the offset in text, and folded the offset in the result. from follows
+	// to until the loop passes start, so it stays at the character that contains start.
 	for folded := 0; folded < end && to < len(text); {
 		// ASCII has the same length in both forms.
 		n := min(plainLength(text[to:]), end-folded)
@@ -108,6 +110,8 @@ func (f *folder) sourceRange(text []byte, start, end int) (from, to int) {
 // It must divide text as fold does, so both rely only on [startsCharacter].
 func (f *folder) character(text []byte) (folded string, size int) {
 	r, size := utf8.DecodeRune(text)
+
+	// Invalid UTF-8 stays unchanged.
 	if r == utf8.RuneError {
 		return string(text[:size]), size
 	}
@@ -122,6 +126,7 @@ func (f *folder) character(text []byte) (folded string, size int) {
 
 	folded, found := f.characters[string(text[:size])]
 	if !found {
+		// A full cache is replaced with an empty one, which limits its memory without tracking the use of its entries.
 		if f.characters == nil || len(f.characters) == maxCached {
 			f.characters = map[string]string{}
 		}

@@ -114,8 +114,9 @@ func (m *Matcher) matchingSpelling(payload []byte) (_ []byte, found bool) {
 	return nil, false
 }
 
-// contains reports whether content contains the text of the query. It tries the exact text even if the
-// query ignores case, because folding can join the text's last letter with a mark that follows in content.
+// contains reports whether content contains the text of the query. It tries the exact text even if the query ignores
+// case, because folding can lose an exact match. For example, "cafe" occurs in "cafe" followed by a combining accent,
+// but not in its folded form "café".
 func (m *Matcher) contains(content []byte) bool {
 	if bytes.Contains(content, m.text) {
 		return true
@@ -123,7 +124,8 @@ func (m *Matcher) contains(content []byte) bool {
 	return m.query.IgnoreCase && bytes.Contains(m.folder.fold(content), m.foldedText)
 }
 
-// Match is an occurrence of the search text in a payload. Its slices share the payload's memory.
+// Match is an occurrence of the search text in a payload. Its slices share the payload's memory, unless only another
+// spelling of the payload matches.
 type Match struct {
 	Before, Text, After []byte // the payload, in the spelling that matches
 	WholeWord           bool   // the occurrence is not part of a longer word or number
@@ -152,7 +154,8 @@ func (m *Matcher) Locate(payload []byte) Match {
 	return Match{Before: content[:start], Text: content[start:end], After: content[end:], WholeWord: whole}
 }
 
-// occurrence returns the offset of the occurrence that [Matcher.Locate] describes, or -1.
+// occurrence returns the offset of the first occurrence of text that is a whole word, or else of its first occurrence,
+// or -1 if there is none.
 func occurrence(content, text []byte) (offset int, wholeWord bool) {
 	for end := 0; ; {
 		i := bytes.Index(content[end:], text)

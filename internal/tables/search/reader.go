@@ -41,8 +41,9 @@ func (m Message) entries() (entries map[string]string) {
 		return entries
 	}
 
-	// The saved original of an edited message has a suffix in its queue's name, but its header still
-	// names the queue without that suffix.
+	// An inbox row's metadata column has a header that names the row's queue, and Parse needs that name. When an
+	// operator edits a message, the original is saved with a suffix in its queue's name, but its header stays
+	// unchanged. ParseOriginal removes that suffix, and returns any other name as it is.
 	queue, _, _, _ := rowformat.ParseOriginal(m.Queue, m.LastError)
 	msg, _ := rowformat.Parse(queue, m.MessageID, nil, m.Metadata)
 	return rowformat.TextMetadata(msg.Metadata)
@@ -118,7 +119,8 @@ func (r *Reader) readBatch(ctx context.Context, seqs []int64) (map[int64]Message
 	return batch, err
 }
 
-// Newest lists up to limit messages in any state whose numbers are below before, highest number first.
+// Newest lists up to limit messages in any state whose numbers are below before, highest number first. It reads in a
+// new transaction, unless ctx carries that of [sqlrun.Runner.Share].
 func (r *Reader) Newest(ctx context.Context, before int64, limit int) ([]msgrow.Row, error) {
 	args := []any{before, limit}
 	// Use the read-only transaction of sqlrun.Runner.Share if there is one, which saves beginning another.

@@ -65,6 +65,7 @@ func (r *Runner) Autocommit(ctx context.Context, name, label string, args []any,
 		query += "\n/* " + label + " */"
 	}
 
+	// Separate hides any transaction in ctx, and marks the write as deliberately outside one.
 	rows, err := r.work.Look(txmark.Separate(ctx), query, args...)
 	if err != nil {
 		return err
@@ -84,9 +85,9 @@ const (
 	IfFailed
 )
 
-// Fallback completes a call of LookEach or LookRow, whose result is err. If rule selects that error, Fallback
-// returns the result of the function again, which must repeat the read in a transaction. Otherwise it returns err.
-// The failed read may have delivered some rows, which that function must discard.
+// Fallback completes a call of LookEach or LookRow, whose result is err. If rule selects that error, Fallback calls the
+// parameter again, which must repeat the read in a transaction, and returns its result. Otherwise it returns err. The
+// failed read may have delivered some rows, which the repetition must discard.
 func (r *Runner) Fallback(rule Rule, err error, again func() error) error {
 	if err == nil {
 		return nil

@@ -50,8 +50,8 @@ type tableSize struct {
 	until time.Time
 }
 
-// size returns the cached finding of a statement such as before_fence. Both results are false if there
-// is none or it has expired.
+// size returns the cached finding of the named statement, which measures tables; see [Runner.UseIndexesIfSmall]. Both
+// results are false if there is no finding or it has expired.
 func (p *planner) size(name string) (large, known bool) {
 	cached, _ := p.sizes.Load(name)
 	size, _ := cached.(tableSize)
@@ -73,9 +73,9 @@ func (r *Runner) UseIndexes(ctx context.Context) (restore func() error, err erro
 	return func() error { return r.Restore(ctx, previous) }, err
 }
 
-// changeSettings runs a statement whose row, like that of use_indexes, holds the previous and the new
-// planner settings. previous is empty if no setting has changed. found reports whether the statement
-// returned a row.
+// changeSettings runs the SQL in statement, which disables table scans for the rest of the transaction in ctx. Like
+// use_indexes, the statement must return a row with the previous and the new settings, or no row if it has left them
+// alone. found reports whether there was a row. previous is empty if no setting has changed.
 func (r *Runner) changeSettings(ctx context.Context, statement string) (previous string, found bool, err error) {
 	var current string
 	err = r.plannerRow(ctx, statement, nil, &previous, &current)
@@ -107,7 +107,7 @@ func (r *Runner) UseIndexesIfSmall(ctx context.Context, name string) (previous s
 		return "", nil
 	}
 
-	// Settings last only for a transaction, so the call fails without one.
+	// A setting lasts only for its transaction. Without one, the change would have no effect, so the call fails.
 	if _, err := r.work.Conn(ctx); err != nil {
 		return "", err
 	}
@@ -127,6 +127,7 @@ func (r *Runner) UseIndexesIfSmall(ctx context.Context, name string) (previous s
 		return "", err
 	}
 
+	// Small tables are measured again sooner, because each call costs a round trip until they are found to be large.
 	valid := recheckAfter
 	if small {
 		valid = recheckSmallAfter
@@ -212,9 +213,10 @@ func (r *Runner) Indexed(ctx context.Context) (indexed bool, err error) {
 	return indexed, nil
 }
 
-// LacksIndexes reports whether the dialect can use the indexes of migration 5, and they are known to be missing. It
-// is not the negation of [Runner.Indexed]: it returns false after an error and for a dialect without such indexes,
-// so that the router's startup warns only if a migration would help. It uses a separate transaction.
+// LacksIndexes reports whether the dialect can use the indexes of migration 5, and they are known to be missing. It is
+// not the negation of [Runner.Indexed]: it returns false after an error and for a dialect without such indexes, so that
+// the router's startup warns only if a migration would help. It uses a separate transaction, so that the error that it
+// ignores cannot abort a transaction in ctx.
 func (r *Runner) LacksIndexes(ctx context.Context) bool {
 	if r.planner.sql["has_indexes"] == "" {
 		return false
@@ -232,8 +234,9 @@ func (r *Runner) LacksIndexes(ctx context.Context) bool {
 	return !indexed
 }
 
-// runVariant calls run with the SQL of the named statement, or of its replacement; see
-// [IndexedSuffix]. It may run a query first, as [Runner.Indexed] does.
+// runVariant calls run with the SQL of the named statement, or of its "_indexed" variant if the indexes of migration 5
+// exist. It may run a query first, as [Runner.Indexed] does. It calls run a second time, with the plain statement, if
+// the variant fails for a missing index.
 func runVariant[T any](
 	ctx context.Context, r *Runner, name string, run func(query string) (T, error),
 ) (result T, err error) {

@@ -12,13 +12,14 @@ import (
 // sharedKey is the context key of the unit of work whose transaction [Runner.Share] has begun.
 type sharedKey struct{}
 
-// Share calls fn with a read-only transaction in which table scans are disabled, so that its queries
-// share the round trips for the transaction and the settings. If the dialect has no settings, fn gets
-// no transaction. Share ignores a transaction in ctx, unless it comes from an enclosing Share.
+// Share calls fn with a read-only transaction in which table scans are disabled, so that its queries share the round
+// trips for the transaction and the settings. If the dialect has no settings, fn gets no transaction. Share ignores a
+// transaction in ctx, unless it comes from an enclosing Share.
 //
-// A failed query aborts the transaction, although fn may be able to continue without its result. If
-// fn or the commit fails, Share therefore calls fn again, without a transaction. It does not if fn
-// returns the error of the failed query itself, such as a statement timeout.
+// Share may call fn twice. Suppose that a query fails for a missing optional table, and fn continues without its
+// result. The failure has aborted the transaction, so the next query or the commit fails too. Share then calls fn again
+// without a transaction, so that the queries fail independently. It does not do that if ctx is canceled, or if fn has
+// returned an error that would recur, such as a statement timeout; see isFinal.
 //
 // fn must not query concurrently, or wait for anything that needs another connection.
 func (r *Runner) Share(ctx context.Context, fn func(context.Context) error) error {
@@ -49,7 +50,7 @@ func (r *Runner) Share(ctx context.Context, fn func(context.Context) error) erro
 		return nil
 	}
 
-	// A second call would fail in the same way.
+	// A second call would repeat a final error, or fail on the canceled context.
 	if final || ctx.Err() != nil {
 		return err
 	}

@@ -131,10 +131,9 @@ func (r *Runner) Run(ctx context.Context, name string, args ...any) error {
 	return r.Each(ctx, name, args, func(Scan) error { return nil })
 }
 
-// Setup is like [Runner.Run] for the first statement of a transaction of the library. If the driver
-// allows it, the statement is sent with the next one, which then returns its error.
-//
-// That saves a round trip.
+// Setup is like [Runner.Run] for the first statement of a transaction of the library. If the driver allows it, Setup
+// only queues the statement, which saves a round trip. It is then sent together with the transaction's next statement,
+// whose call returns the error of either.
 func (r *Runner) Setup(ctx context.Context, name string) error {
 	// A statement with an index variant is not deferred, because only Run chooses between the two.
 	mayDefer := r.err == nil && r.Has(name) && !r.Has(name+IndexedSuffix)
@@ -185,12 +184,14 @@ func (r *Runner) Own(ctx context.Context, fn func(context.Context) error, opts .
 	return r.OwnPlain(ctx, r.WithoutScans(fn), opts...)
 }
 
-// OwnPlain is like [Runner.Own], but saves the round trip for the planner settings. The statements of
-// fn must not depend on them.
+// OwnPlain is like [Runner.Own], but leaves table scans enabled, which saves the round trip for the planner settings.
+// The statements of fn must not depend on those settings.
 func (r *Runner) OwnPlain(ctx context.Context, fn func(context.Context) error, opts ...uow.Option) error {
 	if r.err != nil {
 		return r.err
 	}
+
+	// Separate hides any transaction in ctx, so Do begins a new one instead of a savepoint.
 	return r.work.Do(txmark.Separate(ctx), fn, append(opts, uow.Retry(Retries))...)
 }
 

@@ -40,7 +40,7 @@ type Options struct {
 	// statement.
 	Limits map[string]ClaimLimit
 	// Expired, if set, is called for each row of a SQL inbox queue whose expired lease the claim has taken over.
-	// started is true if the start of that delivery was recorded.
+	// started is true if the row records that the delivery under the expired lease had started.
 	Expired func(seq int64, started bool)
 	// Gate, if set, leases the rows of a SQL inbox queue.
 	Gate Gate
@@ -60,7 +60,7 @@ type Options struct {
 	Abort context.Context
 }
 
-// ClaimLimit restricts the rows of an ordering key that may be leased.
+// ClaimLimit restricts the rows of an ordering key that may be leased. The zero value admits none.
 type ClaimLimit struct {
 	// Seq is the highest row number.
 	Seq int64
@@ -73,7 +73,8 @@ type PauseSource interface {
 	Pauses(ctx context.Context) ([]inbox.Pause, error)
 }
 
-// Topics returns the topics that a claim on store may lease.
+// Topics returns the topics that a claim on store may lease: those of o.Filter, without the paused ones if o.Unpaused
+// is set. In that case, it can query the store's pauses.
 func (o Options) Topics(ctx context.Context, store PauseSource) (TopicFilter, error) {
 	if o.Unpaused == nil {
 		return o.Filter, nil

@@ -51,8 +51,9 @@ func Processes(heartbeats []activity.Heartbeat, lastActive func(consumer string)
 		}
 
 		for _, name := range h.Report.Timeouts {
-			// A heartbeat omits handlers without an inbox, so the consumer may have no entry yet. The
-			// reporting router is live in any case.
+			// A heartbeat's Consumers omits handlers without an inbox, so the consumer may have no entry yet. The
+			// router that reports the timeouts is live, so the consumer has at least one live process and is not
+			// Expired.
 			p := all[name]
 			all[name] = Process{Live: max(1, p.Live), Age: p.Age, TimingOut: true}
 		}
@@ -77,8 +78,8 @@ func Forwarders(heartbeats []activity.Heartbeat, lastActive time.Time) (p Proces
 			continue
 		}
 
-		// The first heartbeat of a forwarder is the latest. If it has expired, all live heartbeats
-		// precede it, so unreported is complete.
+		// The first heartbeat of a forwarder is the latest. If it has expired, the loop has already passed all live
+		// heartbeats, because those are newer. unreported then covers every live router.
 		if !seen {
 			seen = true
 			p.Age = h.Age
