@@ -16,8 +16,8 @@ import (
 // This file has the steps of an [executor] after a failure. The after* methods collect the facts in a [failure].
 // settle has the writer decide and store the outcome, and carryOut then acks, nacks or holds the delivery.
 //
-// These methods return the error of the delivery: nil acks it, errRetryDue runs the handler again, and any other
-// error nacks it.
+// These methods return the error of the delivery. nil acks it. errRetryDue and [pipeline.ErrNackDue] run the handler
+// again without a redelivery. Any other error leads to a nack.
 //
 // An advance count is the failure that CountBeforeStart records before the handler runs. The strategy chooses the ID
 // and key of the row that stores the message, which is called naming the row. To hold a delivery is to keep it unacked
@@ -53,10 +53,15 @@ func (e *executor) failure(kind failureKind, cause error, counted bool) failure 
 // notCounted is the argument of [executor.failure] for a failure that the store has not counted in advance.
 const notCounted = false
 
-// afterError returns the result of a delivery for which next has returned cause.
+// afterError returns the result of a delivery for which the following stages have returned cause. s is the delivery's
+// entry in [identity.Payloads], which detects an ID that arrives with different payloads. counted is set if the
+// delivery has an advance count.
 func (e *executor) afterError(s identity.Sighting, cause error, counted bool) error {
 	e.record.Delivery.Report(delivery.Failed, cause)
-	defer e.summaries.Invalidate() // a run that outlasts the delivery can overwrite that outcome
+
+	// Storing the message outdates the cached summary of the stored messages. [executor.finish] normally discards that
+	// summary after a failure, but a run that outlasts the delivery can overwrite the outcome that finish reads.
+	defer e.summaries.Invalidate()
 
 	// If a middleware has split a stored message, the chooser may store the failure itself, in a separate row.
 	if done, err := e.chooser.afterError(cause); done {
@@ -118,7 +123,7 @@ func (e *executor) afterTransient(f failure) error {
 		return nil
 	}
 
-	// A lease that is lost in an outage says nothing about the message.
+	// A lease that is lost in an outage says nothing about the message, so only other losses make it back off.
 	lostWithoutOutage := errors.Is(f.cause, inbox.ErrLeaseLost) && !errors.Is(f.cause, errRenewalOutage)
 	if lostWithoutOutage && !f.badKey && e.ctx.Err() == nil {
 		return e.afterLostLease(f)
@@ -144,7 +149,8 @@ func (e *executor) afterTransient(f failure) error {
 func (e *executor) afterLostLease(f failure) error {
 	f.kind = leaseLost
 
-	// A lost lease is no attempt. With this flag, the store records the error without increasing the count.
+	// A lost lease is no attempt. The store takes counted to mean that the delivery is already counted, so it records
+	// the error without increasing an existing count.
 	f.counted = true
 	f.lostLeases = e.lostLeases.get(e.record.Key) + 1
 	e.lostLeases.set(e.record.Key, f.lostLeases)
@@ -160,9 +166,12 @@ func (e *executor) afterLostLease(f failure) error {
 	return e.carryOut(writtenFailure{failure: f, disposition: disposition{action: nack, wait: d.wait}})
 }
 
-// isProcessed reports whether the transient error cause has followed a run that processed or skipped the message. A
-// middleware can nack after that run, or start another, which Watermill's Timeout has left with a canceled context.
-// A pause can stop the immediate retry after a middleware's error.
+// isProcessed reports whether the message is processed or skipped although its delivery has ended with the transient
+// error cause. The delivery is then acked as a duplicate. That happens after a successful run in three ways:
+//
+//   - A middleware starts another run, which fails because Watermill's Timeout has canceled the message's context.
+//   - A middleware nacks the message.
+//   - A middleware returns an error, and a pause of the consumer then stops the immediate retry.
 func (e *executor) isProcessed(cause error) bool {
 	r := e.record.Delivery.Result()
 	failedAfterSuccess := r.Runs.Passed && r.Runs.LastErr != nil
@@ -207,7 +216,8 @@ func (e *executor) buryCrashed(f failure, attempts int) error {
 	return err
 }
 
-// settleRun is like settle, but first checks the key of r. Without the check for a duplicate, a duplicate that
+// settleRun is like settle, but first adds two facts to f: whether the key of r is invalid, and whether the message is
+// already processed. It reports such a duplicate in the metrics and the log. Without that lookup, a duplicate that
 // fails in an application's middleware would be counted as a failure.
 func (e *executor) settleRun(r identity.Record, f failure) (identity.Record, error) {
 	f.badKey = r.Key.Validate() != nil
@@ -253,8 +263,11 @@ func (e *executor) settle(r identity.Record, f failure) (identity.Record, error)
 
 // carryOut acts on a decision whose writes are done. It returns nil if the delivery can be acked. Otherwise it holds
 // the delivery, or starts the backoff of its redelivery and returns the cause.
+//
+// If the message is stored, carryOut records its row in e.rowID, for [ackDeadline.noteOverdue].
 func (e *executor) carryOut(res writtenFailure) error {
-	// The retry queue has not taken the message, so the hold must not end with another try to move it there.
+	// A hold normally ends by moving the message to the retry queue if it delays other messages. That queue has just
+	// failed to take the message, so the delivery stays unacked instead.
 	if res.queueFailed {
 		e.holder.stayUnacked()
 	}
@@ -289,7 +302,8 @@ func (e *executor) carryOut(res writtenFailure) error {
 	return res.cause
 }
 
-// hold keeps a failed delivery unacked until its retry is due or RetryPolicy.Hold is reached. If the wait delays
+// hold keeps a failed delivery unacked until its retry is due, and then returns the error that runs the handler again.
+// If RetryPolicy.Hold or a shutdown ends the wait first, it returns the failure's cause. If the wait delays
 // other messages (see RetryPolicy.Crowded), hold moves the message to the retry queue, and returns nil.
 func (e *executor) hold(res writtenFailure) error {
 	wait := e.writer.backoff(res.disposition)
@@ -317,9 +331,9 @@ func (e *executor) hold(res writtenFailure) error {
 		return res.cause
 	}
 
-	// An uncounted failure is the handler's nack, or a lost lease that [decideLostLease] does not record.
-	// A nack cannot be undone, so the pipeline must copy the message again. The next run keeps this hold limit,
-	// because the delivery stays unacked.
+	// An uncounted failure is the handler's nack, or a lost lease that [decideLostLease] does not record. Watermill
+	// cannot undo a nack, so ErrNackDue asks the outer stages to run a fresh copy of the message. HoldUntil passes the
+	// hold limit on to that run, because the broker's delivery stays unacked.
 	if !counts {
 		e.record.Delivery.HoldUntil = e.holder.until
 		return pipeline.ErrNackDue
@@ -333,6 +347,7 @@ func (e *executor) hold(res writtenFailure) error {
 
 // moveToRetryQueue stores a held message that is delaying other messages, and reports whether it did.
 func (e *executor) moveToRetryQueue(res writtenFailure) bool {
+	// These facts make [decide] choose the retry queue.
 	res.crowded = true
 	res.queueFailed = false
 	res.advanceCount = 0 // the count is final, because the failure is already written
@@ -352,7 +367,9 @@ func (e *executor) moveToRetryQueue(res writtenFailure) bool {
 	return true
 }
 
-// retryDeadHook treats a failure of the dead hook like a failed delivery without an attempt limit.
+// retryDeadHook handles a message that could not become dead, because its dead hook has failed with hookErr. dead is
+// the decision that was rolled back. retryDeadHook counts another failure, and makes the message back off without an
+// attempt limit, either in the retry queue or unacked.
 func (e *executor) retryDeadHook(dead writtenFailure, hookErr error) error {
 	r := dead.record
 	f := dead.failure
@@ -372,7 +389,9 @@ func (e *executor) retryDeadHook(dead writtenFailure, hookErr error) error {
 		}
 	}
 
-	if dead.randomID { // the next attempt gets another ID, so the count would remain
+	// The message has no ID, so the failure was counted under a random ID. The next attempt gets another random ID, and
+	// would never delete this count.
+	if dead.randomID {
 		e.writer.forget(r.Key)
 	}
 	if errors.Is(err, errRetryDue) {

@@ -37,11 +37,11 @@ func newHolder(j *job) holder {
 // stayUnacked makes the delivery wait unacked from now on, even if that delays other messages.
 func (h *holder) stayUnacked() { h.crowded = nil }
 
-// awaitBackoff waits out the backoff that an earlier delivery started, and reports whether the handler
-// may run.
+// awaitBackoff waits out the backoff that an earlier delivery started, and reports whether the handler may run.
 //
-// It also returns true if the wait is crowded, so that the handler runs early instead of delaying other messages. If
-// the earlier delivery could not move to the retry queue, this delivery stays unacked too; see stayUnacked.
+// If the wait delays other messages, awaitBackoff returns true before the backoff has ended, so that the handler runs
+// early. The exception is a message that could not move to the retry queue in the earlier delivery. awaitBackoff then
+// calls stayUnacked, which also applies to the later waits of this delivery.
 func (h *holder) awaitBackoff() bool {
 	left, inPlace := h.backoffs.remaining(h.record.Key)
 	if inPlace {
@@ -117,10 +117,11 @@ func (h *holder) retryWhileRowLeased(call func() error) error {
 	}
 }
 
-// waitInTest is [holder.wait] on the clock of routertest.
+// waitInTest replaces [holder.wait] under package routertest, whose clock is simulated. The backoffs in memory use real
+// time, so waitInTest deletes the message's backoff once the simulated delay has elapsed.
 func (h *holder) waitInTest(step testhook.Step, delay time.Duration) holdResult {
 	if step.Hold(h.ctx, delay, h.policy.Ending) {
-		h.backoffs.clear(h.record.Key) // the backoff has not ended in real time
+		h.backoffs.clear(h.record.Key)
 		return holdElapsed
 	}
 	return holdInterrupted

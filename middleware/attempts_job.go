@@ -17,21 +17,22 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// job is one delivery in [Attempts]. The components of an [executor] share it, and use its methods to read the store.
+// job is the state of one delivery in [Attempts]. The components of an [executor] share it, and use its methods to read
+// the store.
 type job struct {
 	*attemptsStage
-	ctx      context.Context // before the application's middlewares
-	attempt  attemptContext  // ctx points to it
+	ctx      context.Context // the message's context before the application's middlewares
+	attempt  attemptContext  // the value behind ctx, through which Attempt finds this delivery
 	msg      *message.Message
 	record   identity.Record   // as identified before the application's middlewares
 	policy   deliveryPolicy    // does not change after newExecutor
-	strategy identity.Strategy // see strategyChooser
+	strategy identity.Strategy // chooses the ID and key of the message's row; strategyChooser can replace it
 }
 
 // deliveryPolicy is the [RetryPolicy] of a delivery, with its defaults applied.
 type deliveryPolicy struct {
 	RetryPolicy
-	gracePeriod time.Duration // see RetryPolicy.grace
+	gracePeriod time.Duration // for this long after the first failure, errors that request a delay do not count
 	// ordered is set if the subscription preserves the order through the retry queue; see [delivery.Hold].
 	ordered bool
 }
@@ -54,7 +55,10 @@ func (j *job) newPolicy() deliveryPolicy {
 		}
 	}
 
-	// A subscription that delivers in order has a key under which later messages queue behind a failed message.
+	// A subscription that delivers in order provides an ordering key in Hold.Key. A failed message is stored under that
+	// key, so that later messages queue behind it. Aside means that a failed message waits in the retry queue instead
+	// of staying unacked. If the application has set Aside itself, the policy stays as the application has configured
+	// it.
 	d := j.record.Delivery
 	if d.Hold.Key != "" && !p.Aside && j.retryQueue != nil {
 		p.ordered = true
@@ -62,7 +66,8 @@ func (j *job) newPolicy() deliveryPolicy {
 		p.OrderingKey = cmp.Or(p.OrderingKey, d.Hold.Key)
 	}
 
-	// If package kafka is used without package router, the record's key becomes the ordering key.
+	// If package kafka is used without package router, the Kafka record's key becomes the ordering key, so that later
+	// records with that key wait behind a stored one. The in-flight slot identifies that subscriber.
 	fromRouter := d.Subscription != nil
 	if p.Aside && p.OrderingKey == "" && !fromRouter && j.slot() != nil {
 		p.OrderingKey = rowformat.StorableKey(string(introspect.RecordIn(j.ctx).Key))
@@ -73,8 +78,10 @@ func (j *job) newPolicy() deliveryPolicy {
 
 // slot returns the message's place in its subscriber's in-flight limit, or nil if the subscriber has no such slots.
 func (j *job) slot() delivery.Slot {
+	// If the message arrived with the context of another delivery, an in-process broker has passed that context on. The
+	// slot in it belongs to the other delivery.
 	if delivery.In(j.record.Delivery.Context) != nil {
-		return nil // an in-process broker has passed on the receipt of another delivery
+		return nil
 	}
 	return delivery.ReceiptIn(j.ctx).Slot
 }
@@ -89,9 +96,12 @@ func (j *job) isIdentified() bool {
 	return j.record.Key.Validate() == nil && delivery.UnreadableIn(j.ctx) == nil
 }
 
-// deliversStored reports whether the handler's settings ensure that the consumer's stored messages are delivered. A
-// broker's copy of a stored message is normally acked without counting, because the stored message will run. Without
-// that assurance, the store applies this rule only to a row that is leased or not due yet.
+// deliversStored reports whether the handler's settings ensure that an inbox subscriber delivers the consumer's stored
+// messages.
+//
+// That matters if the broker redelivers a message that the retry queue already stores, and the redelivery fails. The
+// redelivery is normally acked without being counted, because the stored message will run. If the stored message may
+// never be delivered, the store allows that only for a row that is leased or not due yet.
 func (j *job) deliversStored() bool {
 	d := j.record.Delivery
 	if fromRouter := d.Subscription != nil; fromRouter {
@@ -124,7 +134,8 @@ func (j *job) isEnding() bool {
 	}
 }
 
-// countsBeforeStart reports whether CountBeforeStart applies to the delivery.
+// countsBeforeStart reports whether CountBeforeStart applies to the delivery. That setting counts a failure before the
+// handler runs, so that a crash uses up an attempt. It needs a limit of attempts, and a key that the store accepts.
 func (j *job) countsBeforeStart() bool {
 	hasLimit := j.policy.MaxAttempts >= 0
 	return j.policy.CountBeforeStart && hasLimit && j.isIdentified()
@@ -152,8 +163,9 @@ func (j *job) isKnownDuplicate(ctx context.Context, key inbox.Key) bool {
 	return false
 }
 
-// isInJoinedTx reports whether a transaction that the delivery has joined contains the inbox row of key. A successful run
-// does not prove that, because a middleware can roll back to its own savepoint.
+// isInJoinedTx reports whether the subscriber's transaction, which the handler has joined, contains the inbox row of
+// key. That row is uncommitted, so a lookup on another connection cannot see it. A successful run does not prove that
+// the row exists, because a middleware can roll back to its own savepoint.
 func (j *job) isInJoinedTx(ctx context.Context, key inbox.Key) (found bool) {
 	rejoin := j.record.Delivery.Rejoin.Load()
 	if rejoin == nil || j.inbox == nil {
@@ -173,8 +185,8 @@ func (j *job) isInJoinedTx(ctx context.Context, key inbox.Key) (found bool) {
 // errLookupOnly rolls back the savepoint of [job.isInJoinedTx].
 var errLookupOnly = errors.New("the savepoint only looks for an inbox row")
 
-// isConfirmedKeyKnown reports whether the key with which the message has reached the inbox stage is processed
-// or accepted.
+// isConfirmedKeyKnown asks the store whether the message is processed or accepted. It uses the confirmed key, which is
+// the key that the message had after the application's middlewares.
 func (j *job) isConfirmedKeyKnown() bool {
 	key, _ := j.record.Delivery.Confirmed()
 	ctx, cancel := j.storeContext(j.record)
@@ -217,7 +229,7 @@ func (j *job) stateOf(key inbox.Key) (state inbox.State, _ error) {
 	}
 
 	for _, f := range found {
-		if f.MessageID != key.MessageID { // another payload with this ID
+		if f.MessageID != key.MessageID { // Find also returns the separate rows of other payloads with this ID
 			continue
 		}
 		if f.State == inbox.StateCanceled || f.Erased {
@@ -231,7 +243,8 @@ func (j *job) stateOf(key inbox.Key) (state inbox.State, _ error) {
 	return state, err
 }
 
-// untilAvailable repeats call until it succeeds or the delivery ends.
+// untilAvailable repeats call with backoff until it succeeds or the delivery ends. It logs each error as an unavailable
+// database.
 func (j *job) untilAvailable(call func() error) error {
 	return retryLookup(j.ctx, j.policy.Ending, j.logUnavailable, call)
 }

@@ -25,9 +25,11 @@ type backoffEnd struct {
 	inPlace bool // the message cannot move to the retry queue
 }
 
-// begin starts a backoff of the message that ends after wait. It also removes the backoffs that ended long ago.
+// begin starts a backoff of the message that ends after wait. inPlace is set if the message must wait unacked, because
+// it cannot move to the retry queue. begin also removes old backoffs of other messages.
 func (p *unackedBackoffs) begin(key inbox.Key, wait time.Duration, inPlace bool) {
-	stale := time.Now().Add(-time.Hour) // another replica has probably handled the message
+	// If a message has not returned an hour after its backoff ended, another replica has probably handled it.
+	stale := time.Now().Add(-time.Hour)
 	p.ends.DeleteFunc(func(end backoffEnd) bool { return end.Before(stale) })
 
 	p.ends.Set(messageKey(key), backoffEnd{Time: time.Now().Add(wait), inPlace: inPlace})

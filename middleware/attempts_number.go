@@ -38,11 +38,14 @@ func Attempt(ctx context.Context) (int, error) {
 	if d == nil {
 		return 0, nil
 	}
-	if n == nil && d.HasInbox { // a subscriber decorator runs before Attempts
+
+	// The caller is a subscriber decorator, which runs before Attempts and is therefore outside the handler.
+	if n == nil && d.HasInbox {
 		return 0, nil
 	}
 
-	// An in-process broker can pass on the context of another handler's delivery.
+	// An in-process broker can pass on the context of another handler's delivery. n then belongs to that handler, and
+	// its count does not apply here.
 	isCounted := n != nil &&
 		n.executor.record.Delivery == realDelivery(d) &&
 		message.HandlerNameFromCtx(n) == message.HandlerNameFromCtx(ctx)
@@ -69,7 +72,7 @@ type attemptContext struct {
 
 	mu     sync.Mutex
 	known  int  // 0 until the number is known
-	queued bool // a failure is counted under the ID that the message has in the retry queue
+	queued bool // the policy moves a failed message to the retry queue, where its row can have another ID
 }
 
 func (c *attemptContext) Value(key any) any {
@@ -120,7 +123,8 @@ func (c *attemptContext) get(ctx context.Context) (int, error) {
 		}
 
 		for _, f := range found {
-			// The number restarts when a dead message is redelivered.
+			// The number restarts when a dead message is replayed or redelivered, so the count of a dead row is
+			// ignored. So is the count of the saved original of an edited message.
 			if f.State != inbox.StateDead && f.State != inbox.StateEdited {
 				failures = max(failures, f.Attempts)
 			}
@@ -131,7 +135,7 @@ func (c *attemptContext) get(ctx context.Context) (int, error) {
 	joined := errors.Is(uow.AfterCommit(ctx, func() {}), uow.ErrJoined)
 	if joined {
 		// A subscriber such as watermill-sql's redelivers a message in the same transaction, whose
-		// snapshot can predate the failures.
+		// snapshot can predate the failures. This process therefore also remembers the counts that it has written.
 		failures = max(failures, e.unackedFailures.get(r.Key))
 	}
 

@@ -14,9 +14,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
-// The broker redelivers a failed message whose ack was overdue, although the inbox has stored it.
-// [ackDeadline.keepOverdue] acks that redelivery without running the handler, which would exceed the deadline again.
-// Another message can have the same ID, so the process also remembers digests of the overdue message.
+// This file handles the redelivery of an overdue message:
+//
+//   - The handler exceeds the subscriber's ack deadline, and fails.
+//   - The inbox stores the message as retrying or dead, and the delivery is acked.
+//   - That ack is too late, so the broker redelivers the message.
+//
+// [ackDeadline.keepOverdue] acks the redelivery without running the handler, which would exceed the deadline again.
+// Another message can have the same ID, so the process recognizes the redelivery by digests of its content.
 
 // maxOverdue limits the memory of overdueMessages. The redelivery of a forgotten message is handled like any other.
 const maxOverdue = 1000
@@ -56,7 +61,9 @@ func (o *overdueMessages) withID(id string) []*identity.Overdue {
 	return slices.Clone(o.byID[id])
 }
 
-// noteOverdue remembers a failed message that the inbox has stored under rowID after its ack deadline.
+// noteOverdue is called before a delivery is acked. If the delivery has failed after its ack deadline, noteOverdue
+// remembers the message for keepOverdue. rowID is the ID under which the inbox has stored the message, or "" if the
+// message was not stored.
 func (e *ackDeadline) noteOverdue(rowID string) {
 	if rowID == "" {
 		return
@@ -82,7 +89,9 @@ func (e *ackDeadline) noteOverdue(rowID string) {
 		Cause: context.Cause(e.ctx),
 	}
 	m.Payload, m.Content = e.digests()
-	m.Slow.Store(!identified) // the deadline expired in a middleware, before the inbox stage
+
+	// Without a confirmed key, the deadline has expired in a middleware, before the message reached the inbox stage.
+	m.Slow.Store(!identified)
 	e.overdue.add(m)
 }
 
@@ -102,7 +111,7 @@ func (e *ackDeadline) keepOverdue() (kept bool, err error) {
 	details := delivery.Details{Queueing: delivery.Queueing{KeepStored: true}}
 	key.MessageID = matches[len(matches)-1].RowID
 
-	// With KeepStored, Behind reports whether the row is still retrying or dead.
+	// With KeepStored, Behind reports whether the row is still retrying or dead. The row is that of the latest match.
 	err = e.untilAvailable(func() (err error) {
 		ctx := delivery.WithStoreOptions(e.ctx, details)
 		kept, _, err = e.retryQueue.Behind(ctx, d.Postponed(key, e.record.Topic, details))
@@ -127,8 +136,9 @@ func (e *ackDeadline) matchOverdue() []*identity.Overdue {
 		return nil
 	}
 
-	// Once a redelivery has been acked in time, the broker sends no other. This delivery can still be one
-	// if it has been waiting for the overdue delivery, while another waiting redelivery was acked.
+	// Once a redelivery has been acked in time, the broker sends no other, so a later delivery is a new message. The
+	// exception is a delivery that has waited for the overdue delivery to end. Several redeliveries can wait at the
+	// same time, and the ack of the first does not make the others new messages.
 	follows := e.timed != nil && e.timed.followsTimeout
 	payload, content := e.digests()
 	known = slices.DeleteFunc(known, func(m *identity.Overdue) bool {
@@ -146,7 +156,8 @@ func (e *ackDeadline) matchOverdue() []*identity.Overdue {
 	return e.strategy.Repeats(e.ctx, known, equal)
 }
 
-// digests returns a digest of the delivered key and payload, and one that also covers the metadata.
+// digests returns two digests of the message as it was delivered. payload covers its key and payload. content also
+// covers its metadata, except for the entries that [transport.StableMetadata] omits.
 func (e *ackDeadline) digests() (payload, content [sha256.Size]byte) {
 	key := e.record.Key
 	original := e.record.Delivery.Original

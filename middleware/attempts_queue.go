@@ -62,6 +62,8 @@ type queuer struct {
 
 // storeIfBlocked stores the message for later delivery if the inbox holds an earlier, unprocessed message
 // with the same ordering key. If kept is true, the delivery can be acked.
+//
+// It also sets the fields for delayAck, and can wait in delayAck before it returns.
 func (q *queuer) storeIfBlocked() (kept bool, err error) {
 	d := q.record.Delivery
 
@@ -90,11 +92,15 @@ func (q *queuer) storeIfBlocked() (kept bool, err error) {
 		line = logDatabaseUnavailable
 	}
 
-	// KeepFirst acks a redelivery whose stored copy is first in its lane, so that the copy keeps its full backoff.
+	// If the stored copy of a redelivered message is first in its lane, nothing blocks the redelivery. KeepFirst acks
+	// it nevertheless, so that the copy waits out its full backoff.
+	//
+	// Refuse makes a blocked message wait unacked instead of being stored. The subscription asks for that with
+	// Hold.Unacked. It applies only to the keys that the subscription provides: its own key, or a Kafka record's key.
 	hasRecordKey := q.record.Details.RecordKeys.Record != ""
 	how := delivery.Queueing{
 		KeepFirst: q.policy.ordered || backlog || d.KeepFirst,
-		Refuse:    (implicit || hasRecordKey) && d.Hold.Unacked, // a blocked message waits unacked
+		Refuse:    (implicit || hasRecordKey) && d.Hold.Unacked,
 	}
 
 	kept, err = q.storeOrWait(key, how, line)
@@ -148,7 +154,8 @@ func (q *queuer) storeOrWait(key string, how delivery.Queueing, line logline.Err
 		case holdInterrupted:
 			return kept, errBlocked
 		case holdCrowded:
-			if !how.Refuse { // the wait for a leased row has ended
+			// Without Refuse, the delivery has waited for its own leased row, so storing it cannot end the wait.
+			if !how.Refuse {
 				return kept, errBlocked
 			}
 			how.Refuse = false // the wait delays other messages, so the next call stores the message
@@ -167,9 +174,11 @@ const blockedPoll = 250 * time.Millisecond
 var errBlocked = fmt.Errorf("%w: %w", inbox.ErrInterrupted, delivery.ErrBlocked)
 
 // tryBehind stores the message if it is blocked. Naming the message's row can run the application's middlewares, so
-// tryBehind first checks whether it is blocked, unless its identity is final or it must not be stored.
+// tryBehind first checks whether the message is blocked, and names the row only then. It needs no such check if the
+// message's key is already final, or if how.Refuse forbids storing the message.
 //
-// named is the record that an earlier call has named, or nil. tryBehind returns it for the next call.
+// named is the record that an earlier call has named, or nil. tryBehind returns it for the next call, so that the row
+// is named only once.
 func (q *queuer) tryBehind(
 	named *identity.Record,
 	key string,
@@ -201,8 +210,8 @@ func (q *queuer) tryBehind(
 	return kept, named, err
 }
 
-// behind calls [Postponer.Behind] for r, and reports whether the message is stored. It remembers a stored copy that
-// must be deleted if the handler succeeds.
+// behind calls [Postponer.Behind] for r with the ordering key key, and reports whether the delivery can be acked. If
+// the message must run although the retry queue has a copy of it, behind sets q.copyID for retireCopy.
 func (q *queuer) behind(ctx context.Context, r identity.Record, key string, how delivery.Queueing) (kept bool, err error) {
 	r, kept, hasCopy, err := q.writer.queue(ctx, r, key, how)
 	if hasCopy {
@@ -236,6 +245,9 @@ func (q *queuer) retireCopy() {
 // If a new summary is due, summaryRulesOut reads it from the store, and caches it for the other deliveries.
 func (q *queuer) summaryRulesOut(key string) bool {
 	d := q.record.Delivery
+
+	// A summary applies only if the subscriber has reported when the message arrived. An ordered subscription always
+	// makes the lookup, and a custom store has no summaries.
 	if d.Hold.Arrived.IsZero() || q.policy.ordered || q.lanes == nil {
 		return false
 	}
@@ -244,6 +256,7 @@ func (q *queuer) summaryRulesOut(key string) bool {
 	id := ""
 	partition := q.record.Details.RecordKeys.Partition
 
+	// With KeepIdentical, a stored message with the same ID also requires the lookup.
 	if d.KeepIdentical {
 		id = q.record.Key.MessageID
 	}
@@ -269,8 +282,9 @@ func (q *queuer) lane(ctx context.Context, key string, details delivery.Details)
 	return lane, err == nil
 }
 
-// isMerged reports whether the message waits for its whole topic or partition, instead of its ordering key. The store
-// merges those keys if it has messages that were stored with other ordering settings; see [delivery.Details.TopicKey].
+// isMerged queries whether the message waits for its whole topic or partition, instead of its ordering key. That is the
+// case if the inbox still has messages that were stored with other ordering settings; see [delivery.Details.TopicKey].
+// Only delayAck needs the answer, so isMerged returns false if the subscription has no AckDelay.
 func (q *queuer) isMerged() bool {
 	details := &q.record.Details
 	mayBeMerged := details.TopicKey != "" || details.RecordKeys.Record != ""
@@ -310,7 +324,8 @@ func (q *queuer) joinBacklog() (key string) {
 	return rowformat.BacklogKey(q.record.Topic)
 }
 
-// storePaused stores the message of a paused consumer, and reports whether the delivery can be acked.
+// storePaused stores the message of a paused consumer, and reports whether the delivery can be acked. A duplicate is
+// reported and acked without being stored. After false, the message must stay in its broker.
 func (q *queuer) storePaused() bool {
 	key := q.joinBacklog()
 	if !q.canStore() {
@@ -324,7 +339,8 @@ func (q *queuer) storePaused() bool {
 	ctx, firsts := inbox.WithFirsts(q.ctx)
 	isKnown := func(key inbox.Key) (known bool) {
 		q.withRescueSlot(ctx, func() {
-			// Only the ID counts, because another message can still die and free the idempotency key.
+			// The lookup omits the idempotency key. The message that has that key can still die and free it, and this
+			// message must then run.
 			known = q.isKnownDuplicate(ctx, messageKey(key))
 		})
 		return known
@@ -404,11 +420,12 @@ func (q *queuer) delayAck() {
 		return
 	}
 
-	// If the subscriber can stop the message's partition, the wait delays no other partition, and need not end early.
+	// The wait normally ends early if it delays other messages, which the channel crowded signals. If the subscriber
+	// can stop just the message's partition, the wait delays no other partition, so that signal is ignored.
 	crowded := q.holder.crowded
 	if slot := q.slot(); slot != nil {
 		if !slot.Stall() {
-			return // one waiting message is enough
+			return // another waiting message has already stopped the partition
 		}
 		crowded = nil
 	}
@@ -429,7 +446,8 @@ func (q *queuer) delayAck() {
 			return
 		}
 
-		// The first poll has merged the ordering keys in details, so later polls only read the resulting key.
+		// The first poll has chosen among the ordering keys in details, and lane.Key is the result. Later polls need
+		// only that key.
 		key = lane.Key
 		details = delivery.Details{}
 	}

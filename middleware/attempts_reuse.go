@@ -25,7 +25,8 @@ import (
 // treat the failed message as a duplicate, and its payload would be lost. The keeper therefore moves it to a dead row
 // with a generated ID, where an operator can replay or discard it.
 
-// warnIfReused logs a warning if the ID of a delivery that has returned err belongs to another payload.
+// warnIfReused logs a warning if the ID of a delivery belongs to another payload. err is the result of the delivery's
+// run.
 func warnIfReused(j *job, s identity.Sighting, err error) {
 	d := j.record.Delivery
 
@@ -66,7 +67,9 @@ func deadReusedLine() logline.Error {
 	return line
 }
 
-// payloadKeeper stores a payload as dead if another payload with its ID is processed.
+// payloadKeeper stores a payload as dead if another payload with its ID is processed. Its fields are operations of the
+// store: readCopy reads the retrying or dead message with an ID, and moveCopy replaces that row with a dead row that
+// has a generated ID, in the handler's transaction.
 type payloadKeeper struct {
 	readCopy identity.CopyReader // nil for a custom store
 	moveCopy identity.CopyMover  // also nil for the memory store
@@ -89,7 +92,8 @@ func (k *payloadKeeper) keepSkipped(e *executor, s identity.Sighting) error {
 	warnOfReuse(&e.job)
 	cause := logIDReused.Err(e.cfg.Logger, keyFields(d.Entry().Key))
 
-	// If another process has handled the ID, this process cannot know with which payload.
+	// Resolve waits for the concurrent deliveries of the ID in this process. If none of them has processed the ID, this
+	// process cannot know which payload was processed. The message is then stored with a warning.
 	differs, certain := e.payloads.Resolve(s)
 	if certain && !differs {
 		return nil
@@ -114,17 +118,25 @@ func (k *payloadKeeper) keepSkipped(e *executor, s identity.Sighting) error {
 		return err
 	}
 
-	// The write has reported a failure, for which the inbox subscriber would mark the delivered row as dead too.
+	// settle has set the delivery's outcome to failed. If the inbox has delivered the message, its subscriber would
+	// then mark the delivered row as dead too, so the outcome is set back.
 	if d.Stored != nil {
 		d.Report(delivery.Duplicate, nil)
 	}
 	return nil
 }
 
-// keepFailed is like keepSkipped, for a delivery whose failure was stored as r. A concurrent delivery of
-// another payload cannot have seen that failure, and its success supersedes it.
+// keepFailed is like keepSkipped, for a delivery whose failure was just stored as r. It covers this race:
+//
+//   - A concurrent delivery of another payload looks for a failed message with the ID, and finds none.
+//   - This delivery stores its failure.
+//   - The other delivery succeeds, and supersedes the failed message without knowing of it.
+//
+// keepFailed can set the delivery's confirmed key and its outcome, because keepSkipped reads both.
 func (k *payloadKeeper) keepFailed(e *executor, s identity.Sighting, r identity.Record) error {
 	d := e.record.Delivery
+
+	// key has the ID of the message's row. A failed duplicate got no row, so key then has the message's own ID.
 	key := r.Distinct().Key
 	if d.Result().Outcome == delivery.Duplicate {
 		key = r.Message()
@@ -136,7 +148,9 @@ func (k *payloadKeeper) keepFailed(e *executor, s identity.Sighting, r identity.
 		return nil // no success supersedes a row with another ID
 	}
 
-	if !confirmed { // the delivery failed before the inbox stage
+	// A delivery that failed before the inbox stage has no confirmed key, from which keepSkipped derives the dead row.
+	// The delivered key takes its place.
+	if !confirmed {
 		d.Confirm(d.Entry().Key)
 	}
 
@@ -161,8 +175,9 @@ func (k *payloadKeeper) maySupersede(d *delivery.Delivery, s identity.Sighting) 
 	return suspect && k.readCopy != nil && identity.ValidID(d.Entry().Key.MessageID)
 }
 
-// call is like [executor.call], and keeps the failed message that a success supersedes. It reads that
-// message first, because the store hides it once the ID is processed.
+// call replaces [executor.call] if a success may supersede a failed message. It runs the following stages, and moves
+// that message to a dead row. It reads the failed message first, because the store hides it once the ID is processed.
+// mixed reports whether the ID has arrived with several payloads.
 func (k *payloadKeeper) call(e *executor, s identity.Sighting) (produced []*message.Message, mixed bool, err error) {
 	d := e.record.Delivery
 
@@ -172,8 +187,8 @@ func (k *payloadKeeper) call(e *executor, s identity.Sighting) (produced []*mess
 		return err
 	}
 
-	// This is a function so that Leave runs even after a panic, and before the check below, which waits for
-	// the deliveries of the ID.
+	// Leave tells e.payloads that this delivery has ended. The closure makes it run even after a panic, and before
+	// mayHaveCommitted. That method waits for all running deliveries of the ID, and would otherwise wait for this one.
 	run := func() ([]*message.Message, error) {
 		defer func() { mixed = e.payloads.Leave(s, d) }()
 
@@ -194,9 +209,11 @@ func (k *payloadKeeper) call(e *executor, s identity.Sighting) (produced []*mess
 	return produced, mixed, err
 }
 
-// superseding wraps the following stages, and stores a failed message as keepSkipped does if another payload takes
-// its ID. The message moves in the handler's transaction, because a crash after the commit would hide it. It moves
-// after the handler, which could otherwise wait for the move's locks.
+// superseding wraps the following stages, so that their success also moves the superseded message, failed, to a dead
+// row.
+//
+// The move is part of the handler's transaction. If it followed the commit, a crash in between would leave the message
+// hidden behind the processed ID. The move runs after the handler, which could otherwise wait for the move's locks.
 func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.HandlerFunc {
 	if failed.Message == nil {
 		return e.next
@@ -205,7 +222,9 @@ func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.H
 	d := e.record.Delivery
 	r := e.record.Superseded(failed)
 	cause := logIDReused.Err(e.cfg.Logger, keyFields(d.Entry().Key))
-	if failed.Edited && d.Stored == nil { // the payloads may have been equal
+
+	// An operator has replaced the failed message's payload, so the original may have been equal to the delivered one.
+	if failed.Edited && d.Stored == nil {
 		cause = warnMayBeProcessed(cause)
 	}
 
@@ -290,7 +309,8 @@ func (k *payloadKeeper) mayHaveCommitted(e *executor, s identity.Sighting) bool 
 		return false
 	}
 
-	// The ID is processed, or the lookup has failed. A commit by another delivery does not count.
+	// The ID is processed, or the lookup has failed. If this process has handled another delivery of the ID, that
+	// delivery explains the processed ID. Resolve reports that in its second result.
 	_, byAnother := e.payloads.Resolve(s)
 	return !byAnother
 }

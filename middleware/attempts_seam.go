@@ -42,7 +42,8 @@ func newConsumers(store FailureStore, cfg AttemptsConfig) *consumers {
 	}
 }
 
-// watch starts the watcher. Without middlewares, only a stored message can need it, because of its row.
+// watch starts the watcher, and chooses the first strategy. ids.Final means that the handler has no middlewares. The
+// watcher is then needed only for a stored message whose row records a changed ID or parts.
 func (s *strategyChooser) watch() {
 	e := s.executor
 	if e.ids.Final && !rewriting.InRow(e.record.Delivery.Stored) {
@@ -59,7 +60,8 @@ func (s *strategyChooser) watch() {
 	s.choose()
 }
 
-// choose changes the strategy if the watcher has found a reason. It reports whether the strategy is still plain.
+// choose replaces the executor's plain strategy if the application asks for probes, or if the watcher has found a
+// changed ID or a part. It reports whether the strategy is still plain.
 func (s *strategyChooser) choose() (plain bool) {
 	e := s.executor
 	_, plain = e.strategy.(identity.Plain)
@@ -72,8 +74,10 @@ func (s *strategyChooser) choose() (plain bool) {
 		return true
 	}
 
+	// A probe calls next, and relies on an inner stage to stop before the handler. Only package router and [Chain] have
+	// that stage, and only they set e.application. Without next, the strategy makes no probes.
 	var next message.HandlerFunc
-	if e.application != nil { // only a pipeline keeps a probe from the handler
+	if e.application != nil {
 		next = e.next
 	}
 
@@ -148,7 +152,9 @@ func (s *strategyChooser) afterError(cause error) (done bool, err error) {
 	return s.afterSwallowed(cause)
 }
 
-// afterSwallowed is like afterError, for a stored message whose error a middleware has swallowed.
+// afterSwallowed updates the strategy, and stores the failure cause in a separate row if a part has already finished
+// the row that the inbox delivered. The results are those of afterError. The executor calls it directly if a middleware
+// has swallowed the error of a stored message.
 func (s *strategyChooser) afterSwallowed(cause error) (done bool, err error) {
 	if !s.watches {
 		return false, nil
@@ -157,7 +163,6 @@ func (s *strategyChooser) afterSwallowed(cause error) (done bool, err error) {
 		return false, nil
 	}
 
-	// If a part has finished the message's row, the failure is stored in a separate row.
 	moved, err := s.watcher.FailRemainder(cause)
 	if err != nil {
 		return true, err
@@ -168,8 +173,9 @@ func (s *strategyChooser) afterSwallowed(cause error) (done bool, err error) {
 // mayBeStored reports whether a redelivery may already be stored under an ID that the middlewares give it.
 // [queuer.tryBehind] must then name the row before its lookup, which needs a probe.
 //
-// It returns false if the subscriber reports only that the message may repeat. That can apply to a whole backlog, so
-// [attemptsStage.SkipStored] checks those messages during their ordinary run instead.
+// KeepIdentical is set for a redelivery, and also if the subscriber only reports that the message may repeat. Such a
+// report can cover a whole backlog, which would need a probe for every message. mayBeStored returns false for those
+// messages, and [attemptsStage.SkipStored] checks them during their ordinary run instead.
 func (s *strategyChooser) mayBeStored() bool {
 	r := &s.executor.record
 	return r.Delivery.KeepIdentical && r.Changes.ID.Load() && !delivery.ReceiptIn(s.executor.ctx).MayRepeat
@@ -180,7 +186,8 @@ func (s *strategyChooser) mayBeStored() bool {
 // mark.
 func (s *strategyChooser) isWhole() bool { return !s.watches || !s.watcher.MayHaveParts() }
 
-// countedIDs returns the IDs under which earlier failures of a running message can be counted.
+// countedIDs returns the IDs under which earlier failures of a running message can be counted. queued is set if a
+// failure moves the message to the retry queue.
 func (s *strategyChooser) countedIDs(queued bool) []string {
 	return rewriting.CountedIDs(s.executor.record, queued)
 }
@@ -189,13 +196,18 @@ func (s *strategyChooser) countedIDs(queued bool) []string {
 // It must not if the message is processed or a duplicate, or if the delivery has lost its lease.
 func (a *attemptsStage) MayDeadLetter(msg *message.Message) bool {
 	e := executorOf(msg)
-	if e == nil || !e.chooser.isWhole() { // a part can finish the row of its message, which ends the lease
+
+	// The checks below do not apply to a split message. One part can finish the message's row and end its lease,
+	// although a later part has failed.
+	if e == nil || !e.chooser.isWhole() {
 		return true
 	}
 
 	d := e.record.Delivery
 	if d.Result().PassedInside {
-		// The lookup does not find the row of an accepted message, which a run that has passed has finished.
+		// A run has processed or skipped the message, and a middleware has failed afterwards. Only an accepted message
+		// has Key.Claim. That run has finished its row, which the lookup would not show. For any other message, the
+		// store must confirm the success.
 		return e.record.Key.Claim == nil && !e.isConfirmedKeyKnown()
 	}
 
@@ -214,8 +226,9 @@ func (a *attemptsStage) NextPart(msg *message.Message) error {
 	return nil
 }
 
-// SkipStored implements [pipeline.Attempts]. It runs inside the application's middlewares, and keeps a message from
-// the handler if its final ID shows that it is already retrying or dead in another row.
+// SkipStored implements [pipeline.Attempts]. It runs inside the application's middlewares, and keeps a message from the
+// handler if its final ID shows that it is already retrying or dead in another row. dropCopy checks that for a message
+// from the inbox, and IsStored for a message from a broker.
 func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc {
 	if a.ids.Final {
 		return next
@@ -264,6 +277,8 @@ func (h rewritingHost) UntilAvailable(call func() error) error {
 func (h rewritingHost) Uncount()             { h.executor.writer.uncount() }
 func (h rewritingHost) Retire(key inbox.Key) { h.executor.writer.retire(key) }
 
+// CountBeforeStart counts a failure in the store before the handler runs. It returns the new count, or 0 if nothing was
+// counted.
 func (h rewritingHost) CountBeforeStart() int {
 	n, _ := h.executor.writer.countBeforeStart()
 	return n
@@ -279,6 +294,7 @@ func (h rewritingHost) Known(key inbox.Key) bool {
 	return h.executor.isKnownDuplicate(ctx, key)
 }
 
+// Fail counts a failure of r, and stores r as retrying or dead. r holds the parts that remain of a split message.
 func (h rewritingHost) Fail(r identity.Record, cause error) error {
 	f := h.executor.failure(failedRun, cause, notCounted)
 	f.source = fromNowhere // a part has finished the delivered row
@@ -286,6 +302,7 @@ func (h rewritingHost) Fail(r identity.Record, cause error) error {
 	return err
 }
 
+// Requeue stores r in the retry queue without counting an attempt, and reports whether it did.
 func (h rewritingHost) Requeue(r identity.Record, cause error) (bool, error) {
 	res, err := h.executor.writer.postpone(r, h.executor.failure(unfinished, cause, notCounted))
 	return res.action == retryLater, err

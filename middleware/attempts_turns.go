@@ -12,9 +12,10 @@ import (
 
 // copyTurns lets concurrent deliveries of the same message, called copies, run one at a time under CountBeforeStart.
 //
-// That setting counts a failure before the handler runs, and removes it after a success. Concurrent copies would each
-// add such a count and then wait for the inbox row. Their sum could exceed the limit of attempts, which looks like a
-// series of crashes. A copy therefore waits here for its turn, before it is counted.
+// That setting counts a failure before the handler runs, and removes it after a success. Without turns, each copy would
+// add such a count and then wait for the inbox row that the first copy has locked. The sum could exceed the limit of
+// attempts, which looks like a series of crashes and can make the message dead. A copy therefore waits here for its
+// turn, before it is counted.
 type copyTurns struct {
 	taken sync.Map // by turnKey; each value is a channel that is closed at the end of the turn
 }
@@ -26,8 +27,9 @@ type turnKey struct {
 
 var turnSeed = maphash.MakeSeed()
 
-// take waits until no other copy of the message of h is running. The caller must call leave when its delivery ends.
-// ok is false if the delivery cannot be held that long.
+// take waits until no other copy of the message of h is running, and then takes the turn. The caller must call leave
+// when its delivery ends. ok is false if the delivery is canceled, is ending, or reaches h.until first, which is the
+// limit for staying unacked.
 func (t *copyTurns) take(h *holder) (leave func(), ok bool) {
 	key := turnKey{
 		message: messageKey(h.record.Key),
@@ -41,6 +43,7 @@ func (t *copyTurns) take(h *holder) (leave func(), ok bool) {
 			break
 		}
 
+		// Sleep returns false if the other copy's turn ends. All waiting copies then compete for the next turn.
 		reachedHoldLimit := timeutil.Sleep(h.ctx, time.Until(h.until), other.(chan struct{}), h.policy.Ending)
 		if reachedHoldLimit || h.ctx.Err() != nil || h.isEnding() {
 			return nil, false

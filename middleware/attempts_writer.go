@@ -21,8 +21,9 @@ import (
 //
 // Options that the store's exported methods have no argument for travel in the context, as [delivery.Details].
 
-// storeWriter makes the writes of [Attempts]: failure counts, delayed retries and dead messages. Except for queue,
-// they continue after the delivery's context is canceled.
+// storeWriter makes the writes of [Attempts]: failure counts, delayed retries and dead messages. The writes that follow
+// a failure continue after the delivery's context is canceled. Those of queue and countBeforeStart precede the handler,
+// and use a context that their caller can cancel.
 type storeWriter struct {
 	*job
 	holder *holder
@@ -180,11 +181,15 @@ func (w storeWriter) postpone(r identity.Record, f failure) (res writtenFailure,
 	return res, nil
 }
 
-// writeCount calls count with the context and the message for counting f, a failure of r.
+// writeCount prepares the store's arguments for f, a failure of r, and passes them to count, which makes the write. It
+// repeats count while an inbox subscriber has leased the message's row. If the row stays leased, writeCount reverts the
+// advance count.
 func (w storeWriter) writeCount(r identity.Record, f failure, count func(context.Context, inbox.Postponed) error) error {
 	d := decide(w.policy, f)
 	p := r.Delivery.Postponed(r.Key, r.Topic, r.Details)
 	p.Error = f.cause.Error()
+
+	// Counted tells the store not to increase the count, because the delivery is either already counted or no attempt.
 	p.Counted = f.counted || d.count != countAttempt
 
 	// Let the store recognize a copy of a stored retry. It then returns ErrAlreadyStored instead of counting.
@@ -193,12 +198,15 @@ func (w storeWriter) writeCount(r identity.Record, f failure, count func(context
 		r.Details.SkipsStored = !w.deliversStored()
 	}
 
-	// The store limits the count that it returns to this delivery's advance count. A higher count would include copies
-	// that have arrived since.
+	// Concurrent deliveries of the message can have added their own advance counts since this delivery was counted.
+	// Number limits the count that the store returns to this delivery's advance count, so that those do not use up its
+	// attempts.
 	if f.counted {
 		r.Details.Number = f.advanceCount
 	}
 
+	// Grace and Earliest make the store leave the count unchanged if this failure comes too soon after the first one.
+	// Only the store knows when that first failure occurred.
 	r.Details.Uncounted = d.count != countAttempt
 	if d.excuseInGrace {
 		r.Details.Grace = w.policy.gracePeriod
@@ -236,9 +244,14 @@ func (w storeWriter) excuseCopy(r identity.Record, f failure) writtenFailure {
 	return writtenFailure{failure: f, disposition: d, record: r, rowID: r.Key.MessageID}
 }
 
-// writeWithRetries calls write with the options of r, and with the timer that cancels its context after countTimeout. It
-// repeats a write that has only waited for the pool or for the handler's abandoned statement, because giving up
-// would repeat the handler.
+// writeWithRetries calls write with a context that has the options of r. It also passes the timer that cancels that
+// context after countTimeout, so that a dead hook can extend it.
+//
+// If a failure is not recorded, the handler runs again. writeWithRetries therefore repeats a write in two cases:
+//
+//   - The write has timed out while it waited for a connection.
+//   - The write may have waited for a lock of the handler's abandoned statement. That is a statement that the handler
+//     has canceled, but that MySQL or MariaDB is still running.
 func (w storeWriter) writeWithRetries(r identity.Record, write func(context.Context, *time.Timer) error) error {
 	for {
 		ctx, cancel := context.WithCancel(w.withOptions(r))
@@ -261,7 +274,8 @@ func (w storeWriter) writeWithRetries(r identity.Record, write func(context.Cont
 		// A transaction that never began has only waited for a connection, and can be repeated.
 		began := !errors.As(err, new(delivery.NotBegunError))
 
-		// Watermill would take context.Canceled for a shutdown.
+		// The timer has canceled the context. The error reports a timeout instead, because Watermill would take
+		// context.Canceled for a shutdown.
 		err = fmt.Errorf("%w after %s: %s", context.DeadlineExceeded, countTimeout, err.Error())
 		if began || w.isEnding() {
 			return err
@@ -288,17 +302,22 @@ func (w storeWriter) backoff(d disposition) time.Duration {
 	return d.jitter.apply(d.wait)
 }
 
-// bury stores the message as dead and runs the dead hook. If that write fails, the redelivery waits for a backoff
-// before it runs the handler. If the hook fails, the error is a [delivery.DeadHookError].
+// bury stores the message as dead and runs the dead hook. It then reports the death in the delivery's outcome, the
+// metrics and the log. If the store finds that the message is processed, the result's action is ackDuplicate instead.
+//
+// If the write fails, the redelivery waits for a backoff before it runs the handler. If the hook fails, the error is a
+// [delivery.DeadHookError].
 func (w storeWriter) bury(res writtenFailure) (_ writtenFailure, err error) {
 	if res.invalid {
 		res = w.nameInvalid(res)
 	}
+
+	// A doubt is a reason to skip the dead hook. The stored error tells the operator why the hook has not run.
 	if res.doubt != "" && w.cfg.OnDead != nil {
 		res.cause = res.doubt.Explain(res.cause)
 	}
 
-	// The hook may call Attempt, which cannot read the count, because Bury deletes it.
+	// The hook may call Attempt, which cannot read the count, because Bury deletes it. start caches the number for it.
 	w.attempt.start(res.attempts)
 
 	// The strategy names the dead row, and can find that the message may already be processed.
@@ -322,7 +341,8 @@ func (w storeWriter) bury(res writtenFailure) (_ writtenFailure, err error) {
 		return w.strategy.Bury(r, hasHook, writeRow)
 	})
 
-	// A processed ID makes the delivery a duplicate, unless different messages can have that ID.
+	// A processed ID makes the delivery a duplicate. That does not hold if Distinction is set, which means that
+	// different messages can have that ID.
 	if errors.Is(err, delivery.ErrDuplicate) && row.Distinction == "" {
 		reportDuplicate(w.msg, w.metrics, row.Key, nil, w.cfg.Logger)
 		w.forget(w.record.Key)
@@ -387,6 +407,7 @@ func (w storeWriter) nameInvalid(res writtenFailure) writtenFailure {
 		r.Details.UUID = ""
 	}
 
+	// If the dead hook fails, retryDeadHook must count that failure under the key that is chosen here.
 	res.counted = false
 	if !undecoded && identity.ValidID(r.Key.MessageID) { // only another part of the key is invalid
 		return res
@@ -395,10 +416,15 @@ func (w storeWriter) nameInvalid(res writtenFailure) writtenFailure {
 	if !isUnusable(res.cause) {
 		res.cause = errors.Join(res.cause, r.Key.Validate())
 	}
+
+	// WithGeneratedID derives its result from the invalid ID, or chooses a random ID if there is none. A UUID that was
+	// derived from a Kafka record's position is the same in each redelivery, so it can stand in for a missing ID.
 	if r.Key.MessageID == "" && identity.HasDerivedUUID(r.Entered.Message(w.ctx)) {
-		r.Key.MessageID = r.Entered.UUID // a redelivery gets the same generated ID
+		r.Key.MessageID = r.Entered.UUID
 	}
 
+	// If the dead hook fails, the message waits in the retry queue. Invalid then tells its next delivery to retry only
+	// the hook, and with which error.
 	res.record = r.WithGeneratedID()
 	res.randomID = r.Key.MessageID == ""
 	res.record.Details.Invalid = inbox.Clean(res.cause.Error(), shortErrorLength)
@@ -432,6 +458,8 @@ func (w storeWriter) limitDeadHook(ctx context.Context) context.Context {
 
 // queue calls [Postponer.Behind] to store a message that has not failed. It returns the record as it was written,
 // and the results of Behind.
+//
+// If the message is stored, queue sets the delivery's outcome to blocked.
 func (w storeWriter) queue(
 	ctx context.Context,
 	r identity.Record,
@@ -440,9 +468,12 @@ func (w storeWriter) queue(
 ) (_ identity.Record, kept, hasCopy bool, err error) {
 	d := r.Delivery
 
-	// A redelivery from a subscriber that orders by key is acked if the inbox stores the same message. watermill-kafka
-	// may have replaced such a subscriber, and then receives the records that were acked ahead of the committed offset
-	// again. OnlyAhead applies the rule to just those records.
+	// With KeepIdentical, Behind acks a delivery if the inbox already stores the same message. A subscriber that orders
+	// by key needs that for its redeliveries.
+	//
+	// Such a subscriber can also ack a Kafka record ahead of the committed offset. If the service then changes to
+	// watermill-kafka, which Hold.Partitioned identifies, it receives that record again. OnlyAhead applies
+	// KeepIdentical to just those records.
 	how.OnlyAhead = !d.KeepIdentical && d.Hold.Partitioned
 	how.KeepIdentical = d.KeepIdentical || how.OnlyAhead
 
@@ -457,7 +488,8 @@ func (w storeWriter) queue(
 		storeCtx := delivery.WithStoreOptions(ctx, r.Details)
 		kept, hasCopy, err = w.retryQueue.Behind(storeCtx, d.Postponed(r.Key, r.Topic, r.Details))
 
-		// The copy of a leased row is normally nacked. If that could discard the message, it gets a separate row.
+		// If an inbox subscriber is delivering the message's row, the broker's copy is normally nacked. If a nack could
+		// discard the copy, ErrIDTaken makes withFreeID store it in a separate row instead.
 		nackMayDiscard := d.Rescue || d.Discards != nil
 		if how.Force && nackMayDiscard && errors.Is(err, delivery.ErrRowLeased) {
 			return delivery.ErrIDTaken
@@ -472,11 +504,12 @@ func (w storeWriter) queue(
 	return r, kept, hasCopy, err
 }
 
-// countBeforeStart counts the delivery as failed in advance if CountBeforeStart is set, and returns the new
-// failure count, or 0 if it did not count. Store errors are ignored: if the database is
-// unavailable, [UnitOfWork] waits for it later in this delivery.
+// countBeforeStart counts the delivery as failed in advance if CountBeforeStart is set, and returns the new failure
+// count, or 0 if it did not count. Store errors are ignored: if the database is unavailable, [UnitOfWork] waits for it
+// later in this delivery.
 //
-// It does not count a copy of a stored message, because the stored message could take that count for a crash.
+// If the delivery is a copy of a stored message, countBeforeStart sets isCopy and does not count. The two share one
+// count, so the stored message's next delivery could take the copy's advance count for a crash.
 func (w storeWriter) countBeforeStart() (n int, isCopy bool) {
 	if !w.countsBeforeStart() {
 		return 0, false
@@ -530,7 +563,7 @@ func (w storeWriter) retire(key inbox.Key) {
 	})
 }
 
-// writeOrLog makes a write whose error is only logged.
+// writeOrLog makes a write whose error is only logged. operation names the write in that log line.
 func (w storeWriter) writeOrLog(operation string, write func(context.Context) error) {
 	ctx, cancel := w.storeContext(w.record)
 	defer cancel()

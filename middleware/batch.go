@@ -183,16 +183,17 @@ type batcher struct {
 	inbox       *inboxMiddleware                          // provides the metrics, logs and commit checks of Inbox
 	full        chan struct{}                             // signals the leader to stop waiting for more messages
 
-	failedBefore failedIDs
-	startGuard   *lateStartGuard // shared with handleAlone
+	failedBefore failedIDs       // the messages that have failed alone, and so stay out of batches
+	startGuard   *lateStartGuard // measures the handler, to reject messages with too little time left
 
 	queue                             // its mutex also guards the fields below
 	leading           bool            // the leader is running
 	testBatchComplete <-chan struct{} // set only by package routertest; see gatherInTest
 }
 
-// handle queues the message, and waits until the leader has processed it in a batch or has released it.
-// It handles a released message itself, in a separate transaction.
+// handle queues the message, and waits for the leader's answer. Either a batch has processed or skipped the message, or
+// the leader releases it. handle then runs the released message in a separate transaction, and records in
+// b.failedBefore whether its redelivery needs a separate transaction too.
 func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	m := &member{
 		msg:         msg,
@@ -202,8 +203,8 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 		answered:    make(chan struct{}),
 	}
 
-	// [lateStartGuard] does not start a handler whose message has spent most of its timeout in the queue. Every
-	// redelivery would wait for cfg.Wait again and be rejected again, so the time in the queue starts after that wait.
+	// [lateStartGuard] does not start a handler whose message has spent most of its timeout in the queue. The first
+	// cfg.Wait of that time must not count. Every redelivery waits that long again, so it would be rejected again.
 	m.queued = time.Now().Add(b.cfg.Wait)
 
 	if isSpurious(msg, m.key) {
@@ -226,8 +227,8 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 		return nil, nil
 	}
 
-	// The leader waits until done is closed. That normally happens when this function returns, but a message that only
-	// waits for its timeout calls yield earlier; see [txRunner.awaitTimeout].
+	// The leader starts no other message until yield closes done. That normally happens when this function returns. A
+	// message that no longer runs, and only waits for its timeout, calls yield earlier; see [txRunner.awaitTimeout].
 	m.yield = sync.OnceFunc(func() { close(done) })
 	defer m.yield()
 
@@ -239,8 +240,8 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	return produced, err
 }
 
-// join adds a message to the queue, and starts the goroutine that handles batches if it is not
-// running.
+// join adds a message to the queue, and starts the leader if it is not running. If the queue now has a full batch,
+// join ends the leader's wait for more messages.
 func (b *batcher) join(m *member) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -265,7 +266,7 @@ func (b *batcher) join(m *member) {
 	}
 }
 
-// stopGathering tells the goroutine that is collecting a batch to stop waiting for more messages.
+// stopGathering tells the leader to stop waiting for more messages.
 func (b *batcher) stopGathering() {
 	select {
 	case b.full <- struct{}{}:
@@ -311,8 +312,8 @@ func (b *batcher) gather() {
 
 // take removes the next batch from the queue, in subscription order. A message that has failed
 // before forms a batch of one, so that it cannot roll back other messages. more reports whether
-// messages remain in the queue. If the queue is empty, take returns nil and the calling goroutine
-// must exit.
+// messages remain in the queue. If the queue is empty, take returns nil and clears b.leading. The leader
+// must then exit, because the next call of join starts another.
 func (b *batcher) take() (batch []*member, more bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -36,10 +36,13 @@ func (b *batcher) run(batch []*member) {
 	}
 }
 
-// handleTogether handles the messages of a batch in one transaction. It returns the messages that still
-// need a separate transaction, for example all of them after a rollback.
+// handleTogether handles the messages of a batch in one transaction. It returns the messages that still need a separate
+// transaction, for example all of them after a rollback. After a rollback, it also undoes the handler's changes to the
+// messages, so that the next run sees them as they were delivered.
 func (b *batcher) handleTogether(batch []*member) (left []*member) {
 	t := &batchTx{b: b, members: batch}
+
+	// runIsolated turns a panic or runtime.Goexit in the handler into an error, so that the leader keeps running.
 	err := runIsolated(func(err *error) { *err = t.transact() })
 	if err == nil {
 		return t.settle()
@@ -79,15 +82,15 @@ type batchTx struct {
 	members    []*member
 	slot       *connpool.Request // the transaction's place in the pool's limit
 	outcomes   []inbox.Outcome   // one per member
-	firsts     *inbox.Firsts     // why duplicates are skipped
+	firsts     *inbox.Firsts     // for each duplicate, the message that came first; only for the log
 	fresh      []*member         // the members passed to the batch handler
 	phaseStart time.Time         // start of the current phase, if durations are measured
 }
 
 // transact inserts the inbox rows and calls the batch handler in one transaction, which is retried after a conflict.
 func (t *batchTx) transact() error {
-	// The batch has the context values of its first message, but not that message's cancellation,
-	// transaction or correlation ID.
+	// The batch has the context values of its first message. The wrappers remove what applies to that message alone:
+	// its cancellation, its transaction, and its correlation ID, which all outgoing messages would otherwise inherit.
 	first := t.members[0]
 	values := delivery.ForSeveral(uow.Detach(context.WithoutCancel(first.ctx)))
 
@@ -108,7 +111,7 @@ func (t *batchTx) transact() error {
 	tries := 0
 	return t.b.work.Do(t.slot, func(ctx context.Context) error {
 		tries++
-		if tries > 1 {
+		if tries > 1 { // the previous call of the handler may have changed the messages
 			restoreMessages(t.members)
 		}
 
@@ -162,8 +165,9 @@ func (t *batchTx) call(ctx context.Context) error {
 	// The guard learns how long the handler takes, so that it does not start a message with too little time left.
 	defer t.b.startGuard.recordTogether(t.members[0], time.Now())
 
-	// If the handler ends the transaction itself, this callback finds out whether it has committed.
-	// The callback reads handlerErr, which keeps its initial value after a panic.
+	// If the handler ends the transaction itself, this callback finds out whether it has committed. The callback reads
+	// handlerErr, which keeps its initial value after a panic. Confirm fails only without a transaction, and ctx has
+	// one.
 	handlerErr := errUnfinished
 	if t.b.store != nil {
 		_ = uow.Confirm(ctx, func(ctx context.Context) (bool, error) {
@@ -175,8 +179,12 @@ func (t *batchTx) call(ctx context.Context) error {
 	contexts := make([]context.Context, len(t.fresh)) // the handler can replace those of the messages
 	keys := func() []inbox.Key { return keysOf(t.fresh) }
 	for i, m := range t.fresh {
-		// Each message keeps its own context values, such as a tenant set by a middleware. It gets the
-		// transaction and the cancellation of the batch.
+		// Each message keeps its own context values, such as a tenant set by a middleware. It gets the transaction and
+		// the cancellation of the batch.
+		//
+		// The two wrappers prevent waits that could never end. Carrier tells the pool's limit that a delivery caused by
+		// the handler is nested in this transaction. Handling tells a store that the handler calls which inbox rows
+		// this transaction has locked.
 		own := &connpool.Carrier{Context: withTenant(m.ctx, m.key), Request: t.slot}
 		inBatch := delivery.WithValuesOf(ctx, uow.Attach(own, ctx))
 		m.msg.SetContext(&delivery.Handling{Context: inBatch, Keys: keys})
@@ -208,10 +216,11 @@ func (t *batchTx) call(ctx context.Context) error {
 }
 
 // beginEffects starts to record whether the handler has effects, such as writes or output, besides calling
-// throttle.Intake. Such effects must not be repeated, so the inbox rows then stay even if the throttled messages die.
+// throttle.Intake. If a message that an intake has stored later dies, the library deletes its inbox row here, so that
+// the message can pass this handler again. That must not happen if the run would repeat other effects.
 //
-// It includes the duplicates. The batch's context has the delivery of the first message, which may be a duplicate, and
-// effects with that context are recorded there.
+// The recording includes the duplicates. The batch's context has the delivery of the first message, which may be a
+// duplicate, and effects with that context are recorded there.
 func (t *batchTx) beginEffects() {
 	for _, m := range t.members {
 		delivery.In(m.ctx).Effects().Begin()

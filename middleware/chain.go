@@ -153,8 +153,8 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	}
 	cfg.warnOfSkippedDeadHook()
 
-	// Only the first middleware calls the application's Consumer function. The others read its result
-	// from the delivery.
+	// Only the first middleware, begin, calls the application's Consumer function. The others read its result from the
+	// delivery, through deliveryConsumer.
 	onDead := &chainHook{
 		hook:  cfg.OnDead,
 		spare: cfg.Transaction.SpareConnections,
@@ -193,6 +193,9 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		s.AmbiguousID = s.Attempts.ReportAmbiguousID
 	}
 
+	// Some subscribers, such as watermill-sql's, put their own transaction in the message's context. SubscriberTx
+	// interrupts a handler that uses that transaction without having joined it, because the inbox row would commit
+	// separately from the handler's writes.
 	s.SubscriberTx = &pipeline.SubscriberTx{Joiner: cfg.Transaction.Joiner}
 	if cfg.Transaction.Joiner != nil {
 		joined := cfg.Transaction
@@ -209,6 +212,8 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		s.DeadLetter = deadLetter
 	}
 
+	// Without an outbox, Watermill would publish the returned messages after the commit, and a crash could lose them.
+	// RefuseOutput fails such a handler instead.
 	if cfg.Outbox != nil {
 		s.Outbox = Outbox(cfg.Outbox)
 		s.Work = cfg.UnitOfWork
@@ -226,13 +231,16 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	), nil
 }
 
-// redelivery returns the settings of the stage that keeps a failed message unacked, and delivers it again in the
-// process, if the subscriber's nack may discard it. If the broker's ack timeout expires meanwhile, the broker requeues
-// the message.
+// redelivery returns the settings of the stage that protects a failed message if the subscriber's nack may discard it.
+// That stage keeps the message unacked, and delivers it again in the process. If the broker's ack timeout expires
+// meanwhile, the broker requeues the message.
 //
-// Two cases are nacked nevertheless. A message that arrives during the backoff of an earlier delivery shows that the
-// broker does requeue. A handler's own nack reaches the broker after Policy.Hold, because the handler may be waiting
-// for a later message, and a chain cannot tell whether the subscriber requeues.
+// Discards reports whether a message needs that protection, given the first and the latest error of its delivery. It
+// returns false in two cases, even for such a subscriber:
+//
+//   - The message has arrived during the backoff of an earlier delivery, which shows that the broker does requeue it.
+//   - The handler has nacked the message itself. That nack reaches the broker after Policy.Hold, because the handler
+//     may be waiting for a later message, and a chain cannot tell whether the subscriber requeues.
 func (c ChainConfig) redelivery() pipeline.Redelivery {
 	return pipeline.Redelivery{
 		Discards: func(ctx context.Context, first, latest error) bool {
@@ -249,6 +257,9 @@ func (c ChainConfig) redelivery() pipeline.Redelivery {
 // message from an inbox subscriber keeps the consumer name that it was stored under, even though
 // the receiving handler has another name. Deduplicating it under the handler's name would miss its
 // inbox row, so it could be processed twice.
+//
+// configured is the application's Consumer function. The middleware also adds onDead to the delivery, for the inbox
+// subscriber, and the handler's entry in backlogs, which keeps the order of messages after a pause.
 func beginDelivery(
 	configured func(*message.Message) string,
 	onDead *chainHook,
@@ -271,8 +282,9 @@ func beginDelivery(
 				route.Handler = onDead
 			}
 
-			// A subscriber can report that the message may have been delivered before. KeepIdentical then acks it if
-			// the inbox already stores it. If ctx has an earlier delivery, the report belongs to that delivery.
+			// A subscriber can report that the message may have been delivered before. KeepIdentical then acks the
+			// message if the inbox already stores it. If ctx already has a delivery, an in-process broker has passed it
+			// on, and the report is about that other message.
 			mayRepeat := delivery.ReceiptIn(ctx).MayRepeat && delivery.In(ctx) == nil
 			delivery.Begin(msg, delivery.Pipeline{
 				Route:         route,

@@ -36,7 +36,8 @@ func (c ChainConfig) pauseStages() *pipeline.Pause {
 }
 
 // pausePlan decides how msg waits for the end of a pause: whether it is stored in the inbox, and otherwise how long
-// it stays unacked before it is nacked.
+// it stays unacked before it is nacked. If the subscriber can stop consuming, pausePlan also makes it stop until the
+// pause ends.
 func (c ChainConfig) pausePlan(msg *message.Message, cache *pauses.Cache) pipeline.PausePlan {
 	ctx := msg.Context()
 	consumer := c.Consumer(msg)
@@ -46,11 +47,13 @@ func (c ChainConfig) pausePlan(msg *message.Message, cache *pauses.Cache) pipeli
 	// Safe means that the message can wait in its broker during the pause, so it need not be stored.
 	plan := pipeline.PausePlan{Hold: cmp.Or(c.Policy.Hold, defaultHold), Safe: traits.KeepsBacklog()}
 
-	// Only Policy.Aside shows that an inbox subscriber delivers stored messages.
+	// A message may be stored only if an inbox subscriber will deliver it, and only Policy.Aside shows that there is
+	// one. A chain with a Joiner never stores paused messages.
 	plan.Store = c.Policy.Aside && c.Transaction.Joiner == nil && !plan.Safe
 
-	// A subscriber that can stop consuming puts a suspension in the context. If that context also has an
-	// earlier delivery, an in-process broker has passed on the suspension of another subscriber.
+	// A subscriber that can stop consuming puts a suspension in the context. d.Context is the context with which the
+	// message arrived. If it already had a delivery, an in-process broker has passed it on, and the suspension belongs
+	// to another subscriber.
 	d := delivery.In(ctx)
 	s := transport.SuspensionIn(ctx)
 	canSuspend := s != nil && delivery.In(d.Context) == nil
@@ -67,7 +70,9 @@ func (c ChainConfig) pausePlan(msg *message.Message, cache *pauses.Cache) pipeli
 		// The subscriber may keep a transaction open while the message is unacked, so the hold is short.
 		plan.Hold = min(plan.Hold, transport.TransactionHold)
 	case traits.Ordering == transport.Unknown && c.Policy.Hold == 0 && ctx.Done() != nil:
-		plan.Hold = 0 // each nack could count toward a delivery limit
+		// Each nack could count toward a delivery limit of this unknown broker. The message therefore stays unacked
+		// without a limit, provided that the subscriber can end the wait by canceling ctx.
+		plan.Hold = 0
 	}
 
 	return plan
@@ -76,11 +81,12 @@ func (c ChainConfig) pausePlan(msg *message.Message, cache *pauses.Cache) pipeli
 // chainBacklogs tracks, for each handler that uses a [Chain], the messages that a pause has moved to the inbox.
 // Later messages are stored behind them, so that they keep their order.
 type chainBacklogs struct {
-	ackDelay  time.Duration
-	byHandler sync.Map
+	ackDelay  time.Duration // the longest delay of a stored message's ack, which slows the subscription down
+	byHandler sync.Map      // by handler name; see hold for the values
 }
 
-// backlogs returns nil unless the chain stores paused messages.
+// backlogs returns an empty chainBacklogs, or nil if the chain stores no paused messages. The condition matches that of
+// PausePlan.Store in pausePlan.
 func (c ChainConfig) backlogs() *chainBacklogs {
 	if !c.Policy.Aside || c.Transaction.Joiner != nil || c.pauseStages() == nil {
 		return nil

@@ -76,8 +76,10 @@ func (h *timedHook) run(ctx context.Context, dead inbox.Dead) error {
 		h.transaction.Reset(countTimeout + commitTime)
 	}
 
+	// cancel is not deferred, because the hook's commit callbacks may still use limited after this function has
+	// returned.
 	limited, cancel := context.WithDeadline(ctx, h.deadline)
-	context.AfterFunc(ctx, cancel) // the hook's commit callbacks may still use the context
+	context.AfterFunc(ctx, cancel)
 
 	if err := h.hook(limited, dead); err != nil {
 		return err

@@ -26,6 +26,9 @@ import (
 // DeadLetter returns an error if topic is empty.
 func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (message.HandlerMiddleware, error) {
 	cfg.setDefaults()
+
+	// On SQS and SNS, CheckAWS fails a dead letter that the service would reject. The function leaves that error
+	// unchanged.
 	publisher = transport.CheckAWS(publisher, cfg.Logger, func(err error) error { return err })
 
 	publisher = printableReasonPublisher{publisher}
@@ -42,14 +45,16 @@ func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (mes
 		logDeadLetterTopic.Log(logger, err, fields)
 	})
 
+	// The poison queue swallows the error once it has published the message, so the stages that need the error run
+	// inside it.
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return publish(logFailure(asReceived(next)))
 	}, nil
 }
 
-// asReceived records the delivery as failed before Watermill's poison queue swallows the error. If
-// the payload was changed, for example decompressed by a middleware, it also restores the original
-// message, so that a replay from the dead-letter topic is not decompressed twice.
+// asReceived records the delivery as failed, so that the outer stages do not take the ack of Watermill's poison queue
+// for a success. If a middleware has changed the payload, for example by decompressing it, asReceived also restores the
+// original message, so that a replay from the dead-letter topic is not decompressed twice.
 func asReceived(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		d := delivery.Of(msg)
@@ -57,7 +62,9 @@ func asReceived(next message.HandlerFunc) message.HandlerFunc {
 		if err == nil {
 			return produced, nil
 		}
-		if d == nil || isPaused(err) { // a paused delivery continues with this message
+
+		// A pause is no failure. The delivery continues with this message after the pause, so msg stays unchanged.
+		if d == nil || isPaused(err) {
 			return produced, err
 		}
 
@@ -100,6 +107,8 @@ func (p intakePublisher) Publish(topic string, messages ...*message.Message) err
 	msg.UUID = cmp.Or(string(stored.Intake.UUID), stored.Intake.MessageID, msg.UUID)
 	msg.Metadata.Set(middleware.PoisonedTopicKey, cmp.Or(stored.Intake.Topic, stored.Topic))
 
+	// The intake's inbox row would make it skip the requeued message as a duplicate. Return deletes that row before it
+	// calls publish, and inserts it again if publish fails.
 	publish := func() error { return p.Publisher.Publish(topic, msg) }
 	if claim, ok := stored.Claim.(delivery.IntakeClaim); ok {
 		return claim.Return(msg.Context(), publish)

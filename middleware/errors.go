@@ -55,12 +55,12 @@ func withReadableText(err error) (readable error) {
 	return err
 }
 
-// expiredError returns the error for a delivery whose context was canceled before its handler started.
-// If the cause was a timeout, expiredError also logs it with the message's ID. Without that log line, a
-// message that times out on every redelivery would go unnoticed.
+// expiredError returns the error for a delivery whose context was canceled before its handler started. The argument
+// when completes the error's text, and says what the delivery was waiting for.
 //
-// For a timeout, it also updates the activity that the console shows, and marks the delivery's failure as logged. The
-// argument when completes the error's text, and says what the delivery was waiting for.
+// That error counts no attempt, so a message that times out on every redelivery could go unnoticed. After a timeout,
+// expiredError therefore logs the message's ID, and counts the timeout in the activity that the console shows. It sets
+// FailureLogged, so that the outer stages do not log the failure again.
 func (c *UnitOfWorkConfig) expiredError(work *uow.UnitOfWork, msg *message.Message, when string, err error) error {
 	err = fmt.Errorf("%w %s: %w", inbox.ErrInterrupted, when, err)
 	if !errors.Is(msg.Context().Err(), context.DeadlineExceeded) {
@@ -114,6 +114,7 @@ func Interrupted(next message.HandlerFunc) message.HandlerFunc {
 			return produced, err
 		}
 
+		// A transient error already counts as no attempt, and ErrAckDeadline must remain an ordinary failure.
 		alreadyClassified := inbox.Transient(err) || errors.Is(err, delivery.ErrAckDeadline)
 		if alreadyClassified {
 			return produced, err
@@ -122,7 +123,8 @@ func Interrupted(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// explainInterruption wraps the error of a canceled delivery. d may be nil.
+// explainInterruption wraps the error of a canceled delivery. If the handler has used up its own time limit, the result
+// counts as an attempt. Any other cancellation becomes [inbox.ErrInterrupted], which does not count. d may be nil.
 func explainInterruption(d *delivery.Delivery, err error) error {
 	if d.ExceededHandleTimeout() {
 		return fmt.Errorf("the delivery exceeded the HandleTimeout of the inbox subscriber: %w", err)

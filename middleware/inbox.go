@@ -119,8 +119,11 @@ func Inbox(store InboxStore, cfg InboxConfig) message.HandlerMiddleware {
 	}
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
+		// The handler's errors count as attempts, even if they resemble the library's transient errors.
 		next = blameHandler(next)
+
 		return func(msg *message.Message) ([]*message.Message, error) {
+			// A probe runs the application's middlewares only to learn the message's ID. It must leave no inbox row.
 			if skipsHandler(msg) {
 				return next(msg)
 			}
@@ -161,9 +164,9 @@ func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc)
 	}
 	defer run.countFailure()
 
-	// Record whether the handler does anything besides calling throttle.Intake, which stores the message for a
-	// throttled consumer. If the message dies there, the library frees this inbox row so that the message can pass the
-	// handler again. The row must stay if that run would repeat other effects, such as writes or output.
+	// A handler can call throttle.Intake, which stores the message for a throttled consumer. If the message dies there,
+	// the library deletes this inbox row, so that the message can pass the handler again. The row must stay if that run
+	// would repeat other effects, such as writes or output. effects records whether there are any.
 	effects := delivery.In(run.ctx).Effects()
 	effects.Begin()
 	produced, run.handlerErr = next(msg)
@@ -176,7 +179,7 @@ func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc)
 }
 
 // begin inserts the inbox row of msg, and registers the callbacks for the end of the transaction.
-// It returns nil and no error if the message is a duplicate.
+// It also adds the message's tenant to the context of msg. It returns nil and no error if the message is a duplicate.
 func (i *inboxMiddleware) begin(msg *message.Message) (*inboxRun, error) {
 	run, err := i.newRun(msg)
 	if err != nil {
@@ -199,6 +202,9 @@ func (i *inboxMiddleware) begin(msg *message.Message) (*inboxRun, error) {
 	// If the handler ends the transaction itself, the unit of work calls confirm to learn whether it has committed.
 	// The error for a missing transaction is ignored, because inboxstore.Disabled needs no transaction.
 	_ = uow.Confirm(run.ctx, run.confirm)
+
+	// AfterCommit returns ErrJoined if the subscriber owns the transaction, because the library cannot observe that
+	// commit.
 	err = uow.AfterCommit(run.ctx, run.committed)
 	run.joined = errors.Is(err, uow.ErrJoined)
 
@@ -240,8 +246,9 @@ func (run *inboxRun) skipOrNack(msg *message.Message, outcome inbox.Outcome, fir
 
 	run.metrics.InFlight.Add(run.ctx, 1, run.key.Consumer)
 
-	// An accepted message is in flight only if its lease is lost. A nack then causes no redelivery,
-	// and needs no delay.
+	// The nack is normally delayed, so that the broker does not redeliver the message while the other delivery is still
+	// running. An accepted message, which has a Claim, is in flight only if this process has lost its lease. Its nack
+	// then causes no redelivery, and needs no delay.
 	if run.key.Claim != nil {
 		return inFlightError{error: inbox.ErrInFlight, hold: 0}
 	}
@@ -362,8 +369,9 @@ func (run *inboxRun) committed() {
 	}
 }
 
-// confirmCommit is the [uow.Confirm] callback for a handler that ended the transaction itself. It reads the
-// inbox rows in new transactions to find out whether the handler committed.
+// confirmCommit is the [uow.Confirm] callback for a handler that ended the transaction itself. It reads the inbox rows
+// in new transactions to find out whether the handler committed, and logs such a commit. handlerErr is the handler's
+// result, which chooses the log line.
 func (i *inboxMiddleware) confirmCommit(
 	ctx context.Context,
 	handlerErr error,

@@ -66,8 +66,9 @@ func SeenFormerly(store Seer, cfg InboxConfig, look func(*message.Message) bool,
 			ctx := msg.Context()
 			key := keyOf(msg, cfg)
 
-			// If a middleware reruns a failed handler with a canceled context, the lookup would fail as an
-			// interruption, which counts no attempt. Return the earlier failure instead.
+			// A middleware can rerun a failed handler with a canceled context, as Watermill's Retry does around
+			// Timeout. The lookup would then fail as an interruption, which counts no attempt, and the message would be
+			// redelivered indefinitely. canceledRerun returns the handler's earlier error instead.
 			if err := canceledRerun(msg); err != nil {
 				return nil, err
 			}
@@ -98,8 +99,8 @@ func SeenFormerly(store Seer, cfg InboxConfig, look func(*message.Message) bool,
 	}
 }
 
-// retryLookup calls lookUp with backoff until it succeeds, ctx is canceled or closing is closed. It
-// passes each error to logError.
+// retryLookup calls lookUp with backoff until it succeeds, and passes its errors to logError. If ctx is canceled or
+// closing is closed first, it returns [inbox.ErrInterrupted], so that the delivery counts as no attempt.
 func retryLookup(ctx context.Context, closing <-chan struct{}, logError func(error), lookUp func() error) error {
 	const (
 		firstDelay = time.Second

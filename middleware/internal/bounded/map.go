@@ -16,10 +16,11 @@ const DefaultLimit = 1000
 type Map[K, V comparable] struct {
 	// Limit is the maximum number of entries. Set it before the first use.
 	Limit int
-	// EvictRandom suits keys that recur in the same order, where the oldest entry is the next to be needed.
+	// EvictRandom evicts a random entry instead of the oldest. Set it if keys recur in the same order, as redelivered
+	// messages do. The oldest entry is then always the next to be needed, so a full map would never have it.
 	EvictRandom bool
 
-	size    atomic.Int64 // lets successful deliveries skip the lock of an empty map
+	size    atomic.Int64 // len(entries); lets Get and Delete skip the lock while the map is empty
 	mu      sync.Mutex
 	entries map[K]entry[V]
 	order   list.List // the keys, oldest first

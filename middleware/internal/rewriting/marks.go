@@ -17,11 +17,13 @@ import (
 // first part has succeeded would be acked as a duplicate after a later part has failed, and that part would be lost.
 
 const (
-	// MarkTimeout is short, because a joined transaction can hold the pool's only connection.
+	// MarkTimeout limits a query for the mark. It is short, because the query needs a second connection, and the
+	// subscriber's transaction can hold the pool's only one.
 	MarkTimeout = time.Second
 	// markRetry is the time until a missing mark is read again, or a failed write is repeated.
 	markRetry = 5 * time.Second
-	// markRenewal is the time until a mark is written again. An erasure by an earlier release can delete it.
+	// markRenewal is the time until a mark is written again. The mark needs renewing, because an erasure by an earlier
+	// release of the library can delete it.
 	markRenewal = time.Hour
 )
 
@@ -75,6 +77,8 @@ func (w *Watcher) observeSplit(d *delivery.Delivery) {
 	}
 
 	c.markWrites.do(key.Consumer, func() time.Duration {
+		// The mark describes the consumer, so it is written even if this delivery is canceled or its transaction rolls
+		// back.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(w.Context)), MarkTimeout)
 		defer cancel()
 		if err := c.Parts.MarkSplitting(ctx, key.Consumer); err != nil {
@@ -105,7 +109,7 @@ func (w *Watcher) LoadMark(timeout time.Duration) error {
 	return err
 }
 
-// RefreshMark calls LoadMark unless this process has done so recently. Most consumers are never marked, and would
+// RefreshMark calls LoadMark at most once per consumer and markRetry. Most consumers are never marked, and would
 // otherwise repeat the query for every stored or failed message.
 func (w *Watcher) RefreshMark() {
 	w.Consumers.markReads.do(w.Entered.Key.Consumer, func() time.Duration {
