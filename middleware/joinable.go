@@ -47,6 +47,8 @@ type joinable struct {
 // immediately cancel that subscription or the running handler. Watermill cancels ctx at shutdown
 // before it calls Close, and the handler must be able to finish.
 func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	// There are two cancellations. stop, below, ends the new deliveries. end cancels the wrapped subscription, and with
+	// it the context of a running handler.
 	inner, end := context.WithCancel(context.WithoutCancel(ctx))
 	in, err := j.Subscriber.Subscribe(inner, topic)
 	if err != nil {
@@ -82,12 +84,15 @@ func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message
 			_ = j.closeOnce() // lets the subscriber commit the acks
 		} else {
 			// Other subscriptions still use the subscriber, so it stays open, and only this subscription is canceled.
-			// The delay gives the subscriber time to commit the last ack.
+			// An immediate cancellation could roll back the last ack, and the wrapper cannot observe that commit. It
+			// therefore allows a quarter of the timeout for it.
 			timer := time.AfterFunc(j.timeout/4, end)
 			defer timer.Stop()
 		}
 
-		for range in { // these messages are not acked, so they are redelivered
+		// Wait until the wrapped subscription has ended and closed its channel. Any messages that still arrive are not
+		// acked, so they are redelivered.
+		for range in {
 		}
 	})
 
@@ -117,6 +122,8 @@ func (j *joinable) deliver(ctx context.Context, in <-chan *message.Message, out 
 			return true
 		}
 
+		// Mark saves the subscriber's context as a value. The Joiner reads it, even after middlewares have replaced the
+		// message's context, to learn when the subscriber ends its transaction.
 		delivered := msg.Context()
 		msg.SetContext(delivery.Mark(delivered))
 
@@ -127,7 +134,8 @@ func (j *joinable) deliver(ctx context.Context, in <-chan *message.Message, out 
 		}
 
 		if !awaitAckOrNack(delivered, msg, ctx.Done()) {
-			// The shutdown has begun while the handler is running, so the handler gets j.timeout to finish.
+			// The shutdown has begun while the handler is running, so the handler gets j.timeout to finish. Under
+			// package router, InterruptIn ends that wait earlier if the router itself stops waiting for handlers.
 			late, cancel := context.WithTimeout(transport.InterruptIn(ctx), j.timeout)
 			defer cancel()
 			return awaitAckOrNack(delivered, msg, late.Done())

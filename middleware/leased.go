@@ -117,8 +117,11 @@ func Leased(work *uow.UnitOfWork, store LeaseStore, cfg LeasedConfig) message.Ha
 	}
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
+		// blameHandler makes the handler's errors count as attempts, even those that look transient. reportingResult
+		// records the result in the delivery for the outer stages.
 		next = blameHandler(next)
 		return reportingResult(func(msg *message.Message) ([]*message.Message, error) {
+			// A probe runs the application's middlewares only to learn the message's ID, so it must not take a lease.
 			if skipsHandler(msg) {
 				return next(msg)
 			}
@@ -138,6 +141,8 @@ type leasedMiddleware struct {
 // handle takes the lease on the message, and runs the handler unless the message is a duplicate or already leased.
 func (l *leasedMiddleware) handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
 	key := keyOf(msg, l.cfg.Inbox)
+
+	// A closing AMQP channel yields empty messages that no producer has sent.
 	if isSpurious(msg, key) {
 		return nil, inbox.ErrPhantom
 	}
@@ -163,6 +168,8 @@ func (l *leasedMiddleware) handle(msg *message.Message, next message.HandlerFunc
 		return nil, inbox.ErrInFlight
 	}
 
+	// The messages that the handler publishes inherit the tenant from its context. The deferred call restores the
+	// original context.
 	defer msg.SetContext(msg.Context())
 	msg.SetContext(withTenant(msg.Context(), key))
 	return h.run(msg, next)
@@ -185,6 +192,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		stopRenewing()
 		msg.SetContext(ctx)
 
+		// The handler has panicked, so the code after its call has not counted the failure.
 		if err == errUnfinished { //nolint:errorlint // unwrapped only if the handler did not return
 			h.metrics.Failed.Add(ctx, 1, h.key.Consumer)
 		}
@@ -192,13 +200,16 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 			return
 		}
 
+		// The run has failed, and a retry or a dead letter needs the original message. A transient error counts as no
+		// attempt, so it does not matter then whether the lease was lost.
 		asDelivered.Restore(msg)
 		lost := h.release(ctx)
 		if inbox.Transient(err) {
 			return
 		}
 
-		// Without the lease, a failure or panic must not dead-letter a message that another delivery now handles.
+		// If the lease is lost, another delivery may be handling the message, so this failure must not dead-letter it.
+		// ErrLeaseLost makes the error transient. A panic is recovered so that it gets that error too.
 		if lost || isClaimLost(context.WithoutCancel(ctx), h.key.Claim, h.duration) {
 			if p := recover(); p != nil {
 				err = middleware.RecoveredPanicError{V: p, Stacktrace: string(debug.Stack())}
@@ -216,6 +227,8 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		collecting, errorReplies = delivery.WithErrorReplies(collecting)
 	}
 
+	// Handling is the handler's context. It tells the library calls that the handler makes, such as Erase, which
+	// message is being handled and in which mode.
 	handling := &delivery.Handling{
 		Context: collecting,
 		Mode:    delivery.InLease,
@@ -227,6 +240,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	msg.SetContext(handling)
 	began := h.metrics.Now(ctx)
 
+	// If the run times out, the watch pings the database at that moment, for excuseTimeout below.
 	timeout := h.watchTimeout(ctx, msg)
 	defer timeout.stop()
 
@@ -237,7 +251,10 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 
 	err = errUnfinished // remains if the handler panics
 	produced, err = next(msg)
-	canceled := ctx.Err() // read first, because stopRenewing can wait for a renewal until the time limit has expired
+
+	// Read this now. stopRenewing can wait for a running renewal, and the time limit may expire during that wait. A
+	// handler that has returned in time would then look canceled.
+	canceled := ctx.Err()
 	timeout.stop()
 	effects.End(len(produced) > 0 || errorReplies.Any())
 
@@ -246,6 +263,8 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	stopRenewing()
 
 	topic := message.PublishTopicFromCtx(ctx)
+
+	// A pause of the consumer has kept the handler from starting, which is not counted as a failure.
 	if isPaused(err) {
 		return nil, err
 	}
@@ -269,9 +288,10 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		return nil, h.excuseTimeout(ctx, timeout, err)
 	}
 
-	// If the handler has returned msg itself, save its delay before it loses the context that has the delay.
+	// The handler may have returned msg itself, with a delay in its context. The next step replaces that context, so
+	// SetDelay copies the delay to the metadata first. It can fail only in a delay generator, and none is configured.
 	if insertsProduced && slices.Contains(produced, msg) {
-		_ = output.SetDelay(delay.PublisherConfig{}, topic, msg) // fails only in a generator
+		_ = output.SetDelay(delay.PublisherConfig{}, topic, msg)
 	}
 	msg.SetContext(ctx)
 
@@ -294,6 +314,8 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		if !insertsProduced {
 			return nil
 		}
+
+		// WithoutDelay keeps the outgoing messages from inheriting a delay from the incoming message's context.
 		return h.cfg.Outbox.Stage(output.WithoutDelay(ctx), topic, produced...)
 	}
 
@@ -334,6 +356,7 @@ func (h *hold) afterTimelySuccess(err error) error {
 	number := dialect.MySQLNumber(err)
 	stoppedByServer := number == killed || number == mariaDBTimeout || number == mySQLTimeout
 
+	// Any class other than dialect.Other is a known problem of the database, such as a conflict or an outage.
 	if wasCanceled(err) || stoppedByServer || h.work.Class(err) != dialect.Other {
 		return delivery.UnrecordedError{Err: err}
 	}
@@ -417,8 +440,11 @@ func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 	return outcome, err
 }
 
-// checkClaim checks the inbox subscriber's lease. The message may have been canceled or erased since it
-// was claimed, or since the handler's last run.
+// checkClaim checks the inbox subscriber's lease. The message may have been canceled or erased since it was claimed, or
+// since the handler's last run.
+//
+// The check also writes: Start records in the message's row that the handler has started, after which it is too late to
+// cancel the message. A claim without Start cannot be checked here, so only markProcessed detects its loss.
 func (h *hold) checkClaim(ctx context.Context) (inbox.Outcome, error) {
 	claim, ok := h.key.Claim.(delivery.Starter)
 	if !ok {
@@ -461,7 +487,9 @@ func (h *hold) complete(msg *message.Message, stage func(context.Context) error)
 
 		err := h.markProcessed(ctx)
 		if errors.Is(err, inbox.ErrLeaseLost) && tries > 1 {
-			// The lease may have ended because an earlier try has committed.
+			// An earlier try may have committed and lost only the response. That commit has ended the lease, so this
+			// try finds it lost. TryBegin serves as the lookup: Duplicate means that the message is processed. Any
+			// other result returns the error below, which rolls back whatever TryBegin has inserted.
 			outcome, lookErr := h.store.TryBegin(ctx, h.key)
 			if lookErr == nil && outcome == inbox.Duplicate {
 				return nil, nil
@@ -471,8 +499,10 @@ func (h *hold) complete(msg *message.Message, stage func(context.Context) error)
 			return nil, err
 		}
 
+		// beforeCommit makes the writes that other stages need to commit together with the inbox row. ErrStore makes
+		// unitOfWork.handle repeat this transaction, without running the handler again.
 		if err := beforeCommit(ctx, h.key); err != nil {
-			return nil, fmt.Errorf("%w: %w", inbox.ErrStore, err) // retried without the handler
+			return nil, fmt.Errorf("%w: %w", inbox.ErrStore, err)
 		}
 
 		return nil, stage(ctx)

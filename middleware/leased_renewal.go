@@ -19,7 +19,7 @@ import (
 //
 // A lease reserves a message for one delivery, and its token proves the ownership to the store. An accepted message
 // (one stored with Accept) already has the lease of the inbox subscriber that delivers it. That lease is called a
-// claim, and this file only checks it.
+// claim. The subscriber renews and releases it, so this file only checks it.
 
 // errRenewalOutage accompanies an [inbox.ErrLeaseLost] whose cause was an unavailable database. [Attempts] makes a
 // message back off if it keeps losing its lease, but ignores these losses, which say nothing about the message.
@@ -112,7 +112,8 @@ func (h *hold) watchClaim(ctx context.Context, claim delivery.Starter, lose cont
 	}
 }
 
-// renewOnce renews the lease once. The timeout keeps a slow renewal from delaying the next.
+// renewOnce renews the lease once, in a separate transaction. Its timeout is the interval between renewals, so that a
+// slow renewal does not delay the next. If the pool is full, ForLease lets it use a connection outside the pool.
 func (h *hold) renewOnce(ctx context.Context) error {
 	const minTimeout = 50 * time.Millisecond
 	ctx, cancel := context.WithTimeout(connpool.ForLease(ctx, h.duration), max(h.duration/4, minTimeout))
@@ -123,9 +124,12 @@ func (h *hold) renewOnce(ctx context.Context) error {
 	})
 }
 
-// isBusy reports whether a renewal has only waited too long for a reachable database. The handler then continues,
-// because it may be the cause, and its next run would end in the same way. Its lease token stays valid until
-// another delivery takes over.
+// isBusy reports whether err, the error of a renewal or release, only means a long wait or a conflict in a reachable
+// database. It pings the database to find out.
+//
+// renew lets the handler continue in that case. The handler's own work may be what keeps the database busy, so
+// canceling it would only lead to another run that ends in the same way. The lease token stays valid after the lease
+// has expired, until another delivery takes over.
 func (h *hold) isBusy(ctx context.Context, err error) bool {
 	onlyWaited := errors.Is(err, context.DeadlineExceeded) || h.work.Class(err) == dialect.Retryable
 	return onlyWaited && h.responds(ctx)
@@ -142,13 +146,18 @@ const (
 // counts no attempt, and would replace the handler's failure. release therefore retries while the database is only
 // busy, until the lease expires.
 func (h *hold) release(ctx context.Context) (lost bool) {
-	if h.key.Claim != nil { // this writes nothing, but tells the inbox that the handler failed
+	// The inbox subscriber releases a claim itself, after the nack. ReleaseLease writes nothing for a claim, and only
+	// notes in memory that this run has stored no result.
+	if h.key.Claim != nil {
 		_ = h.store.ReleaseLease(ctx, h.key, h.lease)
 		return false
 	}
 
-	held := false // a try has found the lease, and may have committed despite its error
+	// held is set once a try has found the lease. If that try commits but its response is lost, the retry gets
+	// ErrLeaseLost. That error then does not mean that another delivery has taken over.
+	held := false
 	try := func() error {
+		// The run may have failed because ctx was canceled, and the lease must be released nevertheless.
 		detached := context.WithoutCancel(uow.Detach(ctx))
 		ctx, cancel := context.WithTimeout(connpool.ForLease(detached, h.duration), releaseTimeout)
 		defer cancel()
@@ -187,11 +196,18 @@ func isClaimLost(ctx context.Context, claim inbox.Claim, d time.Duration) bool {
 	}
 	ctx, cancel := context.WithTimeout(connpool.ForLease(ctx, d), releaseTimeout)
 	defer cancel()
+
+	// Start also records that the handler has started. It already has, so the call only serves as a check here. An
+	// error confirms nothing.
 	outcome, err := starter.Start(ctx)
 	return err == nil && outcome != inbox.Fresh
 }
 
-// mayReleaseLater reports whether a release has only found the database busy, and the delivery can still wait.
+// mayReleaseLater reports whether a release has only found the database busy, and the delivery can still wait. It can
+// ping the database.
+//
+// A canceled delivery stops waiting, unless the cause is its ack deadline. Without a [delivery.Delivery], the cause is
+// unknown, so any cancellation of ctx ends the wait.
 func (h *hold) mayReleaseLater(ctx context.Context, err error) bool {
 	d := delivery.In(ctx)
 	if d == nil && ctx.Err() != nil {

@@ -58,6 +58,8 @@ func reportDuplicate(
 func reportingResult(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) (produced []*message.Message, err error) {
 		d := delivery.Of(msg)
+
+		// The middleware is used without the outer stages, so nothing would read the result.
 		if d == nil {
 			return next(msg)
 		}
@@ -66,6 +68,7 @@ func reportingResult(next message.HandlerFunc) message.HandlerFunc {
 			return nil, err
 		}
 
+		// Clear the outcome of an earlier run. Leave then records this run as handled, duplicate or failed.
 		d.Report(delivery.Unknown, nil)
 		err = errUnfinished // remains if next panics
 		defer func() { d.Leave(err) }()
@@ -74,9 +77,11 @@ func reportingResult(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// canceledRerun returns the error of the previous run if an application's middleware reruns a failed
-// handler with a canceled context, as Watermill's Retry does around Timeout. Reporting that rerun as
-// an interruption would hide the failure, and the message would be redelivered indefinitely.
+// canceledRerun returns the error of the previous run if that run has failed and the context of msg is canceled.
+//
+// This happens if the application places Watermill's Retry around its Timeout. The handler fails, Timeout leaves a
+// canceled context in the message, and Retry runs the inner stages again with it. They would report an interruption,
+// which counts as no attempt and replaces the real failure. The message would be redelivered indefinitely.
 func canceledRerun(msg *message.Message) error {
 	if msg.Context().Err() == nil {
 		return nil

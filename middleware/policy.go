@@ -87,7 +87,10 @@ func (p permanentError) Unwrap() error { return p.error }
 // only the error inside it and drop all wrappers around it.
 type hiddenPermanentError struct{ error }
 
+// Is and As replace an Unwrap method, through which errors.As would find the hidden error. They pass on every query
+// except the one for a backoff.PermanentError.
 func (u hiddenPermanentError) Is(target error) bool { return errors.Is(u.error, target) }
+
 func (u hiddenPermanentError) As(target any) bool {
 	_, mark := target.(**backoff.PermanentError)
 	return !mark && errors.As(u.error, target)
@@ -180,15 +183,15 @@ func (p RetryPolicy) earliest(attempts int) (total time.Duration) {
 	return total
 }
 
-// unstoredBackoff returns the backoff to use after a failure to store a message as dead. After the
-// schedule ends, its last delay repeats.
+// unstoredBackoff returns the backoff after the store has failed to mark a message as dead. The message is then retried
+// beyond its limit, so the last delay of the schedule repeats. attempts is the number of failed deliveries.
 func (p RetryPolicy) unstoredBackoff(attempts int) time.Duration {
 	if len(p.Pauses) > 0 {
 		return p.scheduled(attempts)
 	}
 
 	// Without a schedule, the backoff starts at one second, and doubles for each attempt beyond the limit.
-	const maxDoublings = 8
+	const maxDoublings = 8 // 256 seconds
 	extraAttempts := max(0, attempts-max(1, p.MaxAttempts))
 	return time.Second << min(extraAttempts, maxDoublings)
 }
@@ -203,14 +206,16 @@ func RetryAfter(err error) time.Duration {
 	return 0
 }
 
-// unlimitedBackoff returns the backoff after a nack or a failure of the dead hook. It follows the
-// schedule, but within limits: such a message is retried indefinitely, and the schedule's last delay can be
-// milliseconds or hours.
+// unlimitedBackoff returns the backoff for a failure that is retried without a limit on attempts, such as a nack, a
+// lost lease or a failure of the dead hook. attempts is the number of such failures.
+//
+// It follows the schedule, whose last delay can be milliseconds or hours. A minimum that doubles with each failure
+// prevents an endless tight loop, and a maximum keeps the message from waiting for hours.
 func (p RetryPolicy) unlimitedBackoff(attempts int) time.Duration {
 	const (
 		first        = 10 * time.Millisecond
 		longest      = 5 * time.Minute
-		maxDoublings = 15
+		maxDoublings = 15 // the first doubling at which the minimum exceeds longest
 	)
 
 	shortest := first << min(attempts, maxDoublings)

@@ -21,7 +21,7 @@ import (
 type queue struct {
 	mu      sync.Mutex
 	waiting []*member
-	drained func() // if set, is called when the last message leaves
+	drained func() // Batch only: ends the leader's wait for more messages; called under mu if leave empties the queue
 }
 
 // leave removes a message from the queue. It returns false if the message has already been taken
@@ -59,7 +59,7 @@ type member struct {
 	answered     chan struct{}     // closed once answer is set
 	answer       answer
 	queued       time.Time // when the wait for a transaction began
-	yield        func()    // if set, lets the queue continue; further calls have no effect
+	yield        func()    // Batch only: closes the answer early, so that the leader continues; idempotent
 	failedBefore bool      // Batch only; see failedIDs
 
 	// Shared only.
@@ -155,6 +155,7 @@ func (m *member) runCommitHooks() {
 		}
 	}()
 
+	// Settle runs the hooks that the handler has registered on its share of the transaction.
 	const committed = true
 	m.loan.Settle(committed)
 	settled = true
@@ -164,8 +165,10 @@ func (m *member) runCommitHooks() {
 	}
 }
 
-// staysSeparate reports whether the redelivery of a message needs a separate transaction after err. A
-// message that has failed, was nacked or has timed out would probably roll back other messages again.
+// staysSeparate reports whether the redelivery of a message needs a separate transaction after err. A message that has
+// failed, was nacked or has timed out would probably roll back other messages again. errTooLate counts as a timeout:
+// the message has waited too long for its handler to start. Other transient errors, such as an outage, say nothing
+// about the message.
 func (m *member) staysSeparate(err error) bool {
 	if err == nil {
 		return false
@@ -191,6 +194,7 @@ func (f *failedIDs) has(id string) bool {
 
 // note adds id to the set if its message has failed, and removes it otherwise.
 func (f *failedIDs) note(id string, failed bool) {
+	// An empty ID identifies no message, so it is never added.
 	if failed && id != "" {
 		f.ids.Set(id, true)
 	} else {

@@ -50,7 +50,9 @@ func Retry(retry RetryConfig, cfg InboxConfig) message.HandlerMiddleware {
 	retry.MaxInterval = cmp.Or(retry.MaxInterval, 10*time.Second)
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		if retry.Tries > 1 { // a failure that a retry may fix is not logged as an error
+		// Each failed run is logged below the error level, because a retry may fix it. The delivery's final failure is
+		// logged as an error. With a single try, the two lines would report the same failure.
+		if retry.Tries > 1 {
 			next = logFailures(cfg, logRun)(next)
 		}
 		next = retry.withBackoff(markPermanent(next, retry.Permanent))
@@ -84,9 +86,10 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 			abandoned := d.Result().AbandonedBy
 			produced, err := next(msg)
 
-			// On MySQL, a canceled statement of the previous try can keep running and hold its locks. A try that has
-			// only waited for those locks returns that earlier try's error, which is abandoned. The handler has not
-			// run, so the try does not count.
+			// On MySQL, a statement that timed out in an earlier try can keep running on the server, and keep the
+			// message's inbox row locked. abandoned is the error of that earlier try, or nil. If this try has only
+			// waited for the lock, the unit of work returns abandoned again. The handler has not run, so this try does
+			// not count.
 			if abandoned != nil && errors.Is(err, abandoned) {
 				try--
 			}
@@ -99,13 +102,17 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 			}
 
 			d.Report(delivery.Failed, err)
-			if isPaused(err) { // the delivery continues after the pause, or is stored
+
+			// A pause of the consumer has stopped the run. The message is stored or continues after the pause, so the
+			// changes of the middlewares must be undone. The error is transient, so the next check returns it.
+			if isPaused(err) {
 				original.Restore(msg)
 			}
 			if try >= c.Tries || !ShouldRetry(middleware.RetryParams{Err: err}) {
 				return produced, err
 			}
 
+			// A delay that the error requests replaces the backoff, which then starts again at Interval.
 			delay := delays.NextBackOff()
 			var requested *backoff.RetryAfterError
 			if errors.As(err, &requested) {
@@ -190,7 +197,7 @@ func logRun(_ context.Context, logger watermill.LoggerAdapter, err error, fields
 	logRunFailed.Log(logger, fields.Add(watermill.LogFields{"error": err.Error()}))
 }
 
-// logDelivery logs a failed delivery, and records in the delivery that its failure is logged.
+// logDelivery logs a failed delivery. It sets FailureLogged, so that package router does not log the failure again.
 func logDelivery(ctx context.Context, logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
 	if d := delivery.In(ctx); d != nil {
 		d.FailureLogged.Store(true)

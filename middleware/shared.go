@@ -102,6 +102,7 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 	cfg.UnitOfWork.setDefaultsFor(cfg.Inbox)
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
+		// blameHandler makes the handler's errors count as attempts, even those that look transient.
 		next = blameHandler(next)
 		withOutbox := next
 		if cfg.Outbox != nil {
@@ -137,6 +138,7 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 		}
 
 		return reportingResult(func(msg *message.Message) ([]*message.Message, error) {
+			// A probe runs the application's middlewares only to learn the message's ID, so it must not be queued.
 			if skipsHandler(msg) {
 				return next(msg)
 			}
@@ -155,7 +157,7 @@ type sharer struct {
 	next         message.HandlerFunc                       // the handler
 	handleAlone  func(*member) ([]*message.Message, error) // next in a separate transaction
 	inbox        *inboxMiddleware                          // provides the metrics, logs and commit checks of Inbox
-	startGuard   *lateStartGuard                           // shared with handleAlone
+	startGuard   *lateStartGuard                           // learns how long the handler takes; handleAlone consults it
 	failedBefore failedIDs
 
 	queue          // its mutex also guards the fields below
@@ -163,7 +165,7 @@ type sharer struct {
 	lateTimer      *time.Timer   // calls releaseLate; not nil while messages are queued
 	handlerTime    time.Duration // moving average of the fastest handler run per transaction
 	suspendedUntil time.Time     // sharing is suspended until this time
-	measured       bool          // a shared transaction has succeeded
+	measured       bool          // handlerTime has its first sample
 	slots          int           // the pool's limit on handler transactions; 0 if it is unlimited or not yet known
 
 	separateOutputUntil time.Time // returned messages are inserted per message until this time
@@ -178,8 +180,8 @@ const (
 	driverUnsafe
 )
 
-// isDriverSafe reports whether the driver is safe for shared transactions. It caches the first successful
-// check, and warns once if the driver is unsafe.
+// isDriverSafe reports whether the driver is safe for shared transactions. The check queries the database with the
+// context of m. isDriverSafe caches the first result without an error, and warns once if the driver is unsafe.
 func (s *sharer) isDriverSafe(m *member) bool {
 	if state := s.driver.Load(); state != driverUnchecked {
 		return state == driverSafe
@@ -232,6 +234,8 @@ func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
 		return s.handleSeparately(m)
 	}
 
+	// If ok is false, the message was canceled in the queue. Otherwise done is nil, or a channel that tells a waiting
+	// leader when the separate transaction has ended.
 	done, ok := s.await(m)
 	if !ok {
 		const when = "while the message was queued for a shared transaction"
@@ -302,6 +306,8 @@ func (s *sharer) join(m *member) bool {
 		s.lateTimer = time.AfterFunc(maxQueueWait, s.releaseLate)
 	}
 
+	// share is the number of messages for one transaction. Fewer messages wait for an active leader, so that they share
+	// a commit. Another leader starts if they fill a transaction, or if no leader will take them soon.
 	needsLeader := !hasActiveLeader || len(s.waiting) >= share
 	if mayAddLeader && needsLeader {
 		l := &leader{since: now}
@@ -312,7 +318,8 @@ func (s *sharer) join(m *member) bool {
 	return true
 }
 
-// releaseLate gives a separate transaction to each message that has been queued for maxQueueWait.
+// releaseLate gives a separate transaction to each message that has been queued for maxQueueWait. It then sets
+// lateTimer for the oldest remaining message, if there is one.
 func (s *sharer) releaseLate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -465,9 +472,11 @@ func (s *sharer) suspend(lost time.Duration) {
 	s.suspendedUntil = time.Now().Add(min(suspensionFactor*lost, maxSuspension))
 }
 
-// recordHandlerTime updates s.handlerTime, the moving average of the handler's duration, with the fastest handler run
-// of a transaction. Slower runs are ignored, because they may include time spent waiting for a CPU.
-// It also records the pool's current limit. ran is false if all messages were duplicates.
+// recordHandlerTime updates s.handlerTime, the moving average of the handler's duration, with quickest, the fastest
+// handler run of a transaction. Slower runs are ignored, because they may include time spent waiting for a CPU. ran is
+// false if all messages were duplicates, and quickest is then 0.
+//
+// It also records slots, the pool's current limit on handler transactions, for planTransactions.
 func (s *sharer) recordHandlerTime(ran bool, quickest time.Duration, slots int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -23,10 +23,12 @@ import (
 //   - A handler writes to the outbox after an earlier one returned a message with an ordering key.
 var errOutputTogether = errors.New("the returned messages could not be inserted together")
 
-// bufferOutput lets the outbox buffer the returned messages until [sharedTx.flush]. It requires a
-// store that blocks a handler's commit, which would lose the buffered messages.
+// bufferOutput sets t.output, which lets the outbox buffer the returned messages until [sharedTx.flush]. A handler that
+// committed the transaction would lose the buffered messages. Only a store that inserts all inbox rows together blocks
+// such a commit, so nothing is buffered if t.insertsRowsSingly is set.
 //
-// The outbox does not buffer if the insert could depend on a handler's search_path or SET LOCAL:
+// The outbox itself decides whether to buffer, and leaves t.output.Buffer nil if it does not. A buffered insert runs
+// after later handlers, so the outbox declines if their search_path or SET LOCAL could affect that insert:
 //   - The process runs no forwarder, and the dialect does not name the schema.
 //   - The outbox store is wrapped.
 //   - The table has a trigger, a rule, row-level security, partitions, an added column or check
@@ -55,6 +57,7 @@ func (t *sharedTx) call(ctx context.Context, msg *message.Message) ([]*message.M
 		return produced, nil
 	}
 
+	// This context offers the buffer to the outbox, which otherwise inserts the messages immediately.
 	if t.output != nil {
 		ctx = &output.Context{Context: ctx, Shared: t.output}
 	}

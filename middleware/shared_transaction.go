@@ -25,8 +25,9 @@ import (
 // This file runs one shared transaction, in the goroutine of a [leader]. The goroutines that deliver its messages
 // wait meanwhile.
 //
-// A member is one of those messages. The leader either replies that the member is finished, or releases it, so that
-// its own goroutine handles it in a separate transaction. A round is one try to handle a group of members together.
+// A member is one of those messages. The leader either replies that the member is finished, or releases it, so that its
+// own goroutine handles it in a separate transaction. A round is one try to handle a group of members together. The
+// pool limits how many handler transactions are open, and a slot is the permission to open one.
 
 // SharedStore is a [BatchStore] that can safely insert all inbox rows of a shared transaction
 // before the first handler runs. It must prevent a handler from committing early, which would mark
@@ -48,8 +49,9 @@ type SharedStore interface {
 // transaction.
 const maxRounds = 4
 
-// handleTogether handles the messages in one transaction, and returns those that need separate
-// transactions. If a message fails, the others are retried together.
+// handleTogether handles the messages in one transaction, and returns those that need separate transactions. If a
+// message fails, the others are retried together. If the transaction fails as a whole, or in every round,
+// handleTogether suspends sharing for new messages too, unless the cause is a lock timeout.
 func (s *sharer) handleTogether(members []*member) (left []*member) {
 	began := time.Now()
 	for round := 1; len(members) > 1; round++ {
@@ -214,6 +216,8 @@ func (t *sharedTx) transact() error {
 // handleAll is the body of the transaction. It inserts the inbox rows, runs the handler for each new message,
 // and inserts the buffered output.
 func (t *sharedTx) handleAll(ctx context.Context) error {
+	// The hook learns the outcome even if a handler ends the transaction itself. ctx carries a transaction, so the hook
+	// can be registered.
 	_ = t.work.AfterEnd(ctx, func(committed bool) { t.committed = committed })
 
 	t.phaseStart = t.inbox.metrics.Now(ctx)
@@ -266,6 +270,7 @@ func (t *sharedTx) handleAll(ctx context.Context) error {
 		}
 	}
 
+	// The fastest run and the pool's limit determine how many shared transactions run from now on.
 	t.recordHandlerTime(len(t.ran) > 0, t.quickest, t.slot.Limit())
 	return nil
 }
@@ -389,7 +394,9 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 	}
 	t.err = errUnfinished // remains if the handler panics
 
-	// The handler gets the context of its own message, which the timer cancels if the run is slow.
+	// The handler gets the context of its own message, which the timer cancels if the run is slow. The Carrier adds the
+	// transaction's slot to it. A delivery that the handler causes and waits for is thereby recognized as nested, and
+	// does not wait for the slot that its cause occupies.
 	run := &sharedRun{slot: connpool.Carrier{Context: withTenant(m.ctx, m.key), Request: t.slot}}
 	own, cancel := context.WithCancelCause(&run.slot)
 	run.cancel = cancel
@@ -401,6 +408,7 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 	own, m.loan = uow.Lend(own, ctx)
 	t.ran = append(t.ran, m)
 
+	// Handling tells the library calls that the handler makes, such as Erase, which messages share the transaction.
 	handling := &run.handling
 	handling.Context = own
 	handling.Mode = delivery.InShared
@@ -426,7 +434,8 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 	produced, err := t.call(own, m.msg)
 	effects.End(len(produced) > 0)
 
-	// The guard learns how long the handler takes, so that it does not start a message with too little time left.
+	// startGuard learns how long the handler takes, so that a later separate transaction does not start the handler
+	// with too little time left.
 	t.startGuard.recordTogether(m, start)
 	took := time.Since(start)
 	if len(t.ran) == 1 || took < t.quickest {
@@ -471,7 +480,9 @@ func errorOfRun(ctx context.Context, msg *message.Message, handlerErr error) err
 	return ctx.Err()
 }
 
-// complete runs the steps between the success of a message's handler and the commit.
+// complete runs the steps between the success of a message's handler and the commit: the writes that other stages need
+// to commit together with the inbox row, and the store's Complete. If needsSeparate is set, it fails the run instead;
+// see errSeparate.
 func (t *sharedTx) complete(ctx context.Context, m *member, needsSeparate bool) error {
 	if needsSeparate {
 		return errSeparate
@@ -491,6 +502,8 @@ func (t *sharedTx) settle() (left []*member) {
 
 	for i, m := range t.members {
 		switch {
+		// InFlight is also the placeholder of a message whose row was never inserted, because an earlier handler
+		// committed; see insertRows.
 		case t.outcomes[i] == inbox.InFlight, slices.Contains(t.failed, m):
 			m.asDelivered.Restore(m.msg)
 			left = append(left, m)

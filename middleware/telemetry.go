@@ -51,6 +51,7 @@ func Telemetry(cfg InboxConfig) message.HandlerMiddleware {
 			returned = true
 
 			if err != nil {
+				// Watermill nacks a delivery that returns an error. Abandoned is the counter of nacked deliveries.
 				metrics.Abandoned.Add(ctx, 1, cfg.Consumer(msg))
 			}
 			if span.IsRecording() {
@@ -116,13 +117,15 @@ func describeSpan(msg *message.Message, consumer string) (topic string, attribut
 	}
 }
 
-// withActivity makes the counters in metrics also count the activity that the console shows. The
-// store itself counts dead messages.
+// withActivity adds listeners to the counters of handled and failed messages in metrics, and returns metrics. The
+// listeners pass each count to the store's activity recorder, whose figures the console shows. The store itself counts
+// dead messages.
 func withActivity[Store any](store Store, metrics *telemetry.Inbox) *telemetry.Inbox {
+	// The store's unit of work is the key by which activity.Count finds the recorder.
 	work := activity.WorkOf(store)
 	count := func(kind activity.Kind) telemetry.Listener {
 		return func(n int64, consumer string) {
-			if consumer != "" { // an empty name means the outbox
+			if consumer != "" { // the activity under an empty name is that of the outbox
 				activity.Count(work, consumer, kind, n)
 			}
 		}

@@ -78,8 +78,9 @@ func (c *UnitOfWorkConfig) setDefaults() {
 	}
 }
 
-// setDefaultsFor also takes the consumer from cfg. A transaction of several messages has that name,
-// and the pool would count a second name as a second consumer.
+// setDefaultsFor is like setDefaults, but Consumer defaults to that of cfg. [Shared] and [Batch] name a transaction of
+// several messages after the inbox's consumer. If their separate transactions had another name, the pool would count
+// them as a second consumer, with its own share of the connections.
 func (c *UnitOfWorkConfig) setDefaultsFor(cfg InboxConfig) {
 	if c.Consumer == nil {
 		c.Consumer = cfg.Consumer
@@ -200,7 +201,7 @@ type txRunner struct {
 	*unitOfWork
 	ctx         context.Context
 	msg         *message.Message
-	member      *member
+	member      *member // nil unless the message has waited in a queue
 	next        message.HandlerFunc
 	asDelivered delivery.Snapshot
 
@@ -212,7 +213,7 @@ type txRunner struct {
 	produced  []*message.Message
 
 	// These fields describe all calls of once.
-	reachedHandler bool          // a transaction has passed the deduplication; set when it fails
+	reachedHandler bool          // a failed transaction has got past the deduplication; see settleAbandoned
 	timeout        *timeoutWatch // nil until a transaction has begun, and without a time limit
 
 	lostTransactions int                         // see maxLostConnections
@@ -260,6 +261,8 @@ func (r *txRunner) once() error {
 			}
 			conflicts++
 		case waits < min(maxLockWaitRetries, r.cfg.Retries) && r.isLockTimeout(err):
+			// Each retry after a lock wait timeout gets the full number of conflict retries, and their backoff starts
+			// again. No delay is added, because the transaction has just waited.
 			conflicts = 0
 			waits++
 		default:
@@ -272,7 +275,9 @@ func (r *txRunner) once() error {
 
 // try runs the handler in the transaction of ctx.
 func (r *txRunner) try(ctx context.Context) (err error) {
-	// The first run does not start if the wait for the transaction has left it too little time.
+	// The first run does not start if the wait for the transaction has left it too little time. It would time out,
+	// which counts as an attempt, whereas errTooLate does not. The deferred call tells startGuard how long the run
+	// took.
 	deadline, bounded := deadlineOf(ctx, r.msg)
 	if bounded && r.runsHandler && r.tries == 0 {
 		queued := r.began
@@ -328,6 +333,8 @@ func (r *txRunner) awaitRetry(err error) error {
 		r.awaitTimeout()
 	}
 
+	// An inFlightError means that the inbox stage has found another delivery handling the message. Its field hold is
+	// how long this delivery should last, including the time that it has already waited for the inbox row.
 	var taken inFlightError
 	inFlight := inbox.Transient(err) && errors.As(err, &taken)
 	if ran && !inFlight {
@@ -344,7 +351,9 @@ func (r *txRunner) awaitRetry(err error) error {
 		return err
 	}
 
-	// An ErrStore is transient too, but it can mean an outage, which the code below waits out.
+	// Waiting for the database does not help a canceled delivery, an invalid key or undecodable message (isUnusable),
+	// or a transient error that needs a redelivery. An ErrStore is transient too, but it can mean an outage, which the
+	// code below waits out.
 	needsRedelivery := inbox.Transient(err) && !errors.Is(err, inbox.ErrStore)
 	if ended || isUnusable(err) || needsRedelivery {
 		return err
@@ -355,7 +364,9 @@ func (r *txRunner) awaitRetry(err error) error {
 		return err
 	}
 
-	// A handler that loses its transaction in every run would otherwise be retried indefinitely.
+	// If the database is reachable, the handler may have caused the loss, for example by staying idle for too long. It
+	// would then lose every transaction, so these retries are limited. A failure of the server's disk also leaves the
+	// database reachable, but is not the handler's fault.
 	handlerMayBeCause := ran && reachable && !dialect.DiskFailure(err)
 	if handlerMayBeCause {
 		r.lostTransactions++
@@ -383,10 +394,12 @@ func (r *txRunner) awaitRetry(err error) error {
 // The message then times out like any other that is waiting for a transaction.
 func (r *txRunner) awaitTimeout() {
 	if r.member != nil && r.member.yield != nil {
-		r.member.yield() // or the messages behind it would time out too
+		// The leader of a batch waits for this message. Let it continue, or the queued messages would time out too.
+		r.member.yield()
 	}
 
-	// The wait has its own limit, because a middleware may have detached r.ctx from HandleTimeout.
+	// The deadline normally cancels r.ctx, which ends the sleep. The extra second lets that cancellation come first.
+	// The sleep needs its own limit, because a middleware may have detached r.ctx from HandleTimeout.
 	deadline, _ := deadlineOf(r.ctx, r.msg)
 	timeutil.Sleep(r.ctx, time.Until(deadline)+time.Second, r.cfg.Closing)
 }
@@ -397,9 +410,9 @@ func storeFailed(err error) bool { return errors.Is(err, inbox.ErrStore) && inbo
 // maxLockWaitRetries limits the retries after a lock wait timeout. It is low because each wait is long.
 const maxLockWaitRetries = 2
 
-// isLockTimeout reports whether err is a lock wait timeout that should be retried. That applies only to
-// MySQL and MariaDB, where every lock wait has a timeout by default. On other databases, such a
-// timeout is one that the handler chose to set, so it is an ordinary failure.
+// isLockTimeout reports whether err is a lock wait timeout that should be retried. That applies only to MySQL and
+// MariaDB, which Stepwise identifies, because every lock wait there has a timeout by default. On other databases, such
+// a timeout is one that the handler chose to set, so it is an ordinary failure.
 func (u *unitOfWork) isLockTimeout(err error) bool {
 	return err != nil && u.work.Dialect().Stepwise() && u.work.Class(err) == dialect.LockTimeout
 }
@@ -410,8 +423,8 @@ func (u *unitOfWork) isLockTimeout(err error) bool {
 // It can ping the database. Both results are true if only this transaction was lost. The handler may have caused that,
 // so [txRunner.awaitRetry] limits such retries.
 func (u *unitOfWork) unavailable(ctx context.Context, err error) (unavailable, reachable bool) {
-	// An operation of this middleware's transaction has failed, such as its begin or commit. The same
-	// error from one of the handler's own calls does not qualify.
+	// txFailed means that an operation of this middleware's transaction has failed, such as its begin or commit. The
+	// handler can get the same error from its own calls, but its errors are marked as Blamed, and do not qualify.
 	var op *uow.OpError
 	txFailed := errors.As(err, &op) && op.Work == u.work && !pipeline.Blamed(err)
 
@@ -419,8 +432,9 @@ func (u *unitOfWork) unavailable(ctx context.Context, err error) (unavailable, r
 		return true, false // the handler has not run
 	}
 
-	// The handler's own timeout has closed the connection. The ping at the end of this function would
-	// mistake a frozen database for a busy pool.
+	// A timeout that the handler has set itself has closed the connection, perhaps because the database is frozen. The
+	// ping at the end of this function takes its own timeout for a busy pool, so it would miss that. respondsPromptly
+	// also pings outside the pool.
 	if txFailed && wasCanceled(err) && !u.respondsPromptly() {
 		return true, false
 	}

@@ -35,12 +35,16 @@ func (r *txRunner) settleAbandoned(err error) error {
 		return err
 	}
 
+	// This call has not reached the handler. If an earlier run has abandoned a statement, a transient error is taken
+	// for a wait for that statement's locks.
 	earlier := d.Result().AbandonedBy
 	if earlier == nil || !inbox.Transient(err) {
 		return err
 	}
 
-	// A shutdown or an outage interrupts the attempt, as it does after any other failed run.
+	// The transient error stays if the delivery is interrupted, for example by a shutdown, or if the database does not
+	// answer a ping. Those cases count as no attempt after any other failed run either. A missed ack deadline cancels
+	// the delivery too, but it does count.
 	interrupted := r.isClosing() || (d.Interrupted() && !d.MissedAckDeadline())
 	if interrupted || !r.respondsPromptly() {
 		return err
@@ -57,8 +61,8 @@ func (r *txRunner) isClosing() bool {
 	}
 }
 
-// abandonedStatement reports whether err is a failure of the handler in which a timeout has closed the
-// transaction's connection.
+// abandonedStatement reports whether err is a failure of the handler in which a timeout has closed the transaction's
+// connection. The closed connection shows as a failure to end the transaction of r.work.
 func (r *txRunner) abandonedStatement(err error) bool {
 	if inbox.Transient(err) || !wasCanceled(err) {
 		return false

@@ -12,12 +12,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// errTooLate ends a transaction whose handler [lateStartGuard] has not started. It counts as no attempt.
+// errTooLate ends a transaction in which [lateStartGuard] has kept the handler from starting. It counts as no attempt.
 var errTooLate = fmt.Errorf("%w: the wait for a connection left the handler too little time", inbox.ErrInterrupted)
 
-// lateStartGuard keeps a handler from starting if the wait for its transaction has used up the message's
-// timeout. Transactions are granted in order, so under a backlog each goes to the message that is
-// closest to its deadline. Every handler would time out, and each timeout would count as an attempt.
+// lateStartGuard keeps a handler from starting if the wait for its transaction has used up most of the message's
+// timeout.
+//
+// Transactions are granted in the order of arrival. Under a backlog, each therefore goes to the message that has waited
+// longest and has the least time left. Without this check, every handler would time out, and each timeout would count
+// as an attempt.
 type lateStartGuard struct {
 	longest atomic.Int64 // the longest run of the handler, as a time.Duration
 	// overran holds the messages whose handler ran past its deadline. They are never too late, so
@@ -62,8 +65,12 @@ func (d *lateStartGuard) record(id string, queued, began, deadline time.Time) {
 	d.overran.note(id, overran)
 
 	waited := began.Sub(queued)
+
+	// The run had most of the message's time and still overran, so it probably hung. Its duration says nothing about
+	// the time that other messages need. A run that overran after a longer wait may just have started late, and shows
+	// that the handler needs at least that long.
 	if overran && took > waited {
-		return // a run that hangs says nothing about the time that other messages need
+		return
 	}
 
 	// Raise the maximum, which concurrent runs may be raising too.

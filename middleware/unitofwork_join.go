@@ -61,6 +61,9 @@ func (u *unitOfWork) handleJoined(
 	succeeded := false
 
 	delivered := ctx // has the subscriber's deadline, which a middleware can shorten or hide
+
+	// afterJoin collects the functions that the inner stages want to run after a success, such as counting the message
+	// as handled.
 	var afterJoin []func()
 	d := delivery.Of(msg)
 	if d != nil {
@@ -74,7 +77,8 @@ func (u *unitOfWork) handleJoined(
 	workCtx, cancel, late := beforeDeadline(ctx, delivered)
 	defer cancel()
 
-	hadTimeToStart := workCtx.Err() == nil // otherwise the deadline is too close to start
+	// If workCtx has already expired, the deadline is too close, and Join does not start the handler.
+	hadTimeToStart := workCtx.Err() == nil
 	stopRollback := u.rollBackAt(late, msg, with)
 	defer func() {
 		stopRollback() // also needed if the handler panics
@@ -84,6 +88,7 @@ func (u *unitOfWork) handleJoined(
 		}
 	}()
 
+	// A timeout during a database outage does not count as an attempt.
 	timeout := u.watchTimeout(workCtx, msg)
 	defer func() {
 		timeout.stop()
@@ -99,6 +104,7 @@ func (u *unitOfWork) handleJoined(
 			return err
 		}
 
+		// txLookupContext records it if the handler gets the transaction from the subscriber's package.
 		msg.SetContext(txLookupContext{ctx})
 		var err error
 		produced, err = next(msg)
@@ -143,6 +149,8 @@ func (u *unitOfWork) handleJoined(
 		// A conflict needs a new transaction, so the subscriber's transaction must end.
 		return nil, u.rollBack(msg, with, ran, err)
 
+	// Every redelivery would fail in this transaction, so it must end too. If the handler has run, it may spoil the
+	// next transaction in the same way, so spoiledError makes the redelivery back off.
 	case u.leavesTxUnusable(err):
 		err = u.rollBack(msg, with, ran, err)
 		if ran {
@@ -151,7 +159,8 @@ func (u *unitOfWork) handleJoined(
 		return nil, err
 
 	case workCtx.Err() != nil && ctx.Err() == nil:
-		// Only the early cancellation has occurred; the delivery's own deadline is still ahead.
+		// Only the early cancellation has occurred; the delivery's own deadline is still ahead. with.Interrupt is set
+		// if the driver's transaction is not safe for concurrent use, which is when delayNack must return early.
 		nackEarly := hadTimeToStart && with.Interrupt != nil
 		u.delayNack(delivered, nackEarly)
 		return nil, fmt.Errorf("%w: the context is canceled shortly before the delivery's deadline, because the subscriber may commit the joined transaction at that deadline; raise the subscriber's ack deadline: %w",
@@ -210,10 +219,12 @@ func providing(provide func(context.Context) context.Context, next message.Handl
 	}
 }
 
-// deadlineError returns the error for a delivery that was canceled shortly before its deadline.
-// With package router, a handler that ran out of time gets [delivery.ErrAckDeadline], which counts
-// as a failure. Other cases, such as a shortened deadline or a timeout while waiting for the inbox, get
-// [inbox.ErrInterrupted], which does not count.
+// deadlineError returns the error for a delivery that was canceled shortly before its deadline. ran is true if the
+// inner stages were called, and err is their result.
+//
+// With package router, a handler that ran out of time gets [delivery.ErrAckDeadline], which counts as an attempt. The
+// other cases get [inbox.ErrInterrupted], which does not count. Examples are a timeout while waiting for the inbox, and
+// a deadline of which a pause or an earlier nack had already used a part (Shortened).
 func deadlineError(ctx context.Context, ran bool, err error) error {
 	d := delivery.In(ctx)
 	handlerRanOut := ran && !inbox.Transient(err)
@@ -300,7 +311,7 @@ func (u *unitOfWork) rollBackAt(late time.Time, msg *message.Message, with uow.J
 	timer := time.AfterFunc(time.Until(late), func() {
 		defer done.Done()
 		logHandlerIgnoresContext.Log(u.cfg.Logger, context.DeadlineExceeded, fields)
-		_ = interrupt()
+		_ = interrupt() // stop reports a rollback whatever the result, so the run fails
 	})
 
 	return sync.OnceValue(func() bool {
@@ -312,8 +323,9 @@ func (u *unitOfWork) rollBackAt(late time.Time, msg *message.Message, with uow.J
 	})
 }
 
-// checkJoinedIsolation reports a joined transaction whose level is weaker than the configured level.
-// A subscriber always uses the same level, so the check ends once it has passed.
+// checkJoinedIsolation logs a warning if the joined transaction's level is weaker than the configured level, and
+// returns an error if Config.Strict rejects that. It checks only levels above Read Committed. A subscriber always uses
+// the same level, so the check is skipped once it has passed.
 func (u *unitOfWork) checkJoinedIsolation(ctx context.Context) error {
 	level := u.cfg.Isolation
 	if level == sql.LevelDefault {

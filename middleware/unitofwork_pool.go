@@ -19,9 +19,11 @@ import (
 // This file connects handler transactions to package connpool, which limits how many are open, and reports
 // stalled transactions back to the logger.
 
-// poolRequest returns the context with which to begin a handler transaction, so that the pool's limit
-// applies to it. The context carries no transaction. members are the messages that share the
-// transaction, if there are several.
+// poolRequest returns the context with which to begin a handler transaction, so that the pool's limit applies to it.
+// Any transaction that ctx carries is removed, so that a new one begins.
+//
+// members are the messages that share the transaction, if there are several. The request gets their contexts, because
+// the cancellation of any of them ends the wait for the limit.
 func (c *UnitOfWorkConfig) poolRequest(ctx context.Context, consumer string, members ...*member) *connpool.Request {
 	r := &connpool.Request{
 		Context:  txmark.Remove(ctx),
@@ -80,7 +82,8 @@ func (r *poolReporter) ReportStall(s connpool.Stall) {
 	logHandlersStalled.Log(r.Logger, fields)
 }
 
-// txOptions returns the options with which to begin a handler transaction.
+// txOptions returns the options with which to begin a handler transaction: more, and the isolation level if one is
+// configured.
 func (c *UnitOfWorkConfig) txOptions(more ...uow.Option) []uow.Option {
 	if c.Isolation != sql.LevelDefault {
 		return append(more, uow.At(c.Isolation))

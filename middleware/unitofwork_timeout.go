@@ -33,6 +33,8 @@ type timeoutWatch struct {
 // watchTimeout starts the watch for a run with the context ctx. The caller must call stop when the run has ended.
 // It returns nil if the run has no time limit.
 func (u *unitOfWork) watchTimeout(ctx context.Context, msg *message.Message) *timeoutWatch {
+	// A subscriber's ack deadline is a time limit too, but the context does not always show it. Some subscribers just
+	// cancel the context when the ack is overdue.
 	_, hasDeadline := deadlineOf(ctx, msg)
 	d := delivery.In(ctx)
 	hasAckDeadline := d != nil && (d.CancelsAtDeadline || d.AckDeadline > 0)
@@ -67,10 +69,12 @@ func (w *timeoutWatch) excuse(err error) error {
 // excuseTimeout is like [timeoutWatch.excuse] for a leased handler, but also covers a timeout that the handler has set
 // itself. The handler has no transaction whose failure would reveal an outage.
 func (u *unitOfWork) excuseTimeout(ctx context.Context, watch *timeoutWatch, err error) error {
+	// The run's own context has ended, so the watch knows whether the database was reachable at that moment.
 	if ctx.Err() != nil {
 		return watch.excuse(err)
 	}
 
+	// The run's context is still live, so a timeout in err is the handler's own. The watch has not pinged for it.
 	if wasCanceled(err) && mayBeOutage(err) && !u.respondsPromptly() {
 		return interruptedByOutage(err)
 	}
@@ -78,8 +82,8 @@ func (u *unitOfWork) excuseTimeout(ctx context.Context, watch *timeoutWatch, err
 }
 
 // mayBeOutage reports whether an outage can excuse err. A transient error needs no excuse. An error that is permanent
-// or requests a retry delay is not excused either: the message would be redelivered immediately, and the handler would
-// repeat its remote call against its own request.
+// or requests a retry delay is not excused either. With such an error, the handler has asked for no retry or for a
+// later one, but an excused message is redelivered immediately.
 func mayBeOutage(err error) bool {
 	return err != nil && !inbox.Transient(err) && !IsPermanent(err) && RetryAfter(err) <= 0
 }
@@ -134,7 +138,8 @@ func (u *unitOfWork) respondsPromptly() bool {
 	}
 }
 
-// ping returns nil if the database has answered before ctx is canceled.
+// ping returns nil if the database has answered before ctx is canceled. A rejection because the server has too many
+// connections counts as an answer.
 func (u *unitOfWork) ping(ctx context.Context) error {
 	err := u.work.Ping(ctx)
 	if err != nil && !health.AtConnectionLimit(err) {

@@ -88,7 +88,6 @@ func requireHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		return nil
 	}
 
-	// MySQL creates the tables before goose records the migration, which is safe to rerun.
 	if d.Stepwise() {
 		// DDL is not transactional on MySQL, so a crash can leave the tables without goose's record of them. The
 		// history table then shows that goose was at work, and the first migration is safe to rerun.
@@ -142,6 +141,7 @@ func checkPostgresPrivileges(ctx context.Context, db *sql.DB, d dialect.Dialect)
 
 // newestKnownVersion returns the number of the latest migration that this release knows.
 func newestKnownVersion(d dialect.Dialect) (version int64) {
+	// Glob fails only for a malformed pattern. A file whose name has no number is not a migration.
 	files, _ := fs.Glob(d.Migrations, "*.sql")
 	for _, name := range files {
 		if number, err := goose.NumericComponent(name); err == nil {
@@ -172,9 +172,9 @@ func locateTable(ctx context.Context, db session, d dialect.Dialect, name string
 	}
 }
 
-// locatePostgres implements locateTable for PostgreSQL.
+// locatePostgres implements locateTable for PostgreSQL. An empty schema means the session's current schema. It finds
+// only ordinary and partitioned tables (relkind r and p).
 func locatePostgres(ctx context.Context, db session, schema, name string) (table string, exists bool, err error) {
-
 	err = db.QueryRowContext(ctx, fmt.Sprintf(`
 		SELECT format('%%I.%%I', n.nspname, c.relname) FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
 		WHERE c.relname = '%s' AND c.relkind IN ('r', 'p') AND n.nspname = coalesce(nullif('%s', ''), current_schema())`, name, schema)).Scan(&table)

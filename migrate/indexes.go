@@ -107,8 +107,10 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 // buildMissing builds the missing indexes. Each round asks the catalog what is missing, and runs one statement.
 // table is the table of the last statement that it ran, so that the caller can clean up after a failure.
 //
-// The limits on failed rounds start again whenever the number of missing statements reaches a new low, because
-// that shows progress. Rounds that wait for another session's lock do not count, so only ctx limits that wait.
+// tries counts the rounds whose statement has conflicted with another build or has returned no error. timeouts counts
+// those that the session's timeout has ended. Both start again whenever the number of missing statements reaches a new
+// low, because that shows progress. Rounds that wait for another session's lock do not count, so only ctx limits that
+// wait.
 func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table string, lastErr error) {
 	const (
 		maxTries    = 10
@@ -149,7 +151,8 @@ func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table str
 			table = next.table
 			lastErr = alterIndex(ctx, db, d, next.statement, buildStatements)
 			if lastErr == nil {
-				// This error is returned only if the following rounds show no progress.
+				// A statement can succeed without building its index, so only the next round's catalog query proves
+				// progress. This error is returned if maxTries rounds show none.
 				lastErr = errors.New("an index is still missing; this statement had no effect: " + next.statement)
 				tries++
 				continue
@@ -196,8 +199,8 @@ func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table str
 	return table, lastErr
 }
 
-// isConcurrentIndexChange reports whether err means that another session changed the same index's
-// catalog entry concurrently. PostgreSQL reports this as an internal error.
+// isConcurrentIndexChange reports whether err means that another session changed the same index's catalog entry
+// concurrently. PostgreSQL reports this as an internal error (XX000), and MySQL as a duplicate index name.
 func isConcurrentIndexChange(err error) bool {
 	code := introspect.CodeOf(err)
 	onPostgres := code.SQLState == "XX000" && strings.Contains(err.Error(), "concurrently")
@@ -205,8 +208,9 @@ func isConcurrentIndexChange(err error) bool {
 	return code.MySQL == duplicateIndex || onPostgres
 }
 
-// buildSmall builds the missing indexes of the tables that are small and idle. Writes that arrive
-// during a build may wait for it.
+// buildSmall builds the missing indexes of the tables that are small and idle. Writes that arrive during a build may
+// wait for it. A failure on one table does not stop the others. Its callers ignore the error, because [BuildIndexes]
+// builds whatever is still missing.
 func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if len(indexMigrations(d)) == 0 || migratedByNewerRelease(ctx, db, d) {
 		return nil
@@ -218,7 +222,7 @@ func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		return err
 	})
 
-	// These builds run in a transaction, where PostgreSQL does not allow CONCURRENTLY.
+	// On PostgreSQL, withLockTimeout runs each build in a transaction, where CONCURRENTLY is not allowed.
 	byTable := map[string][]string{}
 	for _, m := range missing {
 		byTable[m.table] = append(byTable[m.table], strings.Replace(m.statement, " CONCURRENTLY", "", 1))
@@ -292,8 +296,9 @@ func dropIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect, version int
 
 // alterIndex runs a statement that builds or drops an index while services are running.
 //
-// pending lists the statements that have yet to run; see [execOnOneNode]. On MySQL, writers queue behind a
-// statement that waits for its table lock, so that wait is limited.
+// On a multi-primary MySQL cluster, [execOnOneNode] calls pending to list the statements that have yet to run, and
+// skips one that another node has run. On MySQL, writers queue behind a statement that waits for its table lock, so
+// that wait is limited.
 func alterIndex(ctx context.Context, db *sql.DB, d dialect.Dialect, statement string, pending pendingStatements) error {
 	run := func(s session) error { return execOnOneNode(ctx, db, s, d, statement, pending) }
 	switch {

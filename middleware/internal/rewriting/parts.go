@@ -53,18 +53,21 @@ func withParts(r identity.Record, key inbox.Key, parts []string) identity.Record
 	return r
 }
 
-// partKeys returns the keys of the message's known parts. The idempotency key is known for at most one
-// part, and can be an estimate.
+// partKeys returns the keys of the message's known parts. r has only one tenant and idempotency key, which can be an
+// estimate, so only the first part gets them.
 //
 // [Strategy.Bury] uses the keys to find out whether all known parts are processed.
 func partKeys(r identity.Record) (keys []inbox.Key) {
 	for _, id := range partsOf(r) {
 		key := inbox.Key{Consumer: r.Key.Consumer, MessageID: id}
+
+		// For a split message, OfRow returns the ID of the first part.
 		if id == identity.OfRow(r.Key.MessageID, r.Details.Origin) {
 			key.Tenant = r.Key.Tenant
 			key.IdempotencyKey = r.Key.IdempotencyKey
 		}
 
+		// Claim is the inbox subscriber's lease on the row, so it belongs only to the part that has the row's ID.
 		if id == r.Key.MessageID {
 			key.Claim = r.Key.Claim
 		}
@@ -75,11 +78,15 @@ func partKeys(r identity.Record) (keys []inbox.Key) {
 	return keys
 }
 
-// mayBeSplit reports whether it is unknown if the message's ID stands for all of it, or only for a part.
+// mayBeSplit reports whether it is unknown if the message's ID stands for all of it, or only for a first part.
+//
+// A run ends at its first failure, so a single recorded part may be the whole message, or be followed by others. An
+// unconfirmed inner ID leaves the same question open. With two or more parts, the message is known to be split, so the
+// result is false.
 func mayBeSplit(r identity.Record) bool {
 	parts := len(partsOf(r))
 	if parts > 0 {
-		return parts == 1 // a failed run reveals no part after the first
+		return parts == 1
 	}
 	return r.Details.InnerID != "" && !r.Details.KeyConfirmed
 }
@@ -87,6 +94,8 @@ func mayBeSplit(r identity.Record) bool {
 // CountedIDs returns the IDs under which earlier failures of a running message can be counted.
 // queued is true if a failure moves the message to the retry queue.
 func CountedIDs(r identity.Record, queued bool) []string {
+	// The record's ID is the only candidate if the inbox stage has not computed a key, if the message already has a
+	// row, or if the middlewares have not changed the ID.
 	key, ok := r.Delivery.Confirmed()
 	if !ok || r.Delivery.Stored != nil || key.MessageID == r.Key.MessageID {
 		return []string{r.Key.MessageID}

@@ -16,7 +16,8 @@ import (
 // probe runs the application's middlewares without the handler. It returns the delivery that they passed to
 // the inbox stage, or nil if they failed or cannot be run in this way.
 //
-// It also sets s.lastProbe, and lets the watcher record any changed ID or part.
+// It also sets s.lastProbe, and lets the watcher record any changed ID or part, which can write to the store. Unless a
+// middleware has filtered the message out, it marks the real delivery as passed on.
 func (s *Strategy) probe(ctx context.Context) *delivery.Delivery {
 	if s.next == nil {
 		return nil
@@ -57,12 +58,16 @@ func (s *Strategy) probedRecord(ctx context.Context) identity.Record {
 	r := *s.watcher.Entered
 	host := s.watcher.Host
 
-	// A middleware can crash the process too, so CountBeforeStart also counts the probe while it runs.
+	// If the retry policy asks for it, CountBeforeStart stores a failure before the probe runs, because a middleware
+	// can crash the process. Uncount removes that failure afterward, so it remains only after a crash. advanceCount is
+	// the message's number of failures including this one, or 0 if nothing was stored.
 	advanceCount := host.CountBeforeStart()
 	if advanceCount > 0 {
 		defer host.Uncount()
 	}
-	if advanceCount > 1 { // an earlier count remains, so an earlier probe may have crashed
+
+	// A failure from an earlier delivery remains. That delivery's probe may have crashed, so no probe runs now.
+	if advanceCount > 1 {
 		return r
 	}
 
@@ -76,16 +81,23 @@ func (s *Strategy) probedRecord(ctx context.Context) identity.Record {
 		return r
 	}
 
+	// The row records that the middlewares have seen the message. If one of them later acks it without calling the
+	// handler, the message becomes dead instead of being lost.
 	r.Details.PassedOn = true
 	return withParts(r, key, d.Parts())
 }
 
-// probeFailed is like probe, but also runs after an ack timeout. Cancel, Erase and Purge need the final IDs,
-// and a middleware that splits the message reveals a part only after the previous part has succeeded.
+// probeFailed probes after a failed run. Cancel, Erase and Purge need the final IDs of all parts. The failed run has
+// not revealed them, because a middleware passes on a part only after the previous part has succeeded.
+//
+// A missed ack deadline has canceled ctx, so the probe then gets a new context that lasts for storeTimeout.
 func (s *Strategy) probeFailed(ctx context.Context) *delivery.Delivery {
 	d := s.watcher.Entered.Delivery
+
+	// Config.Strict has failed this delivery because a middleware changed its ID. A probe looks like a success to the
+	// middlewares, and they must not act on one for a rejected message.
 	if identity.ChangedID(d) && identity.LogIDChanged.Rejected(s.watcher.Consumers.Logger) {
-		return nil // Config.Strict has failed the delivery, so the middlewares must not act on a success
+		return nil
 	}
 	if !d.MissedAckDeadline() {
 		return s.probe(ctx)

@@ -21,10 +21,12 @@ import (
 // commit finishes the row, so a failure or crash would lose the later parts. This file keeps the message in a
 // separate row, the remainder, until all parts have succeeded.
 //
-// A consumer is marked once it is known to give a message's ID to a part; see marks.go. Only then can the remainder be
-// stored in that part's own transaction.
+// A consumer is marked once it is known to give a message's ID to a part; see marks.go. For a marked consumer,
+// keepingRemainder stores the remainder in that part's own transaction. For any other consumer, the split shows only
+// when the second part arrives, and NextPart stores the remainder then.
 
-// remainderDelay is how long the remaining parts wait after a crash.
+// remainderDelay is how long after its insert the remainder becomes due. A successful delivery deletes the remainder,
+// so this is how long the remaining parts wait after a crash.
 const remainderDelay = time.Minute
 
 // remainder returns the record of a separate row for a message that the inbox delivers. A part with the
@@ -36,6 +38,7 @@ func (w *Watcher) remainder() (remainder identity.Record, ok bool) {
 	details := &r.Details
 	id := r.Key.MessageID
 
+	// A broker's message has no row that a part could finish.
 	if d.Stored == nil {
 		return r, false
 	}
@@ -47,6 +50,7 @@ func (w *Watcher) remainder() (remainder identity.Record, ok bool) {
 		return r, false
 	}
 
+	// Both the row and this delivery can know parts. A run ends at its first failure, so the longer list is used.
 	parts := partsOf(r)
 	if seen := d.Parts(); len(seen) > len(parts) {
 		parts = seen
@@ -66,8 +70,12 @@ func (w *Watcher) remainder() (remainder identity.Record, ok bool) {
 	r.Key.Claim = nil
 
 	if identity.HasFixedKey(d.Stored) {
-		// TransportID, InnerID and the digest make the release of row format 2 skip the first part,
-		// whatever MessageID returns.
+		// The row's key is not recomputed for such a message, as for one from Accept. The remainder is stored like a
+		// broker's failed message instead, under "ID#DIGEST", and FromAccepted records where it came from.
+		//
+		// An older release, which writes row format 2, may deliver the remainder and must skip the processed first
+		// part. TransportID tells it to rely on the stored ID, whatever the application's MessageID function returns.
+		// InnerID and the digest give it that ID.
 		details.Origin = rowformat.Origin{
 			Broker:       true,
 			Undecorated:  true,
@@ -80,21 +88,23 @@ func (w *Watcher) remainder() (remainder identity.Record, ok bool) {
 		return r.Qualified(id), true
 	}
 
-	// The row's key may be that of one part, so it is not confirmed for the whole message. PassedOn records that the
-	// middlewares have seen the message. If one of them later acks it without calling the handler, it becomes dead.
+	// InnerID is needed only if the delivered row has another ID than the one with which the message first arrived.
 	details.InnerID = ""
 	if details.DeliveredID != "" {
 		details.InnerID = id
 	}
 
+	// The row's key may be that of one part, so it is not confirmed for the whole message. PassedOn records that the
+	// middlewares have seen the message. If one of them later acks it without calling the handler, it becomes dead.
 	details.Parts = encodeParts(parts...)
 	details.KeyConfirmed = false
 	details.PassedOn = true
 	return r.Qualified(r.ContentDigest()), true
 }
 
-// NextPart is called if the application's middlewares pass on a message again. If an earlier part has finished the
-// delivered row without storing the remainder, NextPart stores it now. After an error, msg must not run.
+// NextPart is called when the application's middlewares pass on a second or later message for one delivery. If a part
+// has had the message's own ID, it marks the consumer, also in the store. If that part has finished the delivered row
+// without storing the remainder, NextPart stores it now. After an error, msg must not run.
 func (w *Watcher) NextPart(msg *message.Message) error {
 	d := w.Entered.Delivery
 	w.Consumers.Key(msg) // records the part's ID in d
@@ -108,7 +118,8 @@ func (w *Watcher) NextPart(msg *message.Message) error {
 		return nil
 	}
 
-	// The consumer was not marked yet when the earlier part committed.
+	// If the row is handled, the earlier part has committed before the consumer was marked, and has stored no
+	// remainder. Detach makes the write commit separately, whatever happens to the next part.
 	state, err := w.Host.State(w.Entered.Key)
 	if state == inbox.StateHandled {
 		err = w.keepRemainder(uow.Detach(w.Context))
@@ -125,9 +136,13 @@ func (w *Watcher) NextPart(msg *message.Message) error {
 func (w *Watcher) keepingRemainder(next message.HandlerFunc) message.HandlerFunc {
 	d := w.Entered.Delivery
 	row := messageKey(w.Entered.Key)
+
+	// Another process may have marked the consumer, so read the mark from the store if that is due.
 	w.RefreshMark()
 
 	return func(msg *message.Message) ([]*message.Message, error) {
+		// BeforeCommit runs in the transaction of each part that has succeeded. It holds a single function, so keep
+		// must call the one that an outer stage has set, and that function is restored afterward.
 		outer := d.BeforeCommit.Load()
 		keep := func(ctx context.Context, key inbox.Key) error {
 			if messageKey(key) == row && w.isMarked() {
@@ -151,7 +166,8 @@ func (w *Watcher) keepingRemainder(next message.HandlerFunc) message.HandlerFunc
 
 		produced, err := next(msg)
 
-		// If all parts have succeeded, nothing remains.
+		// If all parts have succeeded, Retire deletes the remainder. The outcome is checked too, because a middleware
+		// can drop the error of a part.
 		outcome, _ := d.Outcome()
 		succeeded := err == nil && outcome != delivery.Failed
 		if succeeded && w.hasRemainder.Load() {
@@ -163,7 +179,8 @@ func (w *Watcher) keepingRemainder(next message.HandlerFunc) message.HandlerFunc
 	}
 }
 
-// keepRemainder stores the remainder of a running message, in the transaction of ctx if there is one.
+// keepRemainder stores the remainder of a running message in the retry queue, in the transaction of ctx if there is
+// one. It does nothing for a custom store, whose Consumers.Parts is nil.
 func (w *Watcher) keepRemainder(ctx context.Context) error {
 	r, ok := w.remainder()
 	if !ok || w.Consumers.Parts == nil {

@@ -31,8 +31,11 @@ func NewStrategy(w *Watcher, next message.HandlerFunc) *Strategy {
 	return &Strategy{watcher: w, next: next}
 }
 
-// Waiting implements [identity.Strategy]. It probes if the middlewares have changed an identity, or if an
-// idempotency key may depend on them. Any key may do so until a message has passed them in this process.
+// Waiting implements [identity.Strategy]. It returns the record of a message that is stored before its handler has run,
+// for example during a pause.
+//
+// It probes if the middlewares have changed an ID or split a message, or if the idempotency key may depend on them.
+// That last case is assumed until a message has passed the middlewares with its ID unchanged in this process.
 func (s *Strategy) Waiting(ctx context.Context) identity.Record {
 	w := s.watcher
 	r := *s.watcher.Entered
@@ -61,8 +64,11 @@ func (s *Strategy) Paused(ctx context.Context, known func(inbox.Key) bool) (r id
 	return r, duplicate, nil
 }
 
-// Queued implements [identity.Strategy]. It gives r the ID of its row. Until a probe has run, it keeps r from
-// replacing a row with that ID, so that Taken can probe first.
+// Queued implements [identity.Strategy]. It gives r the ID of its row in the retry queue.
+//
+// A row with that ID may exist already. With IDsStable, the store would take it for the same message and could replace
+// it. Until a probe has run, Queued therefore sets IDsUnknown. The store then reports a differing row as taken, and
+// Taken probes.
 func (s *Strategy) Queued(ctx context.Context, r identity.Record) identity.Record {
 	r = s.withOrigin(ctx, r).Distinct()
 	if s.mayRecheck() && r.Details.IDs == delivery.IDsStable && !r.Details.GeneratedID {
@@ -177,10 +183,14 @@ func (s *Strategy) Duplicate(r identity.Record, known func(inbox.Key) bool) (inb
 	key := r.Message()
 	delivered := s.watcher.Entered.Key
 
+	// The key stands for the whole message. The lookup is needless after a failure in the inner stages (FailedInside),
+	// because the inbox stage has then found that the message is no duplicate.
 	if r.Distinction == "" && !r.Delivery.Result().FailedInside && known(key) {
 		return key, true
 	}
-	if r.Distinct().Key.MessageID != r.Key.MessageID && known(key) { // it was canceled or erased under its generated ID
+
+	// The message would get a row with a generated ID. It is a duplicate if it was canceled or erased under that ID.
+	if r.Distinct().Key.MessageID != r.Key.MessageID && known(key) {
 		return key, true
 	}
 	if !slices.Contains(partsOf(r), delivered.MessageID) {
@@ -192,8 +202,11 @@ func (s *Strategy) Duplicate(r identity.Record, known func(inbox.Key) bool) (inb
 	return delivered, state == inbox.StateCanceled
 }
 
-// Bury implements [identity.Strategy]. A message whose known parts are processed is kept, because it may have
-// further parts. Its hook does not run, because it may have none.
+// Bury implements [identity.Strategy]. It calls write to store the message as dead. The second argument of write,
+// mayBeProcessed, makes the store keep the message although its ID is processed, and skip the dead hook.
+//
+// That is needed if all known parts are processed. Further parts may exist, so the message must be kept. It may also be
+// completely processed, so the hook must not compensate for it.
 func (s *Strategy) Bury(r identity.Record, hasHook bool, write func(identity.Record, bool) error) error {
 	unprocessed := func(key inbox.Key) bool { return !s.watcher.Host.Known(key) }
 	keys := partKeys(r)
@@ -244,9 +257,12 @@ func forDeadHook(r identity.Record, whole bool) identity.Record {
 	return r
 }
 
-// Repeats implements [identity.Strategy]. It returns the overdue messages of which this delivery is a redelivery.
-// All of known have its ID and payload, and equal also have its metadata. If that does not decide, Repeats runs the
-// middlewares to compare the keys.
+// Repeats implements [identity.Strategy]. An overdue message is one that was stored after it missed its ack deadline,
+// so its broker delivers it again. Repeats returns the overdue messages of which this delivery is such a redelivery.
+//
+// known, which is not empty, has the overdue messages with this delivery's ID and payload. equal has those of them
+// whose metadata matches too. If that does not decide, Repeats runs the middlewares to compare the keys. If that run
+// misses the deadline too, it sets Slow on the presumed messages, so that later redeliveries skip the run.
 func (s *Strategy) Repeats(ctx context.Context, known, equal []*identity.Overdue) []*identity.Overdue {
 	r := s.watcher.Entered
 	changesIDs := r.Changes.ID.Load()
@@ -254,7 +270,8 @@ func (s *Strategy) Repeats(ctx context.Context, known, equal []*identity.Overdue
 		return equal
 	}
 
-	// The metadata can differ in a timestamp, or in an entry from which a middleware derives the identity.
+	// presumed is the result if the middlewares reveal no key. Different metadata can be a mere timestamp, so it is
+	// normally ignored. A middleware that changes IDs may derive them from the metadata, which must then be equal.
 	presumed := known
 	if changesIDs {
 		presumed = equal

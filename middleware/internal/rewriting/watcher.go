@@ -104,7 +104,8 @@ func (w *Watcher) isRewritten() bool {
 }
 
 // Run calls next, which runs the application's middlewares and the handler. It then records whether those middlewares
-// have changed the ID or split the message.
+// have changed the ID or split the message. For a stored message, it can also write and delete a row that protects the
+// later parts from a crash; see keepingRemainder.
 func (w *Watcher) Run(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
 	d := w.Entered.Delivery
 	if d.Stored != nil {
@@ -116,7 +117,9 @@ func (w *Watcher) Run(msg *message.Message, next message.HandlerFunc) ([]*messag
 	return produced, err
 }
 
-// observe records what the middlewares have done to the identity of d. It warns once per consumer if they change IDs.
+// observe records what the middlewares have done to the identity of d, which later deliveries of the consumer consult.
+// If a part has had the message's own ID, it marks the consumer, also in the store. It warns once per consumer if the
+// middlewares change IDs.
 func (w *Watcher) observe(d *delivery.Delivery) {
 	w.observeSplit(d)
 	if w.Entered.Changes.Observe(d) {
@@ -131,15 +134,15 @@ func (w *Watcher) observe(d *delivery.Delivery) {
 func (w *Watcher) CheckFailure(cause error) error {
 	d := w.Entered.Delivery
 
-	// If a run has finished the row of an accepted message, a nack would not repeat the delivery. The check
-	// must therefore outlast an outage.
+	// Only an accepted message has a Claim. If its run has passed the inbox stage (PassedInside), that run has finished
+	// its row, so a nack would not repeat the delivery. The check must therefore outlast an outage.
 	finished := w.Entered.Key.Claim != nil && d.Result().PassedInside
 	if finished {
 		return w.Host.UntilAvailable(w.checkMiddlewareFailure)
 	}
 
-	// A transient failure only causes a redelivery. A nack is the exception, because it can lead to storing the
-	// message.
+	// A transient failure normally stores nothing and causes a redelivery, so there is nothing to decide. ErrNacked,
+	// which means that the application has nacked the message, is the exception: that message can be stored.
 	if inbox.Transient(cause) && !errors.Is(cause, pipeline.ErrNacked) {
 		return nil
 	}
@@ -149,7 +152,7 @@ func (w *Watcher) CheckFailure(cause error) error {
 	}
 
 	err := w.checkMiddlewareFailure()
-	w.Host.LogUnrecorded(err, "count")
+	w.Host.LogUnrecorded(err, "count") // "count" names the operation that the error prevents: counting the failure
 	return err
 }
 
@@ -182,8 +185,9 @@ func (w *Watcher) checkMiddlewareFailure() error {
 	return err
 }
 
-// keepsCommitted reports whether Config.Strict keeps a message whose middleware fails after the commit. Only an
-// application that accepts changed IDs can split messages under Strict.
+// keepsCommitted reports whether Config.Strict keeps a message whose middleware fails after the commit. That requires
+// two settings, which Rejected reads from the logger's policy. Strict must reject the risk of such a failure. The
+// application must also accept changed IDs, because it could not split messages under Strict otherwise.
 func (c *Consumers) keepsCommitted() bool {
 	return identity.LogFailedAfterCommit.Rejected(c.Logger) && !identity.LogIDChanged.Rejected(c.Logger)
 }
@@ -222,8 +226,12 @@ func (w *Watcher) failedAfterCommit() (bool, error) {
 	return w.Host.Known(key), nil
 }
 
-// IsStored reports whether msg repeats a record that is retrying or dead under an ID from the application's
-// middlewares, and returns that key. It runs inside those middlewares.
+// IsStored reports whether msg repeats a Kafka record that is already retrying or dead under an ID from the
+// application's middlewares, and returns that key. It runs after those middlewares have changed msg, and before the
+// handler.
+//
+// It looks only at a redelivery from a subscriber that orders by key (KeepIdentical), which may have been acked before
+// (MayRepeat). Later messages with its ordering key may have run since, so the handler must not run now.
 func (c *Consumers) IsStored(msg *message.Message) (key inbox.Key, stored bool, err error) {
 	ctx := msg.Context()
 	d := delivery.In(ctx)
@@ -242,6 +250,8 @@ func (c *Consumers) IsStored(msg *message.Message) (key inbox.Key, stored bool, 
 		return key, false, nil
 	}
 
+	// ReadCopy reads the stored message with that key, outside any transaction that ctx carries. IsSavedRecord then
+	// checks that the row was made from this Kafka record, and not from another with the same key.
 	row, err := c.ReadCopy(uow.Detach(ctx), key)
 	if err != nil {
 		return key, false, fmt.Errorf("%w: %w", inbox.ErrStore, err)
