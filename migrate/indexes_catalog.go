@@ -25,14 +25,15 @@ type indexStep struct {
 	table, statement string
 }
 
-// missingIndexes returns the steps that build the missing indexes. It includes the indexes for
-// throttling if the database has opted in.
+// missingIndexes returns the steps that build the missing indexes, in the order in which they must run. It includes
+// the indexes for throttling if the database has opted in. It changes nothing.
 func missingIndexes(ctx context.Context, db session, d dialect.Dialect) (missing []indexStep, err error) {
 	if err := d.Validate(); err != nil {
 		return nil, err
 	}
 
-	// The index of migration 2 is not passed, because PostgreSQL's statement names it itself.
+	// Two migrations add indexes: 2 (ageIndexVersion) and 5 (costIndexVersion). Only the file of migration 5 is read
+	// here. Migration 2 applies only to PostgreSQL, whose database.sql already contains the definition of its index.
 	wanted := indexRows(d, indexFiles[costIndexVersion])
 	enabled, err := throttleEnabled(ctx, db, d)
 	if err != nil {
@@ -51,11 +52,11 @@ func missingIndexes(ctx context.Context, db session, d dialect.Dialect) (missing
 	return missing, err
 }
 
-// pendingStatements returns the statements that have yet to run. On a MySQL cluster, it is called after
-// the lock is taken, to skip a statement that another node has run in the meantime.
+// pendingStatements is a function that lists the index statements that have yet to run. On a MySQL cluster,
+// [execOnOneNode] calls it after taking the lock, to skip a statement that another node has run in the meantime.
 type pendingStatements func(context.Context, session, dialect.Dialect) ([]string, error)
 
-// buildStatements is the [pendingStatements] of a build.
+// buildStatements returns the SQL of the steps that [missingIndexes] finds. It is the [pendingStatements] of a build.
 func buildStatements(ctx context.Context, s session, d dialect.Dialect) (statements []string, err error) {
 	missing, err := missingIndexes(ctx, s, d)
 	for _, m := range missing {
@@ -70,12 +71,13 @@ func dropStatements(ctx context.Context, db session, d dialect.Dialect, version 
 	err = queryCatalog(ctx, db, d, "drop_indexes", indexes, func(scan func(...any) error) error {
 		var s string
 
-		// Each row has a statement and the number of the migration that added its index. Without that column, the
-		// index can only be that of migration 2.
+		// Each row has a statement and the number of the migration that added its index. A custom dialect that
+		// predates migration 5 returns only the statement, so the first scan fails. Its index can only be that of
+		// migration 2, which is therefore the default.
 		migration := int64(ageIndexVersion)
 
 		err := scan(&s, &migration)
-		if err != nil { // a custom dialect that predates migration 5 returns one column
+		if err != nil {
 			err = scan(&s)
 		}
 
@@ -106,7 +108,8 @@ func queryCatalog(
 		return nil
 	}
 
-	// The statement has this comment where the rows of the wanted indexes belong.
+	// The statement lists the wanted indexes in a subquery, which contains this SQL comment as a placeholder. Despite
+	// its text, the placeholder also receives the indexes for throttling.
 	query := strings.Replace(queries[statement], "/* migration 5 */", indexes, 1)
 	found, err := db.QueryContext(ctx, query) //nolint:rowserrcheck // sqlrows.Each checks Err
 	if err != nil {
@@ -117,8 +120,11 @@ func queryCatalog(
 }
 
 var (
+	// createIndex captures the name, the table and the rest of the definition of a CREATE INDEX statement.
 	createIndex = regexp.MustCompile(`(?m)^CREATE INDEX (?:IF NOT EXISTS )?(\S+)\s+ON\s+([^\s(]+)\s*([^;]+);`)
-	lineBreak   = regexp.MustCompile(`(\s*\n\s*(--.*)?)+`)
+
+	// lineBreak matches line breaks with their indentation and any comment lines, to put a definition on one line.
+	lineBreak = regexp.MustCompile(`(\s*\n\s*(--.*)?)+`)
 )
 
 // indexRows returns the indexes that a migration file defines, as SQL that appends a row for each to a

@@ -38,16 +38,21 @@ func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	}
 
 	up := func() error {
+		// On MySQL, checkReady also creates goose's history table, which must exist before goose reads it.
 		if err := checkReady(ctx, db, d); err != nil {
 			return err
 		}
 
+		// On MySQL, goose takes the migration lock itself; see [mysqlProvider].
 		return withPostgresLock(ctx, db, d, func() error {
 			// A role that may not create the optional tables is not an error, because services run without them.
 			if _, err := p.Up(ctx); err != nil && !deniedOptionalMigration(err) {
 				return err
 			}
-			_ = buildSmall(ctx, db, d) // on failure, BuildIndexes builds the indexes later
+
+			// goose has recorded the index migrations without running them. Build the indexes of small and idle tables
+			// now. A failure is ignored, because services run without the indexes, and BuildIndexes builds them later.
+			_ = buildSmall(ctx, db, d)
 			return nil
 		})
 	}
@@ -110,6 +115,9 @@ func Down(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		if _, err := p.DownTo(ctx, 0); err != nil {
 			return explainNewerRelease(err)
 		}
+
+		// The throttle tables are not a numbered migration, so goose has left them. On MySQL, goose has released the
+		// migration lock by now, so take it again.
 		return withMySQLLock(ctx, db, d, func(s session) error { return dropThrottleTables(ctx, s, d) })
 	})
 	return wrapError("down", err)
@@ -171,6 +179,7 @@ func Print(d dialect.Dialect) (string, error) {
 			return "", err
 		}
 
+		// A file has an Up section followed by a Down section. Keep the first, without its goose annotation.
 		up, _, _ := strings.Cut(string(text), "-- +goose Down")
 		up = strings.ReplaceAll(up, "-- +goose Up\n", "")
 		fmt.Fprintf(&out, "-- %s\n%s\n\n", name, strings.TrimSpace(up))
@@ -193,9 +202,12 @@ func newProvider(db *sql.DB, d dialect.Dialect) (*goose.Provider, error) {
 	}
 
 	// goose's global registry holds the application's own Go migrations, which must not run as a part of these.
+	//
+	// indexMigrations makes goose record the migrations that add indexes without running their SQL, because a build on
+	// a large table would block running services.
 	opts := append(indexMigrations(d), goose.WithDisableGlobalRegistry(true))
 
-	// Stepwise identifies the built-in MySQL dialect and its copies.
+	// Stepwise is true only for the built-in MySQL dialect and its copies, so it serves as the test for MySQL.
 	if d.Stepwise() {
 		p, err := mysqlProvider(db, d, tree, opts)
 		return p, wrapError("prepare", err)

@@ -40,8 +40,9 @@ func mysqlProvider(db *sql.DB, d dialect.Dialect, tree fs.FS, opts []goose.Provi
 // mysqlHistory is goose's history table, with a DELETE statement that sql_safe_updates permits.
 type mysqlHistory struct{ database.StoreExtender }
 
-// Delete removes a reverted migration. sql_safe_updates requires a LIMIT, because version_id has no
-// index.
+// Delete removes a reverted migration from the history. version_id has no index, so sql_safe_updates rejects the
+// statement unless it has a LIMIT. The limit only has to exceed the number of rows of one version, which is normally
+// 1.
 func (h mysqlHistory) Delete(ctx context.Context, db database.DBTxConn, version int64) error {
 	_, err := db.ExecContext(ctx, `DELETE FROM `+h.Tablename()+` WHERE version_id = ? LIMIT 1000`, version)
 	return err
@@ -89,8 +90,12 @@ func withMetadataLockTimeout(ctx context.Context, db *sql.DB, fn func(session) e
 	return restoreErr
 }
 
-// awaitLostBuild waits for a build whose connection was lost, and reports whether the index then exists.
-// The server continues a build after the driver's read timeout.
+// awaitLostBuild waits for an index build whose connection was lost, and reports whether the index then exists. When
+// the driver's read timeout closes a connection, the server continues the build. awaitLostBuild recognizes that build
+// in the process list by the text of its statement.
+//
+// It also returns false if a query fails or ctx is canceled. The caller then reports the lost connection or the
+// cancellation.
 func awaitLostBuild(ctx context.Context, db *sql.DB, d dialect.Dialect, build indexStep) bool {
 	const isRunning = `SELECT COUNT(*) > 0 FROM information_schema.PROCESSLIST WHERE CAST(INFO AS BINARY) = CAST(? AS BINARY)`
 
@@ -116,10 +121,11 @@ func awaitLostBuild(ctx context.Context, db *sql.DB, d dialect.Dialect, build in
 	return !slices.Contains(missing, build)
 }
 
-// ensureHistory creates goose's history table and its first row, if either is missing, while
-// holding the MySQL migration lock. goose rejects an empty history table. It would create the table
-// itself, but before locking and in two separate commits, so a concurrent process or a rerun after
-// a crash could find the table empty.
+// ensureHistory creates goose's history table and its first row, if either is missing, while holding the MySQL
+// migration lock.
+//
+// goose would do that itself, but before it takes the lock, and in two commits: first the table, then the row. A
+// concurrent process, or a rerun after a crash between those commits, would find an empty table, which goose rejects.
 func ensureHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) (err error) {
 	history, err := database.NewStore(database.DialectMySQL, gooseTable(d, "_history"))
 	if err != nil {
@@ -175,7 +181,8 @@ func withMySQLRemedy(err error) error {
 	return err
 }
 
-// locateMySQL implements locateTable for MySQL and MariaDB.
+// locateMySQL implements [locateTable] for MySQL and MariaDB. It returns the quoted and qualified name of the table,
+// if that exists. An empty schema stands for the connection's default database.
 func locateMySQL(ctx context.Context, db session, schema, name string) (table string, exists bool, err error) {
 	err = db.QueryRowContext(ctx, "SELECT CONCAT('`', table_schema, '`.`', table_name, '`') FROM information_schema.tables "+
 		`WHERE table_schema = COALESCE(NULLIF(?, ''), DATABASE()) AND table_name = ?`, schema, name).Scan(&table)

@@ -30,8 +30,8 @@ const (
 type clusterLock struct {
 	db           *sql.DB
 	cluster      mysqlserver.Cluster
-	table, owner string
-	stopRenewal  func()
+	table, owner string // the lock's table, and a random text that identifies this holder in its only row
+	stopRenewal  func() // does nothing until lock has succeeded
 }
 
 // clusterLockOf returns the migration lock for a cluster in which several nodes accept writes. It
@@ -57,12 +57,17 @@ func clusterLockOf(ctx context.Context, db *sql.DB, conn *sql.Conn, names dialec
 	}
 }
 
-// execOnOneNode runs a statement that builds or drops an index. On multi-primary Group Replication,
-// it holds the cluster lock and skips a statement that is no longer pending. If two nodes ran the
-// statement, each would fail to apply the other's, and leave the group. Galera orders DDL itself.
+// execOnOneNode runs a statement that builds or drops an index, in the session s.
+//
+// On multi-primary Group Replication, two nodes must not both run the statement: each would fail to apply the other's
+// change, and would leave the group. There, execOnOneNode takes the cluster lock, calls pending, and skips the
+// statement if another node has already run it. Galera needs no lock here, because it runs DDL in the same order on
+// all nodes.
 func execOnOneNode(
 	ctx context.Context, db *sql.DB, s session, d dialect.Dialect, statement string, pending pendingStatements,
 ) error {
+	// The cluster lock must be taken on the connection that runs the statement (see [clusterLock.lock]), so it applies
+	// only if s is a single connection.
 	var l *clusterLock
 	conn, isConn := s.(*sql.Conn)
 	if isConn && d.Name == dialect.MySQL.Name {
@@ -139,9 +144,11 @@ func (l *clusterLock) insertRow(ctx context.Context, conn *sql.Conn) error {
 	return execAndCommit(ctx, conn, insert, l.owner, leaseSeconds)
 }
 
-// renew extends the lease until ctx is canceled. It needs a second connection, because the first
-// one runs the migration. Errors are ignored: the next renewal may succeed, and every statement of
-// a migration is safe to repeat.
+// renew postpones the expiry of the lock's row until ctx is canceled. It uses a connection from the pool, because the
+// lock's own connection is busy with the migration.
+//
+// Errors are ignored, because the next renewal may succeed. If the row does expire, another process can start the same
+// migration, whose statements are all safe to repeat.
 func (l *clusterLock) renew(ctx context.Context) {
 	for {
 		select {

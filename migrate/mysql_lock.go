@@ -95,7 +95,8 @@ func (l *sessionLock) SessionLock(ctx context.Context, conn *sql.Conn) error {
 	return nil
 }
 
-// SessionUnlock releases the named lock and, if there is one, the [clusterLock].
+// SessionUnlock releases the named lock and, if there is one, the [clusterLock]. It releases the cluster lock even if
+// conn is broken, because the server does not delete that row when a connection closes.
 func (l *sessionLock) SessionUnlock(ctx context.Context, conn *sql.Conn) error {
 	_, err := conn.ExecContext(ctx, `DO RELEASE_LOCK(`+lockNameSQL+`)`, l.Schema, l.Version)
 	if l.cluster != nil {

@@ -21,7 +21,7 @@ import (
 // timeoutError is the error of a statement that was ended by a timeout that could not be disabled.
 type timeoutError struct {
 	error
-	settings []string
+	settings []string // the names of the timeouts that were in effect, such as statement_timeout
 }
 
 func (e timeoutError) Unwrap() error { return e.error }
@@ -33,9 +33,10 @@ func (e timeoutError) Error() string {
 
 // execWithoutTimeouts runs a statement on PostgreSQL with the session's timeouts disabled.
 //
-// A concurrent index build cannot run in a transaction, so SET LOCAL does not reach it. A pooler in
-// transaction mode would pass a session setting on to its other clients. The timeouts therefore stay
-// in effect unless the connection is known to be direct, and their error is a [timeoutError].
+// A concurrent index build cannot run in a transaction, so SET LOCAL does not reach it. The timeouts must be changed
+// for the session, and restored afterward. Behind a pooler in transaction mode, that change would also apply to the
+// pooler's other clients. The timeouts therefore stay in effect unless the connection is known to be direct. If one of
+// them then ends the statement, the error is a [timeoutError].
 func execWithoutTimeouts(ctx context.Context, db *sql.DB, statement string) (err error) {
 	conn, err := db.Conn(ctx)
 	if err != nil {
@@ -67,6 +68,8 @@ func execWithoutTimeouts(ctx context.Context, db *sql.DB, statement string) (err
 
 	// transaction_timeout ends the session, which lib/pq reports only as a lost connection.
 	sessionEnded := slices.Contains(timeouts.names, "transaction_timeout") && dialect.Connection(err)
+
+	// A canceled ctx causes the same SQLSTATE as statement_timeout, and must not be reported as a timeout.
 	stillInEffect := len(timeouts.names) > 0 && !timeouts.direct
 	if stillInEffect && ctx.Err() == nil && (timedOut(err) || sessionEnded) {
 		return timeoutError{error: err, settings: timeouts.names}
@@ -82,8 +85,9 @@ type sessionTimeouts struct {
 	direct bool     // no pooler is in between; always false if names is empty
 }
 
-// readTimeouts returns the timeouts that are set on conn, and whether it is safe to change them. A value that the
-// session has set is later restored as such, and any other value with DEFAULT.
+// readTimeouts returns the timeouts that are set on conn, and whether it is safe to change them. If the session has
+// set a value with SET, the undo statement sets that value again. Any other value comes from the configuration or the
+// connection string, so the undo statement uses DEFAULT.
 func readTimeouts(ctx context.Context, conn *sql.Conn) (timeouts sessionTimeouts, err error) {
 	// A pooler makes up the process ID that it tells the driver. The connection is therefore direct if the server
 	// reports the same ID. If the driver's ID cannot be read, pid stays 0, and the connection counts as pooled.
@@ -119,8 +123,12 @@ func timedOut(err error) bool {
 	return state == "55P03" || state == "57014" || state == "25P04"
 }
 
-// awaitTransactions waits for the currently open transactions that a concurrent build on table would
-// wait for. It polls, so the session's timeouts do not end the wait. It returns early after an error.
+// awaitTransactions waits for the currently open transactions that a concurrent build on table would wait for: those
+// that have a snapshot (backend_xmin) or a lock on table, except for vacuums. It is called after a timeout has ended a
+// build, so that the retry does not spend its time on the same wait. It polls, so the session's timeouts do not end
+// its own wait.
+//
+// It returns early after an error. The wait only improves the retry's chances, so the error is not reported.
 func awaitTransactions(ctx context.Context, db *sql.DB, table string) {
 	// The statement has no arguments, because lib/pq cannot send any through a pooler by default.
 	query := `SELECT coalesce(string_agg(DISTINCT quote_literal(l.virtualtransaction), ', '), '')
@@ -145,9 +153,9 @@ func awaitTransactions(ctx context.Context, db *sql.DB, table string) {
 	}
 }
 
-// dropInvalid drops the invalid indexes that a failed build has left on table, even if ctx is canceled.
-// Such an index slows down writes. It reports whether one is known to remain, which happens while a long
-// transaction uses the table.
+// dropInvalid drops the invalid indexes that a failed build has left on table, because they slow down writes. It tries
+// for up to [cleanupTimeout], even if ctx is canceled. It reports whether an invalid index is known to remain, which
+// happens while a long transaction uses the table.
 func dropInvalid(ctx context.Context, db *sql.DB, d dialect.Dialect, table string) (remains bool) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
@@ -155,10 +163,12 @@ func dropInvalid(ctx context.Context, db *sql.DB, d dialect.Dialect, table strin
 	for {
 		missing, err := missingIndexes(ctx, db, d)
 		if err != nil {
-			return remains
+			return remains // the result of the previous round, or false in the first
 		}
 
-		first := slices.IndexFunc(missing, func(m indexStep) bool { return m.table == table }) // drops come first
+		// missingIndexes lists a DROP for each invalid index, ahead of all CREATE statements. The table therefore has
+		// an invalid index exactly if its first step is a DROP.
+		first := slices.IndexFunc(missing, func(m indexStep) bool { return m.table == table })
 		if first < 0 {
 			return false
 		}
@@ -166,7 +176,8 @@ func dropInvalid(ctx context.Context, db *sql.DB, d dialect.Dialect, table strin
 		step := missing[first]
 		remains = strings.HasPrefix(step.statement, "DROP")
 
-		// While the table is locked, the server is still canceling this build, or is running another.
+		// While another session holds a build's lock on the table, the server is still canceling the failed build, or
+		// is running another. Wait for that to end before dropping anything or concluding that nothing remains.
 		if !step.tableLocked {
 			if !remains {
 				return false

@@ -16,8 +16,11 @@ type session interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }
 
-// withLockTimeout limits each of fn's waits for a table lock to a second, because other statements
-// queue behind it. On PostgreSQL, fn runs in a transaction. On SQLite, the busy timeout applies.
+// withLockTimeout runs fn, and limits each of its waits for a table lock to a second. While a statement waits for such
+// a lock, the services' statements on that table queue behind it.
+//
+// On PostgreSQL and unknown dialects, fn runs in a transaction, to which SET LOCAL confines the limit. On SQLite,
+// nothing is set, and the connection's busy timeout applies instead.
 func withLockTimeout(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func(session) error) error {
 	switch d.Name {
 	case dialect.SQLite.Name:

@@ -38,8 +38,8 @@ func Throttle(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		return err
 	}
 
-	// Stepwise identifies the built-in MySQL dialect and its copies. locateTable supports only these three
-	// dialects.
+	// Throttle looks for its tables with locateTable, which can read only the catalogs of PostgreSQL, SQLite and
+	// MySQL. Stepwise is true only for the built-in MySQL dialect and its copies.
 	supported := d.Name == dialect.Postgres.Name || d.Name == dialect.SQLite.Name || d.Stepwise()
 	if !supported {
 		return fmt.Errorf("migrate: throttle: the custom dialect %s is not supported; apply migrations/%s with another tool", d.Name, throttleFile)
@@ -86,7 +86,8 @@ func enableThrottle(ctx context.Context, db *sql.DB, d dialect.Dialect, script s
 		return errors.New("a newer release has migrated the tables, so nothing was changed; use that release to create the throttle tables")
 	}
 
-	// Each of the two locks does nothing on the other database, so at most one is taken.
+	// Take the migration lock. withPostgresLock locks only on PostgreSQL, and withMySQLLock only on MySQL. On SQLite,
+	// the caller retries after a lost race instead.
 	return withPostgresLock(ctx, db, d, func() error {
 		err := withMySQLLock(ctx, db, d, func(s session) error { return createThrottleTables(ctx, s, d, script) })
 		if err != nil {
@@ -98,8 +99,8 @@ func enableThrottle(ctx context.Context, db *sql.DB, d dialect.Dialect, script s
 	})
 }
 
-// throttleEnabled reports whether the database has opted in to throttling. The table that shows this is
-// created first and dropped last.
+// throttleEnabled reports whether the database has opted in to throttling, which is the case if inbox_stored_throttles
+// exists. That table is created before inbox_stored_rates, and dropped after it.
 func throttleEnabled(ctx context.Context, s session, d dialect.Dialect) (bool, error) {
 	_, exists, err := locateTable(ctx, s, d, d.Names().Stored+"_throttles")
 	return exists, err
@@ -122,7 +123,8 @@ func createThrottleTables(ctx context.Context, s session, d dialect.Dialect, scr
 			return nil
 		}
 
-		// The library creates its other table first, so this table is not the library's.
+		// The library creates the throttles table before the rates table. The throttles table is missing, so this
+		// rates table is not the library's.
 		return fmt.Errorf("another table has the name %s; rename that table", rates)
 	}
 
@@ -145,8 +147,11 @@ func dropThrottleTables(ctx context.Context, s session, d dialect.Dialect) error
 		return nil
 	}
 
+	// Drop the throttles table last. If this function is interrupted, the database still counts as opted in, so a
+	// rerun drops the rest.
 	for _, suffix := range []string{"_rates", "_throttles"} {
-		// An unqualified name could resolve to another schema.
+		// Drop the table by the qualified name that locateTable returns. An unqualified name could resolve to a table
+		// in another schema.
 		table, exists, err := locateTable(ctx, s, d, d.Names().Stored+suffix)
 		if err != nil {
 			return err

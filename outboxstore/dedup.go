@@ -14,14 +14,17 @@ import (
 
 // This file contains Append, which inserts messages into the outbox or into an inbox queue. Its steps are in
 // dedup_insert.go. A mark is the record that a stored row was canceled or erased; see [mark].
+//
+// An envelope collides if the insert skips it, because a stored row has its ID or idempotency key. It is then a
+// duplicate. Only some duplicates are also conflicts; see [Result.Conflict].
 
 // sqlDedup appends messages, and detects duplicates and conflicts.
 type sqlDedup struct {
 	db       *sqlrun.Runner
 	sql      dedupStatements
 	table    *sqlTable
-	ordering *sqlOrdering
-	marks    *optional.Feature // nil in an inbox queue
+	ordering *sqlOrdering      // tracks where claims resume, and wakes the forwarders
+	marks    *optional.Feature // the optional table of marks; nil in an inbox queue
 
 	tableChecks sync.Map // schema name to tableCheck; see [sqlDedup.unmodified]
 }
@@ -122,6 +125,8 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 		return nil, err
 	}
 
+	// Apply what the envelopes inherit from the context: a delay of Watermill's delay package, and the tenant of the
+	// incoming message. Both must be validated too.
 	envelopes = withTenants(ctx, withDelays(ctx, envelopes))
 	if err := d.check(envelopes); err != nil {
 		return nil, err
@@ -130,6 +135,8 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 		return nil, nil
 	}
 
+	// Of several envelopes with the same ID or idempotency key, only the first is inserted. resolveRepeats gives the
+	// others their results after the loop.
 	b := newAppendBatch(envelopes, d.table.isOutbox())
 	remaining := b.firsts
 	for try := 0; len(remaining) > 0; try++ {
@@ -145,8 +152,8 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 			b.collided = true
 		}
 
-		// Read the rows that the envelopes conflicted with. If such a row has since been purged or
-		// rolled back, the next iteration inserts the envelope again.
+		// Read the rows that the envelopes collided with, and record those envelopes as duplicates. If such a row has
+		// since been purged or rolled back, the next iteration inserts the envelope again.
 		remaining, err = d.findDuplicates(ctx, b, collided)
 		if err != nil {
 			return nil, wrap("append: read duplicate rows", err)
@@ -171,9 +178,12 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 	return b.results, nil
 }
 
-// check validates envelopes, except for a single inbox message that has a delivery header. That header is a metadata
-// entry in which the inbox records the message's origin. The inbox validates a message before it adds the header. A
-// second validation would count the header toward the size limit, and could reject a valid message.
+// check validates envelopes against the table's limits.
+//
+// It skips a single inbox message that has a delivery header, the metadata entry in which the inbox records the
+// message's origin. ReservedEntry returns the key of that entry, if there is one. The inbox has validated such a
+// message before it added the header. A second validation would count the header toward the size limit, and could
+// reject a valid message.
 func (d *sqlDedup) check(envelopes []Envelope) error {
 	singleInboxMessage := !d.table.isOutbox() && len(envelopes) == 1 && envelopes[0].Message != nil
 	if singleInboxMessage && rowformat.ReservedEntry(*d.table.scope, envelopes[0].Message) != "" {
@@ -220,9 +230,9 @@ func (s *Store) AppendOwn(ctx context.Context, envelopes ...Envelope) (results [
 }
 
 // appendTries is the maximum number of insert attempts in one Append call. An insert is repeated if
-// it conflicted with a row that disappeared before Append could read that row.
+// it collided with a row that disappeared before Append could read that row.
 const appendTries = 5
 
-// errVanishing is returned when, appendTries times in a row, an insert conflicted with a row that
+// errVanishing is returned when, appendTries times in a row, an insert collided with a row that
 // was gone when Append tried to read it.
 var errVanishing = errors.New("outboxstore: append: conflicting rows were repeatedly deleted before they could be read; retry the transaction")

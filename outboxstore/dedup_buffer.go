@@ -22,9 +22,10 @@ import (
 // sharedOutput buffers the messages that the handlers of a shared transaction return, so that they are
 // inserted together. It implements [output.Buffer].
 //
-// The buffer is never flushed while a handler runs, because the handler could roll the rows back to
-// a savepoint. Instead, Flush detects the operations that should have come after a buffered
-// message, and fails.
+// The buffer is never flushed while a handler runs, because the handler could roll the rows back to a savepoint. A
+// later handler therefore works on a table that lacks the buffered messages. That matters if it inserts a message that
+// overtakes or duplicates a buffered one, or cancels or reschedules a buffered one. Flush detects these cases and
+// fails.
 type sharedOutput struct {
 	dedup *sqlDedup
 	tx    context.Context // carries the shared transaction, and no other values
@@ -91,7 +92,12 @@ func (d *sqlDedup) openBuffer(ctx *output.Context) *sharedOutput {
 		return nil
 	}
 
+	// Flush inserts the messages of all handlers, so its context gets the transaction, but none of the first message's
+	// values.
 	o := &sharedOutput{dedup: d, tx: uow.Attach(valuelessContext{Context: tx}, tx), err: checkErr}
+
+	// Without this hook, the buffer would stay in sharedOutputs indefinitely. If it cannot be registered, do not
+	// buffer.
 	if err := d.db.Work().AfterEnd(tx, func(bool) { sharedOutputs.Delete(o) }); err != nil {
 		return nil
 	}
@@ -110,10 +116,14 @@ type tableCheck struct {
 // tableCheckValid is short, because a migration can modify the table while handlers run.
 const tableCheckValid = time.Second
 
-// unmodified reports whether the outbox table in schema is as the migrations created it. Otherwise an
-// insert may depend on transaction settings, such as SET LOCAL, which a later handler can change.
+// unmodified reports whether the outbox table in schema is as the migrations created it, and whether the role may use
+// its sequence. A trigger, a row-level security policy or an added column is a modification.
 //
-// A trigger or a row-level security policy is such a modification. The answer is cached for [tableCheckValid].
+// An insert into a modified table may depend on transaction settings, such as those of SET LOCAL. A later handler can
+// change the settings before the flush, so such a table gets no buffer.
+//
+// The statement examines the table that ctx resolves to. schema is only the key under which the answer is cached, for
+// [tableCheckValid].
 func (d *sqlDedup) unmodified(ctx context.Context, schema string) (bool, error) {
 	cached, _ := d.tableChecks.Load(schema)
 	if check, ok := cached.(tableCheck); ok && time.Now().Before(check.until) {
@@ -150,7 +160,8 @@ type valuelessContext struct{ context.Context }
 
 func (valuelessContext) Value(any) any { return nil }
 
-// add validates the envelopes of one handler, and buffers copies of them with their final metadata.
+// add validates the envelopes of one handler, and buffers copies of them with their final metadata. It may overwrite
+// the elements of envelopes with those copies, and may draw a number from the outbox's sequence.
 func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
 	envelopes = withTenants(ctx, withDelays(ctx, envelopes))
 	if err := o.dedup.table.limits.check(envelopes); err != nil {
@@ -170,9 +181,11 @@ func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
 	}
 
 	for i, e := range envelopes {
+		// The next handler may reuse a payload's memory, so a buffered message needs its own copy. A full buffer is
+		// flushed before the next handler runs, which makes that copy unnecessary.
 		if o.bytes < chunkBytes {
 			e = e.copy()
-		} else { // a full buffer is flushed before the next handler can reuse a payload's memory
+		} else {
 			e = e.copySharingPayload()
 		}
 
@@ -224,6 +237,8 @@ func (o *sharedOutput) Flush() error {
 	// Messages of an ordering key are published in sequence order. A row that this transaction inserted after a keyed
 	// message was buffered has a lower number than that message will get, and could overtake it. Every insert draws a
 	// number, even by a trigger or plain SQL, so the last number drawn must still be the reserved one.
+	//
+	// The statement last_number returns the sequence number that this connection drew last.
 	if reservedSeq != 0 {
 		var last int64
 		err := o.dedup.db.Each(o.tx, "last_number", nil, func(scan sqlrun.Scan) error { return scan(&last) })

@@ -16,17 +16,18 @@ import (
 
 // appendBatch holds the state of one Append call. A slot is an envelope's index in the call's arguments.
 //
-// An identity is a key by which duplicates are detected: a message ID or an idempotency key. The in-memory outbox uses
-// appendBatch too.
+// An identity is a key by which duplicates are detected: a message ID or an idempotency key. An envelope collides if
+// the insert skips it, because a stored row has one of its identities. A repeat is an envelope that has an identity of
+// an earlier envelope in the same call. The in-memory outbox uses appendBatch too.
 type appendBatch struct {
 	envelopes   []Envelope
-	byTopic     bool             // whether the topic is part of a message's identity
+	byTopic     bool             // whether the topic is part of an identity: true in the outbox, false in the inbox
 	slots       map[identity]int // the first slot with each identity; see [appendBatch.slot]
 	firsts      []int            // slots that do not duplicate an earlier slot
 	duplicateOf map[int]int      // maps each duplicate slot to the slot that it duplicates
 	results     []Result         // indexed by slot; Outcome is zero until the result is known
 	due         []int64          // due times of the inserted rows, in microseconds
-	collided    bool             // whether an envelope conflicted with a stored row
+	collided    bool             // whether an envelope collided with a stored row
 }
 
 // newAppendBatch separates the envelopes to insert from those that duplicate an earlier envelope of the
@@ -61,7 +62,7 @@ slots:
 	return b
 }
 
-// slot returns the index of the first envelope that has the deduplication key id.
+// slot returns the slot of the first envelope that has the identity id. A batch of one envelope has no map to look in.
 func (b *appendBatch) slot(id identity) (i int, ok bool) {
 	if len(b.envelopes) == 1 {
 		return 0, slices.Contains(b.identities(0), id)
@@ -80,12 +81,13 @@ func (b *appendBatch) identities(i int) []identity {
 	return e.identities("")
 }
 
-// insert inserts the envelopes at the given indexes (slots). It returns the indexes of those that
-// conflicted with existing rows.
+// insert inserts the envelopes in slots, and records the results of the new rows in b. It returns the slots of the
+// envelopes that collided.
 //
-// On databases with concurrent writers, rows are inserted in deduplication key order to avoid
-// deadlocks. Their sequence numbers still follow the caller's order: if the rows need several
-// statements, insert reserves all the numbers first.
+// On databases with concurrent writers, rows are inserted in the order of their identities. Two transactions that
+// inserted the same messages in opposite orders would deadlock. Sequence numbers must still follow the caller's order,
+// because they decide the order of publishing. One statement ensures that for its own rows, from each row's N. If the
+// rows need several statements, insert reserves all the numbers first.
 func (d *sqlDedup) insert(ctx context.Context, b *appendBatch, slots []int) (collided []int, err error) {
 	rows, err := b.encode(ctx, slots)
 	if err != nil {
@@ -114,8 +116,8 @@ func (d *sqlDedup) insert(ctx context.Context, b *appendBatch, slots []int) (col
 	return b.withoutResult(slots), nil
 }
 
-// encode converts the envelopes at the given indexes to rows for the insert statement, in the same
-// order.
+// encode converts the envelopes in slots to rows for the insert statement, in the same order. A row's N is its index
+// in slots, so slots[N] finds its envelope again after the rows are sorted.
 func (b *appendBatch) encode(ctx context.Context, slots []int) ([]wireRow, error) {
 	rows := make([]wireRow, len(slots))
 	for n, i := range slots {
@@ -125,8 +127,8 @@ func (b *appendBatch) encode(ctx context.Context, slots []int) ([]wireRow, error
 			return nil, err
 		}
 
-		// Only the outbox needs a suffix to tell a nil payload from an empty one. The inbox records
-		// that in its row header.
+		// byTopic is true only in the outbox, which needs a suffix to tell a nil payload from an empty one. The inbox
+		// records that difference in its row header.
 		if b.byTopic {
 			metadata += payloadSuffix(e.Message.Payload)
 		}
@@ -260,8 +262,9 @@ func (b *appendBatch) withoutResult(slots []int) []int {
 	return open
 }
 
-// findDuplicates reads the existing rows that the envelopes at the indexes in collided conflicted with, and
-// records those envelopes as duplicates. It returns the indexes for which no row was found.
+// findDuplicates reads the stored rows that the envelopes in collided have collided with, and records those envelopes
+// as duplicates. It returns the slots for which no row was found, which the caller must insert again. In an inbox
+// queue, it can also delete inbox rows whose lease has expired.
 func (d *sqlDedup) findDuplicates(ctx context.Context, b *appendBatch, collided []int) (open []int, err error) {
 	for part := range slices.Chunk(collided, chunkRows) {
 		wanted := make([]wireIdentity, len(part))
@@ -278,7 +281,7 @@ func (d *sqlDedup) findDuplicates(ctx context.Context, b *appendBatch, collided 
 
 		list := sqlrun.JSON(wanted)
 
-		// In an inbox queue, the conflict may be with an inbox row that an unfinished delivery left, and whose lease
+		// In an inbox queue, the collision may be with an inbox row that an unfinished delivery left, and whose lease
 		// has expired. This statement deletes such rows, so that find returns nothing and the next insert succeeds.
 		// Run does nothing if the dialect has no such statement.
 		if err := d.db.Run(ctx, d.sql.beforeFind, d.table.scoped(list)...); err != nil {
@@ -304,8 +307,10 @@ func (d *sqlDedup) findDuplicates(ctx context.Context, b *appendBatch, collided 
 	return b.withoutResult(collided), nil
 }
 
-// recordDuplicate marks envelope i as a duplicate of e, the envelope in row seq, and records whether their
-// payloads differ. A seq of 0 means that e's payload is unknown, so no difference is recorded.
+// recordDuplicate records envelope i as a duplicate of e, the envelope in row seq, and whether their payloads differ.
+//
+// seq is 0 if the inbox knows the message only from its deduplication record, because its row in inbox_stored is gone
+// or dead. The payload of e is then unknown, so no difference is recorded.
 func (b *appendBatch) recordDuplicate(i int, e Envelope, seq int64) {
 	b.results[i] = Result{
 		Outcome:  AlreadyEnqueued,
@@ -322,12 +327,18 @@ func (b *appendBatch) recordDuplicate(i int, e Envelope, seq int64) {
 func (b *appendBatch) resolveRepeats() {
 	for i, first := range b.duplicateOf {
 		b.recordDuplicate(i, b.results[first].Envelope, b.results[first].Seq)
+
+		// If that row was canceled or erased, the same holds for the repeat. Only the in-memory outbox knows that at
+		// this point. The SQL store reads the marks afterward, for all duplicates.
 		b.results[i].applyMark(b.results[first].mark)
 	}
 }
 
-// explainConflicts returns the error for an append that repeatedly conflicted with rows that it could not
-// find. It checks whether the cause is a sequence that issues numbers already in use.
+// explainConflicts returns the error for an append that repeatedly collided with rows that it could not find.
+//
+// One cause is a sequence that has fallen behind the table, as after a move by logical replication. It issues numbers
+// that are in use, so an insert collides with the row of an unrelated message. The statement "behind" checks for that,
+// and table.sequenced is true if the dialect has that statement.
 func (d *sqlDedup) explainConflicts(ctx context.Context) error {
 	if !d.table.sequenced {
 		return errVanishing

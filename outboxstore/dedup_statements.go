@@ -11,10 +11,11 @@ type dedupStatements struct {
 	insertOne  insertEncoder // for one row without a reserved sequence number
 	insertMany insertEncoder
 	concurrent bool   // the database has concurrent writers, and can reserve sequence numbers
-	ledger     string // inserts the deduplication records, if they need a separate statement
+	ledger     string // inserts an inbox queue's rows in inbox_messages, if they need a separate statement
 
-	// beforeFind runs before duplicates are looked up. In an inbox queue, it deletes conflicting inbox rows whose
-	// lease has expired. Like ledger, it is [sqlrun.Skip] if the dialect has no such statement.
+	// beforeFind names the statement that runs before duplicates are looked up. In an inbox queue, it deletes the
+	// conflicting inbox rows whose lease has expired, so that the insert can succeed when it is repeated. Like ledger,
+	// it is [sqlrun.Skip] if the dialect has no such statement.
 	beforeFind string
 	canBuffer  bool // the messages of a shared transaction can be inserted together; see [sharedOutput]
 }
@@ -23,6 +24,9 @@ type dedupStatements struct {
 // append_one to a copy of a built-in file, which still contains the binary variants. The hexadecimal statements
 // therefore take precedence, because the customization would otherwise be ignored.
 func chooseDedupStatements(t *sqlTable) dedupStatements {
+	// "reserve" draws sequence numbers ahead of an insert. Of the built-in dialects, only those with concurrent
+	// writers have it. A buffer also needs "last_number", which returns the number drawn last, and "unmodified", which
+	// checks that the table is as the migrations created it.
 	s := dedupStatements{
 		insertMany: insertBinary,
 		concurrent: t.db.Has("reserve"),
@@ -47,8 +51,12 @@ func chooseDedupStatements(t *sqlTable) dedupStatements {
 	return s
 }
 
-// An insertEncoder returns the name and arguments of a statement that inserts rows. timeout is the lock
-// timeout. payloads is an additional last argument. It is nil if args contain the payloads in hexadecimal.
+// An insertEncoder returns the name and arguments of a statement that inserts rows. timeout limits the wait for
+// another transaction that has inserted the same message. For an inbox queue, args end with the queue's name, which
+// t.scoped appends.
+//
+// The caller must pass payloads as an additional last argument. payloads is nil if args already contain them in
+// hexadecimal.
 type insertEncoder func(t *sqlTable, timeout string, rows []wireRow) (statement string, args []any, payloads []byte, err error)
 
 // insertBinary encodes any number of rows as a JSON list, with their payloads concatenated in a separate argument.

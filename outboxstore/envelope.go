@@ -97,6 +97,8 @@ func (e Envelope) copySharingPayload() Envelope {
 
 // identity is a deduplication key: a message ID scoped by topic, or an idempotency key scoped by
 // tenant. Inbox queues ignore the topic, so their message IDs have an empty scope.
+//
+// kind is "id" or "key". scope is the topic or the tenant, and value is the message ID or the idempotency key.
 type identity struct{ kind, scope, value string }
 
 // identities returns the deduplication keys of e: its message ID within topic, followed by its
@@ -161,6 +163,7 @@ func SetDueAt(msg *message.Message, at time.Time) {
 // from the forwarder, for example to use the ordering key as Kafka's partition key. Such a message
 // carries the envelope in its context, as does a message that the inbox delivers.
 func FromMessage(topic string, msg *message.Message) Envelope {
+	// If nothing is attached to msg, the type assertion leaves e empty.
 	e, _ := delivery.OptionsOf(msg).Envelope.(Envelope)
 	e.Topic = topic
 	e.Message = msg
@@ -169,9 +172,10 @@ func FromMessage(topic string, msg *message.Message) Envelope {
 
 // options returns the fields of e that can be attached to a message, which are all but Topic and Message.
 //
-// keyInherited is true if the idempotency key was copied from the message's row in the inbox. Such a key is unique
-// only within one consumer, so the outbox's publisher drops it. SetOrderingKey and SetDueAt preserve the flag.
-// SetDetails and SetIdempotencyKey clear it, because the application has then chosen the key.
+// keyInherited is true if the idempotency key was copied from the message's row in the inbox, rather than chosen by
+// the application. Such a key is unique only within one consumer, so the outbox's publisher drops it. SetOrderingKey
+// and SetDueAt leave the key as it is, and therefore pass on the message's current flag. SetDetails and
+// SetIdempotencyKey replace the key, and therefore pass false.
 func (e Envelope) options(keyInherited bool) delivery.Options {
 	e.Topic = ""
 	e.Message = nil

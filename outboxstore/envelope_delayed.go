@@ -60,12 +60,14 @@ func (e Envelope) withDelay(ctx context.Context) (_ Envelope, changed bool) {
 		return e, false
 	}
 
+	// output.Delay reads the delay that delay.WithContext has put into a context.
 	d, ok := output.Delay(e.Message.Context())
 	if !ok {
 		d, _ = output.Delay(ctx)
 	}
 
-	// As in delay.NewPublisher, the metadata takes precedence over the context.
+	// delay.Message writes the delay into the metadata. As in delay.NewPublisher, a delay that is already in the
+	// metadata takes precedence over the context.
 	if !d.IsZero() && e.Message.Metadata[delayedFor] == "" {
 		e = e.copySharingPayload()
 		changed = true
@@ -88,8 +90,8 @@ func (e Envelope) withDelay(ctx context.Context) (_ Envelope, changed bool) {
 	return e, changed
 }
 
-// inheritsDueAt reports whether DueAt is that of the row from which the message was delivered. Such
-// a time has passed, and must not override a new delay.
+// inheritsDueAt reports whether DueAt is that of the row from which the message was delivered. Such a time has passed,
+// and must not override a new delay. DueAt must not be zero, because a message that came from no row would match too.
 func (e *Envelope) inheritsDueAt() bool {
 	row, _ := delivery.RowOptionsOf(e.Message).Envelope.(Envelope)
 	return e.DueAt.Equal(row.DueAt)
@@ -136,7 +138,8 @@ func delayedDueAt(msg *message.Message) time.Time {
 		return until
 	}
 
-	// The metadata has whole seconds, so the exact time is within the second after until.
+	// The delay package has truncated the due time to whole seconds, so the exact time is between until and latest.
+	// The delay has certainly passed only once latest has.
 	now := time.Now()
 	latest := until.Add(time.Second)
 	if !latest.After(now) {
@@ -171,10 +174,12 @@ func delayMetadata(due time.Time) map[string]string {
 	}
 }
 
-// redelayEncoded returns a row's metadata with its delay changed to due. It returns "" if the
-// metadata has no delay or cannot be decoded.
+// redelayEncoded returns a rescheduled row's JSON metadata, with its delay changed to due. It returns "" if the
+// metadata has no delay or cannot be decoded, and the caller then leaves the stored metadata unchanged.
 func redelayEncoded(metadata string, due time.Time) string {
-	var fields map[string]json.RawMessage // keeps escapes that the database's encoding may need
+	// Keep the values as raw JSON. They may use escapes for characters that the database's encoding lacks, and
+	// decoding would replace those escapes with the characters.
+	var fields map[string]json.RawMessage
 	if err := json.Unmarshal([]byte(metadata), &fields); err != nil {
 		return ""
 	}

@@ -69,8 +69,8 @@ func (l limits) validate() error {
 	return errors.Join(errs...)
 }
 
-// check validates envelopes and returns the first 20 errors, joined. Each error includes the
-// envelope's index.
+// check validates envelopes and returns their errors, joined. Each error includes the envelope's index. It stops after
+// 20 errors, so that the text stays short however many envelopes are invalid.
 func (l limits) check(envelopes []Envelope) error {
 	const shown = 20
 	var errs []error
@@ -144,7 +144,8 @@ func (l limits) faults(e *Envelope) (faults []error) {
 	return faults
 }
 
-// checkEdit validates the payload and metadata of an edit against the limits for a message.
+// checkEdit validates the payload and metadata with which an operator replaces those of a stored message. The limits
+// are the same as for a new message.
 func (l limits) checkEdit(m inbox.Edit) error {
 	var errs []error
 	if fault := l.payloadFault(m.Payload); fault != "" {

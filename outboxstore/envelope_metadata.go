@@ -58,12 +58,16 @@ func withTraceContext(ctx context.Context, msg *message.Message) map[string]stri
 	}
 
 	propagator := otel.GetTextMapPropagator()
+
+	// Fields lists the metadata keys that the propagator writes, such as traceparent. If the message has any of them,
+	// its producer has already chosen a trace context.
 	for _, field := range propagator.Fields() {
 		if _, own := msg.Metadata[field]; own {
 			return msg.Metadata
 		}
 	}
 
+	// Inject writes into a new map, so that the caller's metadata stays unchanged.
 	carrier := propagation.MapCarrier{}
 	propagator.Inject(ctx, carrier)
 	maps.Copy(carrier, msg.Metadata)

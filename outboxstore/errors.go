@@ -43,6 +43,8 @@ type LeaseLostError struct {
 	Lost  []Lease
 }
 
+// Error names the operation and the number of skipped rows. It lists only the first few sequence numbers, because an
+// operation can cover a whole claim.
 func (e *LeaseLostError) Error() string {
 	const shown = 5
 	var seqs []string

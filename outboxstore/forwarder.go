@@ -71,16 +71,16 @@ type Forwarder struct {
 	// breakers delays the rows of topics whose destination is busy. It outlasts a session, so that the backoff
 	// continues across calls of RunOnce.
 	breakers *outage.Breakers
-	paused   *pausedTopics
-	errorLog *errorLog // nil for an inbox queue
+	paused   *pausedTopics // the topics that an operator has paused
+	errorLog *errorLog     // saves the publish errors that are not rejections; nil for an inbox queue
 
 	// gate applies the rate and concurrency limits of a throttled consumer, by deciding when and what to claim. It is
 	// nil for any other forwarder.
 	gate storage.Gate
 
-	refill          refillThresholds
-	sqlOutbox       bool // the source is a SQL outbox, so each write of results costs a commit
-	optionalWorkers int  // how many of cfg.Workers may run only while publish calls succeed quickly
+	refill          refillThresholds // when to claim more rows, and when to write results
+	sqlOutbox       bool             // the source is a SQL outbox, so each write of results costs a commit
+	optionalWorkers int              // how many of cfg.Workers may run only while publish calls succeed quickly
 }
 
 // forwarderHandle lets the library's other packages call the methods of [forwarderAPI], without
@@ -111,6 +111,7 @@ var ErrRunning = errors.New("outboxstore: the forwarder is already running")
 // The publisher must be safe for concurrent use. The caller closes it after Run has returned. For
 // how the publisher's errors are handled, see [ErrRejected], [ErrBusy] and [ErrUnavailable].
 func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfig) (*Forwarder, error) {
+	// chooseWorkers can set cfg.Workers. It must see whether that field is unset, so it runs before setDefaults.
 	optionalWorkers := cfg.chooseWorkers(publisher)
 	cfg.setDefaults()
 
@@ -137,8 +138,9 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 		return checked.Publish(row.Envelope.Topic, msg)
 	}
 
-	// Declare that this process forwards the outbox. That decides which outbox table a handler writes
-	// to after it has changed PostgreSQL's search_path.
+	// Record in the unit of work that this process forwards its outbox. On PostgreSQL, a handler can change
+	// search_path to a schema that has another outbox table. The unit of work uses this record to decide which of the
+	// tables receives that handler's messages.
 	if s, ok := source.(interface{ UnitOfWork() *uow.UnitOfWork }); ok { // also matches a wrapped store
 		s.UnitOfWork().Forwards()
 	}
@@ -154,12 +156,14 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	f.eachPublisher, _ = checked.(EachPublisher)
 	f.optionalWorkers = optionalWorkers
 
+	// work is the unit of work of the store behind source, or nil if there is none. Validate fails for nil.
 	work := activity.WorkOf(source)
 	f.sqlOutbox = work.Validate() == nil && work.Dialect().Name != "memory"
 	f.errorLog = newErrorLog(work, cfg.Logger)
-	f.countActivity()
+	f.countActivity() // makes the metric counters also feed the console's activity counts
 
-	// If a wrapper hides the Pauses method, the store supplies it during the first claim; see [pausedTopics.adopt].
+	// Read the paused topics from source. If a wrapper hides its store's Pauses method, the store supplies that method
+	// during the first claim instead; see [pausedTopics.adopt].
 	if store, ok := source.(pauses.Source); ok {
 		f.paused.use(store)
 	}
@@ -178,6 +182,7 @@ func (f *Forwarder) validate() error {
 // newForwarder builds the part of a forwarder that the outbox and the inbox's queues share. cfg must already have its
 // defaults and be valid.
 func newForwarder(source Source, deliver Deliver, cfg ForwarderConfig, of subject) *Forwarder {
+	// An outage can cause the same log line for every message. This logger replaces the repeats with a summary.
 	cfg.Logger = logline.Summarizing(cfg.Logger)
 
 	f := &Forwarder{
@@ -220,7 +225,7 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 		return 0, err
 	}
 
-	s := newSession(ctx, f) // only this goroutine uses s, so it can read s without the lock
+	s := newSession(ctx, f) // only this goroutine uses s, so its fields can be read without s.mu
 
 	// A speculative claim may stop after a cheap check for rows. RunOnce always runs the real claim.
 	const speculative = false
@@ -248,6 +253,8 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 
 		renewErr = errors.Join(renewErr, s.renewIfDue(ctx))
 
+		// A cancellation of ctx takes effect between messages, and does not interrupt a publish call. The result is
+		// not needed: after a failure, the later rows of the lane are no longer queued, so this loop skips them.
 		lane := laneOfFirst(items[i:])
 		s.publishFirst(context.WithoutCancel(ctx), lane)
 	}

@@ -18,7 +18,8 @@ const maxDatabaseBackoff = 5 * time.Second
 // that is about twice a minute.
 type failureStreak int
 
-// recordFailure counts a failure, logs line unless the streak is long, and returns the delay before the retry.
+// recordFailure counts a failure, logs line if this failure is among those that [failureStreak] logs, and returns the
+// delay before the retry.
 //
 // The delay starts at about a second and doubles with each failure. ForwarderConfig.MaxPause can lower both its start
 // and its limit.

@@ -188,11 +188,12 @@ type retryPolicy struct {
 	limit     int           // the row's rejection count at which an error of this class makes it dead
 
 	exempt       int  // earlier rejections that do not advance the backoff; limit includes them
-	unclassified bool // errors of this class are counted separately
+	unclassified bool // the store also adds the rejection to the row's count of unclassified errors
 }
 
-// rejectedPolicy returns the policy for [ErrRejected] and for publisher panics. unclassified is the
-// number of the row's earlier unclassified errors, which do not count toward the default limit.
+// rejectedPolicy returns the policy for [ErrRejected] and for publisher panics. unclassified is the number of the
+// row's earlier rejections that were due to unclassified errors. They do not count toward the default limit, but do
+// count toward an explicit MaxRejections.
 func (c ForwarderConfig) rejectedPolicy(unclassified int) retryPolicy {
 	p := retryPolicy{low: c.MinRetry, high: c.MaxRetry, limit: c.MaxRejections}
 
@@ -205,7 +206,9 @@ func (c ForwarderConfig) rejectedPolicy(unclassified int) retryPolicy {
 	return p
 }
 
-// unclassifiedPolicy returns the policy for unclassified errors that count as rejections.
+// unclassifiedPolicy returns the policy for an unclassified error that counts as a rejection, because the forwarder
+// has published other messages in the meantime. The cause may still be a partial outage, in which only some of the
+// broker's destinations fail. The default is therefore to retry for hours.
 //
 // The table stores a count but not the time of the first failure, so the default limit is the
 // number of retries that fit into [unclassifiedWindow]. That is about 360 with the default backoff.
@@ -220,6 +223,8 @@ func (c ForwarderConfig) unclassifiedPolicy() retryPolicy {
 	// gets by default.
 	const minLimit = 16
 
+	// high is the longest delay between a row's retries during a partial outage. Most retries wait that long, so the
+	// window divided by high approximates their number.
 	high := c.outage().MaxPartialBackoff()
 	return retryPolicy{
 		low:          c.MinRetry,

@@ -34,14 +34,15 @@ const (
 type errorLog struct {
 	table  *activity.PublishErrors
 	logger watermill.LoggerAdapter
-	added  wakeSignal
-	warn   sync.Once // a failed save is logged only once
+	added  wakeSignal // signaled when there are errors to save
+	warn   sync.Once  // a failed save is logged only once
 
 	mu      sync.Mutex
 	unsaved map[int64]activity.PublishError // by Seq
 }
 
-// newErrorLog returns nil if work is not that of a SQL store.
+// newErrorLog returns a log that saves to the database of work. It returns nil if work is nil or invalid, as it is for
+// a custom Source that does not wrap a store.
 func newErrorLog(work *uow.UnitOfWork, logger watermill.LoggerAdapter) *errorLog {
 	if work.Validate() != nil {
 		return nil
@@ -109,7 +110,8 @@ func (l *errorLog) start(ctx context.Context) (stop func()) {
 	}
 }
 
-// save empties the buffer and writes its errors, even if ctx is canceled. After a failed write, it drops the rest.
+// save empties the buffer and writes its errors to outbox_messages_errors, even if ctx is canceled. After a failed
+// write, it drops the rest.
 func (l *errorLog) save(ctx context.Context) {
 	if l == nil {
 		return
@@ -124,16 +126,19 @@ func (l *errorLog) save(ctx context.Context) {
 		return
 	}
 
+	// The caller of RunOnce may have a transaction in ctx. Detach keeps the save out of it, so that a failed save
+	// cannot abort that transaction.
 	ctx, cancel := context.WithTimeout(uow.Detach(context.WithoutCancel(ctx)), errorsTimeout)
 	defer cancel()
 
+	// Record requires sequence order, so that two forwarders that save errors of the same rows cannot deadlock.
 	sorted := slices.SortedFunc(maps.Values(unsaved), func(a, b activity.PublishError) int {
 		return cmp.Compare(a.Seq, b.Seq)
 	})
 
 	for chunk := range slices.Chunk(sorted, errorsChunk) {
 		err := l.table.Record(ctx, chunk)
-		if errors.Is(err, errors.ErrUnsupported) { // the table is optional
+		if errors.Is(err, errors.ErrUnsupported) { // the table is optional, so its absence deserves no warning
 			return
 		}
 		if err != nil {

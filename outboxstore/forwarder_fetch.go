@@ -18,13 +18,14 @@ import (
 // fetch claims rows and queues them for the workers until ctx is canceled.
 func (r *forwarderRun) fetch(ctx context.Context) {
 	cfg := r.f.cfg
-	maxRows := cfg.Batch
+	maxRows := cfg.Batch // lowered after a claim that has reached BatchBytes
 
-	idleClaims := 0 // the more there are, the longer the wait for the next poll
+	idleClaims := 0 // waits since a claim last found rows; the more there are, the later the next poll
 
-	// The inbox polls once for all of its queues and wakes this loop, so skip the quick polls at startup.
+	// The first few polls, quickPolls of them, normally follow each other at short intervals. An inbox queue skips
+	// them at startup, because the inbox runs one shared poll for all of its queues, which wakes this loop.
 	if r.sourcePolls {
-		idleClaims = quickPolls // the inbox's shared poll covers the startup
+		idleClaims = quickPolls
 	}
 
 	// A claim is speculative if no commit or notification has announced rows. The store may then
@@ -43,8 +44,9 @@ func (r *forwarderRun) fetch(ctx context.Context) {
 
 		claimCtx, endClaim := timeout.Start(ctx)
 
-		// The signal says that a written result has unblocked an ordering key. The claim below sees all results
-		// written so far, so an older signal would only cause a needless second claim.
+		// r.unblocked is signaled when a written result has unblocked an ordering key, and ends the wait in awaitRows.
+		// The claim below sees all results written so far, so an older signal would only cause a needless second
+		// claim.
 		r.unblocked.clear()
 		items, err := r.claim(claimCtx, limit, perKey, speculative)
 		endClaim()
@@ -61,9 +63,9 @@ func (r *forwarderRun) fetch(ctx context.Context) {
 		reachedLimit := len(items) == limit
 		maxRows = cfg.Batch
 		if total, _ := totalAndLargestBytes(slices.Values(items)); total >= cfg.BatchBytes {
-			// The claim reached its byte limit, so ask for fewer rows next time. Requesting rows
-			// that do not fit is costly: the database locks each of them, and MySQL also reads its
-			// payload to measure it.
+			// The claim reached its byte limit, so ask for fewer rows next time. Requesting rows that do not fit is
+			// costly: the database locks each of them, and MySQL also reads its payload to measure it. Twice the
+			// number that did fit leaves room for smaller messages.
 			reachedLimit = true
 			maxRows = 2 * len(items)
 		}
@@ -72,8 +74,9 @@ func (r *forwarderRun) fetch(ctx context.Context) {
 			idleClaims = 0
 			r.lastClaimKeys = distinctKeys(items)
 
-			// A notification schedules one extra claim, for rows that a resumed scan skips; see [recheckAfter]. While
-			// claims find rows, the scan may keep resuming, so postpone that claim until the queue is quiet.
+			// Most claims resume where the last one stopped, and can miss a backdated row. A notification therefore
+			// starts the timer r.recheck, which causes one extra claim when a search of all rows is due; see
+			// [recheckAfter]. While claims find rows, such searches can be less frequent, so restart a running timer.
 			if wasPending := r.recheck.Stop(); wasPending {
 				r.recheck.Reset(recheckAfter)
 			}
@@ -111,9 +114,13 @@ type refillThresholds struct {
 	minWrite int // this many published rows are written without waiting for more
 }
 
-// refillThresholdsFor returns the thresholds for a claim size. A forwarder uses large steps, which save
-// statements. An inbox subscriber uses smaller ones, because its shared transactions shrink when
-// messages run short. Its handlers usually store the results, so most writes need no statement.
+// refillThresholdsFor returns the thresholds for the claim size batch. Every forwarder may hold two claims, so that it
+// can claim one while it publishes the other.
+//
+// The outbox, which has no consumer, waits for room for a whole batch and for half a batch of results. Those large
+// steps save statements. An inbox queue claims at half a batch and writes at an eighth, because its shared
+// transactions shrink when messages run short. Frequent writes cost it little: its handlers usually store the results
+// in their own transactions, so most writes need no statement.
 func refillThresholdsFor(of subject, batch int) refillThresholds {
 	if of.consumer == "" {
 		return refillThresholds{maxHeld: 2 * batch, minClaim: batch, minWrite: (batch + 1) / 2}
@@ -135,9 +142,10 @@ func (r *forwarderRun) nextClaim() (limit, perKey int, wait time.Duration) {
 		return 0, 0, wait
 	}
 
-	// During a broker outage, claim only a few rows, one per ordering key, to test whether it has ended.
+	// During a broker outage, claim only a few rows, one per ordering key, to test whether it has ended. Trips counts
+	// how often the detector has stopped publishing since the broker last responded.
 	if inOutage := r.broker.Trips() > 0; inOutage {
-		if r.queuedEntries > 0 { // a probe of the broker is in progress
+		if r.queuedEntries > 0 { // earlier rows are still waiting for a worker
 			return 0, 0, cfg.Poll
 		}
 		return min(outage.Probes, cfg.Batch), 1, 0

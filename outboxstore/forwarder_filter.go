@@ -53,6 +53,7 @@ func checkFilterSupport(source Source) error {
 		return nil // the source's own validation reports that error
 	}
 
+	// Load the dialect's statements, to see whether it has those that filter. This does not query the database.
 	db := sqlrun.New(s.UnitOfWork(), "outbox.sql")
 	if db.Err() == nil && !canFilter(db) {
 		return errDialectCannotFilter
@@ -61,12 +62,13 @@ func checkFilterSupport(source Source) error {
 	return nil
 }
 
-// usesFilter reports whether the forwarder claims with a topic filter, because of its configuration or
-// a pause.
+// usesFilter reports whether the forwarder claims with a topic filter. f.paused.last holds the latest such filter,
+// which combines ForwarderConfig.Topics with the paused topics.
 func (f *Forwarder) usesFilter() bool { return !f.paused.last.Load().filter.All() }
 
-// endedKeys returns the ordering keys of the given leases, if the forwarder claims with a filter. The
-// store then finds the next rows of those keys without a search, which is slow with a filter.
+// endedKeys returns the ordering keys of the rows whose leases are about to end by a completion, rejection or release.
+// The caller passes the keys to the store, whose next claim then looks up their next rows directly. With a topic
+// filter, the search for such keys is slow. Without one, the store needs no help, and endedKeys returns nil.
 func (s *session) endedKeys(leases []Lease) []string {
 	if !s.f.usesFilter() {
 		return nil

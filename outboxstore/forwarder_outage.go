@@ -20,7 +20,7 @@ import (
 // A lane is a list of rows that must be published in order, so a failure or delay of its first row also releases the
 // others. A release or rejection is only buffered here; [session.flush] writes it.
 
-// outage returns the settings that package outage needs, which cannot import this package.
+// outage returns the settings that package outage needs. They are copied, because that package cannot import this one.
 func (c ForwarderConfig) outage() outage.Config {
 	return outage.Config{
 		MinRetry:    c.MinRetry,
@@ -37,16 +37,19 @@ func (it *leasedItem) outageRow() outage.Row {
 	return outage.Row{Seq: c.Lease.Seq, Topic: c.Envelope.Topic, Attempt: c.Attempt, Rejections: c.Rejections}
 }
 
-// releaseIfDeferred releases the given rows without publishing them if the first row's topic is busy or
-// throttled. It reports whether it released them.
+// releaseIfDeferred releases a lane without publishing it, if the breaker of its first row's topic is open or the
+// throttle delays that row. The breaker or the throttle chooses the row's delay. It reports whether it released the
+// lane.
 func (s *session) releaseIfDeferred(lane []*leasedItem) bool {
 	topic := lane[0].claimed.Envelope.Topic
-	wasBusy := s.f.breakers.MayDefer(topic)
+	wasBusy := s.f.breakers.MayDefer(topic) // the breakers are shared between sessions, and do not need s.mu
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	healthy := !wasBusy && !s.throttle.MayDelay(topic) // saves reading the clock for each message
+	// MayDefer and MayDelay are quick checks that rule out a healthy topic, and save reading the clock for each
+	// message. A row that is no longer queued already has an outcome, and must not be released again.
+	healthy := !wasBusy && !s.throttle.MayDelay(topic)
 	if healthy || !lane[0].isQueued() {
 		return false
 	}
@@ -73,7 +76,7 @@ func (s *session) releaseIfDeferred(lane []*leasedItem) bool {
 // handleBusy handles an [ErrBusy] failure of the first of the given rows. It opens the breaker of that
 // row's topic and releases all the rows. Only the first row gets a retry delay.
 //
-// The caller must hold s.mu, as for the methods below that do not lock it.
+// The caller must hold s.mu, as for every method below that does not lock s.mu itself.
 func (s *session) handleBusy(lane []*leasedItem, err error, now time.Time) {
 	c := lane[0].claimed
 	s.f.count(s.f.metrics.Unavailable, c)
@@ -88,8 +91,9 @@ func (s *session) handleBusy(lane []*leasedItem, err error, now time.Time) {
 	s.release(lane, delay)
 }
 
-// handlePartitionBusy is like [session.handleBusy], but leaves the topic's breaker closed, so that the other
-// partitions continue.
+// handlePartitionBusy handles a failure of the first of the given rows that affects only one partition of its topic.
+// Like [session.handleBusy], it releases the rows without counting a rejection. It leaves the topic's breaker closed,
+// so that the other partitions continue, and logs at most once a minute.
 //
 // Without a breaker, the throttle limits the calls for the rows that keep failing. started is when the publish call
 // began.
@@ -150,6 +154,9 @@ func (s *session) handleUnclassified(lane []*leasedItem, err error, started, now
 	s.suspects = append(s.suspects, suspicion{lane: lane, err: err, since: now})
 
 	row := lane[0].outageRow()
+
+	// The throttle records the failure, and says whether it was expected from earlier failures. The detector does not
+	// count an expected failure toward an outage.
 	failure := s.throttle.Failed(row, started, now)
 
 	// If this failure starts an outage, or an outage began during the call, the broker explains it. The suspects are
@@ -161,7 +168,8 @@ func (s *session) handleUnclassified(lane []*leasedItem, err error, started, now
 		s.releaseSuspects()
 	}
 
-	// Let the health check find this session; see [Forwarder.outageError].
+	// Readiness returns an error while the detector considers the broker unavailable. Let the health check find this
+	// session then; see [Forwarder.outageError].
 	if s.broker.Readiness(now) != nil {
 		s.f.failingSession.Store(s)
 	}
@@ -178,9 +186,11 @@ func (s *session) brokerResponded() {
 	s.brokerErr = nil
 }
 
-// brokerDown records a broker outage, which stops publishing. Rows that failed earlier for an unknown
-// reason are released without counting a rejection, because the outage explains their failure.
-// tripped is false if the detector was already down.
+// brokerDown reacts to an outage that the detector has recorded. It sets the error that RunOnce returns, and releases
+// the suspects without counting a rejection, because the outage explains their failure.
+//
+// tripped is true if this failure began the stop of publishing. Only then does brokerDown log the outage and wake the
+// claim loop, whose next check starts the backoff.
 func (s *session) brokerDown(err error, tripped bool) {
 	s.brokerErr = fmt.Errorf("outboxstore: the broker is unavailable: %w", err)
 	if tripped {

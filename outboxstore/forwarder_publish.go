@@ -28,16 +28,17 @@ const (
 	MetadataOccurredAt = "watermill-inbox-occurred-at"
 )
 
-// outgoingMessage builds the message to pass to the publisher. It returns a new copy on each call, because
-// publishers may modify the message. The message's context carries the envelope for [FromMessage].
+// outgoingMessage builds the message to pass to the publisher. It returns a new copy on each call, because publishers
+// may modify the message. The message's context is ctx plus the envelope, for [FromMessage].
 func outgoingMessage(ctx context.Context, e Envelope) *message.Message {
 	m := messageOf(e)
 	m.SetContext(ctx)
-	delivery.SetRowOptions(m, e.options(false))
+	delivery.SetRowOptions(m, e.options(false)) // false: the idempotency key is not inherited from an inbox row
 	return m
 }
 
-// messageOf is like outgoingMessage, but sets no context.
+// messageOf returns a copy of the envelope's message, with the envelope's content type, source and event time added to
+// its metadata. It sets no context.
 func messageOf(e Envelope) *message.Message {
 	m := message.NewMessage(e.Message.UUID, slices.Clone(e.Message.Payload))
 	m.Metadata = maps.Clone(e.Message.Metadata)
@@ -62,9 +63,11 @@ func messageOf(e Envelope) *message.Message {
 // [Forwarder.publish] therefore need not attach a context to the message, nor keep the context alive after the call.
 type subscribedQueue interface{ Subscribed() }
 
-// publish passes one row to the publisher. The message's context is canceled if the call exceeds
-// PublishTimeout, or if ctx is canceled during the call, which happens when the graceful shutdown
-// times out.
+// publish passes one row to the publisher or, for an inbox queue, to the consumer. It records a span for the call, and
+// returns the call's error with the class that [ForwarderConfig.Classifier] gives it.
+//
+// The message's context is canceled if the call exceeds PublishTimeout, or if ctx is canceled during the call, which
+// happens when the graceful shutdown times out.
 //
 // The context is not canceled when the publisher returns, because an in-process broker may pass it
 // to a handler. The exception is a [subscribedQueue].
@@ -127,10 +130,13 @@ const groupSize = 64
 // publishGroup publishes rows of one topic with a single PublishEach call, and buffers each row's
 // result. publishing is canceled only when the graceful shutdown times out.
 func (r *forwarderRun) publishGroup(publishing context.Context, group []*leasedItem) {
+	// A group is one entry of the workers' queue. These calls count it as being published. If it is the last entry,
+	// endEntry also rejects or releases the rows whose unclassified errors are still undecided.
 	r.beginEntry()
 	defer r.endEntry()
 
-	// All rows of a group have the same topic, so the first row shows whether they are paused.
+	// mustStop is true during a shutdown or a broker outage. All rows of a group have the same topic, so the first row
+	// shows whether they are paused. releaseQueued skips the rows that releaseIfPaused has already released.
 	if r.mustStop() || r.releaseIfPaused(group[0]) {
 		r.releaseQueued(group)
 		return
@@ -141,7 +147,8 @@ func (r *forwarderRun) publishGroup(publishing context.Context, group []*leasedI
 		return
 	}
 
-	// As in [Forwarder.publish], the messages' context is canceled only during the call.
+	// An in-process broker may pass the messages' context to a handler, which can outlast the call. The context is
+	// therefore canceled only during the call: by PublishTimeout, or by the cancellation of publishing.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(publishing))
 	timer := time.AfterFunc(r.f.cfg.PublishTimeout, cancel)
 	defer timer.Stop()

@@ -13,8 +13,9 @@ import (
 // This file renews the forwarder's leases, so that no other forwarder claims a row that is queued,
 // being published, or waiting for its result to be written.
 
-// renewLeases renews the forwarder's leases every Lease/4 until ctx is canceled. After a failed renewal,
-// it retries after Lease/8.
+// renewLeases renews the forwarder's leases every Lease/4 until ctx is canceled. After a failed renewal, it retries
+// after Lease/8, so that several more attempts fit in before the leases expire. It also decides the rows whose
+// unclassified errors have been undecided for too long.
 func (r *forwarderRun) renewLeases(ctx context.Context) {
 	cfg := r.f.cfg
 	wait := cfg.Lease / 4
@@ -30,6 +31,7 @@ func (r *forwarderRun) renewLeases(ctx context.Context) {
 		r.resolveOverdueSuspects()
 
 		if err := r.renew(ctx); err != nil {
+			// The streak only limits logging here. Its backoff is not used, because it could outlast the leases.
 			failures.recordFailure(r.f, logLeaseRenewalFailed, err)
 			wait = cfg.Lease / 8
 		} else {
@@ -39,12 +41,13 @@ func (r *forwarderRun) renewLeases(ctx context.Context) {
 	}
 }
 
-// renew extends the leases of this forwarder's rows, including those whose result is not written
-// yet. It skips a row whose publish call has exceeded PublishTimeout. Because that call may never
-// return, renew also releases the rows that must be published after that row.
+// renew extends the leases of this forwarder's rows, including those whose result is not written yet.
 //
-// The lease of the skipped row then expires, so another forwarder can publish it. renew also stops tracking the queued
-// rows whose leases were lost, and returns a [*LeaseLostError] if any lease was lost.
+// It skips a row whose publish call has exceeded PublishTimeout, because that call may never return. The row's lease
+// then expires, so another forwarder can publish it. renew also buffers a release for the rows that are queued behind
+// it.
+//
+// If any lease was lost, renew stops tracking the lost rows that are still queued, and returns a [*LeaseLostError].
 func (s *session) renew(ctx context.Context) error {
 	ctx = connpool.ForLease(ctx, s.f.cfg.Lease) // a full connection pool must not let the leases expire
 
@@ -68,8 +71,12 @@ func (s *session) renew(ctx context.Context) error {
 	}
 	s.mu.Unlock()
 
+	// The store's Renew ignores the cancellation of ctx. Abort ends it at the shutdown deadline, so that an
+	// unresponsive database cannot block the shutdown.
 	opts := storage.Options{Abort: s.abortWrites}
 	_, err := s.f.source.Renew(storage.WithOptions(ctx, opts), leases, s.f.cfg.Lease)
+
+	// Lost leases are not a failure of the whole call: the other leases were renewed.
 	lost, failure := splitLeaseLost(err)
 	if failure != nil {
 		return failure
@@ -89,7 +96,8 @@ func (s *session) renew(ctx context.Context) error {
 		return nil
 	}
 
-	// Another forwarder has taken over these rows, so drop those that are still waiting for a worker.
+	// Another forwarder may have taken over these rows, so drop those that are still waiting for a worker. A row that
+	// is being published or has a result stays tracked until the write of that result finds the lease lost.
 	for _, l := range lost.Lost {
 		if it := s.heldUnder(l); it != nil && it.isQueued() {
 			it.done = true

@@ -41,8 +41,9 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 		return ErrRunning
 	}
 	defer f.running.Store(false)
-	defer logline.Flush(f.cfg.Logger)
+	defer logline.Flush(f.cfg.Logger) // writes the pending summaries of repeated log lines
 
+	// Save the numbers of published and failed messages to the database, where the console reads them.
 	stopActivity := f.recordActivity()
 	defer stopActivity()
 
@@ -50,11 +51,13 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	stopErrorLog := f.errorLog.start(ctx)
 	defer stopErrorLog()
 
+	// The heartbeat lets the console show that the outbox has a forwarder.
 	if standalone && !f.servesInbox() {
 		stopHeartbeat := activity.StartStandalone(activity.WorkOf(f.source), f.cfg.Logger)
 		defer stopHeartbeat()
 	}
 
+	// The queue has room for all rows that the forwarder may lease, even if each is a separate entry.
 	r := &forwarderRun{
 		session:     newSession(ctx, f),
 		queue:       make(chan queueEntry, 2*f.cfg.Batch),
@@ -98,6 +101,8 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 		background.Go(func() { f.warnOfRowSecurity(fetching) })
 	}
 
+	// watch subscribes to the notifications of other processes' commits. It also sets r.standby, r.recheck and
+	// r.sourcePolls, which fetch reads.
 	stopWatching := r.watch(ctx)
 	r.fetch(fetching) // returns when the shutdown begins
 
@@ -115,9 +120,12 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	r.releaseAll()
 	stopMaintaining()
 	background.Wait()
+
+	// The background writer has stopped, so this writes whatever it has left in the buffer.
 	err := r.lastFlush(uncanceled, drainEnd)
 
-	// A worker recovers the publisher's panic, so that the outcomes are written first.
+	// If the publisher has panicked, its worker recovered and began this shutdown. The outcomes are now written, so
+	// continue the panic in the caller's goroutine.
 	if p := r.panicValue(); p != nil {
 		panic(p)
 	}

@@ -55,8 +55,8 @@ type session struct {
 
 	// standby decides whether this replica claims after a notification. It is nil in RunOnce.
 	standby     *notify.Standby
-	recheck     *time.Timer     // nil in RunOnce; see recheckAfter
-	abortWrites context.Context // canceled at the shutdown deadline; nil in RunOnce
+	recheck     *time.Timer     // causes one extra claim after a notification (see [recheckAfter]); nil in RunOnce
+	abortWrites context.Context // canceled at the shutdown deadline, to end stuck writes; nil in RunOnce
 
 	mu        sync.Mutex
 	held      map[int64]*leasedItem // leased rows by Seq, kept until their outcome is written
@@ -75,7 +75,8 @@ type session struct {
 	excludedLoggedAt time.Time       // when a row of an excluded topic was last logged
 	pauseErr         error           // why the pauses could not be read before a publish; for RunOnce
 
-	// These fields adapt the number of workers; see [session.adjustWorkers].
+	// These fields adapt the number of workers; see [session.adjustWorkers]. addedWorkers is how many of the optional
+	// workers may run. quickSuccesses counts quick, successful publish calls toward adding another.
 	addedWorkers, quickSuccesses int
 	backedOff                    bool // a publish call has failed or was slow
 
@@ -112,9 +113,9 @@ func (s *session) heldUnder(l Lease) *leasedItem {
 	return it
 }
 
-// claim leases rows, adds them to the session, and returns those that can be published. It buffers a
-// release for the others. speculative is true if nothing has announced rows, so the claim is likely
-// to find none.
+// claim leases up to limit rows, and at most perKey of one ordering key. It adds those that can be published to the
+// session and returns them. It buffers a release for the others. speculative is true if nothing has announced rows,
+// which lets the store check for rows with a cheap read first.
 func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool) ([]*leasedItem, error) {
 	request := ClaimRequest{
 		Owner:    s.f.cfg.Owner,
@@ -127,6 +128,9 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 	// Read the local clock before the database reads its clock, so that the local estimate of the
 	// lease's expiry is never late.
 	start := time.Now()
+
+	// state describes the pauses under which the claim ran: the names of the paused topics, and the topic filter that
+	// excludes them.
 	claimed, state, err := s.f.claimRows(ctx, request, speculative)
 	if err != nil {
 		return nil, err
@@ -148,12 +152,12 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 	for _, c := range claimed {
 		key := c.Envelope.OrderingKey
 		if earlier := s.held[c.Lease.Seq]; earlier != nil && earlier.isPublishing() {
-			// This process has reclaimed a row that it is still publishing, usually because the
-			// publisher is stuck or a lease renewal failed. Publishing the row again could
-			// eventually block every worker, so release it with a delay.
+			// A publish call for this row is still running from an earlier claim. The lease of that claim has expired,
+			// because the publisher is stuck or a renewal failed, and this claim has leased the row again. Publishing
+			// it again each time could eventually block every worker, so release it with a delay.
 			//
-			// The delay starts short and grows with the running call's duration, because a row of
-			// an inbox queue can also be reclaimed just before its delivery returns.
+			// The delay is the running call's duration so far, between writeAllowance and Lease/4. It must start
+			// short, because a row of an inbox queue can also be reclaimed just before its delivery returns.
 			delay := min(max(time.Since(earlier.startedAt), writeAllowance), s.f.cfg.Lease/4)
 
 			// Nothing else announces the row when its delay ends. Claim again then, allowing time for the release to
@@ -169,7 +173,9 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 		// A row must not overtake the earlier row of its key. Nor may it be published if the source
 		// has returned it despite the topic filter or a pause.
 		if blocked[key] || s.excludes(state.filter, c) {
-			if anyPaused := len(state.names) > 0; anyPaused { // a pause must not count as an attempt
+			// The claim has counted an attempt, which a pause must not cost. While any topic is paused, it may be the
+			// reason for this release, so undo the attempt.
+			if anyPaused := len(state.names) > 0; anyPaused {
 				s.unwritten.unclaim = append(s.unwritten.unclaim, Release{Lease: c.Lease})
 			} else {
 				s.unwritten.release = append(s.unwritten.release, Release{Lease: c.Lease})
@@ -180,7 +186,8 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 			continue
 		}
 
-		// Both times come from the database clock, which may differ from the local one.
+		// Until and DueAt come from the database's clock, which may differ from the local one. Their difference gives
+		// the row's age, from which dueAt is calculated on the local clock.
 		claimedAt := c.Until.Add(-s.f.cfg.Lease)
 		age := claimedAt.Sub(c.Envelope.DueAt)
 
@@ -276,6 +283,7 @@ func (s *session) recordResult(ctx context.Context, lane []*leasedItem, err erro
 		s.f.count(s.f.metrics.Published, it.claimed)
 		s.published++
 
+		// The success outdates what the outage policy remembers of earlier failures of this row and its topic.
 		row := it.outageRow()
 		s.broker.Forget(row.Seq)
 		s.f.breakers.Published(row)
@@ -319,9 +327,11 @@ func (s *session) recordResult(ctx context.Context, lane []*leasedItem, err erro
 	return false
 }
 
-// handlePanic handles a publisher panic on lane[0]. It counts a rejection of that row and releases the
-// later rows. Unless the rejection makes it dead, the row stays leased until its lease expires, so
-// that it does not immediately crash another process too.
+// handlePanic handles a publisher panic on lane[0]. It buffers a rejection of that row and releases the later rows.
+// Unless the rejection makes the row dead, Hold keeps it leased until its lease expires, so that it does not
+// immediately crash another process too.
+//
+// It does not wake the writer, because a panic ends Run or RunOnce, which then write all outcomes.
 func (s *session) handlePanic(lane []*leasedItem) {
 	it := lane[0]
 	s.f.count(s.f.metrics.Panics, it.claimed)
@@ -387,8 +397,8 @@ func (s *session) releaseAll() {
 	}
 }
 
-// releaseQueuedLocked releases the leases of the items that are still queued for publishing. The caller
-// must hold s.mu, as for the methods below.
+// releaseQueuedLocked implements [session.releaseQueued], and wakes the goroutine that writes outcomes. The caller
+// must hold s.mu, as for release and reject below.
 func (s *session) releaseQueuedLocked(items []*leasedItem) {
 	for _, it := range items {
 		if it.isQueued() {
@@ -412,8 +422,8 @@ func (s *session) release(lane []*leasedItem, delay time.Duration) {
 		it.done = true
 		release := Release{Lease: it.claimed.Lease, Delay: delay}
 
-		// [Store.Cancel] requires a row without attempts. Undo the claim's attempt if the message was
-		// never passed to a publisher, so that it stays cancelable.
+		// [Store.Cancel] requires an outbox row without attempts, but every claim counts one. If this claim was the
+		// row's first and did not pass it to the publisher, undo the attempt, so that the message stays cancelable.
 		neverTried := !it.tried && it.claimed.Attempt == 1
 		if neverTried && !s.f.servesInbox() {
 			s.unwritten.unclaim = append(s.unwritten.unclaim, release)
@@ -423,8 +433,9 @@ func (s *session) release(lane []*leasedItem, delay time.Duration) {
 	}
 }
 
-// reject counts a rejection of the first of the given rows, which failed with err. The other rows
-// were queued behind it and are released unpublished.
+// reject buffers a rejection of the first of the given rows, which failed with err, and logs it. The row becomes dead
+// if it reaches the policy's limit, and is otherwise retried after the policy's backoff. The other rows were queued
+// behind it and are released unpublished.
 func (s *session) reject(lane []*leasedItem, err error, policy retryPolicy) {
 	c := lane[0].claimed
 	s.f.count(s.f.metrics.Rejected, c)
