@@ -21,7 +21,7 @@ type subject struct {
 	metrics  string // prefix of metric names
 	label    string // metric attribute and log field: "topic" or "consumer"
 	consumer string // value of label; if empty, the row's topic is used
-	system   string // value of OpenTelemetry's messaging.system attribute
+	system   string // value of OpenTelemetry's messaging.system attribute; the outbox derives it from its publisher
 	span     string // operation name; a span is named after the operation and the topic
 	kind     trace.SpanKind
 }
@@ -109,8 +109,8 @@ func (f *Forwarder) count(counter telemetry.Counter, c Claimed) {
 	counter.Add(context.Background(), 1, f.subject.labelValue(c))
 }
 
-// measure records the duration of a publish call. After a successful call, it also records the lag
-// since the message became due.
+// measure records the duration of a publish call that has just returned err. After a successful call, it also
+// records the lag since the message became due.
 func (f *Forwarder) measure(it *leasedItem, err error) {
 	ctx := context.Background()
 	of := f.subject.labelValue(it.claimed)
@@ -136,11 +136,11 @@ func truncateError(err error) error {
 }
 
 // countActivity makes the metric counters of an outbox forwarder also update the activity counts that
-// the console shows.
+// the console shows. The console has one count for the whole outbox, so the listeners ignore the topic.
 func (f *Forwarder) countActivity() {
 	work := activity.WorkOf(f.source)
 	count := func(kind activity.Kind) telemetry.Listener {
-		return func(n int64, _ string) { activity.Count(work, "", kind, n) }
+		return func(n int64, _ string) { activity.Count(work, "", kind, n) } // the empty name means the outbox
 	}
 
 	f.metrics.Published.Listen(count(activity.Processed))
@@ -158,7 +158,7 @@ func (f *Forwarder) recordActivity() (stop func()) {
 	return activity.Start(activity.WorkOf(f.source), f.cfg.Logger)
 }
 
-// outcomePanic is the outcome of a span whose publisher did not return.
+// outcomePanic is the outcome of a span whose publisher panicked or called runtime.Goexit.
 const outcomePanic = "panic"
 
 // spanOutcome returns the outcome of a span whose publisher has returned err.
@@ -180,8 +180,9 @@ func errorType(err error) string {
 	return telemetry.ErrorOther
 }
 
-// startSpan starts the span for publishing one row, as a child of the producer's span. The returned
-// function ends it.
+// startSpan starts the span for publishing one row, as a child of the producer's span, which the message's metadata
+// identifies. The returned function records the outcome, marks the span as failed after an error or a panic, and
+// ends it.
 func (f *Forwarder) startSpan(ctx context.Context, c Claimed) (context.Context, func(outcome string, err error)) {
 	ctx, span := f.tracer.Start(ctx, c.Envelope.Message.Metadata, func() (string, []attribute.KeyValue) {
 		return c.Envelope.Topic, f.subject.attributes(c)

@@ -22,7 +22,7 @@ import (
 // claim has counted. A message that was never passed to a publisher then stays cancelable.
 
 // pausedTopics tracks the pauses that apply to one forwarder; see [Store.Pause]. It reports no
-// pauses until it has a store, which is always the case for an inbox queue.
+// pauses until [pausedTopics.use] gives it a store. The forwarder of an inbox queue never gets one.
 type pausedTopics struct {
 	topics      storage.TopicFilter // ForwarderConfig.Topics
 	logger      watermill.LoggerAdapter
@@ -67,6 +67,9 @@ func (p *pausedTopics) current(ctx context.Context) (*pauseState, error) {
 	}
 
 	cache := p.cache.Load()
+
+	// Despite its name, Usable queries the store and refreshes the cache. Detach keeps that query out of any
+	// transaction that ctx carries.
 	if _, err := cache.Usable(uow.Detach(ctx)); err != nil {
 		return nil, err
 	}
@@ -74,7 +77,8 @@ func (p *pausedTopics) current(ctx context.Context) (*pauseState, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	// Read both under the lock, so that no state replaces a newer one.
+	// Several goroutines can refresh the cache concurrently. Each takes the cache's newest snapshot under the lock,
+	// instead of its own query's result, so that a slow goroutine cannot replace a newer state with an older one.
 	before := p.last.Load()
 	snapshot := cache.Last()
 	if snapshot == before.snapshot {
@@ -126,6 +130,7 @@ func (s *pauseState) isPaused(it *leasedItem) bool {
 // pauses that applied to the claim.
 //
 // It records those pauses in atLastClaim, from which the next claim and [forwarderRun.watchPauses] detect a change.
+// speculative tells the store that no commit or notification has announced rows, so it can begin with a cheap read.
 func (f *Forwarder) claimRows(ctx context.Context, request ClaimRequest, speculative bool) ([]Claimed, *pauseState, error) {
 	p := f.paused
 	state, err := p.current(ctx)
@@ -135,7 +140,7 @@ func (f *Forwarder) claimRows(ctx context.Context, request ClaimRequest, specula
 
 	opts := storage.Options{Filter: state.filter, Speculative: speculative, Gate: f.gate}
 
-	// A wrapper may hide the store's Pauses method. The store then passes itself to this function.
+	// A wrapper may hide the store's Pauses method. The wrapped store then calls adopt with itself, from Claim.
 	if !f.servesInbox() && p.cache.Load() == nil {
 		opts.Unpaused = p.adopt
 	}
@@ -179,7 +184,9 @@ func (s *session) releaseIfPaused(it *leasedItem) bool {
 		queued := it.isQueued()
 		s.mu.Unlock()
 
-		if !queued { // during a database outage, do not repeat the query for each released row
+		// If the query below failed for an earlier row, all queued rows were released. The workers still take those
+		// rows from their queue, and must not repeat the failing query for each one.
+		if !queued {
 			return true
 		}
 
@@ -189,7 +196,7 @@ func (s *session) releaseIfPaused(it *leasedItem) bool {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 
-			// Any topic may be paused, so release all queued rows.
+			// Any topic may be paused, so release all queued rows. RunOnce returns pauseErr to its caller.
 			s.pauseErr = err
 			s.unclaim(func(*leasedItem) bool { return true })
 			return true
@@ -210,8 +217,9 @@ func (s *session) releaseIfPaused(it *leasedItem) bool {
 	return true
 }
 
-// unclaim releases the queued rows that match, and the later rows of their ordering keys. Their
-// claims are not counted as attempts. The caller must hold s.mu.
+// unclaim buffers a release for the queued rows that match, and for the later rows of their ordering keys. It marks
+// them as done, so that the workers skip them, and wakes the goroutine that writes the buffer. That write undoes the
+// attempts that their claims have counted. The caller must hold s.mu.
 func (s *session) unclaim(match func(*leasedItem) bool) {
 	// A later row of a key may have a topic that is not paused, but must not overtake the paused row. The first loop
 	// therefore finds the lowest matching Seq of each key, and the second also releases the rows after it.
@@ -242,6 +250,10 @@ func (s *session) unclaim(match func(*leasedItem) bool) {
 
 // watchPauses applies pauses and resumes while the forwarder is not claiming, until ctx is canceled.
 // It queries the database only while a topic is paused or rows are leased.
+//
+// It unclaims the queued rows of paused topics, and wakes the claim loop if the pauses differ from those of the last
+// claim. It checks twice per lifetime of the cache, so it notices a change at most 1.5 lifetimes later, plus the time
+// of the query.
 func (r *forwarderRun) watchPauses(ctx context.Context) {
 	p := r.f.paused
 	for timeutil.Sleep(ctx, pauses.MaxAge/2) {
@@ -249,7 +261,8 @@ func (r *forwarderRun) watchPauses(ctx context.Context) {
 		idle := len(r.held) == 0
 		r.mu.Unlock()
 
-		// The last claim's pauses count too, because their end must wake the forwarder.
+		// Also check the last claim's pauses. Another goroutine may have read a resume into p.last, but the claim loop
+		// must still be woken for the resumed topic.
 		if idle && len(p.atLastClaim.Load().names) == 0 && len(p.last.Load().names) == 0 {
 			continue
 		}

@@ -36,15 +36,17 @@ type watchedQueue interface {
 // A claim that finds rows postpones the extra claim, because a busy queue can search all due times less often.
 const recheckAfter = cursor.FullEvery * 5 / 4
 
-// watch makes the commits of other processes wake the forwarder, until stop is called.
+// watch makes the commits of other processes wake the forwarder, until stop is called. It sets r.standby, and
+// r.recheck, the timer of the extra claim that [recheckAfter] describes.
 func (r *forwarderRun) watch(ctx context.Context) (stop func()) {
 	r.recheck = time.AfterFunc(math.MaxInt64, r.claimNow.signal) // does not fire until a notification resets it
 
-	// The standby decides whether this replica claims after a notification, or leaves that to others.
+	// The standby decides whether this replica claims after a notification, or leaves that to others. It may rely
+	// only on replicas that can claim the same rows, so the printed topic filter names its group of replicas.
 	r.standby = notify.NewStandby(fmt.Sprintf("%#v", r.f.cfg.Topics.filter()))
 
 	unsubscribe := r.subscribe(ctx, func() {
-		if r.standby.Notified() {
+		if r.standby.Notified() { // also records the notification
 			r.claimNow.signal()
 		}
 		r.recheck.Reset(recheckAfter)
@@ -74,7 +76,7 @@ func (r *forwarderRun) subscribe(ctx context.Context, notified func()) (stop fun
 	w := notify.Watcher{
 		Queue:   notify.Outbox,
 		Wake:    notified,
-		Poll:    notified,
+		Poll:    notified, // called when notifications may have been missed, such as after a reconnect
 		Standby: r.standby,
 		Logger:  r.f.cfg.Logger,
 	}
@@ -85,6 +87,7 @@ func (r *forwarderRun) subscribe(ctx context.Context, notified func()) (stop fun
 		w.Local = r.f.source.Wake()
 	}
 
+	// The watch lasts for the whole run, so it must not use a transaction that ctx carries.
 	return backend.Of(store.UnitOfWork()).Notifier().Watch(uow.Detach(ctx), w)
 }
 
@@ -92,7 +95,7 @@ func (r *forwarderRun) subscribe(ctx context.Context, notified func()) (stop fun
 // from Poll/16.
 const quickPolls = 4
 
-// pollAfter returns the time until the next poll, after the given number of claims without rows.
+// pollAfter returns the time until the next poll, after empty consecutive claims have found no rows.
 func (r *forwarderRun) pollAfter(empty int) time.Duration {
 	if r.sourcePolls && empty >= quickPolls {
 		return math.MaxInt64 // the inbox's shared poll wakes the forwarder
@@ -154,7 +157,7 @@ func (s *session) joinPeers() (leave func()) {
 	}
 }
 
-// wakePeers makes the other forwarders of the store claim early.
+// wakePeers makes the other forwarders of the store claim without waiting for their next poll.
 func (s *session) wakePeers() {
 	if s.peers == nil {
 		return
@@ -173,8 +176,8 @@ func (s *session) wakePeers() {
 // awaitRows waits until new rows may be due, for at most d. If it receives the store's wake signal, it also wakes the
 // store's other forwarders, which cannot receive the same signal.
 //
-// announced is true after that signal or claimNow. It is false after a poll interval or an unblocked ordering key,
-// when there may well be no row, so that the next claim can begin with a cheap check.
+// announced is true if the store's signal or s.claimNow has ended the wait. It is false if d has passed, an ordering
+// key was unblocked, or ctx was canceled. There may then be no row, so the next claim can begin with a cheap check.
 func (s *session) awaitRows(ctx context.Context, d time.Duration) (announced bool) {
 	select {
 	case <-s.f.source.Wake():

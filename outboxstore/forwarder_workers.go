@@ -23,7 +23,7 @@ type queueEntry struct {
 
 // enqueue queues rows for the workers. It starts workers only on demand, because Workers can be in
 // the hundreds and the garbage collector scans every goroutine's stack. It reports whether
-// rows must wait for a worker.
+// rows must wait for a worker. If ctx is canceled while the queue is full, it releases the rows that do not fit.
 func (r *forwarderRun) enqueue(ctx context.Context, items []*leasedItem) (busy bool) {
 	entries := r.splitIntoEntries(items)
 
@@ -36,7 +36,9 @@ func (r *forwarderRun) enqueue(ctx context.Context, items []*leasedItem) (busy b
 	for _, entry := range entries {
 		select {
 		case r.queue <- entry:
-		case <-ctx.Done(): // the queue can fill with rows whose leases expired while all workers were stuck
+		case <-ctx.Done():
+			// The send can block. While all workers are stuck, the leases of queued rows can expire. The forwarder then
+			// claims more rows, but the old entries still occupy the channel.
 			r.releaseQueued(entry.rows)
 		}
 	}
@@ -44,8 +46,8 @@ func (r *forwarderRun) enqueue(ctx context.Context, items []*leasedItem) (busy b
 	return busy
 }
 
-// worker publishes queued entries until the queue is closed. If the publisher panics, worker stops
-// Run.
+// worker publishes queued entries until the queue is closed, or until the worker limit falls below the number of
+// workers. If the publisher panics, worker logs the panic, saves it in r.firstPanic and stops Run.
 //
 // publishing is canceled when the graceful shutdown times out. stop ends the claim loop, which begins that shutdown.
 func (r *forwarderRun) worker(publishing context.Context, stop context.CancelFunc) {
@@ -89,8 +91,11 @@ func (r *forwarderRun) worker(publishing context.Context, stop context.CancelFun
 	returned = true
 }
 
-// publishLane publishes rows one at a time, in order, and stops at the first failure. The rows usually
-// share an ordering key.
+// publishLane publishes rows one at a time, in order, and stops at the first failure. The rows share an
+// ordering key, unless there is only one or [forwarderRun.deprioritize] has merged them.
+//
+// During a shutdown or a broker outage, it releases the remaining rows. After a failure, publishFirst has already
+// taken charge of them.
 func (r *forwarderRun) publishLane(publishing context.Context, lane []*leasedItem) {
 	r.beginEntry()
 	defer r.endEntry()
@@ -118,8 +123,11 @@ func (r *forwarderRun) beginEntry() {
 	r.activeEntries++
 }
 
-// endEntry records that a worker is done with its entry. If no other row is left to publish, no further
-// result can explain an unclassified failure, so those failures are decided now.
+// endEntry records that a worker is done with its entry. The last active worker signals r.workersIdle.
+//
+// A suspect is a row that failed with an unclassified error. It waits for the results of other rows, which show
+// whether its message or the broker is the cause. If no row is left to publish, no such result can follow, so endEntry
+// rejects or releases the suspects now.
 func (r *forwarderRun) endEntry() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -181,7 +189,7 @@ func (r *forwarderRun) splitIntoEntries(items []*leasedItem) (entries []queueEnt
 // with [ErrUnavailable] at least twice. It merges them into one final entry, ordered from fewest to
 // most failures.
 //
-// A message can itself cause that error, and each such error stops all publishing. If its row were tried first after
+// A message can itself cause ErrUnavailable, and each such error stops all publishing. If its row were tried first after
 // every backoff, no other row would be published. Merging the entries makes one worker try these rows in turn.
 func (r *forwarderRun) deprioritize(entries []queueEntry) []queueEntry {
 	r.mu.Lock()
@@ -215,6 +223,8 @@ func (r *forwarderRun) deprioritize(entries []queueEntry) []queueEntry {
 // canGroup reports whether a row can share a PublishEach call with other rows. A row that is being
 // retried cannot, unless only [ErrBusy] delayed it. The row may have made the publisher panic, and
 // a panic in a shared call cannot be attributed to one row.
+//
+// A row with a Fault cannot either: its metadata could not be decoded, so it is never passed to the publisher.
 func (r *forwarderRun) canGroup(it *leasedItem) bool {
 	return r.f.eachPublisher != nil && it.claimed.Fault == nil && r.f.breakers.OnlyDeferred(it.outageRow())
 }

@@ -17,13 +17,13 @@ const (
 )
 
 // slowCallDivisor defines a slow publish call as one that takes more than PublishTimeout divided by
-// this number. A publisher that serializes its calls gets slower with each added worker, and must
-// stay far from the timeout.
+// this number. The threshold is low because a publisher that serializes its calls gets slower with each added
+// worker, and its calls must stay far from the timeout.
 const slowCallDivisor = 30
 
 // successesPerWorker is the number of quick successes that add one worker after the first failed or
-// slow call. A destination that limits concurrent requests refuses a call whenever the forwarder
-// exceeds that limit, and each refusal can count as a rejection of the message.
+// slow call. It is high because growth has a cost: a destination that limits concurrent requests fails a call
+// whenever the forwarder exceeds that limit, and each such failure can count as a rejection of the message.
 const successesPerWorker = 64
 
 // chooseWorkers returns the number of optional workers: those above minDefaultWorkers, which run only while publish
@@ -43,6 +43,8 @@ func (c *ForwarderConfig) chooseWorkers(publisher message.Publisher) (optional i
 }
 
 // workerLimit returns the current maximum number of workers. The caller must hold s.mu.
+//
+// cfg.Workers includes all optional workers. Only s.addedWorkers of those may run at present.
 func (s *session) workerLimit() int {
 	return s.f.cfg.Workers - s.f.optionalWorkers + s.addedWorkers
 }
@@ -82,7 +84,7 @@ func (r *forwarderRun) startWorkers() {
 // workers.
 func (r *forwarderRun) applyWorkerLimit() bool {
 	if r.f.optionalWorkers == 0 {
-		return true // the limit is fixed, and hundreds of workers may compete for the lock
+		return true // the limit is fixed, so skip the lock, for which hundreds of workers may compete
 	}
 
 	r.mu.Lock()

@@ -24,7 +24,8 @@ const writeLinger = 20 * time.Millisecond
 const writeAllowance = 50 * time.Millisecond
 
 // writeOutcomes records publish results in the table until ctx is canceled. It collects results for up to
-// [writeLinger] and writes them together; see [forwarderRun.shouldLinger].
+// [writeLinger] and writes them together; see [forwarderRun.shouldLinger]. It logs a failed write, and retries it
+// with backoff.
 func (r *forwarderRun) writeOutcomes(ctx context.Context) {
 	var failures failureStreak
 	for {
@@ -40,7 +41,7 @@ func (r *forwarderRun) writeOutcomes(ctx context.Context) {
 			if left <= 0 {
 				break
 			}
-			timeutil.Sleep(ctx, left, r.outcomesAdded, r.workersIdle)
+			timeutil.Sleep(ctx, left, r.outcomesAdded, r.workersIdle) // either signal can change shouldLinger
 		}
 
 		for r.hasUnwritten() && ctx.Err() == nil {
@@ -72,10 +73,12 @@ func (r *forwarderRun) shouldLinger() bool {
 	return r.f.sqlOutbox && r.delaysNothing()
 }
 
-// delaysNothing reports whether postponing the write of the buffered results holds up no other message. That requires
-// all leased rows to be published, because a rejected or released row is waiting for its retry. None may have an
-// ordering key, which stays blocked in every process until the write. Their size must also leave room for the next
-// claim. The caller must hold r.mu.
+// delaysNothing reports whether postponing the write of the buffered results holds up no other message. The caller
+// must hold r.mu. There are three conditions:
+//
+//   - All leased rows are published. A rejected or released row cannot be retried until the write.
+//   - No leased row has an ordering key. The key would stay blocked in every process until the write.
+//   - The leased rows are below the byte limit. Otherwise the next claim would wait for the write.
 func (r *forwarderRun) delaysNothing() bool {
 	published := len(r.unwritten.complete)
 	allPublished := len(r.held) == published && r.unwritten.count() == published
@@ -115,7 +118,8 @@ func (o *outcomeBuffer) count() int {
 // The kinds are written separately. This cannot reorder the messages of an ordering key,
 // because a row that is still leased blocks the later rows of its key.
 func (s *session) flush(ctx context.Context) error {
-	// Lease renewals wait for the lock below, so a full connection pool must not delay these writes either.
+	// A lease renewal also needs writeMu. If these writes held that lock while they waited for a full connection pool,
+	// the leases could expire. ForLease limits the wait, after which a write uses a connection outside the pool.
 	ctx = connpool.ForLease(ctx, s.f.cfg.Lease)
 
 	s.writeMu.Lock()
@@ -126,6 +130,7 @@ func (s *session) flush(ctx context.Context) error {
 	s.unwritten = outcomeBuffer{}
 	s.mu.Unlock()
 
+	// Filter tells the store whose claim positions a release must rewind. Abort ends the writes at the shutdown deadline.
 	opts := storage.Options{Filter: s.f.cfg.Topics.filter(), Abort: s.abortWrites}
 	unclaimOpts := opts
 	unclaimOpts.Unclaim = true
@@ -138,7 +143,8 @@ func (s *session) flush(ctx context.Context) error {
 	return errors.Join(completeErr, rejectErr, releaseErr, unclaimErr)
 }
 
-// writeCompletions marks rows as published. If that fails, it buffers them again.
+// writeCompletions marks rows as published, or deletes them if DeleteForwarded is set, and stops tracking them. If the
+// write fails, it buffers them again.
 func (s *session) writeCompletions(ctx context.Context, opts storage.Options, leases []Lease) error {
 	if len(leases) == 0 {
 		return nil
@@ -159,7 +165,8 @@ func (s *session) writeCompletions(ctx context.Context, opts storage.Options, le
 	return nil
 }
 
-// writeRejections counts a rejection for each row. If that fails, it buffers the rejections again.
+// writeRejections counts a rejection for each row, and stops tracking the rows. If the write fails, it buffers the
+// rejections again.
 func (s *session) writeRejections(ctx context.Context, opts storage.Options, rejections []Rejection) error {
 	if len(rejections) == 0 {
 		return nil
@@ -182,8 +189,9 @@ func (s *session) writeRejections(ctx context.Context, opts storage.Options, rej
 	return nil
 }
 
-// writeReleases ends leases without a result. If that fails, it puts the releases back at the front of *buffer, for
-// the next flush. buffer points to the list in s.unwritten from which they came: release or unclaim.
+// writeReleases ends leases without a result, and stops tracking their rows. If the write fails, it puts the releases
+// back at the front of *buffer, for the next flush. buffer points to the list in s.unwritten from which they came:
+// release or unclaim.
 func (s *session) writeReleases(ctx context.Context, opts storage.Options, releases []Release, buffer *[]Release) error {
 	if len(releases) == 0 {
 		return nil
@@ -256,13 +264,14 @@ func (s *session) forgetWritten(op string, leases []Lease, lost *LeaseLostError)
 
 	unblocked := false
 	for _, l := range leases {
+		// Skip a row that is no longer tracked under this lease, for example because it was claimed again.
 		it := s.heldUnder(l)
 		if it == nil {
 			continue
 		}
 		delete(s.held, l.Seq)
 
-		// The row has blocked its ordering key, or has counted toward a throttled consumer's limit.
+		// Until now, the row blocked its ordering key. With a gate, it counted toward a throttled consumer's limit.
 		if it.claimed.Envelope.OrderingKey != "" || s.f.gate != nil {
 			unblocked = true
 		}

@@ -17,7 +17,8 @@ import (
 // the forwarder runs.
 //
 // It also stops the forwarder from claiming ahead of its workers. The gate counts every leased row as running, so a
-// row that waited for a worker would use up the concurrency limit.
+// row that waited for a worker would use up the concurrency limit. For the same reason, each result is written
+// without waiting for others (minWrite), and one free worker is enough for a claim (minClaim).
 func (a forwarderAPI) SetGate(gate storage.Gate) {
 	a.forwarder.gate = gate
 	a.forwarder.refill = refillThresholds{maxHeld: a.forwarder.cfg.Workers, minClaim: 1, minWrite: 1}
@@ -28,7 +29,9 @@ func (a forwarderAPI) SetGate(gate storage.Gate) {
 func (r *forwarderRun) awaitGate(ctx context.Context) {
 	pace := r.f.gate.Pace()
 
-	var deliveryFinished wakeSignal // stays nil unless that may cause a claim before the earliest time
+	// With OnFinish, a finished delivery allows a claim even before the earliest time. r.unblocked is signaled when
+	// the result of a delivery has been written.
+	var deliveryFinished wakeSignal // if nil, it never ends the sleep
 	if pace.OnFinish {
 		deliveryFinished = r.unblocked
 	}
@@ -47,13 +50,16 @@ func (r *forwarderRun) awaitGate(ctx context.Context) {
 // claimAtGate is [Store.Claim] for a throttled consumer. The gate runs the statements. This function
 // tells it where the last search stopped, and decodes the rows that it leases.
 //
-// marks holds the queue's mark: the due time from which the next search looks for new rows.
+// marks holds the queue's mark: the due time from which the next search looks for new rows. Each search advances it
+// to the database's current time. A full search ignores the mark, and finds the rows that committed late.
 func claimAtGate(ctx context.Context, request ClaimRequest, marks *cursor.Scan, opts storage.Options) ([]Claimed, error) {
-	receipt := rand.Text()
+	receipt := rand.Text() // the lease token of all rows of this claim
 
 	// The gate calls Read for each row that it leases, even in a transaction that is then rolled back. Only the rows
 	// in its final result, seqs, are returned.
 	read := map[int64]Claimed{}
+
+	// Mark sets these before each search, so they describe the gate's last search.
 	var pos cursor.Position
 	var began time.Time
 
@@ -61,7 +67,7 @@ func claimAtGate(ctx context.Context, request ClaimRequest, marks *cursor.Scan, 
 		Owner:   request.Owner,
 		Receipt: receipt,
 		Lease:   request.Lease,
-		Workers: request.Limit,
+		Workers: request.Limit, // after SetGate, the forwarder requests one row per free worker
 		Expired: opts.Expired,
 		Mark: func(now int64) (int64, bool) {
 			began = time.Now()

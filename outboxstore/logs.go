@@ -181,7 +181,7 @@ func (f *Forwarder) logError(line logline.Error, err error, fields watermill.Log
 	line.Log(f.cfg.Logger, err, f.subject.fields(fields))
 }
 
-// logRepeating is like logError, for a line that can occur for every message.
+// logRepeating is like logError, for a line that can occur for every message; see [logline.Error.LogRepeating].
 func (f *Forwarder) logRepeating(line logline.Error, err error, fields watermill.LogFields) {
 	line.Event, line.Message = f.subject.variant(line.Event, line.Message)
 	line.LogRepeating(f.cfg.Logger, err, f.subject.fields(fields))

@@ -23,8 +23,8 @@ import (
 type Memory struct {
 	work      *uow.UnitOfWork
 	limits    limits
-	configErr error
-	wake      wakeSignal
+	configErr error      // the result of NewMemory's validation, which Validate returns
+	wake      wakeSignal // nil only in a Memory that NewMemory did not create
 	pauses    pauses.Memory
 
 	mu         sync.Mutex
@@ -32,9 +32,9 @@ type Memory struct {
 	rows       map[int64]*memoryRow    // by sequence number
 	byIdentity map[identity]*memoryRow // the unique indexes on message IDs and idempotency keys
 
-	// firstAppends holds the first Append call of each open transaction. A commit runs the hooks of the
-	// calls in reverse order. To preserve the order of the rows, none can be claimed until the hook of
-	// the first call has run.
+	// firstAppends holds the first Append call of each open transaction. Each call registers a hook that makes its
+	// rows visible, and a commit runs those hooks in reverse order. A claim between two hooks could lease a later row
+	// before an earlier one. No row of the transaction can therefore be claimed until the first call's hook has run.
 	firstAppends map[uow.Conn]*memoryAppend
 }
 
@@ -45,14 +45,14 @@ type memoryRow struct {
 	envelope            Envelope
 	due                 time.Time
 	state               State
-	attempt, rejections int
+	attempt, rejections int    // the numbers of claims and of counted failures
 	unclassified        int    // how many of the rejections were unclassified errors
 	owner, receipt      string // the holder of the lease, and its token
 	lastError           string
 	leaseUntil          time.Time // when the lease expires
 	finished            time.Time // when the row was published or became dead
 
-	mark
+	mark // whether the message was canceled or erased
 
 	// original is true for the copy that Edit saves of a message before it changes it.
 	original bool
@@ -60,22 +60,24 @@ type memoryRow struct {
 	// errorErased is true if an erasure has cleared a nonempty lastError. The error showed that the message had
 	// reached a publisher, so Cancel must still report that it is too late; see [memoryRow.untried].
 	errorErased bool
-	lock        *memoryLock // set while a Cancel or Reschedule of the row is uncommitted
+	lock        *memoryLock // set while a Cancel or Reschedule of the row is uncommitted; independent of openTx
 
 	awaitsFirstAppend bool          // the row cannot be claimed yet; see Memory.firstAppends
-	openTx            uow.Conn      // the open transaction that inserted or locked the row, or nil
+	openTx            uow.Conn      // the open transaction that inserted the row or called CompleteIn for it, or nil
 	ended             chan struct{} // closed when that transaction ends
 }
 
 // isUnfinished reports whether the row has yet to be published, and therefore blocks its ordering key.
 func (r *memoryRow) isUnfinished() bool { return r.state == Pending || r.state == Leased }
 
-// inOtherTransaction reports whether an open transaction other than conn has inserted or locked the row.
+// inOtherTransaction reports whether an open transaction other than conn has inserted the row or is
+// completing it. It ignores r.lock.
 func (r *memoryRow) inOtherTransaction(conn uow.Conn) bool {
 	return r.openTx != nil && r.openTx != conn
 }
 
-// leasedWith reports whether receipt is the row's current lease token, and no transaction has locked the row.
+// leasedWith reports whether receipt is the row's current lease token, and no open transaction is completing the
+// row; see [Memory.CompleteIn].
 func (r *memoryRow) leasedWith(receipt string) bool {
 	return r.openTx == nil && r.state == Leased && r.receipt == receipt
 }
@@ -151,8 +153,8 @@ func (m *Memory) Observe(provider metric.MeterProvider) (stop func()) {
 	return observe(provider, m.Stats, m)
 }
 
-// remove deletes a row and frees its message ID and idempotency key for reuse. It leaves an index entry that points to
-// another row. The caller must hold m.mu.
+// remove deletes a row and frees its message ID and idempotency key for reuse. If another row holds one of those in
+// m.byIdentity, that entry stays. The caller must hold m.mu.
 func (m *Memory) remove(row *memoryRow) {
 	delete(m.rows, row.seq)
 	for _, id := range row.envelope.identities(row.envelope.Topic) {

@@ -37,7 +37,8 @@ type memoryLock struct {
 var errRowLocked = errors.New("timed out waiting for another transaction that is changing the same message")
 
 // amendRow cancels or reschedules a stored message. It first waits for any other transaction that is
-// changing the same row.
+// changing the same row. The change takes effect when the transaction of ctx commits. Without one, amendRow runs its
+// own transaction.
 func (m *Memory) amendRow(ctx context.Context, a amendment) (result inbox.ChangeResult, err error) {
 	err = m.work.Do(ctx, func(ctx context.Context) error {
 		return m.retryWhileLocked(ctx, func() (lock *memoryLock, err error) {
@@ -74,8 +75,9 @@ func (m *Memory) retryWhileLocked(ctx context.Context, try func() (*memoryLock, 
 	}
 }
 
-// tryAmend adds a to the row's uncommitted amendments, unless it is too late for that. If another
-// transaction has amended the row, tryAmend returns its lock instead. The caller must hold m.mu.
+// tryAmend locks the row, adds a to its uncommitted amendments, and registers [Memory.endAmendment] as a hook. It
+// changes nothing if the row is missing, which gives the zero result, or can no longer be amended. If another
+// transaction has amended the row, tryAmend returns that transaction's lock instead. The caller must hold m.mu.
 func (m *Memory) tryAmend(ctx context.Context, a *amendment) (result inbox.ChangeResult, blocker *memoryLock, err error) {
 	conn, err := m.work.Conn(ctx)
 	if err != nil {
@@ -141,6 +143,7 @@ func (m *Memory) endAmendment(row *memoryRow, a *amendment, committed bool) {
 		row.due = slices.MaxFunc([]time.Time{a.due, now}, time.Time.Compare) // a past time means now
 		row.envelope.DueAt = row.due
 
+		// A message from Watermill's delay package repeats its due time in its metadata, so update that too.
 		if _, delayed := row.envelope.Message.Metadata[delayedUntil]; delayed {
 			maps.Copy(row.envelope.Message.Metadata, delayMetadata(a.due))
 		}
@@ -156,7 +159,7 @@ func (m *Memory) endAmendment(row *memoryRow, a *amendment, committed bool) {
 // Only such a row can be amended. Requeue resets the attempts but keeps the error, so the error is checked too.
 func (r *memoryRow) untried() bool { return r.attempt == 0 && r.lastError == "" && !r.errorErased }
 
-// markFor returns whether the row is canceled or erased, as the transaction conn sees it. A transaction sees its own
+// markFor returns the row's canceled and erased flags, as the transaction conn sees it. A transaction sees its own
 // uncommitted cancellation, and other transactions do not.
 func (r *memoryRow) markFor(conn uow.Conn) mark {
 	m := r.mark

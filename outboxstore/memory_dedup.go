@@ -59,6 +59,8 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 		return nil, fmt.Errorf("outboxstore: the memory outbox requires a transaction started by UnitOfWork.Do: %w", err)
 	}
 
+	// In an outbox, a message ID is unique per topic. b.firsts lists the envelopes that repeat no earlier envelope of
+	// this call. Only those are inserted, and resolveRepeats then sets the results of the rest.
 	const byTopic = true
 	b := newAppendBatch(envelopes, byTopic)
 	seqs := map[int]int64{} // by the index of the envelope
@@ -83,6 +85,7 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 	order := slices.Clone(b.firsts)
 	slices.SortFunc(order, func(i, j int) int { return compareInsertOrder(b.identities(i), b.identities(j)) })
 
+	// All rows of this call share one limit for waiting on other transactions.
 	lockWait := time.NewTimer(m.limits.lockWait)
 	defer lockWait.Stop()
 
@@ -101,8 +104,8 @@ type memoryAppend struct {
 	conn  uow.Conn
 	at    time.Time // when the call began; the default due time of its rows
 	rows  []*memoryRow
-	first *memoryAppend // the transaction's first call
-	held  []*memoryRow  // in the first call, the rows of all calls
+	first *memoryAppend // the transaction's first call; nil if conn cannot be a map key
+	held  []*memoryRow  // set only in the first call: the rows of all calls, which its hook lets claims see
 	ended chan struct{} // closed when the transaction ends
 }
 
@@ -144,7 +147,7 @@ func (m *Memory) tryPut(ctx context.Context, b *appendBatch, i int, seq int64, c
 		}
 
 		b.recordDuplicate(i, row.envelope.copy(), row.seq)
-		b.results[i].applyMark(row.markFor(call.conn))
+		b.results[i].applyMark(row.markFor(call.conn)) // a duplicate of a canceled message is a conflict
 		return nil
 	}
 
@@ -179,7 +182,8 @@ func (m *Memory) tryPut(ctx context.Context, b *appendBatch, i int, seq int64, c
 	m.rows[seq] = row
 	call.rows = append(call.rows, row)
 
-	// Hide the row from claims until the hook of the transaction's first Append call has run.
+	// Hide the row from claims until the hook of the transaction's first Append call has run. If that call has left
+	// m.firstAppends, its hook has already run, and would never reveal this row.
 	if first := call.first; first != nil && m.firstAppends[call.conn] == first {
 		row.awaitsFirstAppend = true
 		first.held = append(first.held, row)
@@ -214,6 +218,7 @@ func (m *Memory) endAppend(call *memoryAppend, committed bool) {
 
 	close(call.ended)
 
+	// call.held includes this call's own rows, so any further entry is a row of a later call.
 	committedRows := committed && len(call.rows) > 0
 	releasedLaterCalls := len(call.held) > len(call.rows)
 	if committedRows || releasedLaterCalls {

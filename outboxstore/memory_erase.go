@@ -33,6 +33,8 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.Erase
 				original: row.original,
 				mark:     row.mark,
 			}
+
+			// Skip a row that an open transaction has inserted or is completing.
 			if row.openTx != nil || !r.selectedBy(e) {
 				continue
 			}
@@ -44,7 +46,7 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.Erase
 				}
 				row.erase()
 			}
-			countErased(&result, r)
+			countErased(&result, r) // r has the state from before the erasure, which shows whether it cancels the row
 		}
 
 		return nil, nil
@@ -61,7 +63,8 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.Erase
 	return result, nil
 }
 
-// erase removes the row's data, and cancels the message unless it is published.
+// erase removes the row's data, and cancels the message unless it is published. The row retains its topic, message ID,
+// tenant and idempotency key, so that a duplicate is still recognized.
 func (r *memoryRow) erase() {
 	e := &r.envelope
 	e.Message = message.NewMessage(e.Message.UUID, nil)

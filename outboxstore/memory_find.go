@@ -28,6 +28,8 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 
 	for _, row := range m.rows {
 		e := row.envelope
+
+		// A lookup names either a message ID, on any topic, or a tenant's idempotency key. Uncommitted rows are hidden.
 		named := e.Message.UUID == l.MessageID
 		if l.MessageID == "" {
 			named = e.IdempotencyKey == l.IdempotencyKey && e.Tenant == l.Tenant
@@ -42,7 +44,7 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 			Tenant:         e.Tenant,
 			IdempotencyKey: e.IdempotencyKey,
 			Seq:            row.seq,
-			Attempts:       row.rejections,
+			Attempts:       row.rejections, // counted failures; row.attempt counts claims
 			LastError:      row.lastError,
 			Until:          row.leaseUntil,
 			Now:            time.Now(),
@@ -55,7 +57,8 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Seq, b.Seq))
 	})
 
-	// The originals of edited messages and canceled messages are stored as published rows.
+	// Two kinds of row are stored as published: the saved original of an edited message, and a canceled message.
+	// Give them their real states.
 	for i, f := range found {
 		row := m.rows[f.Seq]
 		found[i] = asEdited(f, row.due)
@@ -91,7 +94,7 @@ func (m *Memory) FailureGroups(ctx context.Context, filter Filter) (inbox.Failur
 		return inbox.Failures{}, err
 	}
 
-	// FailureGroups ignores the filter's other fields.
+	// Only these four fields select failures. The loop reads all matching rows, in pages of the largest size.
 	filter = Filter{Topic: filter.Topic, Error: filter.Error, Group: filter.Group, Age: filter.Age, Limit: MaxPage}
 
 	var groups fingerprint.Groups
@@ -116,7 +119,8 @@ func (m *Memory) FailureGroups(ctx context.Context, filter Filter) (inbox.Failur
 				Dead:      row.State == Dead,
 			}
 
-			// The time of a retrying row's last rejection is not stored, so its due time stands in.
+			// A dead row last failed when it finished. The time of a retrying row's last rejection is not stored, so its
+			// due time stands in, or the current time if the retry is still ahead.
 			f.First = row.FinishedAt
 			if !f.Dead {
 				f.First = slices.MinFunc([]time.Time{row.Envelope.DueAt, now}, time.Time.Compare)

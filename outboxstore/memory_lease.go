@@ -24,6 +24,7 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 		return nil, err
 	}
 
+	// The forwarder passes its internal arguments in ctx. filter selects its topics that are not paused.
 	ctx, opts := storage.TakeOptions(ctx)
 	filter, err := opts.Topics(ctx, m)
 	if err != nil {
@@ -57,7 +58,9 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 			unclassified: row.unclassified,
 		}
 
-		claimed[i].storedBytes = claimed[i].bytes() // a Source that wraps this one may change the message
+		// Record the size now, because a Source that wraps this one may change the message. The row that reaches
+		// MaxBytes is still leased, so a message that is larger than the limit can be published.
+		claimed[i].storedBytes = claimed[i].bytes()
 		total += claimed[i].storedBytes
 		if total >= request.MaxBytes {
 			return claimed[:i+1], nil
@@ -157,8 +160,8 @@ func (r *memoryRow) isFree(now time.Time) bool {
 // withinLimit reports whether the limit for the row's ordering key, if any, allows a claim.
 //
 // The in-memory inbox stores accepted messages in a Memory, but keeps a consumer's retries elsewhere. It passes a
-// limit for each key that has a retry, so that accepted messages do not overtake that retry. A row passes if it is not
-// behind the retry in sequence, and was either claimed before or is due no later than the retry.
+// limit for each key that has a retry, so that accepted messages do not overtake that retry. A row passes if its
+// sequence number is at most limit.Seq. A row that was never claimed must also be due by limit.Due.
 func (r *memoryRow) withinLimit(limits map[string]storage.ClaimLimit) bool {
 	limit, limited := limits[r.envelope.OrderingKey]
 	if !limited {
@@ -169,7 +172,7 @@ func (r *memoryRow) withinLimit(limits map[string]storage.ClaimLimit) bool {
 	return r.seq <= limit.Seq && (claimedBefore || !r.due.After(limit.Due))
 }
 
-// Complete marks leased rows as published. See [Store.Complete].
+// Complete marks leased rows as published, or deletes them if keep is false. See [Store.Complete].
 func (m *Memory) Complete(_ context.Context, leases []Lease, keep bool) (int, error) {
 	return m.change("complete", wireLeases(leases), func(row *memoryRow, _ wireLease, now time.Time) {
 		if !keep {
@@ -215,6 +218,8 @@ func (m *Memory) Reject(_ context.Context, rejections []Rejection) (int, error) 
 
 		row.lastError = l.Error
 
+		// Allowed is the number of rejections at which the row becomes dead. Below that, a row with Held set stays
+		// leased, and any other row becomes pending after l.Delay.
 		switch {
 		case row.rejections >= l.Allowed:
 			row.finish(Dead, now)
@@ -252,7 +257,7 @@ func (m *Memory) change(op string, list []wireLease, fn func(row *memoryRow, l w
 }
 
 // endLease ends the row's lease. A positive l.Delay postpones the row's due time to now plus that
-// delay.
+// delay, but never makes it earlier. The row becomes pending.
 func (r *memoryRow) endLease(l wireLease, now time.Time) {
 	r.state = Pending
 	r.owner = ""

@@ -12,6 +12,8 @@ import (
 // List returns one page of the rows that match filter. It does not return payloads; use
 // [Memory.Read] for those. See [Store.List].
 func (m *Memory) List(ctx context.Context, filter Filter) ([]Row, error) {
+	// m.list imitates the SQL statement. listMatching adds the filters that a database cannot evaluate: the error
+	// group, and the difference between published rows and the originals of edited messages.
 	rows, err := listMatching(ctx, filter, m.list)
 	if err != nil {
 		return nil, fmt.Errorf("outboxstore: list: %w", err)
@@ -25,6 +27,7 @@ func (m *Memory) List(ctx context.Context, filter Filter) ([]Row, error) {
 
 // Read returns one row, including its payload. See [Store.Read].
 func (m *Memory) Read(ctx context.Context, seq int64) (Row, error) {
+	// Read the first row from seq on. If row seq is missing, that is a later row, which the check below rejects.
 	rows, err := m.list(ctx, Filter{After: seq - 1, Limit: 1})
 	if err != nil {
 		return Row{}, err
@@ -38,6 +41,7 @@ func (m *Memory) Read(ctx context.Context, seq int64) (Row, error) {
 }
 
 // list returns the committed rows that the SQL store's list statement would select, with their payloads.
+// They are in sequence order, start after f.After, and number at most f.Limit.
 func (m *Memory) list(ctx context.Context, f Filter) ([]Row, error) {
 	if err := f.prepare(); err != nil {
 		return nil, err
@@ -99,7 +103,7 @@ func (r *memoryRow) matches(f Filter, now time.Time) bool {
 		return false
 	}
 
-	// The age of an unfinished row is measured from its due time.
+	// The age of a published or dead row is measured from its finish time, and that of any other row from its due time.
 	since := r.finished
 	if since.IsZero() {
 		since = r.due

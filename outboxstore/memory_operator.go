@@ -8,6 +8,8 @@ import (
 )
 
 // Purge deletes published and dead rows whose retention has expired. See [Store.Purge].
+//
+// One call deletes at most one chunk of published rows and one chunk of dead rows.
 func (m *Memory) Purge(_ context.Context, policy PurgePolicy) (int64, error) {
 	if err := m.Validate(); err != nil {
 		return 0, err
@@ -52,7 +54,7 @@ func (m *Memory) Stats(context.Context) (Stats, error) {
 		case row.openTx != nil: // an open transaction has inserted the row, or is completing it
 		case row.state == Pending:
 			stats.Pending++
-			stats.OldestAge = max(stats.OldestAge, time.Since(row.due))
+			stats.OldestAge = max(stats.OldestAge, time.Since(row.due)) // negative, and so ignored, until the row is due
 		case row.state == Leased:
 			stats.Leased++
 		case row.state == Dead:
@@ -63,7 +65,7 @@ func (m *Memory) Stats(context.Context) (Stats, error) {
 	return stats, nil
 }
 
-// Pause is like [Store.Pause].
+// Pause stops the forwarders from publishing the topics that p names. See [Store.Pause].
 func (m *Memory) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
 	if err := checkPause(m.Validate(), p.Name); err != nil {
 		return false, err
@@ -71,7 +73,7 @@ func (m *Memory) Pause(ctx context.Context, p inbox.Pause) (changed bool, err er
 	return m.pauses.Pause(ctx, p)
 }
 
-// Resume is like [Store.Resume].
+// Resume removes the pause with the given name. See [Store.Resume].
 func (m *Memory) Resume(ctx context.Context, topic string) (changed bool, err error) {
 	if err := checkPause(m.Validate(), topic); err != nil {
 		return false, err
@@ -79,7 +81,7 @@ func (m *Memory) Resume(ctx context.Context, topic string) (changed bool, err er
 	return m.pauses.Resume(ctx, topic)
 }
 
-// Pauses is like [Store.Pauses].
+// Pauses returns the current pauses. See [Store.Pauses].
 func (m *Memory) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 	if err := m.Validate(); err != nil {
 		return nil, err

@@ -7,8 +7,8 @@ import (
 )
 
 // This file contains the Memory methods for package inboxstore, whose in-memory store keeps each consumer's accepted
-// messages in a Memory. It calls CompleteIn to finish a message in the handler's transaction, and Take to remove a
-// canceled message from its queue. store_scope.go has the counterparts for the SQL store.
+// messages in a Memory. It calls CompleteIn to finish a message in the handler's transaction, Take to remove a
+// canceled message from its queue, and Replace to reschedule one. store_scope.go has the counterparts for the SQL store.
 //
 // The methods are deprecated only for applications.
 
@@ -49,7 +49,7 @@ func (m *Memory) CompleteIn(ctx context.Context, lease Lease) (bool, error) {
 			m.remove(row)
 		}
 	})
-	if err != nil {
+	if err != nil { // no hook will unlock the row
 		row.openTx = nil
 		return false, err
 	}
@@ -58,7 +58,8 @@ func (m *Memory) CompleteIn(ctx context.Context, lease Lease) (bool, error) {
 }
 
 // Take removes the [Pending] and [Leased] rows for which fit returns true, and returns them in Seq
-// order.
+// order. It skips the rows that an open transaction has inserted or is completing. fit runs with the outbox locked, so
+// it must not call m.
 //
 // Deprecated: Take is internal plumbing. It keeps working, but applications should not use it.
 func (m *Memory) Take(fit func(Row) bool) []Row {
@@ -87,6 +88,7 @@ func (m *Memory) Take(fit func(Row) bool) []Row {
 
 // Replace replaces the envelope of a [Pending] or [Leased] row that has the same message ID as e,
 // regardless of topic. It reports whether it found such a row. A leased row keeps its lease.
+// The row's due time becomes e.DueAt. Like Take, Replace skips the rows of open transactions.
 //
 // Deprecated: Replace is internal plumbing. It keeps working, but applications should not use it.
 func (m *Memory) Replace(e Envelope) bool {
@@ -103,6 +105,7 @@ func (m *Memory) Replace(e Envelope) bool {
 		}
 
 		for _, id := range row.envelope.identities(row.envelope.Topic) {
+			// e may have another topic or idempotency key, so the row is indexed again below.
 			delete(m.byIdentity, id)
 		}
 
@@ -136,5 +139,7 @@ func (m *Memory) CheckEnvelopes(envelopes ...Envelope) error {
 	if err := m.Validate(); err != nil {
 		return err
 	}
+
+	// Append adds each message's delay to its metadata before it checks the limits, so do the same here.
 	return m.limits.check(withDelays(context.Background(), envelopes))
 }

@@ -24,6 +24,8 @@ func (m *Memory) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
 		row.finished = time.Time{}
 		row.envelope.DueAt = row.due
 
+		// The row gets its full number of retries again. lastError stays, so Cancel can still tell that the message
+		// may have reached the broker.
 		row.attempt = 0
 		row.rejections = 0
 		row.unclassified = 0
@@ -115,6 +117,7 @@ func (m *Memory) Edit(ctx context.Context, seq int64, change inbox.Edit) (Change
 		return Changed{}, err
 	}
 
+	// Requeue takes m.mu itself, so the edit and the requeue are separate steps here.
 	m.mu.Lock()
 	row := m.rows[seq]
 	if row == nil || row.state != Dead {
@@ -149,14 +152,15 @@ func (m *Memory) saveOriginal(row *memoryRow, by string) {
 	var id identity
 	for n := 1; ; n++ {
 		copied.envelope.Topic = row.envelope.Topic + rowformat.OriginalSuffix(n)
-		id = copied.envelope.identities(copied.envelope.Topic)[0]
+		id = copied.envelope.identities(copied.envelope.Topic)[0] // the topic and message ID
 		if m.byIdentity[id] == nil {
 			break
 		}
 	}
 
 	// The copy is stored as published, so that it is never claimed. Its due time is the time of the
-	// edit, and a finish time in the future extends its retention.
+	// edit, and a finish time in the future extends its retention, because Purge measures a row's age from that time.
+	// The editor's name, by, is stored as the first line of the error text, where List and Find read it.
 	m.seq++
 	copied.seq = m.seq
 	copied.state = Forwarded

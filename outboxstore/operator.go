@@ -15,18 +15,23 @@ import (
 type sqlOperator struct {
 	db       *sqlrun.Runner
 	table    *sqlTable
-	ordering *sqlOrdering
+	ordering *sqlOrdering // rewinds claims and wakes forwarders after a command makes rows claimable
 
-	// These are nil in an inbox queue. They use tables that a database may lack. marks runs the statements that
-	// cancel, reschedule and republish, and reads which rows are canceled or erased. erasures runs those of Erase.
-	// publishErrors holds the errors that did not count as rejections. states explains to Find why a message is
-	// waiting.
+	// These are nil in an inbox queue. They use tables that a database may lack.
+	//
+	//   - marks runs the statements of outbox_cancel.sql, which cancel, reschedule and republish messages. It is named
+	//     after their table, outbox_messages_marks, which records the rows that are canceled or erased.
+	//   - erasures runs the statements of Erase.
+	//   - publishErrors holds the errors that did not count as rejections.
+	//   - states explains to Find why a message is waiting.
+	//   - pauses stores the paused topics.
 	marks, erasures *optional.Feature
 	publishErrors   *activity.PublishErrors
 	states          *msgstate.Reader
 	pauses          *pauses.Table
 
-	// The commands that a custom dialect may lack.
+	// Whether the dialect has the statements of Find, FailureGroups, RetryNow, Edit and Republish. A custom dialect may
+	// lack them.
 	canFind, canGroup, canRetryNow, canEdit, canRepublish bool
 
 	findLatest      string // the statement that finds a row despite an outdated snapshot, if the dialect can
@@ -44,12 +49,13 @@ func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables
 		marks:         extra.marks,
 		publishErrors: extra.publishErrors,
 		canFind:       db.Has("find_staged"),
-		canGroup:      db.Has("refused"),
-		canRetryNow:   db.Has("hasten"),
+		canGroup:      db.Has("refused"), // reads the errors of dead and retrying rows
+		canRetryNow:   db.Has("hasten"),  // makes scheduled and retrying rows due now
 		canEdit:       db.Has("edit_staged"),
 	}
 
-	// The inbox store has its own operator commands, and may create a queue for every message, so skip the rest.
+	// An inbox queue needs none of the rest, because the inbox store has its own operator commands. That store may create
+	// a queue for every message, so building the rest would also be costly.
 	if !table.isOutbox() {
 		return o
 	}
@@ -61,6 +67,7 @@ func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables
 	o.eraseLocks = o.erasures.Has("lock")
 	o.canReadPayloads = o.erasures.Has("payloads")
 
+	// lock_published locks published rows, and unpublish makes them pending again.
 	o.canRepublish = o.marks.Has("lock_published", "unpublish")
 
 	// On MySQL at Repeatable Read, only the locking read find_latest sees a row's newest version. A dialect without

@@ -106,8 +106,8 @@ func (a amendment) applied() inbox.ChangeResult {
 	return inbox.ChangeResult{InTime: true, State: inbox.StateStaged}
 }
 
-// resultIfUnchangeable returns the result for a message that can no longer be changed. It returns false if the
-// message can be changed. untried means that it was never passed to a publisher.
+// resultIfUnchangeable returns the result for a message that can no longer be changed, and true. It returns false if
+// the message can be changed: it is pending and untried, which means that it was never passed to a publisher.
 func (a amendment) resultIfUnchangeable(state State, untried, canceled bool) (inbox.ChangeResult, bool) {
 	// Repeating a Cancel is in time again, but a canceled message cannot be rescheduled. Erase also cancels messages
 	// that may have reached the broker, so the row must be untried too.
@@ -115,7 +115,7 @@ func (a amendment) resultIfUnchangeable(state State, untried, canceled bool) (in
 		return inbox.ChangeResult{InTime: a.cancel && untried, State: inbox.StateCanceled}, true
 	}
 
-	found, _ := findingState(state, time.Time{}, time.Time{})
+	found, _ := findingState(state, time.Time{}, time.Time{}) // only the exported state is needed, not its time
 	changeable := state == Pending && untried
 	return inbox.ChangeResult{State: found}, !changeable
 }
@@ -130,7 +130,8 @@ func amend(ctx context.Context, store appender, storeErr error, a amendment) (re
 		return inbox.ChangeResult{}, wrap(a.op(), err)
 	}
 
-	// A shared transaction may have buffered the message, and must not insert it unchanged afterward.
+	// A shared transaction buffers its handlers' messages and inserts them later. If this message is in such a buffer,
+	// the amendment misses it. noteAmendment makes that insert fail, so that the message is not stored unchanged.
 	noteAmendment(a)
 
 	result, err = store.amendRow(ctx, a)
@@ -155,8 +156,12 @@ func (s *Store) amendRow(ctx context.Context, a amendment) (inbox.ChangeResult, 
 
 // amend applies a in a savepoint of the transaction of ctx, or in a new transaction. If it is too late for the change,
 // amend rolls back to release any row lock, and returns the result without an error.
+//
+// A new transaction uses Read Committed, where tryAmend can read the row again after a concurrent claim. A savepoint
+// has the isolation level of the caller's transaction.
 func (o *sqlOperator) amend(ctx context.Context, a amendment) (result inbox.ChangeResult, err error) {
 	err = o.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		// Fail if the table of marks is missing or belongs to another outbox. A cancellation could not be recorded.
 		if err := tx.Require(ctx); err != nil {
 			return err
 		}
@@ -182,8 +187,11 @@ func (o *sqlOperator) amend(ctx context.Context, a amendment) (result inbox.Chan
 // the row locked, and the forwarder would wait for the caller's transaction.
 var errTooLate = errors.New("too late")
 
-// tryAmend reads the row without a lock, so that it never locks a row that a forwarder is already
-// publishing. If a claim changes the row before the update, it reads the row again.
+// tryAmend cancels or reschedules the row if it is pending and untried. It returns the zero result if there is no row.
+//
+// It first reads the row without a lock, so that it does not lock a row that a forwarder is already publishing. A claim
+// can lease the row between that read and the update, which then changes nothing. The forwarder can also release the
+// row untried, so tryAmend reads it again, and gives up only after several rounds.
 func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment) (inbox.ChangeResult, error) {
 	const tries = 5
 	for try := range tries {
@@ -191,7 +199,7 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 			seq           int64
 			state         string
 			untried       bool
-			key, metadata *string
+			key, metadata *string // the ordering key, or nil; the metadata, or nil unless it may contain a delay
 			mark          mark
 		)
 
@@ -218,11 +226,13 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 
 		args := []any{lockTimeout(o.table.limits.lockWait), seq}
 		if !a.cancel {
+			// A message from Watermill's delay package repeats its due time in its metadata, so update that too.
 			newMetadata := nilIfEmpty(redelayEncoded(emptyIfNil(metadata), a.due)) // NULL keeps the old metadata
 			args = append(args, timeutil.DueMicros(a.due), newMetadata)
 		}
 
-		// The statement changes the row only if it is still pending and untried. Its first column is NULL otherwise.
+		// This statement is the write. It changes the row only if it is still pending and untried. Otherwise it returns
+		// NULL or no row, and changedSeq stays nil.
 		var changedSeq *int64
 		var ignored string
 		if _, err := tx.Row(ctx, a.op(), args, &changedSeq, &ignored); err != nil {
@@ -253,6 +263,6 @@ func (o *sqlOperator) afterAmendment(ctx context.Context, tx optional.Tx, a amen
 		return nil
 	}
 
-	// The canceled row no longer blocks its ordering key.
+	// The canceled row no longer blocks its ordering key, so make the filtered claims examine that key.
 	return o.ordering.afterCommit(ctx, func() { o.ordering.cursors.Enqueue([]string{*key}) })
 }

@@ -34,6 +34,8 @@ func (s *Store) Edit(ctx context.Context, seq int64, m Edit) (Changed, error) {
 	return s.operator.edit(ctx, seq, m)
 }
 
+// edit runs [sqlOperator.editAndRequeue] in a new transaction, even if ctx carries one. After the commit, it wakes the
+// forwarders of all processes.
 func (o *sqlOperator) edit(ctx context.Context, seq int64, m Edit) (Changed, error) {
 	if !o.canEdit {
 		return Changed{}, o.errNoFile("Edit", "edit.sql")
@@ -48,6 +50,8 @@ func (o *sqlOperator) edit(ctx context.Context, seq int64, m Edit) (Changed, err
 		}, uow.At(sql.LevelReadCommitted))
 	})
 	if err != nil {
+		// The original and the requeued row get new sequence numbers. explainSeqConflict adds a remedy if the table's
+		// sequence has issued a number that is already in use.
 		return Changed{Asked: 1}, fmt.Errorf("outboxstore: edit: %w", o.table.explainSeqConflict(err))
 	}
 
@@ -63,6 +67,7 @@ func (o *sqlOperator) edit(ctx context.Context, seq int64, m Edit) (Changed, err
 //
 // escape converts text for a database whose encoding cannot represent it; see [storage.RetryEscaped].
 func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, m Edit, escape func(string) string) (int, error) {
+	// The statement locks the row with an update that changes nothing. It affects no row unless the message is dead.
 	locked, err := o.db.Exec(ctx, "hold_dead_staged", seq)
 	if err != nil {
 		return 0, err
@@ -71,13 +76,16 @@ func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, m Edit, esc
 		return 0, nil
 	}
 
-	// Trailing whitespace in the metadata, the suffix, records whether a payload without bytes is nil or empty. The
-	// edit can replace the metadata, so compute the suffixed text now, and write it after the edit.
+	// Trailing whitespace in the metadata, the suffix, records whether a payload without bytes is nil or empty. Apply
+	// writes new metadata without a suffix. The suffixed text is therefore computed now, while the old suffix can still
+	// be read, and written in a second update after Apply.
 	suffixed, err := o.suffixedMetadata(ctx, seq, m)
 	if err != nil {
 		return 0, err
 	}
 
+	// Keep inserts the original as a published row, under a numbered variant of its topic. Edit replaces the payload,
+	// the metadata or both.
 	statements := storage.EditStatements{
 		Keep: "keep_as_was_staged",
 		Edit: "edit_staged",
@@ -96,6 +104,7 @@ func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, m Edit, esc
 		}
 	}
 
+	// requeue takes a JSON array of sequence numbers. It makes the row pending under a new number, which it returns.
 	requeued, err := sqlrun.All(ctx, o.db, "requeue", []any{fmt.Sprintf("[%d]", seq)}, sqlrun.Column[int64])
 	return len(requeued), err
 }

@@ -6,7 +6,8 @@
 // claim, but never loses or reorders it.
 //
 // A mark is such a position: a due time for rows without an ordering key, and a sequence number
-// (see [keyMark]) for rows with one. A full claim ignores the due time.
+// (see [keyMark]) for rows with one. A full claim ignores the due time. To rewind is to move a mark back, so
+// that the next claim includes rows that became claimable behind it.
 //
 // The package does no I/O and reads no clock. Due times are in microseconds, on the database clock.
 // Set, Scan and FilterScan are safe for concurrent use.
@@ -32,7 +33,8 @@ const (
 	// latest due time claimed so far. This skips the index entries of published rows, which
 	// accumulate while a long transaction prevents their removal. Slow full claims run less often; see [Scan.Finish].
 	FullEvery = time.Second
-	// markLag is how far before the mark a claim resumes.
+	// markLag is how far before the mark a claim resumes. The overlap finds rows that committed shortly after rows
+	// with a later due time were claimed.
 	markLag = time.Second
 	// searchCooldown is the cooldown after a search of the whole backlog, as a multiple of the search's
 	// duration. It limits such searches to 5% of one connection's time.
@@ -56,7 +58,7 @@ func cooldown(took time.Duration) time.Duration { return min(searchCooldown*took
 type Row struct {
 	Seq int64
 	Key string // the ordering key, or ""
-	Due int64
+	Due int64  // the due time, in microseconds
 }
 
 // Set records, separately for each topic filter, the index position at which the next claim
@@ -64,8 +66,8 @@ type Row struct {
 // another. The zero value is ready to use.
 type Set struct {
 	mu       sync.Mutex
-	byTopic  map[string]*Scan
-	filtered []*FilterScan // one for each TopicFilter
+	byTopic  map[string]*Scan // see [Set.OfTopic]
+	filtered []*FilterScan    // one for each TopicFilter
 }
 
 // OfTopic returns the scan of an inbox queue's topic, or of all rows if topic is empty.
@@ -130,8 +132,10 @@ func (s *Set) Rewind(due int64) {
 	}
 }
 
-// RewindKeys makes the next claims find the rows with an ordering key from seq on, even if their
-// transaction took long. A [FilterScan] does not need it, because it queues the affected keys.
+// RewindKeys lowers the [keyMark] of every [Scan] to seq. A row gets its sequence number before its transaction
+// commits, so a mark can pass the row in the meantime. Claims would then miss the row until the mark expires.
+//
+// It does not affect a [FilterScan], for which the store queues the keys of new rows instead.
 func (s *Set) RewindKeys(seq int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -156,8 +160,10 @@ func (s *Set) Enqueue(keys []string) {
 }
 
 // Released rewinds the scans that may have passed the rows that a forwarder with the given filter
-// has released. It leaves the scans of unrelated topics alone, so that one broker's failures do not
-// slow down the claims for the others. due and seq are the lowest of those rows, or 0 if they are unknown.
+// has released: every [Scan], and each [FilterScan] that shares a topic with the filter. It leaves the other filters
+// alone, so that one broker's failures do not slow down the claims for other brokers.
+//
+// due and seq are the lowest due time and sequence number of the released rows, or 0 if they are unknown.
 func (s *Set) Released(filter storage.TopicFilter, due, seq int64) {
 	s.Rewind(due)
 	s.RewindKeys(seq)

@@ -36,20 +36,20 @@ const (
 type FilterScan struct {
 	filter     storage.TopicFilter
 	encodeOnce sync.Once
-	encoded    string
+	encoded    string // see [FilterScan.Encoded]
 
 	mu              sync.Mutex
 	mark            int64           // due time at which the next claim resumes, in microseconds; 0 forces a full claim
 	rewound         int64           // the earliest due time passed to Rewind since the last claim began
 	nextFullAt      time.Time       // when the next claim searches all due times and expired leases
-	crowded         bool            // rows with ordering keys filled the last full claim, so it may have left others
-	searchAt        time.Time       // when the next claim searches for ordering keys
-	cooling         bool            // searchAt is the end of a cooldown, rather than the time of the last search
-	afterKey        string          // that search resumes after this key
+	crowded         bool            // keyed rows filled the last full claim, so it may have left rows without a key
+	searchAt        time.Time       // the time of the last search for ordering keys, unless cooling is set
+	cooling         bool            // searchAt is the end of a cooldown, before which no claim searches
+	afterKey        string          // the next search resumes after this key, or at the first key if it is ""
 	queue           []string        // ordering keys that the next claims examine without a search
 	queued          map[string]bool // the keys in queue
-	keys            keyMark
-	searchesAreSlow bool // searches for ordering keys are slow, even with a mark
+	keys            keyMark         // lets a search skip old rows; independent of mark
+	searchesAreSlow bool            // searches for ordering keys are slow, even with a mark
 }
 
 // FilterPosition holds the parameters of one claim with a topic filter.
@@ -58,7 +58,7 @@ type FilterPosition struct {
 	Full     bool     // search all due times and expired leases
 	Search   bool     // search for ordering keys
 	AfterKey string   // that search resumes after this key
-	KeysFrom int64    // see [keyMark]
+	KeysFrom int64    // that search skips the rows below this sequence number; see [keyMark]
 	Queued   []string // ordering keys that need no search
 }
 
@@ -68,10 +68,10 @@ type FilterResult struct {
 	Filled  bool     // the rows reached a limit of the request
 	Clock   int64    // the database's time before a full claim
 	Found   []string // the keys that the search returned
-	CanMark bool     // the dialect's search supports a mark
-	Oldest  int64    // see [keyMark.set]
+	CanMark bool     // the dialect's search supports a [keyMark]
+	Oldest  int64    // the lowest sequence number that the next keyMark must include, or 0 if there is none
 
-	SearchTook, ClaimTook time.Duration
+	SearchTook, ClaimTook time.Duration // they determine the cooldowns of searches and of full claims
 }
 
 // Keys returns the distinct ordering keys whose rows the claim may lease, given those that its search
@@ -135,6 +135,8 @@ func (s *FilterScan) Next(now time.Time) FilterPosition {
 }
 
 // Finish records the results of the claim at p, and reports whether another claim would examine other rows.
+//
+// It moves the mark, schedules the next full claim and search, and queues the keys whose rows may not have fit.
 func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (more bool) {
 	leasedKeys := map[string]bool{}
 	newest := int64(math.MinInt64) // the latest due time of the rows without an ordering key
@@ -160,7 +162,7 @@ func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (mo
 		s.mark = 0
 		needsFullClaim = true
 
-	case !p.Full:
+	case !p.Full: // continue after the newest row claimed
 		s.mark = max(s.mark, newest)
 
 	case r.Filled && newest != math.MinInt64: // resume within the backlog of selected rows
@@ -168,7 +170,7 @@ func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (mo
 		s.nextFullAt = now.Add(FullEvery)
 		s.crowded = false
 
-	default: // the full claim has found no backlog without ordering keys, so resume at its start time
+	default: // the full claim had room left, or leased only keyed rows, so resume at its start time
 		s.nextFullAt = now.Add(max(FullEvery, cooldown(r.ClaimTook)))
 		s.mark = r.Clock
 		s.crowded = r.Filled
@@ -197,7 +199,7 @@ func (s *FilterScan) finishSearch(p FilterPosition, r FilterResult, now time.Tim
 		return
 	}
 
-	// Only a search that has covered all keys can set a mark or start a cooldown.
+	// Only a search that has covered all keys can set a key mark or start a cooldown. This one began in the middle.
 	if p.AfterKey != "" {
 		return
 	}
@@ -219,7 +221,7 @@ func (s *FilterScan) finishSearch(p FilterPosition, r FilterResult, now time.Tim
 	}
 }
 
-// Enqueue makes the next claims examine the given ordering keys.
+// Enqueue makes the next claims examine the given ordering keys. It drops the keys that exceed [maxQueuedKeys].
 func (s *FilterScan) Enqueue(keys []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -232,7 +234,7 @@ func (s *FilterScan) Enqueue(keys []string) {
 }
 
 // Rewind makes the next claim include the rows without an ordering key that have the given due
-// time. If due is 0, that claim searches all due times and expired leases.
+// time. If due is 0, that claim searches all due times and expired leases, and the key mark is dropped too.
 func (s *FilterScan) Rewind(due int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -249,7 +251,8 @@ func (s *FilterScan) rewindKeys(seq int64) {
 	s.keys.rewind(seq)
 }
 
-// Restart makes the next claim search all rows.
+// Restart makes the next claim search all rows. It drops both marks and ends any cooldown. Setting rewound keeps a
+// running claim from restoring the mark in Finish.
 func (s *FilterScan) Restart() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -9,8 +9,8 @@ const (
 	// NoKeyMark makes a statement search all sequence numbers. It is not MinInt64, which overflows
 	// if a driver writes it into $1::bigint, because the cast binds before the sign.
 	NoKeyMark = -math.MaxInt64
-	// keyMarkLag is subtracted from a new mark, so that it includes the rows of most transactions
-	// that were still open.
+	// keyMarkLag is subtracted from a new mark. A search cannot see the rows of open transactions, which may have
+	// lower sequence numbers than the rows that it finds. The margin includes most of those rows.
 	keyMarkLag = 256
 )
 
@@ -23,11 +23,11 @@ const (
 //
 // The lock of the owning scan guards a keyMark.
 type keyMark struct {
-	seq            int64 // the mark; there is none unless it is positive
-	expires        time.Time
-	rewound        int64  // the lowest argument of rewind since the last search without a mark began
-	highestClaimed int64  // the highest sequence number in the last nonempty claim
-	stoppedAt      string // the key at which the search without a mark has stopped, or ""
+	seq            int64     // the mark; there is none unless it is positive
+	expires        time.Time // from then on, searches ignore seq, and so find any row below it
+	rewound        int64     // the lowest argument of rewind since the last search without a mark began
+	highestClaimed int64     // the highest sequence number in the last nonempty claim
+	stoppedAt      string    // the key at which an unfinished search without a mark has stopped, or ""
 }
 
 // beginSearch returns the mark for a search that is about to begin. If the mark has expired, it drops the mark and
@@ -37,8 +37,9 @@ func (m *keyMark) beginSearch(now time.Time) int64 {
 		return m.seq
 	}
 
-	// A search without a mark will set the next one. Unless it continues an earlier search, it sees
-	// the rows of all rewinds so far.
+	// A search without a mark will set the next one. If it starts at the first key, it sees the rows of all earlier
+	// rewinds, so those can be forgotten. If it continues an earlier search, rewound must stay: it also holds the
+	// oldest row of the keys that were already searched.
 	m.seq = 0
 	if m.stoppedAt == "" {
 		m.rewound = math.MaxInt64
@@ -87,8 +88,9 @@ func (m *keyMark) searched(after, stopped string, oldest int64, expires time.Tim
 		return
 	}
 
-	// Carry the oldest row so far over to the search that continues at this key. If there is a mark
-	// already, the claim has only wrapped around after setting it.
+	// Save the oldest row so far in m.rewound, so that the search that reaches the last key sets no mark above it.
+	// Skip that if a mark exists. The claim has then reached the last key, set the mark, and started again at the first
+	// key to fill up.
 	if m.seq <= 0 {
 		m.rewind(max(oldest, 0) - keyMarkLag)
 		m.stoppedAt = stopped

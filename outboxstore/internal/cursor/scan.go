@@ -19,9 +19,9 @@ import (
 type Scan struct {
 	mu         sync.Mutex
 	afterKey   string    // the next claim resumes after this ordering key
-	mark       int64     // due time of the newest row seen, in microseconds
-	rewound    int64     // the earliest argument of Rewind since the last claim began, which may have advanced the mark
-	lastFullAt time.Time // time of the last full claim
+	mark       int64     // due time near which the next claim resumes, in microseconds; 0 forces a full claim
+	rewound    int64     // a due time to which [Scan.next] must rewind the mark again, or 0; see [Scan.Rewind]
+	lastFullAt time.Time // time of the last periodic full claim; if zero, the next claim is one
 	lastFound  int       // number of rows in the last nonempty claim
 	keys       keyMark
 	sawKeys    bool // a claim has found a row with an ordering key
@@ -39,8 +39,8 @@ type Position struct {
 	AfterKey string // the scan of the ordering keys resumes after this key
 	From     int64  // earliest due time of rows without an ordering key
 	Full     bool   // search all due times and expired leases
-	KeysFrom int64  // see [keyMark]
-	Expected int    // expected number of rows
+	KeysFrom int64  // that scan skips the rows below this sequence number; see [keyMark]
+	Expected int    // rows in the last nonempty claim, from which the store chooses statements and buffer sizes
 	Keyed    bool   // a claim has found a row with an ordering key
 	Sparse   bool   // find ordering keys by due time first
 	// Shortcuts allows the statements for a queue without a backlog. They skip expired leases without
@@ -48,7 +48,7 @@ type Position struct {
 	// They also require a recent scan that has covered all ordering keys.
 	Shortcuts bool
 
-	periodic bool // the claim is full because [FullEvery] has passed
+	periodic bool // the claim is full because [FullEvery] has passed, or because lastFullAt was zero
 }
 
 // Next returns the position of a claim that is about to begin.
@@ -108,13 +108,14 @@ func (s *Scan) next(now time.Time) Position {
 		p.From = beforeAnyDue
 	}
 
+	// keys.expires is in the future only if a scan has reached the last key since the last periodic full claim.
 	coveredAllKeys := now.Before(s.keys.expires) && p.AfterKey == "" && !p.Sparse
 	p.Shortcuts = !periodic && !s.noShortcuts && s.lastFound > 0 && coveredAllKeys
 
 	return p
 }
 
-// Finish records that the statements of the claim at p took some time, and whether they found rows.
+// Finish records the duration of the claim at p and whether it found rows, to time the next periodic full claim.
 //
 // While a long transaction prevents the removal of old index entries, full claims become slower until
 // they would leave no time for other claims. After two slow full claims in a row, the next therefore
@@ -183,7 +184,8 @@ func (s *Scan) SeenByDueTime(rows []Row, complete bool, now time.Time) {
 }
 
 // ScannedKeys records the result of a statement that scanned ordering keys without a mark; see [keyMark.searched].
-// The resulting mark lasts until the next periodic full claim.
+// The resulting key mark lasts until the next periodic full claim, which expires it in [Scan.next]. The expiry set
+// here is only an upper limit, which allows for the longest cooldown.
 func (s *Scan) ScannedKeys(rows []Row, after, stopped string, oldest int64, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -192,7 +194,8 @@ func (s *Scan) ScannedKeys(rows []Row, after, stopped string, oldest int64, now 
 }
 
 // ResumeAfter makes the next claim continue after the rows of a full claim that has reached its row limit.
-// A backlog before the mark would otherwise advance only with each full claim.
+// Such a claim can find a backlog that is older than the mark. If the mark stayed, the following claims would skip
+// the rest of that backlog, and only one batch of it would be published per full claim.
 func (s *Scan) ResumeAfter(rows []Row) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -233,7 +236,7 @@ func (s *Scan) Rewind(due int64) {
 	}
 
 	if due == 0 {
-		s.lastFullAt = time.Time{} // a running claim may still advance the mark
+		s.lastFullAt = time.Time{} // rewound cannot record 0, so force a full claim this way
 		s.keys.rewind(0)
 	}
 }

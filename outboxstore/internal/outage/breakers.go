@@ -24,21 +24,21 @@ type Breakers struct {
 
 	mu               sync.Mutex
 	topics           map[string]*breaker
-	deferredAttempts map[int64]int // by Seq, the last attempt of each row that was deferred on every claim
+	deferredAttempts map[int64]int // by Seq, the latest Attempt of each row whose claims have all ended in a deferral
 }
 
 // breaker is the circuit breaker of one topic.
 type breaker struct {
-	trips           int       // consecutive busy probes since the last successful publish
-	until           time.Time // the breaker is open until this time
-	deferred        int       // rows deferred since until was set
-	deferredSeveral bool      // whether more than one row was deferred in the previous open period
-	loggedAt        time.Time // when the busy topic was last logged
-	rows            roundRobin
+	trips           int        // how often the breaker has opened since the last successful publish
+	until           time.Time  // the breaker is open until this time
+	deferred        int        // rows deferred since until was set
+	deferredSeveral bool       // whether more than one row was deferred in the previous open period
+	loggedAt        time.Time  // when the busy topic was last logged
+	rows            roundRobin // which rows have failed, so that the others probe first
 }
 
-// stalledAfter is the number of consecutive busy probes after which a topic counts as stalled.
-// From the next probe on, the forwarder tries the topic's untried rows before those that have
+// stalledAfter is the number of consecutive trips above which a topic counts as stalled.
+// The forwarder then tries the topic's untried rows before those that have
 // failed. Doing so earlier would slow down a broker queue that is full but draining.
 const stalledAfter = 3
 
@@ -122,7 +122,7 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 	}
 
 	t, found := b.topics[row.Topic]
-	if !found {
+	if !found { // the topic has no breaker, for example because clearIfFull has dropped it
 		return 0
 	}
 
@@ -146,6 +146,7 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 		// Add jitter to vary which row is tried first after the backoff. Each forwarder knows only
 		// its own failed attempts, so with a fixed order, some row might never be tried. The jitter also
 		// helps a forwarder that restarts often, such as a scheduled job.
+		// A delay starts when its release is written, so the jitter exceeds the usual wait for that write.
 		wait += rand.N(2 * b.cfg.WriteLinger)
 	case t.deferredSeveral && failed:
 		// The topic is not stalled yet, so the row that has just failed falls only slightly behind the others.
@@ -155,7 +156,7 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 	return wait
 }
 
-// Published closes the breaker of the row's topic and resets its backoff.
+// Published closes the breaker of the row's topic and resets its backoff. It also forgets the row's deferrals.
 func (b *Breakers) Published(row Row) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -180,8 +181,8 @@ func (b *Breakers) onlyDeferred(row Row) bool {
 	return row.Attempt == 1 || b.deferredAttempts[row.Seq] == row.Attempt-1
 }
 
-// spread returns the time over which the deferred rows become due. It is 1 s per 1,000 rows, up to
-// MaxRetry, which limits the load of a large backlog on the database.
+// spread returns the time over which the deferred rows become due. It is 1 s per 1,000 rows, which limits the load
+// of a large backlog on the database. The callers cap it at MaxRetry.
 func (t *breaker) spread() time.Duration { return time.Duration(t.deferred/groupSize) * groupInterval }
 
 // roundRobin tracks which rows of a busy topic have failed, so that the other rows can be tried

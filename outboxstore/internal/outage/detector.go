@@ -20,16 +20,16 @@ type Detector struct {
 
 // evidence is the state that a response of the broker resets.
 type evidence struct {
-	failures      int // unclassified failures since the last backoff ended
-	down          bool
+	failures      int  // unclassified failures since the last backoff ended
+	down          bool // publishing is stopped until the backoff ends
 	trips         int  // how often the detector went down
 	firstFailure  bool // the last unclassified failure was that row's first
-	shortBackoffs int  // the trips that did not advance the backoff, because firstFailure was set
+	shortBackoffs int  // the trips that got the shortest backoff, because firstFailure was set; see ClaimDelay
 
 	// These fields serve [Detector.Readiness].
 	cause       error     // the last publish error of the outage
-	retryBy     time.Time // when the next retry will have begun
-	lastSeq     int64     // the row of the last unclassified failure
+	retryBy     time.Time // the latest time at which the next probe begins; cause expires then
+	lastSeq     int64     // the row of the last unclassified failure, or 0
 	severalRows bool      // more than one row has had an unclassified failure
 }
 
@@ -72,8 +72,9 @@ func (d *Detector) Unavailable(seq int64, err error, now time.Time) (tripped boo
 // Unclassified records an error that either the message or the broker may have caused. It reports
 // whether the detector went down as a result.
 //
-// failure is the result of [Throttle.Failed] for the same error. An error that it calls expected does not count toward
-// an outage.
+// failure is the result of [Throttle.Failed] for the same error. If failure.Expected is set, the error does not count
+// toward an outage. During an outage, Unclassified also makes [Detector.Readiness] return err, once several rows have
+// failed.
 func (d *Detector) Unclassified(seq int64, err error, failure Failure, now time.Time) (tripped bool) {
 	if !failure.Expected {
 		d.firstFailure = failure.First
@@ -151,8 +152,9 @@ func (d *Detector) Penalty(seq int64) int {
 // start of the oldest publish call in progress, or the current time if there is none.
 //
 // The forwarder learns of a recovery only by publishing, and another process may publish all
-// remaining rows. Readiness therefore also recovers if no publish fails again by the time that a
-// retry is due, unless that retry has not returned yet.
+// remaining rows, so that this forwarder never probes again. The error therefore expires at retryBy, unless another
+// failure renews it. A call that began before retryBy and is still running may yet fail, so the error lasts until that
+// call returns.
 //
 // The router's health check reports the result.
 func (d *Detector) Readiness(oldestCall time.Time) error {

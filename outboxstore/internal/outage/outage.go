@@ -4,6 +4,9 @@
 //   - [Breakers] delays the rows of a topic whose destination is busy.
 //   - [Throttle] delays the rows that are likely to fail during a partial outage.
 //
+// An unclassified error is a publish error that does not say whether the message or the broker is the cause. A partial
+// outage is one in which only some topics or messages fail.
+//
 // The package does no I/O and reads no clock. The forwarder reports each result with its time, and
 // applies the decisions.
 package outage
@@ -17,7 +20,7 @@ import (
 type Config struct {
 	MinRetry, MaxRetry time.Duration // the limits of a row's backoff
 	MaxBackoff         time.Duration // the maximum backoff during an outage: ForwarderConfig.MaxPause
-	Poll               time.Duration
+	Poll               time.Duration // the longest wait of an idle forwarder between claims
 	WriteLinger        time.Duration // the time within which the forwarder usually writes a release
 }
 
@@ -26,7 +29,7 @@ type Row struct {
 	Seq        int64
 	Topic      string
 	Attempt    int // the number of claims, including this one
-	Rejections int
+	Rejections int // the failures that were blamed on the message and counted in the table
 }
 
 // Probes is the number of consecutive unclassified errors at which the broker is considered
@@ -39,7 +42,7 @@ const (
 	maxRows   = 100_000 // maximum number of rows tracked
 
 	// Delayed rows become due in groups of 250 rows, 250 ms apart. If they all became due together,
-	// they would delay the other topics.
+	// claims, which take the oldest due rows first, would reach the rows of other topics only after all of them.
 	groupSize     = 250
 	groupInterval = 250 * time.Millisecond
 )

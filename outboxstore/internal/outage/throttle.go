@@ -27,10 +27,10 @@ type Throttle struct {
 	cfg                Config
 	successes          int64                // number of published rows
 	healthy            map[string]time.Time // last success of each topic that has had no new failure since
-	successesAtFailure map[int64]int64      // by Seq, the value of successes at a row's first unclassified error
+	successesAtFailure map[int64]int64      // by Seq, the value of successes when a row failed; -1 once it is known
 	untried            map[int64]bool       // by Seq, the rows that an untriedGate delayed; true if the row has a reservation
 	topics             map[string]*topicThrottle
-	lastDueSlot        time.Time // spreads the due times of delayed rows; see [Throttle.Delay]
+	lastDueSlot        time.Time // the last of the 1 ms slots that [Throttle.Delay] gives to delayed rows
 }
 
 // topicThrottle is the state of a topic whose rows have failed.
@@ -70,6 +70,8 @@ func NewThrottle(cfg Config) *Throttle {
 
 // Published records that the row was published. If the row had failed before, the outage may be
 // over, so all throttling of its topic ends.
+//
+// The success also makes the topic healthy, and makes every row that has failed so far a known row.
 func (th *Throttle) Published(row Row, now time.Time) {
 	if failed, _ := th.history(row); failed {
 		delete(th.topics, row.Topic)
@@ -91,12 +93,14 @@ func (th *Throttle) Published(row Row, now time.Time) {
 
 // Failed records an unclassified error of a publish call that began at started.
 //
-// It may close one of the topic's gates. The caller passes the result to [Detector.Unclassified].
+// It may close one of the topic's gates, and it ends the row's reservation. The caller passes the result to
+// [Detector.Unclassified].
 func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 	clearIfFull(th.successesAtFailure, maxRows)
 	maxBackoff := th.cfg.MaxBackoff
 
 	// Start again after three backoffs without a failure. An earlier outage says nothing about this one.
+	// Dividing the gap cannot overflow, even with a very large MaxBackoff.
 	t, found := th.topics[row.Topic]
 	if !found || started.Sub(t.lastFailure)/3 > maxBackoff {
 		clearIfFull(th.topics, maxTopics)
@@ -111,8 +115,8 @@ func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 	_, recorded := th.successesAtFailure[row.Seq]
 	failedBefore, known := th.history(row)
 
-	// A new kind of failure means that this topic no longer shows that the broker works. The failure of a known row
-	// says nothing new.
+	// If the row is not known, the broker may be the cause, so the topic's last success no longer shows that the broker
+	// works. The failure of a known row says nothing new.
 	if !known {
 		delete(th.healthy, row.Topic)
 	}
@@ -130,6 +134,7 @@ func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 
 	// A row with a reservation has already been spaced out, so its failure does not count toward closing the gate.
 	case expected && !th.reserved(row):
+		// An untried row may be publishable, so this gate closes for at most a second.
 		t.untriedGate.recordFailure(started, now, th.successes, min(time.Second, maxBackoff))
 	}
 
@@ -244,7 +249,7 @@ type failureGate struct {
 }
 
 // recordFailure records a failed publish call that began at started. published is the number of
-// rows published so far.
+// rows published so far, on any topic. After [Probes] back-to-back failures, it closes the gate for at most maxBackoff.
 func (g *failureGate) recordFailure(started, now time.Time, published int64, maxBackoff time.Duration) {
 	minBackoff := min(time.Second, maxBackoff)
 
