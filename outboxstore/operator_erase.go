@@ -17,11 +17,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file implements Erase. It first collects candidates, the rows with the given message ID or tenant. It then
-// reads them in batches, and locks and erases those that match the whole request.
+// This file implements Erase, with the statements of outbox_erase.sql. Erase first collects candidates, the rows with
+// the given message ID or tenant. It then reads the candidates in batches, and locks and erases the selected ones:
+// those that match the whole request and are not yet erased.
 //
 // An erased row remains, without its data, so that duplicates are still detected. Its mark, a record in a separate
-// table, says that it was erased or canceled. A row has moved if a concurrent requeue gave it a new sequence number.
+// table, says that it was erased, and whether it was also canceled.
+//
+// A candidate is gone if no row has its sequence number any more. Either the row was deleted, or a concurrent requeue
+// has moved it to a new number. The eraser cannot tell which, so it treats the candidate as moved, and looks up its
+// message ID again.
+//
+// Erase writes at Read Committed, so that a read after a lock wait sees the changes of the lock's holder.
 
 // Erasure is the argument of [Store.Erase].
 // The alias is for programs in which a variable named inbox hides the package.
@@ -63,6 +70,7 @@ func (s *Store) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, 
 	return s.operator.erase(ctx, e)
 }
 
+// erase runs an [eraser], and wakes the forwarders if it has canceled messages.
 func (o *sqlOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
 	x := &eraser{operator: o, Erasure: e, caller: ctx}
 
@@ -94,7 +102,8 @@ type eraser struct {
 	caller context.Context
 }
 
-// erasableRow holds the fields by which an erasure selects a row.
+// erasableRow holds the fields by which an erasure selects a row. A candidate has only seq and id, and [eraser.read]
+// supplies the rest.
 type erasableRow struct {
 	seq               int64
 	topic, id, tenant string
@@ -119,14 +128,16 @@ func (r erasableRow) matchesTopic(topic string) bool {
 		return false
 	}
 
-	// The original of an edited message has a suffix on its topic. MySQL truncates the topic to make
-	// room for that suffix.
+	// Edit saves the original of a message in a separate row, under the message's topic (owner) plus a suffix. If the
+	// result would exceed MaxTopic, MySQL truncates the topic to make room for the suffix. Only a prefix of the topic
+	// is then left to compare.
 	owner, _ := rowformat.OriginalOwner(r.topic)
 	mayBeTruncated := len(r.topic) == MaxTopic
 	return topic == owner || (mayBeTruncated && strings.HasPrefix(topic, owner))
 }
 
-// countErased adds rows to result. They must have the state from before the erasure.
+// countErased adds rows to the counts in result. Each row must still have its state from before the erasure, because
+// that state shows whether this erasure is the one that cancels the message.
 func countErased(result *inbox.EraseResult, rows ...erasableRow) {
 	for _, r := range rows {
 		result.Messages++
@@ -136,7 +147,9 @@ func countErased(result *inbox.EraseResult, rows ...erasableRow) {
 	}
 }
 
-// run erases the selected messages, then their saved publish errors, and then their attempts.
+// run erases the selected messages, and then the error texts about them, which can contain personal data. Two tables
+// hold such texts: the publish errors that did not count as rejections, and the attempt history of the rejections. run
+// adds its counts to x.result. A dry run only counts.
 func (x *eraser) run(ctx context.Context) error {
 	if err := x.operator.erasures.Require(ctx); err != nil {
 		return err
@@ -152,16 +165,17 @@ func (x *eraser) run(ctx context.Context) error {
 		return err
 	}
 
-	// Publish errors are stored by sequence number, and their text can contain personal data. A row that was discarded
-	// or requeued has left errors under its old number, which the steps above cannot find, so delete all obsolete
-	// errors.
+	// Publish errors are stored by sequence number. A row that was discarded or requeued has left its error under a
+	// number that no longer leads to the message. Therefore delete every obsolete error, which is one whose row is no
+	// longer failing with it, whichever message it belonged to.
 	if !x.DryRun {
 		if err := x.operator.publishErrors.ForgetObsolete(ctx); err != nil {
 			return err
 		}
 	}
 
-	return x.eraseAttempts(ctx) // last, because an erased message cannot fail again
+	// The history comes last. Until a message is erased, a forwarder can reject it again and add another entry.
+	return x.eraseAttempts(ctx)
 }
 
 // eraseByID erases the selected rows that have the given message ID. A concurrent requeue gives a row a new
@@ -183,7 +197,8 @@ func (x *eraser) eraseByID(ctx context.Context, id string) error {
 	}
 }
 
-// idRows returns the sequence numbers of the rows with a message ID.
+// idRows returns a candidate for each row with the message ID id. There can be several: one for each topic, and the
+// originals of edited messages.
 func (x *eraser) idRows(ctx context.Context, id string) ([]erasableRow, error) {
 	found, err := x.operator.findRows(ctx, inbox.Lookup{MessageID: id})
 	if err != nil {
@@ -198,9 +213,9 @@ func (x *eraser) idRows(ctx context.Context, id string) ([]erasableRow, error) {
 	return rows, nil
 }
 
-// eraseByTenant scans the table in sequence order. A requeue only raises a row's number, so the scan
-// sees every row under its old or its new number. If the row moves after the scan has seen it, it is
-// looked up by its ID.
+// eraseByTenant erases the selected rows of x.Tenant. It finds them by scanning the table in sequence order. A requeue
+// only raises a row's number, so the scan sees every row under its old or its new number. If a row moves after the scan
+// has seen it, eraseByID finds the row again.
 func (x *eraser) eraseByTenant(ctx context.Context) error {
 	candidates, err := x.tenantRows(ctx)
 	if err != nil {
@@ -225,6 +240,9 @@ func (x *eraser) eraseByTenant(ctx context.Context) error {
 }
 
 // tenantRows returns the sequence numbers and message IDs of the tenant's rows, in sequence order.
+//
+// It reads the whole table in chunks, to keep each query short. For each chunk, chunk_end finds the number of the last
+// row, and of_tenant returns the tenant's rows up to that number.
 func (x *eraser) tenantRows(ctx context.Context) ([]erasableRow, error) {
 	scanCandidate := func(scan sqlrun.Scan) (r erasableRow, err error) {
 		err = scan(&r.seq, &r.id)
@@ -232,9 +250,14 @@ func (x *eraser) tenantRows(ctx context.Context) ([]erasableRow, error) {
 	}
 
 	var candidates []erasableRow
-	after := int64(-math.MaxInt64) // MinInt64 overflows if a driver writes it into $1::bigint
+
+	// Start below all rows, but not at MinInt64. Some drivers write arguments into the SQL text, where the cast in
+	// $1::bigint applies before the minus sign, and overflows.
+	after := int64(-math.MaxInt64)
 	for after < math.MaxInt64 {
 		end := int64(math.MaxInt64) // stays unchanged if the table ends within this chunk
+
+		// The second argument is an OFFSET, so the chunk's last row is at its size minus 1.
 		if err := x.queryRow(ctx, "chunk_end", []any{after, eraseChunk - 1}, &end); err != nil {
 			return nil, err
 		}
@@ -251,8 +274,9 @@ func (x *eraser) tenantRows(ctx context.Context) ([]erasableRow, error) {
 	return candidates, nil
 }
 
-// erase erases the selected rows among the candidates, of which it needs only seq and id. It
-// returns the candidates that were requeued or deleted in the meantime, except in a dry run.
+// erase erases the selected rows among the candidates, in one write transaction per batch, and counts them in x.result.
+// It returns the candidates that are gone, so that the caller can look for them under new numbers. A dry run only
+// counts the rows, and returns no candidates.
 func (x *eraser) erase(ctx context.Context, candidates []erasableRow) (moved []erasableRow, err error) {
 	for batch := range slices.Chunk(candidates, eraseBatch) {
 		// Read without locks first, so that only the selected rows are locked.
@@ -283,8 +307,9 @@ func (x *eraser) erase(ctx context.Context, candidates []erasableRow) (moved []e
 
 		err = x.operator.erasures.Do(ctx, write, uow.At(sql.LevelReadCommitted))
 
-		// The lock may be that of the caller's own transaction, for example after a Cancel. Only that
-		// transaction can then erase the rows.
+		// The caller may have called Cancel and then Erase in one transaction. That transaction then holds the row's
+		// lock until Erase has returned, so the separate transaction above times out. Only the caller's transaction can
+		// erase such a row, so repeat the write there.
 		work := x.operator.db.Work()
 		if work.Class(err) == dialect.LockTimeout && optional.InTransaction(x.caller, work) {
 			err = x.operator.erasures.Do(x.caller, write)
@@ -329,8 +354,11 @@ func (x *eraser) read(ctx context.Context, tx optional.Tx, candidates []erasable
 	return selected, gone, nil
 }
 
-// lockAndErase locks the candidates, and erases those that are still selected.
+// lockAndErase locks the candidates and reads them again, because they may have changed since the read without locks.
+// For those that are still selected, it removes the data, cancels the unpublished ones, writes the marks, and deletes
+// the saved publish errors. It returns those rows with their earlier state, and the candidates that are gone.
 func (x *eraser) lockAndErase(ctx context.Context, tx optional.Tx, candidates []erasableRow) (erased, gone []erasableRow, err error) {
+	// SQLite has no lock statement, because it allows only one writer at a time.
 	if x.operator.eraseLocks {
 		timeout := lockTimeout(x.operator.table.limits.lockWait)
 		if _, err := tx.Exec(ctx, "lock", timeout, sqlrun.JSON(seqsOf(candidates))); err != nil {
@@ -344,7 +372,7 @@ func (x *eraser) lockAndErase(ctx context.Context, tx optional.Tx, candidates []
 	}
 
 	// Unpublished rows are canceled, because a message must not be published without its data. Rows that were already
-	// canceled belong to the same list, so that their new mark still says so.
+	// canceled join that list, because the statement "mark" overwrites their earlier mark.
 	var canceled, published []int64
 	for _, r := range erased {
 		if r.canceled || State(r.state) != Forwarded {
@@ -354,6 +382,8 @@ func (x *eraser) lockAndErase(ctx context.Context, tx optional.Tx, candidates []
 		}
 	}
 
+	// "erase" empties the columns with data. "cancel" gives the unpublished rows the state Forwarded, so that no claim
+	// takes them, and ends their leases.
 	if err := execList(ctx, tx, "erase", seqsOf(erased)); err != nil {
 		return nil, nil, err
 	}
@@ -369,6 +399,7 @@ func (x *eraser) lockAndErase(ctx context.Context, tx optional.Tx, candidates []
 		return nil, nil, err
 	}
 
+	// Forget deletes only obsolete errors, so it must follow "cancel", which makes the errors of these rows obsolete.
 	if err := x.operator.publishErrors.Forget(ctx, seqsOf(erased)); err != nil {
 		return nil, nil, err
 	}

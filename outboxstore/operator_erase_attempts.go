@@ -8,18 +8,22 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file is the last step of Erase. The attempt history stores the error texts of a message's rejections, which can
-// contain personal data. It is keyed by topic and message ID, so an erasure by tenant must walk through all of it.
-// Each transaction covers a limited range of IDs, to stay short.
+// This file is the last step of Erase. The attempt history has an entry, called an attempt, with the error text of each
+// recent rejection of a message. Those texts can contain personal data.
+//
+// The history is keyed by topic and message ID, so an erasure by tenant must walk through all of it. Each transaction
+// covers a limited range of IDs, to stay short. An attempt is selected if it matches those of the erasure's topic,
+// message ID and tenant that are set.
 
-// eraseAttempts deletes the selected entries of the attempt history. They can outlive their messages, so
-// it does not depend on the rows that were erased.
+// eraseAttempts deletes the selected attempts. It searches the history instead of using the list of erased rows,
+// because attempts remain after their message's row was discarded or purged.
 func (x *eraser) eraseAttempts(ctx context.Context) error {
 	if x.Topic != "" {
 		return x.eraseAttemptsOfTopic(ctx, x.Topic)
 	}
 
-	// Without a topic, visit each topic that has attempts, in sorted order.
+	// Without a topic, visit each topic that has attempts. attempts_topic returns the first such topic that sorts after
+	// its argument. After the last topic it returns no row, and next stays empty.
 	topic := ""
 	for {
 		var next string
@@ -46,6 +50,8 @@ func (x *eraser) eraseAttemptsOfTopic(ctx context.Context, topic string) error {
 
 	after := ""
 	for {
+		// attempts_chunk returns the lowest and highest message ID of the next eraseChunk attempts, of any tenant. Both
+		// are NULL if no attempt is left.
 		var first, last *string
 		if err := x.queryRow(ctx, "attempts_chunk", []any{topic, after, eraseChunk}, &first, &last); err != nil {
 			return err
@@ -62,10 +68,11 @@ func (x *eraser) eraseAttemptsOfTopic(ctx context.Context, topic string) error {
 	}
 }
 
-// eraseAttemptsBetween deletes the selected attempts whose message IDs are in the given closed range.
+// eraseAttemptsBetween deletes the topic's attempts whose message IDs are between first and last, inclusive, and adds
+// their number to x.result.Errors. If x.Tenant is set, it deletes only that tenant's attempts.
 //
-// It adds their number to x.result.Errors. It counts them first, which serves a dry run, and saves a write transaction
-// for a range without matches.
+// It counts the attempts before it deletes them. A dry run needs only that count, and a range without matches needs no
+// write transaction.
 func (x *eraser) eraseAttemptsBetween(ctx context.Context, topic, first, last string) error {
 	args := []any{topic, first, last, x.Tenant}
 

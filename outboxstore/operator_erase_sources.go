@@ -25,12 +25,14 @@ func (s *Store) readSources(ctx context.Context, e inbox.Erasure, sources erasur
 		return err
 	}
 
+	// This eraser only reads, so it needs no caller context for locked rows.
 	x := &eraser{operator: &s.operator, Erasure: e}
 	err := x.readSources(ctx, sources)
 	return wrap("erase", err)
 }
 
-// readSources reads the tenant's selected messages, so that the inbox can recognize their copies.
+// readSources adds a source to sources for each message ID that the erasure selects. It leaves the entries that sources
+// already has unchanged, and does not read their rows again.
 func (x *eraser) readSources(ctx context.Context, sources erasure.Sources) error {
 	if err := x.operator.erasures.Require(ctx); err != nil {
 		return err
@@ -64,10 +66,12 @@ func (x *eraser) sourceRows(ctx context.Context) ([]erasableRow, error) {
 	return x.tenantRows(ctx)
 }
 
-// addSources adds the selected candidates to sources, with the payloads of those that are not yet erased.
+// addSources adds the selected candidates to sources. It runs two statements: "read" shows which candidates are
+// selected, and "payloads" returns their payloads. An erased row has no payload left, so it only sets its source's
+// Erased flag.
 func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure.Sources, candidates []erasableRow) error {
 	list := sqlrun.JSON(seqsOf(candidates))
-	intact := map[int64]erasableRow{}
+	intact := map[int64]erasableRow{} // the selected rows that still have their payloads, by sequence number
 
 	err := tx.Each(ctx, "read", []any{list}, func(scan sqlrun.Scan) error {
 		var r erasableRow
@@ -102,7 +106,9 @@ func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure
 		return err
 	}
 
-	if !x.operator.canReadPayloads { // without payloads, the copies are reported as unverified
+	// A custom dialect can lack the statement. The inbox then cannot compare its rows with the sources, and reports
+	// them as unverified.
+	if !x.operator.canReadPayloads {
 		return nil
 	}
 

@@ -44,22 +44,27 @@ func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.F
 	return s.operator.failureGroups(ctx, filter)
 }
 
-// failureGroups groups the failures from two places: the rows that were rejected, and the separate table of publish
-// errors that did not count as rejections. A group's pattern is its error text with placeholders for the variable
-// parts.
+// failureGroups groups the failures from two places: the outbox rows that were rejected, and the separate table of
+// publish errors that did not count as rejections. It only reads, and never uses the transaction of ctx.
+//
+// filter.Group is a group's pattern: its error text with placeholders for the variable parts.
 func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found inbox.Failures, err error) {
 	if !o.canGroup {
 		return found, o.errNoFile("FailureGroups", "failures.sql")
 	}
 
-	// The database cannot match a group's pattern, so it searches for a fixed part of it.
+	// The database can search only for one substring. Without filter.Error, give it a fixed part of the pattern, and
+	// match the whole pattern in Go below.
 	errorPart := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
+
+	// The statement applies the row limit before the filters, so a filtered call must examine more rows to find its
+	// matches.
 	maxRows := FailuresRead
 	if filter.Topic != "" || errorPart != "" {
 		maxRows = FailuresSearched
 	}
 
-	attempted := false // an unfinished row has been attempted
+	attempted := false // some unfinished row has been claimed, so its publication may have failed
 	err = o.db.Read(ctx, func(ctx context.Context) error {
 		// The transaction may be retried, so discard the results of an earlier try.
 		found = inbox.Failures{}
@@ -71,12 +76,17 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 			var text *string
 			var since storage.Time
 			err := scan(&f.Seq, &f.Topic, &f.MessageID, &text, &f.Dead, &since)
+
+			// A row stores only one time: when it became dead, or else its due time.
 			f.First = since.UTC()
 			f.Last = since.UTC()
 
-			// The statement refused returns the rejected rows, and also signals in extra rows that have no error text.
-			// With the sequence number 1, such a row means that some unfinished row has been attempted. Otherwise it
-			// means that the statement has reached its limit of dead or retrying rows.
+			// The statement "refused" returns the dead and retrying rows with their last errors. It adds up to three
+			// rows without an error text, which are flags instead of failures:
+			//
+			//   - A row with the sequence number 1 means that some unfinished row has been claimed.
+			//   - A dead row means that the statement has examined maxRows dead rows, so there may be more.
+			//   - Any other row means the same for the unfinished rows.
 			const attemptedSeq = 1
 			switch {
 			case text == nil && f.Seq == attemptedSeq:
@@ -100,7 +110,9 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 		return found, wrap("failure groups", err)
 	}
 
-	// Errors that did not count as rejections are in a separate table. Only attempted rows have them.
+	// Only a row that has been claimed can have an uncounted error, so skip that query if there is no such row. With
+	// MoreFailing, such a row may be among those that were not examined. An inbox queue has no table of uncounted
+	// errors.
 	mayHaveUncounted := attempted || found.MoreFailing
 	if !o.table.isOutbox() || !mayHaveUncounted {
 		return found, nil
@@ -110,9 +122,8 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 	return found, wrap("failure groups", err)
 }
 
-// selectsFailure applies the fields of f that FailureGroups uses.
-//
-// It filters the uncounted publish errors in Go, as the statement's arguments filter the rejected rows.
+// selectsFailure reports whether an uncounted publish error matches the Topic, Error, Group and Age of f. The statement
+// that reads those errors takes no filters, so they are applied here. now is the database's time.
 func (f Filter) selectsFailure(failure fingerprint.Failure, now time.Time) bool {
 	if f.Topic != "" && f.Topic != failure.Topic {
 		return false

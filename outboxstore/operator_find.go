@@ -31,6 +31,8 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 // find reads the matching rows, and then adds what other tables know: whether a row was canceled or erased (its mark),
 // and why an unfinished row is waiting.
 func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
+	// Stay out of the application's transaction, so that a failed query cannot abort it. Unlike uow.Detach, this call
+	// keeps a read-only transaction that the library has begun for several queries; see [sqlrun.Runner.Share].
 	ctx = o.db.Detach(ctx)
 
 	found, err = o.findRows(ctx, l)
@@ -38,7 +40,7 @@ func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding
 		return nil, err
 	}
 
-	// Only finished rows can be marked as canceled or erased.
+	// Only rows that are stored as published can have a mark. The originals of edited messages are stored that way too.
 	finished := func(f *inbox.Finding) (int64, bool) {
 		return f.Seq, f.State == inbox.StatePublished || f.State == inbox.StateEdited
 	}
@@ -46,6 +48,7 @@ func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding
 		return nil, wrap("find", err)
 	}
 
+	// Explain sets Paused and Blocked in the pending findings.
 	if err := o.states.Explain(ctx, found); err != nil {
 		return nil, wrap("find", err)
 	}
@@ -69,6 +72,7 @@ func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Fin
 		return nil, o.errNoFile("Find", "find.sql")
 	}
 
+	// In these names, "staged" means an outbox row in any state.
 	statement := "find_staged"
 	args := []any{l.MessageID}
 	if l.MessageID == "" {
@@ -81,8 +85,9 @@ func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Fin
 		return err
 	}
 
-	// The library's shared read transaction already has the planner settings. Any other transaction in
-	// ctx may be the application's, so Borrowed restores its settings after the query.
+	// The query needs the planner settings that disable table scans. A transaction of [sqlrun.Runner.Share] already has
+	// them. Otherwise Do uses the transaction of ctx, or begins one. That transaction may be the application's, so
+	// Borrowed applies the settings only for the query.
 	if o.db.Sharing(ctx) {
 		err = find(ctx)
 	} else {
@@ -95,7 +100,8 @@ func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Fin
 	return found, nil
 }
 
-// scanFinding reads a row of find_staged or find_staged_key, which return the same columns.
+// scanFinding reads a row of find_staged or find_staged_key, which return the same columns. The last four are the row's
+// due time, its finish time, the expiry of its lease, and the database's current time.
 func scanFinding(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	var state string
 	var due, finished, until, now storage.Time
@@ -110,9 +116,11 @@ func scanFinding(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	return asEdited(f, due.UTC()), err
 }
 
-// asEdited sets the state of the lookup result f to edited if f describes the saved original of an
-// edited message. Such an original is stored as a published row, with the time of the edit as its
-// due time.
+// asEdited converts f to an edited finding if f describes the original of an edited message. Otherwise it returns f
+// unchanged.
+//
+// Edit stores the original as a published row. That row has a suffix on its topic, the editor's name before its last
+// error, and the time of the edit as its due time. asEdited moves those values to their proper fields.
 func asEdited(f inbox.Finding, due time.Time) inbox.Finding {
 	topic, by, text, isOriginal := rowformat.ParseOriginal(f.Topic, f.LastError)
 	if !isOriginal || f.State != inbox.StatePublished {

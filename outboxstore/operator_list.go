@@ -74,7 +74,9 @@ type Row struct {
 }
 
 // asEdited converts r to an [Edited] row if it is the original version of an edited message.
-// Originals are stored as published rows, with the time of the edit as their due time.
+//
+// Edit stores the original as a published row. That row has a suffix on its topic, the editor's name before its last
+// error, and the time of the edit as its due time. asEdited moves those values to their proper fields.
 func (r Row) asEdited() Row {
 	topic, by, text, isOriginal := rowformat.ParseOriginal(r.Envelope.Topic, r.LastError)
 	if !isOriginal || r.State != Forwarded {
@@ -115,6 +117,7 @@ func (s *Store) List(ctx context.Context, filter Filter) ([]Row, error) {
 	return s.operator.list(ctx, filter)
 }
 
+// list reads one page of matching rows without their payloads, and then sets their Canceled and Erased fields.
 func (o *sqlOperator) list(ctx context.Context, filter Filter) ([]Row, error) {
 	rows, err := listMatching(ctx, filter, func(ctx context.Context, f Filter) ([]Row, error) {
 		return o.page(ctx, f, withoutPayloads)
@@ -158,9 +161,10 @@ func (o *sqlOperator) read(ctx context.Context, seq int64) (Row, error) {
 	return rows[0], nil
 }
 
-// loadMarks sets the fields Canceled and Erased, which are stored in a separate table.
+// loadMarks sets Canceled and Erased in rows. It reads them from the rows' marks, which are records in a separate
+// table. Only rows that are stored as published can have a mark, so no others are looked up.
 //
-// That record is the row's mark. Only rows that are stored as published can have one, so no others are looked up.
+// Like page, it ignores the transaction of ctx, so the marks do not come from an older snapshot than the rows.
 func (o *sqlOperator) loadMarks(ctx context.Context, rows []Row) error {
 	finished := func(r *Row) (int64, bool) { return r.Seq, r.State == Forwarded || r.State == Edited }
 
@@ -176,8 +180,9 @@ const (
 	withoutPayloads = false
 )
 
-// page returns the rows that the list statement selects for f, without setting Canceled and Erased. payload says
-// whether to read the payloads. f.Limit must be set; see [Filter.prepare].
+// page runs the statement "list" in a separate transaction, and returns up to f.Limit rows in sequence order. It
+// ignores f.Group, and does not set Canceled and Erased. payload says whether to read the payloads. f.Limit must be
+// set; see [Filter.prepare].
 func (o *sqlOperator) page(ctx context.Context, f Filter, payload bool) (found []Row, err error) {
 	return sqlrun.OwnAll(ctx, o.db, "list", f.listArgs(payload), scanRow, uow.At(sql.LevelReadCommitted), uow.ReadOnly())
 }
@@ -252,6 +257,7 @@ func (f *Filter) prepare() error {
 	}
 
 	checkText := func(field, text string) {
+		// TextFault describes what is wrong with a text, such as its length, or returns "".
 		if found := inbox.TextFault(text, MaxErrorLength); found != "" {
 			fault("%s %s", field, found)
 		}
@@ -284,6 +290,7 @@ func listMatching(ctx context.Context, f Filter, list func(context.Context, Filt
 		return nil, err
 	}
 
+	// wider is the filter for the superset. Many of its rows may be dropped, so it reads the largest pages.
 	wider := f
 	if f.Group != "" {
 		wider.Group = ""
@@ -291,8 +298,9 @@ func listMatching(ctx context.Context, f Filter, list func(context.Context, Filt
 		wider.Limit = MaxPage
 	}
 
-	// An original is stored with a suffix on its topic, the editor's line in its error, and a finish
-	// time in the future. Its topic and age can therefore be compared only after decoding.
+	// An original is stored with a suffix on its topic and a finish time in the future, so its topic and age can be
+	// compared only after decoding. Its error begins with a line that holds the editor's name. EditorLine("") is just
+	// the end of that line, a newline, and searching for it excludes most other published rows.
 	if f.State == Edited {
 		wider.State = Forwarded
 		wider.Topic = ""
@@ -302,6 +310,7 @@ func listMatching(ctx context.Context, f Filter, list func(context.Context, Filt
 	}
 
 	for {
+		// Read further pages until f.Limit rows match, or until a short page shows that no rows are left.
 		rows, err := list(ctx, wider)
 		if err != nil {
 			return nil, err
@@ -341,6 +350,7 @@ func (f Filter) matches(row Row) bool {
 	}
 
 	if f.Group != "" {
+		// A row retains its last error after it is requeued or published, but then belongs to no failure group.
 		return row.failed() && fingerprint.Matches(f.Group, row.LastError)
 	}
 

@@ -50,11 +50,10 @@ func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 	return list, wrap("read pauses", err)
 }
 
-// validatePauses is like [Store.validateOutbox], but also fails if the dialect cannot exclude topics
-// from a claim.
+// validatePauses is like [Store.validateOutbox], but also fails if the dialect cannot exclude topics from a claim.
+// Forwarders could not obey a pause with such a dialect.
 //
-// Forwarders could not obey a pause with such a dialect. Resume does not make this check, so a stored pause can always
-// be removed.
+// Resume calls only validateOutbox, so that a stored pause can always be removed.
 func (s *Store) validatePauses() error {
 	if err := s.validateOutbox(); err != nil {
 		return err
@@ -68,13 +67,15 @@ func (s *Store) validatePauses() error {
 	return nil
 }
 
-// checkPause returns the store's error, if there is one, or else the error for an invalid name.
+// checkPause returns storeErr, the result of the caller's validation of the store, if that is not nil. Otherwise it
+// checks that topic is a valid name for a pause.
 func checkPause(storeErr error, topic string) error {
 	if storeErr != nil {
 		return storeErr
 	}
 
-	// A pause becomes part of a topic filter, so its name follows the same rules.
+	// A forwarder obeys a pause by excluding the name in its topic filter, so the name must be valid in such a filter.
+	// Fault describes what is wrong with the filter, or returns "".
 	if fault := storage.ExceptTopics(topic).Fault(); fault != "" {
 		return errors.New("outboxstore: the pause " + fault)
 	}

@@ -26,8 +26,11 @@ func (s *Store) Republish(ctx context.Context, seqs ...int64) (Changed, error) {
 	return s.operator.republish(ctx, seqs)
 }
 
-// republish runs one transaction per page, and wakes the forwarders after each page that changed rows. After an error,
-// the result counts the pages that have committed.
+// republish runs one transaction per page of [MaxPage] rows, and wakes the forwarders after each page that changed
+// rows. After an error, the result counts the pages that have committed.
+//
+// It ignores the transaction of ctx, because each page must have committed before the forwarders are woken. It uses
+// Read Committed, so that [lockPublished] sees the marks that were committed while it waited for a lock.
 func (o *sqlOperator) republish(ctx context.Context, seqs []int64) (Changed, error) {
 	ctx = uow.Detach(ctx)
 	seqs = distinct(seqs)
@@ -35,6 +38,8 @@ func (o *sqlOperator) republish(ctx context.Context, seqs []int64) (Changed, err
 	total := Changed{Asked: len(seqs)}
 	for page := range slices.Chunk(seqs, MaxPage) {
 		var changed int
+
+		// o.marks runs the statements of outbox_cancel.sql, which include those for republishing.
 		err := o.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
 			changed, err = o.republishPage(ctx, tx, page)
 			return err
@@ -59,6 +64,8 @@ func (o *sqlOperator) republishPage(ctx context.Context, tx optional.Tx, seqs []
 			o.db.Work().Dialect().Name, errors.ErrUnsupported)
 	}
 
+	// Fail unless this outbox's marks can be read. Without them, canceled and erased rows would look like published
+	// ones.
 	if err := tx.Require(ctx); err != nil {
 		return 0, err
 	}
@@ -71,15 +78,18 @@ func (o *sqlOperator) republishPage(ctx context.Context, tx optional.Tx, seqs []
 		return 0, nil
 	}
 
+	// "unpublish" makes the rows pending and due now, and resets their attempts and rejections.
 	return len(published), execList(ctx, tx, "unpublish", published)
 }
 
-// lockPublished locks the published rows among seqs, and returns those that can be republished. Canceled and erased
-// rows have the same state as published ones, and differ only by a mark in a separate table. Republishing them would
-// send a withdrawn or empty message, so they are left out.
+// lockPublished locks the published rows among seqs, and returns those that can be republished. The statement
+// lock_published already omits the originals of edited messages.
 //
-// The marks are read after the locks are taken. If the lock had to wait for a concurrent erasure, that erasure's mark
-// is then visible.
+// Canceled and erased rows have the same state as published ones, and differ only by a mark in a separate table.
+// Republishing them would send a withdrawn or empty message, so they are left out too.
+//
+// The marks are read after the locks are taken. A concurrent erasure locks a row, marks it, and commits. A read before
+// the lock could miss that mark, and the empty message would be published.
 func lockPublished(ctx context.Context, tx optional.Tx, seqs []int64) (published []int64, err error) {
 	list := sqlrun.JSON(seqs)
 	published, err = sqlrun.All(ctx, tx.Runner, "lock_published", []any{list}, sqlrun.Column[int64])

@@ -34,7 +34,8 @@ func (s *Store) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
 	return s.operator.makeDue(ctx, "requeue", seqs)
 }
 
-// makeDue is like [sqlOperator.operate] for a statement that makes rows due. It wakes the forwarders.
+// makeDue runs "requeue" or "hasten", which both make rows due, with [sqlOperator.operate]. If rows have changed, it
+// wakes the forwarders. It does so even after an error, because the earlier pages have committed.
 func (o *sqlOperator) makeDue(ctx context.Context, statement string, seqs []int64) (Changed, error) {
 	changed, err := o.operate(ctx, statement, seqs)
 	if changed.Changed > 0 {
@@ -74,6 +75,7 @@ func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 	return s.operator.retryNow(ctx, seqs)
 }
 
+// retryNow runs "hasten", which sets the due time to now for the pending rows among seqs that are due later.
 func (o *sqlOperator) retryNow(ctx context.Context, seqs []int64) (Changed, error) {
 	if !o.canRetryNow {
 		return Changed{}, o.errNoFile("RetryNow", "hasten.sql")
@@ -81,10 +83,12 @@ func (o *sqlOperator) retryNow(ctx context.Context, seqs []int64) (Changed, erro
 	return o.makeDue(ctx, "hasten", seqs)
 }
 
-// operate runs a statement on the given rows, in one transaction per [MaxPage] rows.
+// operate runs a statement on the given rows, in one separate transaction per page of [MaxPage] rows. It ignores a
+// transaction in ctx. After an error, the result counts the pages that have committed.
 //
 // The statement takes a JSON array of sequence numbers, skips the rows in the wrong state, and returns one number for
-// each row that it changed. After an error, the result counts the pages that have committed.
+// each row that it changed. At Read Committed, a statement that has waited for a row's lock checks the row's new state,
+// where a stricter level could fail.
 func (o *sqlOperator) operate(ctx context.Context, statement string, seqs []int64) (Changed, error) {
 	seqs = distinct(seqs)
 	total := Changed{Asked: len(seqs)}
@@ -93,6 +97,8 @@ func (o *sqlOperator) operate(ctx context.Context, statement string, seqs []int6
 		args := []any{sqlrun.JSON(page)}
 		changed, err := sqlrun.OwnAll(ctx, o.db, statement, args, sqlrun.Column[int64], uow.At(sql.LevelReadCommitted))
 		if err != nil {
+			// A requeue draws new sequence numbers, which collide with existing rows if the sequence is behind the
+			// table. explainSeqConflict adds the remedy to that error, and leaves other errors unchanged.
 			return total, fmt.Errorf("outboxstore: %s: %w", statement, o.table.explainSeqConflict(err))
 		}
 		total.Changed += len(changed)
@@ -126,6 +132,6 @@ func applyToDeadPage(
 	return operation(ctx, seqs...)
 }
 
-// distinct sorts seqs and removes duplicates. Sorting makes concurrent operations lock rows in the
-// same order.
+// distinct returns a sorted copy of seqs without duplicates. Sorting makes concurrent operations lock rows in the same
+// order, so that they do not deadlock.
 func distinct(seqs []int64) []int64 { return slices.Compact(slices.Sorted(slices.Values(seqs))) }

@@ -11,17 +11,26 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file tells the forwarders about rows that have become claimable. A claim does not read the index from its
-// start, but resumes at a cursor, where the last claim stopped. A row that appears behind the cursor would wait for
-// the next periodic search of all rows. Rewinding the cursor prevents that delay.
+// This file tells the forwarders about rows that have become claimable. A claim does not read the index from its start,
+// but resumes at a cursor, where the last claim stopped. A row that appears behind the cursor would wait for the next
+// periodic search of all rows. Rewinding the cursor prevents that delay.
+//
+// There are three kinds of cursor:
+//
+//   - Claims without a topic filter resume at a due time for the rows without an ordering key.
+//   - The same claims resume at a sequence number for the rows with an ordering key.
+//   - Each topic filter has a separate cursor, with a due time and a queue of ordering keys to examine.
 //
 // Rewinds run after the commit. A claim before the commit cannot see the row, and would advance the cursor again.
+//
+// A wake-up signals this store's forwarders through a channel. AnnounceUnlessLocal then notifies other processes
+// through the database, unless a forwarder without a topic filter is watching that channel and so will claim the rows.
 
 // sqlOrdering records where claims resume. When rows or ordering keys become claimable, it rewinds
 // those cursors and wakes the forwarders. The claim statements enforce the order within a key.
 type sqlOrdering struct {
 	work    *uow.UnitOfWork
-	name    string // of the queue, in notifications
+	name    string // identifies the outbox or the inbox queue in database notifications
 	wake    wakeSignal
 	cursors cursor.Set
 }
@@ -34,10 +43,11 @@ func newSQLOrdering(table *sqlTable) sqlOrdering {
 	return sqlOrdering{work: table.db.Work(), name: name, wake: newWakeSignal()}
 }
 
-// afterCommit calls rewind and wakes the forwarders after the transaction of ctx commits.
+// afterCommit registers a hook that calls rewind and wakes the forwarders after the transaction of ctx commits.
 //
-// A joined transaction, which the application has begun and commits itself, has no commit hook. rewind is then never
-// called. Forwarders find the rows through notifications that are repeated for a short time, or by polling.
+// A joined transaction, which the application has begun and commits itself, has no such hook, so rewind is never
+// called. The time of its commit is unknown. AnnounceUncommitted therefore repeats a notification for a short time, and
+// after that the forwarders find the rows by polling.
 func (o *sqlOrdering) afterCommit(ctx context.Context, rewind func()) error {
 	err := o.work.AfterEnd(ctx, func(committed bool) {
 		if !committed {
@@ -46,7 +56,7 @@ func (o *sqlOrdering) afterCommit(ctx context.Context, rewind func()) error {
 
 		rewind()
 		o.wake.signal()
-		backend.Of(o.work).Notifier().AnnounceUnlessLocal(ctx, o.name, o.wake) // wakes other processes
+		backend.Of(o.work).Notifier().AnnounceUnlessLocal(ctx, o.name, o.wake)
 	})
 	if errors.Is(err, uow.ErrJoined) {
 		backend.Of(o.work).Notifier().AnnounceUncommitted(ctx, o.name)
@@ -62,19 +72,19 @@ func (o *sqlOrdering) restart() {
 	o.wake.signal()
 }
 
-// wakeEverywhere wakes the forwarders in this process and in others. Call it after an operator's
-// change has committed.
+// wakeEverywhere calls restart, and also notifies other processes. Call it after an operator's change has committed.
 func (o *sqlOrdering) wakeEverywhere(ctx context.Context) {
 	o.restart()
 	backend.Of(o.work).Notifier().AnnounceUnlessLocal(ctx, o.name, o.wake)
 }
 
-// wakeAfterCommit wakes this store's forwarders after the transaction commits. It also rewinds the
-// claim scan to the earliest time in due, the due times of the new rows, so that the next claim
-// does not skip a backdated row. updates run before the wake-up.
+// wakeAfterCommit arranges that the forwarders find appended rows as soon as the transaction of ctx commits. After the
+// commit, it rewinds the cursors to the earliest due time, so that the next claim does not skip a backdated row. It
+// then calls updates, and wakes the forwarders.
 //
-// Due times are in microseconds. If due is empty, no row was added, and nothing happens. The topics and ordering keys
-// of envelopes select the cursors of filtered claims to update.
+// due holds the due times of the new rows, in microseconds. If it is empty, no row was added, and nothing happens. The
+// topics and ordering keys of envelopes decide which topic filters' cursors change. updates are the caller's further
+// changes to the cursors, such as the result of rewindKeys.
 func (o *sqlOrdering) wakeAfterCommit(ctx context.Context, envelopes []Envelope, due []int64, updates ...func()) error {
 	if len(due) == 0 {
 		return nil
@@ -91,8 +101,8 @@ func (o *sqlOrdering) wakeAfterCommit(ctx context.Context, envelopes []Envelope,
 	})
 }
 
-// rewindKeys returns a function that makes the next claims find the new rows that have an ordering
-// key. Call it after the commit.
+// rewindKeys changes nothing, but returns a function that the caller must run after the commit. That function moves the
+// cursor for ordering keys back to the first new row with a key, so that the next claims find all such rows in results.
 func (o *sqlOrdering) rewindKeys(results []Result) func() {
 	isNew := func(r Result) bool { return r.Outcome == Enqueued && r.Envelope.OrderingKey != "" }
 	first := slices.IndexFunc(results, isNew) // sequence numbers follow the order of the envelopes
@@ -104,11 +114,11 @@ func (o *sqlOrdering) rewindKeys(results []Result) func() {
 	return func() { o.cursors.RewindKeys(seq) }
 }
 
-// rewindFiltered returns the functions that make filtered claims find the appended envelopes. Call
-// them after the commit. earliest is their earliest due time.
+// rewindFiltered changes nothing, but returns functions that the caller must run after the commit. They make the claims
+// with a topic filter find the appended envelopes, whose earliest due time is earliest.
 //
-// Each topic filter has its own cursor, which is updated only for the topics that it selects. A row without an
-// ordering key rewinds it. For a row with a key, the key is queued instead, so that the claim need not search for it.
+// A filter's cursor changes only for the topics that the filter selects. A row without an ordering key rewinds the
+// cursor. For a row with a key, the key is queued instead, so that the claim need not search for it.
 func (o *sqlOrdering) rewindFiltered(envelopes []Envelope, earliest int64) (updates []func()) {
 	for _, scan := range o.cursors.Filtered() {
 		var keys []string

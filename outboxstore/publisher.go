@@ -73,7 +73,10 @@ func (s *Store) Publisher(cfg ...PublisherConfig) message.Publisher {
 func (s *Store) Stage(ctx context.Context, topic string, messages ...*message.Message) error {
 	all := envelopesOf(topic, messages, nil)
 
-	// In a shared transaction on this outbox, the messages of all handlers can be inserted together.
+	// In a shared transaction, the handlers of several messages run in one transaction, and the library passes an
+	// [output.Context]. If that context names this outbox, buffer the messages, so that those of all handlers are
+	// inserted together before the commit. openBuffer creates the buffer on first use, and returns nil if buffering is
+	// not possible. An invalid store skips the buffer, so that Append reports its error.
 	sharedCtx, isShared := ctx.(*output.Context)
 	if isShared && sharedCtx.Shared.Outbox == any(s) && s.Validate() == nil {
 		if buffer := s.dedup.openBuffer(sharedCtx); buffer != nil {
@@ -84,7 +87,8 @@ func (s *Store) Stage(ctx context.Context, topic string, messages ...*message.Me
 	return stage(ctx, s, all)
 }
 
-// appender is the subset of store methods that a publisher uses.
+// appender is the subset of the methods of Store and Memory that a publisher and a [collector] use. amendRow cancels or
+// reschedules a message in the outbox.
 type appender interface {
 	Append(ctx context.Context, envelopes ...Envelope) ([]Result, error)
 	UnitOfWork() *uow.UnitOfWork
@@ -100,6 +104,7 @@ type publisher struct {
 	separateInDryRun bool
 }
 
+// newPublisher merges cfg. A flag is on if any element sets it, and all Describe functions run, in order.
 func newPublisher(store appender, cfg []PublisherConfig) publisher {
 	p := publisher{store: store}
 	for _, c := range cfg {
@@ -116,9 +121,14 @@ func newPublisher(store appender, cfg []PublisherConfig) publisher {
 // Publish inserts messages into the outbox. Before it writes any, it checks that each is valid and
 // has a transaction, or a buffer from [Store.Collect], in its context. Consecutive messages of the
 // same transaction are appended in one call.
+//
+// There are two exceptions, in which all messages commit in one new transaction: AutoCommit if no message has a
+// transaction or buffer, and SeparateInDryRun during a dry run.
 func (p publisher) Publish(topic string, messages ...*message.Message) error {
-	// The reply to a failed command must be sent although the handler's writes are rolled back. If its context has a
-	// buffer for such replies, move it there. The buffer's owner inserts it after discarding those writes.
+	// A command handler that fails may publish a reply with its error. That reply must be sent although the handler's
+	// writes are rolled back. If the reply's context has a buffer for such replies, CollectErrorReply moves the reply
+	// there, and it is dropped from this call. The middleware that owns the buffer inserts the reply after discarding
+	// the handler's writes.
 	if slices.ContainsFunc(messages, delivery.IsErrorReply) {
 		messages = slices.DeleteFunc(slices.Clone(messages), func(msg *message.Message) bool {
 			collected := delivery.CollectErrorReply(topic, msg)
@@ -126,6 +136,8 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 		})
 	}
 
+	// Copy each message's delay into its metadata now, because the message may be inserted later, with another context.
+	// Publish has no context that could supply a delay for all messages, so pass an empty one.
 	all := withDelays(context.Background(), envelopesOf(topic, messages, p.describe))
 	if err := p.store.CheckEnvelopes(all...); err != nil {
 		return err
@@ -144,6 +156,7 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 		return p.commitSeparately(all)
 	}
 
+	// Write each sequence of consecutive messages with the same destination in one call, which preserves their order.
 	for from := 0; from < len(all); {
 		end := from + 1
 		for end < len(all) && to[end] == to[from] {
@@ -167,11 +180,12 @@ type destination struct {
 	buffer *collector
 }
 
-// destinations returns the destination of each message. It fails if a message has none, except in a
-// dry run, in which that message gets the zero destination. Only the first such message is logged.
+// destinations returns the destination of each message. If a message has none, destinations fails, and logs
+// context_lost if the cause is a lost context. In a dry run, a lost context is logged but is no error, and the message
+// gets the zero destination. Only the first such message is logged.
 func (p publisher) destinations(topic string, all []Envelope) ([]destination, error) {
 	to := make([]destination, len(all))
-	dryRun := false
+	dryRun := false // a lost context has been logged, and a dry run tolerates it
 	for i, e := range all {
 		ctx := e.Message.Context()
 
@@ -184,8 +198,10 @@ func (p publisher) destinations(topic string, all []Envelope) ([]destination, er
 			continue
 		}
 
-		// If another message has a transaction, the caller is in a unit of work, whichever goroutine
-		// it runs in. Otherwise lostcontext must find out whether a context was lost.
+		// If any message of this call has a transaction or buffer, even an unusable one, the caller is in a unit of
+		// work, and this message has lost its context. Otherwise the caller may be outside any handler, so
+		// lostcontext.Report checks the call stack first. Both calls log context_lost, and return true only if they
+		// have done so in a dry run.
 		err = fmt.Errorf("outboxstore: publish to %q: %w", topic, err)
 		if slices.ContainsFunc(all, p.inTransaction) {
 			dryRun = backend.Of(p.store.UnitOfWork()).ReportLostPublish(ctx, err)
@@ -220,7 +236,8 @@ func (p publisher) destinationOf(ctx context.Context) (destination, error) {
 	return destination{buffer: buffer}, nil
 }
 
-// write inserts or buffers messages that have the same destination.
+// write inserts or buffers messages that have the same destination. For the zero destination, it commits them in a
+// separate transaction.
 func (p publisher) write(to destination, group []Envelope) error {
 	ctx := group[0].Message.Context()
 	var err error
@@ -239,8 +256,9 @@ func (p publisher) write(to destination, group []Envelope) error {
 		return nil
 	}
 
-	// The handler can return while another of its goroutines is publishing, so the destination may
-	// have ended since it was checked. That is a lost context too.
+	// Another goroutine of the handler may be calling Publish. If the handler returns after destinations has run, the
+	// transaction or buffer ends, and the write above fails. Report logs that as a lost context, and ignores unrelated
+	// errors. A dry run then commits the messages separately.
 	if dryRun := lostcontext.Report(ctx, p.store.UnitOfWork(), err); dryRun {
 		return p.commitSeparately(group)
 	}
@@ -270,8 +288,9 @@ func envelopesOf(topic string, messages []*message.Message, describe []func(*Env
 
 		all[i] = FromMessage(topic, msg)
 
-		// A key that was copied from the inbox is unique only within one consumer. In the outbox, it
-		// could make an unrelated message look like a duplicate.
+		// If a handler publishes the message that it has received, the message can still carry its idempotency key from
+		// the inbox. That key is unique only within one consumer. In the outbox, it could make an unrelated message
+		// look like a duplicate.
 		if delivery.OptionsOf(msg).KeyInherited {
 			all[i].IdempotencyKey = ""
 		}
@@ -286,7 +305,9 @@ func envelopesOf(topic string, messages []*message.Message, describe []func(*Env
 	return all
 }
 
-// stage appends envelopes, and returns [ErrConflict] if a different message would be dropped as a duplicate.
+// stage appends envelopes in the transaction of ctx. Append skips duplicates and reports them only in its results,
+// which a Watermill publisher cannot return. stage therefore returns [ErrConflict] if skipping would lose a message: if
+// the existing row was canceled, or holds a different message.
 func stage(ctx context.Context, store appender, all []Envelope) error {
 	results, err := store.Append(ctx, all...)
 	if err != nil {
@@ -299,9 +320,14 @@ func stage(ctx context.Context, store appender, all []Envelope) error {
 				ErrConflict, all[i].Topic, all[i].Message.UUID, r.Seq)
 		}
 
-		// Two cases are conflicts: the same topic and ID with another payload, and the same idempotency key with
-		// another topic. With the same key and topic but another ID, a different payload is an ordinary duplicate. A
-		// new row is neither case, because its result holds the caller's own envelope.
+		// For a duplicate, r.Envelope is the existing row, and r.Conflict means that the payloads differ. Two cases are
+		// errors:
+		//
+		//   - The topic and ID are the same, but the payload differs.
+		//   - The topic differs, which means that the existing row has matched by its idempotency key.
+		//
+		// With the same key and topic but another ID, a different payload is an ordinary duplicate. A new row passes
+		// both checks, because its result holds the caller's own envelope.
 		sameTopic := r.Envelope.Topic == all[i].Topic
 		sameID := sameTopic && r.Envelope.Message.UUID == all[i].Message.UUID
 		if (r.Conflict && sameID) || !sameTopic {
@@ -322,6 +348,9 @@ func (p publisher) inTransaction(e Envelope) bool {
 // commitUnlessContextLost inserts messages whose contexts have no transaction, in one new transaction. It fails if the
 // caller runs in a handler or a Do callback and has only lost its context, except in a dry run.
 func (p publisher) commitUnlessContextLost(topic string, all []Envelope) error {
+	// A context without a transaction looks the same whether it was lost or comes from outside any handler.
+	// InUnitOfWork tells the two apart by the call stack. A context from uow.Detach is deliberate, and does not count
+	// as lost.
 	mayBeLost := func(e Envelope) bool { return lostcontext.Possible(e.Message.Context()) }
 	contextLost := slices.ContainsFunc(all, mayBeLost) && lostcontext.InUnitOfWork()
 	if !contextLost {

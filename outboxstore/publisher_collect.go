@@ -18,15 +18,17 @@ type collector struct {
 
 	mu     sync.Mutex
 	buffer []bufferedEntry
-	closed bool
+	closed bool // end was called, so the buffer no longer changes
 }
 
-// bufferedEntry is a message or, if amendment is set, a change to an earlier message in the buffer.
+// bufferedEntry is a message or, if amendment is set, a call of Cancel or Reschedule for an earlier message in the
+// buffer.
 type bufferedEntry struct {
 	envelope  Envelope
 	amendment *amendment
 }
 
+// collectorKey is the context key of the collector.
 type collectorKey struct{}
 
 // Collect returns a context in which [Store.Publisher] buffers messages in memory instead of
@@ -93,7 +95,8 @@ func (c *collector) add(envelopes []Envelope) error {
 	return nil
 }
 
-// end stops the buffering, and returns the buffer. It can be called again.
+// end stops the buffering, and returns the buffer. It does not empty the buffer, so that the caller can insert the same
+// entries again after a rollback.
 func (c *collector) end() []bufferedEntry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -101,12 +104,13 @@ func (c *collector) end() []bufferedEntry {
 	return c.buffer
 }
 
-// amend applies a cancellation or rescheduling to the buffered messages, and returns the result for the caller. stored
-// is the result of the same request on the outbox table. It takes precedence if the table has the message, because a
-// buffered message with the same ID is then only a duplicate.
+// amend applies a cancellation or rescheduling to the buffered messages, and returns the result for the handler. The
+// caller has already tried the same request on the outbox table, with the result stored. An empty stored.State means
+// that the table has no such message.
 //
-// Otherwise amend appends a to the buffer, and [stageBuffered] repeats it after inserting the message. A canceled
-// message thus gets a canceled row, as it would without the buffer.
+// If the table has the message, its result counts, because a buffered message with the same ID is only a duplicate. If
+// only the buffer has the message, amend appends a to the buffer, and [stageBuffered] applies it after inserting the
+// message. A canceled message thus gets a canceled row, as it would without the buffer.
 func (c *collector) amend(ctx context.Context, a amendment, stored inbox.ChangeResult) inbox.ChangeResult {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -123,7 +127,9 @@ func (c *collector) amend(ctx context.Context, a amendment, stored inbox.ChangeR
 	}
 
 	if inTable := stored.State != ""; inTable {
-		if a.cancel && stored.InTime { // the buffered duplicate would conflict with the canceled row
+		// InTime means that the row is now canceled. Inserting a duplicate of a canceled row fails with ErrConflict, so
+		// drop any such duplicate from the buffer.
+		if a.cancel && stored.InTime {
 			c.buffer = slices.DeleteFunc(c.buffer, isMessage)
 		}
 		return stored
@@ -132,14 +138,17 @@ func (c *collector) amend(ctx context.Context, a amendment, stored inbox.ChangeR
 	if !slices.ContainsFunc(c.buffer, isMessage) {
 		return stored
 	}
+
+	// The message is already canceled. Canceling it again succeeds, but it is too late to reschedule it.
 	if slices.ContainsFunc(c.buffer, isCancellation) {
 		return inbox.ChangeResult{InTime: a.cancel, State: inbox.StateCanceled}
 	}
 
 	c.buffer = append(c.buffer, bufferedEntry{amendment: &a})
 
-	// If ctx has a transaction, its rollback undoes the amendment. AfterEnd fails if there is none to
-	// observe, and the amendment then stays.
+	// The handler may have made this call in a transaction that it has begun itself. A rollback would undo a change to
+	// the table, so it must remove the buffered amendment too. AfterEnd fails if ctx has no transaction whose end it
+	// can observe, and the amendment then stays.
 	_ = c.work.AfterEnd(ctx, func(committed bool) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -152,8 +161,8 @@ func (c *collector) amend(ctx context.Context, a amendment, stored inbox.ChangeR
 	return a.applied()
 }
 
-// stageBuffered inserts the buffered messages and repeats the buffered amendments, in their
-// original order.
+// stageBuffered inserts the buffered messages and applies the buffered amendments, in their original order, in the
+// transaction of ctx.
 func stageBuffered(ctx context.Context, store appender, buffer []bufferedEntry) error {
 	var run []Envelope // the messages since the last amendment, which are inserted together
 	for _, b := range buffer {
@@ -173,9 +182,12 @@ func stageBuffered(ctx context.Context, store appender, buffer []bufferedEntry) 
 			return fmt.Errorf("outboxstore: %s: %w", a.op(), err)
 		}
 
-		// The handler was told that its change was in time. If another transaction has meanwhile added the same
-		// message and it is too late, fail, so that the handler's work does not commit on a false answer. An empty
-		// state is harmless: the message was never inserted, because its idempotency key is a duplicate.
+		// amend has told the handler that its change succeeded. Since then, another transaction may have added the same
+		// message, and a forwarder may have claimed it. The change is then too late. Fail, so that the handler's work
+		// does not commit on a false answer.
+		//
+		// An empty state means that there is no such row, which is harmless: the insert has skipped the message,
+		// because its idempotency key is a duplicate.
 		if !result.InTime && result.State != "" {
 			return fmt.Errorf("outboxstore: %s: another transaction has added the buffered message %q of topic %q, and its state is already %s", a.op(), a.id, a.topic, result.State)
 		}

@@ -20,25 +20,30 @@ type sqlQueue struct {
 // queueStatements describes how a dialect claims and completes rows. A custom dialect can lack newer
 // statements, so the store chooses among them once.
 type queueStatements struct {
-	// The statements of a [claim]. They take the same arguments. nextKeys, which is required, scans the ordering keys
-	// in sorted order. dueKeys finds the keys by due time, for a queue in which most keys are not due. keyless is a
-	// cheaper statement for a queue without ordering keys.
+	// The statements of a [claim], which all take the same arguments. Each leases the due rows without an ordering key,
+	// and they differ in how they find the other rows:
+	//
+	//   - nextKeys scans the ordering keys in sorted order. It is the only one that every dialect has.
+	//   - dueKeys finds the keys by due time, for a queue in which most keys are not due.
+	//   - keyless does not handle keys, and is cheaper for a queue that has none.
 	nextKeys, dueKeys, keyless claimStatement
-	bounded                    bool // they take MaxBytes and, in an inbox queue, a topic
 
-	// marked is true if they take a key mark, a sequence number below which they ignore rows with an ordering key.
-	// Their last column then gives the next mark.
+	// bounded is true if the claim statements take ClaimRequest.MaxBytes and, in an inbox queue, a topic.
+	bounded bool
+
+	// marked is true if the claim statements take a key mark: a sequence number below which their search for ordering
+	// keys ignores rows. They then return an extra column, from which the next mark is computed.
 	marked bool
 
 	// beforeClaim is true if the statement before_claim, which makes the planner use indexes, must precede a claim.
 	beforeClaim bool
-	beforeOne   bool // before_claim_one replaces it for a single row
+	beforeOne   bool // before_claim_one does that for the single-row statements, and only on a small table
 
 	// claimable is true if the dialect has the statement of that name: a cheap read that can spare a poll its
 	// transaction.
 	claimable    bool
 	canFilter    bool // a claim can have a topic filter
-	markedSearch bool // such a claim searches with claimable_keys_marked
+	markedSearch bool // a filtered claim can use a key mark too, through claimable_keys_marked
 
 	complete, remove completeStatement // remove deletes the published rows instead of retaining them
 }
@@ -47,7 +52,7 @@ type queueStatements struct {
 type claimStatement struct {
 	name           string // [sqlrun.Skip] if the dialect lacks the statement
 	returnsExpired bool   // it returns the column lease_expired, which custom dialects can lack
-	singleRow      string // its variant for a single row, or [sqlrun.Skip]
+	singleRow      string // a cheaper variant that works if at most one row is claimable, or [sqlrun.Skip]
 }
 
 // completeStatement names the statements that record rows as published. name runs in a transaction. small and large
@@ -61,6 +66,8 @@ type completeStatement struct {
 // chooseQueueStatements selects the newest form of each statement that the dialect of t has. Variants are found by a
 // suffix on the name, such as "_one".
 func chooseQueueStatements(t *sqlTable) *queueStatements {
+	// claim uses the first of names that the dialect has. Only the inbox needs to know whether a lease had expired. No
+	// separate name marks the statements that return that column, so their text is searched for it.
 	claim := func(names ...string) claimStatement {
 		name := t.db.Choose(names...)
 		return claimStatement{
@@ -70,6 +77,8 @@ func chooseQueueStatements(t *sqlTable) *queueStatements {
 		}
 	}
 
+	// complete prefers the statement that takes rows grouped by lease token. The names of its variants for small and
+	// large tables derive from the older name, as in complete_small.
 	complete := func(grouped, older string) completeStatement {
 		if !t.db.Has(grouped) {
 			return completeStatement{name: older}
@@ -104,7 +113,8 @@ func chooseQueueStatements(t *sqlTable) *queueStatements {
 	return s
 }
 
-// canFilter reports whether the dialect has the statements for a claim with a topic filter.
+// canFilter reports whether the dialect has the statements for a claim with a topic filter. Such a claim reads the
+// database's time (clock), searches for ordering keys with a claimable row, and leases the rows (claim_topics).
 func canFilter(db *sqlrun.Runner) bool {
 	canSearchKeys := db.Has("claimable_keys") || db.Has("claimable_keys_marked")
 	return db.Has("claim_topics", "clock") && canSearchKeys

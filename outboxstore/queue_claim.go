@@ -74,14 +74,15 @@ type Claimed struct {
 	Fault error
 
 	storedBytes  int64 // the size that the store counted against MaxBytes
-	unclassified int   // how many of the Rejections count as unclassified errors
+	unclassified int   // how many of the Rejections were errors that the publisher did not blame on the message
 	leaseExpired int16 // the column lease_expired of stored.sql; see the constants below
 }
 
-// Values of Claimed.leaseExpired if the claim has taken over an expired lease in an inbox queue.
+// Values of Claimed.leaseExpired if the claim has taken over an expired lease in an inbox queue. For any other row, the
+// field is 0.
 const (
-	expiredBeforeStart = 1
-	expiredAfterStart  = 2 // the start of the earlier delivery was recorded
+	expiredBeforeStart = 1 // no start of a handler was recorded under the expired lease
+	expiredAfterStart  = 2 // the handler had started under the expired lease
 )
 
 // Claim leases the oldest due rows in a separate, short transaction. It returns them ordered by due
@@ -102,6 +103,9 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 		return nil, err
 	}
 
+	// The forwarder passes its internal options in ctx, because the application may have wrapped the store. Topics
+	// returns the forwarder's topic filter. If a wrapper hides the pauses from the forwarder, Topics also reads them
+	// from s, and excludes the paused topics.
 	ctx, opts := storage.TakeOptions(ctx)
 	filter, err := opts.Topics(ctx, s)
 	if err != nil {
@@ -113,18 +117,24 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 		return nil, err
 	}
 
+	// Set the field unclassified of rows. The forwarder needs it to decide when a row becomes dead.
 	s.retries.readUnclassified(ctx, rows)
 	return rows, nil
 }
 
-// claim leases rows in one of three ways: through the gate of a throttled consumer, with a topic
-// filter, or with the plain scan of type [claim].
+// claim leases rows in one of three ways, and moves the cursors at which the next claim resumes:
+//
+//   - A throttled consumer supplies a gate, which runs its own statements to enforce the consumer's limits. It uses the
+//     cursor for all topics, OfTopic("").
+//   - A forwarder with a topic filter uses claimTopics.
+//   - Any other caller uses the plain scan of type [claim].
 func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter storage.TopicFilter, opts storage.Options) ([]Claimed, error) {
 	if opts.Gate != nil {
 		return claimAtGate(ctx, request, q.cursors.OfTopic(""), opts)
 	}
 
-	// A pause or resume has changed the filter, so the next claims must search all rows.
+	// FormerFilter is set if a pause or resume has changed the filter. Each filter has a separate cursor, and one for
+	// the new filter may be left from before the pause. Drop both cursors, so that the next claim searches all rows.
 	if opts.FormerFilter != nil {
 		q.cursors.Forget(*opts.FormerFilter, filter)
 	}
@@ -166,19 +176,19 @@ func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter stora
 	return c.rows, nil
 }
 
-// claimedRow is a result row of the claim statement. Its fields are nullable because the statement
-// returns a row of NULLs when no row is due.
+// claimedRow is a result row of a claim statement. Its fields are nullable because a statement that leases nothing can
+// still return one row, in which only stopped has a value.
 type claimedRow struct {
 	stopped                            *string // see [claimResult]
 	seq                                *int64
 	topic, id, tenant                  *string
-	key, ordering, contentType, source *string
+	key, ordering, contentType, source *string // key is the idempotency key, and ordering the ordering key
 	payload                            []byte
 	metadata                           *string
 	occurred, due                      storage.Time
 	attempt, rejections                *int
-	until                              *int64
-	expired                            sql.NullInt16
+	until                              *int64        // when the lease expires, in microseconds since the Unix epoch
+	expired                            sql.NullInt16 // see Claimed.leaseExpired; only some statements return it
 }
 
 // dest returns the scan destinations of the columns that every claim statement has.
@@ -189,7 +199,8 @@ func (r *claimedRow) dest() []any {
 	}
 }
 
-// claimed converts a row that is not the row of NULLs. receipt is the claim's lease token.
+// claimed converts a result row that holds a leased message, so r.seq must not be nil. receipt is the claim's lease
+// token.
 func (r *claimedRow) claimed(receipt string) Claimed {
 	columns := messageColumns{
 		seq:         *r.seq,
@@ -225,6 +236,8 @@ func (r *claimedRow) claimed(receipt string) Claimed {
 func sortClaimed(rows []Claimed) {
 	slices.SortFunc(rows, func(a, b Claimed) int { return cmp.Compare(a.Lease.Seq, b.Lease.Seq) })
 
+	// The rows are now in Seq order, so the loop sees each key's rows in order. The stable sort below preserves that
+	// order among equal due times.
 	effectiveDue := make(map[int64]time.Time, len(rows))
 	latestOfKey := map[string]time.Time{}
 	for _, c := range rows {
@@ -285,7 +298,8 @@ func (r *ClaimRequest) filledBy(rows []Claimed) bool {
 }
 
 // prepareClaim makes the planner use indexes in the claim's transaction, if the dialect needs that. With outdated
-// statistics, PostgreSQL could otherwise scan the whole table. It must precede the other statements.
+// statistics, PostgreSQL could otherwise scan the whole table. Call prepareClaim before the statements that search for
+// rows.
 func (q *sqlQueue) prepareClaim(ctx context.Context) error {
 	if !q.sql.beforeClaim {
 		return nil

@@ -13,13 +13,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file runs a claim without a topic filter. Package cursor tells it where to start, in a [cursor.Position]:
+// This file runs a claim without a topic filter. Package cursor tells the claim where to start, in a [cursor.Position],
+// and the claim reports back what it has seen. Positions are only hints: a wrong one delays a row until the next full
+// claim, but never loses or reorders it.
 //
 //   - A full claim searches all due times and expired leases. Other claims resume where earlier ones stopped.
-//   - The key mark (KeysFrom) is a sequence number below which the scan of the ordering keys ignores rows. Only a scan
-//     without a mark can establish the next one.
-//   - Shortcuts are cheaper statements for a queue without a backlog. If one is not enough, the general statement
-//     runs.
+//   - The key mark (KeysFrom) is a sequence number below which the scan of the ordering keys ignores rows. A scan that
+//     uses a mark cannot see the rows below it, so only a scan without a mark can establish the next one.
+//   - Shortcuts are cheaper statements for a queue without a backlog. If one is not enough, the general statement runs.
 
 // claim is one call of [Store.Claim] without a topic filter. It may run several statements.
 //
@@ -42,6 +43,7 @@ type claim struct {
 // missed rows, so that the general statement must run too.
 const stoppedIncomplete = "+"
 
+// filled reports whether the rows leased so far reach the row limit or the byte limit of the request.
 func (c *claim) filled() bool { return c.remaining.Limit <= 0 || c.remaining.MaxBytes <= 0 }
 
 // hasShortcuts reports whether the claim may use the statements for a queue without a backlog, which
@@ -62,6 +64,7 @@ func (c *claim) findsNothing(ctx context.Context) bool {
 		return false
 	}
 
+	// LookRow reads outside any transaction. If it returns no row, assume that there is something to claim.
 	claimable := true
 	_, err := q.db.LookRow(ctx, "claimable", q.table.scoped(c.pos.From, c.pos.KeysFrom), &claimable)
 	if err != nil {
@@ -101,10 +104,11 @@ func (c *claim) run(ctx context.Context) error {
 	return c.scanKeys(ctx)
 }
 
-// scanKeys scans the ordering keys in segments of [cursor.MaxKeys], starting where the last claim
-// stopped, until it has leased rows or has passed all keys.
+// scanKeys leases rows by scanning the ordering keys in segments of [cursor.MaxKeys], starting where the last claim
+// stopped. It advances c.pos.AfterKey, and ends when it has leased rows or has passed all keys. To limit the cost of
+// one call, it also ends after [cursor.MaxSegments] segments, and the next claim continues there.
 func (c *claim) scanKeys(ctx context.Context) error {
-	triedDueKeys := c.pos.Sparse
+	triedDueKeys := c.pos.Sparse // run has then called claimDueKeys already
 	for range cursor.MaxSegments {
 		stopped, err := c.claimNextKeys(ctx)
 		if err != nil {
@@ -129,8 +133,10 @@ func (c *claim) scanKeys(ctx context.Context) error {
 		}
 
 		if len(c.rows) > 0 {
+			// The scan began in the middle of the keys, and reached their end without filling the claim. The keys
+			// before its start may have due rows too, so scan one more segment from the first key.
 			if startedMidway := c.pos.AfterKey != ""; startedMidway && reachedLastKey {
-				c.pos.AfterKey = "" // fill up from the first key
+				c.pos.AfterKey = ""
 				_, err := c.claimNextKeys(ctx)
 				return err
 			}
@@ -151,11 +157,14 @@ func (c *claim) scanKeys(ctx context.Context) error {
 func (c *claim) finish() {
 	took := c.took
 	if c.pos.Full && c.remaining.Limit <= 0 {
+		// This full claim has reached its row limit, so more rows may follow its last one, behind the position where
+		// claims normally resume. Continue there, or that backlog would advance only with each full claim.
 		c.scan.ResumeAfter(cursorRows(c.rows))
 
-		// A slow full claim postpones the next one in proportion to its duration. If every row here had been claimed
-		// before, more expired leases may be waiting, which only a full claim finds. Report a capped duration, so that
-		// the next full claim follows after the normal interval.
+		// Scan.Finish postpones the next full claim in proportion to the duration of a slow one. That must not happen
+		// while expired leases are waiting, because only a full claim finds those of rows without a key. If every row
+		// here had been claimed before, the rows may come from expired leases, and more may be left. Report at most
+		// SlowClaim then, which is the longest duration that causes no postponement.
 		anyFirstAttempt := slices.ContainsFunc(c.rows, func(row Claimed) bool { return row.Attempt == 1 })
 		if !anyFirstAttempt {
 			took = min(took, cursor.SlowClaim)
@@ -166,9 +175,9 @@ func (c *claim) finish() {
 	c.scan.Finish(c.pos, took, foundRows, time.Now())
 }
 
-// claimKeyless leases rows with a statement that is cheaper because it does not handle ordering keys.
-// If an unfinished row has a key, it leases nothing and reports false. The scan then stops using
-// that statement.
+// claimKeyless leases rows with a statement that is cheaper because it does not handle ordering keys, and records the
+// result in c.scan. If any unfinished row has a key, the statement leases nothing and sets stopped. claimKeyless then
+// returns false, and later claims no longer use the statement.
 func (c *claim) claimKeyless(ctx context.Context) (searchedAll bool, err error) {
 	found, err := c.lease(ctx, c.queue.sql.keyless, c.pos)
 	if err != nil {
@@ -178,7 +187,8 @@ func (c *claim) claimKeyless(ctx context.Context) (searchedAll bool, err error) 
 	rows := cursorRows(found.rows)
 	keyed := found.stopped != ""
 
-	// No unfinished row has a key, which is as good as a scan of all keys that has found none.
+	// No unfinished row has a key. Report that as a scan from the first key ("") to the last ("") that has found no row
+	// (0), so that the cursor can set the next key mark.
 	if c.pos.KeysFrom == cursor.NoKeyMark && !keyed {
 		c.scan.ScannedKeys(rows, "", "", 0, time.Now())
 	}
@@ -187,17 +197,19 @@ func (c *claim) claimKeyless(ctx context.Context) (searchedAll bool, err error) 
 	return !keyed, nil
 }
 
-// claimNextKeys leases rows without an ordering key, and those of the keys after the cursor. It
-// returns the key at which the scan stopped, or "" if the scan reached the last key.
+// claimNextKeys leases rows without an ordering key, and those of the next segment of keys after c.pos.AfterKey. It
+// records the result in c.scan. It returns the key at which the scan stopped, or "" if the scan reached the last key.
 func (c *claim) claimNextKeys(ctx context.Context) (stopped string, err error) {
 	found, err := c.lease(ctx, c.queue.sql.nextKeys, c.pos)
 	if err != nil {
 		return "", err
 	}
 
+	// SQLite's statement has no limit on the keys that it scans, and returns its last claimable key even if it has
+	// reached the end. Only a filled claim has really stopped there.
 	stopped = found.stopped
 	if c.queue.db.Work().Dialect().Name == dialect.SQLite.Name && !c.filled() {
-		stopped = "" // on SQLite, such a claim has scanned every key
+		stopped = ""
 	}
 
 	rows := cursorRows(found.rows)
@@ -209,16 +221,19 @@ func (c *claim) claimNextKeys(ctx context.Context) (stopped string, err error) {
 	return stopped, nil
 }
 
-// claimDueKeys leases rows without an ordering key, and those of the keys that have a due row. It
-// reports whether it has seen all such keys.
+// claimDueKeys leases rows without an ordering key, and those of the keys that have a due row. The statement examines a
+// limited number of due rows, and searchedAll reports whether those were all. claimDueKeys records that in c.scan,
+// which decides whether the next claims start with this statement.
 func (c *claim) claimDueKeys(ctx context.Context) (searchedAll bool, err error) {
 	pos := c.pos
 
 	// This statement finds keys by due time, and does not use the key mark.
 	pos.KeysFrom = cursor.NoKeyMark
 
+	// The statement needs an index that a down migration can drop. That is not an error, because the caller can scan
+	// the keys instead. Dropped recognizes the failure, and also caches that the index is missing.
 	found, err := c.lease(ctx, c.queue.sql.dueKeys, pos)
-	indexDropped := c.queue.db.Dropped(err) // as after a down migration; the scan of the keys takes over
+	indexDropped := c.queue.db.Dropped(err)
 	if err != nil && !indexDropped {
 		return false, err
 	}
@@ -239,10 +254,12 @@ type claimResult struct {
 	oldest sql.NullInt64
 }
 
-// lease runs a claim statement in a transaction of its own, and adds its rows to c. If the previous
-// claim found a single row, lease first tries the statement's cheaper variant for that case.
+// lease runs a claim statement in a separate transaction. It adds the leased rows to c.rows, and subtracts them from
+// the limits in c.remaining. If the previous claim found a single row, lease first tries the statement's cheaper
+// variant for that case.
 //
-// It also subtracts the rows from the limits in c.remaining.
+// The transaction uses Read Committed, so that a row which a concurrent claim has changed is checked again instead of
+// causing a serialization failure. OwnPlain applies no planner settings, because leaseOne and leaseMany choose theirs.
 func (c *claim) lease(ctx context.Context, statement claimStatement, pos cursor.Position) (found claimResult, err error) {
 	err = c.queue.db.OwnPlain(ctx, func(ctx context.Context) (err error) {
 		c.prepared = false // this is a new transaction
@@ -260,8 +277,9 @@ func (c *claim) lease(ctx context.Context, statement claimStatement, pos cursor.
 
 		found, err = c.leaseMany(ctx, statement, pos)
 
-		// If only one row was free after all, blocked or scheduled rows have stopped the variant. They
-		// remain, so it would fail in the next claim too.
+		// The single-row variant gave up, although the general statement has then found only one row. The cause was
+		// therefore not a backlog, but blocked or scheduled rows. Those remain, so the variant would give up in the
+		// next claim too.
 		if tryOne && len(found.rows) == 1 {
 			c.scan.SuspendShortcuts()
 		}
@@ -287,7 +305,8 @@ func (c *claim) lease(ctx context.Context, statement claimStatement, pos cursor.
 	return found, nil
 }
 
-// leaseMany runs the general form of a claim statement in the transaction of ctx.
+// leaseMany runs the general form of a claim statement in the transaction of ctx, with a new lease token. It also
+// updates c.canFindByDueTime, which scanKeys reads afterward.
 func (c *claim) leaseMany(ctx context.Context, statement claimStatement, pos cursor.Position) (found claimResult, err error) {
 	q := c.queue
 	receipt := rand.Text()
@@ -310,8 +329,8 @@ func (c *claim) leaseMany(ctx context.Context, statement claimStatement, pos cur
 	return c.query(ctx, statement, c.args(pos, receipt), receipt)
 }
 
-// leaseOne runs the statement's variant for a single row. If that is not enough, it leases nothing
-// and sets stopped.
+// leaseOne runs the statement's variant for a single row. If several rows are claimable, or the variant cannot tell, it
+// leases nothing and sets stopped to stoppedIncomplete.
 func (c *claim) leaseOne(ctx context.Context, statement claimStatement) (claimResult, error) {
 	q := c.queue
 	receipt := rand.Text()
@@ -357,7 +376,7 @@ func (c *claim) query(ctx context.Context, statement claimStatement, args []any,
 			return err
 		}
 
-		// Keep a nonempty value, whichever result row carries it.
+		// max retains a nonempty value, whichever result row carries it, because "" sorts before any other string.
 		found.stopped = max(found.stopped, emptyIfNil(row.stopped))
 
 		if row.seq != nil { // a statement that leases nothing returns one row of NULLs
@@ -379,12 +398,15 @@ func (c *claim) args(pos cursor.Position, receipt string) []any {
 	q := c.queue
 	request := c.remaining
 
-	// The order is that of $1 to $9 in the statement claim_marked. Older statements end here.
+	// The order is that of $1 to $9 in the statement claim_marked. The oldest statement, claim, takes only these,
+	// followed by the name of an inbox queue.
 	args := []any{
 		request.Owner, receipt, request.Lease.Microseconds(),
 		request.Limit, request.PerKey,
 		pos.AfterKey, cursor.MaxKeys, pos.From, pos.Full,
 	}
+
+	// Newer statements continue with the byte limit, then the name and topic of an inbox queue, and then the key mark.
 	if !q.sql.bounded {
 		return q.table.scoped(args...)
 	}

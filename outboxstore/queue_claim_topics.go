@@ -15,13 +15,20 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// claimTopics is [Store.Claim] for a forwarder with a topic filter. See [cursor.FilterScan] for how it
-// avoids reading the excluded rows in every claim.
+// claimTopics is [Store.Claim] for a forwarder with a topic filter. It leases rows, and moves the filter's cursor.
 //
-// With the indexes of migration 5, a search skips the backlog of the excluded topics. It still
-// reads excluded rows with an ordering key while at least 1,000 selected ones are due. On SQLite, a
-// search holds the write lock. Rows from other processes or joined transactions, scheduled rows,
-// retries and expired leases can wait for the next search.
+// The excluded topics can have a large backlog, which a claim should not read every time. [cursor.FilterScan] therefore
+// decides for each claim whether it includes two expensive steps:
+//
+//   - A full claim reads all due times of the rows without an ordering key, instead of only the recent ones.
+//   - A search finds the ordering keys that have a claimable row. Without a search, a claim examines only the queued
+//     keys: those that a search has found, or of which this process has appended or finished a row.
+//
+// Rows from other processes or joined transactions, scheduled rows, retries and expired leases can wait for those
+// steps.
+//
+// With the indexes of migration 5, both steps skip the backlog of the excluded topics. A search still reads excluded
+// rows with an ordering key while at least 1,000 selected ones are due. On SQLite, a search holds the write lock.
 func (q *sqlQueue) claimTopics(ctx context.Context, request ClaimRequest, filter storage.TopicFilter) ([]Claimed, error) {
 	if !q.sql.canFilter {
 		return nil, errDialectCannotFilter
@@ -33,12 +40,13 @@ func (q *sqlQueue) claimTopics(ctx context.Context, request ClaimRequest, filter
 	// with those, so that the forwarder does not wait for its next poll. The limit on rounds caps the cost of one
 	// call.
 	for range cursor.MaxSegments {
+		// Encoded calls encodeFilter only once, and caches the result. The transaction is like that of [claim.lease].
 		c := &topicClaim{filter: scan.Encoded(encodeFilter), pos: scan.Next(time.Now())}
 		err := q.db.OwnPlain(ctx, func(ctx context.Context) error {
 			return q.runTopicClaim(ctx, request, c)
 		}, uow.At(sql.LevelReadCommitted))
 		if err != nil {
-			scan.Restart() // the claim has consumed queued keys, which only a full search finds again
+			scan.Restart() // Next has removed keys from the queue, and only a search finds them again
 			return nil, wrap("claim", err)
 		}
 
@@ -73,7 +81,8 @@ func (q *sqlQueue) runTopicClaim(ctx context.Context, request ClaimRequest, c *t
 		return err
 	}
 
-	// After a full claim, the next claims resume at the time at which it began.
+	// Read the database's time before a full claim. That claim covers the rows that are due by then, so the next claims
+	// resume at this time.
 	if c.pos.Full {
 		err := q.db.Each(ctx, "clock", nil, func(scan sqlrun.Scan) error { return scan(&c.result.Clock) })
 		if err != nil {
@@ -90,8 +99,8 @@ func (q *sqlQueue) runTopicClaim(ctx context.Context, request ClaimRequest, c *t
 	return q.leaseTopicRows(ctx, request, c)
 }
 
-// searchKeys finds ordering keys that have claimable rows of the selected topics, and stores them in
-// c.result.
+// searchKeys finds up to [cursor.MaxKeys] ordering keys whose oldest unfinished row is claimable and has a selected
+// topic. It stores them in c.result, with the search's duration, which decides how soon the next search runs.
 func (q *sqlQueue) searchKeys(ctx context.Context, c *topicClaim) error {
 	var key *string
 	var oldest sql.NullInt64
@@ -99,7 +108,8 @@ func (q *sqlQueue) searchKeys(ctx context.Context, c *topicClaim) error {
 	args := []any{c.filter, c.pos.AfterKey, cursor.MaxKeys}
 	dest := []any{&key}
 
-	// The marked variant skips the rows below a sequence number, and returns the next such mark.
+	// The marked variant skips the rows below the key mark, a sequence number, so that it does not fetch old finished
+	// rows. It also returns the lowest number of an unfinished row, from which the cursor computes the next mark.
 	c.result.CanMark = q.sql.markedSearch
 	if c.result.CanMark {
 		statement = "claimable_keys_marked"
@@ -113,6 +123,7 @@ func (q *sqlQueue) searchKeys(ctx context.Context, c *topicClaim) error {
 			return err
 		}
 
+		// The marked variant can add a row without a key, only to return oldest.
 		if key != nil {
 			c.result.Found = append(c.result.Found, *key)
 		}
@@ -130,15 +141,16 @@ func (q *sqlQueue) searchKeys(ctx context.Context, c *topicClaim) error {
 // leaseTopicRows leases due rows of the selected topics: those without an ordering key, and those of
 // the keys that were queued or that the search has found. It stores them in c.claimed.
 func (q *sqlQueue) leaseTopicRows(ctx context.Context, request ClaimRequest, c *topicClaim) error {
-	// Keys are hex-encoded, because a row written by another program may contain arbitrary bytes. The list is not nil,
-	// so that it encodes as a JSON array. The statement also requires a number greater than its length, len(keys) + 1
-	// below.
+	// Keys are hex-encoded, because a row written by another program may contain bytes that JSON cannot represent. keys
+	// must not be nil, which would encode as null instead of an array.
 	keys := []string{}
 	for _, key := range c.pos.Keys(c.result.Found) {
 		keys = append(keys, hex.EncodeToString([]byte(key)))
 	}
 	list := sqlrun.JSON(keys)
 
+	// The arguments follow those of an unfiltered claim. The seventh is the maximum number of keys to scan, which
+	// claim_topics requires to be greater than the length of the list.
 	receipt := rand.Text()
 	start := time.Now()
 	args := []any{
@@ -176,6 +188,9 @@ func encodeFilter(filter storage.TopicFilter) string {
 	}
 
 	var patterns []pattern
+
+	// add appends the entries of list to patterns, and returns a regular expression that matches any of them. An entry
+	// that ends in "*" is a prefix.
 	add := func(list []string, selects bool) (regexp string) {
 		alternatives := []string{"x"} // matches no hexadecimal text, in case list is empty
 		for _, text := range list {

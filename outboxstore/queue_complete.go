@@ -22,15 +22,18 @@ const maxAutocommit = 8
 // tables and one for large tables. Each checks the table's size, and updates no row if the size is wrong. That is a
 // miss: a transaction completes the rows instead, and the store switches to the other statement.
 //
-// If the statement for large tables misses, it may just have been planned for a small table, and that plan must not be
-// used again. The statement therefore carries a label, a random text that gives it a separate cached plan. The store
-// draws a new label whenever it switches to this statement. A label costs a prepared statement, so the wait before a
-// new one may be used doubles each time. The store uses transactions meanwhile.
+// A miss of the statement for large tables leaves a problem. PostgreSQL may just have planned that statement for a
+// small table, and would reuse the plan when the table has grown. Plans are cached by the statement's text, so the
+// store appends a label, a random SQL comment. It draws a new label whenever it switches to this statement, and thus
+// gets a new plan.
+//
+// Each label costs a prepared statement. The store therefore waits before it uses a new label, and the wait doubles
+// with each miss of the statement for large tables. Transactions complete the rows meanwhile.
 type completion struct {
 	mu        sync.Mutex
-	label     string // empty while the statement for small tables is in use
-	backoff   time.Duration
-	notBefore time.Time // when the label may be used
+	label     string        // empty while the statement for small tables is in use
+	backoff   time.Duration // the next wait for a label: 0, then 1 second, and then doubling
+	notBefore time.Time     // when the label may be used
 }
 
 // next returns the variant of the given statement to run without a transaction, and its label. It returns
@@ -49,7 +52,9 @@ func (c *completion) next(of completeStatement, now time.Time) (name, label stri
 	return of.large, c.label
 }
 
-// missed records that the statement with the given label has not completed all of its rows.
+// missed switches to the other statement, because the one with the given label has not completed all of its rows. An
+// empty label stands for the statement for small tables. An error or a lost lease also counts as a miss, because the
+// caller cannot tell whether the table's size was the cause.
 func (c *completion) missed(label string, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -65,8 +70,8 @@ func (c *completion) missed(label string, now time.Time) {
 	}
 }
 
-// complete marks leased rows as published, or deletes them unless keep is set. It completes a few rows
-// in one round trip if the dialect can, and otherwise uses a transaction.
+// complete records leased rows as published if keep is true, and deletes them otherwise. It completes a few rows in one
+// round trip if the dialect can, and otherwise uses a transaction. It returns the number of rows changed.
 func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []Lease, keep bool) (int, error) {
 	statement := q.sql.complete
 	if !keep {
@@ -98,8 +103,8 @@ func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []
 			return changed, nil
 		}
 
-		// The statement has failed or missed rows. A transaction completes the rest, and also handles
-		// retries and failovers.
+		// The statement has failed or missed rows. A transaction completes the rest, and also handles retries and
+		// failovers. It gets all leases again, which is safe because a completed row's lease token no longer matches.
 		q.completion.missed(label, time.Now())
 		rest, err := inTransaction(ctx)
 		if err != nil {
@@ -109,8 +114,9 @@ func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []
 			return rest, nil
 		}
 
-		// The transaction has not found all leases. The failed statement may have committed and completed those rows,
-		// so return its error instead of reporting the leases as lost.
+		// The transaction has not found all leases. If the first statement returned an error, it may still have
+		// committed and completed the missing rows. Return that error, because reporting the leases as lost could be
+		// wrong. Without an error, the two results together are exact.
 		if autocommitErr != nil {
 			return nil, autocommitErr
 		}

@@ -75,6 +75,7 @@ func (s *Store) Release(ctx context.Context, releases []Release) (int, error) {
 	return s.queue.release(ctx, opts, releases)
 }
 
+// release ends the leases, and rewinds the cursors so that the next claim finds the rows again.
 func (q *sqlQueue) release(ctx context.Context, opts storage.Options, releases []Release) (int, error) {
 	// The inbox removes from the list the messages whose retry it has stored itself, which can leave it empty. Return
 	// early, because the rewind below would be needless.
@@ -94,7 +95,8 @@ func (q *sqlQueue) release(ctx context.Context, opts storage.Options, releases [
 
 	n, err := q.change(ctx, opts, leaseChange{op: "release", statement: "release"}, list)
 
-	// Released rows may be due before the position at which claims resume. Rewind after an error too,
+	// Released rows may be due before the position at which claims resume. The forwarder passes their lowest due time
+	// and sequence number in opts, and without those the next claim searches all rows. Rewind after an error too,
 	// because a failed release may have committed.
 	q.cursors.Released(opts.Filter, opts.FirstDue, opts.FirstSeq)
 
@@ -103,8 +105,8 @@ func (q *sqlQueue) release(ctx context.Context, opts storage.Options, releases [
 
 // unusedClaims returns the number that a release subtracts from a row's attempts.
 //
-// Every claim counts an attempt. The forwarder sets Unclaim for rows that it never passed to the publisher, because
-// [Store.Cancel] accepts only a row without attempts.
+// Every claim counts an attempt, and [Store.Cancel] accepts only a row without attempts. The forwarder sets Unclaim for
+// rows that it never passed to the publisher, so that those messages can still be canceled.
 func unusedClaims(opts storage.Options) int {
 	if opts.Unclaim {
 		return 1
@@ -136,7 +138,8 @@ func (q *sqlQueue) renew(ctx context.Context, opts storage.Options, leases []Lea
 type leaseChange struct {
 	op        string // see [LeaseLostError.Op]
 	statement string
-	// after, if not nil, runs after the statement, in its transaction.
+	// after, if not nil, runs after the statement, in its transaction. It gets the requested leases, and the sequence
+	// numbers of the rows that changed. Reject uses it to record the errors.
 	after func(ctx context.Context, list []wireLease, changed []int64) error
 }
 
@@ -149,9 +152,14 @@ func (q *sqlQueue) change(ctx context.Context, opts storage.Options, c leaseChan
 	})
 }
 
-// write runs the statement of c in a new transaction, and returns the sequence numbers of the changed rows.
+// write runs the statement of c with args in a new transaction, and then c.after, which is the only user of the leases
+// in list. It returns the sequence numbers of the changed rows.
+//
+// The transaction uses Read Committed. If another claim takes over a row concurrently, the statement then sees the new
+// lease token and skips the row, where a stricter level could fail.
 func (q *sqlQueue) write(ctx context.Context, c leaseChange, list []wireLease, args []any) (changed []int64, err error) {
 	err = q.db.Own(ctx, func(ctx context.Context) error {
+		// The transaction may be retried, so start each try with an empty result.
 		changed = make([]int64, 0, len(list))
 		if err := q.db.Each(ctx, c.statement, args, appendSeq(&changed)); err != nil {
 			return err
@@ -179,13 +187,13 @@ func appendSeq(seqs *[]int64) func(sqlrun.Scan) error {
 // uncanceledWriteTimeout is the timeout for a write that ignores the cancellation of the caller's context.
 const uncanceledWriteTimeout = 10 * time.Second
 
-// writeUncanceled calls write for the leases in list, and ignores the cancellation of ctx. It is used to record
-// publish results, which must be written even during shutdown. A message whose publication is not
-// recorded is published again, and a lease that is not released blocks its row until it expires.
-// Canceling opts.Abort, which may be nil, ends the write.
+// writeUncanceled calls write for the leases in list, and returns the number of rows changed. It ignores the
+// cancellation of ctx, because publish results must be written even during shutdown. A message whose publication is not
+// recorded is published again, and a lease that is not released blocks its row until it expires. Only the timeout ends
+// the write, or opts.Abort, which the forwarder cancels at its shutdown deadline.
 //
 // write returns the sequence numbers of the rows that it changed. The other leases in list are reported in a
-// [*LeaseLostError]. After a successful write, the ordering keys in opts.EndedKeys are queued for filtered claims.
+// [*LeaseLostError].
 func (q *sqlQueue) writeUncanceled(
 	ctx context.Context, opts storage.Options, op string, list []wireLease,
 	write func(context.Context) ([]int64, error),
@@ -210,7 +218,8 @@ func (q *sqlQueue) writeUncanceled(
 		return 0, fmt.Errorf("outboxstore: %s: %w", op, err)
 	}
 
-	// The next rows of these ordering keys may be claimable now, and filtered claims must examine them.
+	// EndedKeys holds the ordering keys of the leases that have just ended, so the next rows of those keys may be
+	// claimable now. Claims with a topic filter search for keys only occasionally, so tell them to examine these.
 	q.cursors.Enqueue(opts.EndedKeys)
 
 	return len(changed), lostLeasesError(op, list, changed)

@@ -36,7 +36,9 @@ func (s *Store) Stats(ctx context.Context) (Stats, error) {
 	return s.queue.stats(ctx)
 }
 
-// stats runs the statement of that name. It returns the three counts, and the age in microseconds or NULL.
+// stats counts the pending, leased and dead rows of the outbox or of one inbox queue, and stops counting at
+// [StatsLimit]. The last column is how long the oldest unclaimed row has been due, in microseconds. It can be NULL if
+// no row is due, which gives an age of 0.
 func (q *sqlQueue) stats(ctx context.Context) (Stats, error) {
 	var stats Stats
 	var age sql.NullInt64
@@ -61,8 +63,8 @@ func (q *sqlQueue) stats(ctx context.Context) (Stats, error) {
 // Until stop is called, Observe also saves the activity counts that the console shows, as
 // [Forwarder.Run] does. It writes them every 10 seconds if there are any.
 func (s *Store) Observe(provider metric.MeterProvider) (stop func()) {
-	// Accompany starts saving the activity counts, and wraps stop so that it ends that too. It is deferred because
-	// stop is set only by the return statement.
+	// The return statement first sets stop to the function that unregisters the gauges. The deferred Accompany then
+	// starts saving the activity counts, and replaces stop with a function that ends both.
 	defer activity.Accompany(s.UnitOfWork(), &stop)
 	return observe(provider, s.Stats, s)
 }

@@ -16,19 +16,25 @@ import (
 
 // sqlRetention deletes expired rows, and the records that refer to them.
 type sqlRetention struct {
-	db           *sqlrun.Runner
-	purgeSQL     *sqlrun.Runner // runs the statements of purge.sql
-	extra        optionalTables
-	resumes      bool   // a chunk starts at a cursor; false for an older dialect, or a custom purge statement
-	purgeNumbers string // the statement that deletes used sequence numbers, if a table issues them (MySQL)
+	db       *sqlrun.Runner
+	purgeSQL *sqlrun.Runner // runs delete_outbox and oldest_outbox, which are in purge.sql
+	extra    optionalTables
+	resumes  bool // the dialect has delete_outbox, which can continue where the last chunk ended
 
-	// These remember where the previous call of Purge ended.
+	// MySQL issues sequence numbers by inserting rows into a separate table, which grows with every append.
+	// purgeNumbers names the statement that deletes those rows. It is [sqlrun.Skip] on other databases.
+	purgeNumbers string
+
+	// These remember where the previous call of Purge ended: series in the outbox table, and each sweeper in one
+	// optional table. A sweeper reads its table page by page, and deletes the records whose outbox row is gone.
 	series                            purge.Series
 	marksSweeper, unclassifiedSweeper optional.Sweeper
 }
 
 func newSQLRetention(table *sqlTable, extra optionalTables) sqlRetention {
-	purgeSQL := table.db // an inbox queue has no statements of purge.sql
+	// An inbox queue does not use purge.sql, because the inbox store purges its rows. Reusing the table's runner avoids
+	// an allocation for each queue.
+	purgeSQL := table.db
 	if table.isOutbox() {
 		purgeSQL = sqlrun.New(table.db.Work(), purge.File)
 	}
@@ -96,8 +102,8 @@ func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 	return s.retention.purge(ctx, policy)
 }
 
-// purge deletes one chunk each of used sequence numbers, published rows and dead rows. It then cleans up the optional
-// tables. The result counts only the published and dead rows.
+// purge deletes all of MySQL's used sequence numbers, one chunk of published rows, and one chunk of dead rows. It then
+// cleans up the optional tables. The result counts only the published and dead rows.
 func (r *sqlRetention) purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 	if err := purge.Numbers(ctx, r.db, r.purgeNumbers, policy.chunk()); err != nil {
 		return 0, wrap("purge sequence numbers", err)
@@ -116,11 +122,16 @@ func (r *sqlRetention) purge(ctx context.Context, policy PurgePolicy) (int64, er
 	return total, r.purgeOptional(ctx, policy, last)
 }
 
-// purgeOptional deletes the next page of records whose rows are gone. last is true for the last call of
-// a series of purges. Only that call deletes expired activity counts and attempt errors.
+// purgeOptional cleans up the tables that a database may lack. Three of them describe outbox rows, and it deletes the
+// obsolete records in the next page of each:
 //
-// Those records are in tables that a database may lack: the marks of canceled and erased rows, the counts of
-// unclassified errors, and the saved publish errors.
+//   - the marks that say that a row was canceled or erased
+//   - the counts of a row's rejections that the publisher did not blame on the message (unclassified errors)
+//   - the saved publish errors that did not count as rejections
+//
+// last is true for the last call of a series. A sweep that has reached the end of its table waits for that call, so
+// that a long series does not read the table repeatedly. The history, which holds the activity counts and the errors of
+// attempts, expires by age, and is purged only in that call.
 func (r *sqlRetention) purgeOptional(ctx context.Context, policy PurgePolicy, last bool) error {
 	if err := r.marksSweeper.Sweep(ctx, r.extra.marks, policy.chunk(), last); err != nil {
 		return wrap("purge marks", err)
@@ -160,10 +171,10 @@ func (r *sqlRetention) purgeKinds(policy PurgePolicy) (kinds []purge.Kind) {
 	return kinds
 }
 
-// purgeChunk deletes expired rows in the given state, in a separate transaction.
+// purgeChunk deletes up to c.Limit rows that have been in the given state for c.Age, in a separate transaction.
 //
-// The statement delete_outbox resumes at the chunk's position. A dialect without it uses the older statement purge,
-// which takes no position.
+// c.Delete runs delete_outbox from the position c.From, where the previous chunk ended, and records in c where this one
+// ends. A dialect without that statement uses the older statement "purge", which takes no position.
 func (r *sqlRetention) purgeChunk(ctx context.Context, c *purge.Chunk, state string) (deleted int64, err error) {
 	err = r.db.Own(ctx, func(ctx context.Context) (err error) {
 		if r.resumes {

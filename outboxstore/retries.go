@@ -14,7 +14,8 @@ import (
 type sqlRetries struct {
 	queue *sqlQueue
 
-	// These are nil in an inbox queue, because the inbox store records its failures.
+	// unclassified is the table that counts each row's unclassified rejections; see [Rejection]. history stores the
+	// error texts for [Store.Attempts]. Both are nil in an inbox queue, because the inbox store records its failures.
 	unclassified *optional.Feature
 	history      *activity.History
 }
@@ -38,8 +39,9 @@ type Rejection struct {
 	// another process too.
 	Hold bool
 
-	// unclassified is true if the publisher did not say that the message was at fault. The store counts such
-	// rejections separately, so that the forwarder can exempt them from the default limit of 5.
+	// unclassified is true if the publisher did not say that the message was at fault, so the cause may be an outage.
+	// The store counts such rejections separately, so that the forwarder can exempt them from its default limit of 5
+	// rejections per row.
 	unclassified bool
 }
 
@@ -54,10 +56,13 @@ func (s *Store) Reject(ctx context.Context, rejections []Rejection) (changed int
 	return s.retries.reject(ctx, opts, rejections)
 }
 
+// reject runs the statement "reject", which counts a rejection for each row that still has its lease, stores the error,
+// and schedules the retry or makes the row dead. record updates the optional tables in the same transaction.
 func (r *sqlRetries) reject(ctx context.Context, opts storage.Options, rejections []Rejection) (changed int, err error) {
 	list := wireRejections(rejections)
 
-	// If the database's encoding cannot represent an error text, the write is repeated with escapes.
+	// RetryEscaped first calls the function with an escape that changes nothing. If the database's encoding, such as
+	// LATIN1, cannot represent an error text, it calls the function again with one that escapes non-ASCII characters.
 	err = storage.RetryEscaped(func(escape func(string) string) (err error) {
 		for i := range list {
 			list[i].Error = escape(list[i].Error)
@@ -117,6 +122,9 @@ func (s *Store) Attempts(ctx context.Context, topic, messageID string) ([]inbox.
 	if err := s.validateOutbox(); err != nil {
 		return nil, err
 	}
+
+	// The history also serves the inbox, where the name is a consumer. "topic" is the word for the name in validation
+	// errors.
 	attempts, err := s.retries.history.Attempts(ctx, "topic", topic, messageID)
 	return attempts, wrap("read attempts", err)
 }

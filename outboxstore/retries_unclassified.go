@@ -10,19 +10,23 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A row counts all of its rejections. The table of migration 7 records how many of them were
-// unclassified errors, which the forwarder exempts from the default limit of 5. If the table or its
-// privileges are missing, nothing is exempt.
+// A rejection is unclassified if the publisher's error does not say whether the message or the broker is at fault. An
+// outbox row counts all of its rejections together. The table of migration 7 records how many of them were
+// unclassified, so that the forwarder can exempt those from its default limit of 5 rejections, at which a row becomes
+// dead. If the table or its privileges are missing, nothing is exempt.
+//
+// The statements are in outbox_unclassified.sql.
 
 // maxAssumedUnclassified limits how many rejections are exempt after a failed read of the counts. A row
 // therefore becomes dead even if every read fails.
 const maxAssumedUnclassified = 1000
 
-// unclassifiedTimeout limits how long claimed rows wait for their counts.
+// unclassifiedTimeout limits how long claimed rows wait for their counts, because their leases are already running.
 const unclassifiedTimeout = 2 * time.Second
 
-// readUnclassified sets how many of each claimed row's rejections were unclassified errors. It runs no
-// query unless a row has failed before. It returns no error, because the rows are already leased.
+// readUnclassified sets the field unclassified in the elements of claimed. It runs no query in an inbox queue, which
+// has no such counts, or if no row has been rejected before. It returns no error, because the rows are already leased
+// and the forwarder must receive them.
 func (r *sqlRetries) readUnclassified(ctx context.Context, claimed []Claimed) {
 	if r.unclassified == nil {
 		return
@@ -39,6 +43,7 @@ func (r *sqlRetries) readUnclassified(ctx context.Context, claimed []Claimed) {
 		return
 	}
 
+	// Like the claim, the query stays out of the caller's transaction.
 	ctx, cancel := context.WithTimeout(uow.Detach(ctx), unclassifiedTimeout)
 	defer cancel()
 
@@ -50,6 +55,8 @@ func (r *sqlRetries) readUnclassified(ctx context.Context, claimed []Claimed) {
 		counts[seq] = n
 		return seq, err
 	})
+
+	// ErrUnsupported means that the table or its privileges are missing. counts is then empty, and nothing is exempt.
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		// Assume that all rejections are exempt, so that a failed read does not make a row dead early.
 		for i := range claimed {
@@ -69,7 +76,8 @@ func (r *sqlRetries) readUnclassified(ctx context.Context, claimed []Claimed) {
 	}
 }
 
-// countUnclassified updates the counts of the rows that the transaction of ctx has rejected. It
+// countUnclassified adds 1 to the count of each rejected row whose rejection is unclassified. list holds all requested
+// rejections, and rejected the sequence numbers of those that the transaction of ctx has recorded. countUnclassified
 // fails only if the database has rolled back that transaction.
 func (r *sqlRetries) countUnclassified(ctx context.Context, list []wireLease, rejected []int64) error {
 	unclassified := make(map[int64]bool, len(list))
@@ -84,8 +92,12 @@ func (r *sqlRetries) countUnclassified(ctx context.Context, list []wireLease, re
 		}
 	}
 
+	// Do uses a savepoint, so that a failure here normally leaves the transaction usable.
 	err := r.unclassified.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		// A republished row, or one with a reused number, may still have an obsolete count.
+		// A republished row, or one with a reused number, may still have an obsolete count. The row's rejections
+		// already include the current one, and its count does not, so a valid count is lower. "reset" deletes the
+		// counts that are not lower. It runs for every rejected row, because later rejections would make an obsolete
+		// count look valid.
 		if err := execList(ctx, tx, "reset", rejected); err != nil {
 			return err
 		}

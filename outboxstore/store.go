@@ -41,6 +41,7 @@ type handle = storeapi.OutboxHandle
 // New returns an outbox in the database of work. It does not connect to the database. Invalid
 // arguments are reported by [Store.Validate], by router.New and on first use.
 func New(work *uow.UnitOfWork, opts ...Option) *Store {
+	// These files hold the statements on the outbox table. The optional tables load their own files.
 	db := sqlrun.New(work, "outbox.sql", "failures.sql", "find.sql", "hasten.sql", "edit.sql")
 	table := newSQLTable(db, defaultLimits.with(opts), nil)
 	s := newStore(table, chooseQueueStatements(&table), newOptionalTables(work), table.validate())
@@ -55,12 +56,12 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	return s
 }
 
-// newStore connects the components. Each uses only those that are built before it.
+// newStore connects the components of an outbox or an inbox queue. Each component uses only those that are built before
+// it. fault is the configuration error that Validate will return, or nil. extra is empty for an inbox queue.
 //
-// The inbox may call [Store.Scope] for every message. The components are therefore values, their
-// constructors allocate nothing for an inbox queue, and all scopes share queueSQL.
-//
-// fault is the configuration error that Validate will return, or nil. A scope is the Store of one inbox queue.
+// [Store.Scope] builds a Store for one inbox queue, and the inbox may call it for every message. To keep that cheap,
+// the components are values instead of pointers, their constructors skip what only the outbox needs, and the caller
+// passes queueSQL, the claim and completion statements that it has chosen once for all queues.
 func newStore(table sqlTable, queueSQL *queueStatements, extra optionalTables, fault error) *Store {
 	s := &Store{table: table, configErr: fault}
 	s.ordering = newSQLOrdering(&s.table)
@@ -77,7 +78,7 @@ func (s *Store) Validate() error {
 	switch {
 	case s == nil:
 		return errors.New("outboxstore: the store is nil; pass outboxstore.New(work)")
-	case s.ordering.wake == nil:
+	case s.ordering.wake == nil: // newStore always creates this channel
 		return errors.New("outboxstore: the store is a zero value; create it with outboxstore.New(work)")
 	}
 	return s.configErr
@@ -109,6 +110,8 @@ func (s *Store) Check(ctx context.Context) error {
 		return err
 	}
 
+	// "version" reads the schema version. "probe" selects the required columns from no rows, and so fails if a table or
+	// column is missing.
 	db := s.table.db
 	if err := db.Work().CheckSchema(ctx, db.Text("version"), db.Text("probe")); err != nil {
 		return fmt.Errorf("outboxstore: %w", err)

@@ -14,8 +14,11 @@ import (
 // distinguishes it from a published row.
 type mark struct{ canceled, erased bool }
 
-// readMarks returns the marks of the given rows, read in the transaction of ctx if there is one. It
-// returns no marks if their table is nil or unavailable.
+// readMarks returns the marks of the given rows by sequence number. It reads them in the transaction of ctx if there is
+// one.
+//
+// table is nil in an inbox queue. The table of marks is also optional, and Append, Find and List must work without it.
+// readMarks therefore returns no marks and no error if table is nil, or if the table or its privileges are missing.
 func readMarks(ctx context.Context, table *optional.Feature, seqs []int64) (map[int64]mark, error) {
 	if len(seqs) == 0 || table == nil {
 		return nil, nil
@@ -24,6 +27,7 @@ func readMarks(ctx context.Context, table *optional.Feature, seqs []int64) (map[
 	list := sqlrun.JSON(seqs)
 	marks := map[int64]mark{}
 
+	// The callback fills marks, so the list that Query returns is not needed.
 	_, err := optional.Query(ctx, table, "marks", []any{list}, func(scan sqlrun.Scan) (seq int64, err error) {
 		var m mark
 		err = scan(&seq, &m.canceled, &m.erased)

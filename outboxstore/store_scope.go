@@ -11,10 +11,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file contains the API that package inboxstore uses. The inbox keeps each consumer's stored
-// messages in a queue that shares the outbox's code for appending, claiming and recording outcomes.
-// The queues use a separate table, and their messages are delivered to a handler instead of a
-// broker.
+// This file contains the API that package inboxstore uses. The inbox keeps each consumer's stored messages in a queue
+// that shares the outbox's code for appending, claiming and recording outcomes. The queues use a separate table, and
+// their messages are delivered to a handler instead of a broker.
+//
+// A queue's name is its scope: the statements see only the rows with that name. A queue has none of the outbox's
+// optional tables, because the inbox store records its cancellations and failures itself.
 
 // QueueConfig describes a queue in a table with the same structure as the outbox table.
 //
@@ -43,7 +45,7 @@ type QueueConfig struct {
 // Deprecated: NewQueue is internal plumbing. It keeps working, but applications should not use it.
 func NewQueue(work *uow.UnitOfWork, cfg QueueConfig, opts ...Option) *Store {
 	limits := defaultLimits
-	limits.owner = cfg.Package
+	limits.owner = cfg.Package // the package that validation errors name
 
 	table := newSQLTable(sqlrun.New(work, cfg.Statements), limits.with(opts), &cfg.Scope)
 	return newStore(table, chooseQueueStatements(&table), optionalTables{}, table.validate())
@@ -57,19 +59,23 @@ func NewQueue(work *uow.UnitOfWork, cfg QueueConfig, opts ...Option) *Store {
 //
 // Deprecated: Scope is internal plumbing. It keeps working, but applications should not use it.
 func (s *Store) Scope(name string) *Store {
+	// Scope cannot return an error, so the new store reports fault from Validate. Validate accepts a nil receiver.
 	fault := s.Validate()
 	if s == nil || s.table.db == nil {
-		// Continue with a store whose every statement returns the validation error.
+		// s is nil or a zero value, and has no runner to copy. Substitute one whose every statement returns fault.
 		s = &Store{table: sqlTable{db: sqlrun.Failed(fault)}}
 	} else if fault == nil && s.table.isOutbox() {
 		fault = errNoQueues
 	}
 
+	// The new store shares the runner, limits and statements of s, but gets separate cursors and a separate wake
+	// channel.
 	table := s.table
 	table.scope = &name
 	queue := newStore(table, s.queue.sql, optionalTables{}, fault)
 
-	// Expose the sending side of the queue's wake channel to the inbox store. [Store.Wake] only allows receiving.
+	// [Store.Wake] only allows receiving. Expose the channel to the inbox store for sending too, so that it can wake
+	// the queue's forwarder without WakeUp, which would make the next claim search all due times.
 	queue.handle = storeapi.Outbox{Wake: queue.ordering.wake}.Handle()
 
 	return queue
@@ -127,5 +133,8 @@ func (s *Store) CheckEnvelopes(envelopes ...Envelope) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}
+
+	// Append validates the envelopes after it has copied their delays into the metadata, so do the same. There is no
+	// caller's context here, so only the messages' own delays apply.
 	return s.table.limits.check(withDelays(context.Background(), envelopes))
 }

@@ -19,9 +19,11 @@ type sqlTable struct {
 	db        *sqlrun.Runner
 	limits    limits
 	scope     *string // the name of the inbox queue within its table; nil for the outbox
-	sequenced bool    // the table has a sequence that can fall behind its rows
+	sequenced bool    // a PostgreSQL sequence numbers the rows; see [sqlTable.errStaleSequence]
 }
 
+// newSQLTable describes the outbox if scope is nil, and otherwise the inbox queue with that name. Only a dialect with a
+// sequence has the statement "behind", which reports whether the sequence is behind the table's rows.
 func newSQLTable(db *sqlrun.Runner, limits limits, scope *string) sqlTable {
 	return sqlTable{db: db, limits: limits, scope: scope, sequenced: db.Has("behind")}
 }
@@ -33,6 +35,8 @@ func (t *sqlTable) validate() error {
 		return err
 	}
 
+	// Err reports that the dialect lacks the SQL files. That is the case for the dialect of an in-memory unit of work,
+	// so name the constructor that the caller needs instead.
 	err := t.db.Err()
 	if err != nil && t.isOutbox() && t.db.Work().Dialect().Name == "memory" {
 		err = fmt.Errorf("%w; use outboxstore.NewMemory with an in-memory unit of work", err)
@@ -59,9 +63,9 @@ func (t *sqlTable) scoped(args ...any) []any {
 	return append(args, *t.scope)
 }
 
-// explainSeqConflict adds a remedy to a primary key violation during an append. Such a violation means
-// that the table's sequence issues numbers that are already in use. A duplicate message cannot be
-// the cause, because the insert skips duplicates without an error.
+// explainSeqConflict adds a remedy to err if it is a primary key violation from an append or a requeue, and returns any
+// other error unchanged. Such a violation means that the table's sequence issues numbers that are already in use. A
+// duplicate message cannot be the cause, because the insert skips duplicates without an error.
 func (t *sqlTable) explainSeqConflict(err error) error {
 	const uniqueViolation = "23505"
 	if !t.sequenced || introspect.CodeOf(err).SQLState != uniqueViolation {
@@ -88,8 +92,8 @@ func (t *sqlTable) errStaleSequence() error {
 // optionalTables holds the tables of migrations 3, 7 and 8 that several components use. A database may
 // lack them. The fields are nil in an inbox queue.
 type optionalTables struct {
-	marks         *optional.Feature       // of canceled and erased rows
-	unclassified  *optional.Feature       // how many of a row's rejections were unclassified errors
+	marks         *optional.Feature       // which rows were canceled or erased; see [mark]
+	unclassified  *optional.Feature       // how many of a row's rejections were not blamed on the message
 	history       *activity.History       // the errors of earlier attempts
 	publishErrors *activity.PublishErrors // the errors that did not count as rejections
 }
@@ -103,8 +107,8 @@ func newOptionalTables(work *uow.UnitOfWork) optionalTables {
 	}
 }
 
-// execList runs a statement whose first argument is a list of sequence numbers, unless the list is
-// empty.
+// execList runs a statement with seqs as a JSON array in its first argument, followed by more. If seqs is empty, it
+// saves the round trip and does nothing.
 func execList(ctx context.Context, tx optional.Tx, statement string, seqs []int64, more ...any) error {
 	if len(seqs) == 0 {
 		return nil

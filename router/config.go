@@ -249,6 +249,8 @@ func (c *Config) setDefaults(logger watermill.LoggerAdapter) {
 	keep.Every = cmp.Or(keep.Every, 5*time.Minute)
 	keep.Chunk = cmp.Or(keep.Chunk, 1000)
 
+	// Accepted and Forwarder have further defaults, which their packages apply. Set only those in which the router
+	// differs, or which come from the router's own settings.
 	accepted := &c.Accepted
 	accepted.Poll = cmp.Or(accepted.Poll, 5*time.Second)
 	accepted.CloseTimeout = cmp.Or(accepted.CloseTimeout, c.CloseTimeout)
@@ -261,8 +263,9 @@ func (c *Config) setDefaults(logger watermill.LoggerAdapter) {
 	forwarder.MeterProvider = cmp.Or(forwarder.MeterProvider, c.MeterProvider)
 }
 
-// applyName trims Config.Name, adds it to the loggers and meter providers in c, and returns logger with the name
-// added. It must run after setDefaults, because the loggers in c can be nil before that.
+// applyName trims Config.Name. If a name remains, applyName adds it to the loggers and meter providers in c, and
+// returns logger with the name added, so that the logs and metrics of several routers can be told apart. Call it after
+// setDefaults, because the loggers in c can be nil before that.
 func (c *Config) applyName(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
 	c.Name = strings.TrimSpace(c.Name)
 	if c.Name == "" {

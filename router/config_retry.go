@@ -86,17 +86,21 @@ var defaultBackoff = []time.Duration{
 	2 * time.Hour,
 }
 
-// retry merges the subscriber's retry settings with the router's.
+// retry returns the subscriber's retry settings, with the router's value for each field that the subscriber leaves
+// unset.
 func (c SubscriberConfig) retry(router Retry) Retry {
 	r := c.Retry
 
-	// Setting either field overrides both, because each affects the other's default.
+	// Pauses and MaxAttempts are inherited only together. MaxAttempts defaults to one more than the number of delays,
+	// and MaxAttempts without Pauses turns backoff off. Mixing one field from each level would give a policy that
+	// neither has asked for.
 	if r.Pauses == nil && r.MaxAttempts == 0 {
 		r.Pauses = router.Pauses
 		r.MaxAttempts = router.MaxAttempts
 	}
 
-	// SubscriberConfig.Ordered overrides the router's Aside.
+	// Ordered and Aside both decide whether later messages overtake a failed one. If the subscriber sets Ordered, that
+	// more specific setting wins, so the router's Aside is not inherited.
 	if c.Ordered == Auto {
 		r.Aside = cmp.Or(r.Aside, router.Aside)
 	}
@@ -122,9 +126,11 @@ func (r Retry) backoff(keep Retention) []time.Duration {
 		return r.Pauses
 	}
 
+	// A negative retention is indefinite. If processed messages are retained indefinitely, the remaining limit is
+	// keep.Dead, after which a message's failure count is purged.
 	retention := keep.Processed
 	if retention <= 0 {
-		retention = keep.Dead // failures are counted for this long
+		retention = keep.Dead
 	}
 
 	tooLong := func(delay time.Duration) bool { return retention > 0 && delay*2 > retention }
@@ -141,6 +147,7 @@ func acceptedBackoff(cfg inboxstore.SubscriberConfig) (delays []time.Duration) {
 		return nil
 	}
 
+	// These are the defaults of inboxstore.SubscriberConfig, which has not applied them to cfg.
 	delay := cmp.Or(cfg.MinRetry, time.Second)
 	limit := cmp.Or(cfg.MaxRetry, 5*time.Minute)
 	for range middleware.DefaultAttempts - 1 {

@@ -166,10 +166,13 @@ func (m Mode) String() string {
 // delayed retries and replays work only with Configure.
 func Configure(subscriber message.Subscriber, cfg SubscriberConfig) message.Subscriber {
 	if cfg.Batch > 1 {
-		// With twice the size in flight, the next batch can fill while the current one is handled.
+		// Ask the subscriber to keep two batches of messages in flight, so that the next batch can fill while the
+		// current one is handled. A Batch above the maximum is only capped here, and startup reports it.
 		subscriber = forBatches(subscriber, 2*min(cfg.Batch, inboxstore.MaxBatch))
 	}
 
+	// configure only wraps the subscriber. The router calls the function later, to add the settings to its description
+	// of a handler. It visits nested wrappers from the outside in.
 	return configure(subscriber, func(spec *handlerSpec) {
 		if !spec.configured { // the outermost call is applied first, and wins
 			spec.cfg = cfg
@@ -198,10 +201,13 @@ func Parallel(subscriber message.Subscriber, n int) message.Subscriber {
 	case nil:
 		return nil // reported at startup
 	case *configuredSubscriber:
-		// Keep the settings on the outside, where the router can read them.
+		// s comes from Configure or Parallel. Apply Parallel to the subscriber inside it, and wrap the result in the
+		// same settings (s.describe). The settings thus stay on the outside, where the router can read them.
 		return configure(Parallel(s.Subscriber, n), s.describe)
 	}
 
+	// merged delivers n messages concurrently through one channel. Parallel cannot return an error, so it records err
+	// in the handler's description, and startup reports it. If calls are nested, the first n that is recorded stays.
 	merged, err := internal.Parallel(subscriber, n)
 	return configure(merged, func(spec *handlerSpec) {
 		spec.parallelErr = err
@@ -209,8 +215,8 @@ func Parallel(subscriber message.Subscriber, n int) message.Subscriber {
 	})
 }
 
-// forBatches raises a subscriber's in-flight limit so that batches of the given size can fill, if
-// the subscriber supports that and its limit was not set explicitly.
+// forBatches returns a subscriber that keeps enough messages in flight to fill batches of the given size. It has no
+// effect if the subscriber does not support that, or if its in-flight limit was set explicitly.
 func forBatches(subscriber message.Subscriber, size int) message.Subscriber {
 	// Change the subscriber inside the wrapper, and keep the settings on the outside, where the router can read
 	// them.

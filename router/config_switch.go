@@ -35,6 +35,7 @@ func ParseSwitch(text string) (Switch, error) {
 		return Off, nil
 	}
 
+	// The text comes from outside the program, so the error quotes only a cleaned prefix of it.
 	return Auto, fmt.Errorf("router: invalid Switch value %q; use auto, on, off, true or false", inbox.Clean(text, 32))
 }
 
@@ -85,7 +86,7 @@ func (s *Switch) UnmarshalJSON(data []byte) error {
 	case nil:
 		*s = Auto
 		return nil
-	case bool:
+	case bool: // "true" and "false" are text forms too
 		return s.UnmarshalText(fmt.Append(nil, value))
 	case string:
 		return s.UnmarshalText([]byte(value))

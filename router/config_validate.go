@@ -15,8 +15,9 @@ import (
 // startup. Both collect all problems, so that the application can fix them together. Settings that are valid but
 // risky only cause warnings; see plan_notices.go.
 
-// validate returns all errors in the router's configuration. Each call of Check states the condition
-// under which a setting is invalid.
+// validate returns all errors in the router's configuration, which must already have its defaults. store holds the
+// optional interfaces of c.Inbox. Each call of Check adds an error to p if its condition is true, so the condition
+// describes the invalid setting.
 func (c Config) validate(store storeFeatures) error {
 	p := pipeline.Problems{Prefix: "router: "}
 
@@ -39,6 +40,8 @@ func (c Config) validate(store storeFeatures) error {
 	c.validateRoutes(&p)
 	c.validateRecurring(&p)
 
+	// TextFault describes what is wrong with a text, or returns "". Service becomes the prefix of consumer names, which
+	// are limited to MaxID bytes, so half of that leaves room for the handler's name. Name has the same limit.
 	serviceProblem := inbox.TextFault(c.Service, inbox.MaxID/2)
 	p.Check(serviceProblem != "", "Service %s", serviceProblem)
 	nameProblem := inbox.TextFault(c.Name, inbox.MaxID/2)
@@ -55,17 +58,18 @@ func (c Config) validate(store storeFeatures) error {
 		"Retry.Pauses is set, but Inbox is nil, and delayed retries require an inbox; pass inboxstore.New(work)")
 	c.Retry.validate(&p, "Retry", c.Retention)
 
-	// setDefaults has already replaced the zero values.
+	// setDefaults has already replaced the zero values, so only negative ones fail here. Duration rejects those too.
 	p.Check(c.Retention.Chunk < 1,
 		"Retention.Chunk must not be negative, got %d; use 0 for the default", c.Retention.Chunk)
 	p.Duration("CloseTimeout", c.CloseTimeout)
 	p.Duration("Retention.Every", c.Retention.Every)
 
+	// The stores can repeat the error of their common unit of work, so report each error only once.
 	return pipeline.JoinDistinct(append(errs, p.Errors...)...)
 }
 
-// validateStores checks that the stores and the unit of work fit together, and adds those problems to p.
-// It returns the results of their own validation, which can be nil.
+// validateStores checks that the stores and the unit of work fit together, and adds those problems to p. It returns the
+// results of validating each store, the unit of work and c.Accepted. Those elements can be nil.
 func (c Config) validateStores(p *pipeline.Problems, store storeFeatures) []error {
 	var inboxErr, outboxErr error
 	workSource := "UnitOfWork" // the setting that an error about Outbox names
@@ -91,18 +95,22 @@ func (c Config) validateStores(p *pipeline.Problems, store storeFeatures) []erro
 	p.Check(c.UnitOfWork == nil && storesValid,
 		"UnitOfWork is nil, and neither Inbox nor Outbox provides a unit of work; set UnitOfWork, or set Inbox to inboxstore.New(work)")
 
+	// Validate accepts a nil unit of work and returns an error for it, which is omitted for the same reason.
 	errs := []error{inboxErr, outboxErr}
 	if c.UnitOfWork != nil || storesValid {
 		errs = append(errs, c.UnitOfWork.Validate())
 	}
 
+	// Accepted matters only if the store, or one inside its wrapper, can deliver messages from the inbox tables.
+	// store.acceptor is that store.
 	if store.acceptor != nil && inboxErr == nil {
-		// Earlier releases ignore Accepted.Consumer for a wrapped store, so such a router must keep starting.
+		// Reject Accepted.Consumer only if c.Inbox itself is an Acceptor. Earlier releases ignore the field for a
+		// wrapper that hides those methods, and such a router must keep starting.
 		_, unwrapped := c.Inbox.(inboxstore.Acceptor)
 		p.Check(unwrapped && c.Accepted.Consumer != "",
 			"Accepted.Consumer must be empty, because the router sets it to each handler's consumer")
 
-		// The constructor validates the rest of Accepted.
+		// The constructor validates the rest of Accepted. It starts nothing, so the subscriber can be discarded.
 		_, err := inboxstore.NewSubscriber(store.acceptor, c.Accepted)
 		errs = append(errs, err)
 	}
@@ -110,8 +118,10 @@ func (c Config) validateStores(p *pipeline.Problems, store storeFeatures) []erro
 	return errs
 }
 
-// validate adds the problems of r to p. name is the setting that holds r, for the error texts.
+// validate adds the problems of r to p. name is the setting that holds r, for the error texts. keep is the router's
+// retention with its defaults, in which a negative value means indefinitely.
 func (r Retry) validate(p *pipeline.Problems, name string, keep Retention) {
+	// Tries checks the settings of immediate retries, and Backoff those of delayed retries.
 	p.Tries(name, r.Tries, r.Interval, r.MaxInterval)
 	p.Backoff(name, r.Pauses, r.MaxAttempts)
 
@@ -131,7 +141,8 @@ func (r Retry) validate(p *pipeline.Problems, name string, keep Retention) {
 		keep.Processed, name, r.Horizon)
 }
 
-// validate returns all errors in a handler's settings.
+// validate returns all errors in a handler's settings. Elements can be nil. p holds the effective settings, such as
+// whether the handler has an inbox, and p.spec what the application has passed.
 func (p *plan) validate(router Config) []error {
 	spec := p.spec
 	cfg := p.spec.cfg
@@ -158,6 +169,8 @@ func (p *plan) validate(router Config) []error {
 
 	// The remaining texts are complete sentences.
 	v.Prefix = fmt.Sprintf("router: handler %q: ", name)
+
+	// These errors arose earlier, in Parallel and while the subscriber was inspected, where they could not be returned.
 	v.Add(spec.parallelErr)
 	v.Add(p.transport.Err)
 	v.Check(cfg.EnableInbox == On && router.Inbox == nil,
@@ -165,6 +178,8 @@ func (p *plan) validate(router Config) []error {
 	v.Check(cfg.EnableOutbox == On && router.Outbox == nil,
 		"EnableOutbox is on, but Config.Outbox is nil; pass outboxstore.New(work)")
 
+	// A handler that receives messages from the inbox tables has queues that are named after its consumer, so the name
+	// must be valid for a queue.
 	problem := rowformat.ConsumerProblem(p.consumer)
 	v.Check(p.receivesStored && problem != "",
 		"the consumer name %s; set SubscriberConfig.Consumer to a valid name", problem)
@@ -182,9 +197,9 @@ func (p *plan) validate(router Config) []error {
 func (p *plan) validateMode(v *pipeline.Problems) {
 	cfg := p.spec.cfg
 	leased := cfg.Mode == Leased
-	batch := p.spec.batch != nil
-	shares := cfg.Batch > 1
-	joins := cfg.Joiner != nil
+	batch := p.spec.batch != nil // one call of the handler receives several messages
+	shares := cfg.Batch > 1      // several calls of the handler share a transaction
+	joins := cfg.Joiner != nil   // the handler runs in the subscriber's transaction
 
 	if batch {
 		v.Add(middleware.BatchConfig{MaxMessages: p.spec.batch.MaxMessages, Wait: p.spec.batch.Wait}.Validate())
@@ -220,6 +235,9 @@ func (p *plan) validateMode(v *pipeline.Problems) {
 
 // validateRetry checks a handler's retry settings. It also checks that OrderingKey and Retry.Aside,
 // which use the retry queue, have an inbox, a backoff schedule and EnableAccepted.
+//
+// Those requirements apply only to what the subscriber sets (cfg), and not to what it inherits (p.retry). The router's
+// settings also reach handlers that have no inbox.
 func (p *plan) validateRetry(v *pipeline.Problems, router Config) {
 	cfg := p.spec.cfg
 	p.retry.validate(v, "SubscriberConfig.Retry", router.Retention)
@@ -233,6 +251,9 @@ func (p *plan) validateRetry(v *pipeline.Problems, router Config) {
 	}
 
 	acceptedOff := cmp.Or(cfg.EnableAccepted, router.EnableAccepted) == Off
+
+	// Each check below excludes the earlier ones, so that a setting gets only one of these errors. storedPolicy is the
+	// retry policy for messages from the inbox tables.
 	requireRetryQueue := func(setting string) {
 		requireInbox(setting)
 		v.Check(p.inbox && acceptedOff,
