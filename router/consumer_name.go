@@ -34,8 +34,9 @@ func (c Config) naming(handler, explicit string) rowformat.Naming {
 // After a failed startup, the previous release keeps writing rows under "handler". A new name is
 // therefore recorded only when the last handler has subscribed, and its handler waits until then.
 //
-// started is the handler that has just subscribed. If its name is new, recordNames only adds it to r.pendingNames,
-// which recordNewNames records. Otherwise it records the name immediately.
+// started is the handler that has just subscribed. If its name is new and startup has not ended (r.policy.Started is
+// false), recordNames only adds the handler to r.pendingNames, for recordNewNames. Otherwise it records the name
+// immediately.
 func (r *Router) recordNames(ctx context.Context, started *handler) error {
 	if r.store.names == nil || r.cfg.Service == "" {
 		return nil
@@ -88,13 +89,15 @@ func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
 	r := h.router
 	p := &h.plan
 
+	// The query below needs the SQL store. The warning concerns only a former name that is the bare handler name.
 	_, inTables := r.store.names.(*inboxstore.Store)
 	renamedByService := h.former != nil && p.formerName == p.spec.name
 	if !inTables || !renamedByService || p.deliversOtherConsumer() {
 		return nil
 	}
 
-	if _, throttled := r.hasHandlerOf(p.formerName); throttled { // the rows belong to this service
+	// If a throttled handler of this router uses the unprefixed name, this service has written the rows.
+	if _, throttled := r.hasHandlerOf(p.formerName); throttled {
 		return nil
 	}
 
@@ -125,6 +128,8 @@ func (p *plan) deliversOtherConsumer() bool { return p.name != p.consumer }
 
 // hasFormerRows reports whether the inbox may have rows under the name former from before the rename of
 // consumer. If no rename is recorded, all processed and accepted rows count.
+//
+// The statement reads at most 10 rows of former. If it finds that many, the result is true whatever their age.
 func (r *Router) hasFormerRows(ctx context.Context, consumer, former string) (bool, error) {
 	args := []any{consumer, rowformat.RenameMarker, former}
 	found, err := optional.Query(ctx, r.store.consumerSQL, "has_former", args, sqlrun.Column[bool])
@@ -145,12 +150,14 @@ func (h *handler) hasNewName(ctx context.Context) bool {
 		return false
 	}
 
-	// After an error, the name may be new.
+	// The rename is recorded as an inbox row with the ID RenameMarker. After an error, recorded is false, so the name
+	// counts as new.
 	recorded, _ := h.router.cfg.Inbox.Seen(ctx, inbox.Key{Consumer: p.consumer, MessageID: rowformat.RenameMarker})
 	return !recorded
 }
 
-// recordName stores the time of the consumer's rename, unless it is already stored.
+// recordName stores the time of the consumer's rename, unless it is already stored. If the former name is paused,
+// recording the rename also pauses the new name.
 func (h *handler) recordName(ctx context.Context) error {
 	p := &h.plan
 	if h.router.isClosing() || p.deliversOtherConsumer() {
@@ -158,7 +165,8 @@ func (h *handler) recordName(ctx context.Context) error {
 	}
 
 	if h.former != nil {
-		// The first call records the name. After an error, the first delivery does so.
+		// Despite its name, mayHaveRows writes: its first successful call records the rename. Its error can be
+		// dropped, because the first delivery calls it again.
 		_, _ = h.former.mayHaveRows(ctx)
 		return nil
 	}
@@ -167,6 +175,7 @@ func (h *handler) recordName(ctx context.Context) error {
 		return nil
 	}
 
+	// The handler has no lookup that would record the name, so it is recorded here, and an error is returned.
 	if _, err := h.router.store.names.NameConsumer(ctx, p.consumer, p.formerName); err != nil {
 		return err
 	}
@@ -191,6 +200,8 @@ type formerNameLookup struct {
 
 // Seen reports whether the message was processed under its consumer's former name. It implements
 // middleware.Seer.
+//
+// The first call can record the rename; see mayHaveRows.
 func (f *formerNameLookup) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	r := f.router
 
@@ -249,6 +260,8 @@ func (f *formerNameLookup) mayHaveRows(ctx context.Context) (bool, error) {
 		return f.hasRows, nil
 	}
 
+	// NameConsumer records the rename if that is missing, and checks for rows. If only a repeated check fails, assume
+	// that the rows remain: the caller then looks the message up, and the next call checks again.
 	hasRows, err := f.router.store.names.NameConsumer(ctx, f.consumer, f.former)
 	if err != nil {
 		if first {

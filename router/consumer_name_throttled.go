@@ -32,6 +32,8 @@ func (h *handler) throttledFormerName(ctx context.Context) (string, error) {
 	r := h.router
 	p := &h.plan
 
+	// Without an explicit consumer, the handler would get the name defaultName, and bare would be its former name.
+	// registerThrottled always sets an explicit consumer, so compare that with the default here.
 	defaultName, bare := rowformat.ResolveConsumer(r.cfg.naming(p.spec.name, ""))
 	hasDefaultName := p.consumer == defaultName
 
@@ -60,6 +62,7 @@ func (h *handler) throttledFormerName(ctx context.Context) (string, error) {
 	}
 
 	if hasDefaultName {
+		// If the check cannot run, the other name may be the intake, so no rename is assumed.
 		hasMessages, err := r.mayHaveMessages(ctx, p.consumer)
 		if err != nil {
 			return "", optional.IgnoreUnsupported(err)
@@ -85,6 +88,8 @@ func (r *Router) mayHaveMessages(ctx context.Context, consumer string) (bool, er
 	if err != nil {
 		return true, err
 	}
+
+	// Without a backlog to read, dead messages cannot be ruled out.
 	if hasRows || r.store.backlog == nil {
 		return true, nil
 	}
@@ -130,12 +135,15 @@ func (s handlerSpec) throttledConsumer() string {
 // mayBeIntakeOf reports whether the former name may be the intake that has stored the message. Its inbox row then
 // shows only that the message was stored, and does not make the message a duplicate.
 func (f *formerNameLookup) mayBeIntakeOf(ctx context.Context, key inbox.Key) (bool, error) {
+	// A stored message normally names the intake that has stored it.
 	if d := delivery.In(ctx); d != nil && d.Stored != nil && d.Stored.Intake != nil {
 		return d.Stored.Intake.Consumer == f.former, nil
 	}
 
-	// An earlier release does not record the intake. An intake's row precedes the rename only if the
-	// throttled consumer's row does too, so look for that row under the current name.
-	key.Claim = nil // so that an accepted row counts
+	// An earlier release does not record the intake, so compare times instead. The caller has found a row under the
+	// former name from before the rename. If an intake wrote that row, it had also stored the message by then, so the
+	// throttled consumer's row precedes the rename too. SeenFormerly finds only rows from before the rename, so ask it
+	// for the current name.
+	key.Claim = nil // with a Claim, SeenFormerly ignores a row that is accepted but not processed
 	return f.router.store.names.SeenFormerly(ctx, key, f.consumer)
 }

@@ -41,11 +41,11 @@ type handler struct {
 	halted     chan struct{} // closed if a delivery has shown that the handler must stop; see stopWith
 
 	resolved  atomic.Bool  // plan is set
-	keyOrders atomic.Int32 // the number of subscriptions that order by key
+	keyOrders atomic.Int32 // how many subscriptions order by key; counted by offerKeyOrder
 
 	// The start method sets these fields before the first message is handled.
 	plan        plan
-	former      *formerNameLookup // nil if the consumer has no former name
+	former      *formerNameLookup // nil unless the inbox is searched under the consumer's former name
 	namePending bool              // the consumer's new name is recorded at the end of startup; see recordNames
 	stages      pipeline.Stages
 	logger      watermill.LoggerAdapter // also applies SubscriberConfig.AcceptWarnings
@@ -66,8 +66,9 @@ type handler struct {
 	keyPanicLogged atomic.Pointer[time.Time] // when a panic in OrderingKey was last logged
 }
 
-// start prepares the handler for its first message. It resolves, validates and logs the settings,
-// reserves the consumer name and builds the middlewares.
+// start prepares the handler for its first message. It resolves, validates and logs the settings, adds the handler to
+// the router's running handlers, and builds the stages. It can also wrap the handler's publisher (guardOutput), and
+// record the consumer's rename in the inbox (recordNames).
 func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	r := h.router
 	p := &h.plan
@@ -77,10 +78,12 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	h.logger = spec.cfg.policy(r.policy).Attach(r.logger)
 	h.plan = resolve(r.cfg, r.store, spec, spec.inspect())
 
-	// Several subscriptions to a queue compete for its messages, so only a single one keeps a key's order. Package
-	// kafka (Records) always keeps it.
+	// Several subscriptions to a queue compete for its messages, so a key's order is kept only if there is exactly
+	// one. The subscriber of package kafka, for which Records is set, always keeps that order.
 	p.ordersByKey = p.transport.Records || h.keyOrders.Load() == 1
 
+	// The name that resolve takes for a throttled consumer's former name can be that of its intake instead. Only the
+	// inbox's rows can tell the two apart.
 	if spec.throttledName != "" {
 		p.formerName, err = h.throttledFormerName(ctx)
 		if err != nil {
@@ -110,7 +113,7 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	}
 
 	if h.hasConsumer() {
-		r.metrics.Announce(p.name)
+		r.metrics.Announce(p.name) // starts the consumer's counters at 0
 	}
 
 	logHandlerPlan.Log(r.logger, p.logFields().Add(watermill.LogFields{"on_dead": h.DeadHook() != nil}))
@@ -146,6 +149,10 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 // retryPolicy returns the retry policy for msg. The policy depends on whether msg comes from the
 // broker or from the inbox, whether it has an ordering key, and whether the subscriber has been
 // seen to deliver messages concurrently.
+//
+// In the policy, Pauses is the backoff schedule. Aside stores a failed message in the retry queue, so that the broker
+// can deliver the next one. Without Aside, the message is held: it stays unacked during its backoff. Closing the
+// channel Crowded moves the held messages to the retry queue.
 func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 	p := &h.plan
 	policy := p.brokerPolicy
@@ -153,18 +160,21 @@ func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 	key, stored := h.storedKey(msg)
 	switch {
 	case stored:
+		// The inbox delivers the message. Accepted messages can have a separate schedule.
 		policy = p.storedPolicy
 		if p.acceptedBackoff != nil && inboxstore.WasAccepted(msg.Context(), key) {
 			policy.Pauses = p.acceptedBackoff
 		}
 
 	case p.spec.cfg.OrderingKey != nil && p.receivesStored:
+		// The application gives the broker's messages ordering keys, and the inbox can deliver their retries.
 		policy.OrderingKey = h.orderingKeyOrFallback(msg)
 		if p.storesKeyed && policy.OrderingKey != "" {
 			policy.Aside = true
 		}
 
 	case p.usesRecordKeys():
+		// The message comes from Kafka, and its record's key is its ordering key.
 		hold := &delivery.In(msg.Context()).Hold
 		policy.OrderingKey = hold.RecordKeys.Record
 		if hold.Unacked { // the message must not move to the retry queue
@@ -173,9 +183,9 @@ func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 		}
 	}
 
-	// The subscriber's ordering is unknown, so a failed message is held: it stays unacked during its backoff. A
-	// concurrent delivery shows that there is no order to keep. From then on, Aside stores new failures in the
-	// retry queue, and Crowded moves the held messages there.
+	// The subscriber's ordering is unknown, so a failed message is held at first. A concurrent delivery shows that
+	// there is no order to keep, and closes h.concurrent. That moves the held messages to the retry queue, and later
+	// failures are stored there directly.
 	if p.onBackoff == failHoldUntilConcurrent {
 		policy.Crowded = h.concurrent
 		policy.Aside = policy.Aside || isClosed(h.concurrent)
@@ -204,6 +214,8 @@ func (h *handler) storedKey(msg *message.Message) (key inbox.Key, ok bool) {
 	if stored := delivery.StoredOf(msg); stored != nil {
 		return stored.Key, true
 	}
+
+	// Without the delivery's state, the message's context can still carry the key of a stored message.
 	return inbox.KeyFrom(msg.Context(), h.plan.consumer, msg.UUID)
 }
 

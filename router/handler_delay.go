@@ -68,7 +68,7 @@ func applyDefaultDelay(cfg delay.PublisherConfig) message.HandlerMiddleware {
 			}
 
 			for _, out := range produced {
-				if out == nil { // the outbox reports it
+				if out == nil { // the outbox stage reports a nil message
 					continue
 				}
 				if err := output.SetDelay(cfg, topic, out); err != nil {
@@ -81,10 +81,11 @@ func applyDefaultDelay(cfg delay.PublisherConfig) message.HandlerMiddleware {
 	}
 }
 
-// leadingDelays returns the number of publishers from delay.NewPublisher at the start of layers.
+// leadingDelays returns the number of publishers from delay.NewPublisher at the start of layers, which lists a
+// publisher's wrappers, outermost first.
 //
-// layers lists a publisher's wrappers, outermost first. The router applies these delays itself, so the warnings
-// about an unused publisher ignore them.
+// The router applies the default delay of such a publisher itself, so the warnings about an unused publisher skip
+// these layers.
 func leadingDelays(layers []message.Publisher) (n int) {
 	for _, layer := range layers {
 		if _, ok := delayConfig(layer); !ok {

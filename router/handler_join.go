@@ -44,6 +44,8 @@ func (h *handler) onSubscriberTx(tx *sql.Tx) (join bool) {
 	pool := backend.Of(h.router.cfg.UnitOfWork).StandardPool()
 	samePool, _ := introspect.BelongsTo(tx, pool)
 
+	// If the handler already has a Joiner, that Joiner has not found this transaction. Otherwise the router may join
+	// for the handler, with the warning logJoinerMissing, unless Config.Strict rejects that warning.
 	canJoin := h.plan.spec.cfg.Joiner == nil && h.mayJoin() && samePool
 	if !canJoin || logJoinerMissing.Rejected(h.logger) {
 		h.halt(pipeline.ErrNeedsJoiner)
@@ -54,7 +56,7 @@ func (h *handler) onSubscriberTx(tx *sql.Tx) (join bool) {
 	return true
 }
 
-// halt stops a handler that needs a Joiner.
+// halt logs that the handler needs a Joiner, and stops it. Only the first cause for stopping a handler takes effect.
 func (h *handler) halt(cause error) {
 	h.haltOnce.Do(func() {
 		logHandlerNeedsJoiner.Log(logline.OrDefault(h.router.logger), cause, h.fields())
@@ -80,12 +82,16 @@ func (s *subscription) checkWrappedSQL(msg *message.Message) {
 		return
 	}
 
+	// s.ctx is the subscription's context. Only a transaction that was added to the message's context after that
+	// counts.
 	hasSQLTx := introspect.SQLTxKey(msg.Context(), s.ctx) != nil
 	if !hasSQLTx {
 		return
 	}
 
-	// An in-process broker can pass on another handler's context, with that handler's transaction.
+	// A handler can publish to an in-process broker, which passes the message's context on to this handler. The
+	// context then has the first handler's delivery, and the transaction belongs to that handler's subscriber, not to
+	// ours.
 	if delivery.In(msg.Context()) != delivery.In(s.ctx) {
 		return
 	}
@@ -116,6 +122,7 @@ func (s *subscription) checkContextValues(msg *message.Message) {
 	line := transport.Unreadable(cause,
 		"A failed message stays unacked during its backoff. Without a Joiner, a handler stops if it reads watermill-sql's transaction.")
 	if err := s.reportRisk(line, msg); err != nil {
+		// halt would log that the handler needs a Joiner, which is not the cause here.
 		s.haltOnce.Do(func() { s.stopWith(err) })
 	}
 }
@@ -130,7 +137,8 @@ func (h *handler) onMissingSubscriberTx(ctx context.Context) {
 	}
 }
 
-// chooseIsolation returns the level of the transactions that the router begins for the handler.
+// chooseIsolation returns the level of the transactions that the router begins for the handler. sql.LevelDefault
+// stands for the level of work.
 func (p *plan) chooseIsolation(work *uow.UnitOfWork) sql.IsolationLevel {
 	cfg := p.spec.cfg
 	if cfg.Isolation != sql.LevelDefault || cfg.Joiner == nil {
@@ -144,7 +152,8 @@ func (p *plan) chooseIsolation(work *uow.UnitOfWork) sql.IsolationLevel {
 		return sql.LevelDefault
 	}
 
-	// The library does not support Repeatable Read on MySQL; see [pipeline.Problems.Isolation].
+	// Stepwise identifies MySQL, where the library does not support Repeatable Read; see
+	// [pipeline.Problems.Isolation]. Serializable is the next level that is not weaker than the subscriber's.
 	if work.Dialect().Stepwise() {
 		return sql.LevelSerializable
 	}

@@ -31,11 +31,15 @@ func (s *subscription) noteDefaultInFlight() {
 	}
 }
 
-// defaultWorkers is the default of Config.Accepted.Workers.
+// defaultWorkers is the default of Config.Accepted.Workers. If concurrencyLimit is lower, the inbox's subscriber
+// starts only that many workers.
 const defaultWorkers = 8
 
-// concurrencyLimit returns how many messages from the broker and from the inbox may run together, or 0
-// if only their own limits apply.
+// concurrencyLimit returns how many messages may run at a time, counting those from the broker and those from the
+// inbox. It returns 0 if the two sources share no limit.
+//
+// An application that sets InFlight or Parallel limits its handler, so retries and replays count too. A subscriber's
+// default limit does not apply to them.
 func (h *handler) concurrencyLimit() int {
 	p := &h.plan
 	setting := p.spec.inFlight
@@ -94,7 +98,9 @@ func (l *limiter) stage(next message.HandlerFunc) message.HandlerFunc {
 			return next(msg)
 		}
 
-		// Tell the inbox's subscriber how long its message has waited, and that the handler starts now.
+		// The inbox's subscriber needs to know about the wait. Waited keeps it from blaming the handler for a timeout
+		// if the wait has used up much of the time. Start records that the handler begins, which ends the period in
+		// which the message can be canceled. If Start fails, the handler must not run.
 		if s := delivery.StoredOf(msg); s != nil {
 			s.Waited.Add(int64(time.Since(began)))
 			if s.Start != nil {
@@ -136,10 +142,12 @@ func (l *limiter) acquire(ctx context.Context, stored bool) error {
 		l.count(stored, -1)
 	}
 
+	// This request may have blocked later ones, as the head of the queue or with its slot.
 	l.grant()
 	return ctx.Err()
 }
 
+// release frees a slot, and starts the waiting messages that now fit.
 func (l *limiter) release(stored bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -25,6 +25,8 @@ var ErrOutputWithoutOutbox = middleware.ErrOutputWithoutOutbox
 
 // buildStages returns the middlewares that the handler's settings require. A stage that stays nil is
 // omitted. Package pipeline defines their order.
+//
+// It also configures h.subscriberTx, and logs the warnings about a skipped dead hook and an unreadable default delay.
 func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	p := &h.plan
 	cfg := &h.router.cfg
@@ -58,6 +60,8 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		Outages:          &h.router.outages,
 	}
 
+	// If the subscriber cannot requeue a single message, closing its connection makes the broker requeue all unacked
+	// ones.
 	if s.Requeue == nil && p.transport.Disconnect != nil {
 		s.Requeue = h.disconnect
 	}
@@ -70,7 +74,8 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		s.Redelivered = p.transport.Redelivered
 	}
 
-	// These stages apply if the subscriber, such as watermill-sql, can have a transaction of its own.
+	// Abandoned and SubscriberTx concern a subscriber with a separate transaction, such as watermill-sql. If
+	// PlainContext is set, the subscriber is known to put no transaction in its messages' contexts.
 	if h.mayJoin() {
 		s.Abandoned = middleware.Abandoned
 	}
@@ -91,6 +96,7 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	}
 	h.warnOfSkippedDeadHook()
 
+	// If the subscriber can decode a stored message, store what a replay of an unreadable one needs; see decodeAgain.
 	if p.inbox && h.decode.Load() != nil {
 		s.MarkUnreadable = markUnreadable
 	}
@@ -115,10 +121,13 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	return s, err
 }
 
-// guardOutput keeps a handler without an inbox from committing a message repeatedly because its output
-// has no publisher. Watermill publishes after the commit, and nacks the message if that fails.
+// guardOutput protects a handler that returns messages, but has no publisher for them. Watermill publishes only after
+// the handler's commit. The publish fails, so Watermill nacks the incoming message. Without an inbox, every
+// redelivery would then commit the handler's writes again.
 //
-// decorated points to the publisher that Watermill calls; see [deferredPublisher].
+// guardOutput adds a stage to h.stages that detects this, and can wrap *decorated, the publisher that Watermill
+// calls; see [deferredPublisher]. In the cases below, Application.None means that the application has added no
+// middleware.
 func (h *handler) guardOutput(decorated *message.Publisher) {
 	p := &h.plan
 	s := &h.stages
@@ -148,7 +157,8 @@ func (h *handler) guardOutput(decorated *message.Publisher) {
 	}
 }
 
-// withInner wraps a handler's function in the inner stages.
+// withInner wraps a handler's function in the inner stages. If the outbox receives the handler's messages,
+// checkOutput checks them first.
 func (h *handler) withInner(fn message.HandlerFunc) message.HandlerFunc {
 	if h.storesOutput() {
 		fn = h.checkOutput(fn)
@@ -179,6 +189,7 @@ func (h *handler) addTransaction(s *pipeline.Stages) {
 		s.DelayOutput = delayOutput(p.spec.publisher)
 	}
 
+	// middleware.Leased writes the inbox row and the outgoing messages itself, so it replaces all stages below.
 	if p.mode == execLeased {
 		lease := cmp.Or(p.spec.cfg.Lease, middleware.DefaultLease)
 		s.Transaction = middleware.Leased(cfg.UnitOfWork, store, middleware.LeasedConfig{
@@ -228,7 +239,8 @@ func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
 		Outbox:      outbox,
 	}
 
-	// The stages run before a message joins its batch, so the checks directly around the handler are here.
+	// A message passes its stages first, and then waits for its batch to fill. The checks that must run directly
+	// before and after the handler therefore wrap fn here.
 	checked := func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 		if err := h.stages.Pause.Check(ctx, messages[0]); err != nil {
 			// This error leaves through the batch function, like the application's errors. Excuse marks it as the

@@ -15,8 +15,9 @@ import (
 // registerThrottled is called by a subscriber of package throttle while it subscribes. It marks the
 // handler as throttled, and sets the defaults of such a handler. It implements [throttled.Register].
 //
-// It returns false after the router's Subscribe call has returned. The call then comes from a handler that
-// subscribes with its message's context, and must not change this subscription.
+// The subscriber finds this method in the context of Subscribe, and the messages' contexts inherit it. A handler that
+// subscribes to another throttled subscriber with its message's context therefore calls it too. That call must not
+// change this subscription, so registerThrottled returns false once the router's Subscribe call has returned.
 func (s *subscription) registerThrottled(consumer string) (throttled.Router, bool) {
 	if s.request.done.Load() {
 		return throttled.Router{}, false
@@ -27,6 +28,8 @@ func (s *subscription) registerThrottled(consumer string) (throttled.Router, boo
 	spec.cfg.Consumer = cmp.Or(spec.cfg.Consumer, consumer)
 	spec.cfg.Retry.Tries = cmp.Or(spec.cfg.Retry.Tries, 1) // immediate retries would exceed the rate
 
+	// The subscriber gets the router's settings for stored messages. Their logger applies Config.Strict and this
+	// handler's AcceptWarnings to the subscriber's warnings.
 	cfg := &s.router.cfg
 	accepted := cfg.Accepted
 	accepted.Logger = spec.cfg.policy(s.router.policy).Attach(accepted.Logger)
@@ -35,6 +38,8 @@ func (s *subscription) registerThrottled(consumer string) (throttled.Router, boo
 }
 
 // validateThrottled rejects the settings that would break a throttled consumer's limits, or have no effect on it.
+//
+// v.Check adds a problem to v if its condition is true.
 func (p *plan) validateThrottled(v *pipeline.Problems) {
 	spec := p.spec
 	cfg := p.spec.cfg
@@ -67,7 +72,8 @@ func (p *plan) validateThrottled(v *pipeline.Problems) {
 		"OrderingKey and Ordered have no effect on a throttled handler; set Envelope.OrderingKey in throttle.Intake or Accept")
 }
 
-// checkThrottledName fails if a throttled consumer has a second handler, which would ignore the limits.
+// checkThrottledName fails if p and other, the plan of a running handler, have the same consumer, and either is
+// throttled. The second handler would ignore the limits.
 func (p *plan) checkThrottledName(other *plan) error {
 	if consumer := cmp.Or(p.spec.throttledName, other.spec.throttledName); consumer != "" && p.name == other.name {
 		return fmt.Errorf("router: the handlers %q and %q both use the throttled consumer %q, which can have only one handler; use different names for an intake and its target, and one handler for all messages that share a limit",

@@ -24,6 +24,9 @@ const metadataUnread = "watermill_inbox_unread"
 
 // rejectUnreadable returns a permanent error for a message that the subscriber's marshaler could
 // not decode, so neither the application's middlewares nor the handler see the message.
+//
+// If neither an inbox nor a dead-letter topic can keep the message, it also tells the subscriber to reject the
+// message at the broker. A Kafka record cannot be rejected, and is retried instead.
 func (h *handler) rejectUnreadable(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		unread := delivery.UnreadableIn(msg.Context())
@@ -107,7 +110,10 @@ func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 	msg.UUID = again.UUID
 	msg.Payload = again.Payload
 	msg.Metadata = again.Metadata
-	stored.Decoded = append([]byte{}, again.Payload...) // not nil, and safe from middlewares
+
+	// The delivery keeps the decoded payload. It is a copy, because a middleware can modify msg.Payload, and it is
+	// not nil even if the payload is empty.
+	stored.Decoded = append([]byte{}, again.Payload...)
 
 	// The row's ID was generated, so the message must now be deduplicated by its decoded ID, and it has not passed
 	// the subscriber decorators yet. Rows written by earlier releases lack these two flags.

@@ -39,11 +39,12 @@ func (h *handler) reportRisk(line logline.Risk, msg *message.Message) error {
 	return line.Err(h.logger, h.fields())
 }
 
-// reportSwallowed runs directly outside the application's middlewares, and reports those that drop the
-// error of a failed message, so that the message is acked without being processed.
+// reportSwallowed runs directly outside the application's middlewares, and reports those that drop the error of a
+// failed message, so that the message is acked without being processed. Under Config.Strict, it returns the error
+// again. For a failure that was not dropped, it calls warnOfOvertaking.
 func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		// A middleware can replace the message's context.
+		// Read the context before next runs, because a middleware can replace it.
 		ctx := msg.Context()
 		d := delivery.In(ctx)
 
@@ -72,13 +73,15 @@ func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc 
 	}
 }
 
-// hasOnlyWaited reports whether a broker's message was stored before its handler ran, and has never failed.
+// hasOnlyWaited reports whether a broker's message was stored before its handler ran, and has never failed. It drops
+// the error of OnlyWaited, because middleware.Attempts also calls that method, and gets the same error.
 func hasOnlyWaited(s *delivery.Stored) bool {
-	waited, _ := s.OnlyWaited() // middleware.Attempts gets the same error
+	waited, _ := s.OnlyWaited()
 	return waited
 }
 
-// checkSwallowed reports that a middleware has dropped cause. It returns an error if Config.Strict rejects that.
+// checkSwallowed logs once that a middleware has dropped the error cause, unless the message is safe anyway. It
+// returns an error if Config.Strict rejects the risk.
 func (h *handler) checkSwallowed(ctx context.Context, msg *message.Message, cause error) error {
 	// A nacked or paused message is delivered again.
 	if isClosed(msg.Nacked()) || errors.Is(cause, delivery.ErrPaused) {
@@ -130,9 +133,12 @@ func (h *handler) unusedDecorator(decorated message.Publisher) (unused message.P
 		return nil
 	}
 
-	// A layer is harmless if the forwarder's publisher has one of its type, or if it is not a decorator.
+	// harmless lists the publishers whose types are not reported. It starts with the layers of the forwarder's
+	// publisher, which do see the messages.
 	harmless := unwrap.Layers(routeOf(h.router.cfg.routes(), spec.publishTopic).publisher)
 	if spec.addedThroughRouter {
+		// The handler's own publisher is known, so its layers and the placeholder for a missing one are not
+		// decorators.
 		harmless = slices.Concat(harmless, unwrap.Layers(spec.publisher), []message.Publisher{noPublisher{}})
 	} else {
 		// The handler's own wrappers cannot be told from decorators. Exclude only the innermost
@@ -166,11 +172,12 @@ func (h *handler) warnOfUnusedDecorator(decorated message.Publisher) {
 	}
 }
 
-// adaptRequeuer sets the message ID for the handler of Watermill's Requeuer. That handler receives a
-// message again after each failure, with the same UUID.
+// adaptRequeuer sets MessageID for the handler of Watermill's Requeuer, which it recognizes by the name that the
+// Requeuer gives it.
 //
-// With the default ID, the inbox would skip the second failure as a duplicate, and the message would be lost. The
-// handler is recognized by the name that the Requeuer gives it.
+// A message fails and goes to the poison topic, from which the Requeuer sends it back. If it fails again, the
+// Requeuer receives it a second time, with the same UUID. With the default ID, the inbox would skip it as a
+// duplicate, and the message would be lost.
 func (s *handlerSpec) adaptRequeuer() {
 	if s.addedThroughRouter || s.name != "requeuer" || s.cfg.MessageID != nil {
 		return
@@ -195,9 +202,9 @@ func (h *handler) storesOutput() bool {
 	return h.plan.outbox && h.plan.spec.publishTopic != "" && h.plan.mode != execBatch
 }
 
-// checkOutput reports returned messages that the handler's own inbox would skip as duplicates, or whose
-// order the outbox does not keep. It runs in the transaction, so its error keeps the messages from being
-// published.
+// checkOutput logs two problems with returned messages, once each: the handler's own inbox would skip a message as a
+// duplicate, or the outbox does not keep their order. Under Config.Strict, the first is also an error. checkOutput
+// runs in the transaction, so that error keeps the messages from being published.
 func (h *handler) checkOutput(next message.HandlerFunc) message.HandlerFunc {
 	p := &h.plan
 	deduplicatesOwnOutput := p.inbox && p.spec.publishTopic == p.spec.topic && p.spec.cfg.MessageID == nil

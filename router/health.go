@@ -91,8 +91,8 @@ type healthState struct {
 	writable   health.Probe // the test for writes
 
 	findPublishers sync.Once    // adds the publishers to brokers at the first check
-	readOnly       atomic.Bool  // the last result of writable
-	blockedWrites  atomic.Int64 // consecutive timeouts of writable
+	readOnly       atomic.Bool  // the server has rejected the last test write
+	blockedWrites  atomic.Int64 // how many consecutive test writes have timed out
 
 	mu        sync.Mutex
 	ended     map[string]bool // the labels of the handlers whose subscription has ended by itself
@@ -100,7 +100,7 @@ type healthState struct {
 	brokers   []*brokerCheck
 
 	logging sync.Mutex    // keeps the log lines in the order of the changes
-	logged  healthOutcome // the last result; empty during startup
+	logged  healthOutcome // the last outcome that was logged; empty during startup
 }
 
 // healthOutcome is the outcome of a health check. It has no details, so it is safe in an HTTP response.
@@ -134,7 +134,7 @@ func (e *healthError) Error() string {
 
 func (e *healthError) Unwrap() error { return e.cause }
 
-// outcomeOf returns the outcome that a result of Live or Ready stands for.
+// outcomeOf returns the outcome that a result of Live or Ready stands for. Such a result is nil or a healthError.
 func outcomeOf(err error) healthOutcome {
 	var failed *healthError
 	if errors.As(err, &failed) {
@@ -162,8 +162,9 @@ func (r *Router) checkState() error {
 	return nil
 }
 
-// recordReadiness returns the result of Ready, and logs it if it has changed. The router's current
-// state takes precedence over err, because a shutdown interrupts the other checks.
+// recordReadiness takes err, the result of the readiness checks, and returns the result of Ready. If the outcome has
+// changed, it logs that and updates h.logged. The router's current state takes precedence over err, because a
+// shutdown interrupts the other checks.
 func (r *Router) recordReadiness(err error) error {
 	h := &r.health
 	h.logging.Lock()
@@ -197,9 +198,8 @@ func (r *Router) recordReadiness(err error) error {
 	return err
 }
 
-// subscriptionEnded fails liveness until the handler subscribes again.
-//
-// label names the handler in the error of Live. startHealthChecks removes it.
+// subscriptionEnded makes Live fail until the handler subscribes again, when startHealthChecks removes label from
+// h.ended. label names the handler in the error of Live.
 func (h *healthState) subscriptionEnded(label string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

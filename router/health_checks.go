@@ -60,7 +60,8 @@ func (r *Router) checkDependencies(ctx context.Context) error {
 	return nil
 }
 
-// poolWait is how long a ping through the pool may take before a second ping bypasses the pool.
+// poolWait is how long a check waits for a call through the pool, which may be busy. After that, pingDatabase sends a
+// second ping outside the pool, and checkWritable uses the previous result.
 const poolWait = 250 * time.Millisecond
 
 // pingDatabase returns nil if the database responds, even if the pool has no free connection.
@@ -69,6 +70,8 @@ func (r *Router) pingDatabase(ctx context.Context) error {
 
 	pooled := r.health.pooledPing.Start(r.closing, work.Ping)
 	if awaitClosed(pooled.Done(), poolWait) {
+		// A timeout proves nothing yet: Start may have returned an earlier ping, which has spent its time waiting for
+		// the pool.
 		err := pooled.Wait(ctx)
 		if !errors.Is(err, context.DeadlineExceeded) {
 			return err
@@ -78,7 +81,10 @@ func (r *Router) pingDatabase(ctx context.Context) error {
 	// The ping may only be waiting for a free connection, so send another one outside the pool.
 	direct := r.health.directPing.Start(r.closing, func(ctx context.Context) error {
 		err := work.Ping(health.BypassPool(ctx))
-		if health.AtConnectionLimit(err) { // the pool itself may have used up the server's limit
+
+		// A server that rejects a connection because of its limit is responding, and the pool itself may have used up
+		// that limit.
+		if health.AtConnectionLimit(err) {
 			return nil
 		}
 		return err
@@ -168,6 +174,7 @@ func (s *subscription) startHealthChecks() {
 
 // addPublisherChecks adds the router's publishers to the readiness check.
 func (r *Router) addPublisherChecks() {
+	// r.forwarders has one forwarder for each route, in the same order.
 	for i, route := range r.cfg.routes() {
 		name := "Config.Publisher"
 		if len(r.cfg.Routes) > 0 {
@@ -220,6 +227,9 @@ func (r *Router) checkWritable(ctx context.Context) error {
 
 // probeWrite runs statement in a transaction, and records in r.health whether the database has rejected or
 // blocked it.
+//
+// checkWritable reads the result from readOnly and blockedWrites, and ignores the returned error. Other failures of
+// the write therefore do not affect readiness.
 func (r *Router) probeWrite(ctx context.Context, statement string) error {
 	h := &r.health
 	work := r.cfg.UnitOfWork
@@ -232,7 +242,8 @@ func (r *Router) probeWrite(ctx context.Context, statement string) error {
 			return err
 		}
 
-		// Native sends a deferred BEGIN, which can wait for a busy pooler. That wait is not a blocked write.
+		// A transaction can defer its BEGIN until its first use, and BEGIN can wait for a busy pooler. Calling Native
+		// sends BEGIN now, so that this wait does not count as a blocked write. Native returns nil if BEGIN fails.
 		if conn.Native() == nil {
 			return nil
 		}
@@ -271,9 +282,9 @@ var errWritesBlocked = errors.New("writes time out; check for a lock on the whol
 // writeCheck returns a statement that touches no row but fails on a read-only server, or "" if there is nothing to
 // check.
 //
-// A real write is better than a query of the server's settings in two ways. It succeeds for a database user who is
-// exempt from the read-only setting. Its failure also makes the pool reconnect, so an idle router finds the new
-// primary after a failover.
+// The statement is a SELECT FOR UPDATE, which the server treats as a write. It is better than a query of the server's
+// settings in two ways. It succeeds for a database user who is exempt from the read-only setting. Its failure also
+// makes the pool reconnect, so an idle router finds the new primary after a failover.
 func (r *Router) writeCheck() string {
 	d := r.cfg.UnitOfWork.Dialect()
 	if d.Name != dialect.Postgres.Name && d.Name != dialect.MySQL.Name {

@@ -18,8 +18,8 @@ import (
 // ErrClosed is returned by a publisher or subscriber that has been closed.
 var ErrClosed = errors.New("kafka: closed")
 
-// validateBrokers returns an error unless brokers is a list of addresses. The error omits the
-// address, because a URL can contain a password.
+// validateBrokers returns an error unless brokers is a list of single addresses. It rejects the characters that show
+// a list or a URL in one element. The error omits the address, because a URL can contain a password.
 func validateBrokers(brokers []string) error {
 	if len(brokers) == 0 {
 		return errors.New("kafka: Brokers is empty; set it to at least one address of the form host:port")

@@ -35,6 +35,7 @@ func (DefaultMarshaler) Marshal(topic string, msg *message.Message) (*kgo.Record
 	headers := make([]kgo.RecordHeader, 0, len(msg.Metadata)+1)
 	headers = append(headers, kgo.RecordHeader{Key: UUIDHeaderKey, Value: []byte(msg.UUID)})
 	for key, value := range msg.Metadata {
+		// The check above lets an empty entry with this key pass. As a later header, it would replace the ID.
 		if key != UUIDHeaderKey {
 			headers = append(headers, kgo.RecordHeader{Key: key, Value: []byte(value)})
 		}

@@ -138,10 +138,11 @@ func (p *Publisher) Ping(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.Timeout)
 	defer cancel()
 
-	// Wait until the client is limited to a configured address that answers; see [seedChoice].
+	// The first call limits the client to the configured address that answers first; see [seedChoice]. If no broker
+	// answers later, that address may be gone, so restore gives the client all addresses again.
 	seeds.await(ctx)
 	if _, _, err := askAny(ctx, allBrokers(client), noTopics()); err != nil {
-		seeds.restore() // the chosen seed broker may be gone
+		seeds.restore()
 		return fmt.Errorf("kafka: no broker is available: %w", err)
 	}
 
@@ -201,9 +202,13 @@ func (p *Publisher) replaceClient(old *kgo.Client, cause error) {
 		return
 	}
 
-	old.Close() // first, because a metrics hook can serve only one client at a time
+	// Close the old client first, because a metrics hook in Options can serve only one client at a time.
+	old.Close()
+
+	// NewPublisher has created a client from the same configuration, so no error is expected. After one, the closed
+	// client stays in place, and the error is logged.
 	client, err := p.cfg.newClient(p.logger)
-	if err == nil { // NewPublisher has validated the same configuration
+	if err == nil {
 		p.client = client
 		p.seeds = newSeedChoice(client, p.cfg.Timeout)
 	}

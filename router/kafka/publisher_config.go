@@ -29,7 +29,8 @@ type PublisherConfig struct {
 
 const defaultPublishTimeout = 10 * time.Second
 
-// defaultMessageMaxBytes is the default of the broker setting message.max.bytes.
+// defaultMessageMaxBytes is the default of the broker setting message.max.bytes, which limits the size of a batch.
+// The client uses the same limit.
 const defaultMessageMaxBytes = 1<<20 + 12
 
 // newClient returns a franz-go client that has not connected yet. A later option overrides an earlier one, so the

@@ -53,8 +53,10 @@ func (p *Publisher) classify(publications []publication) []error {
 }
 
 // classifyFailure returns pub.err with its class. checkOutage pings the cluster, and returns an error if no broker
-// responds. If it assumes an outage without a ping, classifyFailure also gives the client all configured addresses
-// again, as a failed ping does.
+// responds.
+//
+// Whenever classifyFailure finds or assumes an outage, the client gets all configured addresses again; see
+// [seedChoice].
 func (p *Publisher) classifyFailure(pub *publication, checkOutage func() error) error {
 	err := pub.err
 	if isClassified(err) {
@@ -85,7 +87,8 @@ func (p *Publisher) classifyFailure(pub *publication, checkOutage func() error) 
 		return outboxstore.Unavailable(fmt.Errorf("%w: %w", err, outageErr))
 	}
 
-	// A broker responds, so only the topic or the partition is affected.
+	// A broker responds, so only the topic or the partition is affected. partition is nil if the client has not
+	// chosen one.
 	partition := pub.partition.Load()
 	if errors.Is(err, context.DeadlineExceeded) && partition != nil {
 		return outboxstore.Busy(fmt.Errorf("%w; check the leader and in-sync replicas of partition %d, and the producer's quota: %w",

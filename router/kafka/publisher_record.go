@@ -105,6 +105,7 @@ func (p *Publisher) finishChain(pub *publication) {
 		if pub.err != nil {
 			next.err = errEarlierFailed
 		} else {
+			// Each message of a chain gets the full Timeout, because it could not be sent earlier.
 			p.send(next, time.Now().Add(p.cfg.Timeout))
 			p.await(next)
 		}
@@ -112,8 +113,9 @@ func (p *Publisher) finishChain(pub *publication) {
 	}
 }
 
-// send passes a record to the client, whose result arrives on pub.result. If the record cannot be
-// passed on, send sets pub.err. It does nothing if pub has already failed.
+// send passes a record to the client, and sets the fields of pub that describe the latest attempt. The client's
+// result arrives on pub.result. If the record cannot be passed on, send sets pub.err. It does nothing if pub has
+// already failed.
 func (p *Publisher) send(pub *publication, deadline time.Time) {
 	if pub.err != nil {
 		return
@@ -212,8 +214,11 @@ func (p *Publisher) await(pub *publication) {
 	}
 }
 
-// finishRecord stops the client's retries of a record. If the record has waited in vain, it marks the
-// topic as missing or the partition as stalled, so that later messages fail sooner.
+// finishRecord stops the client's retries of a record. If the record has waited in vain, it marks the topic as
+// missing or the partition as stalled, so that later messages fail sooner. For a missing topic, it also replaces
+// pub.err with that cause.
+//
+// timedOut is set if await's timer has fired. For a stalled partition, that happens before pub.deadline.
 func (p *Publisher) finishRecord(pub *publication, timedOut bool) {
 	// After a failure, the outbox can publish the message and its successors from another process. If this client
 	// kept retrying, its copy of the record could arrive after those successors and break their order.

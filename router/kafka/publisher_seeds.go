@@ -14,11 +14,11 @@ import (
 // turns among its seeds, and a seed that does not answer would use up a message's timeout.
 type seedChoice struct {
 	client  *kgo.Client
-	all     []string
+	all     []string // the configured addresses, in the order of client.SeedBrokers
 	timeout time.Duration
 
 	chooseOnce, restoreOnce sync.Once
-	chosen                  chan struct{}
+	chosen                  chan struct{} // closed when the search has ended, even if no seed has answered
 }
 
 func newSeedChoice(client *kgo.Client, timeout time.Duration) *seedChoice {
@@ -57,7 +57,8 @@ func (c *seedChoice) choose() {
 
 	_ = c.client.UpdateSeedBrokers(c.all[sender]) // the client has accepted this address before
 
-	// The response tells the client about the other brokers, so that it can outlive the chosen seed.
+	// askAny has asked a broker directly. Send a request through the client too, so that it learns the other brokers
+	// from the response, and can outlive the chosen seed. Only that effect matters, so the result is dropped.
 	request := noTopics()
 	_, _ = c.client.Request(ctx, &request)
 }

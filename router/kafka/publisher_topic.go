@@ -13,7 +13,8 @@ import (
 
 // topicState is the publisher's state for one topic.
 type topicState struct {
-	// Each record in flight holds one unit. A record that must have a separate batch holds all units.
+	// inFlight works like a read-write lock whose wait can be canceled. Each record in flight holds one unit. A
+	// record that must have a separate batch holds all units, so that no other record can join its batch.
 	inFlight *semaphore.Weighted
 	// stalled maps a partition's number (int32) to the time until which it counts as stalled (time.Time). A
 	// partition is stalled if a record has timed out on it, and it has acknowledged none since.

@@ -40,7 +40,7 @@ type Subscriber struct {
 	subscriptions *subscriptionSet // shared with the results of WithInFlight
 
 	forBatches       bool // many messages are unacked together, so their acks are polled
-	limitFromBatches bool // cfg.InFlight is a default that WithBatches has chosen
+	limitFromBatches bool // WithBatches has chosen cfg.InFlight, so it is reported to the router as a default
 	options          optionValues
 }
 
@@ -245,6 +245,8 @@ func (s *Subscriber) inFlight() int { return cmp.Or(s.cfg.InFlight, defaultInFli
 // Closing either subscriber closes both.
 func (s *Subscriber) WithInFlight(n int) message.Subscriber {
 	sized := *s
+
+	// The copy's self still describes s, so replace it.
 	sized.self = modapi.Describe(&sized)
 	sized.cfg.InFlight = min(max(n, 1), maxInFlight)
 	sized.forBatches = false
@@ -257,6 +259,8 @@ func (s *Subscriber) WithInFlight(n int) message.Subscriber {
 func (s *Subscriber) WithBatches(maxMessages int) message.Subscriber {
 	limit := cmp.Or(s.cfg.InFlight, 2*maxMessages)
 
+	// WithInFlight clears both flags. If s comes from an earlier call of WithBatches, its InFlight is set, but may
+	// still not be the application's choice.
 	batching := s.WithInFlight(limit).(*Subscriber)
 	batching.forBatches = true
 	batching.limitFromBatches = s.cfg.InFlight == 0 || s.limitFromBatches

@@ -26,11 +26,12 @@ const (
 type pendingAck struct {
 	record        *record
 	acked, nacked <-chan struct{}
-	cancel        context.CancelFunc
-	polls         int
+	cancel        context.CancelFunc // cancels the message's context
+	polls         int                // how often the poller has checked it
 }
 
-// watch passes a delivery to the poller or to a watcher. It does not block.
+// watch passes a delivery to a watcher, or to the poller if maxWatchers are busy. Only a subscription for batches has
+// a poller; otherwise q.toPoller is nil. watch does not block.
 func (q *subscription) watch(d pendingAck) {
 	if q.busyWatchers.Load() >= maxWatchers {
 		select {
@@ -43,7 +44,8 @@ func (q *subscription) watch(d pendingAck) {
 	q.startWatcher(d)
 }
 
-// startWatcher passes a delivery to an idle watcher, or else to a new one.
+// startWatcher passes a delivery to an idle watcher, or else to a new one. The watcher counts in q.busyWatchers until
+// it has the delivery's result.
 func (q *subscription) startWatcher(d pendingAck) {
 	q.busyWatchers.Add(1)
 	select {
@@ -152,8 +154,10 @@ func (q *subscription) awaitAck(d pendingAck) (acked bool) {
 	return false
 }
 
-// redeliver frees the slot of a record that was not acked, and lets the record start again after a
-// delay. The record blocks its key meanwhile.
+// redeliver frees the slot of a record that was not acked, and lets the record start again after a delay. The record
+// blocks its key meanwhile. If the partition's context is canceled first, the record does not start again.
+//
+// redeliver also counts the nack in r.nacks, which marks the next delivery as a redelivery.
 func (q *subscription) redeliver(r *record) {
 	q.scheduler.fail(r)
 

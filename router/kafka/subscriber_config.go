@@ -94,10 +94,10 @@ func (c SubscriberConfig) inspectOptions() (values optionValues, _ error) {
 
 // optionValues holds the settings from Options that each subscription adapts for its own client.
 type optionValues struct {
-	instanceID   string
+	instanceID   string           // kgo.InstanceID, or ""
 	decompressor kgo.Decompressor // enforces kgo.MaxDecompressBatchBytes
 
-	fetchBytes, partitionBytes int32
+	fetchBytes, partitionBytes int32 // kgo.FetchMaxBytes and kgo.FetchMaxPartitionBytes
 }
 
 // idleClient returns a client that does not join the group, for reading the options and for metadata requests. It
@@ -117,16 +117,17 @@ func (c SubscriberConfig) clientOptions() []kgo.Opt {
 	defaults := []kgo.Opt{
 		kgo.ConsumeStartOffset(atStart),
 		kgo.ConsumeResetOffset(atStart),
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-		kgo.FetchMaxBytes(4 << 20),
-		kgo.FetchMaxWait(250 * time.Millisecond), // a resumed partition waits for the current fetch
-		kgo.SessionTimeout(10 * time.Second),     // as in watermill-kafka
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), // skips the records of aborted transactions
+		kgo.FetchMaxBytes(4 << 20),                   // the client buffers this much per broker
+		kgo.FetchMaxWait(250 * time.Millisecond),     // a resumed partition waits for the current fetch
+		kgo.SessionTimeout(10 * time.Second),         // as in watermill-kafka
 
 		// These let the client find new leaders and partitions.
 		kgo.MetadataMinAge(time.Second),
 		kgo.MetadataMaxAge(metadataMaxAge),
 
-		// watermill-kafka cannot join a group that rebalances cooperatively.
+		// franz-go's default balancer is cooperative, and watermill-kafka cannot join a group that uses it. With
+		// these, a service can roll back to watermill-kafka.
 		kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer(), kgo.StickyBalancer()),
 	}
 	return slices.Concat(defaultOptions(c.Brokers), defaults, c.Options)

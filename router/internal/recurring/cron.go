@@ -19,7 +19,7 @@ import (
 type Cron struct {
 	fields   []string // the six fields in gronx's normalized form, by position
 	location *time.Location
-	values   [weekday + 1]uint64 // a bit for each matching value; unused for the two day fields
+	values   [weekday + 1]uint64 // by position, bit n is set if n matches; 0 for day and weekday
 }
 
 // The positions of the fields, as gronx numbers them.
@@ -51,7 +51,8 @@ var (
 	termForm = regexp.MustCompile(`^(?:\*|(\d+)(?:-(\d+))?)(?:/(\d+))?$`)
 	// gronx converts SUN to 0, and would then reject a range such as FRI-SUN.
 	untilSunday = regexp.MustCompile(`\b([1-6])-0\b`)
-	fullName    = regexp.MustCompile(`(?i)\b(?:(sun|mon|fri)day|(tue)sday|(wed)nesday|(thu)rsday|(sat)urday|` +
+	// shortenNames replaces these names with the three-letter forms that gronx knows.
+	fullName = regexp.MustCompile(`(?i)\b(?:(sun|mon|fri)day|(tue)sday|(wed)nesday|(thu)rsday|(sat)urday|` +
 		`(jan)uary|(feb)ruary|(mar)ch|(apr)il|(jun)e|(jul)y|(aug)ust|(sep)tember|(oct)ober|(nov|dec)ember)\b`)
 	// gronx would read "MON" as January, and "JAN" as Monday or as the minute 1.
 	monthName   = regexp.MustCompile(`(?i)jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec`)
@@ -208,7 +209,8 @@ func (c *Cron) matches(field int, at time.Time) bool {
 	return due
 }
 
-// wildcard reports whether the field starts with "*", as "*/5" also does.
+// wildcard reports whether the field starts with "*", as "*/5" also does. The rules for clock changes and for the two
+// day fields depend on that; see Next and matchesDay.
 func (c *Cron) wildcard(field int) bool { return strings.HasPrefix(c.fields[field], "*") }
 
 var (
@@ -230,6 +232,8 @@ func mayBeEventBridge(words []string) bool {
 		yearWord    = 5
 	)
 
+	// If the second word is too large for an hour, it can only be this package's minute, so the expression is not
+	// ambiguous.
 	omitsOneDayField := (words[dayWord] == "?") != (words[weekdayWord] == "?")
 	return omitsOneDayField && yearField.MatchString(words[yearWord]) && !minuteOnlyField.MatchString(words[hourWord])
 }

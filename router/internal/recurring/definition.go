@@ -20,7 +20,7 @@ import (
 type definition struct {
 	name                 string // the name of the service's progress
 	cron                 string // six fields
-	zone, topic, payload string // digests
+	zone, topic, payload string // digests of the zone's offsets, the topic and the payload
 	// since is the time at which the expression replaced another, or zero. Only later ticks are sent.
 	since time.Time
 }
@@ -82,11 +82,12 @@ func (s *Schedule) hasTicksOf(d definition) bool {
 		return false
 	}
 
+	// cronOf returns s.Cron itself for an identical expression.
 	if other == s.Cron {
 		return true
 	}
 
-	// values does not cover the two day fields.
+	// Cron.values covers neither the day of the month nor the weekday, so compare those on every sample day.
 	for t := sampleFrom; t.Before(sampleUntil); t = t.AddDate(0, 0, 1) {
 		if other.matchesDay(t) != s.Cron.matchesDay(t) {
 			return false
@@ -96,9 +97,12 @@ func (s *Schedule) hasTicksOf(d definition) bool {
 	return true
 }
 
-// isAlias reports whether d is this schedule under another service name. A tick's ID does not depend
-// on the service, so the outbox treats the ticks on one topic as the same messages. If both the times
-// and the payload differ, d is the schedule of another service.
+// isAlias reports whether d is this schedule under another service name. d has the same schedule name, because only
+// such definitions are read.
+//
+// A tick's ID does not depend on the service, so the outbox treats the ticks on one topic as the same messages. d is
+// therefore an alias if it has the same topic, and the same payload or times. If both of those differ, d is the
+// schedule of another service.
 func (s *Schedule) isAlias(d definition) bool {
 	if d.name == s.own.name || d.topic != s.own.topic {
 		return false

@@ -28,17 +28,23 @@ func (c *Cron) Next(after time.Time) time.Time {
 		start, end := t.In(c.location).ZoneBounds()
 		if end.IsZero() {
 			end = limit
-		} else if !end.After(t) { // ZoneBounds can end a leap year one day early
+		} else if !end.After(t) {
+			// ZoneBounds can end a period one day early in a leap year. Continue by the hour, so that t advances.
 			end = t.Add(time.Hour)
 		}
 
 		offset := c.offset(t)
 		from := t.Add(offset)
 
-		// An expression with a fixed time must fire exactly once across a clock change.
+		// An expression with a fixed time must fire exactly once across a clock change. reached is the wall-clock
+		// time at which the previous period ended, and the search continues there in two cases:
+		//
+		// If the clock has just jumped from 02:00 to 03:00, t is the period's start. Searching from 02:00 finds a
+		// skipped 02:30, which then fires at t.
+		//
+		// If the clock was set back from 03:00 to 02:00, reached is later than from. Searching from 03:00 keeps 02:30
+		// from firing again.
 		if fixedTime && !start.IsZero() {
-			// If the period has just begun, or repeats earlier times, continue from the wall-clock
-			// time at which the previous period ended.
 			previousOffset := c.offset(start.Add(-time.Second))
 			reached := start.UTC().Add(previousOffset)
 			if t.Equal(start) || reached.After(from) {
@@ -70,7 +76,7 @@ func (c *Cron) offset(t time.Time) time.Duration {
 // nextWall returns the first matching wall-clock time in [from, until).
 func (c *Cron) nextWall(from, until time.Time) (wall time.Time, found bool) {
 	has := func(field, value int) bool { return c.values[field]&(1<<value) != 0 }
-	var dayEnd time.Time // the end of the last matching day, which is costly to check
+	var dayEnd time.Time // the end of the last checked day; matchesDay is costly, so it runs once per day
 
 	// Each case skips to the start of the next month, day, hour, minute or second.
 	for t := from; t.Before(until); {

@@ -35,7 +35,8 @@ type otherProgress struct {
 	since, done time.Time
 }
 
-// isSent reports whether an alias with other times has passed the same tick. Both ticks have one ID.
+// isSent reports whether an alias in p.others also fires at tick, and has already passed it. A tick's ID does not
+// depend on the service, so both would send the same message.
 func (p position) isSent(tick time.Time) bool {
 	return slices.ContainsFunc(p.others, func(o otherProgress) bool {
 		return !tick.Before(o.since) && !tick.After(o.done) && o.cron.firesAt(tick)
@@ -45,8 +46,8 @@ func (p position) isSent(tick time.Time) bool {
 // readPosition returns the schedule's position. It also stores the progress if that is missing, and the definition
 // if that is missing or outdated.
 //
-// The first call sets s.own, and checks whether the expression has changed; see [Schedule.follow]. Every call
-// removes the ticks that have been sent from s.carriedTicks.
+// The first call sets s.own. Until s.running is set, a call also checks whether the expression has changed; see
+// [Schedule.follow]. Every call removes the ticks that have been sent from s.carriedTicks.
 func (s *Schedule) readPosition(ctx context.Context) (p position, err error) {
 	if s.own.name == "" { // the first call
 		s.own = s.definition()
@@ -94,8 +95,8 @@ func (s *Schedule) readPosition(ctx context.Context) (p position, err error) {
 		}
 	}
 
-	// The carried ticks precede the change of the expression, so they are compared with the progress
-	// before that moves up to the time of the change.
+	// The order of these steps matters. The carried ticks precede s.own.since, the time at which the expression
+	// changed. If p.done moved up to that time first, all of them would count as sent.
 	p.done = latest(p.done, aliasDone)
 	s.carriedTicks = slices.DeleteFunc(s.carriedTicks, func(tick time.Time) bool { return !tick.After(p.done) })
 	p.done = latest(p.done, s.own.since)
@@ -155,7 +156,8 @@ func (s *Schedule) start(ctx context.Context, now, aliasDone time.Time) (_, done
 		}
 	}
 
-	// A new schedule has no past ticks.
+	// A new schedule has no past ticks. With NewService, the application states that any progress found above belongs
+	// to another service.
 	if done.IsZero() || s.NewService {
 		done = now.Truncate(time.Second)
 	}
@@ -176,9 +178,12 @@ func (s *Schedule) start(ctx context.Context, now, aliasDone time.Time) (_, done
 	return now, done, nil
 }
 
-// define keeps the stored definition equal to that of a running replica. Only a replica that is
-// starting checks for a changed expression, so replicas with different expressions do not reset
-// each other.
+// define stores s.own as the service's definition, unless the stored one is equal. In a starting replica, it first
+// calls follow, which can change s.own.since and s.carriedTicks.
+//
+// During a deployment, replicas with different expressions overwrite each other's definition. If running replicas
+// took that for a change, they would keep resetting since, and drop each other's ticks. Only a starting replica
+// therefore checks for a changed expression.
 func (s *Schedule) define(ctx context.Context, stored []definition, p position) error {
 	own := slices.IndexFunc(stored, func(d definition) bool { return d.name == s.own.name })
 
@@ -188,8 +193,9 @@ func (s *Schedule) define(ctx context.Context, stored []definition, p position) 
 		}
 	}
 
-	// Skip the write if nothing has changed. A running replica ignores since. A starting one compares
-	// it with Equal, because == on times also compares their representation.
+	// Skip the write if nothing has changed. Copying since into d makes == ignore that field. A running replica
+	// always ignores it. A starting one first compares it with Equal, because == on times also compares their
+	// representation.
 	if own >= 0 {
 		d := stored[own]
 		if s.running || d.since.Equal(s.own.since) {

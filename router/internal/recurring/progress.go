@@ -57,6 +57,8 @@ func (t tableStore) progress(ctx context.Context, name string) (now, done time.T
 	return now, done, err
 }
 
+// start inserts the progress row, unless it exists. The statement returns a row if it has inserted one, so it runs as
+// a query.
 func (t tableStore) start(ctx context.Context, name string, done time.Time) error {
 	return t.schedules.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		_, err := tx.Row(ctx, "start", []any{name, done.UnixMicro()}, new(string)) // the result is unused
@@ -67,8 +69,8 @@ func (t tableStore) start(ctx context.Context, name string, done time.Time) erro
 // errOvertaken rolls back the transaction of advance, which may already have changed other names.
 var errOvertaken = errors.New("another replica has advanced the schedule")
 
-// advance relies on its statement, which changes a row only if done_until is before first. A concurrent replica
-// waits for the row's lock, and then changes nothing.
+// advance relies on its statement, which sets done_until to last only if it is before first. A concurrent replica
+// waits for the row's lock. At Read Committed, it then sees the new done_until, and changes nothing.
 func (t tableStore) advance(
 	ctx context.Context, names []string, first, last time.Time, fn func(context.Context) error,
 ) (bool, error) {
@@ -96,6 +98,7 @@ func (t tableStore) advance(
 	return true, nil
 }
 
+// definitions returns one row for each service that has run the schedule.
 func (t tableStore) definitions(ctx context.Context, schedule string) ([]definition, error) {
 	return optional.Peek(ctx, t.recurring, "definitions", []any{schedule}, scanDefinition)
 }

@@ -38,7 +38,7 @@ func InMemory(work *uow.UnitOfWork, schedule string) Store {
 type memoryState struct {
 	clock func() time.Time
 
-	lock    chan struct{}        // held during a transaction, like a row lock
+	lock    chan struct{}        // guards done and defined; a channel, so that a wait can be canceled
 	done    map[string]time.Time // the progress, by name
 	defined []definition
 }

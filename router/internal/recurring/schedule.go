@@ -54,7 +54,7 @@ type Schedule struct {
 	Topic    string
 	Payload  []byte
 	Metadata message.Metadata
-	CatchUp  int // at least 1
+	CatchUp  int // how many of the latest ticks are sent even if they are missed; at least 1
 
 	Service    string
 	NewService bool // the service has not run the schedule under another name
@@ -68,7 +68,7 @@ type Schedule struct {
 	running         bool        // the check for a changed expression is done
 	warnedOfPayload bool        // an alias with another payload has been logged
 
-	idPrefix string // set only by Simulate
+	idPrefix string // makes the message IDs differ from those of other simulations; set only by Simulate
 }
 
 // Message returns the message for a tick. Its ID is a version 8 UUID, because some transports limit
@@ -144,8 +144,8 @@ func (s *Schedule) wait(now, done time.Time) time.Duration {
 	return min(max(next.Sub(now), time.Millisecond), recheckInterval)
 }
 
-// step appends the ticks that are due. It returns the current time on the database's clock, and the
-// time up to which it knows that all ticks are sent or skipped.
+// step appends the ticks that are due, and advances the stored progress. It returns the current time on the
+// database's clock. Unless it fails, done is the time up to which it knows that all ticks are sent or skipped.
 func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
@@ -161,9 +161,12 @@ func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
 
 	ticks := slices.Concat(s.carriedTicks, s.due(p.now, p.done))
 	if len(ticks) == 0 {
-		// No tick is due, but move the progress anyway. If definitions cannot be stored, a changed expression goes
-		// unnoticed, and would treat its ticks since the old progress as missed. The progress stays gracePeriod
-		// behind, so that replicas that already have the changed expression can still send its recent ticks.
+		// No tick is due, but move the progress anyway, in case definitions cannot be stored. Suppose that a yearly
+		// schedule becomes daily, and the change goes unnoticed. If the progress were still at the last yearly tick,
+		// the daily ticks since then would count as missed, and CatchUp would send some.
+		//
+		// The progress stays gracePeriod behind, so that replicas that already have the changed expression can still
+		// send its recent ticks.
 		until := p.now.Add(-gracePeriod).Truncate(time.Second)
 		if until.After(p.done) {
 			_, err = s.Store.advance(ctx, p.names, until, until, func(context.Context) error { return nil })
@@ -183,6 +186,7 @@ func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
 		return databaseTime(), first, nil
 	}
 
+	// If the first tick after the old progress precedes the first one sent, due has left out missed ticks.
 	if skipped := s.Cron.Next(p.done); skipped.Before(first) {
 		logSkipped.Log(s.Logger, watermill.LogFields{
 			"first_skipped": skipped.Format(time.RFC3339),

@@ -17,7 +17,9 @@ import (
 
 // Router describes the router of a subscription.
 type Router struct {
-	Work     *uow.UnitOfWork
+	// Work is the router's Config.UnitOfWork.
+	Work *uow.UnitOfWork
+	// Accepted is the router's Config.Accepted, the settings for delivering stored messages.
 	Accepted inboxstore.SubscriberConfig
 	// Started is closed when the handler can receive messages.
 	Started <-chan struct{}
@@ -41,12 +43,13 @@ type Handler interface {
 
 type key struct{}
 
-// With returns the context for the router's call of Subscribe.
+// With returns a context that carries register, for the router's call of Subscribe.
 func With(ctx context.Context, register Register) context.Context {
 	return context.WithValue(ctx, key{}, register)
 }
 
-// Join calls the [Register] in ctx. ok is false if there is none.
+// Join calls the [Register] in ctx, which marks the subscribing handler as throttled. ok is false if there is none,
+// or if Register returns false.
 func Join(ctx context.Context, consumer string) (r Router, ok bool) {
 	if register, found := ctx.Value(key{}).(Register); found {
 		return register(consumer)
