@@ -85,6 +85,8 @@ func (r *Router) handles(consumer string) bool {
 			return true
 		}
 
+		// served lists the inbox queues whose stored messages the handler receives. They can belong to other
+		// consumers.
 		for _, a := range h.served {
 			if a.consumer == consumer {
 				return true
@@ -134,27 +136,25 @@ func (h *handler) pausedAs(msg *message.Message) string {
 // pausePlan decides how a message from the broker waits for the end of a pause. It is either stored in the retry
 // queue and acked, or held, which means that it stays unacked.
 //
-// A held message is nacked at the hold limit, and is held again when it is redelivered. That is harmless on Kafka,
-// watermill-sql and GoChannel, so the plan is Safe. It is also Safe if package rabbitmq has stopped consuming,
-// because the message then stays in its queue. With InFlight 1, each replica can store one more message before it
-// stops.
-//
-// On other brokers, each nack can count toward a delivery limit, so the message is stored if that keeps its order.
-// The hold is unlimited if a nack would discard the message. It is also unlimited on those other brokers if their
-// ack deadline is unknown, the inbox is on, and there is no Joiner.
+// A held message is nacked after plan.Hold, and is held again when it is redelivered. Many brokers count each nack
+// toward a delivery limit, so a long pause could make them drop the message. plan.Safe is set if that cannot happen.
+// Otherwise the message is stored if that keeps its order, or is held without a limit where possible.
 func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 	p := &h.plan
 	d := delivery.In(msg.Context())
 	hasRetryQueue := p.inbox && !h.router.store.noRetryQueue
 
-	// A log has no delivery limit, so holding and nacking its messages is safe.
+	// A log, such as Kafka or watermill-sql, has no delivery limit, so holding and nacking its messages is safe. A
+	// partition in the message's context reveals Kafka even if a wrapper hides the subscriber's type.
 	_, partitioned := introspect.Partition(d.Context)
 	plan := pipeline.PausePlan{
 		Hold: cmp.Or(p.transport.HoldLimit, transport.ShortHold),
 		Safe: partitioned || p.transport.KeepsBacklog(),
 	}
 
-	if p.spec.cfg.Joiner != nil { // a held message keeps its subscriber's transaction open
+	// With a Joiner, the handler joins a transaction that the subscriber has begun for the message. That transaction
+	// stays open while the message is held, so the hold must be short.
+	if p.spec.cfg.Joiner != nil {
 		plan.Hold = min(plan.Hold, transport.TransactionHold)
 	} else if !plan.Safe && p.receivesStored && hasRetryQueue {
 		// A subscriber can add context values that are lost when the message is stored. The handler could fail
@@ -167,18 +167,22 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 
 	switch {
 	case p.transport.Requeue != nil:
+		// The subscriber can requeue a message without dead-lettering it, as package rabbitmq does. If it also stops
+		// consuming during the pause, the requeued message stays in its queue, and is not nacked repeatedly. With
+		// InFlight 1, each replica can still store one more message before it stops.
 		if suspension != nil && suspension.Safe {
 			plan.Safe = true
 		}
 
 	case p.nackDiscards():
-		// watermill-amqp nacks an unsettled message when it closes, so only storing keeps the message.
+		// Any nack would discard the message, so the hold has no limit. watermill-amqp still nacks an unsettled
+		// message when it closes, so the message must be stored before that.
 		plan.Hold = unlimited
 		plan.StoreBeforeNack = hasRetryQueue
 
 	case !plan.Safe && p.inbox && p.spec.cfg.Joiner == nil && p.transport.AckDeadline == 0:
-		// Each nack could count toward a delivery limit. If the broker redelivers the unsettled
-		// message, the inbox skips the duplicate.
+		// Each nack could count toward a delivery limit, and no known ack deadline requires one, so the message is
+		// never nacked. If the broker has a deadline after all and redelivers it, the inbox skips the duplicate.
 		plan.Hold = unlimited
 	}
 
@@ -187,6 +191,9 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 
 // storingKeepsOrder reports whether msg can wait in the retry queue, because later messages either
 // queue behind it or may overtake it.
+//
+// hold is the delivery's setting for the backoff of an ordered subscription. Its Key is the ordering key that the
+// router generates for a partition or topic, and its Unacked keeps messages in the broker instead of storing them.
 func (h *handler) storingKeepsOrder(msg *message.Message, hold delivery.Hold) bool {
 	p := &h.plan
 	switch {
@@ -196,10 +203,11 @@ func (h *handler) storingKeepsOrder(msg *message.Message, hold delivery.Hold) bo
 		return true
 	case hold.Key != "" && !hold.Unacked: // later messages queue behind its generated key
 		return true
-	case p.onBackoff == failHold:
+	case p.onBackoff == failHold: // ordering matters, and no key would keep later messages behind it
 		return false
 	case p.ordering == transport.Unknown:
-		return p.transport.Flat || p.transport.Concurrent // an unordered subscriber inside a wrapper
+		// A wrapper hides the ordering. Flat or Concurrent then indicates an unordered subscriber inside it.
+		return p.transport.Flat || p.transport.Concurrent
 	default:
 		return p.ordering == transport.Unordered
 	}
@@ -207,6 +215,10 @@ func (h *handler) storingKeepsOrder(msg *message.Message, hold delivery.Hold) bo
 
 // offerSuspension returns a function with which a subscriber checks, without blocking, whether to stop
 // consuming for a pause. It implements [transport.Handshake.OnSuspension].
+//
+// It returns nil if the store has no pauses, or if Subscribe has already returned (request.done). Message contexts
+// inherit the handshake, so such a late call comes from another subscription, which a handler has made with its
+// message's context.
 func (s *subscription) offerSuspension() (paused func() bool) {
 	cache := s.router.store.pauses
 	if cache == nil || s.request.done.Load() {
@@ -229,8 +241,8 @@ func (s *subscription) offerSuspension() (paused func() bool) {
 			return now.Has(expected)
 		}
 
-		// A handler of the embedded router has no known name until Subscribe has returned. Until
-		// then, any pause may be its own.
+		// A handler that was added to the embedded Watermill router has no known name until Subscribe has returned.
+		// Any pause may be its own, so the subscriber does not consume until the subscription is prepared.
 		return !isClosed(s.prepared)
 	}
 }

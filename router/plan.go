@@ -149,6 +149,8 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 	p.storesKeyed = p.retry.Aside != Off
 	p.resolvePolicies(cfg)
 
+	// onFailure is the strategy for an ordinary failure. A dead-letter topic takes the message before any backoff,
+	// and without a schedule of delays there is no backoff to wait for.
 	p.onFailure = p.onBackoff
 	if cfg.DeadLetter.Topic != "" {
 		p.onFailure = failTopic
@@ -198,8 +200,12 @@ func whyNoStored(cfg Config, store storeFeatures, spec handlerSpec) string {
 	return ""
 }
 
-// chooseBackoff returns how a failed message waits for its next delivery, and the reason for that
-// choice. noStored is the result of whyNoStored. The first matching case wins.
+// chooseBackoff returns how a failed message waits for its next delivery, and the reason for that choice. noStored is
+// the result of whyNoStored. The first matching case wins.
+//
+// Storing frees the subscriber for other messages, but lets those without the same ordering key overtake the failed
+// one. Holding keeps the order, but blocks them. The first four cases leave no such choice. After them, Retry.Aside
+// decides if it is set, and otherwise the subscriber's ordering.
 func (p *plan) chooseBackoff(noStored string) (failureStrategy, string) {
 	switch {
 	case p.inbox && p.transport.Inbox:
@@ -227,12 +233,15 @@ func (p *plan) chooseBackoff(noStored string) (failureStrategy, string) {
 	return failHoldUntilConcurrent, "the ordering is unknown; set SubscriberConfig.Ordered"
 }
 
-// ordersPartitions reports whether the application wants a failed record to block its whole partition.
+// ordersPartitions reports whether the application wants a failed Kafka record to block its whole partition. It asks
+// for that by demanding order (Ordered on, or Retry.Aside off) without an OrderingKey that would narrow the order.
 func (p *plan) ordersPartitions() bool {
 	return p.spec.cfg.OrderingKey == nil && (p.spec.cfg.Ordered == On || p.retry.Aside == Off)
 }
 
-// usesRecordKeys reports whether a record's key is its message's ordering key in the inbox.
+// usesRecordKeys reports whether the key of a Kafka record is its message's ordering key in the inbox. That is the
+// case if failed records are stored, ordering matters, and the application has no OrderingKey function. Later records
+// with the key then queue behind a stored record.
 func (p *plan) usesRecordKeys() bool {
 	return p.transport.Records &&
 		p.spec.cfg.OrderingKey == nil &&
@@ -265,6 +274,9 @@ var alwaysCrowded = func() chan struct{} {
 }()
 
 // resolvePolicies sets the retry policies for messages from the broker and from the inbox.
+//
+// It also sets p.acceptedBackoff. In a policy, Pauses lists the delays between deliveries, Aside stores a failed
+// message in the retry queue, and Hold limits how long a message stays unacked during such a delay.
 func (p *plan) resolvePolicies(cfg Config) {
 	const year = 365 * 24 * time.Hour
 
@@ -277,13 +289,16 @@ func (p *plan) resolvePolicies(cfg Config) {
 	withBackoff := withoutBackoff
 	withBackoff.Pauses = p.retry.backoff(cfg.Retention)
 
-	// Longest limits the delay that a handler can request with its error.
+	// Longest limits the delay that a handler can request with its error. The inbox deletes its record of a processed
+	// message after Retention.Processed, so a later retry could no longer be deduplicated. The limit is half of that
+	// time, which also covers the jitter that is added to the delay.
 	withBackoff.Longest = year
-	if cfg.Retention.Processed > 0 { // a later retry could no longer be deduplicated
+	if cfg.Retention.Processed > 0 {
 		withBackoff.Longest = min(year, cfg.Retention.Processed/2)
 	}
 
-	// With a Joiner, a held message keeps its subscriber's transaction open.
+	// Unlike holdLimit, this leaves an unknown limit at 0, which selects the default of RetryPolicy.Hold. With a
+	// Joiner, a held message keeps its subscriber's transaction open, so the limit is at most TransactionHold.
 	withBackoff.Hold = p.transport.HoldLimit
 	if p.spec.cfg.Joiner != nil {
 		withBackoff.Hold = min(cmp.Or(withBackoff.Hold, transport.TransactionHold), transport.TransactionHold)
@@ -297,6 +312,7 @@ func (p *plan) resolvePolicies(cfg Config) {
 		withBackoff.Crowded = alwaysCrowded
 	}
 
+	// A message from the broker gets the delays only if the router can also deliver its retry from the inbox.
 	p.brokerPolicy = withoutBackoff
 	if p.receivesStored && p.backsOff() {
 		p.brokerPolicy = withBackoff
@@ -305,6 +321,8 @@ func (p *plan) resolvePolicies(cfg Config) {
 	p.storedPolicy = withBackoff
 	p.storedPolicy.Aside = true // the message is already in the inbox
 
+	// Config.Accepted can define another schedule for accepted messages. Retry.Pauses and Retry.MaxAttempts take
+	// precedence over it.
 	p.reasons.backoff = "Retry.Pauses"
 	if p.retry.Pauses == nil && p.retry.MaxAttempts == 0 {
 		p.acceptedBackoff = acceptedBackoff(cfg.Accepted)
@@ -324,6 +342,9 @@ func (p *plan) holdLimit() time.Duration {
 // inspect returns what is known about how the handler's subscriber delivers messages.
 func (s handlerSpec) inspect() transport.Traits {
 	traits := transport.InspectWith(s.cfg.Transport, s.topic, middleware.DefaultAttempts, s.subscribers...)
+
+	// The subscriber has announced during Subscribe that it orders Kafka records by key. That holds even if a wrapper
+	// hides its type.
 	if s.recordSource != "" {
 		traits.OrderRecords()
 	}

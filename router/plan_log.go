@@ -74,6 +74,8 @@ func (p *plan) logFields() watermill.LogFields {
 		fields["isolation"] = p.isolation.String()
 	}
 
+	// p.ordering cannot express an order per key, so these cases replace it. Records identifies package kafka. The
+	// last case is package rabbitmq.
 	switch {
 	case p.transport.Records && p.spec.cfg.OrderingKey != nil:
 		fields["ordering"] = "by_key"
@@ -98,7 +100,9 @@ func (p *plan) logFields() watermill.LogFields {
 	return fields
 }
 
-// describeMaxAttempts returns the value of the log field max_attempts.
+// describeMaxAttempts returns the value of the log field max_attempts. It repeats the defaults of
+// [middleware.RetryPolicy.MaxAttempts]: a negative value means no limit, and 0 allows one delivery more than the
+// schedule has delays, or DefaultAttempts without a schedule.
 func (p *plan) describeMaxAttempts(policy middleware.RetryPolicy) string {
 	switch {
 	case p.onFailure == failBroker:

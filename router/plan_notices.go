@@ -51,10 +51,13 @@ func (p *plan) addInboxNotices(add addNotice, cfg Config, store storeFeatures) {
 		}
 	}
 
+	// The consumer has a former name, but the store cannot record a rename.
 	if p.inbox && p.formerName != "" && store.names == nil {
 		add(logNoFormerNames, nil)
 	}
 
+	// These three warnings concern stored messages: the store cannot deliver them, EnableAccepted turns them off
+	// although Retry.Pauses needs them, or the store has no retry queue for them.
 	acceptedOff := cmp.Or(p.spec.cfg.EnableAccepted, cfg.EnableAccepted) == Off
 	if p.inbox && store.acceptor == nil && !acceptedOff && !p.transport.Inbox {
 		add(logNoStoredMessages, nil)
@@ -66,7 +69,8 @@ func (p *plan) addInboxNotices(add addNotice, cfg Config, store storeFeatures) {
 		add(logNoRetryQueue, nil)
 	}
 
-	// Setting only MaxAttempts turns the default backoff off. That matters unless there is no retry.
+	// Setting MaxAttempts without Pauses turns the default backoff off, so the attempts follow each other without a
+	// delay. With MaxAttempts 1, there is no retry that could be delayed.
 	retriesWithoutPauses := p.retry.Pauses == nil && p.retry.MaxAttempts != 0 && p.retry.MaxAttempts != 1
 	if p.onFailure == failNack && p.backsOff() && retriesWithoutPauses {
 		add(logMaxAttemptsWithoutPauses, watermill.LogFields{"max_attempts": p.retry.MaxAttempts})
@@ -87,12 +91,16 @@ func (p *plan) addOrderingNotices(add addNotice) {
 		add(logOrderingUnknown, nil)
 	}
 
-	// Without a concurrent delivery, a held message never moves to the retry queue.
+	// With failHoldUntilConcurrent, a failed message stays unacked until a concurrent delivery shows that the
+	// subscriber is unordered. If the subscriber delivers one message at a time, that never happens, and the message
+	// blocks its queue throughout the backoff.
 	mayStaySerial := t.InFlight == 1 || (t.WrapsUnordered && !t.Concurrent)
 	if p.onFailure == failHoldUntilConcurrent && mayStaySerial && !hasOrderingKey {
 		add(logQueueBlocks, nil)
 	}
 
+	// Concurrent deliveries lose the order, unless the broker (Grouped) or the subscriber (ordersByKey) keeps related
+	// messages in sequence.
 	if ordered && t.Concurrent && !t.Grouped && !p.ordersByKey {
 		add(logOrderedButConcurrent, nil)
 	}
@@ -121,18 +129,27 @@ func (p *plan) addSubscriberNotices(add addNotice) {
 	t := &p.transport
 	parallel := p.spec.inFlight.parallel > 1
 
+	// router.Parallel opens only one subscription if several would disturb each other.
 	if t.OneSubscription && parallel {
 		add(logParallelIgnored, nil)
 	}
+
+	// The subscriber inside a wrapper is set up for the broker's dead-lettering. The router cannot rely on a wrapped
+	// subscriber, so it applies a backoff that the application has not asked for.
 	if t.WrapsDeadLetters && p.backsOff() && !p.overridesBroker() {
 		add(logDeadLettersHidden, nil)
 	}
+
+	// A wrapper around watermill-sql can pass the subscriber's transaction to the handler, while the inbox row
+	// commits in another transaction.
 	if t.WrapsSQL && p.commitsSeparately() {
 		add(logSQLWrapped, nil)
 	}
 	if t.TransientQueue {
 		add(transport.LogQueueNotDurable, nil)
 	}
+
+	// Parallel subscriptions of watermill-amqp compete for a queue's messages, which loses the order within a key.
 	if t.Competes && parallel && p.spec.cfg.OrderingKey != nil {
 		add(transport.LogCompetingConsumers, nil)
 	}
@@ -160,6 +177,10 @@ func (p *plan) addOutputNotices(add addNotice, cfg Config) {
 	spec := p.spec
 	hasTopic := spec.publishTopic != ""
 
+	// The handler has a topic to publish to, but no outbox. With an inbox, its returned messages are rejected unless
+	// AcceptOutputLoss is set, because a redelivery is skipped and could not publish them again. If they are not
+	// rejected, they need the handler's publisher. A missing publisher is then only an Advisory, which Config.Strict
+	// accepts, because a middleware may consume the messages.
 	if hasTopic && !p.outbox {
 		rejectsOutput := p.inbox && !cfg.AcceptOutputLoss
 		publisherKnown := len(spec.subscribers) > 0 // false if Watermill hides the handler from the router
@@ -172,7 +193,8 @@ func (p *plan) addOutputNotices(add addNotice, cfg Config) {
 		}
 	}
 
-	// The router may also publish to the topic to which the handler subscribes.
+	// The router may also publish to the topic to which the handler subscribes. If that route's AMQP publisher and
+	// the subscriber use different topologies, RabbitMQ can drop those messages without an error.
 	routes := cfg.routes()
 	differs, err := transport.TopologyDiffers(routeOf(routes, spec.topic).publisher, spec.subscribers...)
 	if differs {
@@ -197,6 +219,9 @@ func (p *plan) addOutputNotices(add addNotice, cfg Config) {
 		if len(routes) > 0 && target.publisher == nil {
 			add(logTopicNotForwarded, watermill.LogFields{"publish_topic": spec.publishTopic})
 		}
+
+		// The forwarder publishes the handler's messages, so the handler's own publisher is unused. Config.Strict
+		// rejects that only if the two publishers are known to differ.
 		if spec.expectsOtherPublisher(target.publisher) {
 			add(logPublisherUnused.If(spec.publisherDiffers(target.publisher)), unusedPublisherFields(spec, target))
 		}
@@ -204,6 +229,10 @@ func (p *plan) addOutputNotices(add addNotice, cfg Config) {
 }
 
 // shortenedSchedule returns the fields of logScheduleShortened, or nil if that warning does not apply.
+//
+// The warning is about a message that is dead sooner than the application may expect. Either a dead-letter topic
+// bypasses the configured Retry.Pauses, or Config.Accepted gives accepted messages a shorter schedule than the
+// default.
 func (p *plan) shortenedSchedule(cfg Config) watermill.LogFields {
 	if p.onFailure == failTopic {
 		if !p.backsOff() || len(p.retry.Pauses) == 0 {
@@ -311,6 +340,8 @@ func (p *plan) inFlightAdvice() watermill.LogFields {
 
 // couldShare reports whether the handler could process several messages in one transaction for
 // higher throughput, but has not set SubscriberConfig.Batch.
+//
+// The router uses it to suggest that setting at startup.
 func (p *plan) couldShare() bool {
 	allowsBatch := p.mode == execTransactional && p.inbox && p.spec.cfg.Joiner == nil && !p.retry.CountBeforeStart
 	return p.spec.cfg.Batch == 0 && allowsBatch && p.transport.Concurrent

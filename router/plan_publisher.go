@@ -29,9 +29,10 @@ func (s handlerSpec) expectsOtherPublisher(target message.Publisher) bool {
 		return false
 	}
 
-	// The router applies the default delays of the outer layers itself, so the first other layer must
-	// be reached. For a handler of the embedded router, any layer is enough, because the outer layers
-	// may come from AddPublisherDecorators.
+	// Narrow own to the layers of which the forwarder must use one. The outermost layers can be wrappers from
+	// delay.NewPublisher, whose delays the router applies itself. The next layer must not be bypassed, so the layers
+	// inside it do not count. For a handler that was added to the embedded Watermill router, every layer counts,
+	// because the outer layers may come from AddPublisherDecorators.
 	if s.addedThroughRouter {
 		own = own[:min(leadingDelays(own)+1, len(own))]
 	}
@@ -60,6 +61,8 @@ func (s handlerSpec) expectsOtherPublisher(target message.Publisher) bool {
 func (s handlerSpec) publisherDiffers(target message.Publisher) bool {
 	own := unwrap.Layers(s.publisher)
 	used := unwrap.Layers(target)
+
+	// This router has no publisher for the topic, so it does not publish the messages at all.
 	if len(used) == 0 {
 		return true
 	}
@@ -75,6 +78,8 @@ func (s handlerSpec) publisherDiffers(target message.Publisher) bool {
 		return true
 	}
 
+	// No wrapper is known to be bypassed, so compare the publishers inside the wrappers. If the handler's publisher
+	// writes to an outbox, it names no broker that could differ.
 	innermost := own[len(own)-1]
 	if introspect.TypeOf(innermost) == outboxPublisher {
 		return false

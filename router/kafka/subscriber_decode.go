@@ -21,8 +21,9 @@ import (
 func (q *subscription) decode(fetched *kgo.Record) *record {
 	r := new(record)
 
-	// The common case builds no Watermill message yet, because no function needs one: the record has
-	// an ID, its format is the default, and its key is the ordering key.
+	// A Watermill message is needed only as the result of a custom Unmarshaler, or as the argument of the functions
+	// that derive a message ID or an ordering key. In the common case, none of those runs, so decode builds no
+	// message.
 	id := idHeader(fetched)
 	isCommonCase := len(id) > 0 && q.cfg.Unmarshaler == (DefaultMarshaler{}) && q.rules.KeyOf == nil
 	if isCommonCase {
@@ -71,8 +72,11 @@ func (r *record) setMessage(msg *message.Message) {
 	}
 }
 
-// decodeMessage fills r through the Unmarshaler and the router's function for ordering keys. If the
-// Unmarshaler fails, r is marked as unreadable and gets the default format, so that the router can store it.
+// decodeMessage fills r through the Unmarshaler and rules.KeyOf, the router's function for ordering keys. Without
+// that function, the record's key is the ordering key.
+//
+// If the Unmarshaler fails, r is marked as unreadable and is decoded in the default format instead, so that the
+// router has a message to store as dead. Without an ID header, that message gets the ID from recordID.
 func (q *subscription) decodeMessage(r *record, fetched *kgo.Record) {
 	r.Record = describeRecord(fetched)
 	r.orderingKey = string(fetched.Key)
@@ -80,6 +84,8 @@ func (q *subscription) decodeMessage(r *record, fetched *kgo.Record) {
 	msg, err := q.unmarshal(fetched)
 	if err != nil {
 		r.unreadable = &modapi.Unreadable{Err: err, Original: encodeOriginal(fetched), Position: recordID(fetched)}
+
+		// The default format accepts every record.
 		msg, _ = DefaultMarshaler{}.Unmarshal(cloneRecord(fetched))
 		msg.UUID = cmp.Or(msg.UUID, r.unreadable.Position)
 	}
@@ -87,6 +93,9 @@ func (q *subscription) decodeMessage(r *record, fetched *kgo.Record) {
 	if q.rules.KeyOf != nil {
 		msg.SetContext(modapi.WithRecord(q.ctx, r.Record))
 		r.orderingKey = q.rules.KeyOf(msg)
+
+		// The router warns if a message's ordering key differs from the one computed here. The key of an unreadable
+		// record comes from the substitute message, so it is exempt from that comparison.
 		r.hasRouterKey = err == nil
 	}
 
@@ -151,9 +160,10 @@ func cloneRecord(r *kgo.Record) *kgo.Record {
 	return &clone
 }
 
-// cloneBoth is like [bytes.Clone] for two slices, with one allocation.
+// cloneBoth is like [bytes.Clone] for two slices, with one allocation. The first result has no spare capacity, so
+// appending to it cannot overwrite the second.
 func cloneBoth(a, b []byte) (_, _ []byte) {
-	if len(a) == 0 || len(b) == 0 { // nil differs from empty
+	if len(a) == 0 || len(b) == 0 { // bytes.Clone preserves the difference between nil and empty
 		return bytes.Clone(a), bytes.Clone(b)
 	}
 	both := slices.Concat(a, b)

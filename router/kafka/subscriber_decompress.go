@@ -63,7 +63,8 @@ func (d *decompressor) nextFetchSize(limit int32) (size int32, ok bool) {
 		return 0, false
 	}
 
-	// At the latest compression ratio, a fetch of this size expands to decompressedFetchBytes.
+	// At the latest compression ratio, a fetch of this size expands to decompressedFetchBytes. Adding 1 keeps the
+	// integer division from producing a size of 0.
 	compressed := 1 + decompressedFetchBytes*d.compressedBytes/d.expandedBytes
 	size = int32(min(int64(limit), compressed)) //nolint:gosec // at most limit
 
@@ -72,16 +73,17 @@ func (d *decompressor) nextFetchSize(limit int32) (size int32, ok bool) {
 	return size, true
 }
 
-// notePoll updates the estimate of the client's buffer after a poll. taken is the size of the polled
-// records, and left is the size that the client reports for its buffer.
+// notePoll updates d.buffered, the estimate of the client's buffer, after a poll. taken is the size of the polled
+// records, and left is the size that the client reports for its buffer, both in bytes.
 func (d *decompressor) notePoll(taken, left int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
 	d.buffered = max(d.buffered-taken, 0)
 
-	// left omits a fetch that is still being decompressed. A rejection ends that decompression, so
-	// only then can left replace the estimate.
+	// The estimate can stay too high, because records that the client discards are never polled. Without a
+	// correction, Decompress could then reject every batch. left cannot always replace the estimate, because it omits
+	// a fetch that is still being decompressed. A rejection ends that decompression, so left is used only after one.
 	if d.hasRejected {
 		d.buffered = left
 		d.hasRejected = false

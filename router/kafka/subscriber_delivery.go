@@ -49,9 +49,12 @@ func (q *subscription) deliver(r *record) {
 	q.send(r)
 }
 
-// send passes a copy of the record's message to the handler, and awaits the result in the background.
+// send passes a copy of the record's message to the handler. It then calls watch, which awaits the ack or nack in the
+// background. If the partition stops or the subscription ends first, send only frees the record's slot.
 func (q *subscription) send(r *record) {
-	// If the router cannot store an unreadable record, it is retried like a nacked one.
+	// The router normally receives an unreadable record, and stores it as dead. If no router can do that, the record
+	// is not sent. It is retried after a delay like a nacked record, and blocks its key until the Unmarshaler
+	// succeeds.
 	if r.unreadable != nil && !q.keepsUnreadable {
 		if q.member.Load().shouldLog(logUnmarshalFailed.Event, r.unreadable.Err) {
 			fields := q.logFields().Add(watermill.LogFields{"partition": r.Partition, "offset": r.Offset})

@@ -20,8 +20,8 @@ import (
 // empty UUID. Under watermill-kafka, the inbox has stored the message under that value. A derived UUID would change
 // the ID and hide duplicates, so setID leaves the UUID empty.
 func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
-	// needed: MessageID gives no usable ID without the UUID.
-	// replaced: MessageID puts another value in the place of an empty UUID.
+	// needed is true if the message has no usable ID without the derived UUID. replaced is true in the exception
+	// above. Without a MessageID function, the UUID is the ID. Otherwise UUIDUse calls that function to find out.
 	needed := true
 	replaced := false
 	msg.UUID = recordID(r)
@@ -38,13 +38,17 @@ func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
 
 	q.logDerivedOnce.Do(func() { logIDDerived.Log(q.logger, q.logFields()) })
 
-	// After a switch from another client, a middleware that fills in empty UUIDs stops working, because
-	// the UUID is no longer empty. Leaving it empty is no solution: with a middleware that only adds a
-	// prefix, all such messages would get the same ID and be lost as duplicates. Telling the two apart
-	// requires running the middlewares twice, which is unsafe if they have side effects. The subscriber only logs
-	// an error, once.
+	// The derived UUID can also change IDs in a way that setID cannot prevent:
+	//   - Under watermill-kafka, the UUID was empty, and a middleware of the application filled it in.
+	//   - The application switches to this package, which sets the derived UUID.
+	//   - The middleware leaves that UUID alone, so the inbox does not recognize a message from before the switch.
 	//
-	// Strict does not reject the record, because a reset of the offsets looks like a switch.
+	// Leaving every UUID empty is no solution. If a middleware only adds a prefix, all such messages would get the
+	// same ID and be lost as duplicates. To tell the two kinds of middleware apart, the router would have to run them
+	// twice, which is unsafe if they have side effects. setID therefore only logs an error, once.
+	//
+	// The sign of a switch is an offset that another client has committed. A reset of the group's offsets leaves the
+	// same sign, so even Config.Strict does not reject the record.
 	if needed && q.switchedClients.Load() {
 		alreadyReported := q.switchReported.Swap(true)
 		if !alreadyReported {

@@ -42,7 +42,7 @@ type member struct {
 
 	decompressor decompressor
 
-	releasing    sync.Mutex  // held throughout release
+	releasing    sync.Mutex  // serializes release, which must stop each partition only once
 	committing   sync.Mutex  // held from reading the positions to the broker's response
 	topicDeleted atomic.Bool // set by checkTopic for a recreated topic; ends the member without a commit
 	reseedOnce   sync.Once   // gives the client all seed brokers after the first failure
@@ -143,8 +143,9 @@ func (m *member) run() {
 	background.Go(func() { m.commitPeriodically(ctx) })
 	background.Go(func() { m.monitorPeriodically(ctx) })
 
-	// Only under this protocol can the offset of a partition without new records expire during a short restart.
-	if m.client.OptValue(kgo.ServerSideBalancer) == true { // the group protocol of KIP-848
+	// Under the group protocol of KIP-848, an offset's retention starts at its last commit. The offset of a partition
+	// without new records could thus expire during a short restart, unless the member repeats the commit.
+	if m.client.OptValue(kgo.ServerSideBalancer) == true {
 		background.Go(func() { m.recommitPeriodically(ctx) })
 	}
 
@@ -156,6 +157,8 @@ func (m *member) run() {
 	timer := time.AfterFunc(maxStepTimeout, m.abort)
 	defer timer.Stop()
 
+	// A grace period would be useless: either the end of the subscription has already canceled the deliveries, or
+	// their topic is gone.
 	m.release(m.assignedNumbers(), noGrace, withCommit)
 	m.client.CloseAllowingRebalance()
 	background.Wait()
@@ -233,6 +236,10 @@ func (m *member) newAssignment(client *kgo.Client, number int32) *assignment {
 
 // onOffsetsFetched is the client's callback for the group's commits, which it reads after an
 // assignment. It records where each partition starts.
+//
+// It stores the commit's offset and metadata in the assignment, and makes that offset the partition's position. The
+// offset is -1 if the group has no commit. The first fetch uses the metadata to recognize a commit of another client
+// or for a deleted topic; see [member.noteFetch].
 func (m *member) onOffsetsFetched(_ context.Context, _ *kgo.Client, response *kmsg.OffsetFetchResponse) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -329,10 +336,13 @@ func (m *member) release(numbers []int32, grace time.Duration, commit bool) {
 		}
 	}
 
-	// Cancel the remaining handlers, and wait briefly for them to return.
+	// Cancel the remaining handlers, and wait up to a second for them to return, so that a late ack is still committed.
 	for _, a := range released {
 		a.cancel()
 	}
+
+	// A handler may ignore the cancellation, so the result does not matter. Its record then stays unfinished, and the
+	// commit below does not pass it. The wait and the commit do not use m.ctx, which is already canceled at shutdown.
 	awaitIdle(context.Background(), released, m.stepTimeout/5)
 
 	if commit {

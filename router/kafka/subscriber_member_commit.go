@@ -51,8 +51,9 @@ func (m *member) metadataPrefix() string {
 	return commitPrefix + m.cluster + " topic "
 }
 
-// isForDeletedTopic reports whether a commit belongs to a deleted topic. A commit from another cluster is
-// valid, because a mirroring tool has translated it. The caller holds the mutex.
+// isForDeletedTopic reports whether a commit's metadata names this cluster but another topic ID, which means that the
+// topic was deleted and recreated since. A commit that names another cluster is valid, because a mirroring tool has
+// translated its offset. The caller holds m.mu.
 func (m *member) isForDeletedTopic(metadata string) bool {
 	if !m.topicID.isKnown() {
 		return false
@@ -83,6 +84,8 @@ func (m *member) commit(ctx context.Context) {
 	}
 
 	err := m.commitPositions(ctx)
+
+	// A canceled ctx means that the member is ending, so the error is no failure to log or count.
 	if ctx.Err() != nil {
 		return
 	}
@@ -140,6 +143,7 @@ func (m *member) commitPositions(ctx context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
+	// The partitions are still in m.assigned, because member.release needs m.committing to remove them.
 	for _, number := range accepted {
 		m.assigned[number].committed = positions[number].Offset
 	}

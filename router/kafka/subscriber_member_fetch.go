@@ -57,6 +57,9 @@ type fetchedBatch struct {
 
 // poll takes up to pollRecords records from the client and passes them to the scheduler. It returns
 // false if the topic was deleted.
+//
+// Through receive, it also updates each partition's state and can move its position. Afterwards it adjusts the
+// client's fetch size, which limits the memory for decompressed records.
 func (m *member) poll() (exists bool) {
 	ctx, cancel := context.WithTimeout(m.ctx, modapi.SuspensionTick) // to notice a pause
 	defer cancel()
@@ -67,7 +70,9 @@ func (m *member) poll() (exists bool) {
 	for _, fetch := range m.client.PollRecords(ctx, pollRecords) {
 		for _, topic := range fetch.Topics {
 			for _, p := range topic.Partitions {
-				// Until a fetch has revealed the topic's ID, the ID in this response stands in for it.
+				// isDeleted needs the ID that the client has been fetching. m.topicID is zero until the first fetch
+				// has set it, so the ID in this response stands in for it. Only this goroutine writes m.topicID, so
+				// it needs no mutex here.
 				if errors.Is(p.Err, kerr.UnknownTopicID) && m.isDeleted(cmp.Or(m.topicID, topic.TopicID)) {
 					m.client.AllowRebalance()
 					logTopicDeleted.Log(modapi.LoggerOrDefault(m.logger), p.Err, m.logFields())
@@ -111,8 +116,9 @@ func (m *member) poll() (exists bool) {
 	return true
 }
 
-// isDeleted checks whether the topic with this ID was really deleted. A fetch's UNKNOWN_TOPIC_ID does
-// not prove that, because a broker also returns it until it has learned of a new topic.
+// isDeleted asks a broker whether the topic with this ID was really deleted. A fetch's UNKNOWN_TOPIC_ID does not
+// prove that, because a broker also returns it until it has learned of a new topic. If no broker answers, isDeleted
+// returns false, and the next failed fetch repeats the check.
 func (m *member) isDeleted(id topicID) bool {
 	ctx, cancel := context.WithTimeout(m.ctx, m.stepTimeout)
 	defer cancel()
@@ -152,7 +158,8 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 	var truncated *kgo.ErrDataLoss
 	isTruncated := errors.As(err, &truncated)
 
-	// The partition is not assigned. Errors of the whole topic are left for monitor to report.
+	// Either the partition is no longer assigned, or the entry stands for an error of the whole topic, which monitor
+	// reports. There is no position to move, but a loss of records is still logged.
 	if a == nil {
 		if isTruncated {
 			fields := m.logFields().Add(watermill.LogFields{"partition": p.Partition})
@@ -163,7 +170,9 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 
 	switch {
 	case isTruncated:
-		// The error can stem from an earlier assignment, so it must not move the position forward.
+		// ResetTo is the offset at which the client would continue. The error can stem from an earlier assignment of
+		// the partition, so ResetTo can be beyond the current position. Seeking there would skip records, so the
+		// lower offset is used. An unknown position (-1) counts as 0.
 		position := max(m.scheduler.position(a.partition).Offset, 0)
 		m.seekAfterLoss(p.Partition, a, min(truncated.ResetTo, position), err)
 		err = nil
@@ -247,10 +256,11 @@ func (m *member) seekAfterLoss(number int32, a *assignment, offset int64, cause 
 	a.commitMetadata = ""
 	a.startedFromCommit = false
 	a.committed = unknownOffset
-	a.backlogEnd = 0
+	a.backlogEnd = 0 // noteFetch sets it again at the next fetch
 }
 
-// schedule decodes the records for the scheduler, and returns their size.
+// schedule decodes the records and adds them to the scheduler. It returns the size of the decoded records in bytes.
+// If the partition is released meanwhile, it adds none, because the next owner fetches them again.
 func (m *member) schedule(batch fetchedBatch) (size int) {
 	now := time.Now()
 	records := make([]*record, 0, len(batch.records))

@@ -71,8 +71,10 @@ func (m *member) refreshEnds(ctx context.Context, assigned map[int32]*assignment
 	return failing
 }
 
-// clearRecovered clears the error of each failing partition that answers and has nothing left to read.
-// Only records would otherwise clear it, because an empty fetch does not show that it has recovered.
+// clearRecovered clears the fetch error of each failing partition that answers and has nothing left to read.
+//
+// The error is normally cleared by the partition's next successful poll. An empty fetch does not show a recovery,
+// however, so a partition without new records would make Ping fail indefinitely.
 func (m *member) clearRecovered(ctx context.Context, assigned map[int32]*assignment, failing []int32) {
 	// The stable offset ends before any open transaction, whose records the member cannot read yet. A partition
 	// that does not answer is missing from the result, and keeps its error.
@@ -104,7 +106,9 @@ func (m *member) lag() map[int32]int64 {
 	return lags
 }
 
-// lagBehind returns the number of offsets from the partition's position to end. The caller holds m.mu.
+// lagBehind returns the number of offsets from the partition's position to end. The position is the offset that the
+// member would commit now. While it is unknown (-1), the count starts at the partition's oldest offset. The caller
+// holds m.mu.
 func (m *member) lagBehind(a *assignment, end int64) int64 {
 	from := max(m.scheduler.position(a.partition).Offset, a.oldest)
 	return max(end-from, 0)

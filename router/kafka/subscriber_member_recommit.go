@@ -25,6 +25,8 @@ const recommitInterval = 10 * time.Second
 // starts when the last member leaves. Under KIP-848, it starts at each offset's last commit, so even
 // a short restart could lose the offset of a partition that has been quiet for long.
 func (m *member) recommitPeriodically(ctx context.Context) {
+	// The loop runs more often than recommitInterval, because each partition has a separate due time, and a newly
+	// assigned partition is due immediately.
 	for sleep(ctx, commitInterval) {
 		err := m.recommit(ctx)
 		if err == nil {
@@ -64,7 +66,8 @@ func (m *member) recommit(ctx context.Context) error {
 		return err
 	}
 
-	// A partition can have been lost, or its position can have moved, during that request.
+	// Repeat a commit only if the broker still has the offset that this member knows, and the partition is still
+	// quiet. During the request above, the partition can have been lost, or its position can have moved.
 	positions := map[int32]kgo.EpochOffset{}
 	m.mu.Lock()
 	for number, a := range due {

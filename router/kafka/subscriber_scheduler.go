@@ -132,8 +132,9 @@ func (s *scheduler) needsRecords() bool {
 
 // isLowOnRecords reports whether few records are ready, and memory allows more. The caller holds the mutex.
 //
-// More records wait than the handlers need, because the inbox's lookups for all records that have
-// already arrived can share one query (see delivery.Summary).
+// The threshold is deliberately higher than the handlers need. The router looks in the inbox before it handles a
+// record, and one such query can serve all records that had arrived before it (see delivery.Summary). Fetching ahead
+// thus saves queries.
 func (s *scheduler) isLowOnRecords() bool {
 	return len(s.ready) < 2*s.inFlight+pollRecords && s.unfinishedBytes < maxSubscriptionBytes
 }
@@ -180,7 +181,8 @@ func (s *scheduler) add(p *partition, records []*record, next kgo.EpochOffset) {
 
 func (s *scheduler) maxRecords() int { return maxPartitionRecords + 4*s.inFlight }
 
-// seek records that fetching continues at next.
+// seek records that fetching continues at next, and lowers the positions of any unfinished records beyond it; see
+// [partition.rewind]. The member calls it after an assignment, and after the broker has lost records.
 func (s *scheduler) seek(p *partition, next kgo.EpochOffset) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -189,9 +191,12 @@ func (s *scheduler) seek(p *partition, next kgo.EpochOffset) {
 	p.next = next
 }
 
-// rewind lowers the positions of the unfinished records to at most the given offset. After the broker has truncated
-// its log, new records reuse the offsets of records that are still unfinished here. A commit of such a record's
-// original position would skip the new records before it.
+// rewind lowers the positions of the unfinished records to at most the given offset. The caller holds the scheduler's
+// mutex.
+//
+// For example, record 10 is unfinished when the broker truncates its log to offset 5, and new records get the offsets
+// from 5 on. Record 10 is still the oldest arrival, so it determines the commit. A commit of 10 would make the next
+// owner skip the new records 5 to 9, so the record's position becomes 5.
 func (p *partition) rewind(to kgo.EpochOffset) {
 	for r := p.unfinished.newest; r != nil && r.position.Offset > to.Offset; r = r.older {
 		r.position = to
@@ -261,7 +266,9 @@ func (s *scheduler) finish(r *record) {
 	s.endDelivery(r)
 }
 
-// fail ends a delivery without an ack. The record blocks its key until it is retried or its partition stops.
+// fail ends a delivery without an ack, and frees its slot. The record stays unfinished and still blocks its key, so
+// that later records with the key cannot overtake its retry. A stopped partition gets no retry, so fail then releases
+// the key, which stop has left to the running record.
 func (s *scheduler) fail(r *record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -303,8 +310,9 @@ func (s *scheduler) stop(p *partition) {
 	s.resuming = slices.DeleteFunc(s.resuming, func(l *slot) bool { return l.record.partition == p })
 	heap.Init(&s.ready)
 
-	// Only a running record keeps its key. If the partition is assigned again, the record's redelivery
-	// must wait for that handler.
+	// Release the keys of the waiting records, but not those of the running ones. The partition can be assigned to
+	// this member again while an old handler still runs. The record is then fetched again, and must queue behind that
+	// handler.
 	for r := p.unfinished.oldest; r != nil; r = r.newer {
 		if r.slot == nil {
 			s.releaseKey(r)
@@ -339,7 +347,8 @@ func (s *scheduler) releaseKey(r *record) {
 	}
 }
 
-// endDelivery frees the record's slot. If the delivery has stalled its partition, the stall ends.
+// endDelivery frees the record's slot, and withdraws any request to resume, so that the ended delivery is not granted
+// a slot later. If the delivery has stalled its partition, the stall ends, and the parked records become ready.
 func (s *scheduler) endDelivery(r *record) {
 	if i := slices.Index(s.resuming, r.slot); i >= 0 {
 		s.resuming = slices.Delete(s.resuming, i, i+1)

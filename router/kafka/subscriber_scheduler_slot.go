@@ -19,7 +19,8 @@ type slot struct {
 	delivered deliveredMessage // the delivery's message, which shares the slot's allocation
 }
 
-// Yield frees the slot. The record still blocks its key.
+// Yield stops counting the delivery toward the in-flight limit, so that another record can start while this message
+// waits unacked. The record still blocks its key.
 func (l *slot) Yield() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -52,8 +53,8 @@ func (l *slot) request() (granted <-chan struct{}) {
 
 	deliveryEnded := l.record.slot != l
 
-	// Neither case needs a free slot. A delivery that has ended must not take one, because nothing would release
-	// it.
+	// A delivery that still holds its slot can continue immediately. So can a delivery that was already acked or
+	// nacked: it must not take a slot, because nothing would release that slot again.
 	if l.held || deliveryEnded {
 		close(l.granted)
 		return l.granted
@@ -71,6 +72,8 @@ func (l *slot) request() (granted <-chan struct{}) {
 // Stall is like Yield, but also keeps the partition's other records from starting until this delivery
 // ends. It returns false, and does nothing, if the partition is already stalled or has stopped, or if
 // the delivery has ended.
+//
+// It thus preserves the order of the whole partition, while the other partitions can use the freed slot.
 func (l *slot) Stall() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -56,12 +56,19 @@ func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscrip
 		scheduler:  newScheduler(s.inFlight()),
 	}
 
-	// The router recognizes subscriptions that divide the same records by their equal sources.
+	// Each Offer call tells the router that the subscriber has a feature, and returns the router's part of it.
+	// Without a router, the results are inactive.
+	//
+	// This first offer is ordering by key. source identifies the topic and the group, so the router can recognize two
+	// subscriptions that divide the same records. The brokers are sorted, so that their order makes no difference.
 	brokers := slices.Sorted(slices.Values(s.cfg.Brokers))
 	source := fmt.Sprintf("topic %q in group %q at %v", topic, s.cfg.ConsumerGroup, brokers)
 	q.rules = modapi.OfferRecordOrder(ctx, source)
 
+	// With decodeAgain, the router can store a record that the Unmarshaler has failed on, and decode it at a replay.
 	q.keepsUnreadable = modapi.OfferDecoder(ctx, q.decodeAgain)
+
+	// The suspension tells the subscription when to stop fetching, so that a paused handler's backlog stays in Kafka.
 	ctx, q.suspension = modapi.OfferSuspension(ctx)
 	q.ctx, q.cancel = context.WithCancel(ctx)
 
@@ -104,6 +111,8 @@ func (q *subscription) run() {
 	stopObserving := modapi.ObserveLag(q.ctx, q.cfg.MeterProvider, q.cfg.ConsumerGroup, q.topic, lag)
 	defer stopObserving()
 
+	// A batch handler leaves many messages unacked together. pollAcks checks those in one goroutine, which saves a
+	// waiting goroutine for each message.
 	if q.forBatches {
 		q.toPoller = make(chan pendingAck, q.inFlight())
 		q.deliveries.Go(q.pollAcks)

@@ -53,6 +53,8 @@ func parseNodes(c wmamqp.ConnectionConfig) ([]node, error) {
 		u, _ := url.Parse(address) // ParseURI has checked the address
 		nodes[i] = node{address: address, uri: uri, hasUser: u.User != nil}
 
+		// The nodes must be interchangeable in a failover. AmqpConfig.Vhost replaces the virtual host of every
+		// address, so theirs may differ if it is set.
 		first := nodes[0].uri
 		if uri.Scheme != first.Scheme {
 			return nil, errors.New("rabbitmq: Connection.AmqpURI mixes amqp:// and amqps://, so a failover could turn encryption off; use the same scheme in every address")
@@ -74,7 +76,8 @@ func splitAddresses(list string, customDial bool) ([]string, error) {
 			return nil, errors.New("rabbitmq: Connection.AmqpURI " + listProblem)
 		}
 
-		// A custom Dial may interpret a host name such as "a,b" itself.
+		// The parser reads amqp://a,b/ as the single host "a,b". A custom Dial may interpret that name itself, so it
+		// is not split. A colon in the parsed host, as in "a:5672,b", shows a port inside a list, which is split.
 		uri, err := amqp.ParseURI(address)
 		isOneHostName := err == nil && !strings.Contains(uri.Host, ":")
 		if customDial && isOneHostName {
@@ -124,12 +127,17 @@ func hasStrayAt(address string) bool {
 
 // redactError masks the host, port and virtual host in a dial error if they may be parts of a
 // password. The resolver and the broker quote them in their errors.
+//
+// For example, the password of amqp://user:12/34@host/ contains an unescaped slash. The parser then reads the host
+// "user", the port 12 and the virtual host "34@host/".
 func (n node) redactError(err error) error {
 	if !hasStrayAt(n.address) {
 		return err
 	}
 
 	text := err.Error()
+
+	// The default virtual host, "/", is no secret, and replacing it would garble every slash in the text.
 	if n.uri.Vhost != "/" {
 		text = strings.ReplaceAll(text, n.uri.Vhost, mask)
 	}

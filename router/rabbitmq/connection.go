@@ -49,7 +49,7 @@ type connection struct {
 	redialBackOff     backoff.BackOff // backoff between dials; only one dial runs at a time
 	closed            bool
 	goroutines        sync.WaitGroup // close waits for them
-	watched           chan struct{}  // closed when watch has finished with conn
+	watched           chan struct{}  // closed when watch has finished with conn, and has counted its loss
 	undecodableLosses atomic.Int64   // connections lost to an undecodable message; see subscriber_isolate.go
 
 	blocked atomic.Bool // the broker has blocked publishers, because it is low on memory or disk space
@@ -81,6 +81,8 @@ func newConnection(
 		redialBackOff: backoff.NewConstantBackOff(redialAfter),
 	}
 
+	// Connection.Reconnect selects an exponential backoff. Its intervals are limited to the range from redialAfter to
+	// slowestRedial, and its multiplier cannot shorten them.
 	if r := cfg.Reconnect; r != nil {
 		c.redialBackOff = newBackOff(wmamqp.ReconnectConfig{
 			BackoffInitialInterval:     min(max(r.BackoffInitialInterval, redialAfter), slowestRedial),
@@ -113,6 +115,8 @@ func (c *connection) openChannel(ctx context.Context) (*amqp.Channel, error) {
 }
 
 // serverVersion returns the version that the broker has announced, or "" if it is unknown.
+//
+// A subscription that orders by key uses it to learn how the broker treats a consumer timeout.
 func (c *connection) serverVersion() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -286,7 +290,8 @@ func (c *connection) disconnect(conn *amqp.Connection, w *wire) error {
 	return conn.Close()
 }
 
-// isLost reports whether the most recent connection was lost.
+// isLost reports whether the most recent connection was lost and has not been replaced. It is false before the first
+// dial and after close.
 func (c *connection) isLost() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -16,6 +16,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file supports the application's Credentials function, which supplies the user and password for each dial,
+// so that they can be rotated. A wire is the TCP connection underneath an AMQP connection. It remembers the login
+// with which it was opened, and closing it makes the next caller dial again.
+
 // credentialsFunc is the type of the Credentials field of the publisher and subscriber.
 type credentialsFunc = func(ctx context.Context) (username, password string, err error)
 
@@ -93,6 +97,9 @@ func (e credentialsError) Is(target error) bool {
 
 // mayHaveExpired reports whether cause is a denial that expired credentials from the Credentials
 // function could explain.
+//
+// That is the broker's ACCESS_REFUSED on an open connection. A failed dial (ErrConnection) does not count, because
+// each dial fetches new credentials anyway.
 func (c *connection) mayHaveExpired(cause error) bool {
 	if c.credentials == nil || errors.Is(cause, ErrConnection) {
 		return false
@@ -136,6 +143,8 @@ func (c *connection) renewIfDenied(w *wire, cause error) (changed bool, err erro
 
 // urlFor returns the node's URL with the login's credentials. Passing them in the URL lets the
 // driver honor the auth_mechanism parameter. A nil login leaves the URL unchanged.
+//
+// If the login has no user name, the URL's user stays, so a Credentials function can supply only the password.
 func (l *login) urlFor(n node) string {
 	if l == nil {
 		return n.address

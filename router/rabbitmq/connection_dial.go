@@ -41,6 +41,9 @@ type dialResult struct {
 // The reconnect backoff applies between rounds, not between nodes. Only a lost connection causes a
 // failover. A connection therefore does not move back to a recovered node, or leave a node that is
 // cut off from the cluster but keeps its client connections open.
+//
+// dialNodes calls the Credentials function once for the whole round, and reorders c.nodes after a success. It needs
+// no mutex for that, because only one round runs at a time.
 func (c *connection) dialNodes() (*amqp.Connection, *wire, error) {
 	l, err := c.fetchLogin()
 	if err != nil {
@@ -68,6 +71,7 @@ func (c *connection) dialNodes() (*amqp.Connection, *wire, error) {
 		}
 	}
 
+	// Each iteration starts the next node's dial, if any is left, and then waits for a result or for nextNodeAfter.
 	errs := make([]error, len(nodes))
 	started := 0
 	failed := 0
@@ -127,8 +131,10 @@ func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Conn
 		defer cancel()
 	}
 
-	// Wrap the driver's network connection in a wire, and close it if ctx is canceled during the
-	// handshakes. stop ends that watch, and returns false if it has already closed the connection.
+	// The driver calls cfg.Dial and then performs the handshakes, which take no context. The function below therefore
+	// wraps the network connection in a wire, and arranges to close it when ctx is canceled. stop cancels that
+	// arrangement, and returns false if it is too late. The initial stop serves a dial that fails before it has a
+	// network connection.
 	var w *wire
 	stop := func() bool { return true }
 	cfg.Dial = func(network, address string) (conn net.Conn, err error) {

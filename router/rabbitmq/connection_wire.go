@@ -38,6 +38,7 @@ func (w *wire) Write(p []byte) (int, error) {
 		return len(p), nil
 	}
 
+	// The buffer has reached maxBuffered, or buffering has ended and p follows bytes that were still waiting.
 	return len(p), w.flush()
 }
 

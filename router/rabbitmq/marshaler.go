@@ -87,6 +87,8 @@ func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 		}
 	}
 
+	// A property that the metadata does not set can have its default under another key. For example, amqp.type
+	// defaults to the value of "name".
 	for key, from := range propertyDefaults {
 		// If the default for a property is invalid, for example too long, leave the property unset.
 		// The value is still sent as a header under its original metadata key.
@@ -95,6 +97,8 @@ func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 		}
 	}
 
+	// The header carries the UUID for Watermill's consumers. The message-id property repeats it for other consumers,
+	// unless the metadata has set that property or the UUID is too long for it.
 	p.Headers[m.uuidHeader()] = msg.UUID
 	if p.MessageId == "" && len(msg.UUID) <= maxShortString {
 		p.MessageId = msg.UUID
@@ -192,6 +196,8 @@ func (m Marshaler) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 		id = storableText(d.MessageId)
 	}
 
+	// AMQP strings can hold any bytes, but the inbox may store metadata as text. storableText therefore encodes a
+	// value in base64 if a database would reject it.
 	set := func(key, value string) {
 		if value != "" {
 			metadata[key] = storableText(value)

@@ -75,6 +75,8 @@ var deliveryMetadataKeys = map[string]bool{
 // Marshal calls the wrapped marshaler. If the message was received from RabbitMQ, its metadata can
 // contain AMQP properties, such as amqp.routing-key, and delivery history, such as x-death. Marshal
 // removes the headers that the wrapped marshaler made from those keys.
+//
+// They describe the earlier delivery, and do not apply to the new message.
 func (t tolerant) Marshal(msg *message.Message) (amqp.Publishing, error) {
 	p, err := t.Marshaler.Marshal(msg)
 	for name := range p.Headers {
@@ -92,6 +94,8 @@ func (t tolerant) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 		return nil, err
 	}
 
+	// watermill-amqp's CorrelatingMarshaler sends the UUID in the correlation-id property, which [Marshaler] does not
+	// read as an ID.
 	if t.correlated && d.CorrelationId != "" {
 		msg.UUID = storableText(d.CorrelationId)
 	}

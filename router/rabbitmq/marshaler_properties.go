@@ -112,12 +112,16 @@ const maxExpiration = 10 * 365 * 24 * 3600 * 1000
 // maxShortString is the maximum length of an AMQP short string, such as a property or a header name.
 const maxShortString = 255
 
-// setProperty sets the property of p that the metadata key represents.
+// setProperty sets the property of p that the metadata key represents. It returns [ErrInvalid] if the property cannot
+// hold the value, and ignores a key that represents no outgoing property.
 func setProperty(p *amqp.Publishing, key, value string) error {
 	if text, ok := stringProperties(p)[key]; ok {
+		// Unmarshal encodes a binary property in base64. Decode it, so that a republished message has the original
+		// bytes.
 		value = fromStorableText(value)
 		if key == MetadataExpiration {
-			// A number that is too large is not an error. It is lowered to RabbitMQ's maximum.
+			// A number that is too large is not an error, and is lowered to RabbitMQ's maximum. With ErrRange,
+			// ParseUint returns the largest uint64, so min covers that case too.
 			ms, err := strconv.ParseUint(value, 10, 64)
 			if err != nil && !errors.Is(err, strconv.ErrRange) {
 				return fmt.Errorf("%w: %s must be a non-negative whole number of milliseconds", ErrInvalid, key)
