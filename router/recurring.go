@@ -73,7 +73,7 @@ func (r Recurring) schedule() (*recurring.Schedule, error) {
 	}, err
 }
 
-// validateRecurring checks Config.Recurring.
+// validateRecurring adds each problem of Config.Recurring to p. p.Check records an error if its first argument is true.
 func (c Config) validateRecurring(p *pipeline.Problems) {
 	const maxQuoted = 100 // limits the length of a setting in an error text
 
@@ -105,11 +105,13 @@ func (c Config) validateRecurring(p *pipeline.Problems) {
 		p.Check(r.Topic == "",
 			"%s.Topic is empty; set the topic to which the messages are published", field)
 
-		// Let the outbox validate a sample message, so that a problem fails New instead of every tick.
+		// Let the outbox validate a sample message, so that a problem fails New instead of every tick. Skip that if the
+		// topic, the name or the outbox is invalid, because those problems are reported separately.
 		canCheckMessage := r.Topic != "" && nameProblem == "" && c.Outbox != nil && c.Outbox.Validate() == nil
 		if canCheckMessage {
-			// Setting DueAt skips the check of a delay in Metadata. Earlier releases start with an
-			// invalid delay, so it must not fail the startup. Each tick reports it instead.
+			// Metadata can hold a delay, which the outbox parses only if DueAt is zero. Setting DueAt skips that check
+			// on purpose: a program with an invalid delay starts with earlier releases, and must keep starting. Each
+			// tick reports the invalid delay instead.
 			now := time.Now()
 			sample := outboxstore.Envelope{Topic: r.Topic, Message: s.Message(context.Background(), now), DueAt: now}
 
@@ -124,10 +126,9 @@ type envelopeChecker interface {
 	CheckEnvelopes(envelopes ...outboxstore.Envelope) error
 }
 
-// envelopeChecker returns the outbox store. If a wrapper hides the store and its payload limit, it
-// returns a store with the highest limit.
-//
-// The check then never rejects a payload that the real store would accept.
+// envelopeChecker returns the outbox store. If an application's wrapper hides the store, its payload limit is unknown.
+// The function then returns a temporary in-memory store with the highest possible limit, so that the check never
+// rejects a payload that the real store would accept.
 func (c Config) envelopeChecker() envelopeChecker {
 	if store, ok := unwrap.As[envelopeChecker](c.Outbox); ok {
 		return store
@@ -147,6 +148,8 @@ func (c Config) newSchedules(logger watermill.LoggerAdapter) (schedules []*recur
 		s.Service = c.Service
 		s.NewService = c.NewService
 
+		// The schedule's store records which ticks were sent. If the outbox or the unit of work is in memory, there are
+		// no outbox tables for that record.
 		if inMemory || c.UnitOfWork.Dialect().Name == "memory" {
 			s.Store = recurring.InMemory(c.UnitOfWork, s.Name)
 		} else {
@@ -159,9 +162,10 @@ func (c Config) newSchedules(logger watermill.LoggerAdapter) (schedules []*recur
 	return schedules
 }
 
-// scheduleLoops returns a worker for each schedule, unless package routertest runs the router.
+// scheduleLoops returns a worker for each schedule. A worker sends ticks once all handlers have subscribed.
 //
-// In that case it hands the schedules to the harness, which sends their ticks on its own clock.
+// If package routertest runs the router, ctx carries its driver. scheduleLoops then returns no workers, and registers
+// the schedules with that driver, which sends their ticks on the test's clock.
 func (r *Router) scheduleLoops(ctx context.Context) (loops []func(context.Context) error) {
 	for _, s := range r.schedules {
 		if driver := testhook.In[testhook.Driver](ctx); driver != nil {
@@ -170,6 +174,7 @@ func (r *Router) scheduleLoops(ctx context.Context) (loops []func(context.Contex
 		}
 
 		loops = append(loops, r.afterStartup(func(ctx context.Context) error {
+			// The application's context may carry a transaction. Detach removes it, so that the ticks do not join it.
 			s.Run(uow.Detach(ctx))
 			return nil
 		}))

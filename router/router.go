@@ -101,6 +101,9 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 		logger = logline.Unset{}
 	}
 
+	// The policy collects the warnings about the setup, so that Config.Strict can fail the startup. applyPolicy and
+	// applyName attach the policy and the router's name to logger, and also to the loggers in cfg. Both need the
+	// loggers that setDefaults fills in.
 	cfg.setDefaults(logger)
 	policy := cfg.policy()
 	logger = cfg.applyPolicy(policy, logger)
@@ -146,6 +149,8 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 		logSharedOutbox.Log(logger, nil)
 	}
 
+	// Install the decorators and the outer stages before the application can add a middleware, so that those stages run
+	// outside its middlewares.
 	r.attach()
 	return r, nil
 }
@@ -162,6 +167,8 @@ func (r *Router) Run(ctx context.Context) error {
 		return ErrUsed
 	}
 	defer close(r.done)
+
+	// Repeated log lines are summarized periodically. Flush logs the counts that are still pending.
 	defer logline.Flush(r.logger)
 
 	// No handler has subscribed and no worker runs yet, so a failure here needs no shutdown.
@@ -178,13 +185,15 @@ func (r *Router) Run(ctx context.Context) error {
 	defer cancel()
 	r.runCanceled = ctx.Done()
 
+	// The workers ignore the cancellation of ctx, and run until background.stop is called below. The forwarders can
+	// therefore still publish the messages of handlers that finish during the shutdown.
 	background := r.startWorkers(ctx)
 	background.start(context.WithoutCancel(ctx), "pauses", r.watchPauses)
 
 	runErr := r.runEmbedded(ctx)
 
-	// Watermill's router also returns when every subscription has ended, so the shutdown may not have
-	// been signaled yet.
+	// Watermill's router also returns when every subscription has ended, so the shutdown may not have been signaled
+	// yet. Close r.closing and r.ending, and then wait until no subscription passes messages to a handler.
 	r.beginClosing()
 	r.endOnce.Do(func() { close(r.ending) })
 	r.pumps.Wait()
@@ -199,6 +208,7 @@ func (r *Router) Run(ctx context.Context) error {
 	err = errors.Join(err, errors.Join(r.failures...))
 	r.mu.Unlock()
 
+	// If a worker has panicked, repeat the panic in the caller's goroutine now that the shutdown is complete.
 	background.rethrowPanic()
 	return err
 }
@@ -209,7 +219,8 @@ func (r *Router) runEmbedded(ctx context.Context) error {
 	var closer sync.WaitGroup
 	closer.Go(func() { r.closeWhenAsked(ctx, returned) })
 
-	// These plugins are added only now, so that they run after the application's plugins.
+	// Watermill runs its plugins in order, just before it starts the handlers. These three are added last, so that they
+	// take account of the handlers, decorators and middlewares that the application's plugins add.
 	r.AddPlugin(r.countHandlers, r.dismissUnstarted, wrapEmbedded)
 	err := r.Router.Run(ctx)
 
@@ -231,6 +242,8 @@ func (r *Router) fail(err error) {
 
 // addUnlessClosing adds 1 to each WaitGroup and returns true. If the router is closing, it adds nothing and
 // returns false, because Run may already have finished waiting for the groups.
+//
+// beginClosing also holds r.mu, so the shutdown cannot begin between the check and the additions.
 func (r *Router) addUnlessClosing(groups ...*sync.WaitGroup) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -40,8 +40,8 @@ func (h *handler) serve(consumer, topic string) {
 	}
 }
 
-// servedConsumer returns the consumer whose stored messages the handler's subscriber delivers. It
-// returns "" if there is none, or if a wrapper merges several.
+// servedConsumer returns the consumer whose stored messages the handler receives, as recorded by serve. It returns ""
+// if there is none, or if there are several because the application's wrapper merges subscribers.
 func (h *handler) servedConsumer() (consumer string) {
 	h.router.mu.Lock()
 	defer h.router.mu.Unlock()
@@ -72,7 +72,8 @@ func (r *Router) serves(b inboxstore.Backlog) bool {
 	return false
 }
 
-// matches reports whether a identifies the messages of b. The backlog's topic may be escaped.
+// matches reports whether a identifies the messages of b. An empty topic on either side matches every topic. The topic
+// of b comes from stored rows, in which non-ASCII characters can be escaped, so both spellings are compared.
 func (a queueAddress) matches(b inboxstore.Backlog) bool {
 	if a.consumer != b.Consumer {
 		return false
@@ -84,8 +85,9 @@ func (a queueAddress) matches(b inboxstore.Backlog) bool {
 	return a.topic == b.Topic || storage.EscapeASCII(a.topic) == b.Topic
 }
 
-// watchBacklog logs the consumers and topics that have messages in the inbox tables but no handler
-// in this router. After the check at startup, it logs only those whose messages are overdue.
+// watchBacklog is a background worker that logs the consumers and topics that have messages in the inbox tables but no
+// handler in this router. It checks at startup, and then every backlogPeriod for overdue messages only. It always
+// returns nil, because a failed check is only logged.
 func (r *Router) watchBacklog(ctx context.Context) error {
 	if r.store.backlog == nil {
 		return nil
@@ -97,6 +99,8 @@ func (r *Router) watchBacklog(ctx context.Context) error {
 		limited, done := timeout.Start(ctx)
 		backlog, err := r.store.backlog.Backlog(limited)
 		done()
+
+		// Handlers stop during a shutdown, so their messages would appear to have no handler.
 		if r.isClosing() {
 			return nil
 		}
@@ -129,6 +133,8 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[queueAdd
 		overdue := b.Stalled > backlogPeriod
 		fields := watermill.LogFields{"consumer": b.Consumer, "topic": b.Topic, "waiting": b.Pending, "dead": b.Dead}
 
+		// At startup, a consumer whose name could be this service's gets the warning even if it is not overdue. Any
+		// other consumer probably belongs to another service that shares the tables, and gets a different line.
 		switch {
 		case startup && r.renamedFrom(b.Consumer) != "": // warnOfFormerBacklog has logged it
 		case overdue, startup && rowformat.MayBelongTo(b.Consumer, r.cfg.naming("", "")):
@@ -153,6 +159,9 @@ func (r *Router) readFormerBacklog(ctx context.Context) (err error) {
 	}
 
 	r.formerBacklog, err = r.store.backlog.Backlog(ctx)
+
+	// A failed query is ignored, unless Config.Strict rejects this warning. The startup then fails, because the setup
+	// could not be checked.
 	return r.failIfUnchecked(r.logger, logBacklogFormerName, err)
 }
 

@@ -25,6 +25,8 @@ import (
 func (r *Router) Close() error {
 	r.beginClosing()
 
+	// If Run has not been called, setting r.used keeps it from starting. Run would have closed r.done, so close it
+	// here, or a second Close would block.
 	neverRan := r.used.CompareAndSwap(false, true)
 	if neverRan {
 		close(r.done)
@@ -35,11 +37,12 @@ func (r *Router) Close() error {
 	return nil
 }
 
-// closeWhenAsked closes Watermill's router when Close is called or ctx is canceled. Without that, a
-// Watermill router that has no handlers would not stop.
+// closeWhenAsked closes Watermill's router when Close is called or ctx is canceled. Without that, a Watermill router
+// that has no handlers would not stop. returned is closed when that router's Run has returned, which leaves nothing to
+// close.
 //
-// It first waits until that router is running, because Watermill's Close blocks on handlers that
-// have not started.
+// closeWhenAsked first waits until that router is running, because Watermill's Close blocks on handlers that have not
+// started.
 func (r *Router) closeWhenAsked(ctx context.Context, returned <-chan struct{}) {
 	select {
 	case <-r.Running():
@@ -65,6 +68,8 @@ func (r *Router) closeWhenAsked(ctx context.Context, returned <-chan struct{}) {
 // closeEmbedded closes Watermill's router, which waits for every handler that was added, even if it
 // never started. Such handlers are therefore started first, without a subscription.
 func (r *Router) closeEmbedded(ctx context.Context) error {
+	// With r.dismissing set, RunHandlers gives each unstarted handler a noSubscriber; see dismissUnstarted. The lock
+	// keeps unlessClosed from adding a handler that RunHandlers would miss.
 	r.adding.Lock()
 	r.dismissing.Store(true)
 	_ = r.Router.RunHandlers(ctx) // if a decorator cannot be applied, Close reports its timeout
@@ -104,6 +109,8 @@ func newStoppedHandler() *message.Handler {
 // dismissUnstarted is a Watermill plugin for closeEmbedded. It adds a decorator that replaces the subscriber of a
 // handler that starts during the shutdown with noSubscriber. The decorator is the outermost, so that the
 // application's decorators cannot reject or delay the subscription.
+//
+// The decorator sets r.dismissed, so that RunHandlers reports that the handler did not start.
 func (r *Router) dismissUnstarted(embedded *message.Router) error {
 	embedded.AddSubscriberDecorators(func(s message.Subscriber) (message.Subscriber, error) {
 		if !r.dismissing.Load() {
@@ -140,8 +147,11 @@ func (r *Router) beginClosing() {
 // isClosing reports whether the shutdown has begun, or the context of Run was canceled.
 func (r *Router) isClosing() bool { return isClosed(r.closing) || isClosed(r.runCanceled) }
 
-// awaitGroupMembers waits until no handler of package kafka is running, or until the timeout. Each Kafka
-// subscription is a group member. The departure of a member starts a rebalance, which would cancel those handlers.
+// awaitGroupMembers waits until no handler of package kafka is running, or until the timeout. Those handlers are the
+// ones with transport.Records set.
+//
+// Each Kafka subscription is a member of a consumer group. If one subscription left while another's handler was still
+// running, the group would rebalance, and that would cancel the running handler.
 func (r *Router) awaitGroupMembers(timeout <-chan time.Time) {
 	r.mu.Lock()
 	handlers := slices.Collect(maps.Keys(r.handlers))
@@ -172,6 +182,8 @@ func (r *Router) closeSubscribersAndPublishers() error {
 	r.closePublishers = nil
 	r.mu.Unlock()
 
+	// Some subscriptions wait for r.releasing before they end. The steps below run in goroutines, so that this function
+	// can return at the deadline even if a Close blocks.
 	close(r.releasing)
 	deadline := time.Now().Add(r.cfg.CloseTimeout + time.Second)
 
@@ -183,6 +195,8 @@ func (r *Router) closeSubscribersAndPublishers() error {
 		// cannot be closed during Subscribe. The contexts of those calls are already canceled, so
 		// they should return soon.
 		awaitClosed(startGoroutine(r.subscribing.Wait), briefly)
+
+		// Some subscriptions would lose a message if their subscriber were closed before they end.
 		r.awaitDiscarding(briefly)
 
 		r.closeInTurn(subscribers, r.cfg.CloseTimeout/4)

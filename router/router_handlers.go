@@ -39,6 +39,7 @@ func (r *Router) AddHandler(
 	}
 	subscriber = r.register(spec, subscriber, handlerFunc != nil)
 
+	// The publisher may be nil with an outbox, so Watermill gets a placeholder.
 	if publisher == nil {
 		publisher = noPublisher{}
 	}
@@ -49,8 +50,9 @@ func (r *Router) AddHandler(
 	})
 }
 
-// withInnerStages wraps a handler's function in the stages that run inside the application's middlewares:
-// the transaction, the inbox and the outbox.
+// withInnerStages wraps a handler's function in the stages that run inside the application's middlewares: the
+// transaction, the inbox and the outbox. The argument of innerStages selects the handlers that get the stages, and here
+// selects all.
 var withInnerStages = innerStages(func(*handler) bool { return true })
 
 // AddConsumerHandler adds a handler that returns no messages, like Watermill's AddConsumerHandler.
@@ -111,11 +113,14 @@ func (r *Router) AddBatchHandler(
 	fn middleware.BatchFunc,
 ) *message.Handler {
 	spec := handlerSpec{name: handlerName, topic: subscribeTopic, publishTopic: cfg.PublishTopic, batch: &cfg}
+
+	// A subscriber that supports it raises its in-flight limit, so that a batch can fill.
 	subscriber = forBatches(subscriber, cmp.Or(cfg.MaxMessages, middleware.DefaultBatch))
 	subscriber = r.register(spec, subscriber, fn != nil)
 
-	// The function that collects the batches needs the handler's plan, so it is built at the first
-	// message. It calls fn instead of a next handler.
+	// The function that collects the batches needs the handler's plan, which exists only once the handler has
+	// subscribed. perHandler therefore builds it at the first message. The result is a middleware that calls fn and
+	// ignores its next handler, so nil is passed for that below.
 	batching := perHandler(func(h *handler, _ message.HandlerFunc) message.HandlerFunc {
 		return pipeline.Wrap(h.batchHandler(fn), h.stages.Inner())
 	})
@@ -129,6 +134,8 @@ func (r *Router) AddBatchHandler(
 // A handler that fails to start is not retried. It can be added again after
 // [message.Handler.Stopped].
 func (r *Router) RunHandlers(ctx context.Context) (err error) {
+	// closeEmbedded holds r.adding while it dismisses the unstarted handlers. The lock waits for that to finish, so
+	// that r.dismissed is up to date below.
 	r.adding.Lock()
 	closed := r.dismissing.Load()
 	r.adding.Unlock()
@@ -138,6 +145,8 @@ func (r *Router) RunHandlers(ctx context.Context) (err error) {
 	if !closed {
 		err = r.Router.RunHandlers(ctx)
 	}
+
+	// A handler that was added or started during the shutdown never subscribes. Report that once.
 	if err == nil && r.dismissed.Swap(false) {
 		err = fmt.Errorf("router: start handlers: %w", errClosedMeanwhile)
 	}
@@ -145,7 +154,8 @@ func (r *Router) RunHandlers(ctx context.Context) (err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	// Watermill does not see the errors of subscriptions, because guard.Subscribe records them here.
+	// guard.Subscribe hides a failed subscription from Watermill, and records the error in r.failures. Return those
+	// errors and clear them, so that Run does not return them again.
 	err = errors.Join(append(r.failures, err)...)
 	r.failures = nil
 	return err
@@ -156,12 +166,14 @@ func (r *Router) RunHandlers(ctx context.Context) (err error) {
 func (r *Router) register(spec handlerSpec, subscriber message.Subscriber, hasFunction bool) message.Subscriber {
 	spec.addedThroughRouter = true
 
-	// The wrapper reports the handler as it was added. The inner wrappers add their settings when
-	// Subscribe reaches them. The closure also sees the later change to asAdded.missing.
+	// There are two copies of the spec. asAdded has only what the caller has passed. At Subscribe, the outer wrapper
+	// reports that copy, and inner wrappers such as Parallel then add their settings to it. The closure captures the
+	// variable, so it also sees asAdded.missing, which is set below.
 	asAdded := spec
 	outer := configure(subscriber, func(s *handlerSpec) { *s = asAdded })
 
-	// The startup checks run before Subscribe, so collect the settings that are already visible.
+	// The startup checks run before Subscribe, so the second copy gets the wrappers' settings now, as far as they are
+	// visible.
 	spec.applyWrappers(outer)
 
 	// The methods that add handlers return no error, so the validation at startup reports a nil argument.
@@ -215,11 +227,14 @@ func (r *Router) reserveConsumer(h *handler) error {
 			return err
 		}
 
+		// plan.consumer is the name under which the inbox deduplicates.
 		if h.hasConsumer() && other.plan.inbox && other.plan.consumer == p.consumer {
 			return fmt.Errorf("router: the consumer name %q of topic %q is already used by a handler of topic %q, so the handlers would skip each other's messages; give each handler a unique SubscriberConfig.Consumer",
 				p.consumer, p.spec.topic, other.plan.spec.topic)
 		}
 
+		// Records marks a Kafka subscriber, and recordSource identifies its topic and consumer group. Kafka would
+		// divide the partitions between the two handlers.
 		if p.transport.Records && other.plan.spec.recordSource == p.spec.recordSource {
 			return fmt.Errorf("router: the handlers %q and %q both consume %s, so each would miss the other's messages; give each handler a subscriber with its own ConsumerGroup",
 				other.plan.spec.name, p.spec.name, p.spec.recordSource)
@@ -230,7 +245,8 @@ func (r *Router) reserveConsumer(h *handler) error {
 	return nil
 }
 
-// releaseConsumer frees the consumer name, so that a stopped handler can be added again.
+// releaseConsumer removes h from the running handlers. That frees its consumer name, so that a stopped handler can be
+// added again.
 func (r *Router) releaseConsumer(h *handler) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

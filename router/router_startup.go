@@ -32,6 +32,9 @@ const checkTimeout = 30 * time.Second
 // checkSetup validates the handlers' settings, the database connection and the schema, so that problems
 // fail startup instead of the first message. Handlers that were added directly to the embedded
 // Watermill router are validated later, when they subscribe.
+//
+// It also logs warnings about the database, loads the cache of pauses, and stores the inbox's backlog in
+// r.formerBacklog for finishStartup.
 func (r *Router) checkSetup(parent context.Context) error {
 	ctx, cancel := r.checkContext(parent)
 	defer cancel()
@@ -42,6 +45,7 @@ func (r *Router) checkSetup(parent context.Context) error {
 
 	couldShare, errs := r.checkHandlers(specs)
 
+	// The remaining checks need the database, and would only repeat this error.
 	if err := r.cfg.UnitOfWork.Ping(ctx); err != nil {
 		errs = append(errs, fmt.Errorf("router: the database is unavailable: %w", err))
 		return pipeline.JoinDistinct(errs...)
@@ -61,7 +65,8 @@ func (r *Router) checkSetup(parent context.Context) error {
 	unsupported := r.warnOfDatabase(ctx)
 
 	if r.store.pauses != nil {
-		// A paused consumer should not begin to consume.
+		// readPauses fills the cache of pauses before any handler subscribes, so that a paused consumer does not begin
+		// to consume. Unsupported is set if pauses are unavailable, which is only logged.
 		if err := r.readPauses(ctx).Unsupported; err != nil {
 			logPausesUnavailable.Log(r.logger, watermill.LogFields{"err": err.Error()})
 		}
@@ -82,9 +87,11 @@ func (r *Router) checkSetup(parent context.Context) error {
 	return nil
 }
 
-// finishStartup runs once all handlers have subscribed. It reports the warnings of the startup, and
-// fails the startup if Config.Strict rejects any. Otherwise it records the consumers' new names.
-// Concurrent calls wait for the first.
+// finishStartup runs once all handlers have subscribed. It ends the collection of warnings, and fails the startup if
+// Config.Strict rejects any. Otherwise it logs a summary of them. Concurrent calls wait for the first.
+//
+// A successful startup also stores the time at which Config.Service has renamed each consumer; see recordNames. That
+// comes last, because after a failed startup the previous release keeps running under the former names.
 func (r *Router) finishStartup() {
 	r.startupEnd.Do(func() {
 		ctx, cancel := r.checkContext(context.Background())
@@ -115,6 +122,7 @@ func (r *Router) failStartup(ctx context.Context, err error) {
 	// limit. Wait until the messages near that limit are stored in the inbox.
 	r.awaitRescues(ctx, r.closing)
 
+	// fail begins the shutdown only if Watermill's router is not running yet, but finishStartup can run after that.
 	r.fail(err)
 	r.beginClosing()
 }
@@ -124,6 +132,7 @@ func (r *Router) failStartup(ctx context.Context, err error) {
 func (r *Router) checkContext(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(parent, checkTimeout)
 
+	// r.runCanceled is still nil during checkSetup, whose parent is the context of Run. A nil channel is never ready.
 	asked := r.runCanceled // Run can set the field while the goroutine is running
 	go func() {
 		defer cancel()
@@ -145,6 +154,8 @@ func (r *Router) warnOfDatabase(ctx context.Context) (unsupported string) {
 		logDatabaseCheckFailed.Log(r.logger, watermill.LogFields{"err": err.Error()})
 	}
 
+	// Each kind of problem has its own log event, so that an application can accept one kind under Config.Strict. An
+	// Advisory never fails the startup.
 	for _, w := range warnings {
 		fields := watermill.LogFields{"check": w.Check, "cause": w.Cause, "remedy": w.Remedy}
 		switch w.Check {
@@ -164,6 +175,8 @@ func (r *Router) warnOfDatabase(ctx context.Context) (unsupported string) {
 		}
 	}
 
+	// Services do not wait for an index on a large table, so an index can be missing although the schema check has
+	// passed.
 	if sqlrun.New(r.cfg.UnitOfWork).LacksIndexes(ctx) {
 		logIndexesMissing.Log(r.logger, nil)
 	}
@@ -171,9 +184,12 @@ func (r *Router) warnOfDatabase(ctx context.Context) (unsupported string) {
 	return unsupported
 }
 
-// checkHandlers validates the settings of the registered handlers, and returns the consumers that
-// could benefit from SubscriberConfig.Batch. An application's subscriber wrapper can hide settings
-// from this check, so each handler is validated again when it subscribes.
+// checkHandlers validates the settings of the registered handlers, and rejects two handlers with the same consumer. An
+// application's subscriber wrapper can hide settings from this check, so each handler is validated again when it
+// subscribes.
+//
+// couldShare lists the consumers that could benefit from shared transactions (SubscriberConfig.Batch). checkSetup logs
+// them as a hint.
 func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs []error) {
 	handlers := map[string]string{} // handler names by consumer
 	for _, spec := range specs {
@@ -237,11 +253,13 @@ func (r *Router) inspectDependencies(ctx context.Context) {
 	logline.IfUnreadable(r.logger, introspect.CheckContexts(),
 		"A failed message of an ordered subscriber stays unacked during its backoff, and a retry lacks Kafka's context values.")
 
-	// Unless Config.Strict must fail the startup, the listener's own warning is enough.
+	// The listener for notifications logs this warning itself if it cannot read the driver, but that can be too late to
+	// fail the startup. Check the driver here only if Config.Strict rejects the warning.
 	if logline.Unreadable.Rejected(r.logger) {
 		backend.Of(work).Notifier().CheckDriver(ctx, r.logger)
 	}
 
+	// Only the MySQL dialect and its copies are stepwise.
 	if work.Dialect().Stepwise() {
 		logline.IfUnreadable(r.logger, r.checkMySQLErrors(ctx),
 			"MySQL error numbers are parsed from the error text. If that fails, mysqluow assumes that the transaction was rolled back.")

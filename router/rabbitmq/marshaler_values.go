@@ -53,7 +53,8 @@ func headerText(value any) string {
 	}
 }
 
-// jsonValue converts a header value to a value that JSON can encode.
+// jsonValue converts a header value to a value that JSON can encode. Integers and booleans keep their types, so that
+// they appear without quotes. Strings, bytes, times and decimals become the same text as in a top-level header.
 func jsonValue(value any) any {
 	switch v := value.(type) {
 	case nil, bool, int, int8, int16, int32, int64, uint8, uint16, uint32, uint64:
@@ -139,6 +140,7 @@ const base64Prefix = "base64:"
 // storableText returns s if every database can store it as text. Otherwise it returns s in base64,
 // prefixed with base64Prefix.
 func storableText(s string) string {
+	// TextFault reports invalid UTF-8 and NUL bytes. math.MaxInt disables its check of the length.
 	if inbox.TextFault(s, math.MaxInt) == "" {
 		return s
 	}
@@ -148,6 +150,8 @@ func storableText(s string) string {
 // metadataKey converts a header name to a metadata key. It adds the prefix "header." to names that would
 // have a special meaning if the message were republished: a name that starts with "amqp." would
 // become an AMQP property, and CC or BCC would make the broker route extra copies again.
+//
+// It also replaces invalid UTF-8 and NUL bytes in the name with "?".
 func metadataKey(name string) string {
 	// The inbox may store the key as text, which cannot hold invalid UTF-8 or a NUL byte in every database.
 	name = strings.ToValidUTF8(name, "?")

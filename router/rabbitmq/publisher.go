@@ -111,6 +111,8 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 	}
 	defer p.calls.Done()
 
+	// Each batch writes its messages' results into errs. The batches are sent in the order of the messages, and a batch
+	// does not have to be confirmed before the next one is sent.
 	errs := make([]error, len(messages))
 	var waits sync.WaitGroup
 	for next := 0; next < len(messages); {
@@ -147,11 +149,13 @@ func (p *Publisher) send(b *batch) (unsent int) {
 	}
 	releaseSlots := func() { p.slots.Release(n) }
 
-	// admit waits while a suspect is in flight or, if this batch is a suspect, until no other batch is. The
-	// admission and the slots are held until b.wait has the results.
+	// A suspect must be the only message in flight. admit therefore makes a suspect wait for all other batches, and
+	// makes other batches wait for a suspect. The batch holds its admission and its slots until b.wait has the results.
 	endAdmission := p.admit(b)
 	b.cleanups = append(b.cleanups, releaseSlots, endAdmission)
 
+	// A broker that is low on memory or disk space stops reading from publishers. Fail now, instead of waiting for
+	// ConfirmTimeout.
 	if p.connection.blocked.Load() {
 		b.fail(outboxstore.Unavailable(ErrBlocked))
 		return 0
@@ -176,12 +180,16 @@ func (p *Publisher) send(b *batch) (unsent int) {
 
 // prepareChannel returns the channel, after opening it and declaring the batch's exchange if necessary. Only
 // one caller at a time does either.
+//
+// A new channel replaces p.channel and resets p.declared. The broker may have closed the previous channel because an
+// exchange was missing, so every exchange is declared again.
 func (p *Publisher) prepareChannel(b *batch) (*confirmChannel, error) {
 	if channel := p.readyChannel(b.exchange); channel != nil {
 		return channel, nil
 	}
 
 	select {
+	// p.opening serves as a mutex whose wait can be canceled, because a dial can outlast the batch's context.
 	case p.opening <- struct{}{}:
 		defer func() { <-p.opening }()
 	case <-b.ctx.Done():

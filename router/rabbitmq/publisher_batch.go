@@ -12,8 +12,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// batch is a group of messages from one Publish call that are sent together. They share the
-// overhead of sending and of waiting for confirmations.
+// batch is a group of messages from one Publish call that are sent together. They share the overhead of sending and of
+// waiting for confirmations.
+//
+// [Publisher.nextBatch] builds a batch, [Publisher.send] sends it, and [batch.wait] stores the results and releases its
+// resources. Each error is classified for the outbox forwarder: Rejected blames the message, Busy its destination, and
+// Unavailable the broker or the connection.
 type batch struct {
 	publisher            *Publisher
 	ctx                  context.Context // the messages' context, limited by ConfirmTimeout
@@ -84,7 +88,9 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 			continue
 		}
 
-		// A suspect needs a separate batch, so it is left for the next one unless it is the first.
+		// A suspect is a message that may have made the broker close a channel. It must be published alone, so that
+		// another close can be attributed to it. If the batch is still empty, the suspect becomes its only message, and
+		// checkSuspect removes it from p.suspects. Otherwise the batch ends here, and the next batch takes the suspect.
 		k := returnKey{id: publishing.MessageId, exchange: b.exchange, routingKey: b.routingKey}
 		isFirst := len(b.publications) == 0
 		suspected := p.checkSuspect(k, isFirst)
@@ -109,7 +115,9 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 	return b
 }
 
-// marshal marshals a message and checks it against the AMQP limits.
+// marshal marshals a message and checks it against the AMQP limits. The check precedes the send, because a message that
+// exceeds a limit can close the connection, which fails all other messages in flight. If the marshaler sets no message
+// ID, marshal uses the UUID.
 func (p *Publisher) marshal(b *batch, msg *message.Message) (amqp.Publishing, error) {
 	if len(b.exchange) > maxShortString || len(b.routingKey) > maxShortString {
 		return amqp.Publishing{}, fmt.Errorf("%w: the exchange name has %d bytes and the routing key has %d, but the limit for each is %d",
@@ -139,8 +147,9 @@ func (p *Publisher) marshal(b *batch, msg *message.Message) (amqp.Publishing, er
 	return publishing, nil
 }
 
-// dropOversized rejects messages whose headers and properties exceed the negotiated frame size. The
-// broker would close the connection if it received such a message.
+// dropOversized removes the messages whose headers and properties exceed the negotiated frame size from the batch, and
+// sets their results to a rejection. The broker would close the connection if it received such a message. marshal
+// cannot check this limit, because it is known only once the connection is open.
 func (b *batch) dropOversized(maxFrameSize int) {
 	if maxFrameSize <= 0 || maxFrameSize >= maxHeaderBytes+maxPropertyBytes { // no limit, or every valid message fits
 		return
@@ -159,8 +168,8 @@ func (b *batch) dropOversized(maxFrameSize int) {
 	})
 }
 
-// wait blocks until the broker has acked or nacked every message, or the batch's context is done.
-// It then stores the results.
+// wait blocks until the broker has acked or nacked every message, or the batch's context is done. It then stores the
+// results and releases the batch's resources. A message without a confirmation was not sent, and already has its error.
 func (b *batch) wait() {
 	defer b.finish()
 	if b.channel == nil {
@@ -178,8 +187,9 @@ func (b *batch) wait() {
 		}
 	}
 
-	// The broker returns an unroutable message before it confirms it. This receive ensures that such
-	// returns have been recorded.
+	// The broker returns an unroutable message before it confirms it, but another goroutine records the returns. That
+	// goroutine sends on returnsRead only between two returns, so after this receive, hasReturned is accurate for every
+	// confirmed message.
 	<-b.channel.returnsRead
 
 	for _, m := range b.publications {
@@ -189,11 +199,13 @@ func (b *batch) wait() {
 	}
 }
 
-// outcome returns the result of a message that was sent, classified for the outbox forwarder. It does not wait.
+// outcome returns the result of a message that was sent, classified for the outbox forwarder. It does not wait, but it
+// has side effects in two cases:
 //
-// If the confirmation is still missing, outcome leaves it with the channel, because the message can yet make the
-// broker close that channel. If the channel has closed, [confirmChannel.closeError] can also record the message as
-// a suspect, or close the connection to renew its credentials.
+//   - If the confirmation is still missing, outcome adds it to the channel's unawaited list. The message can still
+//     make the broker close the channel, and another message must not be blamed for that.
+//   - If the channel has closed, [confirmChannel.closeError] can record the message as a suspect, or close the
+//     connection to renew its credentials.
 func (b *batch) outcome(m *publication) error {
 	select {
 	case <-m.confirmation.Done():

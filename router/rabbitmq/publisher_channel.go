@@ -68,6 +68,9 @@ func newConfirmChannel(ctx context.Context, conn *connection) (*confirmChannel, 
 	}
 
 	c.freed = sync.NewCond(&c.mu)
+
+	// This Go channel must be unbuffered. The driver then processes a confirmation only after readReturns has received
+	// the preceding return, and returnsRead relies on that order.
 	returns := channel.NotifyReturn(make(chan amqp.Return))
 	conn.goroutines.Go(func() { c.readReturns(returns) })
 	return c, nil
@@ -76,6 +79,9 @@ func newConfirmChannel(ctx context.Context, conn *connection) (*confirmChannel, 
 // publish sends the messages of a batch. It stops before a message that has the same ID, exchange
 // and routing key as a message in flight, because the two could not be told apart if the broker
 // returned one as unroutable. It returns the number of messages left for the next batch.
+//
+// publish does not wait for the broker. It sets b.channel, and gives each message either a pending confirmation for
+// [batch.wait], or an error as its result. With mandatory, the broker returns a message that no queue receives.
 func (c *confirmChannel) publish(b *batch, mandatory bool) (unsent int) {
 	b.channel = c
 	unsent = c.addInFlight(b)
@@ -110,15 +116,16 @@ func (c *confirmChannel) addInFlight(b *batch) (unsent int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	// Only the first message waits. A later one would wait while the batch holds keys of its own, and could even
-	// wait for an equal message of the same batch.
+	// Only the first message may wait, because the batch has no entries in c.inFlight yet. If a later message waited,
+	// it could wait for an entry of its own batch, which is removed only after that batch has been sent.
 	for c.inFlight[b.publications[0].returnKey] != nil {
 		c.freed.Wait()
 	}
 
 	for i, m := range b.publications {
 		if c.inFlight[m.returnKey] != nil {
-			// Count from the message's position in the call, because b.publications omits the invalid messages.
+			// The caller resumes at this message. b.taken and m.index both count the invalid messages that nextBatch
+			// has left out of b.publications, whereas i does not.
 			unsent = b.taken - m.index
 			b.publications = b.publications[:i]
 			break
@@ -130,7 +137,8 @@ func (c *confirmChannel) addInFlight(b *batch) (unsent int) {
 	return unsent
 }
 
-// removeInFlight ends a batch's use of its keys, and wakes the batches that wait for one of them.
+// removeInFlight removes a finished batch's messages from c.inFlight, and wakes the batches that wait in addInFlight to
+// send a message with the same returnKey.
 func (c *confirmChannel) removeInFlight(publications []*publication) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -48,6 +48,7 @@ const (
 	defaultMaxInFlight    = 1000
 )
 
+// setDefaults fills in the unset fields. It also replaces c.Marshaler with the marshaler that [marshalerOf] selects.
 func (c *PublisherConfig) setDefaults() {
 	c.Marshaler = marshalerOf(c.Config)
 	c.ConfirmTimeout = cmp.Or(c.ConfirmTimeout, defaultConfirmTimeout)
@@ -58,7 +59,8 @@ func (c *PublisherConfig) setDefaults() {
 	}
 }
 
-// validate returns all errors in the configuration.
+// validate returns all errors in the configuration. It must run after setDefaults, because it rejects the zero values
+// that stand for a default.
 func (c PublisherConfig) validate() error {
 	errs := append(validateCommon(c.Config), validateCredentials(c.Connection, c.Credentials)...)
 	addError := func(format string, args ...any) {

@@ -14,6 +14,8 @@ import (
 // declare declares the batch's exchange, and records that in p.declared so that later batches skip the step. It
 // uses a separate channel, because the broker closes the channel if the declaration fails. Its errors are
 // classified for the outbox forwarder.
+//
+// The caller holds p.opening, and has opened the publishing channel, which creates p.declared.
 func (p *Publisher) declare(b *batch) error {
 	p.mu.Lock()
 	cached := p.unsupported[b.exchange]
@@ -30,6 +32,8 @@ func (p *Publisher) declare(b *batch) error {
 		return outboxstore.Unavailable(err)
 	}
 
+	// The driver's calls take no context, so this timeout closes the connection if the broker does not respond. The
+	// deferred calls run in reverse order, so the timeout also covers Close.
 	stopTimeout := p.connection.startCallTimeout()
 	defer stopTimeout()
 	defer func() { _ = channel.Close() }()
@@ -48,6 +52,9 @@ func (p *Publisher) declare(b *batch) error {
 // handleDeclareError classifies a failed declaration for the outbox forwarder. It also reconnects if
 // the credentials have expired, and caches the error if the exchange's type is unsupported.
 func (p *Publisher) handleDeclareError(exchange string, err error) error {
+	// The broker can deny access on an open connection whose token has expired. If Credentials now returns other
+	// values, renewIfDenied closes the connection, so that the next publish logs in with them. This batch fails either
+	// way.
 	_, renewalErr := p.connection.renewIfDenied(p.connection.currentWire(), err)
 	err = errors.Join(err, renewalErr)
 
@@ -58,7 +65,8 @@ func (p *Publisher) handleDeclareError(exchange string, err error) error {
 		return outboxstore.Unavailable(fmt.Errorf("%w: declare exchange %q: %w", ErrConnection, name, err))
 	}
 
-	// Every message for this exchange would fail, so the error is not a rejection of the message.
+	// The broker has rejected the exchange, so every message for it would fail. Busy tells the forwarder that the
+	// destination is the problem, and keeps the failure from counting as a rejection of the message.
 	busy := outboxstore.Busy(fmt.Errorf("%w: exchange %q cannot be declared: %w; fix the configuration or the user's permissions, or use ExistingTopology",
 		ErrRefused, name, err))
 

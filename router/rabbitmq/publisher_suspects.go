@@ -21,10 +21,15 @@ import (
 // second close identifies the cause.
 
 // closeError returns the error for a message that was in flight when the channel closed.
+//
+// If the cause remains unclear, closeError records the message as a suspect. The first call for a channel can also
+// close the connection, to replace expired credentials.
 func (c *confirmChannel) closeError(b *batch, m *publication) error {
 	unconfirmed, cause := c.whyClosed()
 	wasAlone := unconfirmed == 1
 
+	// If the broker has denied access and Credentials now returns other values, renewIfDenied closes the connection, so
+	// that the next dial uses them. All messages of the channel share one check, whose result rejectionError reads.
 	c.renewal.Do(func() {
 		c.renewed, c.renewalErr = b.publisher.connection.renewIfDenied(c.wire, cause)
 	})
@@ -72,6 +77,8 @@ func (c *confirmChannel) rejectionError(b *batch, m *publication, cause error) e
 		return outboxstore.Busy(errors.Join(err, c.renewalErr))
 	}
 
+	// The broker has denied access, and Credentials still returns the same values. Either the user lacks the
+	// permission, or the token has expired and has not been replaced yet. The two cases look the same here.
 	if b.publisher.connection.mayHaveExpired(cause) {
 		return err // unclassified, so that the forwarder retries the message for hours
 	}
@@ -87,8 +94,8 @@ var (
 	aboutSize     = regexp.MustCompile(`message size (\d+) is larger than (?:configured )?max(?:imum)? size (\d+)`)
 )
 
-// identifiesMessages reports whether the broker's error text names an exchange or a size limit, which shows
-// which messages it rejected.
+// identifiesMessages reports whether the broker's error text names an exchange or a size limit. isAbout can then tell
+// for each message whether it is affected. aboutExchange also matches every text that aboutTopic matches.
 func identifiesMessages(reason string) bool {
 	return aboutExchange.MatchString(reason) || aboutSize.MatchString(reason)
 }
@@ -97,6 +104,7 @@ func identifiesMessages(reason string) bool {
 func isAbout(reason string, m *publication) bool {
 	exchange := cmp.Or(m.exchange, "amq.default") // the broker's name for the default exchange
 
+	// Try the most specific pattern first, because aboutExchange matches the same text but ignores the routing key.
 	if match := aboutTopic.FindStringSubmatch(reason); match != nil {
 		return match[1] == m.routingKey && match[2] == exchange
 	}

@@ -84,7 +84,9 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	return s.subscribe(ctx, topic, s.cfg.InFlight)
 }
 
-// subscribe implements Subscribe for the given in-flight limit.
+// subscribe implements Subscribe for the given in-flight limit. It logs the warnings about the setup, starts the first
+// AMQP consumer, and leaves the subscription to a goroutine. Close waits for that goroutine through s.subscriptions,
+// which enter has incremented.
 func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) (<-chan *message.Message, error) {
 	if !s.enter() {
 		return nil, fmt.Errorf("%w; a router closes its subscribers at shutdown, so create a new subscriber for each router", ErrClosed)
@@ -99,9 +101,11 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 		if !running {
 			q.cancel()
 
-			// The router delays its handlers until the subscription has searched the queue for messages near the
-			// delivery limit. That search will not happen, so end the delay.
+			// newSubscription has told the router to delay its handlers until the queue has been searched for messages
+			// near the delivery limit. That search will not happen, so end the delay.
 			q.endScan()
+
+			// Close the dedicated connection that startFirstConsumer may have opened.
 			q.useSharedConnection()
 			s.subscriptions.Done()
 		}
@@ -112,14 +116,15 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 		return nil, fmt.Errorf("rabbitmq: subscribe to topic %q: Queue.GenerateName returned an empty string; return a queue name", topic)
 	}
 
+	// The policy is the router's rule for warnings about the setup, and is nil without a router. It records the
+	// warnings that are logged through q.riskLogger.
 	policy := transport.PolicyIn(ctx)
 	q.riskLogger = policy.Attach(s.logger)
 	q.warnOfSharedQueue(policy)
 	q.warnOfSettings()
 
-	// The policy is the router's rule for warnings about the setup. Under Strict, such a warning fails the router's
-	// startup. Do not consume in that case: the broker would send messages that no handler receives, and their
-	// return would count toward the queue's delivery limit.
+	// Under Strict, a recorded warning is about to fail the router's startup. Do not consume in that case: the broker
+	// would send messages that no handler receives, and their return would count toward the queue's delivery limit.
 	if policy.Failing() {
 		running = true
 		go q.idleUntilEnd()
@@ -139,6 +144,8 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 		defer close(q.out)
 		defer q.removeState()
 		defer q.cancel()
+
+		// This closes the subscription's dedicated connection, if it has one.
 		defer q.useSharedConnection()
 
 		q.run(first)
@@ -265,6 +272,7 @@ func (s *Subscriber) DeadLetters(attempts int) bool {
 		return true
 	}
 
+	// A negative x-delivery-limit means no limit.
 	limit, configured := integerArgument(s.cfg.Queue.Arguments["x-delivery-limit"])
 	limited := configured && limit >= 0
 	return limited && s.cfg.hasDeadLetterExchange() && limit < int64(attempts)

@@ -46,6 +46,7 @@ const (
 	upToThisTag = true
 )
 
+// newAckBatcher starts the goroutine that sends the acks. The caller must call close to end it.
 func newAckBatcher(channel settler, inFlightLimit int) *ackBatcher {
 	a := &ackBatcher{
 		channel:       channel,
@@ -111,8 +112,9 @@ func (a *ackBatcher) wakeSender() {
 	}
 }
 
-// run sends the queued acks whenever it is woken. Acks that are queued during a send are combined
-// in the next send.
+// run sends the queued acks whenever it is woken. Acks that are queued during a send are combined in the next send. If
+// an ack has to wait behind an unsettled message, run starts a timer of maxAckDelay, and sends all queued acks when the
+// timer fires.
 func (a *ackBatcher) run() {
 	defer close(a.stopped)
 
@@ -161,8 +163,9 @@ func (a *ackBatcher) flush(sendAll bool) (hasDelayed bool) {
 	return hasDelayed
 }
 
-// takeDue removes the acks that flush must send from the queue. One ack covers all tags up to upTo,
-// which is 0 if there are none. The tags in single are behind an unsettled message.
+// takeDue removes the acks that flush must send from a.queued. One ack covers all tags up to upTo, which is 0 if there
+// are none. The tags in single are higher than that of an unsettled message, so each needs a separate ack. hasDelayed
+// reports whether any acks remain queued.
 func (a *ackBatcher) takeDue(sendAll bool) (upTo uint64, single []uint64, hasDelayed bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -198,11 +201,11 @@ func (a *ackBatcher) allSettled() bool {
 	return len(a.unsettled) == 0
 }
 
-// withhold stops sending acks until release is called. It returns the number of messages that the
-// broker has delivered and that are not yet acked.
+// withhold stops sending acks until release is called, by holding the lock that flush needs. It returns the number of
+// messages that were passed to track and that the broker still counts as unacked.
 //
-// [consumer.suspend] uses it to let the prefetch window fill, after which the broker sends nothing
-// more. The number includes only the messages that were passed to track.
+// [consumer.suspend] uses it before it cancels a consumer. Without acks, the broker reaches the prefetch count and
+// sends nothing more, so no message is in transit during the cancel.
 func (a *ackBatcher) withhold() (unacked int, release func()) {
 	a.sending.Lock()
 	a.mu.Lock()

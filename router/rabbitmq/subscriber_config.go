@@ -47,6 +47,7 @@ const (
 	defaultCloseTimeout = 5 * time.Second
 )
 
+// setDefaults fills in the unset fields. It also replaces c.Marshaler with the marshaler that [marshalerOf] selects.
 func (c *SubscriberConfig) setDefaults() {
 	c.Marshaler = marshalerOf(c.Config)
 
@@ -76,7 +77,8 @@ func (c *SubscriberConfig) setDefaults() {
 	}
 }
 
-// validate returns all errors in the configuration.
+// validate returns all errors in the configuration. It must run after setDefaults, which sets InFlight and makes
+// Connection.Reconnect non-nil.
 func (c SubscriberConfig) validate() error {
 	errs := append(validateCommon(c.Config), validateCredentials(c.Connection, c.Credentials)...)
 	addError := func(format string, args ...any) {
@@ -112,7 +114,9 @@ func (c SubscriberConfig) validate() error {
 	return errors.Join(errs...)
 }
 
-// integerArgument converts a queue argument of any built-in integer type to int64.
+// integerArgument converts a queue argument of any built-in integer type to int64. ok is false if the argument is
+// missing or has another type. A value above math.MaxInt64 is reduced to that maximum, so that it does not turn
+// negative, which would mean no limit.
 func integerArgument(argument any) (n int64, ok bool) {
 	switch v := argument.(type) {
 	case int:

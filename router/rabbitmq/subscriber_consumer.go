@@ -102,6 +102,8 @@ func (q *subscription) consume(ctx context.Context) (*consumer, error) {
 	}
 	c.closeReason = channel.NotifyClose(make(chan *amqp.Error, 1))
 
+	// Count before consuming starts, because the broker's count omits the messages that it has already sent to a
+	// consumer. The count tells the startup scan how many deliveries to expect.
 	c.readyMessages, err = c.countReady()
 	if err != nil {
 		_ = channel.Close()
@@ -163,28 +165,30 @@ func (c *consumer) start() (err error) {
 	return err
 }
 
-// run delivers messages until the consumer is lost or the subscription ends. If the consumer is
-// lost, run returns the reason, and the broker redelivers all unacked messages. If the subscription
-// ends, run returns nil.
+// run delivers messages until the consumer is lost, the channel must be replaced or the subscription ends. It then
+// closes the channel, and the broker redelivers all unacked messages. run returns nil if the subscription has ended,
+// and otherwise the error of passDeliveries.
 func (c *consumer) run() error {
 	awaitWatcher := c.watchTimeout()
 	why := c.passDeliveries()
 
-	// Halting drops the messages that wait for their ordering key. Let the router first store those
-	// that are near the queue's delivery limit.
+	// After c.halt, the messages that wait for their ordering key no longer start, and are left for the broker to
+	// redeliver. The broker could drop those near its delivery limit instead, so let the router store them first.
 	if why != nil && c.ordersByKey() {
 		c.awaitRescued()
 	}
 	c.halt()
 
-	// If the channel still works, give the running handlers time to finish.
+	// If the subscription is ending or the channel is being replaced on purpose, the channel can still carry acks. Give
+	// the running handlers up to CloseTimeout to finish.
 	if why == nil {
 		c.stop()
 	} else if errors.Is(why, errSuspended) {
 		c.finishRunning()
 	}
 
-	// Stop waiting for handlers, and send the queued acks before the channel closes.
+	// Closing channelGone ends the timeout watcher, and makes each delivered message leave c.unsettled even if its
+	// handler is still running. The queued acks are then sent before the channel closes.
 	close(c.channelGone)
 	awaitWatcher()
 	c.unsettled.Wait()
@@ -194,6 +198,9 @@ func (c *consumer) run() error {
 	defer stopTimeout()
 
 	err := c.channel.Close()
+
+	// A failed Close is logged only at the end of the subscription. Otherwise the caller handles why, which is the
+	// error that has stopped the consumer.
 	closeFailed := err != nil && !errors.Is(err, amqp.ErrClosed)
 	if closeFailed && why == nil {
 		logChannelCloseFailed.Log(c.subscriber.logger, err, c.logFields())
@@ -220,6 +227,7 @@ func (c *consumer) passDeliveries() error {
 	defer pauseCheck.Stop()
 
 	for {
+		// During a pause, suspend cancels an unordered consumer. It returns false only if the subscription has ended.
 		if !c.suspend() {
 			return nil
 		}
@@ -227,13 +235,13 @@ func (c *consumer) passDeliveries() error {
 		// A paused consumer that may not be canceled closes its channel instead.
 		deliveries := c.deliveries
 		if c.mustCloseToSuspend() && !c.channel.IsClosed() {
-			// A subscription that orders by key does not wait here, because the messages that wait for their key
-			// return only when the channel closes. run gives its running handlers time to finish first.
-			//
-			// The check for a former consumer is reset, because another replica can be the first to resume after
-			// the pause. The next consumer would mistake that replica for its own predecessor, and wait for it to
-			// disappear.
+			// Close the channel once every message is settled. A subscription that orders by key cannot wait for that,
+			// because its waiting messages return to the broker only when the channel closes. run gives its running
+			// handlers time to finish instead.
 			if c.ordersByKey() || c.acks.allSettled() {
+				// Forget that this was the queue's only consumer. After the pause, another replica may resume first.
+				// mayHaveFormerConsumer would mistake that replica for this subscription's lost consumer, and would
+				// wait for it to disappear.
 				c.formerConsumer = formerConsumerCheck{}
 				return errSuspended
 			}
@@ -247,7 +255,8 @@ func (c *consumer) passDeliveries() error {
 		case <-pauseCheck.C:
 
 		case d, open := <-deliveries:
-			// A suspended consumer's deliveries end on purpose. It starts again when the wait is over.
+			// The deliveries of a suspended consumer have ended on purpose. resume blocks until the consumer may
+			// receive again, and then replaces c.deliveries.
 			if !open && c.suspended.Load() {
 				resumed, err := c.resume()
 				if err != nil {
@@ -277,8 +286,9 @@ func (c *consumer) passDeliveries() error {
 	}
 }
 
-// countSingleFetch counts a delivery if messages are being fetched one at a time, as they are after
-// an undecodable message. After the last of them, it restores the normal prefetch count.
+// countSingleFetch decrements c.singleFetchesLeft, and restores the normal prefetch count when that reaches 0. The
+// counter is positive only after a message that the driver could not decode; see [subscription.isolate]. Messages are
+// then fetched one at a time, so that the next lost connection counts as a delivery of as few as possible.
 func (c *consumer) countSingleFetch() error {
 	if c.singleFetchesLeft == 0 {
 		return nil
@@ -307,9 +317,12 @@ func (c *consumer) passAll(deliveries []amqp.Delivery) bool {
 	return true
 }
 
-// restorePrefetch restores the normal prefetch count, which was lowered to 1 after an undecodable
-// message. It restarts the consumer, because the broker applies a new prefetch count only to new
-// consumers. If the consumer may not be canceled, it returns errSuspended, which replaces the channel.
+// restorePrefetch restores the normal prefetch count, which was lowered to 1 after an undecodable message. The broker
+// applies a new prefetch count only to new consumers, so restorePrefetch cancels the consumer, requeues its prefetched
+// messages and starts it again.
+//
+// If the consumer may not be canceled, restorePrefetch returns errSuspended. No pause is involved: that error makes the
+// subscription replace the channel without a backoff.
 func (c *consumer) restorePrefetch() error {
 	if !c.mayCancel() {
 		return errSuspended
@@ -376,6 +389,7 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 	transport.MarkRedelivered(msg, d.Redelivered)
 	msg.SetContext(p.attach(ctx, delivery.Receipt{Unreadable: unreadable, Rescue: rescue}))
 
+	// Track the tag before the message is sent, so that the combined ack of later messages cannot cover it.
 	c.acks.track(p.tag)
 
 	if rescue {
@@ -416,6 +430,7 @@ func (c *consumer) sendRescue(p *unkeyedDelivery) {
 		// this consumer.
 		defer c.unsettled.Done()
 
+		// With a delay of 0, delayRequeue waits only until stop has canceled the consumer or the channel is gone.
 		c.delayRequeue(0)
 		if !c.requeuesByClosing() {
 			c.acks.requeue(p.tag)
@@ -449,18 +464,18 @@ func (c *consumer) sendToHandler(msg *message.Message) bool {
 	return false
 }
 
-// stop cancels the consumer and requeues the messages that it has not delivered. It then waits up
-// to CloseTimeout for the delivered messages to be acked or nacked.
+// stop winds the consumer down when the subscription ends. If cancelsAtStop allows it, stop cancels the consumer and
+// requeues the messages that it has not delivered. It then cancels the handlers' contexts, and waits up to CloseTimeout
+// for the delivered messages to be acked or nacked.
 func (c *consumer) stop() {
 	closeTimeout := time.After(c.subscriber.cfg.CloseTimeout)
 
-	// Cancel the consumer before requeuing its prefetched messages. Otherwise the broker would
-	// immediately redeliver them to this consumer, which can count toward the queue's delivery
-	// limit.
+	// Cancel the consumer before requeuing its prefetched messages. Otherwise the broker would immediately redeliver
+	// them to this consumer, which can count toward the queue's delivery limit.
 	//
-	// Other subscriptions skip both steps, because closing the channel later does both atomically.
-	// On a queue with a single active consumer, canceling first would let the standby consumer
-	// receive the next message before the current one is requeued.
+	// A consumer that keeps an order or may not be canceled skips the cancel and the requeues, and run's close of the
+	// channel does both atomically. On a queue with a single active consumer, canceling first would let the standby
+	// consumer receive the next message before the current one is requeued.
 	if c.cancelsAtStop() {
 		prefetched := c.cancelAndCollectTags()
 		for _, tag := range append(c.undeliveredTags, prefetched...) {
@@ -468,6 +483,7 @@ func (c *consumer) stop() {
 		}
 	}
 
+	// Let the nacks that wait in delayRequeue proceed.
 	close(c.canceledAtStop)
 	c.cancel() // Close must also cancel the handlers' contexts
 
@@ -515,7 +531,8 @@ func (c *consumer) cancelConsumer() (prefetched []amqp.Delivery) {
 	stopTimeout := c.connection.startCallTimeout()
 	defer stopTimeout()
 
-	// Cancel can block until the deliveries are drained, so it runs beside the loop below.
+	// Cancel can block until the deliveries are drained, so it runs beside the loop below. Its error is ignored,
+	// because the driver also closes c.deliveries if the channel is lost.
 	cancelled := make(chan struct{})
 	go func() {
 		defer close(cancelled)

@@ -16,16 +16,20 @@ type formerConsumerCheck struct {
 	waitUntil       time.Time // zero unless the subscription is waiting
 }
 
-// mayHaveFormerConsumer reports whether a subscription that orders by key must not consume yet. A
-// queue with a single active consumer needs no check, because it makes the new consumer wait. A
-// queue with several consumers has no order to keep.
+// mayHaveFormerConsumer reports whether a subscription that orders by key must not consume yet, because the broker may
+// still count the consumer of a lost connection. It does not block; [consumer.resume] calls it repeatedly. It updates
+// c.formerConsumer, which belongs to the subscription and so survives a reconnect.
 //
-// A subscription that was the queue's only consumer waits up to a minute if it finds exactly one
-// consumer after a reconnect. Ping succeeds meanwhile. If that consumer is a competing replica,
-// later reconnects do not wait. A restarted process does not wait.
+// The broker reports only the number of consumers, so the check has three steps:
 //
-// The function updates c.formerConsumer: it starts the deadline when a wait begins. When the consumer may start, it
-// clears the deadline and records whether the queue has other consumers, for the check after the next reconnect.
+//  1. Before a consumer starts, the function records whether the queue has no other consumer.
+//  2. If it had none, and has exactly one after a reconnect, the function sets a deadline of formerConsumerTimeout.
+//     It returns true until that number changes or the deadline passes. Ping succeeds meanwhile.
+//  3. It then clears the deadline and repeats step 1. If the other consumer is a competing replica, later reconnects
+//     therefore do not wait.
+//
+// A restarted process has no record, and does not wait. A queue with a single active consumer needs no check, because
+// the broker makes the new consumer wait. A queue with several consumers has no order to keep.
 func (c *consumer) mayHaveFormerConsumer() (bool, error) {
 	if !c.ordersByKey() || c.subscriber.cfg.Queue.Arguments["x-single-active-consumer"] == true {
 		return false, nil

@@ -38,7 +38,8 @@ func (c *connection) countUndecodableLosses() int64 {
 	watched := c.watched
 	c.mu.Unlock()
 
-	// The goroutine that watches the connection may not have counted the latest loss yet.
+	// [connection.watch] counts a loss in another goroutine, and watched is closed when it has finished. If the
+	// connection is already closed, wait for that, so that the result includes this loss.
 	if conn != nil && conn.IsClosed() {
 		<-watched
 	}
@@ -55,11 +56,12 @@ func (c *connection) countUndecodableLosses() int64 {
 func (q *subscription) isolate(why error) {
 	s := q.subscriber
 	if q.connection != s.connection {
-		// Fetch the next messages one at a time. Each lost connection counts as a delivery of every
-		// prefetched message, which could exhaust the queue's delivery limit.
+		// Fetch the next messages one at a time. Each lost connection counts as a delivery of every prefetched message,
+		// which could exhaust the queue's delivery limit. The undecodable message was among the prefetched ones, so
+		// q.prefetch() single fetches are enough to reach it.
 		//
-		// Auto-delete and exclusive queues keep their prefetch count, because restoring it later
-		// requires canceling the consumer, which could delete such a queue.
+		// Auto-delete and exclusive queues keep their prefetch count, because restoring it later requires canceling the
+		// consumer, which could delete such a queue.
 		if !s.cfg.Queue.AutoDelete && !s.cfg.Queue.Exclusive {
 			q.singleFetchesLeft = q.prefetch()
 		}
@@ -71,7 +73,7 @@ func (q *subscription) isolate(why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	// Close has already collected the connections that it must close, so it would miss one that is added later.
+	// If s.closed is set, Close has already collected the connections that it must close, and would miss a new one.
 	if !s.closed {
 		q.connection = newSubscriberConnection(s.cfg, s.logger)
 		s.dedicated = append(s.dedicated, q.connection)

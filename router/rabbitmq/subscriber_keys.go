@@ -89,8 +89,9 @@ func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unreadable *de
 		c.rescueUpTo.Store(max(c.rescueUpTo.Load(), k.tag))
 	}
 
-	// Rescues go first. A later message could take their slots, or crash the process, while they
-	// wait in their lanes.
+	// Rescues go first. While they wait in their lanes, a later message could take the free slots, or its handler could
+	// crash the process, which would cost each rescue another delivery. trackRescue makes awaitRescued wait until msg,
+	// the template, is nacked.
 	if k.tag <= c.rescueUpTo.Load() {
 		c.trackRescue(msg)
 	} else {
@@ -105,6 +106,8 @@ func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unreadable *de
 	c.acks.track(k.tag)
 	c.unsettled.Add(1)
 
+	// turn becomes ready when the earlier messages with this key have left the lane. Join runs before the goroutine
+	// starts, so that the lane has the order in which the broker has delivered the messages.
 	turn, leave := c.lanes.Join(k.key)
 	go func() {
 		// A message can leave its lane unsettled only after the consumer is halted. Its successors
@@ -139,11 +142,13 @@ func (c *consumer) deliverUntilSettled(k *keyedMessage) {
 	}
 }
 
-// deliverOnce sends a copy of the message to the handler once the in-flight limit allows, and waits
-// for the result. It reports whether the message must be delivered again, and after which delay.
+// deliverOnce takes an in-flight slot, sends a copy of the message to the handler, and waits for the result. It passes
+// an ack on to the broker. It reports whether the message must be delivered again from the process, and after which
+// delay:
 //
-// The delay is 100 ms, or a second if the message was not handled or the router overrides the
-// queue's dead-lettering. A failed message with an empty key is requeued immediately.
+//   - If the router has returned the message with [Subscriber.GiveBack], it is delivered again after a second.
+//   - If the handler has failed, handleFailure either rejects the message at the broker, or has it delivered again
+//     after nackDelay.
 func (c *consumer) deliverOnce(k *keyedMessage) (delay time.Duration, again bool) {
 	select {
 	case c.slots <- struct{}{}:
@@ -179,7 +184,9 @@ func (c *consumer) deliverOnce(k *keyedMessage) (delay time.Duration, again bool
 		return nackDelay, c.handleFailure(k)
 
 	case <-c.channelGone:
-		// The broker redelivers the message. The redelivery waits in the lane until this handler ends.
+		// The channel is lost or about to close, so the broker redelivers the message. detach lets the consumer end
+		// without this handler. The goroutine still holds its slot and its place in the lane until the handler ends.
+		// The lanes outlive the consumer, so the redelivery cannot run at the same time.
 		c.detach(k)
 		c.awaitHandler(msg)
 	}
@@ -198,16 +205,21 @@ func (c *consumer) handleFailure(k *keyedMessage) (again bool) {
 	cfg := c.subscriber.cfg
 
 	k.failures++
+
+	// Only a quorum queue reports a delivery count, so a positive count shows that the default limit applies.
 	limit, limited := cfg.failureLimit(k.deliveryCount > 0)
 	exhausted := limited && k.deliveryCount+k.failures > limit
 
+	// The router marks an unreadable message as rejected if it has no place to store it. A reject without requeue makes
+	// the broker dead-letter the message, or drop it if the queue has no dead-letter exchange.
 	neverRequeued := cfg.Consume.NoRequeueOnNack || k.unreadable.Rejected()
 	if neverRequeued || (exhausted && cfg.hasDeadLetterExchange()) {
 		c.acks.reject(k.tag, deadLetter)
 		return false
 	}
 
-	// The message stays unacked, and the channel's close requeues it.
+	// The subscription is ending, so the message is not delivered again despite this result. It stays unacked, and the
+	// channel's close requeues it in order.
 	if c.isEnding() {
 		return true
 	}
@@ -253,8 +265,13 @@ func (c *consumer) mustStore(k *keyedMessage) bool {
 }
 
 // copyForDelivery returns the message for one delivery. A handler can modify it without affecting the next.
+//
+// The message's context tells the router the ordering key, and whether to store the message instead of handling it.
+// After a nack, the returned state shows whether that nack came from [Subscriber.GiveBack].
 func (c *consumer) copyForDelivery(ctx context.Context, k *keyedMessage) (*message.Message, *deliveryState) {
 	msg := k.template.Copy()
+
+	// Copy shares the payload's bytes with the template.
 	msg.Payload = bytes.Clone(msg.Payload)
 
 	if k.wasNacked { // the router then keeps the message out of shared transactions

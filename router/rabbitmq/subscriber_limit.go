@@ -33,6 +33,8 @@ func (c SubscriberConfig) deliveryLimit() (limit int64, configured bool) {
 	return integerArgument(c.Queue.Arguments["x-delivery-limit"])
 }
 
+// hasDeadLetterExchange reports whether the queue's arguments name a dead-letter exchange. An exchange that a policy
+// sets on the broker is not visible here.
 func (c SubscriberConfig) hasDeadLetterExchange() bool {
 	_, named := c.Queue.Arguments["x-dead-letter-exchange"]
 	return named
@@ -55,13 +57,15 @@ func (c SubscriberConfig) failureLimit(hasDeliveryCount bool) (limit int64, limi
 	return defaultDeliveryLimit, hasDeliveryCount || c.Queue.Arguments["x-queue-type"] == "quorum"
 }
 
-// rescueThreshold returns the delivery count at which a message is moved into the inbox: half of the
-// delivery limit. It returns 0 if the queue is classic, is unlimited or has a dead-letter exchange.
-// A queue without a type is treated as a quorum queue, because that may be the virtual host's
-// default.
+// rescueThreshold returns the delivery count at which a message is moved into the inbox: half of the delivery limit.
+// The other half is the reserve for further crashes before the message is stored.
 //
-// The other half of the limit is the reserve for further crashes before the message is stored. A low limit leaves
-// little reserve (four deliveries at a limit of 6), and storing takes longer with a large prefetch count.
+// A result of 0 disables the rescues. They are not needed for a classic queue, which has no delivery limit, or with a
+// dead-letter exchange, which receives the message at the limit. A negative limit disables them too. A queue without a
+// type is treated as a quorum queue, because that may be the virtual host's default.
+//
+// A low limit leaves little reserve (four deliveries at a limit of 6), and storing takes longer with a large prefetch
+// count.
 func (c SubscriberConfig) rescueThreshold() int64 {
 	limit, configured := c.deliveryLimit()
 	if !configured {
@@ -83,6 +87,8 @@ func deliveryCount(d amqp.Delivery) int64 {
 	if !d.Redelivered { // a republished message can carry the header of its former queue
 		return 0
 	}
+
+	// A classic queue does not set the header. Parsing then fails, and the count is 0.
 	count, _ := strconv.ParseInt(headerText(d.Headers["x-delivery-count"]), 10, 64)
 	return count
 }
@@ -164,6 +170,9 @@ func (c *consumer) scan() (others []amqp.Delivery) {
 			}
 
 			if c.ordersByKey() { // store the earlier messages too, because d must not overtake them
+
+				// Every message up to this tag now counts as a rescue. The result of passAll can be ignored, because
+				// pass always succeeds in a subscription that orders by key.
 				c.rescueUpTo.Store(d.DeliveryTag)
 				c.passAll(others)
 				others = nil
@@ -191,8 +200,9 @@ func (c *consumer) scan() (others []amqp.Delivery) {
 	return others
 }
 
-// endScan waits for the rescues, and then tells the router that the scan is over. The router delays
-// the handlers until then, because a handler could crash the process before the messages are stored.
+// endScan sets q.scanned, so that later consumers of the subscription do not scan. It waits for the rescues, and then
+// tells the router that the scan is over. The router delays the handlers until then, because a handler could crash the
+// process before the messages are stored.
 func (q *subscription) endScan() {
 	q.scanned = true
 	if q.rescue != nil {

@@ -33,6 +33,9 @@ func encodeOriginal(d amqp.Delivery) string {
 	// The Acknowledger is the live AMQP channel, and the row stores the payload separately.
 	d.Acknowledger = nil
 	d.Body = nil
+
+	// replaceNested returns a table for a table, so the assertion holds. It copies the table, so the caller's headers
+	// are unchanged.
 	d.Headers, _ = replaceNested(d.Headers, nil, void{}).(amqp.Table)
 
 	var written strings.Builder
@@ -44,6 +47,9 @@ func encodeOriginal(d amqp.Delivery) string {
 	if err := gob.NewEncoder(packed).Encode(d); err != nil {
 		return ""
 	}
+
+	// Each writer buffers its last bytes until Close, so gzip must be closed before the base64 encoder that it writes
+	// to.
 	if err := packed.Close(); err != nil {
 		return ""
 	}
@@ -54,9 +60,8 @@ func encodeOriginal(d amqp.Delivery) string {
 	return written.String()
 }
 
-// replaceNested returns a copy of its first argument, a header value, in which every occurrence of the second
-// argument is replaced with the third, at any depth of tables and arrays. Encoding replaces nil with void{}, and
-// decoding does the reverse. No other value can be replaced.
+// replaceNested returns a copy of the header value in, with every occurrence of from replaced by to, at any depth of
+// tables and arrays. from must be nil or void{}: encoding replaces nil with void{}, and decoding does the reverse.
 func replaceNested(in, from, to any) any {
 	switch value := in.(type) {
 	case amqp.Table:
@@ -80,10 +85,9 @@ func replaceNested(in, from, to any) any {
 	return in
 }
 
-// unmarshalAgain rebuilds a delivery that could not be unmarshaled, and passes it to the configured
-// marshaler again.
-//
-// The router has stored such a message as dead, under a generated ID that starts with "invalid-".
+// unmarshalAgain rebuilds a delivery that could not be unmarshaled, and passes it to the configured marshaler again.
+// original is the result of encodeOriginal. The router calls the function when such a message is replayed, by which
+// time the marshaler may have been fixed.
 func (s *Subscriber) unmarshalAgain(payload []byte, original string) (*message.Message, error) {
 	d, err := decodeOriginal(original)
 	if err != nil {

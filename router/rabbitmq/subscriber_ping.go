@@ -25,7 +25,8 @@ func (s *Subscriber) Ping(ctx context.Context) error {
 	return err
 }
 
-// consumerState holds the channel on which a subscription consumes, or the reason why it has none.
+// consumerState holds the channel on which a subscription consumes, or the reason why it has none. Both fields are nil
+// while the subscription replaces its channel on purpose, as for a pause.
 type consumerState struct {
 	channel *amqp.Channel
 	err     error
@@ -42,7 +43,8 @@ func (s *Subscriber) checkConsumers() (subscribed bool, err error) {
 	}
 
 	for q, state := range s.consumers {
-		// Check the channel too: a consumer that waits for a slow handler notices its loss late.
+		// The recorded state can be outdated: a consumer that waits for a slow handler does not notice that its channel
+		// has closed. state is a copy, so the assignment does not change the record.
 		if state.channel != nil && state.channel.IsClosed() {
 			state.err = ErrConnection
 		}

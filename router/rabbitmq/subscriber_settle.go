@@ -18,8 +18,8 @@ import (
 // failed, or the router has returned the message unhandled with [Subscriber.GiveBack], for example
 // during a shutdown or a pause. Only a failure should count toward the queue's delivery limit.
 
-// deliveryState is what the subscriber and the router share about one delivery, through the
-// message's context. It contains that context, which saves an allocation.
+// deliveryState is what the subscriber and the router share about one delivery, through the message's context. The
+// context is a field of the struct, so that both need only one allocation.
 type deliveryState struct {
 	ctx       delivery.ReceiptContext
 	givenBack atomic.Bool // the nack comes from GiveBack, and is not a failure
@@ -43,14 +43,17 @@ type unkeyedDelivery struct {
 	cancel  context.CancelFunc
 }
 
-// await waits for the handler's ack or nack and sends it to the broker. It then frees the message's
-// in-flight slot.
+// await waits for the handler's ack or nack and sends it to the broker. It then frees the message's in-flight slot and
+// cancels its context.
+//
+// The caller has taken that slot and has added the message to c.unsettled, for which the consumer waits before it
+// closes its channel. Each case below calls Done once the message no longer needs the channel.
 func (c *consumer) await(p *unkeyedDelivery) {
 	defer p.cancel()
 
 	select {
 	case <-p.msg.Acked():
-		// If the handler is paused, an ordered consumer is canceled now, before the ack lets the
+		// During a pause, a consumer with an in-flight limit of 1 must be canceled now, because the ack would let the
 		// broker send the next message.
 		c.suspendBeforeAck()
 		c.acks.ack(p.tag)
@@ -95,11 +98,14 @@ func (c *consumer) awaitHandler(msg *message.Message) {
 func (c *consumer) requeueUnhandled(p *unkeyedDelivery) {
 	c.delayRequeue(redeliveryDelay(p.headers))
 
-	// Send no nack if the channel's close requeues the message. That is so if the subscription is ending without
-	// canceling its consumer, or if an ordered consumer is paused, whose channel suspendByClosing closes now.
+	// The subscription is ending, but its consumer is still registered and would receive a nacked message again. The
+	// channel's close requeues the message instead.
 	if c.requeuesByClosing() {
 		return
 	}
+
+	// During a pause, a consumer with an in-flight limit of 1 closes its channel here. That requeues the message and
+	// cancels the consumer in one step, so no later message can overtake this one.
 	if c.suspendByClosing() {
 		return
 	}
@@ -122,6 +128,7 @@ const (
 func redeliveryDelay(headers amqp.Table) time.Duration {
 	const maxDoublings = 16 // keeps the shift from overflowing
 
+	// Without the header, as on a classic queue, the count is 0 and the delay is the minimum.
 	count, _ := strconv.Atoi(headerText(headers["x-delivery-count"]))
 	doublings := min(max(count, 0), maxDoublings)
 	return min(minRedeliveryDelay<<doublings, maxRedeliveryDelay)
@@ -161,6 +168,8 @@ func (c *consumer) isEnding() bool {
 
 // rejectFailed rejects a message whose handler has failed. Without requeue, the broker dead-letters
 // or drops the message.
+//
+// If the subscription is ending and the channel's close will requeue the message, rejectFailed sends nothing.
 func (c *consumer) rejectFailed(tag uint64, requeue bool) {
 	if requeue {
 		// If the subscription is ending, wait until the AMQP consumer is canceled. The broker could otherwise send

@@ -57,7 +57,12 @@ func (s *Subscriber) newSubscription(ctx context.Context, topic string, inFlight
 		out:        make(chan *message.Message),
 	}
 
-	// Each Offer function announces a feature to the router, and returns the router's side of that feature.
+	// Each Offer function announces a feature to the router, and returns the router's side of that feature:
+	//
+	//   - OfferDecoder lets the router store a message that the marshaler cannot decode, and decode it at a replay.
+	//   - OfferSuspension lets q.suspension report pauses. The message contexts must derive from its result.
+	//   - OfferRescue makes the router delay its handlers until endScan is called, so every path must call that.
+	//   - OfferKeyOrder returns the handler's key function, if it has one.
 	q.keepsUnreadable = transport.OfferDecoder(ctx, s.unmarshalAgain)
 	q.suspension = &transport.Suspension{Safe: s.cfg.keepsBacklog(), Requeue: s.GiveBack}
 	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
@@ -80,9 +85,13 @@ func (s *Subscriber) newSubscription(ctx context.Context, topic string, inFlight
 // inOrder reports whether the subscription delivers one message at a time.
 func (q *subscription) inOrder() bool { return cap(q.slots) == 1 }
 
-// startFirstConsumer starts consuming for Subscribe. It returns neither a consumer nor an error if
-// the queue holds a message that the AMQP driver cannot decode. [subscription.run] then keeps retrying.
+// startFirstConsumer starts consuming for Subscribe. If a message that the AMQP driver cannot decode closes the shared
+// connection meanwhile, it moves the subscription to a dedicated connection and retries once.
+//
+// It returns neither a consumer nor an error if such a message closes the dedicated connection too. Subscribe then
+// succeeds, and [subscription.run] keeps retrying.
 func (q *subscription) startFirstConsumer() (*consumer, error) {
+	// The error of an interrupted call need not show why the connection was lost, so compare the counts instead.
 	lossesBefore := q.connection.countUndecodableLosses()
 	first, err := q.consume(q.ctx)
 	if err == nil {
@@ -100,6 +109,7 @@ func (q *subscription) startFirstConsumer() (*consumer, error) {
 
 	first, err = q.consume(q.ctx)
 	if err != nil {
+		// q.connection is now the new, dedicated connection, whose count has started at 0.
 		if q.connection.countUndecodableLosses() > 0 { // the message is in this queue
 			return nil, nil
 		}
@@ -129,7 +139,8 @@ func (q *subscription) idleUntilEnd() {
 // backOffResetAfter is how long a consumer must run for the reconnect backoff to start over.
 const backOffResetAfter = time.Minute
 
-// run runs c, and replaces it whenever it stops, until the subscription ends.
+// run runs c, and replaces it whenever it stops, until the subscription ends. It records each change for Ping. c is nil
+// if an undecodable message has kept Subscribe from starting a consumer.
 func (q *subscription) run(c *consumer) {
 	delays := newBackOff(*q.subscriber.cfg.Connection.Reconnect)
 
@@ -146,7 +157,8 @@ func (q *subscription) run(c *consumer) {
 			return
 		}
 
-		// The consumer has closed its channel on purpose, so its successor needs no backoff.
+		// The consumer has closed its channel on purpose, so its successor needs no backoff. If the successor fails to
+		// start, its error replaces why and is handled below like a lost consumer.
 		if errors.Is(why, errSuspended) {
 			c, why = q.consume(q.ctx)
 			if why == nil {
@@ -164,9 +176,9 @@ func (q *subscription) run(c *consumer) {
 			// A message has made the driver close the connection. Keep it from affecting other queues.
 			q.isolate(why)
 		} else {
-			// The subscription may be on a dedicated connection because of an undecodable message.
-			// If that connection was lost for another reason, and messages are not
-			// being fetched one at a time, return to the shared connection.
+			// If the subscription has a dedicated connection and has lost it, it must reconnect anyway, and returns to
+			// the shared connection. It stays isolated while it fetches messages one at a time, because its queue may
+			// still hold the undecodable message.
 			if q.singleFetchesLeft == 0 && q.connection.isLost() {
 				q.useSharedConnection()
 			}
@@ -200,8 +212,9 @@ func (q *subscription) consumeAgain(delays *backoff.ExponentialBackOff) *consume
 			continue
 		}
 
-		// Reconnect with new credentials at most once per minute. A reconnect interrupts the other
-		// subscriptions on the connection, and Credentials may return a new token on every call.
+		// If the broker has denied access and Credentials now returns other values, renewIfDenied closes the
+		// connection, so that the next attempt logs in with them. Allow that at most once per minute: it interrupts the
+		// other subscriptions on the connection, and Credentials may return a new token on every call.
 		if time.Since(lastRenewal) > time.Minute {
 			changed, renewalErr := q.connection.renewIfDenied(q.connection.currentWire(), err)
 			err = errors.Join(err, renewalErr)

@@ -39,6 +39,8 @@ func (c SubscriberConfig) keepsBacklog() bool {
 	queueMayDisappear := c.Queue.AutoDelete || c.Queue.Exclusive || has("x-expires")
 	messagesExpire := has("x-message-ttl")
 	hasMaxLength := has("x-max-length") || has("x-max-length-bytes")
+
+	// By default, a full queue drops its oldest messages. With reject-publish, it rejects new ones instead.
 	dropsOverflow := hasMaxLength && c.Queue.Arguments["x-overflow"] != "reject-publish"
 
 	return !queueMayDisappear && !messagesExpire && !dropsOverflow
@@ -95,9 +97,10 @@ func (c *consumer) startUnlessSuspended() error {
 	return nil
 }
 
-// suspend cancels an unordered consumer if the subscription is suspended, and otherwise does
-// nothing. It delivers the prefetched messages to the router instead of requeuing them. It returns false if the
-// subscription ends first.
+// suspend cancels an unordered consumer if the handler is paused, and sets c.suspended. Otherwise it does nothing. It
+// returns false only if the subscription ends meanwhile.
+//
+// The prefetched messages are delivered to the router, because a requeue can count toward their delivery limit.
 func (c *consumer) suspend() bool {
 	cancelsForPause := !c.inOrder() && c.mayCancel()
 	if !cancelsForPause || c.suspended.Load() || !c.suspension.Active() {
@@ -148,6 +151,9 @@ func (c *consumer) suspendBeforeAck() {
 	defer stopTimeout()
 
 	const noWait = false
+
+	// The cancel closes c.deliveries. Set the flag first, so that passDeliveries waits for the end of the pause instead
+	// of reporting a lost consumer.
 	c.suspended.Store(true)
 	_ = c.channel.Cancel(c.consumerTag, noWait) // fails only if the channel is closed
 }
@@ -162,16 +168,18 @@ func (c *consumer) suspendByClosing() bool {
 	stopTimeout := c.connection.startCallTimeout()
 	defer stopTimeout()
 
+	// Set the flag before the close, so that whyDeliveriesEnded returns errSuspended instead of a lost channel.
 	c.closedToSuspend.Store(true)
 	c.reportState(nil, nil) // the closed channel is not an outage
 	_ = c.channel.Close()
 	return true
 }
 
-// resume waits until c may consume, and starts consuming again. It returns false if the
-// subscription ends or the channel is lost.
+// resume waits until c may consume, clears c.suspended and starts consuming again. It polls, because neither the end of
+// a pause nor the removal of a former consumer sends a signal.
 //
-// It returns an error in the second case, and if a request to the broker fails.
+// It returns false without an error if the subscription ends first. It returns an error if the channel is closed or a
+// request to the broker fails.
 func (c *consumer) resume() (bool, error) {
 	for !c.channel.IsClosed() {
 		wait, err := c.mustWait()

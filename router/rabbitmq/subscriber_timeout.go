@@ -35,6 +35,9 @@ var errConsumerTimeout = errors.New("rabbitmq: a message was unacked for almost 
 	"check the handler and the database, or raise x-consumer-timeout in Consume.Arguments")
 
 // timeoutReorders reports whether the broker's consumer timeout could change the order of a key.
+//
+// That requires ordering by key, a queue that may be a quorum queue, and RabbitMQ 4.3 or later. An unknown version
+// counts as a later one. The version comes from the open connection.
 func (q *subscription) timeoutReorders() bool {
 	if !q.ordersByKey() || q.subscriber.cfg.Queue.Arguments["x-queue-type"] == "classic" {
 		return false
@@ -108,6 +111,7 @@ func (c *consumer) watchTimeout() (wait func()) {
 		stopTimeout := c.connection.startCallTimeout()
 		defer stopTimeout()
 
+		// Set the flag before the close, so that whyDeliveriesEnded returns errConsumerTimeout.
 		c.timedOut.Store(true)
 		_ = c.channel.Close()
 	})
@@ -129,8 +133,9 @@ func (a *ackBatcher) awaitOverdue(timeout time.Duration, stop <-chan struct{}) b
 			return false
 		}
 
-		// history[i] is from overdueSamples ticks ago. Tags increase, so a message with that tag or
-		// a lower one has been unsettled for at least that long.
+		// history[i] is the newest tag that was unsettled overdueSamples ticks ago. Tags increase, so a message with
+		// that tag or a lower one has been unsettled for at least that long. Tags start at 1, so an entry of 0, which
+		// is unused or had no unsettled message, never matches.
 		oldest, newest := a.unsettledRange()
 		if oldest <= history[i] {
 			return true

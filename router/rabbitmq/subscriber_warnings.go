@@ -92,8 +92,9 @@ func (q *subscription) warnOfSharedQueue(policy *logline.Policy) {
 
 	logQueueShared.Log(own.logger, own.fields)
 
-	// If this handler accepts the warning, the line above is suppressed. Handlers subscribe in random
-	// order, so an earlier handler that does not accept the warning must still get it.
+	// The warning concerns both handlers, but only the one that subscribes second can detect it, and handlers subscribe
+	// in random order. If this handler accepts the warning, the line above is suppressed. Log it then for each earlier
+	// handler that does not accept it, so that the result does not depend on the order.
 	event := logQueueShared.Event
 	for _, other := range others {
 		hidden := policy.Accepts(event) && other.policy != nil && !other.policy.Accepts(event)
@@ -102,7 +103,7 @@ func (q *subscription) warnOfSharedQueue(policy *logline.Policy) {
 		}
 
 		// The warning must not fail the startup of another router. It is therefore logged only if the other handler
-		// starts together with this one, or has already started.
+		// belongs to the same router, or if its router has finished starting.
 		if policy.SharesStartup(other.policy) || other.policy.Started() {
 			logQueueShared.Log(other.logger, other.fields)
 		}
@@ -116,10 +117,12 @@ const (
 	consumerRecountDelay = 50 * time.Millisecond
 )
 
-// warnOfCompetingConsumers logs a warning if another consumer can break the order of the handler's keys. It
-// checks only before the first consumer, because the broker can still count the consumer of a lost connection.
+// warnOfCompetingConsumers logs a warning if the handler has ordering keys and the queue has another consumer, which
+// could handle a key's messages out of order. A queue with a single active consumer is safe.
 //
-// It uses a separate channel and ignores errors, so that the check cannot fail the subscription.
+// The function clears q.mustCheckCompetitors, so that it checks only before the first consumer. After a reconnect, the
+// broker can still count the consumer of the lost connection. It uses a separate channel and ignores errors, so that
+// the check cannot fail the subscription.
 func (q *subscription) warnOfCompetingConsumers(ctx context.Context) {
 	if !q.mustCheckCompetitors || q.subscriber.cfg.Queue.Arguments["x-single-active-consumer"] == true {
 		return
@@ -169,10 +172,12 @@ func (q *subscription) warnOfSettings() {
 		transport.LogQueueNotDurable.Log(q.riskLogger, q.logFields())
 	}
 
+	// The broker drops a message that is rejected without a requeue, unless a dead-letter exchange receives it.
 	if cfg.Consume.NoRequeueOnNack && !cfg.hasDeadLetterExchange() {
 		logNoDeadLetterExchange.Log(q.riskLogger, q.logFields())
 	}
 
+	// Since RabbitMQ 4.0, a quorum queue drops a message after 20 deliveries by default.
 	_, limitConfigured := cfg.deliveryLimit()
 	hasDefaultLimit := !limitConfigured && cfg.Queue.Arguments["x-queue-type"] == "quorum"
 	if hasDefaultLimit && !cfg.hasDeadLetterExchange() {
@@ -181,6 +186,8 @@ func (q *subscription) warnOfSettings() {
 		logDefaultDeliveryLimit.If(cannotRescue).Log(q.riskLogger, q.logFields())
 	}
 
+	// An ordered subscription needs a requeued message to be delivered before later ones. A quorum queue without a
+	// delivery limit puts it at the end instead, and a queue that delays retries delivers later messages meanwhile.
 	ordered := q.inOrder() || q.ordersByKey()
 
 	limit, _ := integerArgument(cfg.Queue.Arguments["x-delivery-limit"])

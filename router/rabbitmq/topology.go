@@ -70,6 +70,7 @@ func (s *Subscriber) declare(ctx context.Context, c *connection, topic, queue st
 		return err
 	}
 
+	// The driver's calls take no context, so this timeout closes the connection if the broker does not respond.
 	stopTimeout := c.startCallTimeout()
 	defer stopTimeout()
 
@@ -78,6 +79,7 @@ func (s *Subscriber) declare(ctx context.Context, c *connection, topic, queue st
 		return err
 	}
 
+	// The builder has succeeded, so a channel that is already closed is not an error.
 	if err := channel.Close(); err != nil && !errors.Is(err, amqp.ErrClosed) {
 		return err
 	}
@@ -85,7 +87,8 @@ func (s *Subscriber) declare(ctx context.Context, c *connection, topic, queue st
 	return nil
 }
 
-// inspectQueue returns the numbers of ready messages and of consumers of an existing queue.
+// inspectQueue returns the numbers of ready messages and of consumers of an existing queue. If the queue does not
+// exist, the broker closes the channel.
 func inspectQueue(channel *amqp.Channel, name string) (amqp.Queue, error) {
 	// A passive declaration creates nothing, so the queue's settings are left empty.
 	const (
