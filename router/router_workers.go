@@ -32,9 +32,11 @@ type workers struct {
 	panicked any     // the last panic of a worker, with its stack
 }
 
-// startWorkers starts the background workers that the configuration requires. They ignore the
-// cancellation of ctx and run until stop is called. The schedules and then the outbox forwarders
-// are stopped first, so the other workers keep running while the remaining messages are published.
+// startWorkers starts the background workers that the configuration requires, and the metrics of the stores. The
+// workers ignore the cancellation of ctx, and run until stop is called.
+//
+// They are stopped in the order in which they start here. The schedules go first, because they add messages to the
+// outbox. The forwarders go second, so the other workers keep running while the last messages are published.
 func (r *Router) startWorkers(ctx context.Context) *workers {
 	w := &workers{router: r}
 	ctx = context.WithoutCancel(ctx)
@@ -61,9 +63,11 @@ func (r *Router) startWorkers(ctx context.Context) *workers {
 	return w
 }
 
-// afterStartup returns a worker that calls run once all handlers have subscribed, because an
-// in-process broker drops the messages of a topic without a subscriber. Watermill's router also
-// reports that it is running after a failed or canceled startup, but the router is then closing.
+// afterStartup returns a worker that calls run once all handlers have subscribed. A forwarder must wait for that,
+// because an in-process broker drops the messages of a topic without a subscriber.
+//
+// Watermill's router also reports that it is running after a failed or canceled startup. This router is closing by
+// then, and the worker returns without calling run.
 func (r *Router) afterStartup(run func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		r.awaitStartup(ctx)
@@ -81,11 +85,15 @@ func (r *Router) afterStartup(run func(context.Context) error) func(context.Cont
 func (r *Router) awaitStartup(ctx context.Context) {
 	awaitAll(ctx, r.closing, r.Running())
 	if r.IsRunning() {
-		r.finishStartup() // the last handler has called it, unless a decorator has replaced a Subscribe call
+		// guard.Subscribe normally calls finishStartup for the last handler, and this call only waits for the result.
+		// If a decorator has replaced a Subscribe call, the guard never sees all handlers, and this call ends the
+		// startup.
+		r.finishStartup()
 	}
 }
 
-// start runs each function in a goroutine until stop is called. They are stopped concurrently.
+// start runs each function in a goroutine until [workers.stop] is called. The functions of one call are canceled
+// together. name identifies them in errors.
 func (w *workers) start(ctx context.Context, name string, runs ...func(context.Context) error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
@@ -130,10 +138,13 @@ func (w *workers) stop() error {
 	for _, stop := range w.stops {
 		stop()
 	}
+
+	// All workers have returned, so w.errs needs no lock.
 	return errors.Join(w.errs...)
 }
 
-// rethrowPanic rethrows a worker's panic, such as one from the publisher, in the goroutine of Run.
+// rethrowPanic rethrows a worker's panic, such as one from the publisher, in the goroutine of Run. It must be called
+// after stop, because it reads w.panicked without the lock.
 func (w *workers) rethrowPanic() {
 	if w.panicked != nil {
 		panic(w.panicked)
@@ -161,6 +172,7 @@ func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 	ages := keep.ages()
 	purged := telemetry.NewPurged(r.cfg.MeterProvider)
 
+	// Each store gets a copy of these settings. The copies share one Pace.
 	shared := purge.Loop{
 		Every:    keep.Every,
 		Chunk:    keep.Chunk,
@@ -178,6 +190,8 @@ func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 		loop.Gauge = telemetry.InboxPurgeLag
 		loop.Purged = purged.Inbox
 		loop.Lag = storeapi.InboxOf(store).PurgeLag.For(ages)
+
+		// Handlers can subscribe after the loop has started, so the loop gets the function instead of its result.
 		loop.Enabled = r.purgesInbox
 		loop.Purge = func(ctx context.Context) (int64, error) {
 			return store.Purge(ctx, retention, keep.Chunk)

@@ -26,11 +26,13 @@ type Route struct {
 	Publisher message.Publisher
 }
 
-// validateRoutes checks Config.Routes and Config.Forwarder.Topics.
+// validateRoutes adds an error to p for each problem of Config.Routes and Config.Forwarder.Topics. The first argument
+// of p.Check is the condition for failure.
 func (c Config) validateRoutes(p *pipeline.Problems) {
 	p.Check(c.Outbox == nil && len(c.Routes) > 0,
 		"Routes is set, but Outbox is nil, so there is nothing to forward; pass outboxstore.New(work)")
 
+	// Forwarder.Topics limits every route. Fault describes an invalid filter, and returns "" for a valid one.
 	limit := storage.TopicFilter(c.Forwarder.Topics)
 	limitProblem := limit.Fault()
 	p.Check(limitProblem != "", "Forwarder.Topics %s", limitProblem)
@@ -51,6 +53,7 @@ func (c Config) validateRoutes(p *pipeline.Problems) {
 		}
 	}
 
+	// An invalid filter selects no topic, but has been reported above, so it must not cause a second error here.
 	limited := limitProblem == "" && !limit.All()
 	hasPublisher := c.Publisher != nil || len(c.Routes) > 0
 	p.Check(limited && hasPublisher && len(c.routes()) == 0,
@@ -72,7 +75,7 @@ func (c Config) routes() []route {
 	limit := storage.TopicFilter(c.Forwarder.Topics)
 
 	var routes []route
-	var routed []string
+	var routed []string // the topics of Config.Routes; Config.Publisher gets all others
 	for _, r := range c.Routes {
 		routes = append(routes, route{
 			name:      strings.Join(r.Topics, ","),
@@ -100,6 +103,7 @@ func (c Config) newForwarders() ([]*outboxstore.Forwarder, error) {
 		cfg := c.Forwarder
 		cfg.Topics = outboxstore.TopicFilter(route.topics)
 
+		// Without Config.Routes there is only one forwarder, so its log lines need no name.
 		if len(c.Routes) > 0 {
 			cfg.Logger = cfg.Logger.With(watermill.LogFields{"route": route.name})
 		}
@@ -122,7 +126,8 @@ func (c Config) forwardsForOthers() bool {
 	return c.NewService && c.Publisher != nil && storage.TopicFilter(c.Forwarder.Topics).All()
 }
 
-// routeOf returns the route that selects topic, or the zero route.
+// routeOf returns the route that selects topic. If the router does not forward the topic, it returns the zero route,
+// whose publisher is nil.
 func routeOf(routes []route, topic string) route {
 	for _, r := range routes {
 		if r.topics.Selects(topic) {

@@ -11,19 +11,22 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 )
 
-// storeFeatures holds the optional interfaces of the inbox store, which [Inbox] does not require. A
-// field is nil if the store does not implement that interface.
+// storeFeatures describes what the inbox store and its dialect can do beyond what [Inbox] requires. The first four
+// fields are nil if the store lacks the methods for them.
 type storeFeatures struct {
-	acceptor     inboxstore.Acceptor
-	names        nameStore
-	backlog      backlogStore
-	pauses       *pauses.Cache
+	acceptor inboxstore.Acceptor // stores messages, which the router then delivers from the inbox
+	names    nameStore
+	backlog  backlogStore
+	pauses   *pauses.Cache // which consumers are paused; all handlers share it
+
 	consumerSQL  *optional.Feature // the statements that find rows under a consumer's former name
-	noRetryQueue bool              // a custom dialect has no retry.sql
+	noRetryQueue bool              // a custom dialect has no retry.sql, and so cannot store failed messages
 }
 
 // nameStore records when a consumer was renamed, and finds messages that were processed under its
 // former name.
+//
+// The result kept of NameConsumer reports whether inbox rows may remain under the former name.
 type nameStore interface {
 	NameConsumer(ctx context.Context, consumer, former string) (kept bool, err error)
 	SeenFormerly(ctx context.Context, key inbox.Key, former string) (bool, error)
@@ -45,9 +48,10 @@ func inspectStore(cfg Config) (f storeFeatures) {
 		f.pauses = pauses.NewCache(source)
 	}
 
-	// A dialect that has the inbox's statements but no retry.sql cannot store failed messages.
+	// A dialect without retry.sql cannot store failed messages. The memory store is the exception: its dialect has no
+	// files at all, and it needs none. The presence of inbox.sql tells the two cases apart.
 	if d := cfg.UnitOfWork.Dialect(); d.SQL != nil {
-		_, inboxErr := fs.Stat(d.SQL, "inbox.sql") // the memory store's dialect has no files
+		_, inboxErr := fs.Stat(d.SQL, "inbox.sql")
 		_, retryErr := fs.Stat(d.SQL, "retry.sql")
 		f.noRetryQueue = inboxErr == nil && retryErr != nil
 	}

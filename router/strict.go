@@ -34,7 +34,8 @@ func (c Config) policy() *logline.Policy {
 	return &logline.Policy{Strict: c.Strict, Accepted: eventNames(c.AcceptWarnings)}
 }
 
-// policy returns the router's policy base with the subscriber's accepted warnings.
+// policy returns a policy that also accepts the subscriber's AcceptWarnings. base is not changed, but it records the
+// risks that are logged through the result.
 func (c SubscriberConfig) policy(base *logline.Policy) *logline.Policy {
 	return base.Accepting(eventNames(c.AcceptWarnings))
 }
@@ -47,8 +48,8 @@ func eventNames(names []string) (events []string) {
 	return events
 }
 
-// applyPolicy attaches policy to the loggers in c, and returns logger with policy attached. It must
-// run after setDefaults.
+// applyPolicy replaces the loggers in c with ones that have policy attached. It must run after setDefaults, which sets
+// those loggers. It returns logger with policy attached, and with summaries of repeated errors.
 func (c *Config) applyPolicy(policy *logline.Policy, logger watermill.LoggerAdapter) watermill.LoggerAdapter {
 	c.Accepted.Logger = policy.Attach(c.Accepted.Logger)
 	c.Forwarder.Logger = policy.Attach(c.Forwarder.Logger)
@@ -74,8 +75,11 @@ func strictError(rejected []error) error {
 		"(for one subscriber's handlers, in SubscriberConfig.AcceptWarnings):\n%w", pipeline.JoinDistinct(rejected...))
 }
 
-// failIfUnchecked handles err, the error of a check for risk. It returns an error only if the policy of logger
-// rejects that risk, because the setup might then be unsafe. An unsupported check and a shutdown are not errors.
+// failIfUnchecked decides whether a failed check fails the startup. The check has tried to find out whether risk
+// applies, and has returned err.
+//
+// The setup might be unsafe, so failIfUnchecked returns an error if the policy of logger would reject that risk. It
+// returns nil if the database does not support the check, or if the router is closing.
 func (r *Router) failIfUnchecked(logger watermill.LoggerAdapter, risk logline.Risk, err error) error {
 	if err == nil || errors.Is(err, errors.ErrUnsupported) {
 		return nil
@@ -87,8 +91,9 @@ func (r *Router) failIfUnchecked(logger watermill.LoggerAdapter, risk logline.Ri
 	return fmt.Errorf("router: check for %s: %w", risk.Event, err)
 }
 
-// checkControlTables tests the privileges on the tables that the configured features need, and logs a
-// warning that lists the unusable ones.
+// checkControlTables tests the privileges on the optional tables that the configured features need; see
+// [optional.Tables]. It logs one warning that lists the unusable tables. If a check itself fails, it skips the
+// remaining tables, and failIfUnchecked decides whether to return the error.
 func (r *Router) checkControlTables(ctx context.Context) error {
 	_, hasInbox := unwrap.As[*inboxstore.Store](r.cfg.Inbox)
 	_, hasOutbox := unwrap.As[*outboxstore.Store](r.cfg.Outbox)
@@ -105,6 +110,8 @@ func (r *Router) checkControlTables(ctx context.Context) error {
 	var checkErr error // why the remaining tables were not checked
 	for _, table := range optional.Tables(hasInbox, hasOutbox, hasRecurring) {
 		err := table.Check(ctx, r.cfg.UnitOfWork)
+
+		// ErrUnsupported is a result: the service cannot use this table. Any other error leaves the question open.
 		if errors.Is(err, errors.ErrUnsupported) {
 			unusable = append(unusable, r.cfg.UnitOfWork.Dialect().Rewrite(table.Name))
 			cause = errors.Join(cause, err)
@@ -160,11 +167,11 @@ func (s *subscription) offerPolicy() *logline.Policy {
 	return s.request.spec.cfg.policy(s.policy)
 }
 
-// skipSubscriber reports whether to avoid subscribing, because Config.Strict will not let the handler run,
-// and a subscription could lose messages. For example, a NATS subscriber without ManualAck acks the
-// messages that it holds at shutdown.
+// skipSubscriber keeps the router from subscribing if Config.Strict will not let the handler run, and a subscription
+// could lose messages. For example, a NATS subscriber without ManualAck acks the messages that it holds at shutdown.
 //
-// If it returns true, it has done the work of open, with a channel that delivers nothing.
+// If it returns true, it has replaced [subscription.open]: it has set s.in to a channel that delivers nothing, stored
+// the handler's settings in s.request, and marked that request as done. Otherwise it changes nothing.
 func (s *subscription) skipSubscriber() bool {
 	if !s.policy.Strict {
 		return false
@@ -175,12 +182,14 @@ func (s *subscription) skipSubscriber() bool {
 		inner, _ = transport.Split(inner)
 	}
 
-	// Collect the settings that Subscribe would report.
+	// The router's wrappers normally report their settings during Subscribe. Read them from the wrappers instead, into
+	// a copy, because Subscribe may still follow.
 	spec := s.request.spec
 	spec.applyWrappers(inner)
 	traits := spec.inspect()
 
-	// Configure, and so its AcceptWarnings, can also be inside an application's wrapper.
+	// Configure, and so its AcceptWarnings, can also be inside an application's wrapper. full includes those settings,
+	// and serves only to find out which warnings are accepted.
 	full := spec
 	for _, layer := range unwrap.Layers(inner) {
 		if c, ok := layer.(*configuredSubscriber); ok {
@@ -196,6 +205,7 @@ func (s *subscription) skipSubscriber() bool {
 		return false
 	}
 
+	// The startup fails for a warning about this subscriber, or for any warning that was rejected earlier.
 	willFail := rejected || s.policy.Failing()
 	if !willFail {
 		return false
@@ -220,6 +230,7 @@ func (s *subscription) awaitStrictStartup() {
 		return
 	}
 
+	// A GoChannel (InProcess) is known to block in that way, so its wait is much shorter.
 	limit := checkTimeout
 	if s.plan.transport.InProcess {
 		limit = 2 * time.Second
@@ -229,19 +240,17 @@ func (s *subscription) awaitStrictStartup() {
 	defer cancel()
 	r.awaitStartup(ctx)
 
-	// After the timeout, fail the startup now if a warning was rejected. If finishStartup is already
-	// running, this call waits for its result.
+	// After the timeout, the handler is about to start. If a warning was already rejected (Failing), finishStartup
+	// fails the startup first. If another goroutine has begun finishStartup (Started), the call waits for its result.
 	timedOut := errors.Is(ctx.Err(), context.DeadlineExceeded)
-
-	// After the timeout, the handler is about to start. If a warning was already rejected, fail the startup now
-	// instead. Started means that finishStartup has begun, and the call then waits for its result.
 	if timedOut && (r.policy.Failing() || r.policy.Started()) {
 		r.finishStartup()
 	}
 }
 
-// strictChecks returns the checks for the risks that only a delivery reveals, or nil. They run after
-// the application's middlewares and before the transaction.
+// strictChecks returns a middleware that fails a delivery if it reveals a risk that Config.Strict rejects: a changed
+// message ID or a changed ordering key. It returns nil if neither is rejected. The middleware runs after the
+// application's middlewares and before the transaction.
 func (h *handler) strictChecks() message.HandlerMiddleware {
 	logger := h.logger
 	functions := h.identityFunctions()
@@ -257,8 +266,10 @@ func (h *handler) strictChecks() message.HandlerMiddleware {
 			switch {
 			case checkID && functions.ChangedID(msg):
 				return nil, identity.LogIDChanged.Err(logger, h.fields())
-			// The subscriber has ordered messages by other keys than the handler's, so its deliveries can be out of
-			// order. They fail, and are retried from the inbox, which orders them by the handler's keys.
+
+			// warnOfChangedKey has seen the subscriber order a message by another key than the handler's. Any delivery
+			// from the broker can then be out of order, so it fails. Its retry comes from the inbox, which orders by
+			// the handler's keys, and therefore passes.
 			case checkKey && h.changedKey.Load() && delivery.StoredOf(msg) == nil:
 				return nil, logOrderingKeyChanged.Err(logger, h.fields())
 			}

@@ -23,7 +23,7 @@ type subscription struct {
 	*handler
 	subscriber message.Subscriber
 	addValues  func(*message.Message) // adds the handler's name and topics; must be called for each received message
-	request    *subscribeRequest
+	request    *subscribeRequest      // collects the handler's settings during Subscribe
 
 	ctx          context.Context    // the subscriber's context, which Watermill cannot cancel
 	cancel       context.CancelFunc // cancels ctx, and so interrupts running handlers
@@ -45,14 +45,14 @@ type subscription struct {
 	backlog       delivery.Backlog // tracks the messages that a pause has left in the inbox; see pausedBacklog
 	partitionKeys map[int32]string // caches the ordering key of each partition
 
-	previous      *message.Message   // the last message that detectConcurrency has seen
-	inFlight      []sentMessage      // can include settled messages, which are those that were acked or nacked
-	unsettled     int                // the length of inFlight after its last compaction
-	sweep         <-chan time.Time   // not nil while inFlight has messages; see releaseSettled
-	unsent        []*message.Message // received during shutdown, and impossible to requeue; see requeueOrRetain
-	position      uint64             // the number of deliveries so far
-	emptyMessages transport.EmptyCounter
-	resends       transport.Resends
+	previous      *message.Message       // the last message that detectConcurrency has seen
+	inFlight      []sentMessage          // can include settled messages, which are those that were acked or nacked
+	unsettled     int                    // the length of inFlight after its last compaction
+	sweep         <-chan time.Time       // not nil while inFlight has messages; see releaseSettled
+	unsent        []*message.Message     // received during shutdown, and impossible to requeue; see requeueOrRetain
+	position      uint64                 // the number of deliveries so far; see delivery.Route.Position
+	emptyMessages transport.EmptyCounter // counts messages without any content; see isFromProducer
+	resends       transport.Resends      // recognizes a message that is sent again with its old ack deadline
 
 	valuesChecked bool // checkContextValues has seen a message
 }
@@ -63,12 +63,13 @@ func (s *subscription) run(ctx context.Context) {
 	r := s.router
 	s.pump(ctx)
 
-	// Stop taking new work. The steps up to the cancellation below share one close timeout.
+	// Stop taking new work. finishRescue, awaitSettled and awaitGroupMembers share one close timeout.
 	timeout := time.After(r.cfg.CloseTimeout)
 	s.finishRescue()
 	r.health.removeBroker(s.broker)
 	close(s.ending)
 
+	// Stored messages that are still on their way to the handler return to the inbox.
 	s.cancelStored()
 	if s.stored != nil {
 		r.goroutines.Go(func() { s.drain(s.stored) })
@@ -78,7 +79,9 @@ func (s *subscription) run(ctx context.Context) {
 	settledInTime := s.awaitSettled(timeout)
 	close(s.finished)
 
-	// Leaving a Kafka consumer group starts a rebalance, which would cancel the router's other Kafka handlers.
+	// Canceling a Kafka subscription makes it leave its consumer group. That starts a rebalance, which would cancel
+	// the router's other Kafka handlers, so wait for them first. If awaitSettled has timed out, no time is left, and
+	// the timer would not fire again.
 	isGroupMember := s.plan.transport.Records || s.plan.transport.Partitioned
 	if settledInTime && isGroupMember && r.isClosing() {
 		r.awaitGroupMembers(timeout)
@@ -96,8 +99,8 @@ func (s *subscription) run(ctx context.Context) {
 	s.saveRemaining()
 	r.releaseConsumer(s.handler)
 
-	// Closing s.out stops the handler, and Watermill logs an error if all handlers stop before its
-	// router closes.
+	// Closing s.out stops the handler, and Watermill logs an error if all handlers stop before its router closes.
+	// During a shutdown, therefore wait until Watermill's router is closing too, which r.ending signals.
 	if r.isClosing() {
 		select {
 		case <-r.ending:
@@ -111,12 +114,14 @@ func (s *subscription) run(ctx context.Context) {
 	if subscriberCommits {
 		<-r.releasing
 
-		// Run now closes the subscriber, which should end the subscription. Cancel it after a
-		// timeout in case Close does nothing, as in a wrapper around a shared subscriber.
+		// Run now closes the subscriber, which should end the subscription. Close may do nothing, as in a wrapper
+		// around a shared subscriber, so a timer cancels the subscription too. The timer must fire within the half of
+		// the close timeout for which Run waits for the subscriptions before it closes the publishers.
 		cancelTimer := time.AfterFunc(r.cfg.CloseTimeout/4, s.cancel)
 		defer cancelTimer.Stop()
 	}
 
+	// Requeue whatever the subscriber still sends, until it closes its channel.
 	s.drain(s.in)
 	s.cancel()
 
@@ -164,6 +169,7 @@ func (s *subscription) pump(ctx context.Context) {
 		case <-s.router.closing:
 			return
 
+		// A delivery has shown that the handler must stop. stopWith has already recorded the error for Run.
 		case <-s.halted:
 			s.router.health.subscriptionEnded(s.healthLabel)
 			return
@@ -201,6 +207,7 @@ func (s *subscription) pump(ctx context.Context) {
 			}
 
 		case msg, open := <-stored:
+			// Unlike the end of s.in, this does not stop the handler, which keeps receiving the broker's messages.
 			if !open {
 				s.reportEnd(ctx, "the subscription to the inbox's stored messages has ended")
 				stored = nil
@@ -224,9 +231,11 @@ func (s *subscription) reportEnd(ctx context.Context, cause string) {
 	}
 }
 
-// ensureStarted finishes the handler's setup at the first message, if the router could not discover
-// the handler's name and subscriber earlier. It reads the names of both from the message's context.
-// If the setup fails, it requeues the message, starts the router's shutdown and returns false.
+// ensureStarted finishes the handler's setup at the first message, if [subscription.prepare] could not discover the
+// handler's name and subscriber. It reads the names of both from the message's context, and calls [handler.start],
+// which sets s.plan. This setup is unrelated to the channel s.started.
+//
+// If the setup fails, ensureStarted requeues the message, starts the router's shutdown and returns false.
 func (s *subscription) ensureStarted(msg *message.Message) bool {
 	hasPlan := s.plan.mode != ""
 	if hasPlan {
@@ -237,6 +246,8 @@ func (s *subscription) ensureStarted(msg *message.Message) bool {
 	spec := s.request.spec
 	spec.name = message.HandlerNameFromCtx(ctx)
 	spec.subscribers = []message.Subscriber{transport.Hidden(message.SubscriberNameFromCtx(ctx))}
+
+	// The router's startup may have ended since Subscribe, and the handler then needs a separate policy.
 	s.policy = s.router.handlerPolicy()
 
 	if err := s.start(s.ctx, spec); err != nil {
@@ -253,6 +264,8 @@ func (s *subscription) ensureStarted(msg *message.Message) bool {
 // previous message is acked or nacked. From then on, failed messages spend their backoff in the
 // retry queue instead of staying unacked. Unacked messages could otherwise use up the subscriber's
 // in-flight limit or the broker's delivery limit.
+//
+// It signals the change by closing s.concurrent. Until then, it remembers each message in s.previous.
 func (s *subscription) detectConcurrency(msg *message.Message) {
 	p := &s.plan
 	if p.onBackoff != failHoldUntilConcurrent || isClosed(s.concurrent) {
@@ -267,9 +280,9 @@ func (s *subscription) detectConcurrency(msg *message.Message) {
 	s.previous = nil
 
 	if p.onFailure == failHoldUntilConcurrent && p.mayReorderUnasked() {
-		// Config.Strict forbids the possible reordering. It usually fails the delivery in such a case, but that
-		// would itself reorder messages. Leave s.concurrent open instead, so that failed messages keep waiting
-		// unacked.
+		// Storing failed messages could reorder them, which Config.Strict forbids. Strict usually fails a delivery
+		// that reveals a risk, but that would itself reorder messages. Leave s.concurrent open instead, so that failed
+		// messages keep waiting unacked.
 		if logOrderingUnknown.Rejected(s.logger) {
 			s.logHolding.Do(func() {
 				logOrderingUnknown.Log(s.logger, s.fields().Add(watermill.LogFields{
@@ -287,6 +300,8 @@ func (s *subscription) detectConcurrency(msg *message.Message) {
 
 // drain requeues messages until in is closed. Some subscribers ignore their context while they
 // send, and would block without a receiver.
+//
+// in is s.in or s.stored. For s.in, drain then closes s.drained, for which awaitDiscarding waits.
 func (s *subscription) drain(in <-chan *message.Message) {
 	for msg := range in {
 		s.addValues(msg)

@@ -12,7 +12,9 @@ import (
 
 // This file passes one received message to the handler.
 
-// pass sends a message to the handler, and reports whether the subscription continues.
+// pass sends a message to the handler, or requeues it if it must not be handled. It returns false if it finds that the
+// subscription is ending before the send. If the end interrupts the send, pass returns true, and pump notices the end
+// itself.
 func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
 	// watermill-amqp emits spurious empty messages while its channel closes.
 	if middleware.IsPhantom(msg) && !s.isFromProducer(msg) {
@@ -20,8 +22,8 @@ func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
 		return true
 	}
 
-	// The handler was stopped in the middle of a message, for example because it needs a Joiner. That message
-	// returns to the broker, and later messages must not overtake it.
+	// An earlier delivery has stopped the handler, for example because the handler needs a Joiner. The message of that
+	// delivery returns to the broker, and this one must not overtake it.
 	if isClosed(s.halted) && delivery.StoredOf(msg) == nil {
 		s.requeue(msg)
 		return true
@@ -60,8 +62,9 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 		Subscription: s.ctx,
 	}
 
-	// watermill-sql sends a nacked message again without a new ack deadline. Such a delivery has only the rest of
-	// the time, so d.Shortened keeps a missed deadline from counting as a failed attempt.
+	// watermill-sql sends a nacked message again without a new ack deadline. Such a delivery has only the rest of the
+	// time, so d.Shortened keeps a missed deadline from counting as a failed attempt. PlainContext rules out
+	// watermill-sql. SharesDeadline also remembers msg for the next call.
 	sharesDeadline := !fromInbox && !traits.PlainContext && s.resends.SharesDeadline(msg)
 
 	if !fromInbox {
@@ -69,12 +72,19 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 		p.Rescue = s.needsRescue(msg)
 		p.CancelsAtDeadline = traits.CancelsAtDeadline
 
-		// If the inbox already stores a redelivered message, later messages with its key may have run since.
-		// KeepIdentical keeps the handler from running it out of order.
+		// A broker can redeliver a message that the inbox has already stored. Later messages with its key may have run
+		// since then, so KeepIdentical keeps the handler from running the redelivery out of order.
 		p.KeepIdentical = s.plan.ordersByKey &&
 			(transport.IsMarkedRedelivered(msg) || delivery.ReceiptIn(msg.Context()).MayRepeat)
+
+		// SkipsStored tells the stages that this handler never receives stored messages.
 		p.SkipsStored = !s.plan.receivesStored
+
+		// If a redelivered message is also the first retry of its key, it could run in place of that retry. KeepFirst
+		// acks it instead, so that the retry waits for its full backoff.
 		p.KeepFirst = s.plan.ordersByKey || s.plan.ordering == transport.Ordered
+
+		// A nack would discard the message, so the stages must know after which errors it is needed again.
 		if traits.CannotRequeue() {
 			p.Discards = s.expectsRedelivery
 		}
@@ -83,12 +93,16 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 		s.limitToAckDeadline(msg)
 	}
 
+	// The context that the router passed to Subscribe carries s.request, and so does each context that derives from
+	// it.
 	derivesFromSubscription := msg.Context().Value(subscribeKey{}) == s.request
 	if !derivesFromSubscription {
 		msg.SetContext(s.adoptContext(msg.Context()))
 	}
 
-	// A serial subscriber is watermill-sql, whose messages carry its transaction.
+	// A serial subscriber is watermill-sql, whose messages carry its transaction. The application's subscriber
+	// decorators run next, and one could look up that transaction and pass it to the handler. The watch for uses of
+	// the transaction must therefore begin here.
 	if s.plan.inbox && traits.Serial && !fromInbox {
 		s.subscriberTx.WatchDecorators(msg)
 	}
@@ -107,8 +121,8 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 	s.decodeAgain(msg, d.Stored)
 }
 
-// send sends a message to the handler. It requeues the message if ctx is canceled or abort is closed
-// first.
+// send sends a message to the handler, and tracks it as in flight. If ctx is canceled or abort is closed first, it
+// passes the message to requeueOrRetain instead. abort may be nil.
 func (s *subscription) send(ctx context.Context, abort <-chan struct{}, msg *message.Message) {
 	sent := newSentMessage(msg)
 	select {
@@ -154,6 +168,9 @@ func (s *subscription) adoptContext(ctx context.Context) context.Context {
 // channel yields only a few, whereas a real message keeps being redelivered after each requeue.
 func (s *subscription) isFromProducer(msg *message.Message) bool {
 	_, stored := s.storedKey(msg)
+
+	// The message is real if it comes from the inbox, if the subscriber emits no spurious messages, or if the
+	// application finds an ID for it.
 	if stored || s.plan.transport.TrustEmpty || s.hasCustomID(msg) {
 		return true
 	}

@@ -14,13 +14,14 @@ import (
 )
 
 // This file tracks the messages that the handler has received, so that a shutdown can wait for them. A
-// message is settled once it is acked or nacked.
+// message is settled once it is acked or nacked. Only the goroutine of [subscription.run] uses the list, s.inFlight,
+// so it needs no lock.
 
 // sentMessage is a message that was sent to the handler, with its original ID.
 type sentMessage struct {
 	*message.Message
-	id         string
-	fromBroker bool
+	id         string // for the log
+	fromBroker bool   // false for a stored message
 }
 
 // newSentMessage copies the ID and origin of msg, which a shutdown reads while the handler may still run. It must
@@ -33,12 +34,12 @@ func newSentMessage(msg *message.Message) sentMessage {
 	}
 }
 
-// track records an in-flight message. It drops acked and nacked messages whenever the list has
-// doubled, so the amortized cost is constant.
+// track adds a message to s.inFlight. Nothing tells the subscription when a message is settled, so track drops the
+// settled messages whenever the list has doubled, which keeps the amortized cost constant.
 //
-// It also starts the timer for releaseSettled, unless that is running.
+// It also starts s.sweep, the timer for releaseSettled, unless that is running.
 func (s *subscription) track(sent sentMessage) {
-	const minCompaction = 16
+	const minCompaction = 16 // keeps a short list from being scanned for almost every message
 	if len(s.inFlight) >= 2*s.unsettled+minCompaction {
 		s.dropSettled()
 	}
@@ -57,6 +58,7 @@ const sweepEvery = time.Second
 //
 // It restarts its own timer while any message is still in flight.
 func (s *subscription) releaseSettled() {
+	// detectConcurrency treats nil like a settled message, so its reference can be dropped too.
 	if s.previous != nil && isSettled(s.previous) {
 		s.previous = nil
 	}
@@ -68,14 +70,15 @@ func (s *subscription) releaseSettled() {
 	}
 }
 
-// dropSettled removes the acked and nacked messages from s.inFlight.
+// dropSettled removes the acked and nacked messages from s.inFlight, and sets s.unsettled to the number of those that
+// remain.
 func (s *subscription) dropSettled() {
 	s.inFlight = slices.DeleteFunc(s.inFlight, func(p sentMessage) bool { return isSettled(p.Message) })
 	s.unsettled = len(s.inFlight)
 }
 
-// awaitSettled waits for the in-flight messages until the timeout, and reports whether all of them
-// were acked or nacked.
+// awaitSettled waits for the in-flight messages until the timeout, and reports whether all of them were acked or
+// nacked. After the timeout, it logs the others. It does not interrupt their handlers.
 func (s *subscription) awaitSettled(timeout <-chan time.Time) bool {
 	for _, m := range s.inFlight {
 		select {

@@ -46,6 +46,8 @@ func (h *handler) logKeyPanic(msg *message.Message, topic string, cause any) {
 	}
 
 	fields := watermill.LogFields{"topic": topic, "message_uuid": inbox.Clean(msg.UUID, inbox.MaxID)}
+
+	// Another goroutine may still be writing h.plan until resolved is set.
 	if h.resolved.Load() {
 		fields["consumer"] = h.plan.name
 	}
@@ -59,7 +61,8 @@ func (p *plan) fallbackKey(msg *message.Message) string {
 	ctx := msg.Context()
 	hold := &delivery.In(ctx).Hold
 
-	// Package kafka and watermill-kafka describe a record in different context values.
+	// Kafka has two subscribers, which describe a record in different context values: package kafka (Records) and
+	// watermill-kafka (Partitioned).
 	record := introspect.RecordIn(ctx)
 	if hold.Partitioned {
 		record = introspect.WatermillRecord(ctx)
@@ -70,9 +73,12 @@ func (p *plan) fallbackKey(msg *message.Message) string {
 	case !isRecord:
 		// The message may belong to any key. The inbox merges all keys of the topic into this one.
 		return hold.TopicKey
-	case hold.Key != "" && (p.spec.cfg.Ordered == On || record == nil): // the partition's order applies
+	case hold.Key != "" && (p.spec.cfg.Ordered == On || record == nil):
+		// The partition has a key. It applies if the whole partition must stay in order, or if the record's key is
+		// unknown.
 		return ""
-	case record == nil: // a wrapper has replaced the context
+	case record == nil:
+		// A wrapper has replaced the context, so neither the record's key nor its partition is known.
 		return unknownKey(p.spec.topic)
 	}
 

@@ -81,6 +81,9 @@ var errClosedMeanwhile = fmt.Errorf("closed while subscribing: %w", ErrUsed)
 // that passes both to the returned channel. ctx is canceled when Watermill stops the handler.
 func (g *guard) subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	r := g.router
+
+	// At shutdown, Run waits for three groups. It waits for subscribing before it closes the subscribers, for pumps to
+	// let the handlers finish, and for goroutines after it has closed the subscribers.
 	if !r.addUnlessClosing(&r.goroutines, &r.subscribing) {
 		return nil, errClosedMeanwhile
 	}
@@ -100,11 +103,14 @@ func (g *guard) subscribe(ctx context.Context, topic string) (<-chan *message.Me
 		return nil, err
 	}
 
+	// s.run calls Done on r.pumps, so no return may come between this step and the start of s.run.
 	if !r.addUnlessClosing(&r.pumps) {
 		s.abortStart()
 		return nil, errClosedMeanwhile
 	}
 
+	// During startup, fail begins the shutdown. Later it only records the error, and the handler runs without its
+	// stored messages.
 	if err := s.subscribeStored(); err != nil {
 		r.fail(err)
 	}
@@ -187,9 +193,11 @@ func (s *subscription) handshake() *transport.Handshake {
 	}
 }
 
-// acceptDecoder stores the subscriber's function for decoding a message again, which a replay needs if the
-// marshaler could not read the message. Its result tells the subscriber whether to deliver such messages, so that
-// the router can store them as dead. It implements [transport.Handshake.OnDecoder].
+// acceptDecoder stores the subscriber's function for decoding a message again, which a replay needs if the marshaler
+// could not read the message. It implements [transport.Handshake.OnDecoder].
+//
+// The result true tells the subscriber to deliver unreadable messages, so that the router can store them as dead. The
+// result is false once the router's Subscribe call has returned.
 func (s *subscription) acceptDecoder(decoder transport.Decoder) bool {
 	if s.request.done.Load() {
 		return false
@@ -212,7 +220,8 @@ func (s *subscription) open(topic string) error {
 	r := s.router
 	results := make(chan result, 1)
 	r.goroutines.Go(func() {
-		// Subscribe replaces this error if it returns.
+		// The deferred function also runs after runtime.Goexit, as from t.Fatal. If Subscribe returns, its result
+		// replaces this error.
 		res := result{err: errors.New("the subscriber called runtime.Goexit in Subscribe")}
 		defer func() {
 			res.panicked = recover()
@@ -226,6 +235,8 @@ func (s *subscription) open(topic string) error {
 	select {
 	case res := <-results:
 		r.subscribing.Done()
+
+		// Rethrow the panic in the goroutine that has called the guard's Subscribe.
 		if res.panicked != nil {
 			panic(res.panicked)
 		}
@@ -261,10 +272,14 @@ func (s *subscription) prepare() error {
 	// A handler that was added directly to the embedded Watermill router has bypassed Router.AddHandler,
 	// so it lacks the inner stages, and its name is unknown.
 	addedToEmbedded := !spec.addedThroughRouter
+
+	// After startup, the inner stages must be added for this handler individually.
 	if addedToEmbedded && s.router.IsRunning() {
 		s.router.wrapLate(s.handler)
 	}
 
+	// No wrapper has reported the subscriber, so the setup is left to ensureStarted. Under Config.Strict, the warning
+	// can fail a handler that starts after the router's startup.
 	if len(spec.subscribers) == 0 {
 		logHandlerHidden.Log(s.startupLogger(), watermill.LogFields{"topic": spec.topic})
 		return s.lateRejections()
@@ -277,8 +292,8 @@ func (s *subscription) prepare() error {
 	return s.start(s.ctx, *spec)
 }
 
-// subscribeStored subscribes the handler to its messages in the inbox tables, if that is enabled:
-// delayed retries, replays and messages stored with Accept.
+// subscribeStored subscribes the handler to its messages in the inbox tables, if that is enabled: delayed retries,
+// replays and messages stored with Accept. It sets s.stored and s.cancelStored.
 func (s *subscription) subscribeStored() error {
 	// run calls cancelStored even if there is no such subscription.
 	var ctx context.Context
@@ -288,12 +303,16 @@ func (s *subscription) subscribeStored() error {
 		return nil
 	}
 
+	// The inbox subscriber must see the same pauses as the handler's stages, so that it claims no rows while the
+	// consumer is paused.
 	ctx = transport.SharePauses(ctx, s.router.store.pauses)
 
 	cfg := s.router.cfg.Accepted
 	cfg.Consumer = s.plan.consumer
 	cfg.Logger = s.plan.spec.cfg.policy(s.router.policy).Attach(cfg.Logger)
-	if limit := s.concurrencyLimit(); limit > 0 { // further workers would only wait
+
+	// Stored messages can share the limit of the broker's messages. Workers beyond that limit would only wait.
+	if limit := s.concurrencyLimit(); limit > 0 {
 		cfg.Workers = min(limit, defaultWorkers)
 	}
 
@@ -309,11 +328,15 @@ func (s *subscription) subscribeStored() error {
 	return err
 }
 
-// Close waits for running handlers but leaves the subscriber open. Run closes the subscriber after
-// the outbox forwarder has stopped, because one object, such as a GoChannel, can be both this
-// subscriber and the forwarder's publisher.
+// Close begins the shutdown of the whole router, and waits for the running handlers of all subscriptions. Watermill
+// calls it when its router closes.
+//
+// It leaves the subscriber open. Run closes the subscriber after the outbox forwarder has stopped, because one object,
+// such as a GoChannel, can be both this subscriber and the forwarder's publisher.
 func (g *guard) Close() error {
 	g.router.beginClosing()
+
+	// [subscription.run] waits for ending before it calls Done on pumps, so ending must be closed before the wait.
 	g.router.endOnce.Do(func() { close(g.router.ending) })
 	g.router.pumps.Wait()
 	return nil

@@ -18,6 +18,10 @@ import (
 // The failed message either stays unacked, or is stored in the retry queue under an ordering key, where
 // later messages with that key are stored behind it. A [delivery.Hold] passes the choice to the stages.
 //
+// plan.onBackoff says how a failed message waits. With failHold, it blocks later messages. With failStore, it is
+// stored in the retry queue. failHoldUntilConcurrent changes from the first to the second when the subscriber turns
+// out to deliver concurrently. A generated key is an ordering key that names a topic or a partition.
+//
 // Kafka has two subscribers. Package kafka orders by record key (Traits.Records), and watermill-kafka
 // has one message in flight per partition (Traits.Partitioned).
 
@@ -31,6 +35,8 @@ func (s *subscription) holdFor(msg *message.Message) delivery.Hold {
 	hold := s.orderedHold(msg)
 	_, hold.Partitioned = p.transport.Partition(msg.Context())
 	if hold.Partitioned {
+		// In a rolling deployment, package kafka may have stored earlier messages under their record's key. RecordKeys
+		// lets the inbox keep those messages and this one together.
 		if hold.Key != "" && p.spec.cfg.OrderingKey == nil {
 			hold.RecordKeys = s.recordKeys(introspect.WatermillRecord(msg.Context()))
 		}
@@ -39,8 +45,9 @@ func (s *subscription) holdFor(msg *message.Message) delivery.Hold {
 
 	hold.TopicKey = p.topicKey(hold)
 
-	// Without a generated key, later messages may overtake a failed message. They still must not overtake the
-	// messages that a pause has stored in the inbox, which Backlog tracks.
+	// Without a generated key, later messages may overtake a failed message. They still must not overtake the messages
+	// that a pause has stored in the inbox, which Backlog tracks. A handler with a Joiner is excluded for the reason
+	// that orderedHold gives.
 	if hold.Key == "" && p.spec.cfg.Joiner == nil {
 		hold.AckDelay = p.ackDelay()
 		hold.Backlog = s.pausedBacklog(msg)
@@ -49,16 +56,20 @@ func (s *subscription) holdFor(msg *message.Message) delivery.Hold {
 	return hold
 }
 
-// recordHold returns the Hold for a subscriber that has called [transport.OfferRecordOrder].
+// recordHold returns the Hold for a subscriber that has called [transport.OfferRecordOrder], as that of package kafka
+// does. It logs once if the message's context keeps a failed message from being stored.
 func (s *subscription) recordHold(msg *message.Message) delivery.Hold {
 	p := &s.plan
 	record := introspect.RecordIn(msg.Context())
 	hold := delivery.Hold{Arrived: delivery.ReceiptIn(msg.Context()).Arrived}
 
-	// With OrderingKey and Retry.Aside off, a failed message stays unacked. Storing it would block
-	// only its own key instead of the partition.
+	// byPartition means that a failed message is stored, and that a message without an ordering key gets the key of
+	// its partition. That is not possible with OrderingKey and Retry.Aside off, where storesKeyed is false. The whole
+	// partition must then wait, but a stored message would block only its own key, so the message stays unacked.
 	hasOrderingKey := p.spec.cfg.OrderingKey != nil
 	byPartition := p.onBackoff == failHold && (!hasOrderingKey || p.storesKeyed)
+
+	// The remaining fields serve only the keys that the router derives from the record.
 	if !byPartition && !p.usesRecordKeys() {
 		return hold
 	}
@@ -113,11 +124,12 @@ func partitionKey(topic string, partition int32) string {
 	return rowformat.StorableKey(rowformat.ImplicitOrderingKey(name))
 }
 
-// topicKey returns [delivery.Hold.TopicKey], or "" if the subscription uses no ordering keys. ordered is the result
-// of orderedHold.
+// topicKey returns [delivery.Hold.TopicKey], or "" if the subscription uses no ordering keys. ordered is the result of
+// orderedHold.
 //
-// The inbox can have messages of the topic that were stored with other ordering settings, some under this generated
-// key and some under the application's keys. It then gives all of them this key, to keep their order.
+// A deployment can add or remove OrderingKey while messages are stored. Some of the topic's messages then have the
+// generated key, and others have the application's keys. The inbox keeps their order by giving all of them the key
+// that topicKey returns.
 func (p *plan) topicKey(ordered delivery.Hold) string {
 	hasGeneratedKey := ordered.Key != ""
 	hasOrderingKey := p.spec.cfg.OrderingKey != nil
@@ -137,6 +149,7 @@ func (p *plan) topicKey(ordered delivery.Hold) string {
 // inboxPlan returns the handler's settings that the subscriber of its stored messages must obey. It
 // implements [transport.Handshake.InboxPlan].
 func (s *subscription) inboxPlan() (plan transport.InboxPlan) {
+	// The plan must not be read before resolved is set.
 	if !s.resolved.Load() || !s.plan.receivesStored {
 		return plan
 	}
@@ -159,6 +172,8 @@ func (s *subscription) pausedBacklog(msg *message.Message) *delivery.Backlog {
 	p := &s.plan
 
 	storesPaused := p.receivesStored && s.router.store.pauses != nil && !p.transport.KeepsBacklog()
+
+	// A backlog is tracked only if messages arrive one at a time, and may overtake a failed message.
 	if !storesPaused || p.onBackoff == failHold || p.transport.Concurrent {
 		return nil
 	}
@@ -196,7 +211,10 @@ func (p *plan) ackDelay() time.Duration {
 // message.
 func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	p := &s.plan
-	rescues := s.rescueDone.Load() != nil // the subscriber stores messages that are near the delivery limit
+
+	// A subscriber that rescues has its messages stored when they are near the broker's delivery limit. Later messages
+	// must then wait behind them, so it needs a key even where failed messages stay unacked.
+	rescues := s.rescueDone.Load() != nil
 
 	holdsFailed := p.onBackoff == failHold || p.onBackoff == failHoldUntilConcurrent
 	if !holdsFailed {
@@ -215,7 +233,8 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	case partitioned:
 		key = partitionKey(p.spec.topic, partition)
 	case p.transport.Concurrent || (!p.transport.Flat && !rescues):
-		return delivery.Hold{} // a key for the topic could block unrelated messages
+		// The topic is not known to be a single sequence (Flat), so one key for it could block unrelated messages.
+		return delivery.Hold{}
 	default:
 		key = rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic " + p.spec.topic))
 	}
@@ -228,7 +247,9 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 		return delivery.Hold{}
 	}
 
-	if introspect.HasOwnValues(msg.Context(), s.ctx) { // a stored message could fail without them
+	// The subscriber or a wrapper has added values to the message's context. The inbox does not store them, so a retry
+	// from there could fail.
+	if introspect.HasOwnValues(msg.Context(), s.ctx) {
 		unacked = true
 		if partitioned {
 			s.logOwnValues.Do(func() { logKafkaContextValues.Log(s.router.logger, s.fields()) })
@@ -252,10 +273,13 @@ func (s *subscription) limitToAckDeadline(msg *message.Message) {
 		return
 	}
 
+	// If the application has stated AckDeadline, the subscriber's own timeout, CancelsAfter, can be shorter.
 	deadline := min(t.AckDeadline, cmp.Or(t.CancelsAfter, t.AckDeadline))
 	margin := min(deadline/10, time.Second)
 
 	ctx, cancel := context.WithTimeout(msg.Context(), deadline-margin)
+
+	// ctx must outlive this function, so cancel is called when the subscriber cancels the delivery.
 	context.AfterFunc(msg.Context(), cancel)
 	msg.SetContext(ctx)
 }
@@ -276,6 +300,7 @@ func (s *subscription) offerKeyOrder() transport.KeyFunc {
 	topic := s.request.spec.topic
 	orderingKey := s.request.spec.cfg.OrderingKey
 
+	// UnknownKey tells the caller that OrderingKey has panicked.
 	return func(msg *message.Message) string {
 		if key, ok := s.keyOf(msg, topic, orderingKey); ok {
 			return key
@@ -304,6 +329,7 @@ func (s *subscription) offerRecordOrder(source string) (rules transport.RecordRu
 	topic := s.request.spec.topic
 	rules.MessageID = cfg.MessageID
 
+	// offerKeyOrder also records that this subscription orders by the application's key.
 	applicationKey := s.offerKeyOrder()
 	byPartition := cfg.Ordered == On || cfg.retry(s.router.cfg.Retry).Aside == Off
 	if applicationKey == nil && !byPartition { // the subscriber orders by the records' keys
@@ -316,6 +342,8 @@ func (s *subscription) offerRecordOrder(source string) (rules transport.RecordRu
 			key = applicationKey(msg)
 		}
 
+		// A message without a usable key gets that of its partition if the partition must stay in order. Otherwise a
+		// panic falls back to the record's key, and an empty key stays empty.
 		panicked := key == transport.UnknownKey
 		switch {
 		case byPartition && (key == "" || panicked):

@@ -18,17 +18,21 @@ import (
 // ends, the message is stored in the retry queue, because closing the subscriber would nack it too. If
 // that is impossible, the router closes the subscriber's connection, so that the broker requeues the message.
 
-// expectsRedelivery reports whether the router relies on the broker to deliver a message again after err.
+// expectsRedelivery reports whether the router relies on the broker to deliver a message again after err. That is so
+// after a transient error, and after every error if [pipeline.Stages.RequeueAll] is set.
 //
-// If so, and the subscriber cannot requeue, the stages must not nack the message.
+// If the subscriber cannot requeue, the stages must not nack such a message.
 func (h *handler) expectsRedelivery(err error) bool {
 	return h.stages.RequeueAll || inbox.Transient(err)
 }
 
-// redelivery returns the settings of the stage that handles the messages that the broker must deliver again.
+// redelivery returns the settings with which the stages keep a failed message unacked and run again, in place of a
+// redelivery by the broker.
 func (h *handler) redelivery() pipeline.Redelivery {
 	p := &h.plan
 	r := pipeline.Redelivery{NackHold: p.holdLimit(), Ending: h.ending, Stores: p.inbox}
+
+	// Every nack of this subscriber can discard the message, whatever the errors were.
 	if p.transport.CannotRequeue() {
 		r.Discards = func(context.Context, error, error) bool { return true }
 	}
@@ -87,8 +91,8 @@ type discardingSubscription struct {
 	disconnect func()
 }
 
-// delayClose makes the router wait for the end of this canceled subscription before it closes the
-// subscribers, if closing could discard a message; see awaitDiscarding.
+// delayClose adds this canceled subscription to r.discarding, if closing its subscriber could discard a message. It
+// does not block. At shutdown, awaitDiscarding waits for the listed subscriptions before the subscribers are closed.
 func (s *subscription) delayClose() {
 	if !s.plan.requeuesByDisconnect() {
 		return
@@ -98,6 +102,7 @@ func (s *subscription) delayClose() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
+	// Drop the subscriptions that have ended, so that the list does not grow with each stopped handler.
 	r.discarding = slices.DeleteFunc(r.discarding, func(d discardingSubscription) bool { return isClosed(d.drained) })
 	r.discarding = append(r.discarding, discardingSubscription{drained: s.drained, disconnect: s.plan.transport.Disconnect})
 }
@@ -136,8 +141,12 @@ func (s *subscription) requeueOrRetain(msg *message.Message) {
 // exceeds Config.CloseTimeout.
 const saveTimeout = 4 * time.Second
 
-// saveRemaining receives the last messages of a canceled subscription that cannot requeue them. The
-// pipeline stores them in the retry queue. If it cannot, it runs the handler.
+// saveRemaining keeps a subscriber that cannot requeue from losing its last messages, and does nothing for other
+// subscribers. It passes the messages in s.unsent to save, and then those that still arrive until the subscriber
+// closes its channel. It waits until the stages have acked or nacked them.
+//
+// All of that is limited by saveTimeout. If a message is still unsettled then, saveRemaining closes the subscriber's
+// connection, so that the broker requeues it.
 func (s *subscription) saveRemaining() {
 	if !s.plan.transport.CannotRequeue() {
 		return
@@ -145,6 +154,7 @@ func (s *subscription) saveRemaining() {
 
 	s.delayClose()
 
+	// s.ctx is usually canceled already, but the stages need a live context to store the messages.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), saveTimeout)
 	defer cancel()
 	defer s.disconnectIfUnsettled()
@@ -176,6 +186,7 @@ func (s *subscription) saveRemaining() {
 // of running the handler. If the inbox cannot store it, the flag stays unset, and the handler runs. save requeues
 // the message if ctx is canceled first.
 func (s *subscription) save(ctx context.Context, msg *message.Message) {
+	// watermill-amqp emits spurious empty messages while its channel closes. They must not be stored.
 	if middleware.IsPhantom(msg) {
 		s.requeue(msg)
 		return

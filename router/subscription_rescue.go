@@ -39,9 +39,11 @@ func (s *subscription) offerRescue() *transport.Rescue {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
+	// Drop the finished rescues, so that the list does not grow with each handler that is added.
 	r.rescues = slices.DeleteFunc(r.rescues, isClosed)
 	r.rescues = append(r.rescues, done)
 
+	// guard.subscribe sets canStore after the subscriber's Subscribe has returned, and then closes prepared.
 	possible := func(ctx context.Context) bool {
 		select {
 		case <-s.prepared:
@@ -77,8 +79,11 @@ func (s *subscription) needsRescue(msg *message.Message) bool {
 	return s.rescueDone.Load() != nil && delivery.ReceiptIn(msg.Context()).Rescue
 }
 
-// finishRescue continues the startup rescue of a subscription that is ending, for up to half of the
-// close timeout. Otherwise a series of quick restarts would exhaust the delivery limit.
+// finishRescue continues the startup rescue of a subscription that is ending, for up to half of the close timeout.
+// Otherwise a series of quick restarts would exhaust the delivery limit.
+//
+// pump has returned, so finishRescue sends the marked messages to the stages itself, which store them without running
+// the handler.
 func (s *subscription) finishRescue() {
 	ctx, cancel := context.WithTimeout(s.ctx, s.router.cfg.CloseTimeout/2)
 	defer cancel()
@@ -99,7 +104,8 @@ func (s *subscription) finishRescue() {
 
 			s.addValues(msg)
 
-			// The subscription is ending, so an ordinary message is not handled any more.
+			// The subscription is ending, so an ordinary message is not handled any more. finishRescue stops receiving
+			// at the first such message.
 			if !s.needsRescue(msg) {
 				s.requeue(msg)
 				return
@@ -111,16 +117,19 @@ func (s *subscription) finishRescue() {
 	}
 }
 
-// awaitStart blocks until every handler has subscribed and every subscriber has moved its messages
-// near the delivery limit into the inbox. It returns earlier after rescueTimeout or when the
-// subscription ends. It does not wait at all on a GoChannel. If no subscriber can move messages,
-// only a consumer with a new name waits; see recordNames.
+// awaitStart blocks until every handler has subscribed and every subscriber has finished its rescue. A handler that
+// crashed the process before that would move the prefetched messages of all handlers closer to their delivery limit.
+//
+// It returns earlier after rescueTimeout or when the subscription ends.
 func (s *subscription) awaitStart() {
 	// Do not delay an in-process subscriber. A GoChannel can block a later Subscribe call until
 	// this handler has acked its message, so the two would wait for each other.
 	if s.plan.transport.InProcess {
 		return
 	}
+
+	// There are two reasons to wait: a rescue, and a new consumer name. The router records a new name only after the
+	// last handler has subscribed, and the handler must not run before that.
 	if !s.router.mayRescue() && !s.namePending {
 		return
 	}

@@ -35,7 +35,7 @@ type subscription struct {
 	cancel  context.CancelFunc
 	topic   string
 	handler testhook.Handler
-	sending sync.RWMutex // keeps out open during a send
+	sending sync.RWMutex // deliver holds the read lock, and closing out takes the write lock
 	out     chan *message.Message
 }
 
@@ -72,6 +72,7 @@ func (s subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messag
 	return sub.out, nil
 }
 
+// Close ends the subscriptions of all handlers, because they share this subscriber.
 func (s subscriber) Close() error {
 	for _, sub := range s.broker.open() {
 		sub.cancel()
@@ -92,6 +93,8 @@ func (subscriber) InOrder() bool { return false }
 // WithInFlight keeps router.Parallel from subscribing several times, which would repeat messages.
 func (s subscriber) WithInFlight(int) message.Subscriber { return s }
 
+// Publish only appends copies of the messages to the broker's log. The harness delivers them later; see
+// [Harness.deliverBacklog].
 func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	if slices.Contains(messages, nil) {
 		return errors.New("routertest: Publish got a nil message; pass message.NewMessage(id, payload)")
@@ -109,7 +112,8 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 
 func (publisher) Close() error { return nil }
 
-// take returns the messages that were published since the last call.
+// take returns the messages that were published since the last call, and advances b.taken. They stay in the log for
+// published.
 func (b *broker) take() []publication {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -194,7 +198,8 @@ func withElapsedDelay(msg *message.Message) *message.Message {
 		return msg
 	}
 
-	// Advance does not move the real clock, so the due time can still be in the real future.
+	// Advance does not move the real clock, so the due time can still be in the real future. Replace it with a time
+	// just in the past. The format has only whole seconds.
 	if time.Until(until) > -time.Second {
 		msg.Metadata[delay.DelayedUntilKey] = time.Now().Add(-time.Second).UTC().Format(time.RFC3339)
 	}

@@ -28,6 +28,7 @@ func (c *callOutcomes) record(r recordedDelivery) {
 	c.deliveries++
 	c.last = r.id
 
+	// Only a failure is an error for the test. Every other outcome, such as a duplicate, counts as a success.
 	var failure error
 	if outcome, cause := r.delivery.Outcome(); outcome == delivery.Failed {
 		failure = fmt.Errorf("%s: %w", r.id, cause)
@@ -55,5 +56,7 @@ func (c *callOutcomes) err() error {
 	for _, id := range c.order {
 		errs = append(errs, c.lastErrors[id])
 	}
+
+	// Join drops the nil entries of the messages that have succeeded.
 	return errors.Join(errs...)
 }

@@ -19,15 +19,16 @@ import (
 // whenever the two clocks disagree on whether the row is due. All times are in microseconds.
 type clock struct {
 	tables   tables
-	now      int64                // since New
+	now      int64                // the time on this clock, which is 0 at New
 	began    int64                // the database's time at New
 	synced   int64                // the database's time at the last sync
 	rows     map[rowID]trackedRow // the unfinished rows at the last sync
 	changes  int                  // increases when a sync finds rows that were added, changed or finished
-	backoffs sync.Map             // the delays of the retries since the last sync, by retryID
-	refills  sync.Map             // when a rate allows the next start, by throttled queue
+	backoffs sync.Map             // retryID to time.Duration: the delays of the retries since the last sync
+	refills  sync.Map             // queue name to int64: when a throttle's rate allows the next start, on this clock
 }
 
+// retryID identifies a message whose retry the router has stored; see [step.Scheduled].
 type retryID struct{ consumer, messageID string }
 
 // trackedRow is an unfinished row.
@@ -53,7 +54,8 @@ func newClock(ctx context.Context, t tables) (*clock, error) {
 	return &clock{tables: t, began: now, synced: now}, nil
 }
 
-// after returns the time d from now, rounded up.
+// after returns the time on this clock at which d has passed. It rounds up to a microsecond, so that the result is
+// never too early.
 func (c *clock) after(d time.Duration) int64 {
 	if d%time.Microsecond > 0 {
 		return c.now + d.Microseconds() + 1
@@ -133,7 +135,9 @@ func (c *clock) sync(ctx context.Context) error {
 		}
 		e.row = r
 
-		// Move due_at if the database's clock disagrees with this one, or is about to.
+		// Make the database agree with this clock. A due row gets the database's current time. A waiting row must stay
+		// at least dueMargin ahead, and gets twice that, so that not every sync has to rewrite it. A leased row
+		// belongs to a running step, and is left alone.
 		isDue := e.due <= c.now
 		switch {
 		case r.leased:
@@ -144,6 +148,8 @@ func (c *clock) sync(ctx context.Context) error {
 		}
 
 		current[r.rowID] = e
+
+		// r is the row as it was read, so a difference means that the switch has changed its due_at.
 		if e.row != r {
 			moved = append(moved, e.row)
 		}
@@ -161,7 +167,7 @@ func (c *clock) sync(ctx context.Context) error {
 
 // dueTime converts a due_at that was written since the last sync to this clock.
 func (c *clock) dueTime(r row, databaseNow int64) int64 {
-	// The router reports the exact delay of a retry.
+	// For a retry, the router has reported the exact delay through [step.Scheduled].
 	id := retryID{consumer: rowformat.Consumer(r.queue), messageID: r.messageID}
 	if backoff, ok := c.backoffs.Load(id); ok {
 		return c.after(backoff.(time.Duration))
@@ -172,8 +178,9 @@ func (c *clock) dueTime(r row, databaseNow int64) int64 {
 		second      = 1e6
 	)
 
-	// The application chose the due time between the last sync and now, so its delay is between
-	// these bounds. SQLite's clock is up to a millisecond behind.
+	// For any other row, the delay must be estimated. The application computed due_at as the current time plus a
+	// delay, at some moment between the last sync and now. Those two moments give the least and the most that the
+	// delay can be. SQLite's clock is up to a millisecond behind, which widens the range.
 	least := r.dueAt - databaseNow - millisecond
 	most := r.dueAt - c.synced + millisecond
 	if least <= 0 {

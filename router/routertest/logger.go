@@ -24,6 +24,8 @@ type testLog struct {
 	t  testing.TB // nil after cleanup, because logging after the end of a test panics
 }
 
+// newLogger returns a logger that writes to t until the test's cleanup, and then drops all lines. temporary is true if
+// the harness has created the database.
 func newLogger(t testing.TB, temporary bool) watermill.LoggerAdapter {
 	out := &testLog{t: t}
 	t.Cleanup(func() {
@@ -42,7 +44,7 @@ func (l logger) Error(msg string, err error, fields watermill.LogFields) {
 func (l logger) Info(msg string, fields watermill.LogFields) {
 	switch {
 	case msg == "Running router handlers": // Watermill logs this at every call of a Harness method
-	case l.temporary && fields["check"] == "durability":
+	case l.temporary && fields["check"] == "durability": // the harness itself has turned off synchronous writes
 	default:
 		l.write(msg, fields)
 	}
@@ -56,6 +58,8 @@ func (l logger) With(fields watermill.LogFields) watermill.LoggerAdapter {
 	return l
 }
 
+// write logs one line with the logger's fields and the given ones. It sorts them by name, so that the output is
+// repeatable.
 func (l logger) write(msg string, fields watermill.LogFields) {
 	var line strings.Builder
 	line.WriteString(msg)

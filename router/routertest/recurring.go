@@ -7,10 +7,11 @@ import (
 	"time"
 )
 
-// schedule is a recurring message of the router. send appends the ticks that are due at now.
+// schedule is a recurring message of the router. A tick is one occurrence of it. send appends the ticks that are due
+// at now to the outbox, and returns the time of the next tick.
 type schedule struct {
 	send func(ctx context.Context, now time.Time) (next time.Time, err error)
-	due  int64 // the next tick on the harness's clock; 0 starts the schedule
+	due  int64 // the next tick on the harness's clock; 0 at first, so the first round calls send
 }
 
 // AdoptSchedule registers a recurring message. The router calls it instead of starting the schedule's worker, so
@@ -36,6 +37,7 @@ func (h *Harness) sendTicks() (ran bool, err error) {
 			continue
 		}
 
+		// A schedule works with calendar times, whereas the harness's clock counts microseconds since clock.began.
 		next, err := s.send(h.ctx, time.UnixMicro(h.clock.began+h.clock.now))
 		if err != nil {
 			return ran, fmt.Errorf("cannot append a recurring message: %w", err)

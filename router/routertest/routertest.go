@@ -76,16 +76,16 @@ type Harness struct {
 
 	t       testing.TB
 	ctx     context.Context // canceled at cleanup, to interrupt handlers
-	timeout time.Duration
+	timeout time.Duration   // limits each step; it is the router's CloseTimeout
 	broker  *broker
 	queues  *queues
 	clock   *clock
-	oldDead map[int64]bool // messages that were dead before New
+	oldDead map[int64]bool // the row numbers of the messages that were dead before New
 
-	calling sync.Mutex    // held during a method call; guards the fields below
-	stopped chan struct{} // nil before the router starts; closed when Run has returned
-	runErr  error
-	stuck   bool              // a step has timed out
+	calling sync.Mutex        // held during a method call; guards the fields below
+	stopped chan struct{}     // nil before the router starts; closed when Run has returned
+	runErr  error             // the result of Run; set before stopped is closed
+	stuck   bool              // a step or the startup has timed out, so stop must not wait
 	backlog []*pendingMessage // unacked broker messages, in the order of publication
 	held    []*step           // deliveries that wait unacked for the end of a backoff
 	call    callOutcomes      // the outcomes of the current method call
@@ -123,7 +123,8 @@ func (h *Harness) Deliver(topic string, messages ...*message.Message) error {
 				topic, h.broker.topics())
 		}
 
-		if err := h.settle(); err != nil { // messages that were committed earlier go first
+		// settle runs everything that is due. Messages that the test has committed before this call thus go first.
+		if err := h.settle(); err != nil {
 			return err
 		}
 
@@ -165,7 +166,9 @@ func (h *Harness) Advance(d time.Duration) error {
 // due.
 func (h *Harness) Published(topic string) []*message.Message {
 	h.t.Helper()
-	_ = h.do(h.settle) // the router logs the handlers' errors
+
+	// Run what is due first. do returns only the handlers' errors, which the router has logged.
+	_ = h.do(h.settle)
 	return h.broker.published(topic)
 }
 
@@ -175,7 +178,8 @@ func (h *Harness) Published(topic string) []*message.Message {
 func (h *Harness) Dead() (dead []inboxstore.DeadRow) {
 	h.t.Helper()
 
-	_ = h.do(func() error { // the router logs the handlers' errors
+	// do returns only the handlers' errors, which the router has logged. An error from the function fails the test.
+	_ = h.do(func() error {
 		if err := h.settle(); err != nil {
 			return err
 		}
@@ -221,8 +225,9 @@ func (h *Harness) newDead() (seqs []int64, err error) {
 }
 
 // do is the frame of every Harness method. It resets h.call, starts the router and any new handlers, and runs fn.
-// An error from those is a problem of the test itself, and fails it. do returns the errors of the handlers, which a
-// test may expect.
+//
+// An error from the start or from fn is a problem of the test itself, so do fails the test. The errors of the handlers
+// are collected in h.call instead, and do returns them, because a test may expect them.
 func (h *Harness) do(fn func() error) error {
 	h.t.Helper()
 	if !h.calling.TryLock() {

@@ -17,10 +17,9 @@ import (
 // The backlog has the broker's messages that a handler has not acked. A step is held while the router keeps its
 // message unacked for a backoff. It continues when the harness's clock reaches the end of that backoff.
 
-// maxNacks is how often a nacked message is delivered before it waits for Advance.
+// maxNacks is how many times a nacked message is delivered before it waits for Advance.
 //
-// The broker redelivers immediately, so without this limit a handler that always nacks would never let a call
-// return.
+// The broker redelivers immediately, so without this limit a handler that always nacks would never let a call return.
 const maxNacks = 25
 
 // These limits stop endless loops. Tests lower them.
@@ -36,7 +35,7 @@ type pendingMessage struct {
 	sub     *subscription
 	msg     *message.Message
 	running bool // a delivery has begun, and has not ended; it may be held for a backoff
-	nacks   int  // since the last Advance
+	nacks   int  // the deliveries without an ack since the last Advance
 }
 
 // enqueue adds msg to the backlog once for each handler of topic.
@@ -46,7 +45,7 @@ func (h *Harness) enqueue(topic string, msg *message.Message) {
 	}
 }
 
-// advance moves the clock forward by d. It stops and settles at each due time on the way.
+// advance moves the clock forward by d. It stops at each due time on the way, and runs what is due there.
 func (h *Harness) advance(d time.Duration) error {
 	// Messages that have reached maxNacks are delivered again.
 	for _, p := range h.backlog {
@@ -84,6 +83,7 @@ func (h *Harness) settle() error {
 		return err
 	}
 
+	// Each phase reports whether it has run anything. If one has, it may have produced work for the others.
 	phases := []func() (ran bool, err error){h.resumeHeld, h.sendTicks, h.claimDue, h.deliverBacklog}
 	for range maxRounds {
 		busy := false
@@ -125,7 +125,8 @@ func (h *Harness) finish(steps ...*step) error {
 	return h.checkAndSync()
 }
 
-// resumeHeld continues the deliveries whose backoff has ended.
+// resumeHeld continues the deliveries whose backoff has ended, and removes them from h.held. It searches the list
+// again after each, because a delivery that fails again returns to the list.
 func (h *Harness) resumeHeld() (ran bool, err error) {
 	for {
 		i := slices.IndexFunc(h.held, func(s *step) bool { return s.due <= h.clock.now })
@@ -170,8 +171,9 @@ func (h *Harness) claimDue() (ran bool, err error) {
 			h.Outbox.WakeUp()
 		}
 
-		// A claim that changes no row has found nothing that can start. Its queue is then skipped, and the claim
-		// does not count as work, because settle would otherwise repeat it until maxRounds.
+		// A due row may be unable to start, for example behind an earlier row with its key. The claim then changes no
+		// row, which the sync in finish shows by leaving clock.changes as it is. Such a queue is skipped for the rest
+		// of the loop. Its claim does not count as work, because settle would otherwise repeat it until maxRounds.
 		before := h.clock.changes
 		for _, q := range h.queues.named(r.queue) {
 			claim := h.begin(q.ctx, name, batchClosed, q.claim)
@@ -275,6 +277,8 @@ func (h *Harness) sendBatch(batch []*pendingMessage) (steps []*step, err error) 
 func (h *Harness) send(p *pendingMessage, batchClosed <-chan struct{}) *step {
 	msg := clone(p.msg)
 	id := messageKey{handler: p.sub.name(), topic: p.sub.topic, uuid: p.msg.UUID}
+
+	// A test that has already failed must not be blamed on this delivery; see onDone below.
 	failedBefore := h.t.Failed()
 
 	s := h.begin(p.sub.ctx, id.String(), batchClosed, func(ctx context.Context) error {

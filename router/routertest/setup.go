@@ -57,7 +57,7 @@ func New(t testing.TB, config ...router.Config) *Harness {
 		t:       t,
 		broker:  &broker{},
 		queues:  &queues{},
-		timeout: cmp.Or(cfg.CloseTimeout, 30*time.Second),
+		timeout: cmp.Or(cfg.CloseTimeout, 30*time.Second), // the router's default
 	}
 	h.Subscriber = subscriber{broker: h.broker}
 	h.Publisher = publisher{broker: h.broker}
@@ -74,7 +74,8 @@ func New(t testing.TB, config ...router.Config) *Harness {
 // setUp uses it to reject a second harness on the same tables, which would take the first one's messages.
 var inUse sync.Map
 
-// setUp creates the stores, the router and the clock, and registers their cleanup.
+// setUp creates the stores, the router and the clock, and registers their cleanup. It adapts cfg to the harness, and
+// reserves the unit of work in inUse. The router starts later, in start.
 func (h *Harness) setUp(cfg router.Config) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	h.ctx = ctx
@@ -89,6 +90,7 @@ func (h *Harness) setUp(cfg router.Config) error {
 	}
 	h.t.Cleanup(func() { inUse.Delete(h.Work) })
 
+	// openStores sets h.DB only if it has created the temporary database.
 	temporary := h.DB != nil
 	logger := newLogger(h.t, temporary)
 	replacePublishers(&cfg, h.Publisher)
@@ -106,6 +108,7 @@ func (h *Harness) setUp(cfg router.Config) error {
 		return err
 	}
 
+	// observe records each delivery, so that Deliver and Advance can return the handlers' errors.
 	h.Router.AddMiddleware(observe)
 	if err := h.readTables(); err != nil {
 		return err
@@ -122,7 +125,9 @@ func (h *Harness) setUp(cfg router.Config) error {
 
 // replacePublishers makes the router's forwarders and its dead-letter topic use publisher.
 func replacePublishers(cfg *router.Config, publisher message.Publisher) {
-	// If only the routes have publishers, the service does not forward other topics.
+	// The harness must publish the topics that the service publishes. A service whose only publishers are in Routes
+	// does not forward other topics, so Publisher stays nil then. A configuration with an outbox and no publisher at
+	// all gets one for all topics.
 	routed := slices.ContainsFunc(cfg.Routes, func(r router.Route) bool { return r.Publisher != nil })
 	forwardsAll := cfg.Outbox != nil && !routed
 	if cfg.Publisher != nil || forwardsAll {
@@ -164,7 +169,8 @@ func (h *Harness) openStores(cfg *router.Config) error {
 		return fmt.Errorf("the dialect %q is not supported; use PostgreSQL, MySQL or SQLite, or leave UnitOfWork, Inbox and Outbox nil for a temporary database", name)
 	}
 
-	// A service that has only one store must not get the other store's guarantees.
+	// Create the stores only if the configuration has neither. A service that has only one store must not get the
+	// other store's guarantees in its tests.
 	if cfg.Inbox == nil && cfg.Outbox == nil {
 		cfg.Inbox = inboxstore.New(h.Work)
 		cfg.Outbox = outboxstore.New(h.Work)
@@ -188,6 +194,9 @@ func (h *Harness) openSQLite() (err error) {
 	}
 
 	path := url.URL{Path: filepath.ToSlash(filepath.Join(h.t.TempDir(), "routertest.db"))}
+
+	// Transactions take the write lock when they begin, and wait up to 5 seconds for it. WAL lets other connections
+	// read meanwhile. The database is temporary, so writes are not synced to disk.
 	const options = "?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=synchronous(OFF)&_pragma=journal_mode(WAL)"
 	h.DB, err = sql.Open("sqlite", "file:"+path.EscapedPath()+options)
 	if err != nil {
@@ -199,6 +208,7 @@ func (h *Harness) openSQLite() (err error) {
 		return err
 	}
 
+	// The tables of package throttle have a separate migration.
 	return migrate.Throttle(h.ctx, h.DB, dialect.SQLite)
 }
 
@@ -224,7 +234,8 @@ func (h *Harness) readTables() error {
 
 // start runs the router if it is not running, and starts the handlers that were added since.
 func (h *Harness) start() error {
-	// Cleanup stops the router with Close, so its context is never canceled.
+	// The Driver makes the router hand its poll loops and schedules over to h.queues. Cleanup stops the router with
+	// Close, so this context is never canceled.
 	ctx := testhook.With[testhook.Driver](context.Background(), h.queues)
 	if h.stopped == nil {
 		h.stopped = make(chan struct{})
@@ -237,7 +248,7 @@ func (h *Harness) start() error {
 	select {
 	case <-h.Router.Running():
 	case <-h.stopped:
-	case <-time.After(max(h.timeout, time.Minute)):
+	case <-time.After(max(h.timeout, time.Minute)): // a short CloseTimeout must not limit the startup
 		h.stuck = true
 		return errors.New("the router did not start in time; check that its plugins and the Subscribe methods of its subscribers return")
 	}
@@ -250,7 +261,8 @@ func (h *Harness) start() error {
 		return fmt.Errorf("the router did not start: %w", h.runErr)
 	}
 
-	// RunHandlers also returns the errors of the first subscriptions.
+	// RunHandlers starts the handlers that were added since the last call. It also returns the errors of the
+	// subscriptions that Run has made.
 	if err := h.Router.RunHandlers(ctx); err != nil {
 		return fmt.Errorf("the router did not start: %w", err)
 	}

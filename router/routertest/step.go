@@ -27,12 +27,12 @@ type step struct {
 	err         error           // set before done is closed
 
 	// Only the test's goroutine uses these fields.
-	idle   bool // the step is done or held
-	hold   hold
+	idle   bool         // the step is done or held
+	hold   hold         // the latest value from holds
 	due    int64        // the end of the hold, on the harness's clock
-	onDone func() error // optional; its result replaces err
+	onDone func() error // optional; await calls it when the step is done, and returns its result instead of err
 
-	mu   sync.Mutex
+	mu   sync.Mutex         // guards runs, to which the handlers' goroutines append
 	runs []recordedDelivery // the deliveries that await has not recorded yet
 }
 
@@ -94,6 +94,7 @@ func (h *Harness) begin(
 // If the optional channel earlier receives first, await returns while s is still running. sendBatch needs that,
 // because a message that is queued for a batch cannot finish until the rest of the batch is sent.
 func (h *Harness) await(s *step, earlier <-chan struct{}) error {
+	// An earlier call has already found the step done or held, and has recorded its deliveries.
 	if s.idle {
 		return nil
 	}
@@ -160,6 +161,8 @@ func observe(next message.HandlerFunc) message.HandlerFunc {
 
 // Hold reports a backoff to the harness, and waits until the harness's clock has passed it. It implements
 // testhook.Step.
+//
+// It returns false if ctx is canceled or ending, the signal for the end of the subscription, is closed first.
 func (s *step) Hold(ctx context.Context, d time.Duration, ending <-chan struct{}) bool {
 	wake := make(chan struct{})
 
@@ -192,6 +195,7 @@ func (s *step) Scheduled(consumer, messageID string, d time.Duration) {
 //
 // The batch handler collects messages until the returned channel is closed, instead of waiting for a timer.
 func (s *step) Batched() <-chan struct{} {
+	// Signal without blocking. The channel has room for one signal, and only sendBatch waits for it.
 	select {
 	case s.batched <- struct{}{}:
 	default:
@@ -203,7 +207,7 @@ func (s *step) Batched() <-chan struct{} {
 //
 // It recognizes them by a frame of package middleware, whose stages surround every handler.
 func handlerStacks() string {
-	buf := make([]byte, 1<<20)
+	buf := make([]byte, 1<<20) // runtime.Stack truncates what does not fit
 	n := runtime.Stack(buf, true)
 
 	stacks := strings.Split(string(buf[:n]), "\n\n")

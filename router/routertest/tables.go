@@ -20,9 +20,11 @@ type tables struct{ work *uow.UnitOfWork }
 
 // timeSQL has the SQL expressions that differ between databases.
 type timeSQL struct {
-	now, dueAt   string // the current time and the due_at column, in microseconds
-	time, length string // the first argument as a time and as a duration
-	seq, since   string // the second argument as a number and as a time
+	now, dueAt string // the current time and the due_at column, in microseconds
+
+	// These are placeholders for the arguments of the two updates, with any conversion from microseconds.
+	time, length string // the first argument: the due time in setDue, and the duration in ageFailures
+	seq, since   string // the second argument: the row number in setDue, and the time in ageFailures
 }
 
 // timeSQLOf has the expressions of each supported dialect, by name. MySQL and SQLite store these times as
@@ -46,7 +48,8 @@ var timeSQLOf = map[string]timeSQL{
 	},
 	dialect.SQLite.Name: {
 		now: "CAST(unixepoch('subsec') * 1000000 AS INTEGER)",
-		// Other programs may write due_at as text.
+		// Other programs may write due_at as text. SQLite sorts all numbers before all text, so due_at >= '' is true
+		// exactly for text. Text that is not a time becomes 0, and so is due.
 		dueAt:  "CAST(CASE WHEN due_at >= '' THEN coalesce(unixepoch(due_at, 'subsec') * 1000000, 0) ELSE due_at END AS INTEGER)",
 		time:   "?",
 		length: "?",
@@ -74,7 +77,7 @@ type row struct {
 	messageID string
 	leased    bool
 	claims    int64 // the attempt column; it lets the clock notice a row that was claimed and released
-	dueAt     int64
+	dueAt     int64 // on the database's clock
 }
 
 func (r row) String() string {
@@ -86,7 +89,8 @@ func (r row) String() string {
 
 func (t tables) sql() timeSQL { return timeSQLOf[t.work.Dialect().Name] }
 
-// read returns the database's time and the unfinished rows.
+// read returns the database's time and the unfinished rows, which are those that wait for a claim or are leased. It
+// reads both tables in one read-only transaction.
 func (t tables) read(ctx context.Context) (now int64, all []row, err error) {
 	columns := "seq, message_id, state, attempt, " + t.sql().dueAt
 
@@ -122,7 +126,7 @@ func (t tables) read(ctx context.Context) (now int64, all []row, err error) {
 	return now, all, err
 }
 
-// setDue writes the due times of rows.
+// setDue writes the dueAt of each row to its due_at column, in one transaction.
 func (t tables) setDue(ctx context.Context, rows []row) error {
 	if len(rows) == 0 {
 		return nil
@@ -152,7 +156,8 @@ func (t tables) ageFailures(ctx context.Context, since, by int64) error {
 	})
 }
 
-// do runs fn in a transaction. It can call fn again after a conflict.
+// do runs fn in a transaction. It can call fn again after a conflict. The timeout makes a test fail instead of hang if
+// the test has left a transaction open that blocks these statements.
 func (t tables) do(ctx context.Context, fn func(context.Context, uow.Conn) error, opts ...uow.Option) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()

@@ -26,27 +26,27 @@ import (
 // The names of statements refer to dialect/*/throttle.sql.
 type gatedClaim struct {
 	*gate
-	request storage.GateClaim
+	request storage.GateClaim // from the queue: its free workers, the lease to take, and callbacks
 
 	row          consumerRow
 	now          int64              // the database's time, in microseconds
 	rateTime     int64              // the time for the rates; it equals now, except in package routertest
 	lockedAt     time.Time          // now, on the local clock
-	hasNoBacklog bool               // no tenant has rows before the queue's mark, so the newest rows are the only due ones
+	hasNoBacklog bool               // no tenant has rows before the queue's mark, so only new rows can be due
 	total        usage              // of Config.Total
 	tenants      map[string]*tenant // by name
 	running      []int64            // the rows that were leased before the claim
 	expired      map[int64]bool     // the rows with an expired lease, and whether the start of their delivery was recorded
 
 	leased  []int64 // the rows that this claim has leased
-	outcome outcome
+	outcome outcome // the limits that were reached, and what follows for the time of the next claim
 }
 
 // consumerRow is a row of inbox_stored_throttles. Its times are in microseconds.
 type consumerRow struct {
-	used                  float64 // see [usage.stored]
+	used                  float64 // the starts that the total rate had not refilled at startedAt
 	startedAt, limitedAt  int64   // the times of the last start, and of the last recorded limit
-	spareWorkers          int     // of the replica that started last
+	spareWorkers          int     // the free workers that the replica with the last start had left; see outcomeOf
 	lastTenant, limitName string  // the tenant that had the last turn, and the limit that was reached
 }
 
@@ -60,6 +60,7 @@ func (c *gatedClaim) run(ctx context.Context) error {
 	stored := c.row
 	c.rewind(ctx)
 
+	// About once a minute, this deletes the state of inactive tenants.
 	if err := c.clean(ctx, c.rateTime); err != nil {
 		return err
 	}
@@ -75,13 +76,15 @@ func (c *gatedClaim) run(ctx context.Context) error {
 		s.turn = &c.row.lastTenant
 	}
 
+	// The search leases the rows that can start, adds them to c.leased, and counts them in the usage.
 	if err := s.run(ctx); err != nil {
 		return err
 	}
 
 	c.outcome = outcomeOf(s)
 
-	// Once a whole cycle through the tenants has started nothing, outcomeOf delays the next search.
+	// Record for later claims whether searching pays off. A cycle through all tenants can take many claims. If one
+	// ends without a start, and productive is already false, outcomeOf delays the next search.
 	if c.total.started > 0 {
 		c.productive = true
 	} else if s.endsCycle() {
@@ -97,7 +100,7 @@ func (c *gatedClaim) run(ctx context.Context) error {
 // the claim's three times: now, rateTime and lockedAt.
 func (c *gatedClaim) lock(ctx context.Context) error {
 	r := &c.row
-	var ignored string // the last column only changes settings
+	var ignored string // on PostgreSQL, the last column changes the planner settings and a timeout
 	_, err := c.db.Row(ctx, "lock", []any{c.cfg.Consumer},
 		&r.used, &r.startedAt, &r.spareWorkers, &r.lastTenant, &r.limitName, &r.limitedAt, &c.now, &ignored)
 	if err != nil {
@@ -105,6 +108,8 @@ func (c *gatedClaim) lock(ctx context.Context) error {
 	}
 
 	c.lockedAt = time.Now()
+
+	// Under package routertest, the rates refill on the test's clock. Leases and due times stay on the database's.
 	c.rateTime = c.now
 	if step := testhook.In[testhook.Step](ctx); step != nil {
 		c.rateTime = step.Now().UnixMicro()
@@ -117,6 +122,8 @@ func (c *gatedClaim) lock(ctx context.Context) error {
 // rewind moves the tenants' marks back, so that the search includes the rows that were added since the previous
 // claim. It also advances the queue's own mark, and sets c.hasNoBacklog.
 func (c *gatedClaim) rewind(ctx context.Context) {
+	// Mark advances the queue's mark to now. from is the earliest due time of the rows that were added since the last
+	// call.
 	from, full := c.request.Mark(c.now)
 
 	// A full claim forgets what earlier claims have learned, and so reads all leases and all rows. Under package
@@ -124,6 +131,8 @@ func (c *gatedClaim) rewind(ctx context.Context) {
 	if full || testhook.In[testhook.Step](ctx) != nil {
 		c.countedAt = 0
 	}
+
+	// Empty marks skip no row. They are also used if the database sorts tenants in another order than Go does.
 	if c.countedAt == 0 || !c.marksTenants {
 		c.marks = marks{}
 	}
@@ -132,17 +141,23 @@ func (c *gatedClaim) rewind(ctx context.Context) {
 	c.hasNoBacklog = from > 0 && c.marks.earliest() == from
 }
 
-// leasesQuery returns a statement that finds the leased rows. Rule.Running depends on the result, so it must be exact.
+// leasesQuery returns a statement that finds the leased rows of both queues. Rule.Running depends on the result, so it
+// must be exact.
 //
-// A full claim reads all leases. Any other claim reads only two kinds: those that the previous claim knew, and those
-// that another gate has taken since. Such a gate has changed the consumer's row, and its leases end after the previous
-// claim, whatever their duration. The leases of a replica without a throttle may count only from the next full claim.
+// A full claim reads all leases. Any other claim avoids old index entries by reading only two kinds. The first kind
+// are the leases that the previous claim knew. The second are those that another gate has taken since. They were taken
+// after the previous claim, so they also end after it, which is how the statement finds them.
+//
+// A replica without a throttle does not change the consumer's row, so its leases may count only from the next full
+// claim.
 func (c *gatedClaim) leasesQuery() (statement string, args []any) {
 	statement, marked := c.statement("leases")
 	if !marked || c.countedAt == 0 {
 		return "leases", []any{c.queue, c.now}
 	}
 
+	// A NULL endsAfter skips the search for the second kind. That search is needless if no rule can limit the running
+	// messages, or if the time of the last start is still the one that this gate saw.
 	limitsRunning := c.cfg.Total.Running > 0 || c.cfg.PerTenant != nil
 	otherGateStarted := c.row.startedAt != c.startedAt
 	endsAfter := sql.NullInt64{Int64: c.countedAt, Valid: limitsRunning && otherGateStarted}
@@ -151,11 +166,12 @@ func (c *gatedClaim) leasesQuery() (statement string, args []any) {
 	return statement, []any{c.queue, c.now, sqlrun.JSON(knownLeases), endsAfter}
 }
 
-// countRunning adds the leased rows of both queues to the usage of the total rule and of their tenants.
+// countRunning adds the leased rows of both queues to c.running, and to the usage of the total rule and of their
+// tenants.
 //
-// It also takes over this queue's expired leases, and lists them in c.expired and c.leased, so that the subscriber
-// can end them without a delivery. Those rows keep their slots until the subscriber releases them, because a lease
-// can be renewed until it is taken over.
+// It also writes: it takes over this queue's expired leases, and lists them in c.expired and c.leased, so that the
+// subscriber can end them without a delivery. Those rows still count as running in this claim. Their owner can renew a
+// lease until it is taken over, so an expired lease does not prove that its slot is free.
 func (c *gatedClaim) countRunning(ctx context.Context) error {
 	statement, args := c.leasesQuery()
 	err := c.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
@@ -171,7 +187,7 @@ func (c *gatedClaim) countRunning(ctx context.Context) error {
 		c.tenant(name).running++
 
 		if expired {
-			// The owner of a lease has this suffix until the start of the delivery is recorded.
+			// The owner has ClaimedSuffix until the start of the delivery is recorded, so true means started.
 			c.expired[seq] = !strings.HasSuffix(owner, rowformat.ClaimedSuffix)
 		}
 
@@ -223,7 +239,8 @@ func (c *gatedClaim) lease(ctx context.Context, state string, seqs []int64) ([]i
 	})
 }
 
-// readRates restores the usage of the tenants whose rule has a rate.
+// readRates reads the stored rates of those tenants whose rule has a rate, and restores their usage. A tenant without
+// a stored rate has used nothing.
 func (c *gatedClaim) readRates(ctx context.Context, tenants []*tenant) error {
 	var names []string
 	for _, t := range tenants {
@@ -258,8 +275,9 @@ func (c *gatedClaim) save(ctx context.Context, stored consumerRow) error {
 		r.spareWorkers = c.request.Workers - c.total.started
 	}
 
-	// Record the first limit that was reached. A throttled consumer reaches a limit in most claims, so if nothing
-	// else in the row has changed, the limit is written at most once per second.
+	// Record the first limit that was reached, which operators see for as long as limitedAt is recent. A throttled
+	// consumer reaches a limit in most claims, so if nothing else in the row has changed, the limit is written at most
+	// once per second.
 	if limit := slices.Index(c.outcome.reached[:], true); limit >= 0 {
 		isStale := c.now-r.limitedAt > time.Second.Microseconds()
 		if *r != stored || isStale {
@@ -290,8 +308,8 @@ func (c *gatedClaim) saveRates(ctx context.Context) error {
 	var rates []rate
 	for _, t := range c.tenants {
 		if t.rule.Starts > 0 && t.changed() {
-			// The row can be purged once the rate has refilled. Rounding that time up to a minute spares most updates
-			// a change of the index.
+			// The row can be purged once the rate has refilled completely, because a missing row means the same.
+			// Rounding that time up to a minute spares most updates a change of the index.
 			refilled := time.UnixMicro(c.rateTime).Add(t.until(t.rule.burst() + t.excess))
 			expires := refilled.Truncate(time.Minute).Add(time.Minute)
 			rates = append(rates, rate{Tenant: t.name, Used: t.stored(), Expires: expires.UnixMicro()})

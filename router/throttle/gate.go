@@ -28,7 +28,7 @@ type gate struct {
 	cfg          Config
 	queue        string
 	db           *sqlrun.Runner
-	budget       budget
+	budget       budget // limits the work of one search
 	logger       watermill.LoggerAdapter
 	countReached func(ctx context.Context, limit string) // adds a reached limit to the metric
 
@@ -36,24 +36,24 @@ type gate struct {
 	slotWaiters  *atomic.Int32 // shared by both gates; see shareSlots
 
 	// These describe the previous claim; see [gatedClaim.leasesQuery].
-	startedAt int64   // of the consumer's row
+	startedAt int64   // the time of the last start, as the consumer's row had it
 	countedAt int64   // the database's time, or 0 if the next claim must read all leases
 	counted   []int64 // the rows that were leased
 
 	// No limit depends on the remaining fields, so they may differ between replicas.
-	pace       storage.Pace
+	pace       storage.Pace         // when the queue should claim next
 	lastTenant string               // the tenant with the retry queue's last turn; the consumer's row has that of the main queue
 	recent     []string             // the tenants that started last, oldest first
-	keyCursors map[string]keyCursor // by tenant
+	keyCursors map[string]keyCursor // where the search of each tenant's ordering keys resumes
 	logged     map[string]bool      // the tenants whose rule has failed since the last cleanup
 	productive bool                 // a message has started since a search last wrapped around
 	cleanAt    time.Time            // when the next cleanup is due
-	marks      marks
+	marks      marks                // the due times from which the searches read each tenant's rows
 }
 
 const (
-	cleanEvery = time.Minute
-	maxLogged  = 10 // tenants between two cleanups
+	cleanEvery = time.Minute // the interval of clean
+	maxLogged  = 10          // how many tenants ruleOf logs between two cleanups
 )
 
 // Claim leases the messages that the limits allow, in a separate transaction, and returns their rows. After the
@@ -67,6 +67,9 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 		return nil, nil
 	}
 
+	// The transaction can be retried, so each attempt gets a new gatedClaim. It runs at Read Committed, because the
+	// statements after the lock must see what the previous holder of that lock has committed. OwnPlain omits the
+	// planner settings, which the statement that takes the lock applies itself.
 	var c *gatedClaim
 	err := g.db.OwnPlain(ctx, func(ctx context.Context) error {
 		c = &gatedClaim{
@@ -82,6 +85,7 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 		return nil, fmt.Errorf("throttle: %w", err)
 	}
 
+	// c.expired lists all expired leases that the claim saw. Report only those that it has also taken over.
 	for _, seq := range c.leased {
 		if started, expired := c.expired[seq]; expired {
 			request.Expired(seq, started)
@@ -100,6 +104,8 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 	}
 
 	g.pace = c.outcome.pace(c.lockedAt, time.Now())
+
+	// The next claim relies on these three to read fewer leases, so they change only after the commit.
 	g.startedAt = c.row.startedAt
 	g.countedAt = c.now
 	g.counted = slices.Concat(c.running, c.leased)
@@ -108,9 +114,12 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 	return c.leased, nil
 }
 
-// shareSlots records whether the gate waits for a slot, which is room for one more message under Rule.Running.
-// While the gates of both queues wait, it replaces g.pace with a random time. A finished delivery causes a claim in
-// its own queue, so that queue would otherwise always take the freed slot, and starve the other.
+// shareSlots keeps one of the consumer's two queues from starving the other. A slot is room for one more message under
+// Rule.Running. A finished delivery frees a slot and causes a claim in its own queue, so that queue would always take
+// the slot.
+//
+// shareSlots therefore records in slotWaiters whether this gate waits for a slot. While both gates wait, it replaces
+// g.pace with a random time, so that either can be first.
 func (g *gate) shareSlots(c *gatedClaim) {
 	const (
 		retryQueueWaits int32 = 0b01
@@ -133,7 +142,8 @@ func (g *gate) shareSlots(c *gatedClaim) {
 		return
 	}
 
-	// Slow handlers need fewer claims, so the window grows with the time since the last start.
+	// Slow handlers free slots rarely and need fewer claims, so the window grows with the time since the last start. A
+	// random time is on average half of the window away, so the mean wait is between claimGap and takeoverTime.
 	sinceStart := time.Duration(c.rateTime-c.row.startedAt) * time.Microsecond
 	window := min(max(sinceStart/2, 2*claimGap), 2*takeoverTime)
 	at := time.Now().Add(rand.N(window))
@@ -214,6 +224,8 @@ func (g *gate) clean(ctx context.Context, now int64) error {
 		return time.Since(c.moved) > keepKeyCursors
 	})
 
+	// The deletion runs while the claim has locked the consumer's row, so its size is limited. A tenant without a
+	// stored rate counts as having used nothing, so deleting a refilled rate changes no limit.
 	const chunk = 500
 	purged, err := g.db.Exec(ctx, "purge_rates", g.cfg.Consumer, now, chunk)
 	if err != nil {

@@ -47,17 +47,21 @@ func Intake(store inboxstore.Acceptor, consumer string, describe func(*outboxsto
 
 	return func(msg *message.Message) error {
 		t := newTransfer(store, consumer, msg)
-		// If the intake and its target were one consumer, Accept would find the inbox row that this delivery has
-		// just inserted, and would skip the message as a duplicate of itself.
+
+		// If the intake and its target were one consumer, Accept would find the inbox row that this delivery has just
+		// inserted, and would skip the message as a duplicate of itself.
 		if in := &t.opts.Intake; in.HasRow() && in.Consumer == consumer {
 			return fmt.Errorf("throttle: the intake handler and its target are both the consumer %q; give the handler another consumer name", consumer)
 		}
 
-		ctx := txmark.Unobserved(msg.Context()) // the intake's own statements are not among the handler's other effects
+		// The router observes the handler's use of its transaction, to learn whether the handler has effects besides
+		// the intake. The intake's own statements must not count as such.
+		ctx := txmark.Unobserved(msg.Context())
 		if err := t.apply(ctx, describe, delivery.Of(msg)); err != nil {
 			return err
 		}
 
+		// The broker delivers in order, but the target keeps no order without an ordering key. Warn once per consumer.
 		if t.ordered && t.envelope.OrderingKey == "" {
 			if _, logged := warned.LoadOrStore(t.opts.Intake.Consumer, true); !logged {
 				logOrderNotKept.Log(t.logger, t.fields())
@@ -72,11 +76,11 @@ func Intake(store inboxstore.Acceptor, consumer string, describe func(*outboxsto
 type transfer struct {
 	store            inboxstore.Acceptor
 	envelope         outboxstore.Envelope
-	opts             delivery.IntakeOptions
-	effects          *delivery.Effects // of the handler's run; nil without a delivery
-	ordered          bool              // the intake receives its broker's messages in order
-	earlierTransfers int               // the number of messages that the delivery has already passed to the same target
-	service          string            // router.Config.Service
+	opts             delivery.IntakeOptions // passed to the store's Accept with the envelope
+	effects          *delivery.Effects      // of the handler's run; nil without a delivery
+	ordered          bool                   // the intake receives its broker's messages in order
+	earlierTransfers int                    // the number of messages that the delivery has already passed to the same target
+	service          string                 // router.Config.Service, which a scoped idempotency key omits
 	logger           watermill.LoggerAdapter
 }
 
@@ -86,7 +90,9 @@ func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Messag
 	in := identify(msg)
 	stored := delivery.StoredOf(msg)
 
-	e := outboxstore.FromMessage(message.SubscribeTopicFromCtx(ctx), msg) // an accepted message keeps its ordering key
+	// If the intake has received msg from the inbox, FromMessage also copies its ordering key. The message is copied,
+	// because its ID changes below and describe can change the rest.
+	e := outboxstore.FromMessage(message.SubscribeTopicFromCtx(ctx), msg)
 	e.Message = msg.CopyWithContext()
 	e.Tenant = in.Tenant
 	e.IdempotencyKey = in.IdempotencyKey
@@ -99,7 +105,7 @@ func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Messag
 			Target:        consumer,
 			Intake:        in,
 			KafkaValues:   introspect.SaveKafkaValues(ctx),
-			MayBeHooked:   true, // only a router's handler can rule that out
+			MayBeHooked:   true, // stays true outside a router, where the dead hook is unknown
 			KeepIdentical: keepsIdentical(msg),
 		},
 	}
@@ -109,6 +115,10 @@ func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Messag
 		t.logger = handler.Logger()
 		t.ordered = handler.KeepsOrder() && fromBroker
 		t.service = handler.Service()
+
+		// MayBeHooked makes the store check whether the dead hook has already committed for this message in the
+		// intake, so that the hook does not run again in the target. The check is skipped only for a message that
+		// comes directly from the broker to a handler without a hook.
 		t.opts.MayBeHooked = stored != nil || handler.DeadHook() != nil
 	}
 
@@ -140,6 +150,7 @@ func identify(msg *message.Message) rowformat.Intake {
 		}
 	}
 
+	// The stored message gets the ID under which it was deduplicated, so a different UUID must be recorded separately.
 	if msg.UUID != in.MessageID {
 		in.UUID = []byte(msg.UUID)
 	}
@@ -156,6 +167,9 @@ func keepsIdentical(msg *message.Message) bool {
 	if d == nil {
 		return false
 	}
+
+	// The router sets KeepIdentical for a redelivery from the broker. AheadOfOffset marks a stored message whose
+	// Kafka record was acked ahead of the committed offset, so the broker can deliver that record again too.
 	return d.KeepIdentical || (d.Stored != nil && d.Stored.AheadOfOffset)
 }
 
@@ -179,6 +193,8 @@ func (t *transfer) apply(ctx context.Context, describe func(*outboxstore.Envelop
 	}
 
 	e.OrderingKey = rowformat.StorableKey(e.OrderingKey)
+
+	// describe may have removed the message. Accept rejects such an envelope later.
 	if e.Message != nil {
 		t.earlierTransfers, in.Sibling = d.NoteTransfer(t.opts.Target, e.Message.UUID)
 	}
@@ -186,6 +202,7 @@ func (t *transfer) apply(ctx context.Context, describe func(*outboxstore.Envelop
 	return nil
 }
 
+// fields returns the log fields that identify the transfer.
 func (t *transfer) fields() watermill.LogFields {
 	in := t.opts.Intake
 	return watermill.LogFields{

@@ -21,15 +21,17 @@ import (
 // received the message from the broker, and describe is the application's function that can change the envelope;
 // see [Intake].
 
-// commit stores the message in the transaction that marks it as processed by the intake, if there is one. The
-// message's death in the target deletes the intake's inbox row, so that the message can be sent again. With
-// separate transactions, the message could die before that row exists, and the row would then block it.
+// commit stores the message for the target. It does not commit the handler's transaction. If possible, it uses the
+// transaction that marks the intake's inbox row as processed, and then sets opts.HoldsRow to tell the store so.
 //
-// It sets opts.HoldsRow, which tells the store that the transaction has marked that row as processed.
+// Separate transactions would allow this race. The message is stored, and becomes dead in the target. Its death should
+// delete the intake's inbox row, but that row has not committed yet. The row then commits, and makes the intake skip
+// the message when it is sent again.
 func (t *transfer) commit(ctx context.Context) error {
 	run := delivery.HandlingIn(ctx)
 	work := t.store.UnitOfWork()
 
+	// In leased mode, a transaction that is open during the handler is the handler's own, and does not mark the row.
 	if optional.InTransaction(ctx, work) {
 		t.opts.HoldsRow = run.Mode != delivery.InLease
 		return classify(t.accept(ctx))
@@ -46,6 +48,7 @@ func (t *transfer) commit(ctx context.Context) error {
 		}
 	}
 
+	// No transaction of the intake is available, so insert uses a separate one.
 	return classify(t.accept(ctx))
 }
 
@@ -59,6 +62,8 @@ func classify(err error) error {
 	switch {
 	case err == nil:
 		return nil
+
+	// The target is still finishing the last attempt of this message's original; see tooEarlyError.
 	case errors.Is(err, delivery.ErrReturning):
 		return tooEarlyError{error: err}
 	case errors.Is(err, outboxstore.ErrInvalid), errors.Is(err, inbox.ErrNoMessageID), errors.Is(err, inbox.ErrInvalidMessageID):
@@ -82,6 +87,8 @@ func (e tooEarlyError) Unwrap() []error { return []error{e.error, pipeline.ErrNa
 // An idempotency key is unique only within its tenant. If describe has changed the tenant but not the key, the key
 // could match an unrelated message of the new tenant. accept then stores a scoped key, which also names the intake
 // and the original tenant.
+//
+// It records its decisions in t.opts.Intake, as Retained and Scoped, which the store saves with the message.
 func (t *transfer) accept(ctx context.Context) error {
 	e := t.envelope
 	in := &t.opts.Intake
@@ -96,7 +103,8 @@ func (t *transfer) accept(ctx context.Context) error {
 		return t.insert(ctx, e)
 	}
 
-	// The target may have received the key under its original tenant. With a new ID, only the key can match.
+	// The target may already have this key under its original tenant, and a scoped key would not match that message.
+	// Look the key up first. The lookup uses a new ID, so that only the key can match.
 	byKey := inbox.Key{
 		Consumer:       t.opts.Target,
 		MessageID:      watermill.NewULID(),
@@ -122,6 +130,8 @@ func (t *transfer) accept(ctx context.Context) error {
 
 // insert passes e to the target's Accept, in the transaction of ctx if there is one. It fails if e collides with
 // a different message.
+//
+// Afterwards it makes sure that the intake's inbox row is retained if the handler has other effects.
 func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
 	accept := t.store.Accept
 	if !optional.InTransaction(ctx, t.store.UnitOfWork()) {
@@ -136,8 +146,10 @@ func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
 		return err
 	}
 
-	// Without a sequence number, the message was skipped as a duplicate of one that is not stored. That is final only if
-	// the original is processed, and not if the target has merely leased it from a broker.
+	// Seq is 0 if the target has an inbox row for the message, but no stored message. The target has then either
+	// processed the original, or leased it directly from a broker. Skipping is safe only in the first case, so
+	// isDuplicate returns an error in the second. If it finds neither, the lease has ended since Accept, and a second
+	// Accept can store the message.
 	if results[0].Seq == 0 {
 		key := inbox.Key{
 			Consumer:       t.opts.Target,
@@ -150,7 +162,7 @@ func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
 			return err
 		}
 
-		if !duplicate { // the lease may have ended in the meantime
+		if !duplicate {
 			results, err = accept(call, envelope)
 			if err != nil {
 				return err
@@ -161,7 +173,8 @@ func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
 	result := results[0]
 
 	// A conflict means that the target has another payload under this ID or idempotency key. With the same ID, the
-	// delivery fails. Otherwise the message is skipped, with a warning that it may not be a true duplicate.
+	// delivery fails. If only the key matches, or if no stored message is left to compare (Seq is 0), the message is
+	// skipped, with a warning that it may not be a true duplicate.
 	if result.Conflict && result.Envelope.Message.UUID == e.Message.UUID {
 		return delivery.CollisionError{Target: t.opts.Target, Original: e.Message.UUID, Kind: outboxstore.ErrConflict}
 	}
@@ -182,7 +195,8 @@ func isDuplicate(ctx context.Context, store inboxstore.Acceptor, key inbox.Key) 
 		return false, errors.New("throttle: the intake's store has no TryBegin method; pass the router's inbox")
 	}
 
-	// TryBegin inserts an inbox row for a new key, so the check always rolls back.
+	// TryBegin tells a lease from a processed message, but it also inserts an inbox row for a new key. The function
+	// therefore always returns an error, which rolls that row back.
 	var outcome inbox.Outcome
 	rollBack := errors.New("roll back")
 	err := store.UnitOfWork().Do(ctx, func(ctx context.Context) (err error) {

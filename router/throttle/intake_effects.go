@@ -23,6 +23,8 @@ import (
 // describe. A function that does not use the transaction costs no statement.
 func (t *transfer) watchWrites(ctx context.Context, describe func() error) error {
 	intakes := storeapi.InboxOf(t.store).Intakes
+
+	// Effects matter only if the store supports intakes, and the intake has an inbox row that could be retained.
 	if intakes == nil || !t.opts.Intake.HasRow() {
 		return describe()
 	}
@@ -41,6 +43,8 @@ func (t *transfer) watchWrites(ctx context.Context, describe func() error) error
 		}
 	}
 
+	// While describe runs, Measure calls the first function before each use of the database, instead of counting that
+	// use as an effect.
 	describeErr := t.effects.Measure(func() { firstUse.Do(countBefore) }, describe)
 	firstUse.Do(func() {}) // waits for a count that another goroutine has begun, and prevents a later one
 	if !measured {
@@ -50,11 +54,13 @@ func (t *transfer) watchWrites(ctx context.Context, describe func() error) error
 	// The count is also needed after an error, because a handler can ignore that error and commit.
 	after, afterErr := intakes.CountWrites(ctx)
 
-	// If the database cannot count writes, assume that describe has written.
+	// If the database cannot count writes, assume that describe has written. Retaining a row needlessly only keeps the
+	// message from passing the intake again, whereas deleting it could repeat a write.
 	if !before.Known || before != after {
 		t.effects.AddedEffect()
 	}
 
+	// The application's error is returned as it is. An error of a count is the store's, and is classified as such.
 	if describeErr != nil {
 		return describeErr
 	}
@@ -64,8 +70,12 @@ func (t *transfer) watchWrites(ctx context.Context, describe func() error) error
 	return classify(afterErr)
 }
 
-// retainRowAfterEffects makes sure that the intake's inbox row outlasts the message's death if the handler has effects.
-// It is called after the target has stored or skipped the message with the given ID.
+// retainRowAfterEffects makes sure that the intake's inbox row outlasts the message's death if the handler has
+// effects. It is called after the target has stored or skipped the message with the given ID, which outcome tells
+// apart.
+//
+// in.Retained is true if the handler had effects before that. Retain sets the same flag in the target's stored
+// message, and restores the intake's inbox row if Accept has deleted it.
 func (t *transfer) retainRowAfterEffects(ctx context.Context, id string, outcome inboxstore.Outcome) error {
 	in := t.opts.Intake
 	intakes := storeapi.InboxOf(t.store).Intakes
@@ -74,10 +84,11 @@ func (t *transfer) retainRowAfterEffects(ctx context.Context, id string, outcome
 	}
 
 	if in.Retained && outcome == inboxstore.Accepted {
-		return nil // the new row says so already
+		return nil // the message was just stored with the flag
 	}
 
-	// The target's row is from an earlier run, which may have had no effects.
+	// The target has skipped the message. Its stored message is from an earlier run, which may have had no effects,
+	// and so may lack the flag.
 	if in.Retained && optional.InTransaction(ctx, t.store.UnitOfWork()) {
 		return intakes.Retain(ctx, t.opts.Target, id, in)
 	}
@@ -86,6 +97,8 @@ func (t *transfer) retainRowAfterEffects(ctx context.Context, id string, outcome
 	// just before the commit, and only if the run has had an effect by then.
 	t.effects.IfFound(func(ctx context.Context) error {
 		err := intakes.Retain(ctx, t.opts.Target, id, in)
+
+		// Some errors must not fail a handler that has succeeded, for example if it has ended its transaction itself.
 		if pipeline.MayCommitDespite(err) {
 			return nil
 		}
