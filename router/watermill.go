@@ -26,12 +26,16 @@ func (r *Router) attach() {
 		return markLogged(pipeline.Wrap(h.reportSwallowed(next), h.stages.Outer()))
 	})
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
-		// Watermill applies the first middleware last, so the starting handler has now finished reading the list of
-		// middlewares. wrapLate waits for that before it changes the list.
+		// Watermill calls this function once for each handler that starts, while it wraps the handler in the list of
+		// middlewares. It goes through that list backward, and this middleware is the first, so the handler has now
+		// finished reading the list. r.assembled counts such handlers, because wrapLate must not change the list while
+		// a handler reads it.
 		r.assembled.Add(1)
 		return outer(next)
 	})
 
+	// Watermill runs its plugins at the start of its Run. This router's Run sets r.used before that, so a false value
+	// shows that the application has called the embedded router's Run directly.
 	r.AddPlugin(func(*message.Router) error {
 		if !r.used.Load() {
 			return errors.New("router: Run was called on the embedded Watermill router, which skips the startup checks and the forwarder; call Run on the router that router.New returned")
@@ -48,6 +52,7 @@ func (r *Router) attach() {
 // debug level.
 func markLogged(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
+		// The context is read first, because a middleware in next can replace it.
 		ctx := msg.Context()
 		produced, err := next(msg)
 		if err == nil {
@@ -75,7 +80,9 @@ func perHandler(compose func(h *handler, next message.HandlerFunc) message.Handl
 				return nil, pipeline.ErrContextLost
 			}
 
-			// Functions are not comparable, so the address of next identifies this use of the middleware.
+			// A handler can have several middlewares from perHandler, so h.composed caches one result for each.
+			// Functions are not comparable, so the key is the address of next, which is unique to this use of the
+			// middleware.
 			composed, ok := h.composed.Load(&next)
 			if !ok {
 				composed, _ = h.composed.LoadOrStore(&next, compose(h, next))
@@ -103,9 +110,10 @@ func innerStages(selected func(*handler) bool) message.HandlerMiddleware {
 	})
 }
 
-// wrapEmbedded is a Watermill plugin that adds the transaction, inbox and outbox middlewares to
-// handlers that were added directly to the embedded Watermill router. It is the last plugin, so
-// middlewares that the application's plugins add run outside the transaction.
+// wrapEmbedded is a Watermill plugin that adds the transaction, inbox and outbox middlewares to handlers that were
+// added directly to the embedded Watermill router. It is the last plugin, so middlewares that the application's
+// plugins add run outside the transaction. It skips the handlers that get those stages elsewhere: from
+// Router.AddHandler, or from wrapLate.
 func wrapEmbedded(embedded *message.Router) error {
 	embedded.AddMiddleware(innerStages(func(h *handler) bool { return !h.plan.spec.addedThroughRouter && !h.addedLate }))
 	return nil
@@ -115,11 +123,12 @@ func wrapEmbedded(embedded *message.Router) error {
 // to the embedded Watermill router after startup. Watermill runs later middlewares inside earlier
 // ones, so adding these last keeps the handler's own middlewares outside the transaction.
 func (r *Router) wrapLate(own *handler) {
-	own.addedLate = true
+	own.addedLate = true // keeps the middleware of wrapEmbedded from adding the stages too
 
-	// Wait for handlers that are starting: they read the list of middlewares, which AddMiddleware
-	// changes without a lock. The wait has a timeout, because a handler never starts if a decorator
-	// has rejected its subscription.
+	// AddMiddleware changes the list of middlewares without a lock, so no other handler may be reading that list. A
+	// handler first subscribes, which increments r.subscribed. It then reads the list in another goroutine, which
+	// increments r.assembled. Wait until the counts are equal; own is not counted yet. The wait has a timeout, because
+	// a handler never reads the list if a decorator has rejected its subscription.
 	deadline := time.Now().Add(time.Second)
 	for r.assembled.Load() < r.subscribed.Load() {
 		if time.Now().After(deadline) {
@@ -128,8 +137,9 @@ func (r *Router) wrapLate(own *handler) {
 		time.Sleep(time.Millisecond)
 	}
 
-	// Watermill never removes a middleware. Capture only the handler's stopped channel, so that the
-	// handler can be garbage collected after it stops.
+	// Watermill applies the new middleware to every handler that starts from now on, and never removes it. The
+	// middleware therefore recognizes own by its stopped channel, which is unique to that handler. Capturing own
+	// itself would keep the handler from being garbage collected after it stops.
 	stopped := own.stopped
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		if isClosed(stopped) {

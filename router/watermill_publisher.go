@@ -12,7 +12,9 @@ import (
 // handler stops, because other handlers and the forwarder may still use the publisher. Run closes it at
 // shutdown.
 //
-// It also records the publisher in r.startingPublisher for the handler, which subscribes next.
+// It also stores the address of the publisher in r.startingPublisher. Watermill does not tell a decorator which
+// handler it is applied to, but it decorates a handler's publisher just before it subscribes that handler. The
+// subscription finds its publisher there, and [handler.guardOutput] can replace the publisher through that address.
 func (r *Router) deferClose(publisher message.Publisher) (message.Publisher, error) {
 	r.startingPublisher.Store(&publisher)
 
@@ -25,8 +27,8 @@ func (r *Router) deferClose(publisher message.Publisher) (message.Publisher, err
 
 // deferredPublisher is a handler's publisher whose Close only tells the router to close it at shutdown.
 type deferredPublisher struct {
-	original message.Publisher
-	current  *message.Publisher // guardOutput can wrap it before the first message
+	original message.Publisher  // the publisher to close at shutdown
+	current  *message.Publisher // the publisher to call: original, unless guardOutput replaces it before the first message
 	router   *Router
 }
 

@@ -93,8 +93,9 @@ func (s *handlerSpec) applyWrappers(subscriber message.Subscriber) {
 	}
 }
 
-// subscriber returns the application's subscriber without the wrappers that carry the handler's
-// settings, or nil if it is unknown.
+// subscriber returns the application's subscriber without the wrappers that carry the handler's settings, or nil if it
+// is unknown. s.subscribers lists those wrappers outermost first, so the result is the first wrapped subscriber that
+// is not such a wrapper itself.
 func (s handlerSpec) subscriber() message.Subscriber {
 	for _, layer := range s.subscribers {
 		if c, ok := layer.(*configuredSubscriber); ok && !isConfigured(c.Subscriber) {
@@ -114,12 +115,16 @@ func bypass(decorated message.Subscriber) (_ message.Subscriber, addValues func(
 	if inner == nil || transform == nil {
 		return decorated, func(*message.Message) {}
 	}
+	// Only the Subscribe method of a configuredSubscriber reports the subscriber to the router, and accepts a
+	// substituteSource. A plain subscriber therefore gets a wrapper without settings.
 	if !isConfigured(inner) {
 		inner = configure(inner, func(*handlerSpec) {})
 	}
 
-	// The known values are the same for every message, so they are read once and added in one
-	// allocation. A value that a later Watermill release adds may differ between messages.
+	// transform adds each value to the context separately. The values that this library knows, such as the handler's
+	// name and topics, are the same for every message. They are therefore read once from a sample, and added in one
+	// allocation. If the sample has any other value, as a later Watermill release could add, that value may differ
+	// between messages, so transform stays in use.
 	sample := message.NewMessage("", nil)
 	transform(sample)
 	if !introspect.HasOnlyKeys(sample.Context(), delivery.IsRouterKey) {
@@ -143,12 +148,14 @@ func (s *subscription) identify() {
 	}
 
 	spec := &s.request.spec
+
+	// Watermill has decorated this handler's publisher just before it subscribes, and deferClose has stored it.
 	spec.publisher = *s.router.startingPublisher.Load()
 
 	probeCtx := context.WithValue(s.ctx, subscribeKey{}, substituteSource{subscribe: probe, request: s.request})
 	in, err := s.subscriber.Subscribe(probeCtx, spec.topic)
 	if err != nil {
-		return
+		return // the probe itself never fails, so a wrapper has rejected it; the handler's name stays unknown
 	}
 
 	for msg := range in {

@@ -115,8 +115,15 @@ type AmbientOption func(*ambient.Options)
 // Fix the logged calls and remove the option. For a service that still writes on the pool, use [DryRun].
 func LogOnly() AmbientOption { return func(o *ambient.Options) { o.LogOnly = true } }
 
-// ambientRouter returns the router for a new ambient database. It also records that the database exists:
-// from now on, Detach marks every context, and transactions on the pool get a session, except in a dry run.
+// ambientRouter returns the value that decides where each call of a new ambient database runs. It is unrelated to the
+// router of messages. ambientRouter also records that the database exists, in two places.
+//
+// It sets txmark.Required for the whole process. Detach then marks every context, so that the database can tell a
+// deliberate call outside the transaction from a lost context.
+//
+// It sets a flag on the gate, which holds the state that all units of work on a pool share. With Ambient, each new
+// transaction gets a session, through which goroutines take turns on its connection. With DryRun, the calls stay on
+// the pool and need no session, but Do still detects lost contexts.
 func (w *UnitOfWork) ambientRouter(o ambient.Options) ambient.Router {
 	txmark.Required.Store(true)
 
@@ -138,7 +145,9 @@ var errOtherPool = fmt.Errorf("%w for this database: the transaction in the cont
 // even if that belongs to another unit of work, such as the result of WithIsolation. The zero scope stands for the
 // pool, and an error rejects the call.
 //
-// scopeOf also gives the transaction a session if it has none, and notes that the handler has used the database.
+// scopeOf also gives the transaction a session if it has none, as happens if the transaction began before the call of
+// Ambient. It tells the txmark.Observer in ctx, if there is one, that the handler has used the database. With LogOnly,
+// it can log context_lost.
 func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Scope, error) {
 	txmark.NoteUse(ctx)
 
@@ -173,6 +182,7 @@ func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Sc
 		}
 
 		if o.DryRun {
+			// Without a session, the call runs on the pool. The observer logs how the call would differ in t.
 			return ambient.Scope{Observer: ambient.NewObserver(ctx, w.logger(), t.dryRunUnit())}, nil
 		}
 

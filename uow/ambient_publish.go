@@ -8,7 +8,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 )
 
-// This file lets the stores' publishers report a lost context, and take part in a dry run.
+// This file lets the stores' publishers report a lost context, and take part in a dry run. A context is lost if code
+// in a handler or Do callback makes a call without passing on the context that carries the transaction. In a dry run,
+// the library logs such a call instead of rejecting it; see [DryRun].
 
 // HasAnyTransaction reports whether ctx has a transaction, even one that has ended or belongs to another unit of
 // work. Unlike [Tx], it does not send a deferred BEGIN, so concurrent calls are safe.
@@ -20,8 +22,9 @@ func (a internalAPI) HasUnusableTransaction(ctx context.Context) bool {
 	return err != nil && innermost(ctx) != nil
 }
 
-// memorySites stands in for the gate of an in-memory unit of work, which has no pool. It only
-// remembers which call sites have been logged.
+// memorySites stands in for the gate of an in-memory unit of work, which has no pool. A gate holds the state of a
+// pool, including the call sites for which context_lost has been logged, so that each is logged once. memorySites is
+// used only for that record.
 var memorySites = connpool.Unknown()
 
 // ReportLostPublish logs context_lost for a publish that lacks the context of its transaction. It reports whether the
@@ -31,6 +34,7 @@ func (a internalAPI) ReportLostPublish(ctx context.Context, cause error) (dryRun
 	gate := cmp.Or(a.work.gate, memorySites)
 	dryRun = gate.DryRun.Load()
 
+	// Refuse only builds an error with the current call site, and Refusal logs that error.
 	logger := ambient.Logger{Gate: gate}
 	logger.Refusal(ctx, ambient.Refuse(cause), dryRun)
 	return dryRun

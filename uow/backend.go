@@ -23,7 +23,8 @@ type internalAPI struct{ work *UnitOfWork }
 // Beginner returns the driver adapter.
 func (a internalAPI) Beginner() Beginner { return a.work.beginner }
 
-// AmbientRouter returns a router for the calls of an ambient database on the pool.
+// AmbientRouter returns the value that decides whether each call of an ambient database runs in a transaction or on
+// the pool. It also records, permanently, that the pool has such a database; see [UnitOfWork.ambientRouter].
 func (a internalAPI) AmbientRouter(o ambient.Options) ambient.Router { return a.work.ambientRouter(o) }
 
 // Notifier returns nil if notifications are off.
@@ -45,8 +46,9 @@ func (a internalAPI) StandardPool() *sql.DB {
 // CanAutocommit reports whether a store may send a write through [UnitOfWork.Look], which saves BEGIN and COMMIT. That
 // requires a built-in adapter, because a custom Looker expects only reads.
 //
-// It reports false if a lease depends on the write and the pool is full. Such a write must use Do, which can fall back
-// to the overflow connection outside the pool.
+// It reports false if ctx marks a write on which a lease depends, such as a renewal, and the pool is full. Look would
+// wait for a pooled connection, and the lease could expire meanwhile. Such a write must use Do, which can fall back to
+// the overflow connection outside the pool.
 func (a internalAPI) CanAutocommit(ctx context.Context) bool {
 	if a.work.overflow == nil { // a custom adapter, or SQLite
 		return false
@@ -55,8 +57,9 @@ func (a internalAPI) CanAutocommit(ctx context.Context) bool {
 	return !poolIsFull
 }
 
-// DeferSetup sends a statement together with BEGIN and the first query of the transaction of ctx, and
-// discards its result. It reports false if the driver cannot do that, or if BEGIN has been sent.
+// DeferSetup queues a statement in the transaction of ctx, to save a round trip. The driver later sends it together
+// with BEGIN and the first query, and discards its result. DeferSetup reports false, and queues nothing, if ctx has no
+// transaction of this unit of work, if the driver cannot do that, or if BEGIN has been sent.
 func (a internalAPI) DeferSetup(ctx context.Context, statement string) bool {
 	t := a.work.find(ctx)
 	if t == nil {
@@ -85,7 +88,7 @@ func (a internalAPI) Monitor() *halfopen.Monitor {
 // found. The router logs that at startup, because half-open connections can then not be closed.
 func (a internalAPI) InspectSocket(ctx context.Context) (unreadable error) {
 	std, _ := a.work.beginner.(stdBeginner)
-	if std.pool == nil {
+	if std.pool == nil { // the pool is not a database/sql pool whose connections this package watches
 		return nil
 	}
 

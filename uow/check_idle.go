@@ -49,8 +49,9 @@ func (w *UnitOfWork) IdleWarning() (warning Warning, found bool) {
 	return std.idle.sample(time.Now())
 }
 
-// sample compares the pool's statistics with those of the previous sample, if a period has passed.
-// It returns the warning once, after enough consecutive periods above the thresholds.
+// sample compares the pool's statistics with those of the previous sample, and stores them for the next. It does
+// nothing until idlePeriod has passed since the previous sample. It returns the warning once, after idlePeriods
+// consecutive periods above the thresholds.
 func (i *idleChurnDetector) sample(now time.Time) (warning Warning, found bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()

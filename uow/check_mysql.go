@@ -16,8 +16,9 @@ import (
 // mysqlOpenRemedy is the usual remedy for a misconfigured MySQL or MariaDB connection.
 const mysqlOpenRemedy = "open the pool with mysqluow.Open (it lowers the lock timeout of all its queries from 50 to 5 seconds, unless the connection string sets innodb_lock_wait_timeout)"
 
-// checkSession rejects a MySQL or MariaDB connection that has no default database, the wrong
-// character set or isolation level, or a server with a faulty JSON_TABLE.
+// checkSession rejects a MySQL or MariaDB connection that has no default database, the wrong character set or
+// isolation level, or a server with a faulty JSON_TABLE. ctx must carry a transaction of w, whose connection the
+// checks examine.
 func (w *UnitOfWork) checkSession(ctx context.Context) error {
 	if !w.dialect.Stepwise() {
 		return nil
@@ -43,9 +44,10 @@ func (w *UnitOfWork) checkSession(ctx context.Context) error {
 	return w.checkLevel(ctx)
 }
 
-// checkJSONNull rejects servers whose JSON_TABLE reads a JSON null as the text "null". It runs a
-// test query, because the version numbers that forks and proxies report are unreliable.
-// MySQL before 8.0.21 has this defect, so startup and the CLI's check fail there.
+// checkJSONNull rejects servers whose JSON_TABLE reads a JSON null as the text "null", as MySQL before 8.0.21 does.
+// The library passes rows to its statements as JSON, with null for a missing idempotency key. On such a server, all
+// messages without a key would share the key "null". checkJSONNull runs a test query, because the version numbers that
+// forks and proxies report are unreliable.
 func (w *UnitOfWork) checkJSONNull(ctx context.Context) error {
 	const probe = `SELECT VERSION(), k IS NULL FROM JSON_TABLE('[{"key":null}]', '$[*]' COLUMNS (k VARBINARY(255) PATH '$.key')) AS g`
 	var version string
@@ -70,6 +72,8 @@ func (w *UnitOfWork) checkLevel(ctx context.Context) error {
 		return nil
 	}
 
+	// Any other explicit level fails below, and its name serves only the error. Without an explicit level, the
+	// session's default decides.
 	level := w.isolation.String()
 	if w.isolation == sql.LevelDefault {
 		// The variable has two names. MySQL 8 executes only the first comment, and MariaDB only the second.
@@ -109,8 +113,9 @@ func (w *UnitOfWork) Unguarded(ctx context.Context) (unguarded bool, err error) 
 // unguardedQuery reads a session variable that package mysqluow sets on its connections.
 const unguardedQuery = `SELECT @mysqluow_guards IS NULL`
 
-// driverWarnings returns the warnings about MySQL settings that the dialect's "warnings" query
-// cannot read: those of the driver, and variables that only some servers have.
+// driverWarnings returns the warnings about MySQL settings that the dialect's "warnings" query cannot read: those of
+// the driver, and variables that only some servers have. ctx must carry a transaction of w, so that all queries use
+// the same session.
 func (w *UnitOfWork) driverWarnings(ctx context.Context) (found []Warning, err error) {
 	if !w.dialect.Stepwise() {
 		return nil, nil
@@ -148,7 +153,9 @@ func (w *UnitOfWork) driverWarnings(ctx context.Context) (found []Warning, err e
 		found = append(found, Warning(problem))
 	}
 
-	// If a query with an argument raises the server's counter, the driver prepares statements on the server.
+	// If a query with an argument raises the server's counter, the driver prepares statements on the server. The test
+	// query is marked as one of the library's statements, because package mysqluow interpolates the arguments of those
+	// even if it prepares the application's.
 	before, err := preparedCount(ctx, conn)
 	if err != nil {
 		return found, nil //nolint:nilerr // a proxy may reject SHOW STATUS; the other warnings still apply

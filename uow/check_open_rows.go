@@ -35,6 +35,8 @@ func (w *UnitOfWork) MixesRows(ctx context.Context) (mixes bool, err error) {
 		_ = conn.Close()
 	}()
 
+	// The transaction lets both queries reach the same driver connection. linked wraps ctx, so that the driver does
+	// not retain it after Close.
 	tx, err := conn.BeginTx(conn.linked(ctx), nil)
 	if err != nil {
 		return false, err
@@ -52,10 +54,12 @@ func (w *UnitOfWork) MixesRows(ctx context.Context) (mixes bool, err error) {
 		return false, open.Err()
 	}
 
-	const sent = 7
+	const sent = 7 // any value that differs from that of the first query
 	var got int
 	err = tx.QueryRowContext(ctx, `SELECT 7`).Scan(&got)
 
+	// After a cancellation, the second query fails with any driver. The code below would take that error for proof of
+	// a safe driver.
 	if ended := ctx.Err(); ended != nil {
 		return false, ended
 	}

@@ -14,6 +14,8 @@ func (a internalAPI) RowSecurity(ctx context.Context) (rowsecurity.Finding, erro
 	return a.work.rowSecurity(ctx)
 }
 
+// rowSecurity implements RowSecurity. A policy can hide the library's rows from its own queries, so the startup checks
+// report the tables that have one. The finding is empty if the dialect has no statement row_security.
 func (w *UnitOfWork) rowSecurity(ctx context.Context) (found rowsecurity.Finding, err error) {
 	if w.rowSecurityQuery == "" {
 		return found, nil

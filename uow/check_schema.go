@@ -44,6 +44,8 @@ func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error
 		}
 	}
 
+	// The check uses a separate transaction even if ctx carries one, so that a failed query cannot abort the caller's
+	// transaction. version stays nil if query fails or returns no row.
 	var version *int
 	var sessionErr error
 	err := w.Do(Detach(ctx), func(ctx context.Context) error {
@@ -64,7 +66,8 @@ func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error
 		return w.explainFailedCheck(ctx, err, version)
 	}
 
-	// The version table exists, but shows no row. A row-level security policy may be hiding that row.
+	// The version table exists, but shows no row. A row-level security policy may be hiding that row. The lookup of
+	// policies only improves the error's advice, so its own error is ignored, here and in explainFailedCheck.
 	if version == nil {
 		if active, _ := w.rowSecurity(Detach(ctx)); active.OnVersion { // the migrations would not help
 			return fmt.Errorf("the schema version is not visible: %s; %s", active.Cause, active.Remedy)
@@ -117,8 +120,9 @@ func outdatedSchemaError(version int) error {
 		version, dialect.SchemaVersion, migrationRemedy)
 }
 
-// readText is an [engine.Reader]. It avoids StoreConn, whose own statements can fail on an
-// unsupported engine, and ReadOnly, which TiDB rejects.
+// readText scans the single value of a query into text, in a separate transaction. Package engine uses it as an
+// [engine.Reader], to recognize an unsupported server, such as CockroachDB or TiDB. It avoids StoreConn, whose own
+// statements can fail on such a server, and ReadOnly, which TiDB rejects.
 func (w *UnitOfWork) readText(ctx context.Context, query string, text *string) error {
 	return w.Do(Detach(ctx), func(ctx context.Context) error {
 		conn, err := w.Conn(ctx)

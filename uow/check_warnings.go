@@ -32,11 +32,13 @@ func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) 
 		})
 	}
 
+	// The server may only imitate the dialect's database, as CockroachDB imitates PostgreSQL.
 	if cause := engine.Cause(ctx, w.dialect, w.readText); cause != "" {
 		general = append(general, Warning{Check: engine.Check, Cause: cause, Remedy: engine.Remedy})
 	}
 
-	// If this check fails, the others still run.
+	// If the check of row-level security fails, the other checks still run, and its error is returned with their
+	// warnings. Here and below, Detach keeps the checks out of any transaction that the caller's context carries.
 	active, rowSecurityErr := w.rowSecurity(Detach(ctx))
 	if active.Found() {
 		general = append(general, Warning{Check: rowsecurity.Check, Cause: active.Cause, Remedy: active.Remedy})
@@ -57,20 +59,23 @@ func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) 
 			return err
 		}
 
+		// The dialect's statement "warnings" returns one row for each risky setting of the server. spell rewrites the
+		// connection parameters in a remedy to the names that the pool's driver uses.
 		return forEachRow(ctx, conn, w.warningsQuery, func(rows Rows) error {
 			var one Warning
 			err := rows.Scan(&one.Check, &one.Cause, &one.Remedy)
 			one.Remedy = w.spell(one.Remedy)
 
-			// The "schema" warning says that search_path could select the wrong outbox table. It
-			// does not apply if Names.Schema is set, because table names are then qualified.
+			// The "schema" warning says that search_path could select the wrong outbox table. It does not apply if
+			// Names.Schema is set, because table names are then qualified. w.tables.query, which looks up the tables
+			// on the search path, is empty in that case.
 			if one.Check != "schema" || w.tables.query != "" {
 				found = append(found, one)
 			}
 
 			return err
 		})
-	}, Retry(checkRetries)) // not ReadOnly, because the sequence check may call nextval
+	}, Retry(checkRetries)) // not ReadOnly, because the dialect's query may call nextval to check a sequence
 
 	found = append(general, found...)
 	if err != nil {

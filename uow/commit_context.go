@@ -7,21 +7,20 @@ import (
 	"time"
 )
 
-// commitContext is the context for a commit. It is canceled only endTimeout after the caller's context.
-// The commit thus has time to finish, but does not wait indefinitely for an unresponsive database.
+// commitContext is the context for a commit. The outcome of an interrupted commit is unknown, so the caller's
+// cancellation reaches the driver only after a delay of endTimeout. The commit thus has time to finish, but does not
+// wait indefinitely for an unresponsive database.
 //
-// Its timer and cancellation are set up only if the driver watches the context.
-//
-// Most commits never need them, so this saves allocations for every message. The outcome of an interrupted commit is
-// unknown, which is why the caller's cancellation is not simply passed on.
+// The delayed cancellation is set up only when the driver starts to watch the context, for example by calling Done.
+// Most commits never need it, so this saves allocations for every message.
 type commitContext struct {
 	context.Context // the caller's context, which supplies the values
 
 	startOnce    sync.Once
-	started      atomic.Bool
-	delayed      context.Context
-	cancel       context.CancelFunc
-	stopWatching func() bool
+	started      atomic.Bool        // startOnce has begun; Err reads it without creating delayed
+	delayed      context.Context    // canceled endTimeout after the caller's context
+	cancel       context.CancelFunc // cancels delayed
+	stopWatching func() bool        // stops waiting for the caller's cancellation
 }
 
 // startDelayed returns the context with the delayed cancellation, and creates it at the first call.

@@ -13,6 +13,10 @@ import (
 )
 
 // This file stores transactions in a context, and finds them there.
+//
+// A transaction has a session if its pool has an ambient database; see [Ambient]. Several goroutines can then use the
+// transaction, and inTurn makes their statements run one at a time. The calls of txmark.NoteUse tell the context's
+// observer, if it has one, that the handler has used the database.
 
 // contextKey is the key of a context's *carriedTx. After [Detach], the value is a mark of another type.
 type contextKey = txmark.Carried
@@ -25,7 +29,8 @@ type carriedTx struct {
 	savepoint *ambient.Savepoint // of the nested Do or Join, if tx has a session
 }
 
-// savepointOf returns the savepoint of t to which the context belongs, or nil.
+// savepointOf returns the innermost savepoint of t that the context has entered, or nil. It compares roots, because
+// each handler in a shared transaction has a separate tx value for the same real transaction; see [Lend].
 func (c *carriedTx) savepointOf(t *tx) *ambient.Savepoint {
 	for ; c != nil; c = c.outer {
 		if c.tx.root() == t.root() {
@@ -62,7 +67,8 @@ func (c *carrierContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// carry returns ctx with t as the innermost transaction.
+// carry returns ctx with t as the innermost transaction. If ctx already has t further out, the new entry inherits the
+// savepoint of that entry, so that calls with the result still belong to that savepoint.
 func carry(ctx context.Context, t *tx) context.Context {
 	outer := carriedBy(ctx)
 	if outer != nil && outer.tx == t {
@@ -103,6 +109,7 @@ func (w *UnitOfWork) StoreConn(ctx context.Context) (Conn, error) {
 
 	txmark.NoteUse(ctx)
 
+	// w.steps is set on MySQL. t.storeConn is set on PostgreSQL, once KeepTables has recorded the tables' schemas.
 	conn := t.conn
 	if w.steps != nil {
 		conn = stepwiseConn{Conn: conn, steps: w.steps, tx: t}
@@ -153,7 +160,9 @@ func (w *UnitOfWork) findOpen(ctx context.Context) (*tx, error) {
 // message's context after the ack. Before starting such a goroutine, create its context with
 // context.WithoutCancel(uow.Detach(msg.Context())).
 func Detach(ctx context.Context) context.Context {
-	// Without a use for the mark, ctx is returned unchanged. Earlier versions of package entuow rely on that.
+	// The mark tells a deliberate call outside the transaction from a lost context. It has no use if ctx carries
+	// nothing, the process has no ambient database or guard (txmark.Required), and the call stack shows no unit of
+	// work. ctx is then returned unchanged, which earlier versions of package entuow rely on.
 	if ctx.Value(contextKey{}) == nil && !txmark.Required.Load() {
 		if inUnit, _ := introspect.Enclosing(); !inUnit {
 			return ctx
@@ -181,8 +190,8 @@ func Tx[T any](ctx context.Context) (T, error) {
 		return zero, errNoTxInContext
 	}
 
-	// After the end of an ordinary transaction, the driver rejects its use. A shared transaction is still open for the
-	// next handler, so this check must reject the late call.
+	// A goroutine can call Tx after its handler has returned. An ordinary transaction has ended by then, so the driver
+	// rejects its use. A shared transaction is still open for the next handler, so this check must reject the call.
 	if t.shared != nil && t.done.Load() {
 		return zero, errUsedAfterEnd
 	}
@@ -198,6 +207,7 @@ func Tx[T any](ctx context.Context) (T, error) {
 		return want, nil
 	}
 
+	// A *sqlx.Tx embeds a *sql.Tx, so a unit of work from SQLX serves both types.
 	if extended, ok := native.(*sqlx.Tx); ok {
 		if want, ok := any(extended.Tx).(T); ok {
 			return want, nil

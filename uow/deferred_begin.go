@@ -27,6 +27,7 @@ func (t *ownTx) begin(ctx context.Context) (Conn, error) {
 	return &t.deferred, nil
 }
 
+// txOptions returns the isolation level and the access mode to pass to the driver.
 func (t *ownTx) txOptions() sql.TxOptions {
 	opts := sql.TxOptions{Isolation: t.level, ReadOnly: t.options.readOnly}
 	if t.level < sql.LevelSerializable && t.work.dialect.Name == dialect.SQLite.Name {
@@ -41,10 +42,12 @@ func (t *ownTx) txOptions() sql.TxOptions {
 type deferredConn struct {
 	tx       *tx
 	ctx      context.Context // Do's context; a statement's shorter deadline must not cancel BEGIN
-	reserved Reserved
-	conn     Conn // nil until first use; unopenedConn if the transaction never began
+	reserved Reserved        // the pooled connection on which BEGIN will be sent
+	conn     Conn            // nil until first use; unopenedConn if the transaction never began
 }
 
+// Query sends a pending BEGIN in the same round trip as the query. Both then use ctx, not d.ctx. If only the query
+// fails, the transaction has still begun, so Query stores it for the rollback.
 func (d *deferredConn) Query(ctx context.Context, query string, args ...any) (Rows, error) {
 	if d.conn != nil {
 		return d.conn.Query(ctx, query, args...)
@@ -75,7 +78,8 @@ func (d *deferredConn) Native() any {
 	return d.conn.Native()
 }
 
-// ensureBegun sends BEGIN unless it has already been sent.
+// ensureBegun sends BEGIN unless it has already been attempted. It also returns an error if an earlier BEGIN has
+// failed, or if the connection was released without one.
 func (d *deferredConn) ensureBegun() error {
 	if d.conn == nil {
 		conn, err := d.reserved.Begin(d.ctx)
@@ -92,8 +96,9 @@ func (d *deferredConn) ensureBegun() error {
 	return nil
 }
 
-// recordFailedBegin records a failed BEGIN, so that every later use and Do return the error. Otherwise a
-// callback that ignores the error would appear to have committed.
+// recordFailedBegin stores the error of a failed BEGIN in d.conn, so that every later use returns it, and in the
+// transaction's brokenErr, so that Do returns it. Otherwise a callback that ignores the error would appear to have
+// committed.
 func (d *deferredConn) recordFailedBegin(ctx context.Context, err error) error {
 	err = d.tx.work.beginError(ctx, err)
 	d.conn = unopenedConn{err}

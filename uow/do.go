@@ -12,12 +12,18 @@ import (
 )
 
 // This file has the life of a transaction that Do begins: start, run the callback, then commit or roll back.
-// A transaction has a session only if its pool has an ambient database, through which several goroutines
-// can share it; see session.go. The calls on t.session() do nothing without one.
+//
+// A transaction has a session only if its pool has an ambient database, through which several goroutines can share it;
+// see session.go. The calls on t.session() do nothing without one. Check waits for a running statement, and reports
+// whether the transaction may commit. WithConflict and Explain add to an error the failure that the session has
+// recorded, which the callback may have dropped.
+//
+// A slot is a handler's share of the pool. The pool's gate limits the slots, so that connections stay free for other
+// queries. Only a handler's transaction has one; the calls on a nil t.slot do nothing.
 
-// endTimeout limits operations that must run even if the caller's context is canceled, such as a
-// rollback. For a commit, the timeout starts within a second of the cancellation. Only pgx applies
-// the timeout to commits and rollbacks; package halfopen limits those of the other drivers.
+// endTimeout limits operations that must run even if the caller's context is canceled, such as a rollback. For a
+// commit, the timeout starts at the cancellation. Only pgx applies the timeout to commits and rollbacks; package
+// halfopen limits those of the other drivers.
 const endTimeout = 5 * time.Second
 
 // The outcomes that the hooks of [AfterCommit] and [UnitOfWork.AfterEnd] receive.
@@ -102,8 +108,9 @@ func withContextError(ctx context.Context, err error) error {
 		return nil
 	}
 
-	// bun's driver sets the deadline on its socket, which can expire before the timer of ctx fires.
-	// Wait for that timer, so that the timeout is not mistaken for a lost connection.
+	// bun's driver sets the deadline on its socket, which can expire before the timer of ctx fires. Wait for that
+	// timer, so that the timeout is not mistaken for a lost connection. Sleep returns as soon as ctx is canceled, so
+	// the second is only an upper limit.
 	deadline, hasDeadline := ctx.Deadline()
 	pastDeadline := hasDeadline && time.Until(deadline) <= 0
 	if pastDeadline && ctx.Done() != nil && dialect.Connection(err) {
@@ -152,7 +159,7 @@ func (t *ownTx) run(ctx context.Context, fn func(context.Context) error) error {
 	defer func() {
 		defer t.slot.Release() // in case the transaction does not reach finish
 		if t.overflowed {
-			defer t.work.overflow.leave()
+			defer t.work.overflow.leave() // closes the connection outside the pool, unless others still use it
 		}
 
 		if inCallback { // fn has panicked or called runtime.Goexit
@@ -193,8 +200,9 @@ func (t *ownTx) start(ctx context.Context) (err error) {
 		t.slot = slot
 		t.request = slot
 
-		// The driver must not receive the request itself. Its hooks may pass their context to Do,
-		// which would take that call for a handler's transaction too.
+		// The driver must not receive the request itself. A hook of the driver, such as a tracer, may pass its context
+		// to another Do. That Do would see a Request, and wait for a second slot as if it began a handler's
+		// transaction.
 		driverCtx = slot.Context
 	}
 
@@ -202,7 +210,7 @@ func (t *ownTx) start(ctx context.Context) (err error) {
 	if err != nil {
 		return w.beginError(ctx, err)
 	}
-	t.slot.Began()
+	t.slot.Began() // the gate's stall detector counts this as progress
 
 	t.callbackCtx = carrierContext{Context: ctx, carried: carriedTx{tx: &t.tx, outer: carriedBy(ctx)}}
 	return nil
@@ -224,7 +232,10 @@ func (t *ownTx) commitOrAbort(ctx context.Context, err error) error {
 	return t.commit(ctx)
 }
 
-// reasonNotToCommit returns why the transaction must roll back although Do's function has succeeded, or nil.
+// reasonNotToCommit returns why the transaction must roll back although Do's function has succeeded, or nil. The
+// function may have ignored an error. brokenErr records a failed BEGIN or a failed rollback to a savepoint, and
+// partialErr a store operation of which only some SQL statements were applied. sessionErr is the result of the
+// session's Check.
 func (t *ownTx) reasonNotToCommit(ctx context.Context, sessionErr error) error {
 	if t.brokenErr != nil {
 		return t.brokenErr
@@ -298,9 +309,12 @@ func (t *tx) rollback(ctx context.Context) error {
 	return t.conn.Rollback(ctx)
 }
 
-// resolveEndedInside determines the result of Do or Join when the callback has committed or rolled back
-// the transaction directly. cause is the error that the callback returned. The result also contains
-// [ErrEnded], unless the function registered with [Confirm] reports a commit.
+// resolveEndedInside determines the result of Do or Join when the callback has committed or rolled back the
+// transaction directly. cause is the error that the callback returned. The result also contains [ErrEnded], unless the
+// function registered with [Confirm] reports a commit.
+//
+// It also marks the transaction as ended and runs its hooks. Without such a confirmation, the hooks are told that the
+// transaction did not commit.
 func (t *tx) resolveEndedInside(ctx context.Context, cause error) error {
 	if t.confirm == nil {
 		t.finish(notCommitted)

@@ -19,11 +19,13 @@ func DryRun() AmbientOption { return func(o *ambient.Options) { o.DryRun = true 
 var errDryRunOnSQLite = errors.New("uow: DryRun does not work on SQLite, because a write on the pool would wait for the lock of its own handler; " +
 	"remove the option, and run your tests on the ambient database")
 
-// dryRunUnit describes t to a dry run, which logs how each call on the pool would differ in t.
+// dryRunUnit describes t to a dry run, which logs how each call on the pool would differ in t. The description has the
+// count of pgx batches and copies in progress (Transfers), and a way to run a function after t has succeeded. For a
+// handler's transaction, it also has the Reporter, which logs through the router.
 func (t *tx) dryRunUnit() ambient.Unit {
 	unit := ambient.Unit{
 		Level:     t.level,
-		MySQL:     t.work.dialect.Stepwise(),
+		MySQL:     t.work.dialect.Stepwise(), // only the dialect of MySQL and MariaDB is stepwise
 		Transfers: &t.transfers,
 		Conflicts: sessionTx{t}.Conflicts,
 

@@ -56,13 +56,17 @@ type OpError struct {
 	Work *UnitOfWork
 }
 
+// Error describes the failure. On PostgreSQL, a failed statement aborts the transaction. If the callback ignores that
+// error, only the commit fails, with a text that hides the cause, so Error adds advice for that case.
 func (e *OpError) Error() string {
-	const transactionAborted = "25P02" // the SQLSTATE that stdConn.failIfAborted gets before the commit
+	const transactionAborted = "25P02" // PostgreSQL's SQLSTATE for a statement in an aborted transaction
 	text := fmt.Sprintf("uow: %s: %v", e.Op, e.Err)
 	if e.Op != "commit" {
 		return text
 	}
 
+	// lib/pq and pgx report an aborted transaction in the text of the commit's error. The SQLSTATE comes from
+	// stdConn.failIfAborted, which tests the transaction before the commit.
 	wasAborted := txmark.FailedCommit.MatchString(text) || sqlState(e.Err) == transactionAborted
 	if wasAborted {
 		text += "; a statement failed but the callback returned nil: " + ambient.ToleratedRemedy

@@ -22,6 +22,7 @@ func (w *UnitOfWork) renewIfReadOnly(ctx context.Context, err error) {
 		return
 	}
 
+	// The renewal serves later transactions, so it runs even if this caller's context is canceled.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 	defer cancel()
 	renewer.Renew(ctx)
@@ -63,7 +64,8 @@ func (b stdBeginner) Renew(ctx context.Context) {
 	}
 }
 
-// closeIfReadOnly checks out a connection, and discards it if its server is read-only or the check fails.
+// closeIfReadOnly checks out a connection, and discards it if its server is read-only or the check fails. Any other
+// connection returns to the pool. closed is true only for a read-only server.
 func closeIfReadOnly(ctx context.Context, pool *watchedPool) (closed bool, err error) {
 	conn, err := pool.acquire(ctx)
 	if err != nil {

@@ -45,7 +45,8 @@ func (w *UnitOfWork) AfterEnd(ctx context.Context, fn func(committed bool)) erro
 	return w.find(ctx).afterEnd(ctx, endHook(fn))
 }
 
-// afterEnd registers h. t is nil if the context carries no transaction.
+// afterEnd registers h to run when t ends. t is nil if the context carries no transaction. afterEnd can block: if the
+// pool has an ambient database, goroutines share t through a session, and afterEnd waits for their savepoints.
 func (t *tx) afterEnd(ctx context.Context, h hook) error {
 	switch {
 	case t == nil:
@@ -56,8 +57,8 @@ func (t *tx) afterEnd(ctx context.Context, h hook) error {
 		return errUsedAfterEnd
 	}
 
-	// A callback is an effect of the handler. throttle.Intake must know of it, because a second run of the handler
-	// would repeat it.
+	// Tell the context's observer, if it has one, that the handler has registered a callback. throttle.Intake needs to
+	// know of such effects, because a second run of the handler would repeat them.
 	txmark.NoteEffect(ctx)
 
 	if t.session() == nil {
@@ -71,6 +72,8 @@ func (t *tx) afterEnd(ctx context.Context, h hook) error {
 	return nil
 }
 
+// addHook appends h to the hooks without the checks of afterEnd. The first hook is stored in the array t.oneHook,
+// which saves an allocation.
 func (t *tx) addHook(h hook) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -115,7 +118,7 @@ func (t *tx) runHooksFrom(mark int, committed bool) {
 	runHooks(due, committed)
 }
 
-// takeHooks removes and returns the hooks from index mark onward.
+// takeHooks removes and returns the hooks from index mark onward. The caller runs them after t.mu is unlocked.
 func (t *tx) takeHooks(mark int) []hook {
 	t.mu.Lock()
 	defer t.mu.Unlock()

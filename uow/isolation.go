@@ -11,8 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 )
 
-// checkIsolation reports a nested Do that asks for a stricter level than its transaction has. It
-// returns an error if the Do must not run.
+// checkIsolation logs an error if a nested Do asks for a stricter level than its transaction has. A savepoint cannot
+// change the level, so that Do would run with less protection than it expects. checkIsolation returns an error if the
+// Do must not run: when the level cannot be read, or when the router has Strict set.
 func (t *tx) checkIsolation(ctx context.Context, asked sql.IsolationLevel) error {
 	if asked == sql.LevelSnapshot {
 		asked = sql.LevelRepeatableRead // PostgreSQL's name for it
@@ -42,7 +43,7 @@ func (t *tx) checkIsolation(ctx context.Context, asked sql.IsolationLevel) error
 		return t.request.Reporter.ReportWeakIsolation(t.request.Consumer, asked, got)
 	}
 
-	// Outside a handler, the library has no other logger.
+	// Outside a handler, the router's logger is unavailable, so log through slog, once per unit of work.
 	t.work.warnedOfIsolation.Do(func() {
 		slog.ErrorContext(ctx, "WARNING: nested transaction gets a weaker isolation level",
 			"event", "isolation_level_ignored",
@@ -69,6 +70,8 @@ func (t *tx) actualLevel(ctx context.Context) (sql.IsolationLevel, error) {
 		return cmp.Or(t.level, sql.LevelReadCommitted), nil // the startup check requires this default
 	}
 
+	// If goroutines share the transaction through an ambient database, inTurn makes the query wait for their
+	// statements.
 	rows, err := t.inTurn(t.conn, ambient.Read).Query(ctx, t.work.isolationQuery)
 	if err != nil {
 		return 0, err

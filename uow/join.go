@@ -29,6 +29,7 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 		return err
 	}
 
+	// delivered means that a transport, such as watermill-sql, owns the transaction and has delivered a message in it.
 	transport, delivered := native.(Joined)
 	if delivered {
 		native = transport.Tx
@@ -41,13 +42,17 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 
 	t := &tx{work: w, conn: conn, joined: true, ownedByTransport: delivered}
 
-	// A transport can deliver several messages in one transaction. Keep using the tables of its first
-	// message, because an earlier handler may have changed search_path.
+	// A transport can deliver several messages in one transaction, and an earlier handler may have changed
+	// search_path. lookUpJoined returns the schemas of the library's tables as they were recorded for the first
+	// message. The stores' connection qualifies the table names with those schemas.
 	if at := w.tables.lookUpJoined(conn.Native()); delivered && at != nil {
 		t.storeConn = &qualifyingConn{Conn: conn, location: at, tables: w.tables}
 	}
+
+	// The transaction stays open for its owner, but fn's context must not reach it after Join returns.
 	defer t.done.Store(true)
 
+	// With an ambient database, several goroutines can use the transaction. A session makes them take turns.
 	if w.hasAmbient() {
 		t.startSession()
 	}
@@ -56,8 +61,8 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 	if slot, ok := ctx.(*connpool.Request); ok {
 		t.request = slot
 
-		// The transaction already has its connection, so it is exempt from the pool's limit, and Acquire
-		// cannot fail. The gate only watches it for a stall.
+		// The transaction already has its connection, so a negative Spare exempts it from the pool's limit, and
+		// Acquire cannot fail. The gate only watches it for a stall.
 		slot.Spare = -1
 		_ = w.gate.Acquire(slot)
 		defer slot.Release()
@@ -72,6 +77,8 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 		return callbackErr
 	})
 
+	// If the session has recorded a failed statement or a conflict, add it to the error, because fn may have dropped
+	// it.
 	err = t.session().Explain(err)
 	err = t.session().WithConflict(err)
 	err = t.concludeJoin(ctx, err, callbackRan, callbackErr)
@@ -96,6 +103,7 @@ func (t *tx) concludeJoin(ctx context.Context, err error, callbackRan bool, call
 	}
 
 	if err != nil {
+		// If the callback never ran and ctx is not canceled, the SAVEPOINT statement itself has failed.
 		savepointFailed := !callbackRan && ctx.Err() == nil
 		if savepointFailed {
 			return &OpError{Op: "join", Err: err, Work: t.work}

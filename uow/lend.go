@@ -73,21 +73,22 @@ func (l *Loan) End() error {
 
 	l.part.done.Store(true)
 
-	// A nested Do increments openSavepoints before it reads done, and End sets done before it reads
-	// openSavepoints. At least one of them therefore notices the other.
+	// Another goroutine may be starting a nested Do right now. That Do increments openSavepoints before it reads done,
+	// and End sets done before it reads openSavepoints. Either the Do sees done and fails, or End sees its savepoint.
 	if l.part.openSavepoints.Load() > 0 {
 		return errNestedStillRunning
 	}
 
-	// Both calls are needed whichever error is returned: Check waits for a running statement, and
-	// the second call clears the goroutine's record of a rejected call.
+	// Both calls have effects, so they run before any error is returned. Check waits for a statement that another
+	// goroutine is still running, and keeps the session open for the next handler. takeRefusal returns any call that
+	// an ambient database has rejected during the loan, and clears the goroutine's record of it.
 	sessionErr := l.part.session().Check(keepSession)
 	refusal := l.part.takeRefusal(l.refusalsBefore)
 
-	if l.part.brokenErr != nil {
+	if l.part.brokenErr != nil { // a rollback to a savepoint has failed
 		return l.part.brokenErr
 	}
-	if l.part.partialErr != nil {
+	if l.part.partialErr != nil { // a store operation was only partly applied
 		return l.part.partialErr
 	}
 	if refusal != nil {

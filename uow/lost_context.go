@@ -17,7 +17,7 @@ import (
 // come from it. Otherwise it returns "". In a handler, it also logs that site. Outside a handler, it
 // detects the loss only if the pool has an ambient database.
 func (w *UnitOfWork) detectLostContext(ctx context.Context) (site string) {
-	if _, beginsHandler := ctx.(*connpool.Request); beginsHandler {
+	if _, beginsHandler := ctx.(*connpool.Request); beginsHandler { // this call begins a handler's own transaction
 		return ""
 	}
 	if ctx.Value(contextKey{}) != nil { // ctx carries a transaction, or comes from Detach
@@ -26,8 +26,8 @@ func (w *UnitOfWork) detectLostContext(ctx context.Context) (site string) {
 
 	hasAmbient := w.hasAmbient() || (w.gate != nil && w.gate.DryRun.Load())
 
-	// Without an ambient database or an open handler transaction, there is nothing to detect, so avoid
-	// reading the call stack.
+	// Without an ambient database or an open handler transaction, there is nothing to detect, so avoid reading the
+	// call stack. The gate has a reporter only while a handler has a transaction on the pool.
 	if !hasAmbient && w.gate.Reporter() == nil {
 		return ""
 	}
@@ -45,10 +45,15 @@ func (w *UnitOfWork) detectLostContext(ctx context.Context) (site string) {
 	return site
 }
 
+// logger returns the logger for lost contexts. It reaches the router's logger through the pool's gate.
 func (w *UnitOfWork) logger() ambient.Logger { return ambient.Logger{Gate: w.gate} }
 
-// runCallback calls the function of Do or Join, below a stack frame by which a lost context is recognized.
-// It fails if an ambient database has rejected a call of fn, even if fn has ignored that error.
+// runCallback calls fn, the function of Do or Join, through introspect.CallInUnit. introspect.Enclosing looks for that
+// frame on the call stack, to recognize a call that has lost its context. t.request is set only for a handler.
+//
+// runCallback fails if an ambient database has rejected a call of fn, even if fn has ignored that error. Such a
+// rejection is called a refusal. The rejected call may have no context that leads to t, so package ambient records the
+// refusal for the goroutine. ambient.Refusals counts those records, which tells new ones from earlier ones.
 func (t *tx) runCallback(ctx context.Context, fn func(context.Context) error) (err error) {
 	before := ambient.Refusals()
 	returned := false

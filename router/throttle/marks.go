@@ -15,7 +15,8 @@ import (
 // maxRanges limits the ranges in a statement's argument. It covers a page of tenants and the recent tenants.
 const maxRanges = 256
 
-// mark is a position in a tenant's rows. The zero value precedes all rows.
+// mark is a position in a tenant's rows, which are ordered by due time and then by seq. The zero value precedes all
+// rows. All times in this file are the database's, in microseconds.
 type mark struct {
 	Due int64 `json:"due"`
 	Seq int64 `json:"seq"`
@@ -37,9 +38,10 @@ type tenantRange struct {
 // snapshot retains. The queue's mark alone cannot do that, because a throttle leaves due rows behind, and
 // each tenant advances at a different speed.
 //
-// The queue's mark rewinds these marks, and its full claims reset them; see storage.GateClaim. A wrong mark
-// therefore delays a row until the next full claim, but breaks neither a limit nor an ordering key.
-// The zero value skips nothing.
+// The queue's mark is a single due time: that of the earliest row that was added since the previous claim; see
+// storage.GateClaim. Each claim passes that time to rewind. A row that commits late can still lie before its tenant's
+// mark, so a periodic full claim discards all marks. A wrong mark therefore delays a row until the next full claim,
+// but breaks neither a limit nor an ordering key. The zero value skips nothing.
 type marks struct {
 	ranges []tenantRange // sorted by tenant; after rewind, the first is that of the tenant ""
 }
@@ -78,15 +80,18 @@ func (m *marks) split(tenant string) int {
 	return i
 }
 
-// separate gives each tenant a range, even if it has no rows. A search jumps to the mark of a range's first
-// tenant, but reads the index pages of its other tenants.
+// separate makes a range begin at each of the tenants, even if a tenant has no rows. The caller passes the tenants
+// that started messages last, whose claimed rows have left old index entries. A search jumps over those entries only
+// for the first tenant of a range. It reads the index pages of the range's other tenants.
 func (m *marks) separate(tenants ...string) {
 	for _, tenant := range tenants {
 		m.split(tenant)
 	}
 }
 
-// forTurn returns the mark of a tenant that has its turn. The turn may take its ready row, so it resets Ready.
+// forTurn returns the position from which to read the rows of a tenant that is about to pick one. It makes a range
+// begin at the tenant. It also resets Ready, because the tenant may pick the row that Ready describes, and its next
+// row may be blocked.
 func (m *marks) forTurn(tenant string) mark {
 	i := m.split(tenant)
 	m.ranges[i].Ready = false
@@ -126,6 +131,8 @@ func (m *marks) rangesFrom(tenant string) []tenantRange {
 // no rows, so their marks move to now. If isLast is set, so do the marks of all later tenants.
 func (m *marks) recordPage(from string, page []tenantEntry, isLast bool, now int64) {
 	first := m.split(from)
+	// The page covers the ranges from first to end. They merge into one range whose marks are at now. The loop below
+	// then splits off the tenants that have rows.
 	end := len(m.ranges)
 	if !isLast {
 		end = m.split(page[len(page)-1].name)
@@ -151,9 +158,11 @@ func (m *marks) recordDueRows(rows []tenantEntry, now int64) {
 		m.ranges[i].Others = now
 	}
 
-	// Each tenant ends up with the mark of its oldest row.
+	// The rows are listed newest first, so each tenant ends up with the mark of its oldest row.
 	for _, e := range rows {
 		i := m.split(e.name)
-		m.ranges[i].mark = mark{Due: e.mark.Due} // rows with equal due times have no order
+
+		// Seq stays 0, so that the mark precedes every row with this due time, in whichever order they were listed.
+		m.ranges[i].mark = mark{Due: e.mark.Due}
 	}
 }

@@ -10,8 +10,12 @@ import (
 // This file decides when a gate, which makes the claims of one throttled queue, claims next. Claiming too often
 // locks the consumer's row in vain, and claiming too late leaves the limits unused.
 //
-// A token is one start that a rate allows, and a slot is room for one message under Rule.Running. A search is
-// partial if it has not seen all tenants; the next claim then continues it.
+// A start is the beginning of a delivery. A rate is a bucket of tokens that refills with time, and each start takes
+// one token. The burst is the size of that bucket. A slot is room for one message under Rule.Running. A limit is
+// reached if it makes a message wait.
+//
+// Each claim runs a search, which visits the tenants in turn. A search is partial if it has not seen all tenants; the
+// next claim then continues it. A cycle is one pass over all tenants, and can take many claims.
 
 // The limits that can make a message wait.
 const (
@@ -27,7 +31,8 @@ var limitNames = [...]string{totalRunning: "running", totalRate: "rate", tenantR
 const (
 	// claimGap is the time for which a throttled gate collects starts and new messages for one claim.
 	claimGap = 50 * time.Millisecond
-	// emptyReadDelay delays the continuation of a search for each tenant whose rows it has read in vain.
+	// emptyReadDelay is added to the delay before a search continues, once for each tenant whose rows the search has
+	// read without finding one that can start.
 	emptyReadDelay = 20 * time.Millisecond
 	// takeoverTime is the time within which a replica uses the starts and slots that another has left unused.
 	takeoverTime = time.Second
@@ -35,13 +40,13 @@ const (
 	maxWait = 5 * time.Second
 )
 
-// outcome describes why a claim did not start more messages.
+// outcome describes why a claim did not start more messages. [outcome.pace] turns it into the time of the next claim.
 type outcome struct {
 	reached [len(limitNames)]bool // by limit
-	// refill is the time until a reached rate allows a start, or 0. gather is the time for which more starts
-	// can accumulate without exceeding the burst, up to claimGap.
+	// refill is the time until a reached rate allows one start, or 0 if no rate is reached. gather is the time for
+	// which the gate really waits. It is at least refill, and up to claimGap if the burst has room for more tokens.
 	refill, gather time.Duration
-	// standby is the time for which another replica's workers can use the reached rates alone.
+	// standby is added to gather while another replica's free workers can use all tokens of the reached rates.
 	standby time.Duration
 	// resume is the delay before the search continues, if it is unfinished.
 	resume     time.Duration
@@ -50,15 +55,15 @@ type outcome struct {
 	onFinish   bool // a finished delivery may allow a start
 }
 
-// outcomeOf returns the outcome of a finished search.
+// outcomeOf returns the outcome of a search whose run method has returned. It does not change s.
 func outcomeOf(s *tenantSearch) (o outcome) {
 	anyWaiting := s.partial // a tenant that the search has not seen may have messages
 	o.unfinished = s.partial
 	reachedRate := 0.0 // the starts per second of the reached rates
 
 	for _, t := range s.tenants {
-		// When one of these messages finishes, it frees a slot or an ordering key, and the rate allows another
-		// start.
+		// When one of the tenant's running messages finishes, it frees a slot or an ordering key. The tenant has a
+		// token left, so another of its messages may then start.
 		if t.running > 0 && t.tokens() > 0 {
 			o.onFinish = true
 		}
@@ -88,10 +93,12 @@ func outcomeOf(s *tenantSearch) (o outcome) {
 		o = outcome{reached: o.reached, onFinish: true}
 		o.reached[totalRunning] = true
 	case s.total.started == 0 && !s.productive && s.endsCycle():
-		// A whole cycle through the tenants has started nothing, so the search rests.
+		// A whole cycle through the tenants has started nothing, so an immediate search would probably find nothing
+		// either.
 		o.resume = takeoverTime
 	case s.room() > 0:
-		// The budget has stopped the search, rather than a lack of workers.
+		// The claim could have started more messages. If the search is unfinished, it has therefore stopped at its
+		// [budget], which limits the reads of one claim.
 		o.resume = claimGap + time.Duration(s.emptyReads)*emptyReadDelay
 	}
 
@@ -99,9 +106,13 @@ func outcomeOf(s *tenantSearch) (o outcome) {
 	// is next. That is worthwhile only if recent searches have started messages.
 	o.seeking = s.partial && !s.foundNext && s.total.room() == 0 && s.productive
 
-	// If another replica has taken the starts, competing with it would only add empty claims. This one stands by,
-	// which means that it delays its claim, for as long as that replica's spare workers can use the rate. The
-	// replica that started last never stands by. Neither does the retry queue, which would never get a turn.
+	// s.startedAt is the time of the consumer's last start as this gate's previous claim saw it, and s.row.startedAt
+	// is the current value. If they differ, another gate has used the tokens since, and competing for them would only
+	// add empty claims. This gate then stands by: it delays its claim for as long as the other replica's spare workers
+	// can use the rate.
+	//
+	// The gate that started last never stands by. Neither does the gate of the retry queue, because the main queue,
+	// that of accepted messages, would then take every token.
 	overtaken := s.total.started == 0 && s.row.startedAt != s.startedAt
 	if overtaken && reachedRate > 0 && s.isMain() {
 		seconds := min(float64(s.row.spareWorkers)/reachedRate, takeoverTime.Seconds())
@@ -111,7 +122,8 @@ func outcomeOf(s *tenantSearch) (o outcome) {
 	return o
 }
 
-// reach records an exhausted rate. Of several such rates, the one that refills first sets the timing.
+// reach records that the rate of u has no token left. limit is totalRate or tenantRate. If several tenants have
+// reached their rates, the shortest waits apply, so that the next claim is late for none of them.
 func (o *outcome) reach(limit int, u *usage) {
 	refill := u.until(1)
 
@@ -129,8 +141,11 @@ func (o *outcome) reach(limit int, u *usage) {
 	}
 }
 
-// pace returns the timing of the next claim. locked is the local time at which the claim locked the consumer's row.
-// The usage of the rates was computed for that moment, so their waits count from it.
+// pace returns the timing of the next claim. That claim runs by Latest. From Earliest on, a new message or a finished
+// delivery causes it immediately. With OnFinish, a finished delivery causes it even before Earliest.
+//
+// locked is the local time at which the claim locked the consumer's row. The usage of the rates was computed for that
+// moment, so their waits count from it.
 func (o *outcome) pace(locked, now time.Time) storage.Pace {
 	// Nothing is held back, so the queue's usual poll and wakeups are enough.
 	if !o.unfinished && !slices.Contains(o.reached[:], true) {

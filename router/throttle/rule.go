@@ -61,18 +61,23 @@ func (r Rule) burst() float64 {
 // not refilled. It can exceed the burst if a replica with another version of the rule has saved it; see
 // [usage.restore].
 //
-// For an excess above one start, stored is rounded up first. Each claim would otherwise lose its unused fraction of
-// a start, and with it up to half the rate.
+// If the excess is above one start, stored is rounded up to whole starts first. For example, a replica with a burst of
+// 1 finds a stored value of 9.6. With an excess of 8.6, it would count a whole start as used, and wait for all of it
+// to refill. With an excess of 9, it counts only 0.6. Without the rounding, each claim would lose such a fraction of a
+// start, and with it up to half the rate.
 func (r Rule) excess(stored float64) float64 {
-	const roundingError = 1e-6
+	const roundingError = 1e-6 // keeps a floating-point error from rounding a whole number up
 	if excess := math.Ceil(stored-roundingError) - r.burst(); excess > 1 {
 		return excess
 	}
 	return max(0, stored-r.burst())
 }
 
-// usage is the part of a rule that the consumer, or a tenant, uses at the time of a claim. Its rate is a
-// token bucket. The bucket counts starts instead of time, so that a changed rule applies immediately.
+// usage is the part of a rule that the consumer, or a tenant, uses at the time of a claim.
+//
+// The rate is a token bucket whose size is the burst. Each start takes a token, and tokens refill at the rule's rate.
+// The database stores the number of tokens that are missing from the bucket, with the time of that count. It stores no
+// time for the next start, so a changed rule applies immediately.
 type usage struct {
 	rule    Rule
 	running int     // leased rows
@@ -82,12 +87,14 @@ type usage struct {
 	rewound bool    // the clock has gone back, so the stored time must be replaced
 }
 
-// restore sets the usage from stored, the used starts that a claim saved elapsed microseconds ago. It subtracts the
-// starts that the rate has refilled since then.
+// restore sets u.used and u.excess from stored, the missing tokens that a claim saved elapsed microseconds ago. It
+// subtracts the tokens that the rate has refilled since then. If elapsed is negative, it sets u.rewound, so that the
+// claim saves the current time. Nothing would otherwise refill until the clock had caught up.
 //
-// During a deployment, replicas can have different versions of a rule, so stored can exceed this version's burst.
-// That excess goes to u.excess, where it does not delay this rule. The claim saves it again. If it were dropped,
-// each start here would hand tokens back to the replica with the larger burst.
+// During a deployment, replicas can have different versions of a rule, so stored can exceed this version's burst. That
+// excess goes to u.excess, where it does not delay this rule, and the claim saves it again. Suppose that a replica
+// with a burst of 100 has saved 100, and that this replica has a burst of 10. If this replica dropped the excess, it
+// would save at most 10, and the other replica could immediately start 90 more messages.
 func (u *usage) restore(stored float64, elapsed int64) {
 	u.rewound = elapsed < 0
 
@@ -100,7 +107,8 @@ func (u *usage) restore(stored float64, elapsed int64) {
 	}
 
 	excess := u.rule.excess(stored)
-	// The excess refills only in whole starts, because the next claim would credit a fraction to this rule.
+	// The refilled tokens go to u.used first. Only what remains after that reduces the excess, and only in whole
+	// starts, because the next claim would credit a fraction to this rule.
 	refilled := math.Floor(max(0, excess-left))
 	u.used = max(0, left-excess)
 	u.excess = excess - refilled
@@ -150,5 +158,6 @@ func (u *usage) until(starts float64) time.Duration {
 	seconds := missing / u.rule.perSecond()
 	nanoseconds := math.Round(min(seconds*1e9, float64(century)))
 
-	return max(time.Nanosecond, time.Duration(nanoseconds)) // callers take 0 for a rate that is not exhausted
+	// The result is never 0, because 0 in outcome.refill means that no rate is exhausted.
+	return max(time.Nanosecond, time.Duration(nanoseconds))
 }

@@ -11,8 +11,9 @@ import (
 // tenant's backlog cannot delay the others. In its turn, a tenant picks one row, and the picked rows are then
 // leased together. A tenant's room is the number of further starts that its rule allows.
 //
-// A row can start if it is due, and no earlier row blocks its ordering key. A shortcut is a tenant that gets a turn
-// outside the order of names; see [tenantSearch].
+// A row can start if it is due, and no earlier row blocks its ordering key. A tenant is ready if it may have such a
+// row. A shortcut is a tenant that gets a turn outside the order of names; see [tenantSearch]. The recent tenants, in
+// s.recent, are those whose messages this gate has started last. The SQL statements are in dialect/*/throttle.sql.
 
 // budget limits the work of a search. The next claim continues where it has stopped.
 type budget struct {
@@ -51,9 +52,12 @@ type tenant struct {
 	contended        bool // the claim has failed to lease a picked row, so the next read checks all spare rows
 }
 
-// undoPick returns the start of a picked row that could not be leased to the tenant's rule. The search then needs a
-// replacement from the spare rows, which are those read beyond the wanted number. If the last read did not check
-// all of them, undoPick discards its result, so that the tenant's next turn reads the rows again.
+// undoPick is called for a picked row that could not be leased. It frees the slot and the token that the pick took
+// from the tenant's rule, and sets t.contended.
+//
+// The search then needs a replacement from the spare rows, which are those read beyond the wanted number. If the last
+// read did not check the ordering keys of all spare rows, undoPick discards t.rows, so that the tenant's next turn
+// reads and checks them again.
 func (t *tenant) undoPick() {
 	t.add(-1)
 	t.contended = true
@@ -92,7 +96,9 @@ type pickedRow struct {
 
 // run picks and leases rows until the limits or the budget are exhausted, or no further row can start.
 func (s *tenantSearch) run(ctx context.Context) error {
-	// Only SQLite has this statement. It converts due times that another program has written as text.
+	// Only SQLite has this statement; elsewhere, the call does nothing. Another program can write a due time as text,
+	// which SQLite sorts after all numbers, so the row would never become due. The statement converts such times to
+	// microseconds. maxStarts limits how many it converts in one claim.
 	if _, err := s.db.Exec(ctx, s.db.Choose("convert_times"), s.queue, maxStarts); err != nil {
 		return err
 	}
@@ -130,8 +136,9 @@ func (s *tenantSearch) run(ctx context.Context) error {
 func (s *tenantSearch) listTenants(ctx context.Context) error {
 	pageSize := s.budget.tenants
 
-	// Without a backlog, the newest rows name every due tenant. Unlike the list of tenants, they can be found
-	// without reading the index pages of idle tenants.
+	// Without a backlog, the newest rows name every due tenant. Unlike the list of tenants, they can be found without
+	// reading the index pages of idle tenants. A rough check is enough: a blocked tenant that counts as ready costs
+	// only one read of its rows in its turn.
 	if s.hasNoBacklog {
 		newest, err := s.readNewest(ctx, roughCheck)
 		if err != nil {
@@ -152,7 +159,8 @@ func (s *tenantSearch) listTenants(ctx context.Context) error {
 		return nil
 	}
 
-	// Many tenants have rows, but few of those rows may be due.
+	// Many tenants have rows, but few of those rows may be due. This check is exact, because listShortcuts may choose
+	// its few tenants from the result, and a blocked tenant would waste a place.
 	newest, err := s.readNewest(ctx, exactCheck)
 	if err != nil {
 		return err
@@ -188,7 +196,9 @@ func (s *tenantSearch) listPage(page, firstPage []tenantEntry) {
 	}
 }
 
-// listShortcuts sets shortcuts to the tenants of the newest rows, and then those that started last.
+// listShortcuts sets shortcuts to the ready tenants of the newest rows, and then the recent tenants. The recent
+// tenants get a shortcut anyway, so they do not use up maxNewest. No statement has checked them, so they count as
+// ready.
 func (s *tenantSearch) listShortcuts(newest []tenantEntry) {
 	for _, e := range newest {
 		if e.ready && len(s.shortcuts) < maxNewest && !slices.Contains(s.recent, e.name) {
@@ -214,7 +224,9 @@ func (s *tenantSearch) listAll(all []tenantEntry) {
 	}
 }
 
-// add appends a tenant to list, unless the search already has it. It looks up the rule of a tenant that is ready.
+// add appends a tenant to list, unless it is already in next or shortcuts. For a ready tenant, it also calls
+// Config.PerTenant through ruleOf, and sets the tenant's rule and mayStart. Any other tenant is listed only so that
+// moveTurn can move past it.
 func (s *tenantSearch) add(list []*tenant, e tenantEntry) []*tenant {
 	t := s.tenant(e.name)
 	if t.listed {
@@ -242,7 +254,8 @@ func (s *tenantSearch) takeTurns(ctx context.Context) error {
 			}
 
 			// Once the budget is spent, the tenants that still lack a turn are left to the next claim. The shortcuts
-			// and the tenants that started last are exempt.
+			// are exempt, because their purpose is to start messages while many other tenants cannot. So is a recent
+			// tenant in s.next, which add has left out of the shortcuts only because it was already listed.
 			overBudget := !t.hadTurn && s.emptyReads >= s.budget.emptyReads
 			isShortcut := i >= len(s.next)
 			if overBudget && !isShortcut && !slices.Contains(s.recent, t.name) {
@@ -295,7 +308,9 @@ func (s *tenantSearch) moveTurn() {
 // gate delays its next search.
 func (s *tenantSearch) endsCycle() bool { return s.wrapped && s.longestCursor.next == "" }
 
-// takeTurn picks the tenant's oldest row that can start, if its rule allows another start.
+// takeTurn picks the tenant's oldest row that can start, if its rule allows another start. It moves the row from
+// t.rows to s.picked, and counts it toward the tenant's and the total limits. It clears t.mayStart when the tenant has
+// no further rows.
 func (s *tenantSearch) takeTurn(ctx context.Context, t *tenant) error {
 	t.hadTurn = true
 	if !t.mayStart || t.room() == 0 {
@@ -335,6 +350,7 @@ func (s *tenantSearch) leasePicked(ctx context.Context) (all bool, err error) {
 		seqs[i] = p.seq
 	}
 
+	// "accepted" is the state that a row must still have: that of an unclaimed row, in either queue.
 	// The loop runs even after an error, because the deferred moveTurn still reads the resulting counts.
 	leased, err := s.lease(ctx, "accepted", seqs)
 	for _, p := range s.picked {

@@ -13,7 +13,8 @@ import (
 //
 // A mark is the position from which a statement reads a tenant's rows, so that it skips old index entries; see
 // [marks]. A dialect has each statement either with marks, as NAME_marked, or without them. The two forms have
-// different arguments and columns.
+// different arguments and columns. The results move the marks only if s.marksTenants is set, because the ranges of
+// tenants are valid only if the database sorts names as Go does.
 
 // tenantEntry is a result row of the statements tenants and newest.
 type tenantEntry struct {
@@ -53,6 +54,9 @@ func (s *tenantSearch) readTenants(ctx context.Context, from string) ([]tenantEn
 	if s.marksTenants {
 		isLastPage := len(page) < s.budget.tenants
 		s.marks.recordPage(from, page, isLastPage, s.now)
+
+		// recordPage has merged the tenants without rows into shared ranges. The tenants that started messages last
+		// have old index entries to skip, which requires a separate range for each.
 		s.marks.separate(s.recent...)
 	}
 
@@ -87,16 +91,18 @@ func (s *tenantSearch) readNewest(ctx context.Context, roughly bool) ([]tenantEn
 	return newest, nil
 }
 
-// readRows adds the oldest rows of a tenant that can start to t.rows, and sets t.hasMoreRows and
-// t.hasUncheckedRows. If the tenant has no due row, it removes the tenant from the gate's recent tenants.
+// readRows adds the oldest rows of a tenant that can start to t.rows, and sets t.hasMoreRows and t.hasUncheckedRows.
+// If the tenant has no due row, it removes the tenant from the gate's recent tenants. It also resets the flag Ready of
+// the tenant's mark, and can move the tenant's key cursor through readKeys.
 func (s *tenantSearch) readRows(ctx context.Context, t *tenant) error {
 	want := min(t.room(), s.room())
 	limit := want + spareRows
 	args := []any{s.queue, s.now, t.name, limit}
 
-	// To check an ordering key, the database reads the index entries of that key's finished rows. The statement
-	// with marks therefore stops checking when it has found this many ready rows with a key, and reports the rest
-	// as blocked.
+	// To check an ordering key, the database reads the index entries of that key's finished rows. The statement with
+	// marks therefore stops checking when it has found as many ready rows with a key as the argument checked says, and
+	// reports the rest as blocked. If the claim has already failed to lease one of the tenant's rows (t.contended), it
+	// needs the spare rows as replacements, so all rows are checked.
 	checked := limit
 	statement, marked := s.statement("oldest")
 	if marked {
@@ -134,7 +140,7 @@ func (s *tenantSearch) readRows(ctx context.Context, t *tenant) error {
 	t.hasUncheckedRows = checked <= len(t.rows) && len(t.rows) < found
 	t.hasMoreRows = found == limit
 
-	// A full page without enough ready rows is blocked, but later rows may have other ordering keys.
+	// The page is full, but too many of its rows are blocked. Later rows may have other ordering keys.
 	if t.hasMoreRows && len(t.rows) < want {
 		return s.readKeys(ctx, t)
 	}
@@ -154,11 +160,12 @@ type keyCursor struct {
 // keepKeyCursors is how long a gate retains an unused cursor.
 const keepKeyCursors = 24 * time.Hour
 
-// readKeys finds rows behind a tenant's blocked rows. It reads one page of the tenant's ordering keys per call, and
-// stores the position in the gate's keyCursors for the next claim.
+// readKeys finds rows behind a tenant's blocked rows, adds them to t.rows, and updates t.hasMoreRows. It advances by
+// one page of the tenant's ordering keys per call, and stores the position in the gate's keyCursors for the next
+// claim.
 //
-// If all keys of that page are blocked, it also reads the page that last had an unblocked key. An active key there
-// would otherwise wait until the cursor has passed all other pages.
+// If all keys of that page are blocked, it also reads the page that last had an unblocked key, or the first page if
+// none had one. An active key there would otherwise wait until the cursor has passed all other pages.
 func (s *tenantSearch) readKeys(ctx context.Context, t *tenant) error {
 	cursor := s.keyCursors[t.name]
 	page := cursor.next
@@ -170,6 +177,8 @@ func (s *tenantSearch) readKeys(ctx context.Context, t *tenant) error {
 	}
 
 	next, found, err := s.readKeyPage(ctx, t, page)
+
+	// The cursor is stored again below if it is still needed. After an error, the tenant restarts at the first page.
 	delete(s.keyCursors, t.name)
 	if err != nil {
 		return err
@@ -240,6 +249,8 @@ func (s *tenantSearch) readKeyPage(ctx context.Context, t *tenant, page string) 
 		return "", false, err
 	}
 
+	// The statement limits the keys and the rows without a key separately, each to budget.keys. If either list is
+	// full, more rows may follow.
 	if next != "" || keyless == s.budget.keys {
 		t.hasMoreRows = true
 	}

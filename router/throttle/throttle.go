@@ -85,6 +85,7 @@ func NewSubscriber(store inboxstore.Acceptor, cfg Config) (message.Subscriber, e
 	}
 
 	if cfg.Workers == 0 {
+		// Running is limited before it is doubled, so that the result stays within maxWorkers.
 		twiceRunning := 2 * min(cfg.Total.Running, maxWorkers/2)
 		cfg.Workers = max(minDefaultWorkers, twiceRunning)
 	}
@@ -123,7 +124,8 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 		return nil, err
 	}
 
-	// The gate alone decides how many rows a claim leases, so the limits of a batch must not be lower.
+	// The gate alone decides how many rows a claim leases, up to the number of free workers. The subscriber's own
+	// limits on the rows and bytes of one claim, Batch and BatchBytes, must therefore not be lower.
 	settings := router.Accepted
 	settings.Workers = s.cfg.Workers
 	settings.Batch = s.cfg.Workers
@@ -137,6 +139,9 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 		searchBudget = unlimitedBudget
 	}
 
+	// The consumer has two queues, for accepted messages and for retries, and each gets a gate. The gates share
+	// slotWaiters, which has one bit for each gate that waits for room under Rule.Running. [gate.shareSlots] reads it
+	// to keep one queue from starving the other.
 	var slotWaiters atomic.Int32
 	count := telemetry.NewThrottled(settings.MeterProvider, s.cfg.Consumer, limitNames[:]...)
 	newGate := func(queue string) storage.Gate {
@@ -161,9 +166,9 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 // checkTimeout limits each check at startup.
 const checkTimeout = 10 * time.Second
 
-// sortsAsUTF8 reports whether the database sorts tenant names as Go does. [marks] computes ranges of names in Go
-// and passes them to SQL, so with another order a search could skip a tenant's rows. The gates then keep no marks
-// per tenant.
+// sortsAsUTF8 reports whether the database sorts tenant names as Go does. [marks] computes ranges of names in Go and
+// passes them to SQL, so with another order a search could skip a tenant's rows. If the result is false, the gates
+// keep no marks per tenant. It is also false for a dialect that lacks the statement.
 func (s *subscriber) sortsAsUTF8(ctx context.Context) (sorts bool, err error) {
 	if !s.db.Has("sorts_as_utf8") {
 		return false, nil

@@ -48,9 +48,9 @@ func (s *savepoint) connFor(context.Context) (entsql.Conn, error) {
 	return entsql.Conn{ExecQuerier: s.tx}, nil
 }
 
-// outlivedContext reports whether the context that created the savepoint can no longer use the transaction,
-// for example because its handler has returned. If several messages share the transaction, it may
-// still be open and in use by another handler.
+// outlivedContext reports whether s.ctx can no longer use the transaction, for example because its handler has
+// returned. Commit and Rollback must then send nothing. If several messages share the transaction, it may still be
+// open, and a rollback to this savepoint would undo the writes of later handlers.
 func (s *savepoint) outlivedContext() bool {
 	_, err := uow.Tx[*sql.Tx](s.ctx)
 	return errors.Is(err, uow.ErrEnded)

@@ -24,9 +24,9 @@ import (
 // restart, uses the same IDs, and a proxy can pass a session on to another client. A session is
 // therefore killed only if the server is unchanged and reports our own socket as its client.
 //
-// A named lock would also identify a session behind a proxy, but it changes other statements. While
-// a session holds one, a conflict with DDL such as RENAME TABLE fails a statement with a deadlock,
-// where the server would otherwise retry the statement.
+// A named lock (GET_LOCK) would identify our session even behind a proxy, but it is not used, because it changes how
+// other statements behave. The server normally retries a statement that conflicts with DDL such as RENAME TABLE. If
+// the session holds a named lock, that statement fails with a deadlock instead.
 
 // session identifies a session on a server. The zero value is an unidentified session.
 type session struct {
@@ -60,8 +60,7 @@ func (c *conn) identify(ctx context.Context) error {
 // killIfAbandoned kills the session if the driver has closed the connection during a unit of work.
 // It must be called before COMMIT is sent, so that the transaction can only roll back.
 //
-// Without a kill, the server releases the locks later. A failure has only that effect, so it is
-// ignored.
+// If the kill fails, the server only releases the locks later, so its errors are ignored.
 func (c *conn) killIfAbandoned() {
 	// The driver's connection is invalid once a cancellation has closed its socket. DDL at the start of a transaction
 	// does not set ranStatement, so it is not killed: it commits implicitly and holds no inbox row.
@@ -70,8 +69,9 @@ func (c *conn) killIfAbandoned() {
 		return
 	}
 
-	// The timeout is short, because the database may be unavailable. It also ends before package
-	// halfopen would suspect the rollback that is waiting for it.
+	// The timeout is 2 seconds, because the database may be unavailable, and the caller's rollback waits for this
+	// function. It must stay below halfopen.Interval, after which package halfopen would suspect that rollback of
+	// hanging. Separate marks the context as deliberately outside the unit of work.
 	ctx, cancel := context.WithTimeout(txmark.Separate(context.Background()), halfopen.Interval*2/5)
 	defer cancel()
 
@@ -87,7 +87,8 @@ func (c *conn) killIfAbandoned() {
 	}
 }
 
-// canKill reports whether a KILL of target's ID on c is certain to affect no other client.
+// canKill reports whether a KILL of target's session ID is certain to affect no other client. c is the new connection
+// that would send the KILL, and target is the connection whose socket the driver has closed.
 func (c *conn) canKill(ctx context.Context, target *conn) bool {
 	if c.session.server != target.session.server {
 		return false
@@ -104,8 +105,8 @@ func (c *conn) canKill(ctx context.Context, target *conn) bool {
 		return false
 	}
 
-	// c must be direct too. A proxy could send the KILL to another server than the checks, or interpret
-	// the ID as that of one of its own clients.
+	// Both connections must reach the server without a proxy. If c had one, the proxy could send the KILL to another
+	// server than the checks, or interpret the ID as that of one of its own clients.
 	return c.seesDirectly(ctx, c) && c.seesDirectly(ctx, target)
 }
 

@@ -6,14 +6,12 @@ import (
 	"strings"
 )
 
-// setCharsets sets the session's three character sets to utf8mb4. current holds the values of
-// [mysqlserver.CharsetsQuery].
+// setCharsets sets the session's three character sets to utf8mb4. With another character set, the server converts
+// text, which can corrupt message IDs or make different IDs equal. current holds the session's present values, in the
+// order client, connection, results.
 //
 // It changes nothing if the client's character set is not a subset of utf8mb4, because the
 // application's own text would change its meaning. The startup check rejects such a session.
-//
-// With another character set, the server converts text, which can corrupt message IDs or make different IDs equal. The
-// order of current is client, connection, results.
 func (c *conn) setCharsets(ctx context.Context, current []string) error {
 	clientCharset := current[0]
 	if !slices.Contains([]string{"utf8mb4", "utf8mb3", "utf8", "ascii"}, clientCharset) {

@@ -40,16 +40,17 @@ func leftCluster(number uint64) bool {
 // Unless the error may be specific to this session, the pool's other connections are discarded too.
 // They probably lead to the same server, and each would cost a failed transaction and a backoff.
 func (c *conn) noteFailover(number uint64, err error) {
-	// Group Replication uses this number both for an ordinary conflict, which is retryable, and for other failures of
-	// a commit. Only the latter suggest a failover.
+	// Group Replication uses the number duringCommit both for an ordinary conflict, which is retryable, and for other
+	// failures of a commit. Only the latter suggest a failover.
 	commitFailed := number == duringCommit && dialect.MySQL.Classify(err) != dialect.Retryable
 
 	switch {
 	case number == readOnlyTransaction || commitFailed:
 		c.retired = true // the cause may be specific to this session
 	case leftCluster(number) || dialect.ReadOnlyServer(err):
-		// Only a connection of the current generation advances it. An error from the former server therefore does
-		// not retire the connections that were opened since.
+		// Several connections to the former server can fail one after another. The first failure advances the
+		// generation, and the pool opens new connections. The later failures still have the old generation, so the
+		// swap does nothing, and the new connections stay in service.
 		c.pool.generation.CompareAndSwap(c.generation, c.generation+1)
 	}
 }

@@ -95,7 +95,8 @@ func (c *conn) noteError(err error) error {
 		return err
 	}
 
-	// An error whose number cannot be read may be a deadlock.
+	// The number is read from the driver's error by reflection, which fails if the driver has changed that type. Such
+	// an error may be a deadlock, so it counts as a rollback.
 	unreadable := code.MySQL == 0 && code.Unreadable != nil
 	if unreadable || c.rollsBack(code.MySQL) {
 		c.rolledBackErr = fmt.Errorf("%w: %w", ErrRolledBack, err)
@@ -120,7 +121,7 @@ func (c *conn) rollsBack(number uint64) bool {
 // those. Other transactions, such as a migration tool's, may run statements that commit implicitly.
 func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
 	if opts.Isolation == driver.IsolationLevel(sql.LevelReadCommitted) && !c.isolationChanged {
-		// The session already has this level, and setting it again costs a round trip.
+		// setUp has given the session this level, and setting it again costs a round trip.
 		opts.Isolation = driver.IsolationLevel(sql.LevelDefault)
 	}
 
@@ -145,6 +146,8 @@ type tx struct {
 	c *conn
 }
 
+// Commit commits, unless the server has already rolled back the transaction. It then rolls back in the driver too, and
+// returns [ErrRolledBack]. A COMMIT would succeed in that case, and hide that the writes are lost.
 func (t tx) Commit() error {
 	// If a canceled statement has closed the socket, the commit will fail, but the server still holds the
 	// transaction's locks. The kill comes first, because it reads the state that endTransaction resets.
@@ -160,7 +163,7 @@ func (t tx) Commit() error {
 
 func (t tx) Rollback() error {
 	t.c.killIfAbandoned()
-	_ = t.c.endTransaction()
+	_ = t.c.endTransaction() // an earlier rollback by the server is no failure for a caller that wants one
 	return t.c.noteError(t.Tx.Rollback())
 }
 
@@ -192,8 +195,9 @@ func (c *conn) admit(query string) error {
 		c.isolationChanged = true
 	}
 
-	// A savepoint named uow_N shows that a unit of work has joined this transaction. From now on,
-	// reject statements that would end the transaction. FirstWords stops at the digits.
+	// uow.Join runs a unit of work in the application's transaction, and begins with a savepoint named uow_N. From
+	// then on, reject statements that would end the transaction. FirstWords returns upper case, and stops at the
+	// digits. Setting ranStatement rejects DDL too, whose implicit commit would drop the savepoint.
 	if c.transaction != noTransaction && words[0] == "SAVEPOINT" && words[1] == "UOW_" {
 		c.transaction = unitOfWorkTransaction
 		c.ranStatement = true
@@ -234,6 +238,8 @@ func (c *conn) execAndRestart(ctx context.Context, query string, args []driver.N
 	return result, c.noteError(err)
 }
 
+// ExecContext runs a statement if admit allows it, and records a rollback or failover that its error reveals. It
+// returns driver.ErrSkip if the arguments must not be interpolated, and database/sql then prepares the statement.
 func (c *conn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
 	err := c.admit(query)
 

@@ -43,8 +43,8 @@ func boolParameter(dsn, name string) (value, found bool) {
 	return value, found
 }
 
-// afterAddress returns the database name and the parameters of a connection string. The password before them
-// can contain a question mark.
+// afterAddress returns the database name and the parameters of a connection string. Callers look for the question mark
+// only in that part, because the password before it can contain one too.
 func afterAddress(dsn string) string {
 	return dsn[strings.LastIndex(dsn, "/")+1:]
 }
@@ -56,12 +56,14 @@ func afterAddress(dsn string) string {
 // default, a []byte that is valid JSON is therefore passed as text. Other bytes stay binary.
 func (i interpolation) arguments(ctx context.Context, args []driver.NamedValue) ([]driver.NamedValue, error) {
 	switch {
+	// IsStatement recognizes the library's own statements, whose arguments are always interpolated unchanged.
 	case len(args) == 0 || txmark.IsStatement(ctx) || i.enabled:
 		return args, nil
 	case i.explicit: // interpolateParams=false
 		return nil, driver.ErrSkip
 	}
 
+	// The connection string does not set interpolateParams, so the default applies. The slice belongs to the caller.
 	args = slices.Clone(args)
 	for n, arg := range args {
 		if bytes, ok := arg.Value.([]byte); ok && json.Valid(bytes) && utf8.Valid(bytes) {

@@ -127,7 +127,8 @@ func (c *connector) Connect(ctx context.Context) (driver.Conn, error) {
 
 // connect opens and configures a connection.
 func (c *connector) connect(ctx context.Context) (*conn, error) {
-	// The driver's timeout covers only the dial, and an unanswered handshake blocks the whole pool.
+	// The driver's timeout covers only the dial, and an unanswered handshake blocks the whole pool. The limit is one
+	// minute, which is also the longest timeout that halfopen.Acquire gives an attempt to get a connection.
 	ctx, cancel := context.WithTimeout(ctx, 12*halfopen.Interval)
 	defer cancel()
 
@@ -152,9 +153,12 @@ func (c *connector) connect(ctx context.Context) (*conn, error) {
 	return guarded, nil
 }
 
-// setUp configures a new session. It sets the isolation level with a statement, because the
-// variable's name differs between servers. @mysqluow_guards lets package uow recognize the
-// connection even if the driver is wrapped again.
+// setUp configures a new session: Read Committed, and utf8mb4. It sets the isolation level with SET SESSION
+// TRANSACTION, because the name of the corresponding variable differs between servers. @mysqluow_guards lets package
+// uow recognize the connection even if the driver is wrapped again.
+//
+// setUp also stores two facts in c: whether a lock timeout rolls back the whole transaction, and the session's
+// identity, which [conn.killIfAbandoned] needs.
 func (c *conn) setUp(ctx context.Context) error {
 	statements := []string{
 		`SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED`,

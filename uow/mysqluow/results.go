@@ -10,8 +10,12 @@ import (
 // The wrappers in this file implement optional driver interfaces that the wrapped value may lack,
 // for example under a tracing driver. In that case they fall back to the defaults of database/sql.
 
-// stmt wraps a prepared statement with the same checks as conn. They are repeated at every execution, because the
-// server may have rolled back the transaction since the statement was prepared.
+// stmt wraps a prepared statement with the same checks as conn. [conn.admit] rejects the statement if the server has
+// rolled back the transaction, and [conn.noteError] records such a rollback. The checks are repeated at every
+// execution, because the rollback may have happened since the statement was prepared.
+//
+// Each execution also sets ranStatement. conn then rejects DDL in a unit of work, because its implicit commit would
+// commit this statement's writes early.
 type stmt struct {
 	driver.Stmt
 	c     *conn
@@ -91,7 +95,8 @@ func (r rows) Close() error {
 	return r.c.noteError(r.Rows.Close())
 }
 
-// noteReadError is like [conn.noteError], but ignores the end of the rows.
+// noteReadError passes err to [conn.noteError], which records a rollback by the server. It skips io.EOF, which only
+// marks the end of the rows.
 func (r rows) noteReadError(err error) error {
 	if err == io.EOF { //nolint:errorlint // database/sql compares in the same way
 		return err
