@@ -24,6 +24,8 @@ func (w *UnitOfWork) WithNotifications(direct Beginner) *UnitOfWork {
 		return nil // Validate on nil reports the missing database
 	}
 
+	// Start from a copy without the previous notifier. This method returns no error, so an invalid argument is stored
+	// in notifyErr, which Validate reports.
 	c := w.WithoutNotifications()
 	_, supported := direct.(notify.Driver)
 	switch {
@@ -65,9 +67,11 @@ const (
 	mayUsePooler = false
 )
 
-// newNotifier returns the notifier for b, or nil if b or the dialect has no notifications.
+// newNotifier returns the notifier for b. It returns nil if b is invalid, or if b or the dialect has no notifications.
+// direct is knownDirect when WithNotifications calls it, and mayUsePooler when New does.
 func newNotifier(b Beginner, d dialect.Dialect, direct bool) *notify.Notifier {
-	// The argument of WithNotifications has not been through New, which sets up the watched pool.
+	// ExecOnPool needs a watched pool, which closes connections that stop responding. New sets one up for its own
+	// adapter, but the argument of WithNotifications has not been through New.
 	if std, ok := b.(stdBeginner); ok && direct {
 		b = std.withWatchedPool(halfopen.Postgres)
 	}
@@ -86,11 +90,12 @@ func newNotifier(b Beginner, d dialect.Dialect, direct bool) *notify.Notifier {
 	})
 }
 
-// Pool identifies the pool for package notify, which opens only one listening connection for all its units of work.
+// Pool returns the key by which package notify recognizes the pool. All units of work on one pool share a single
+// listening connection.
 func (b stdBeginner) Pool() any { return b.db }
 
-// ExecOnPool sends a NOTIFY for package notify. It uses a watched connection, so that a half-open one cannot block all
-// later notifications.
+// ExecOnPool sends a NOTIFY for package notify, outside any transaction. It uses a watched connection, which is closed
+// if it stops responding. Such a connection would otherwise block all later notifications.
 func (b stdBeginner) ExecOnPool(ctx context.Context, statement string) error {
 	return b.postgresPool().use(ctx, func(conn *watchedConn) error {
 		_, err := conn.ExecContext(ctx, statement)
@@ -98,8 +103,9 @@ func (b stdBeginner) ExecOnPool(ctx context.Context, statement string) error {
 	})
 }
 
-// Dedicated opens the connection on which package notify listens. That connection is outside the pool, because it
-// stays in use indefinitely. database/sql has no API for notifications, so the callback gets the driver's connection.
+// Dedicated opens the connection on which package notify listens, passes it to use, and closes it when use returns.
+// That connection is outside the pool, because it stays in use indefinitely. database/sql has no API for notifications,
+// so use gets an adapter for the driver's own connection.
 func (b stdBeginner) Dedicated(ctx context.Context, use func(notify.Conn) error) error {
 	return withDirectConn(ctx, b.db, func(conn *sql.Conn) error {
 		return conn.Raw(func(native any) error {

@@ -14,15 +14,16 @@ import (
 // overflow is one connection outside the pool, on which leases are renewed while the pool is full. A renewal that
 // waited for the pool could come too late, and another process would then repeat the work.
 //
-// The connections that the limit on handlers leaves free are no substitute, because the application's own queries take
-// them too. The overflow connection is open only while it is in use.
+// The library limits the number of handler transactions, so that some pooled connections stay free. Renewals cannot
+// rely on those, because the application's own queries take them too. The overflow connection is open only while it is
+// in use.
 type overflow struct {
 	driver overflower
 
 	mu       sync.Mutex
-	users    int // transactions that use the connection or wait for it
-	beginner Beginner
-	close    func()
+	users    int      // transactions that use the connection or wait for it
+	beginner Beginner // the pool of one connection; valid while users > 0
+	close    func()   // closes that pool
 }
 
 // overflower is implemented by the built-in driver adapters.
@@ -38,6 +39,8 @@ func overflowOf(b Beginner) *overflow {
 	if !ok {
 		return nil
 	}
+
+	// New gives a database/sql adapter a watched pool only on PostgreSQL and MySQL, so a nil pool stands for SQLite.
 	if std, isStd := b.(stdBeginner); isStd && std.pool == nil {
 		return nil
 	}
@@ -45,7 +48,8 @@ func overflowOf(b Beginner) *overflow {
 	return &overflow{driver: adapter}
 }
 
-// begin waits for the connection. If it succeeds, the caller calls leave after the transaction.
+// begin waits until the overflow connection is free, and begins a transaction on it. If begin succeeds, the caller must
+// call leave after the transaction.
 func (o *overflow) begin(ctx context.Context, opts sql.TxOptions) (Conn, error) {
 	b, err := o.enter()
 	if err != nil {
@@ -86,20 +90,24 @@ func (o *overflow) leave() {
 	}
 }
 
-// beginOrOverflow is like begin. If a lease depends on the transaction and the pool is full, it waits only
-// briefly, and then begins on the overflow connection. A handler's transaction never does that.
+// beginOrOverflow begins the transaction on the pool, like [ownTx.begin]. If a lease depends on the transaction and the
+// pool is full, it waits only briefly, and then begins on the overflow connection.
 func (t *ownTx) beginOrOverflow(ctx context.Context) (Conn, error) {
+	// Only a handler's transaction has a slot, its share of the pool. It never takes the overflow connection.
 	if t.slot != nil || t.work.overflow == nil {
 		return t.begin(ctx)
 	}
 
+	// limited is true if ctx comes from connpool.ForLease and every pooled connection is in use. wait is then a small
+	// part of the lease's duration.
 	wait, limited := t.work.gate.LeaseWait(ctx)
 	if !limited {
 		return t.begin(ctx)
 	}
 
-	// The watch for half-open connections observes this context for as long as the transaction lasts.
-	// It must therefore not be canceled when this function returns, but only by the timer or with ctx.
+	// The timer limits only the wait for the pool. context.WithTimeout is unsuitable, because the watch that closes
+	// unresponsive connections observes this context until the transaction ends. After a successful Begin, the context
+	// must therefore be canceled only together with ctx.
 	waiting, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(wait, cancel)
 	defer timer.Stop()
@@ -116,15 +124,17 @@ func (t *ownTx) beginOrOverflow(ctx context.Context) (Conn, error) {
 
 	conn, err = t.work.overflow.begin(ctx, t.txOptions())
 	if err != nil {
-		return t.begin(ctx) // the server may be at its connection limit
+		// The server may be at its connection limit, so wait for the pool after all.
+		return t.begin(ctx)
 	}
 
-	t.overflowed = true
+	t.overflowed = true // makes ownTx.run call leave after the transaction
 	return conn, nil
 }
 
 // Overflow returns an adapter for a new pool of one connection, and the function that closes that pool. The adapter
-// does not pass through New, so it is configured for the database here.
+// does not pass through New, so Overflow repeats what forDialect does there. overflowOf excludes SQLite, so the
+// database is either PostgreSQL or MySQL.
 func (b stdBeginner) Overflow() (Beginner, func(), error) {
 	db, err := openDirect(b.db)
 	if err != nil {
@@ -142,14 +152,16 @@ func (b stdBeginner) Overflow() (Beginner, func(), error) {
 	return single.withWatchedPool(server), func() { _ = db.Close() }, nil
 }
 
-// openDirect returns a second pool with the connector of pool, which is a *sql.DB.
+// openDirect returns a second pool that connects in the same way as pool, a *sql.DB. It does not connect, and the
+// caller closes it. It fails if the private connector of pool cannot be read.
 func openDirect(pool any) (*sql.DB, error) {
 	connector, err := introspect.Connector(pool)
 	if err != nil {
 		return nil, err
 	}
 
-	// DB.Close would also close the connector, which the original pool still uses.
+	// DB.Close would also close the connector, which the original pool still uses. The wrapper hides the connector's
+	// Close method.
 	withoutClose := struct{ driver.Connector }{connector}
 	return sql.OpenDB(withoutClose), nil
 }

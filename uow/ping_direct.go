@@ -6,11 +6,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
 )
 
-// pingSQL pings the database through the pool, or over a temporary connection if ctx asks for that;
-// see [health.BypassPool].
+// pingSQL pings the database through the pool db, or over a temporary connection if ctx comes from [health.BypassPool].
+// Only a temporary connection can tell an unresponsive database from a pool whose connections are all in use.
 func pingSQL(ctx context.Context, db interface{ PingContext(context.Context) error }) error {
 	if health.BypassesPool(ctx) {
-		// If the pool's connector cannot be read, ping through the pool. The router logs that error at startup.
+		// openDirect creates a second pool from the private connector of db. If it cannot read that connector, ping
+		// through db instead. The error can be dropped here, because the router logs it at startup.
 		if direct, err := openDirect(db); err == nil {
 			defer func() { _ = direct.Close() }()
 			return direct.PingContext(ctx)

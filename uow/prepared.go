@@ -37,13 +37,13 @@ func Unprepared() SQLOption { return func(b *stdBeginner) { b.unprepared = true 
 // begins.
 type statementCache struct {
 	db       *sql.DB
-	postgres atomic.Pointer[watchedPool] // nil unless the database is PostgreSQL
+	postgres atomic.Pointer[watchedPool] // set by forDialect; nil unless the database is PostgreSQL
 	probe    poolerProbe                 // whether prepared statements are safe behind the connection pooler, if any
 
 	mu      sync.Mutex
-	ready   map[string]*cachedStatement
-	wanted  map[string]bool // queries to prepare before the next transaction
-	evicted []*sql.Stmt     // closed between transactions, because closing takes round trips
+	ready   map[string]*cachedStatement // the prepared statements, by query
+	wanted  map[string]bool             // queries to prepare before the next transaction
+	evicted []*sql.Stmt                 // closed between transactions, because closing takes round trips
 }
 
 type cachedStatement struct {
@@ -60,11 +60,13 @@ func newStatementCache(db *sql.DB) *statementCache {
 	}
 }
 
-// get returns the prepared statement for query. If there is none, it returns nil and, if the cache
-// can make room, queues query to be prepared later.
+// get returns the prepared statement for query, and records its use. If there is none, get returns nil and queues query
+// for the next call of prepare. If the cache is full, it first evicts an idle statement, and queues nothing if it finds
+// none.
 //
-// It ignores statements without arguments. They take one round trip anyway, and may contain a
-// savepoint name that is used only once.
+// get always returns nil if the test for a connection pooler has disabled prepared statements. It also ignores
+// statements without arguments. They take one round trip anyway, and may contain a savepoint name that is used only
+// once.
 func (s *statementCache) get(query string, args []any) *sql.Stmt {
 	if s == nil || len(args) == 0 || s.probe.avoidPrepared.Load() {
 		return nil
@@ -91,7 +93,8 @@ func (s *statementCache) get(query string, args []any) *sql.Stmt {
 	return nil
 }
 
-// evictIdle removes a statement that has been unused for minIdle, and reports whether there was any.
+// evictIdle moves one statement that has been unused for minIdle to s.evicted, where prepare later closes it. It
+// reports whether it found such a statement. The caller holds s.mu.
 func (s *statementCache) evictIdle() bool {
 	cutoff := time.Now().Add(-minIdle)
 	for query, c := range s.ready {
@@ -107,13 +110,16 @@ func (s *statementCache) evictIdle() bool {
 
 // prepare prepares the queued statements, and closes the evicted ones. Begin calls it before it takes a connection.
 // prepare ignores failures: such a statement runs unprepared, and its caller receives any error then.
+//
+// On PostgreSQL, mayPrepare may first run the test for a connection pooler.
 func (s *statementCache) prepare(ctx context.Context) {
 	if s == nil || !s.hasPendingWork() || !s.mayPrepare(ctx) {
 		return
 	}
 
-	// database/sql picks the connections for the following calls, so they cannot be watched. Let a ping,
-	// which is watched, find half-open connections first.
+	// A watch closes a half-open connection, which accepts statements but never responds. The following calls cannot
+	// have one, because database/sql picks their connections. A ping is watched, so let it find half-open connections
+	// first. If it fails, the work stays queued.
 	if p := s.postgres.Load(); p != nil {
 		if err := p.ping(ctx); err != nil {
 			return
@@ -134,7 +140,8 @@ func (s *statementCache) prepare(ctx context.Context) {
 			return
 		}
 		if err != nil {
-			if sqlState(err) == statementExists { // behind a pooler, another client may have used the name
+			// Behind a pooler, another client may have used the statement's name, so repeat the test for a pooler.
+			if sqlState(err) == statementExists {
 				s.probe.invalidate()
 			}
 			continue
@@ -154,11 +161,15 @@ func (s *statementCache) prepareOne(ctx context.Context, query string) (*sql.Stm
 		return stmt, err
 	}
 
+	// release cancels the call's context. Unlike rows, a prepared statement does not depend on that context.
 	release()
 	return stmt, nil
 }
 
-// look runs query outside a transaction, and prepares it first if necessary.
+// look runs query outside a transaction. If query is not prepared yet, look prepares and caches it immediately, even in
+// a full cache. The caller has checked that prepared statements are safe, and that args is not empty.
+//
+// look returns errUseWatched if the call takes too long or cannot start; see [unwatched].
 func (s *statementCache) look(ctx context.Context, query string, args []any) (Rows, error) {
 	stmt := s.get(query, args)
 	if stmt == nil {
@@ -224,7 +235,7 @@ func (s *statementCache) store(query string, stmt *sql.Stmt) *sql.Stmt {
 // session. The statement is closed on all connections and prepared again after its next use.
 func (s *statementCache) evictIfInvalid(query string, stmt *sql.Stmt, err error) {
 	switch sqlState(err) {
-	case statementUnknown, statementUnfit: // a pooler may have switched the server session
+	case statementUnknown, statementUnfit: // a pooler may have switched the server session, so test for one again
 		s.probe.invalidate()
 
 	// A migration has changed the result type. That says nothing about a pooler, so only the statement is evicted.
@@ -242,8 +253,9 @@ func (s *statementCache) evictIfInvalid(query string, stmt *sql.Stmt, err error)
 	s.close(stmt)
 }
 
-// close closes a cached statement. Close waits for the statement's queries, so it runs in the background
-// if any call has been abandoned on an unresponsive connection.
+// close closes a cached statement. Stmt.Close waits for the statement's running queries, and a query that was abandoned
+// on an unresponsive connection may never return. gate.Lost counts such calls. While there are any, close therefore
+// works in the background.
 func (s *statementCache) close(stmt *sql.Stmt) {
 	if p := s.postgres.Load(); p != nil && p.gate.Lost.Load() > 0 {
 		go func() { _ = stmt.Close() }()

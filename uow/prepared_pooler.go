@@ -14,7 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 )
 
-// This file has the probe that tests whether prepared statements are safe behind a connection pooler.
+// This file tests whether prepared statements are safe behind a connection pooler. One run of that test is called a
+// probe. The comment of poolerProbe describes the danger, and mixesStatements is the test itself.
 
 // ErrStatementsShared is returned by the stores' startup checks when a connection pooler would mix
 // up the prepared statements of different clients. See [Unprepared].
@@ -25,6 +26,7 @@ var ErrStatementsShared = errors.New("uow: the connection pooler shares prepared
 // unprepared as a precaution. The error is not returned to the application.
 var errProbeInconclusive = errors.New("uow: cannot determine whether a pooler shares server connections between clients")
 
+// errPoolBusy means that a probe got no second connection in time. Such a probe does not count toward maxProbes.
 var errPoolBusy = errors.New("uow: all connections are in use")
 
 const (
@@ -48,7 +50,7 @@ type poolerProbe struct {
 	foundMixing atomic.Bool // a probe has proved that statements are mixed up
 
 	running chan struct{} // semaphore held during a probe; guards runs
-	runs    int
+	runs    int           // probes so far, up to maxProbes
 }
 
 // mayPrepare reports whether statements may be prepared now. On PostgreSQL, that first requires a test,
@@ -66,6 +68,7 @@ func (s *statementCache) mayPrepare(ctx context.Context) bool {
 		return false
 	}
 
+	// The result serves all later callers, so canceling this caller's context does not end the probe.
 	probe := func() (safe bool) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeTimeout)
 		defer cancel()
@@ -74,6 +77,7 @@ func (s *statementCache) mayPrepare(ctx context.Context) bool {
 		return s.probe.foundSafe()
 	}
 
+	// The probe's round trips could use up the caller's deadline.
 	if _, hasDeadline := ctx.Deadline(); hasDeadline {
 		go probe()
 		return false
@@ -81,8 +85,8 @@ func (s *statementCache) mayPrepare(ctx context.Context) bool {
 	return probe()
 }
 
-// awaitMayPrepare reports whether statements may be prepared. If the test for a connection pooler is still
-// running, awaitMayPrepare blocks until it finishes or ctx is canceled.
+// awaitMayPrepare is like mayPrepare, and can also start a probe. If a probe is still running, awaitMayPrepare blocks
+// until it finishes or ctx is canceled.
 func (s *statementCache) awaitMayPrepare(ctx context.Context) bool {
 	if s.mayPrepare(ctx) {
 		return true
@@ -121,9 +125,9 @@ func (s *statementCache) checkPooler(ctx context.Context) error {
 // statements are safe to use.
 func (s *poolerProbe) foundSafe() bool { return s.hasResult.Load() && !s.avoidPrepared.Load() }
 
-// runAndRelease runs the probe unless there is a result, and reports whether statements are proved to be
-// mixed up. The caller has acquired s.running, which runAndRelease releases. If the pool is busy or a
-// failure may be temporary, it stores no result, so a later call runs the probe again.
+// runAndRelease runs a probe unless there is a result, and stores the result in s. It reports whether statements are
+// proved to be mixed up. The caller has acquired s.running, which runAndRelease releases. If the pool is busy or a
+// failure may be temporary, it stores no result, so a later call runs another probe.
 func (s *poolerProbe) runAndRelease(ctx context.Context, pool *watchedPool) (proved bool) {
 	defer func() { <-s.running }()
 	if s.runs == maxProbes {
@@ -139,8 +143,8 @@ func (s *poolerProbe) runAndRelease(ctx context.Context, pool *watchedPool) (pro
 	}
 	defer func() { _ = conn.Close() }()
 
-	// A connector can hide the driver until its first connection. If that driver's prepared statements are
-	// unsafe in any case, there is nothing to test.
+	// The application's connector can hide the driver until acquire has seen a connection. If the driver turns out to
+	// be one whose prepared statements are unsafe even without a pooler, disable them without a test.
 	if pool.driver.Load().UnsafePrepared {
 		s.avoidPrepared.Store(true)
 		s.hasResult.Store(true)
@@ -187,11 +191,15 @@ func (s *poolerProbe) invalidate() { s.hasResult.Store(s.avoidPrepared.Load()) }
 // That happens if statements are named by number, as with lib/pq, and clients share server
 // connections.
 func mixesStatements(ctx context.Context, pool *watchedPool, conn *sql.Conn) (bool, error) {
+	// mark is a random text that no other client uses. It identifies first this probe's test statement, and then its
+	// server session.
 	mark := rand.Text()
 	numbered, taken, err := probeStatementNames(ctx, conn, mark)
 	if err != nil {
 		return false, err
 	}
+
+	// The test assumes that only names that are plain numbers collide between clients.
 	if !numbered {
 		return false, nil
 	}
@@ -216,8 +224,8 @@ func mixesStatements(ctx context.Context, pool *watchedPool, conn *sql.Conn) (bo
 	// limited to one connection has no second one, and replacing conn could lose the application's
 	// session settings, so skip the check there.
 	if pool.db.Stats().MaxOpenConnections == 1 {
-		// Another client has used this server connection, which suggests a pooler but does not prove that it switches
-		// connections.
+		// taken means that another client has used this server connection. That suggests a pooler, but does not prove
+		// that the pooler switches connections between transactions.
 		if taken {
 			return false, errProbeInconclusive
 		}
@@ -227,7 +235,9 @@ func mixesStatements(ctx context.Context, pool *watchedPool, conn *sql.Conn) (bo
 	return secondConnSeesMark(ctx, pool, mark)
 }
 
-// secondConnSeesMark reports whether another connection of the pool reaches the server session that has the mark.
+// secondConnSeesMark reports whether another connection of the pool reaches the server session whose variable holds
+// mark. That proves that a pooler shares the session between clients. It returns errPoolBusy if it gets no connection
+// within secondConnTimeout.
 func secondConnSeesMark(ctx context.Context, pool *watchedPool, mark string) (bool, error) {
 	wait, cancel := context.WithTimeout(ctx, secondConnTimeout)
 	defer cancel()
@@ -254,6 +264,7 @@ func secondConnSeesMark(ctx context.Context, pool *watchedPool, mark string) (bo
 	return false, nil
 }
 
+// readMarkQuery returns the session variable that mixesStatements sets, or "" in a session that lacks it.
 const readMarkQuery = `SELECT coalesce(current_setting('watermill_inbox.client', true), '')`
 
 var numericName = regexp.MustCompile(`^[0-9]+$`)
@@ -288,6 +299,8 @@ func probeStatementNames(ctx context.Context, conn *sql.Conn, mark string) (numb
 		}
 		return err
 	})
+
+	// The driver has chosen a name that already exists in the session, so its names collide between clients.
 	if sqlState(err) == statementExists {
 		return true, true, nil
 	}
@@ -295,6 +308,7 @@ func probeStatementNames(ctx context.Context, conn *sql.Conn, mark string) (numb
 		return false, false, err
 	}
 
+	// Drivers do not reveal the name, so ask the server for that of the statement with this unique text.
 	name, err := queryValue[string](ctx, conn, `SELECT coalesce(min(name), '') FROM pg_prepared_statements WHERE statement = '`+text+`'`)
 	closeErr := conn.Raw(func(any) error { return own.Close() })
 	return numericName.MatchString(name), false, errors.Join(err, closeErr)

@@ -5,7 +5,8 @@ import (
 	"errors"
 )
 
-// scanStoreRow is scanFirstRow on the stores' connection to the transaction in ctx.
+// scanStoreRow runs a query without arguments in the transaction of ctx, and scans its first row as scanFirstRow does.
+// It uses [UnitOfWork.StoreConn], so the query sees the same tables as the stores, and may have several steps on MySQL.
 func (w *UnitOfWork) scanStoreRow(ctx context.Context, query string, dest ...any) (err error) {
 	conn, err := w.StoreConn(ctx)
 	if err != nil {
@@ -31,7 +32,7 @@ func scanFirstRow(ctx context.Context, conn Conn, query string, args []any, dest
 	return rows.Err()
 }
 
-// forEachRow calls fn for every row of a query.
+// forEachRow runs a query without arguments, and calls fn for every row. It stops at the first error of fn.
 func forEachRow(ctx context.Context, conn Conn, query string, fn func(Rows) error) (err error) {
 	rows, err := conn.Query(ctx, query)
 	if err != nil {

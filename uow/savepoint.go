@@ -20,8 +20,12 @@ func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err
 		return err
 	}
 
-	// Count the savepoint before reading done. Loan.End does the reverse, so one of them notices the other.
-	// The first savepoint of a joined transaction is that of Join itself, which contains every call.
+	// In a shared transaction, Loan.End ends one handler's use of it, possibly while another goroutine of that handler
+	// is here. End sets done and then reads openSavepoints. This function counts its savepoint and then reads done, so
+	// at least one of them notices the other. Otherwise the savepoint could include the next handler's writes.
+	//
+	// The first savepoint of a joined transaction is that of Join itself. It is the outermost one, which contains every
+	// call, and the session ends with it.
 	outermost := t.openSavepoints.Add(1) == 1 && t.joined
 	defer t.openSavepoints.Add(-1)
 
@@ -52,11 +56,17 @@ func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err
 
 // savepoint is the savepoint of a nested Do or a Join.
 type savepoint struct {
-	t                *tx
-	partialErrBefore error // t.partialErr when the savepoint began; a rollback restores it
+	t *tx
 
-	// If the transaction has a session, inSession sends the statements and drops the hooks.
-	// Otherwise the savepoint does that itself, with name and hooksBefore.
+	// partialErrBefore is the value of t.partialErr when the savepoint began, which a rollback restores. partialErr
+	// prevents the commit after a store's statement of several SQL steps has failed midway.
+	partialErrBefore error
+
+	// Hooks are callbacks that wait for the transaction's outcome. A rollback to the savepoint removes those that were
+	// registered in it, and runs them as not committed.
+	//
+	// If the transaction has a session, inSession does that and sends the statements. Otherwise the savepoint does both
+	// itself, with its SQL name and with hooksBefore, the number of hooks when it began.
 	inSession   *ambient.Savepoint
 	name        string
 	hooksBefore int
@@ -75,11 +85,14 @@ func (t *tx) beginSavepoint(ctx context.Context, outermost bool) (context.Contex
 	scope, err := t.scope(ctx).Begin(ctx, ambient.SavepointOptions{Callback: true, Outermost: outermost})
 	sp.inSession = scope.Savepoint
 
+	// The context names the savepoint, so that the session can tell the callback's statements from those of other
+	// goroutines.
 	inner := &carriedTx{tx: t, outer: carriedBy(ctx), savepoint: sp.inSession}
 	return context.WithValue(ctx, contextKey{}, inner), sp, err
 }
 
-// releaseOrAbort ends a savepoint whose callback has succeeded.
+// releaseOrAbort releases a savepoint whose callback has succeeded. It rolls back to the savepoint instead if a
+// statement in it was only partly applied, if ctx is canceled, or if the release fails.
 func (sp savepoint) releaseOrAbort(ctx context.Context) error {
 	// The callback may have ignored the failure of a multi-step statement, which is then only partly applied.
 	if err := sp.t.loadPartialErr(); err != nil && err != sp.partialErrBefore { //nolint:errorlint // only a new failure counts
@@ -111,7 +124,8 @@ func (sp savepoint) release(ctx context.Context) error {
 	return err
 }
 
-// restore rolls back to the savepoint, even if ctx is canceled. If it cannot, it marks the transaction as broken.
+// restore rolls back to the savepoint, even if ctx is canceled, and resets t.partialErr to its earlier value. If the
+// rollback fails, restore sets t.brokenErr, which prevents the commit, and rolls back a joined transaction entirely.
 func (sp savepoint) restore(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 	defer cancel()
@@ -143,7 +157,8 @@ func (sp savepoint) restore(ctx context.Context) error {
 	return nil
 }
 
-// rollBack sends the rollback, and runs the hooks that were registered in the savepoint.
+// rollBack sends the rollback, and then releases the savepoint. It removes the hooks that were registered in the
+// savepoint, and runs them as not committed.
 func (sp savepoint) rollBack(ctx context.Context) error {
 	if sp.inSession != nil {
 		return sp.inSession.Rollback(ctx)

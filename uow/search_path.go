@@ -24,7 +24,7 @@ import (
 // outbox that no forwarder reads. The stores therefore qualify table names with the schemas found
 // before the handler ran. See [UnitOfWork.KeepTables].
 type tableResolver struct {
-	query    string      // "" if Names.Schema is set or the dialect has no "tables" query
+	query    string      // lists the tables and their schemas; "" if Names.Schema is set or the dialect lacks it
 	outbox   string      // quoted name of the outbox table
 	forwards atomic.Bool // this process runs a forwarder; see [UnitOfWork.Forwards]
 
@@ -34,12 +34,13 @@ type tableResolver struct {
 
 	mu           sync.Mutex
 	byPath       map[string]*tableLocation // keyed by search path
-	tooManyPaths bool                      // more than maxSearchPaths paths were seen
+	tooManyPaths bool                      // more than maxSearchPaths paths were seen, which disables byPath permanently
 	// joined holds the table schemas of each transaction that a transport owns. They are recorded
 	// at its first message, because a handler's change to search_path would affect later messages.
 	joined map[weak.Pointer[byte]]*tableLocation
 }
 
+// marksTables returns the value of [tableResolver.marks] for the configured table names.
 func marksTables(names dialect.Names) map[string]string {
 	return map[string]string{
 		names.Rewrite("outbox_messages"): names.Rewrite("outbox_messages_marks"),
@@ -50,14 +51,15 @@ func marksTables(names dialect.Names) map[string]string {
 // tableLocation holds the schemas of the tables for one search path.
 type tableLocation struct {
 	schemas map[string]string // keyed by quoted table name
-	qualify *strings.Replacer
-	expires time.Time // expiry, so that a table created earlier on the path is eventually found
+	qualify *strings.Replacer // prefixes each table name in a statement with its schema
+	expires time.Time         // resolve then queries again, in case a schema that comes first on the path has gained a table
 
 	mu         sync.Mutex
 	statements map[string]string // qualified statements by their original text
 }
 
-// newLocation returns the location for schemas, in which it first puts each marks table into the schema of its message table.
+// newLocation returns a location that retains schemas. It first changes that map, so that each marks table has the
+// schema of its message table, or no schema if the message table has none.
 func (t *tableResolver) newLocation(schemas map[string]string) *tableLocation {
 	for table, marks := range t.marks {
 		delete(schemas, marks)
@@ -126,10 +128,13 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 		return nil
 	}
 
+	// With an ambient database, goroutines share the connection, so inTurn makes the query wait for its turn.
 	at, err := w.tables.resolve(ctx, t.inTurn(t.conn, ambient.Read), path)
 	if err != nil {
 		return err
 	}
+
+	// The pool has too many search paths, so the table names stay unqualified.
 	if at == nil {
 		return nil
 	}
@@ -148,18 +153,23 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 		return nil
 	}
 
+	// A transport can deliver further messages in this transaction, after the handler has changed search_path.
 	if t.ownedByTransport {
 		w.tables.rememberJoined(t.conn.Native(), at)
 	}
 
+	// firstStoreConn is only storage inside t, which saves an allocation.
 	t.firstStoreConn = qualifyingConn{Conn: t.conn, location: at, tables: w.tables}
 	t.storeConn = &t.firstStoreConn
 	return nil
 }
 
-// resolve returns the schemas in which the current search_path of conn finds the library's tables. path
-// is the value of that search_path, used as the cache key; "" skips the cache. A nil result means
+// resolve returns the schemas in which the current search_path of conn finds the library's tables. A nil result means
 // that table names stay unqualified.
+//
+// The inbox passes the value of that search_path as path, and resolve caches the result under it for locationTTL. If
+// there are more than maxSearchPaths paths, resolve disables the cache permanently. The application passes "", which
+// skips the cache and always includes the outbox.
 func (t *tableResolver) resolve(ctx context.Context, conn Conn, path string) (*tableLocation, error) {
 	t.mu.Lock()
 	at := t.byPath[path]

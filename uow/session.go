@@ -15,6 +15,8 @@ import (
 // transactions on a pool with an ambient database have one. A turn is the exclusive use of the transaction's
 // connection, which goroutines would otherwise use concurrently.
 
+// hasAmbient reports whether an ambient database was created for the pool, other than for a dry run. The flag is on the
+// gate, because all units of work on the pool share that.
 func (w *UnitOfWork) hasAmbient() bool { return w.gate != nil && w.gate.Ambient.Load() }
 
 // root returns the real transaction. That is t, unless t is one handler's use of a shared transaction; see [Lend].
@@ -37,8 +39,10 @@ func (t *tx) scope(ctx context.Context) ambient.Scope {
 	return ambient.Scope{Session: t.session(), Tx: sessionTx{t}, Savepoint: carriedBy(ctx).savepointOf(t)}
 }
 
-// native returns the driver's transaction for [Tx]. The session cannot see its statements, so it assumes
-// that a write follows.
+// native returns the driver's transaction for [Tx], and first sends a deferred BEGIN.
+//
+// The session cannot see the statements that the application runs on that transaction, so native records a write in
+// advance. The rollback of another goroutine's savepoint then cannot undo such a statement silently.
 func (t *tx) native(ctx context.Context) (native any, err error) {
 	if t.session() == nil {
 		return sessionTx{t}.Native()
@@ -71,8 +75,10 @@ func (s sessionTx) CheckIsolation(ctx context.Context, asked sql.IsolationLevel)
 	return s.t.checkIsolation(ctx, asked)
 }
 
-// Callbacks is called when a savepoint begins. Its rollback takes two steps. The returned function removes the hooks
-// that were added since, during the turn. Its result runs them after the turn, because a hook may use the database.
+// Callbacks is called when a savepoint begins. If the savepoint is rolled back, the hooks that were registered in it
+// must run as not committed. The session does that in two steps. During its turn, it calls the returned function, which
+// removes those hooks from the transaction and returns a second function. After the turn, it calls the second function,
+// which runs the hooks. A hook may use the database, and so need a turn itself.
 func (s sessionTx) Callbacks() func() func() {
 	mark := s.t.hookCount()
 	return func() func() {
@@ -83,12 +89,16 @@ func (s sessionTx) Callbacks() func() func() {
 
 // Discard has the connection closed when the transaction ends. A *sql.Conn of the ambient database may have left a
 // session lock or setting on it, which must not reach the pool's next user.
+//
+// Discard does nothing for a joined transaction, whose connection the library does not hold, or on SQLite.
 func (s sessionTx) Discard() {
 	if std, ok := s.t.conn.(*stdConn); ok && std.watched != nil {
 		std.watched.discardOnClose.Store(true)
 	}
 }
 
+// Native returns the driver's transaction. If BEGIN was deferred to the first statement, Native sends it now, because
+// the application must not receive a transaction that has not begun.
 func (s sessionTx) Native() (any, error) {
 	if d, ok := s.t.conn.(*deferredConn); ok {
 		if err := d.ensureBegun(); err != nil {
@@ -120,7 +130,8 @@ type turnConn struct {
 	kind ambient.Kind
 }
 
-// OutboxSchema forwards the method of [qualifyingConn], which the embedded interface would hide.
+// OutboxSchema forwards the method of [qualifyingConn], which the embedded interface would hide. If no tables are
+// pinned, it returns the schema that the dialect's names configure, or "".
 func (c turnConn) OutboxSchema() string {
 	if l, ok := c.Conn.(*qualifyingConn); ok {
 		return l.OutboxSchema()
@@ -142,6 +153,8 @@ func (c turnConn) Exec(ctx context.Context, query string, args ...any) (n int64,
 	return n, err
 }
 
+// Query holds its turn only until the query has started. It leaves the rows with the session as an [ambient.Reader], so
+// the next statement waits until they are closed.
 func (c turnConn) Query(ctx context.Context, query string, args ...any) (result Rows, err error) {
 	err = c.t.scope(ctx).Use(ctx, c.kind, func() (ambient.Reader, error) {
 		rows, err := c.Conn.Query(ctx, query, args...)
@@ -159,19 +172,24 @@ func (c turnConn) Query(ctx context.Context, query string, args ...any) (result 
 // memory, as the application's rows are, because a store reads its rows without delay.
 type turnRows struct {
 	Rows
-	closed chan struct{}
+	closed chan struct{} // closed by the first Close, which ends the wait of Yield
 	once   sync.Once
 	err    error // for Close, if Next has closed the rows
 }
 
 func (r *turnRows) Next() bool {
 	more := r.Rows.Next()
-	if !more { // the caller may run its next statement before a deferred Close
+
+	// Close after the last row. The caller may run its next statement before a deferred Close, and that statement
+	// would wait for these rows.
+	if !more {
 		r.err = r.Close()
 	}
 	return more
 }
 
+// Close closes the rows once, and lets the session's next statement run. If Next has already closed them, Close returns
+// the error of that call, one time only.
 func (r *turnRows) Close() error {
 	err := r.err
 	r.err = nil
@@ -182,7 +200,8 @@ func (r *turnRows) Close() error {
 	return err
 }
 
-// Yield implements [ambient.Reader]. It waits until the rows are closed.
+// Yield implements [ambient.Reader]. It waits until the rows are closed. It gives up after ambient.StallTimeout,
+// because the goroutine that waits may be the one that has left the rows open.
 func (r *turnRows) Yield(ctx context.Context) error {
 	// Check this first, because ctx may already be canceled, and select would then choose at random.
 	select {

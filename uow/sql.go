@@ -40,6 +40,7 @@ func SQL(db *sql.DB, opts ...SQLOption) Beginner {
 	return b
 }
 
+// fromSQL and fromSQLX convert the results of BeginTx and BeginTxx into those of a [beginFunc].
 func fromSQL(tx *sql.Tx, err error) (*sql.Tx, any, error) { return tx, tx, err }
 
 // SQLX returns a [Beginner] for a sqlx pool. With it, [Tx] returns a *sqlx.Tx or a *sql.Tx. The
@@ -63,6 +64,7 @@ func SQLX(db *sqlx.DB, opts ...SQLOption) Beginner {
 
 	b := newStdBeginner("*sqlx.DB", db.DB, begin, checkOut, opts)
 	b.reopen = func(other *sql.DB) Beginner {
+		// As in SQL, the other pool is the overflow connection. The copy retains the settings of sqlx.
 		copied := *db
 		copied.DB = other
 		return SQLX(&copied, Unprepared())
@@ -85,18 +87,20 @@ type beginFunc func(context.Context, *sql.TxOptions) (tx *sql.Tx, native any, er
 type stdBeginner struct {
 	name       string // the pool's type, for error messages
 	db         *sql.DB
-	begin      beginFunc
-	checkOut   checkOutFunc
+	begin      beginFunc              // begins on a connection that the pool selects
+	checkOut   checkOutFunc           // takes a connection from the pool, so that it can be watched or held
 	reopen     func(*sql.DB) Beginner // returns an adapter with the same transaction type for another pool
 	pool       *watchedPool           // nil unless New has found the database to be PostgreSQL or MySQL
-	driver     *poolDriver
-	unprepared bool // set by [Unprepared]
-	pgx        bool
-	mysql      bool            // MySQL: statements run unprepared, which is also safe for Look
-	statements *statementCache // nil if the library does not prepare statements
-	idle       *idleChurnDetector
+	driver     *poolDriver            // the driver's deviations, for which this package compensates
+	unprepared bool                   // set by [Unprepared]
+	pgx        bool                   // the driver is pgx's adapter for database/sql
+	mysql      bool                   // MySQL: statements run unprepared, which is also safe for Look
+	statements *statementCache        // nil if the library does not prepare statements
+	idle       *idleChurnDetector     // warns if the pool keeps closing and reopening connections
 }
 
+// newStdBeginner returns the adapter for db, without connecting. db may be nil, which Validate reports. The adapter
+// gets a cache of prepared statements, unless an option or the driver rules that out.
 func newStdBeginner(name string, db *sql.DB, begin beginFunc, checkOut checkOutFunc, opts []SQLOption) stdBeginner {
 	b := stdBeginner{
 		name:     name,
@@ -135,10 +139,12 @@ func (b stdBeginner) withWatchedPool(server halfopen.Server) stdBeginner {
 		checkOut:       b.checkOut,
 		driver:         b.driver,
 		gate:           b.Gate(),
-		ignoresContext: !b.pgx && !b.mysql,
+		ignoresContext: !b.pgx && !b.mysql, // any other driver may be lib/pq, which keeps waiting after a cancellation
 	}
 
-	// PostgreSQL lists the session of every running statement. MySQL can hide the application's.
+	// When a response is overdue, the watch checks whether the server's list of sessions shows the statement.
+	// PostgreSQL lists every running statement. MySQL can hide the application's, so it keeps the default kind, Opaque,
+	// for which the watch needs more evidence.
 	if !b.mysql {
 		b.pool.kind = halfopen.Listed
 	}
@@ -174,6 +180,8 @@ func (b stdBeginner) Validate() error {
 	return nil
 }
 
+// Ping uses a watched connection if the pool has those. If ctx asks to bypass the pool, pingSQL opens a temporary
+// connection instead.
 func (b stdBeginner) Ping(ctx context.Context) error {
 	if b.pool != nil && !health.BypassesPool(ctx) {
 		return b.pool.ping(ctx)
@@ -185,10 +193,14 @@ func (b stdBeginner) Ping(ctx context.Context) error {
 // afterward. Otherwise database/sql would roll back on cancellation, and a later commit would
 // report "has already been committed or rolled back" instead of the cancellation.
 func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (conn Conn, err error) {
-	b.idle.begun.Add(1)
+	b.idle.begun.Add(1) // the detector compares the closed connections with this count
+
+	// Prepare the statements that earlier transactions have queued. That needs a free connection, so it must precede
+	// this transaction's checkout.
 	b.statements.prepare(ctx)
 
-	// After a failed commit, such a driver needs a ROLLBACK on the same connection.
+	// This SQLite driver leaves the transaction open after a failed commit, and then needs a ROLLBACK on the same
+	// connection.
 	if b.driver.Load().KeepsFailedCommit {
 		return b.beginHeld(ctx, opts)
 	}
@@ -203,11 +215,13 @@ func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (conn Conn, 
 	return conn, err
 }
 
-// beginOn sends BEGIN. If watched is nil, the pool selects the connection.
+// beginOn sends BEGIN on watched, or on a connection that the pool selects if watched is nil. The transaction gets a
+// separate context with the values of ctx, because database/sql rolls back when that context is canceled.
 func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *watchedConn) (Conn, error) {
 	values := ctx
 
-	// The mark lets package mysqluow tell this transaction from others, such as those of a migration tool.
+	// txmark.Set identifies the transaction as that of a unit of work. Package mysqluow rejects statements that would
+	// commit it implicitly, but allows them in other transactions, such as those of a migration tool.
 	if b.mysql {
 		values = txmark.Set(ctx)
 	}
@@ -261,6 +275,7 @@ func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *w
 // those are disabled or unsafe. An unprepared query could take two round trips, which a pooler may
 // send to different server connections.
 func (b stdBeginner) Look(ctx context.Context, query string, args ...any) (Rows, error) {
+	// UnsafePrepared identifies bun's driver.
 	if b.pgx || b.mysql || b.driver.Load().UnsafePrepared {
 		return b.lookUnprepared(ctx, query, args)
 	}
@@ -294,6 +309,8 @@ func stdRows(rows *sql.Rows, err error) (Rows, error) {
 	return rows, nil
 }
 
+// Adopt wraps a transaction that the caller of Join owns. The library has neither its connection nor its context, so
+// there is no watch and nothing to cancel. It uses no cached statements, because it may belong to another pool.
 func (b stdBeginner) Adopt(tx any) (Conn, error) {
 	switch tx := tx.(type) {
 	case *sql.Tx:

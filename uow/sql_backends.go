@@ -14,12 +14,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
-// pqBackends holds the lib/pq connections that the library has used. database/sql also makes calls on them
-// that have no watch, such as closing the cached statements of an expired connection. lib/pq never gives up
-// such a call, so the pool would lose a half-open connection permanently.
+// pqBackends records the lib/pq connections that the library has used, so that CloseEnded can free those that are
+// stuck.
 //
-// To recover such a connection, this type records the socket and the server process, or backend, of each. CloseEnded
-// closes the sockets whose process no longer exists, which makes the stuck call return.
+// A half-open connection accepts statements but never responds. While the library has a connection checked out, a watch
+// closes it in that case. But database/sql also makes calls without a watch, for example to close the cached statements
+// of an expired connection. lib/pq never gives up such a call, so the pool would lose the connection permanently.
+//
+// This type therefore stores the socket and the server process, or backend, of each connection. CloseEnded closes the
+// sockets whose process no longer exists, which makes the stuck call return.
 type pqBackends struct {
 	closing sync.Mutex // limits CloseEnded to one query per interval
 
@@ -34,6 +37,8 @@ type pqBackend struct {
 	pid string
 }
 
+// backendOf reads the socket and process ID from native, the driver's connection. If it cannot, it returns the zero
+// value, which prune treats as a closed connection.
 func backendOf(native any) pqBackend {
 	found, err := introspect.Postgres(native)
 	if err != nil {
@@ -93,7 +98,9 @@ func (b *pqBackends) open() []pqBackend {
 // it finds an unresponsive connection or a stuck pool. The application may be using any of the known connections, so a
 // socket is closed only if the server's list of processes proves it dead.
 func (p *watchedPool) CloseEnded() {
-	known := p.backends.open() // before the query, which cannot list later connections
+	// Take the list before the query. A connection that is opened after the query would be missing from its result, and
+	// so would look ended.
+	known := p.backends.open()
 	if len(known) == 0 {
 		return
 	}
@@ -107,9 +114,14 @@ func (p *watchedPool) CloseEnded() {
 	defer cancel()
 
 	time.AfterFunc(halfopen.Interval, p.backends.closing.Unlock)
-	defer func() { _ = recover() }() // the application's driver hooks run here
 
+	// The application's driver hooks run below, on a background goroutine, where a panic would end the process.
+	defer func() { _ = recover() }()
+
+	// The query uses a temporary connection, because the pooled ones may all be stuck. If it fails, there is no proof,
+	// so no socket is closed.
 	_ = withDirectConn(ctx, p.db, func(conn *sql.Conn) error {
+		// lib/pq would keep waiting for the server after the timeout, so close the socket then.
 		direct := backendOf(nativeConn(conn))
 		stop := context.AfterFunc(ctx, func() { direct.CloseSocket() })
 		defer stop()
@@ -119,7 +131,8 @@ func (p *watchedPool) CloseEnded() {
 			return err
 		}
 
-		// A pooler reports made-up process IDs to its clients, so healthy connections would look ended.
+		// A pooler reports made-up process IDs to its clients, so healthy connections would look ended. The temporary
+		// connection reveals that: the ID that its driver received differs from the one that the server returns.
 		running := strings.Fields(allPIDs)
 		pidsAreReal := ownPID == direct.pid && slices.Contains(running, ownPID)
 		if !pidsAreReal {

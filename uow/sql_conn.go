@@ -17,20 +17,23 @@ import (
 // stdConn is the [Conn] for a database/sql transaction.
 type stdConn struct {
 	tx              *sql.Tx
-	native          any
+	native          any                // the value for [Tx]: tx, or the *sqlx.Tx that wraps it
 	cancelTxContext context.CancelFunc // cancels the context that was passed to BeginTx
-	driver          *introspect.Driver
-	pgx             bool
-	mysql           bool            // only the library's statements are [halfopen.Listed]
-	watched         *watchedConn    // nil for a joined transaction, and on SQLite except after beginHeld
-	statements      *statementCache // nil for a joined transaction, which may belong to another *sql.DB
+	driver          *introspect.Driver // the driver's deviations, for which the methods compensate
+	pgx             bool               // the driver is pgx, which can interrupt a commit or rollback
+	mysql           bool               // the library began the transaction on MySQL, so watched is not nil
+	watched         *watchedConn       // nil for a joined transaction, and on SQLite except after beginHeld
+	statements      *statementCache    // nil for a joined transaction, which may belong to another *sql.DB
 }
 
 func (c *stdConn) Native() any { return c.native }
 
+// Exec runs a statement, prepared if the cache has it. Otherwise get may queue it to be prepared before the next
+// transaction.
 func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, error) {
-	// MySQL can hide the application's statements from its list of sessions, but it shows the library's.
-	// Tell the watch for half-open connections that it can rely on the list during this call.
+	// When a response is overdue, the watch reads the server's list of sessions, and closes the connection if no
+	// session is running the statement. MySQL can hide the application's statements from that list, but it shows the
+	// library's, which IsStatement identifies. Tell the watch that it can rely on the list during this call.
 	if c.mysql && txmark.IsStatement(ctx) {
 		previous := c.watched.watch.SetKind(halfopen.Listed)
 		defer c.watched.watch.SetKind(previous)
@@ -83,7 +86,10 @@ func (c *stdConn) Commit(ctx context.Context) error {
 	}
 
 	err := c.end(ctx, c.tx.Commit)
-	if errors.Is(err, context.Canceled) { // we stopped waiting for the response, so the outcome is unknown
+
+	// The driver has stopped waiting for the response, so the server may have committed. Report a broken connection,
+	// which also leaves the outcome unknown.
+	if errors.Is(err, context.Canceled) {
 		return fmt.Errorf("%w: %w", driver.ErrBadConn, err)
 	}
 
@@ -110,8 +116,9 @@ func (c *stdConn) Rollback(ctx context.Context) error {
 func (c *stdConn) end(ctx context.Context, send func() error) error {
 	defer c.cancelTxContext()
 
-	// watched is true if this call must return the connection to the pool. It is false for a joined transaction, and
-	// if the application has already ended the transaction.
+	// claimTx takes over the duty to return the connection to the pool, so it succeeds only once. watched is false if
+	// the library holds no connection, as for a joined transaction, or if the application has already ended the
+	// transaction.
 	watched := c.watched.claimTx()
 	if c.pgx {
 		// The watch reacts only after its first second, so a context that is already canceled cannot be left to it.
@@ -126,6 +133,8 @@ func (c *stdConn) end(ctx context.Context, send func() error) error {
 	if !watched {
 		return send()
 	}
+
+	// This driver leaves the transaction open if send fails, so roll it back before the connection returns to the pool.
 	if c.driver.KeepsFailedCommit {
 		return c.watched.endTx(c.thenRollBack(send))
 	}
@@ -133,8 +142,8 @@ func (c *stdConn) end(ctx context.Context, send func() error) error {
 	return c.watched.endTx(send)
 }
 
-// mapClosed marks pgx's error for a connection that an earlier statement has lost, as other drivers do.
-// Only its text identifies that error.
+// mapClosed wraps pgx's error "conn closed" in driver.ErrBadConn, which other drivers return in that situation: an
+// earlier statement has lost the connection. Only its text identifies pgx's error.
 func mapClosed(err error) error {
 	if err != nil && strings.HasSuffix(err.Error(), "conn closed") {
 		return fmt.Errorf("%w: %w", driver.ErrBadConn, err)

@@ -19,7 +19,8 @@ type poolDriver struct {
 	identified atomic.Bool // the description is final, so learn does nothing
 }
 
-// driverOf identifies the driver of db without connecting. db may be nil.
+// driverOf identifies the driver of db without connecting. db may be nil. If the driver is not recognized, the result
+// holds a default description until learn sees a connection.
 func driverOf(db *sql.DB) *poolDriver {
 	d := new(poolDriver)
 	found, recognized := introspect.DriverOf(nil)
@@ -31,7 +32,8 @@ func driverOf(db *sql.DB) *poolDriver {
 	return d
 }
 
-// learn identifies the driver by its connection, if the application's connector has hidden it.
+// learn stores the description of the driver to which the connection native belongs. It is needed if the application
+// wraps the driver, so that driverOf could not recognize it. Only the first connection is inspected.
 func (d *poolDriver) learn(native any) {
 	if !d.identified.Load() && native != nil {
 		d.Store(introspect.DriverOfConn(native))
@@ -48,11 +50,13 @@ func (w *UnitOfWork) spell(remedy string) string {
 	return remedy
 }
 
-// failIfAborted sends a harmless statement before a commit, to learn whether PostgreSQL has aborted the
-// transaction. If so, it rolls back and returns the server's error.
+// failIfAborted sends a harmless statement before a commit, to learn whether PostgreSQL has aborted the transaction. If
+// that statement fails, failIfAborted rolls back and returns the error. It is for a driver that would report the commit
+// of an aborted transaction as a success.
 func (c *stdConn) failIfAborted(ctx context.Context) error {
-	// The statement must return no rows. If the application has left rows open, the driver reads their
-	// remainder as this statement's response, and reads that response when the rows are closed.
+	// The statement sets a variable that has no meaning, because it must return no rows. Suppose that the application
+	// has left rows open. The driver then takes the rest of those rows for this statement's response. When the
+	// application's rows are closed, they consume the real response in turn.
 	_, err := c.tx.ExecContext(ctx, "SET LOCAL watermill_inbox.committing TO on")
 	if err != nil {
 		_ = c.Rollback(ctx) // fails if the driver has closed the connection, which also rolls back
@@ -63,7 +67,10 @@ func (c *stdConn) failIfAborted(ctx context.Context) error {
 // cancelStatement asks PostgreSQL to cancel the statement of a closed connection. The server would otherwise
 // hold the transaction's locks until that statement ends. A failure has only that effect, so it is ignored.
 func cancelStatement(ctx context.Context, native any) {
-	target, _ := introspect.BunCancelTarget(native) // not logged at startup, because Strict would then fail
+	// Only bun's driver needs this function. target is nil if its private fields cannot be read. Unlike other
+	// unreadable dependencies, that error is not logged at startup either, because startup would then fail under
+	// Strict.
+	target, _ := introspect.BunCancelTarget(native)
 	if target == nil {
 		return
 	}

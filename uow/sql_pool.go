@@ -22,15 +22,15 @@ import (
 type watchedPool struct {
 	db       *sql.DB
 	checkOut checkOutFunc
-	driver   *poolDriver
-	gate     *connpool.Gate
-	monitor  *halfopen.Monitor
-	kind     halfopen.Kind // whether the server's list of sessions shows the application's statements
+	driver   *poolDriver       // shared with the adapter; acquire may update it
+	gate     *connpool.Gate    // counts the connections that are lost in abandoned calls
+	monitor  *halfopen.Monitor // starts the watches, and holds their shared evidence
+	kind     halfopen.Kind     // whether the server's list of sessions shows the application's statements
 	// ignoresContext is set if the driver may be lib/pq. After a cancellation, that driver sends a cancel
 	// request and keeps waiting for the server.
 	ignoresContext bool
 	unwatched      atomic.Int32 // running calls of [unwatched]
-	backends       pqBackends
+	backends       pqBackends   // the sockets of lib/pq connections, for CloseEnded
 }
 
 // checkOutFunc returns a pooled connection, which is not watched yet.
@@ -66,9 +66,9 @@ func (p *watchedPool) acquire(ctx context.Context) (*watchedConn, error) {
 	return conn, nil
 }
 
-// start acquires a connection and passes it to the callback. Like the methods of *sql.DB, it tries another connection
-// if that one turns out to be closed, so the callback must be safe to repeat. If start returns nil, the connection is
-// still checked out, and the caller must close it.
+// start acquires a connection and passes it to first, which makes the first call on it. Like the methods of *sql.DB,
+// start tries another connection if that one turns out to be broken, so first must be safe to repeat. If start returns
+// nil, the connection is still checked out, and the caller must close it.
 func (p *watchedPool) start(ctx context.Context, first func(*watchedConn) error) error {
 	maxTries := 0
 	for tries := 1; ; tries++ {
@@ -93,7 +93,8 @@ func (p *watchedPool) start(ctx context.Context, first func(*watchedConn) error)
 	}
 }
 
-// use is like start, but closes the connection.
+// use is like start, for a callback that makes the only call on the connection. It returns the connection to the pool
+// afterward.
 func (p *watchedPool) use(ctx context.Context, only func(*watchedConn) error) error {
 	return p.start(ctx, func(conn *watchedConn) error {
 		err := only(conn)
@@ -102,14 +103,18 @@ func (p *watchedPool) use(ctx context.Context, only func(*watchedConn) error) er
 	})
 }
 
+// ping pings over a watched connection. A server answers a ping immediately, so the kind Instant lets the watch close
+// the connection without consulting the server's list of sessions.
 func (p *watchedPool) ping(ctx context.Context) error {
 	return p.use(ctx, func(conn *watchedConn) error {
 		conn.watch.SetKind(halfopen.Instant)
 		began := time.Now()
 		err := conn.PingContext(conn.linked(ctx))
 
-		// The MySQL driver closes the connection when the caller gives up, before the watch can judge it. Tell the
-		// monitor anyway: on MySQL, it may need this second silent connection as evidence that another call is stuck.
+		// On MySQL, whose kind is Opaque, the watch of a stuck statement may need a second unresponsive connection as
+		// evidence. This ping can be that evidence. But if its caller gives up first, the driver closes the connection
+		// before the ping's own watch has judged it. Suspect records the evidence in that case. A ping that failed
+		// within Interval/5, normally one second, was not waiting on an unresponsive connection.
 		failedSlowly := err != nil && time.Since(began) > halfopen.Interval/5
 		if failedSlowly && p.kind == halfopen.Opaque {
 			p.monitor.Suspect()
@@ -121,6 +126,7 @@ func (p *watchedPool) ping(ctx context.Context) error {
 // query runs a query outside a transaction. Closing the rows returns their connection to the pool.
 func (p *watchedPool) query(ctx context.Context, query string, args []any) (result Rows, err error) {
 	err = p.start(ctx, func(conn *watchedConn) error {
+		// This is a query of the library, which even MySQL shows in its list of sessions.
 		conn.watch.SetKind(halfopen.Listed)
 		rows, err := conn.QueryContext(conn.linked(ctx), query, args...) //nolint:rowserrcheck // the caller reads the rows
 		if err != nil {
@@ -133,8 +139,11 @@ func (p *watchedPool) query(ctx context.Context, query string, args []any) (resu
 	return result, err
 }
 
-// prepareAndQuery is like query, but names the statement. Behind a pooler, lib/pq's unnamed statement could
-// be replaced by another client's between its two round trips.
+// prepareAndQuery is like query, but prepares a named statement for this one call. Look falls back to it if a cached
+// statement is unavailable.
+//
+// lib/pq would otherwise send an unnamed statement and its arguments in two round trips. Between them, a pooler could
+// let another client replace that statement.
 func (p *watchedPool) prepareAndQuery(ctx context.Context, query string, args []any) (result Rows, err error) {
 	err = p.start(ctx, func(conn *watchedConn) error {
 		stmt, err := conn.PrepareContext(ctx, query)
@@ -163,11 +172,12 @@ func (p *watchedPool) prepareAndQuery(ctx context.Context, query string, args []
 // busy pool.
 func (p *watchedPool) Available() bool { return p.db.Stats().Idle > 0 }
 
-// Served implements [halfopen.Pool]. It returns 0, because database/sql does not serve checkouts in order.
+// Served implements [halfopen.Pool]. It returns 0, because database/sql does not serve checkouts in order. A checkout
+// that is restarted therefore has no place in a queue to lose.
 func (*watchedPool) Served() int64 { return 0 }
 
-// DiscardIdle implements [halfopen.Pool]. It checks out each idle connection and closes it, because
-// SetMaxIdleConns(0) would overwrite the application's setting.
+// DiscardIdle closes the idle connections after one connection was found half open, because they probably are too. It
+// checks out each one and closes it, because SetMaxIdleConns(0) would overwrite the application's setting.
 func (p *watchedPool) DiscardIdle() {
 	// One round is not enough: a connection that is released meanwhile can take the place of an older one.
 	const rounds = 3
@@ -180,9 +190,10 @@ func (p *watchedPool) DiscardIdle() {
 	}
 }
 
-// discardOne checks out a connection and closes it.
+// discardOne checks out a connection, and closes it instead of returning it to the pool.
 func (p *watchedPool) discardOne() {
-	// The timeout ends the ping that pgx sends at checkout, which also discards the connection.
+	// pgx can ping a connection at checkout, which hangs if that is half open. The short timeout ends the ping, and the
+	// failed ping discards the connection too.
 	const timeout = 100 * time.Millisecond
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -192,7 +203,9 @@ func (p *watchedPool) discardOne() {
 		return
 	}
 
-	conn.CloseSocket() // closing lib/pq's prepared statements would wait for the server
+	// Close the socket first. Discarding a lib/pq connection closes its prepared statements, which would wait for the
+	// server.
+	conn.CloseSocket()
 	conn.discard()
 	_ = conn.Close()
 }

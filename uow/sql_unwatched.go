@@ -31,6 +31,7 @@ func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(conte
 		return result, func() {}, err
 	}
 
+	// A call that was abandoned earlier still holds its connection, so the lost connections count as running too.
 	running := int(p.unwatched.Add(1) + p.gate.Lost.Load())
 	defer p.unwatched.Add(-1)
 
@@ -38,6 +39,7 @@ func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(conte
 		return result, nil, errUseWatched
 	}
 
+	// The timer limits only the call, normally to 10 s. context.WithTimeout would also limit the reading of its rows.
 	limited, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(2*halfopen.Interval, cancel)
 
@@ -47,6 +49,8 @@ func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(conte
 	// The timer has canceled the call's context. Even a successful result is then unusable, because its rows would be
 	// closed with that context.
 	if expired {
+		// The call has ignored even the cancellation, so its connection counts as half open. Report closes the idle
+		// connections, which probably are too. The kind Instant marks the finding as certain.
 		if errors.Is(err, halfopen.ErrUnresponsive) {
 			p.monitor.Report(halfopen.Instant)
 		}
@@ -62,8 +66,9 @@ func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(conte
 	return result, cancel, withContextError(ctx, err)
 }
 
-// abandonable runs call in a goroutine. If the driver ignores the cancellation of ctx, abandonable returns
-// [halfopen.ErrUnresponsive], and the connection counts as lost until call returns.
+// abandonable runs call in a goroutine, and returns its result. If ctx is canceled and call still has not returned
+// after a grace period, abandonable returns [halfopen.ErrUnresponsive] and leaves the goroutine behind. p.gate.Lost
+// then counts the connection until call returns.
 func abandonable[T io.Closer](ctx context.Context, p *watchedPool, call func(context.Context) (T, error)) (none T, _ error) {
 	var r struct {
 		value    T
@@ -83,7 +88,7 @@ func abandonable[T io.Closer](ctx context.Context, p *watchedPool, call func(con
 	select {
 	case <-done:
 	case <-ctx.Done():
-		// Give the driver time to react to the cancellation.
+		// Give the driver time to react to the cancellation, normally 2 s. Sleep returns false if done is closed first.
 		gracePeriod := halfopen.Interval * 2 / 5
 		stillRunning := timeutil.Sleep(context.Background(), gracePeriod, done)
 		if stillRunning {

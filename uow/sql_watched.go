@@ -14,8 +14,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
-// watchedConn is a checked-out database/sql connection, whose watch closes the socket if the connection
-// becomes half open. A SQLite connection from [stdBeginner.beginHeld] has no watch.
+// watchedConn is a checked-out database/sql connection. Its watch closes the socket if the connection becomes half
+// open, which means that it accepts statements but never responds. A SQLite connection from [stdBeginner.beginHeld] has
+// no watch.
 type watchedConn struct {
 	*sql.Conn
 	sqlxConn       *sqlx.Conn // nil unless the pool comes from [SQLX]
@@ -25,7 +26,7 @@ type watchedConn struct {
 	inTx           atomic.Bool                  // a transaction is open; the goroutine that resets it closes the connection
 	discardOnClose atomic.Bool                  // Close discards the connection
 	link           atomic.Pointer[ctxlink.Link] // cut by Close, so that an idle connection retains no message
-	tx             atomic.Pointer[txContext]
+	tx             atomic.Pointer[txContext]    // the transaction's context, which Close detaches from this connection
 }
 
 // linked returns a context for a call of the driver, and stores it so that Close can cut it from ctx. The driver
@@ -45,8 +46,10 @@ func nativeConn(conn *sql.Conn) (native any) {
 	return native
 }
 
-// call calls f, and replaces its error if the watch has closed the socket. If the driver panics, call only
-// stops the watch, because closing the connection would then block.
+// call calls f, and replaces its error with [halfopen.ErrUnresponsive] if the watch has closed the socket.
+//
+// If the driver panics in f, the caller never closes the connection, so call stops the watch. It does not close the
+// connection itself, because Close would block after such a panic.
 func (c *watchedConn) call(f func(*watchedConn) error) error {
 	returned := false
 	defer func() {
@@ -60,8 +63,8 @@ func (c *watchedConn) call(f func(*watchedConn) error) error {
 	return c.watch.Explain(err)
 }
 
-// AwaitResponse blocks while the driver is waiting for the server, by which the watch measures how long a call takes.
-// Raw needs the connection's lock, which database/sql holds during each call of the driver.
+// AwaitResponse blocks while the driver is waiting for the server. The watch calls it to measure how long a call takes.
+// database/sql holds the connection's lock during each call of the driver, and Raw waits for that lock.
 func (c *watchedConn) AwaitResponse() {
 	defer func() { _ = recover() }() // Raw can panic if the connection is closed concurrently
 
@@ -75,12 +78,15 @@ func (c *watchedConn) AwaitResponse() {
 // CloseSocket implements [halfopen.Conn].
 func (c *watchedConn) CloseSocket() bool { return closeSocket(c.native) }
 
+// closeSocket closes the socket of native, a driver's connection, which makes any blocked call on it return. It reports
+// false if it cannot find the socket.
 func closeSocket(native any) bool {
 	socket, _ := introspect.Socket(native) // the router logs the error at startup
 	return halfopen.SocketConn{Socket: socket}.CloseSocket()
 }
 
-// discard closes the connection instead of returning it to the pool.
+// discard closes the connection instead of returning it to the pool. database/sql does that if the function passed to
+// Raw returns driver.ErrBadConn.
 func (c *watchedConn) discard() {
 	c.closing.Lock()
 	defer c.closing.Unlock()
@@ -108,7 +114,8 @@ func (c *watchedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// newTxContext returns the context for beginTx. It has the values of ctx until Close.
+// newTxContext returns the context for beginTx, which only cancel cancels. It has the values of ctx until Close. c
+// stores the context, so that Close can cut its references to ctx and to c.
 func (c *watchedConn) newTxContext(ctx context.Context) (_ context.Context, cancel context.CancelFunc) {
 	own := new(txContext)
 	own.Context, cancel = context.WithCancel(own.values.WithoutCancel(ctx))
@@ -118,8 +125,10 @@ func (c *watchedConn) newTxContext(ctx context.Context) (_ context.Context, canc
 	return own, cancel
 }
 
-// beginTx is a [beginFunc]. The connection is closed when the transaction ends.
+// beginTx is a [beginFunc] that sends BEGIN on c. After a success, it sets inTx, so that whichever code ends the
+// transaction also closes c; see claimTx.
 func (c *watchedConn) beginTx(ctx context.Context, opts *sql.TxOptions) (tx *sql.Tx, native any, err error) {
+	// A server answers BEGIN immediately, so the watch need not allow for a slow statement.
 	previous := c.watch.SetKind(halfopen.Instant)
 	defer c.watch.SetKind(previous)
 
@@ -139,6 +148,7 @@ func (c *watchedConn) claimTx() bool { return c != nil && c.inTx.Swap(false) }
 
 // endTx commits or rolls back by calling send, and closes c.
 func (c *watchedConn) endTx(send func() error) error {
+	// COMMIT and ROLLBACK can be slow, but the server's list of sessions shows them while they run.
 	c.watch.SetKind(halfopen.Listed)
 	err := c.call(func(*watchedConn) error { return send() })
 	_ = c.Close()
@@ -160,6 +170,8 @@ type txContext struct {
 
 func (c *txContext) Value(key any) any { return c.values.Value(key) }
 
+// AfterFunc behaves like [context.AfterFunc]. The function that it returns is called when the transaction ends. That
+// function also closes the connection, unless the library's Commit or Rollback has claimed that duty.
 func (c *txContext) AfterFunc(f func()) func() bool {
 	stop := context.AfterFunc(c.Context, f)
 	return func() bool {

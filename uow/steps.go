@@ -29,6 +29,7 @@ type stepCache struct {
 	byQuery sync.Map // statement text to []dialect.Step
 }
 
+// of returns the steps of query. It splits each query only once.
 func (s *stepCache) of(query string) ([]dialect.Step, error) {
 	if known, ok := s.byQuery.Load(query); ok {
 		return known.([]dialect.Step), nil
@@ -67,7 +68,7 @@ func (s *stepCache) look(ctx context.Context, l Looker, query string, args []any
 type stepwiseConn struct {
 	Conn
 	steps *stepCache
-	tx    *tx
+	tx    *tx // receives partialErr if a statement fails midway
 }
 
 // Exec runs all steps and returns the number of rows that the last step affected.
@@ -84,6 +85,8 @@ func (c stepwiseConn) Exec(ctx context.Context, query string, args ...any) (n in
 	return n, err
 }
 
+// execSteps runs the steps in order until one fails, and returns the number of rows that the last one affected. A
+// failure after the first step keeps the transaction from committing; see recordIfPartial.
 func (c stepwiseConn) execSteps(ctx context.Context, list []dialect.Step, args []any) (n int64, err error) {
 	for i, step := range list {
 		n, err = c.execStep(ctx, step, args)
@@ -109,7 +112,8 @@ func (c stepwiseConn) Query(ctx context.Context, query string, args ...any) (row
 	return rows, err
 }
 
-// querySteps runs the steps up to the one that produces the result, and returns that result.
+// querySteps runs the steps up to the one that produces the result, and returns that result. If no step produces one,
+// the result has no rows.
 func (c stepwiseConn) querySteps(ctx context.Context, list []dialect.Step, args []any) (Rows, error) {
 	for i, step := range list {
 		// This step is a real query. A step with Row is an INSERT instead, whose RETURNING clause is emulated below.
@@ -124,6 +128,8 @@ func (c stepwiseConn) querySteps(ctx context.Context, list []dialect.Step, args 
 
 			runLaterSteps := func() error {
 				_, err := c.execSteps(ctx, list[i+1:], args)
+
+				// execSteps counts from 0 again, so it would not record a failure of the first remaining step.
 				return c.recordIfPartial(i+1, err)
 			}
 			return &rowsWithLaterSteps{Rows: rows, runLaterSteps: runLaterSteps}, nil
@@ -131,8 +137,8 @@ func (c stepwiseConn) querySteps(ctx context.Context, list []dialect.Step, args 
 
 		n, err := c.execStep(ctx, step, args)
 
-		// Such a step stands for PostgreSQL's ON CONFLICT DO NOTHING, so an existing row ends the statement without an
-		// error.
+		// An INSERT with Row or Stops stands for PostgreSQL's ON CONFLICT DO NOTHING. If its row exists, the whole
+		// statement ends without rows and without an error.
 		duplicateMeansNoRows := step.Row != nil || step.Stops
 		if duplicateMeansNoRows && dialect.Duplicate(err) {
 			return &emulatedReturning{}, nil
@@ -187,7 +193,11 @@ func withRestarts(fn func() error) error {
 	}
 }
 
-// execStep runs one step with the arguments that it uses.
+// execStep runs one step with the arguments that it uses. If the step has Repeats, a duplicate key becomes a
+// restartError, which makes withRestarts run the whole statement again.
+//
+// txmark.Statement identifies the step as the library's own SQL, as in look and queryStep. Package mysqluow then
+// interpolates its arguments, and the watch for unresponsive connections can rely on the server listing it.
 func (c stepwiseConn) execStep(ctx context.Context, step dialect.Step, args []any) (int64, error) {
 	picked, err := stepArgs(step, args)
 	if err != nil {
@@ -229,6 +239,8 @@ type rowsWithLaterSteps struct {
 	err           error
 }
 
+// Next advances to the next row. After the last row, it closes the rows and runs the remaining steps, which can write.
+// Those steps never run if the caller closes the rows early.
 func (r *rowsWithLaterSteps) Next() bool {
 	if r.runLaterSteps == nil {
 		return false
@@ -255,8 +267,8 @@ func (r *rowsWithLaterSteps) Err() error { return r.err }
 // emulatedReturning emulates the result of INSERT ... RETURNING on servers that lack it. It has one row if
 // the INSERT added a row, and none otherwise.
 type emulatedReturning struct {
-	row    []string
-	hasRow bool
+	row    []string // the constants of the RETURNING clause
+	hasRow bool     // the INSERT added a row, and Next has not reported it yet
 }
 
 func (r *emulatedReturning) Next() bool {

@@ -25,11 +25,13 @@ func TxOr[T any](ctx context.Context, work *UnitOfWork, pool T) (T, error) {
 		return zero, err
 	}
 
-	// An inferred T is the pool's type, which would fail only once the code runs in a transaction.
+	// If the caller omits the type argument, Go infers the pool's concrete type, which no transaction has. Reject that
+	// on every call. Otherwise the mistake would show only once the code runs in a transaction.
 	if t := reflect.TypeFor[T](); t.Kind() != reflect.Interface {
 		return zero, fmt.Errorf("%w: %s is not an interface; pass a type argument that both the transaction and the pool implement, as in uow.TxOr[sqlx.ExtContext]", ErrWrongType, t)
 	}
 
+	// ctx carries no transaction. If the caller runs inside a handler anyway, detectLostContext logs context_lost.
 	if innermost(ctx) == nil {
 		work.detectLostContext(ctx)
 		return pool, nil
@@ -40,6 +42,7 @@ func TxOr[T any](ctx context.Context, work *UnitOfWork, pool T) (T, error) {
 		return zero, err
 	}
 
-	// Tx returns the innermost transaction, which may belong to another unit of work, so put that of work first.
+	// Tx returns the innermost transaction of its context. If units of work on several databases are nested, that may
+	// not be the transaction of work, so carry makes that of work the innermost.
 	return Tx[T](carry(ctx, work.find(ctx)))
 }

@@ -18,24 +18,24 @@ import (
 // UnitOfWork runs functions in transactions on one database. Each store is created with a
 // UnitOfWork, so it can tell whether the transaction in a context belongs to its database.
 type UnitOfWork struct {
-	backendHandle
+	backendHandle // gives the library's other packages access to internalAPI
 
 	beginner      Beginner
 	dialect       dialect.Dialect
 	isolation     sql.IsolationLevel
-	configErr     error // the result of Validate
-	tables        *tableResolver
+	configErr     error          // the result of Validate
+	tables        *tableResolver // pins the stores' tables to PostgreSQL schemas; see KeepTables
 	gate          *connpool.Gate // limits the handler transactions on the pool; nil if there is no pool
-	overflow      *overflow      // may be nil
-	warningsQuery string         // the dialect's "warnings" query, or ""
-	steps         *stepCache     // nil unless the dialect is stepwise
+	overflow      *overflow      // an extra connection for lease renewals while the pool is full; may be nil
+	warningsQuery string         // lists risky server settings at startup, or is ""
+	steps         *stepCache     // splits statements into several SQL steps; nil except on MySQL and MariaDB
 
-	isolationQuery    string // returns the level of the current transaction, or is ""
-	rowSecurityQuery  string // the dialect's "row_security" query, or ""
-	warnedOfIsolation *sync.Once
+	isolationQuery    string     // returns the level of the current transaction, or is ""
+	rowSecurityQuery  string     // lists the library's tables that have active row-level security, or is ""
+	warnedOfIsolation *sync.Once // logs isolation_level_ignored only once outside handlers; shared with clones
 
-	notifier  *notify.Notifier
-	notifyErr error // an invalid argument of WithNotifications
+	notifier  *notify.Notifier // wakes other processes after a commit; nil without notifications
+	notifyErr error            // an invalid argument of WithNotifications
 }
 
 // New returns a unit of work for an open database. It does not connect. Invalid arguments are
@@ -50,6 +50,8 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 		byPath: map[string]*tableLocation{},
 		joined: map[weak.Pointer[byte]]*tableLocation{},
 	}
+
+	// An invalid dialect is reported through configErr below.
 	if d.Validate() == nil {
 		w.loadQueries()
 	}
@@ -69,7 +71,8 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 	return w
 }
 
-// loadQueries stores the statements of the dialect that the unit of work runs itself.
+// loadQueries stores the statements of the dialect that the unit of work runs itself. All of them are optional, so it
+// ignores the errors. A missing statement is stored as "", and the code that would run it is skipped.
 func (w *UnitOfWork) loadQueries() {
 	database, _ := w.dialect.Queries("database.sql") // a custom dialect may omit this file
 	w.warningsQuery = database["warnings"]
@@ -89,13 +92,14 @@ func (w *UnitOfWork) loadQueries() {
 // so their connections are watched in case they become half open.
 func (b stdBeginner) forDialect(d dialect.Dialect) stdBeginner {
 	switch {
-	case d.Stepwise():
+	case d.Stepwise(): // MySQL or MariaDB
 		b = b.forMySQL().withWatchedPool(halfopen.MySQL)
 	case d.Name == dialect.Postgres.Name:
 		b = b.withWatchedPool(halfopen.Postgres)
 
-		// On PostgreSQL, the cache needs a watched pool for its test for a connection pooler. Units of work that were
-		// created from one adapter share that cache, so the first pool stays.
+		// The cache of prepared statements needs a watched pool, on which it tests whether a connection pooler makes
+		// them unsafe. If New is called several times with one adapter, all calls share that cache, so only the first
+		// sets its pool.
 		if b.statements != nil {
 			b.statements.postgres.CompareAndSwap(nil, b.pool)
 		}
@@ -118,7 +122,8 @@ func (w *UnitOfWork) WithIsolation(level sql.IsolationLevel) *UnitOfWork {
 	return c
 }
 
-// clone returns a copy of w whose internal API refers to the copy.
+// clone returns a shallow copy of w, which shares the pool's gate and the caches with w. It replaces backendHandle,
+// through which other packages would otherwise reach w instead of the copy.
 func (w *UnitOfWork) clone() *UnitOfWork {
 	c := *w
 	c.backendHandle = backend.New(internalAPI{&c})
@@ -151,6 +156,8 @@ func (w *UnitOfWork) Validate() error {
 
 var errNoDatabase = errors.New("uow: no database; pass uow.SQL(db) or uow.SQLX(db) to uow.New, or pgxuow.Pool(pool) for native pgx")
 
+// validate computes the configuration errors. New and the With methods store them in configErr, so that Validate is
+// cheap enough for every call.
 func (w *UnitOfWork) validate() error {
 	if w.beginner == nil {
 		return errNoDatabase

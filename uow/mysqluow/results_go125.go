@@ -4,5 +4,6 @@ package mysqluow
 
 import "database/sql/driver"
 
-// withColumnScanner returns r, because driver.RowsColumnScanner requires Go 1.27.
+// withColumnScanner returns r unchanged. Its variant in results_go127.go adds the methods of driver.RowsColumnScanner,
+// an interface that database/sql has only since Go 1.27.
 func (r rows) withColumnScanner() driver.Rows { return r }

@@ -4,9 +4,10 @@ package mysqluow
 
 import "database/sql/driver"
 
-// withColumnScanner adds [driver.RowsColumnScanner] if the wrapped rows implement it.
+// withColumnScanner returns r with the methods of [driver.RowsColumnScanner] if the wrapped rows implement that
+// interface, and otherwise r itself.
 //
-// It takes a separate type, because database/sql stops using Next as soon as the rows have these methods.
+// The methods are on a separate type, because database/sql stops using Next as soon as the rows have them.
 func (r rows) withColumnScanner() driver.Rows {
 	if scanner, ok := r.Rows.(driver.RowsColumnScanner); ok {
 		return scanningRows{rows: r, scanner: scanner}
@@ -20,8 +21,11 @@ type scanningRows struct {
 	scanner driver.RowsColumnScanner
 }
 
+// NextRow advances to the next row, and lets the connection record an error that has rolled back the transaction. A
+// locking read can deadlock after it has returned some rows.
 func (r scanningRows) NextRow() error { return r.noteReadError(r.scanner.NextRow()) }
 
+// ScanColumn converts a column of the row that NextRow has read.
 func (r scanningRows) ScanColumn(scanCtx driver.ScanContext, i int, dest any) error {
 	return r.scanner.ScanColumn(scanCtx, i, dest)
 }

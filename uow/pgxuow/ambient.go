@@ -19,7 +19,7 @@ import (
 // and those that begin a transaction. Create it with [Ambient].
 type DB struct {
 	pool   *pgxpool.Pool
-	router ambient.Router
+	router ambient.Router // finds the transaction of a call's context, or rejects the call
 }
 
 // Ambient is [uow.Ambient] for a unit of work from [Pool], and follows the same rules. Pass the result to
@@ -32,6 +32,7 @@ type DB struct {
 //
 // To find the code that still uses the pool, install [Guard].
 func Ambient(work *uow.UnitOfWork, opts ...uow.AmbientOption) *DB {
+	// Ambient returns no error, so an invalid setup yields a DB whose calls all fail with that error.
 	if err := work.Validate(); err != nil {
 		return &DB{router: ambient.Failing(err)}
 	}
@@ -39,6 +40,8 @@ func Ambient(work *uow.UnitOfWork, opts ...uow.AmbientOption) *DB {
 		return &DB{router: ambient.Failing(err)}
 	}
 
+	// This call also records that the pool has an ambient database. Except in a dry run, its transactions get a session
+	// from now on, through which goroutines take turns on the transaction's connection.
 	router := backend.Of(work).AmbientRouter(ambient.Apply(opts))
 
 	b, ok := backend.Of(work).Beginner().(beginner)
@@ -66,6 +69,7 @@ func Ambient(work *uow.UnitOfWork, opts ...uow.AmbientOption) *DB {
 func Guard(opts ...uow.AmbientOption) func(context.Context, *pgx.Conn) (bool, error) {
 	guard := ambient.Guard(ambient.Apply(opts))
 	return func(ctx context.Context, _ *pgx.Conn) (bool, error) {
+		// Route logs a call that bypasses a unit of work. If it rejects the call, it also fails that unit of work.
 		_, err := guard.Route(ctx)
 
 		// true keeps the connection in the pool, because only the call is at fault. pgx fails that call with err.
@@ -82,16 +86,21 @@ type executor interface {
 	CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource) (int64, error)
 }
 
-// route returns the executor of a call, and the context to pass to it.
+// route returns the executor of a call, and the context to pass to it. If the router rejects the call, as for a lost
+// context, route returns that error. The router has then logged it and failed the unit of work.
 func (db *DB) route(ctx context.Context) (context.Context, executor, error) {
 	scope, err := db.router.Route(ctx)
+
+	// A scope has a session only if the call belongs in a transaction. err is nil in that case.
 	if scope.Session != nil {
 		return ctx, scopeExecutor{scope}, nil
 	}
 
-	// The call runs on the pool, unless the router has returned an error. The mark keeps a Guard on that pool from
-	// judging the call again.
+	// The call runs on the pool, unless the router has returned an error. Separate declares the call as deliberately
+	// outside a transaction, so that a Guard on the pool does not check it again.
 	ctx = txmark.Separate(ctx)
+
+	// Only a dry run has an observer. It logs how the call would behave differently in a transaction.
 	if observer := scope.Observer; observer != nil {
 		observerOf := func(context.Context) *ambient.Observer { return observer }
 		return ctx, observedExecutor{target: db.pool, observerFor: observerOf}, nil
@@ -167,8 +176,10 @@ func (db *DB) BeginTx(ctx context.Context, opts pgx.TxOptions) (pgx.Tx, error) {
 	return scopeExecutor{scope}.begin(ctx, ambient.SavepointOptions{ReadOnly: opts.AccessMode == pgx.ReadOnly})
 }
 
-// beginOnPool begins a separate transaction. observer is nil except in a dry run.
+// beginOnPool begins a transaction on the pool, separate from any unit of work. observer is nil except in a dry run,
+// where it logs how the transaction would behave differently as a savepoint.
 func (db *DB) beginOnPool(ctx context.Context, opts pgx.TxOptions, observer *ambient.Observer) (pgx.Tx, error) {
+	// The router has accepted the call, so Separate keeps a Guard on the pool from checking it again.
 	tx, err := db.pool.BeginTx(txmark.Separate(ctx), opts)
 	if err != nil {
 		return tx, err

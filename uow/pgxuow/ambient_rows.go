@@ -23,18 +23,20 @@ import (
 type yieldingRows struct {
 	pgx.Rows
 	scope ambient.Scope
-	conn  *pgx.Conn
+	conn  *pgx.Conn // supplies the type map that decodes buffered rows
 
 	mu       sync.Mutex
-	closed   bool
+	closed   bool // Close was called, or Next has returned false
 	yielded  bool // Yield has read and closed Rows, and the following fields replace it
 	fields   []pgconn.FieldDescription
-	current  [][]byte
-	buffered [][][]byte
-	err      error // of the query, Scan or Values
+	current  [][]byte   // the raw columns of the row that Scan reads
+	buffered [][][]byte // the rows after current
+	err      error      // of the query, Scan or Values
 }
 
 // Yield implements [ambient.Reader]. It copies the current row and all remaining rows into memory.
+//
+// It always returns nil, because the connection is free even if the query has failed. Err returns that failure.
 func (r *yieldingRows) Yield(context.Context) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -55,6 +57,7 @@ func (r *yieldingRows) Yield(context.Context) error {
 	return nil
 }
 
+// cloneRow copies the raw columns of a row, whose memory pgx reuses for the next row.
 func cloneRow(row [][]byte) [][]byte {
 	row = slices.Clone(row)
 	for i := range row {
@@ -63,6 +66,7 @@ func cloneRow(row [][]byte) [][]byte {
 	return row
 }
 
+// Next advances to the next row: that of the connection before Yield, and that of the buffer afterward.
 func (r *yieldingRows) Next() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -93,8 +97,8 @@ func (r *yieldingRows) Close() {
 	r.observe()
 }
 
-// observe passes the error of the finished query to the session, which must learn of a conflict or an
-// aborted transaction even if the caller never calls Err. The caller holds r.mu.
+// observe stores the query's error in r.err, and passes it to the session. The session must learn of a deadlock, a
+// serialization failure or an aborted transaction even if the caller never calls Err. The caller holds r.mu.
 func (r *yieldingRows) observe() {
 	if r.err == nil {
 		r.err = r.scope.Observe(r.Rows.Err())
@@ -179,11 +183,15 @@ func decodeValue(types *pgtype.Map, field pgconn.FieldDescription, raw []byte) (
 		return string(raw), nil
 	}
 
+	// The type is unknown and the format is binary, so the bytes are returned as they are.
 	return raw, nil
 }
 
-// decode calls streamed if pgx still has the current row, and buffered after Yield. buffered needs exclusive
-// use of the connection, whose type map is not safe for concurrent use.
+// decode calls streamed if pgx still has the current row, and buffered after Yield. A failure closes the rows: pgx does
+// that for streamed, and failIf for buffered.
+//
+// buffered uses the connection's type map, which is not safe for concurrent use, so it runs in a turn of the session.
+// Borrow may call Yield on open rows, so r.mu must not be held then.
 func (r *yieldingRows) decode(streamed func() error, buffered func(*pgtype.Map) error) error {
 	if done, err := r.unlessYielded(streamed); done {
 		return err
@@ -237,6 +245,8 @@ func (r firstRow) Scan(dest ...any) error {
 		_ = r.rows.Scan(dest...) // Err returns the error
 	}
 
+	// Close the rows before reading Err, because pgx can report the query's error only after the last row. The deferred
+	// Close covers the early return and a panic.
 	r.rows.Close()
 	if err := r.rows.Err(); err != nil {
 		return err

@@ -22,7 +22,11 @@ import (
 // is also the pgx.Tx of that savepoint.
 type scopeExecutor struct{ scope ambient.Scope }
 
-// run calls fn with the transaction, in a turn of the session.
+// run waits for a turn of the session, and calls fn with the transaction. fn returns a Reader if its result still
+// occupies the connection, and otherwise nil.
+//
+// statement tells the session what fn does. The session records writes, so that the rollback of another goroutine's
+// savepoint cannot undo them silently. It rejects a statement such as COMMIT, and then fails the unit of work.
 func (s scopeExecutor) run(ctx context.Context, statement ambient.Statement, fn func(pgx.Tx) (ambient.Reader, error)) error {
 	err := s.scope.Run(ctx, statement, func(native any) (ambient.Reader, error) {
 		return fn(native.(pgx.Tx))
@@ -76,7 +80,8 @@ func (s scopeExecutor) QueryRow(ctx context.Context, sql string, args ...any) pg
 }
 
 func (s scopeExecutor) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
-	// The batch counts as its most consequential statement. One write makes it a write, for example.
+	// The session takes one statement per turn, so the batch counts as its statement with the highest Kind. Kinds rise
+	// from a read through a write and the savepoint commands to BEGIN or COMMIT.
 	batch := ambient.Statement{Kind: ambient.Read}
 	for _, queued := range b.QueuedQueries {
 		if statement := ambient.Classify(queued.SQL, returnsRows); statement.Kind > batch.Kind {
@@ -96,8 +101,10 @@ func (s scopeExecutor) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchRes
 	return results
 }
 
-// CopyFrom uses its turn only to mark the connection as busy, and copies after that turn. If it held the turn,
-// a source that queries the database would wait for it indefinitely. Such a query fails instead.
+// CopyFrom uses its turn only to mark the connection as busy, and copies after that turn.
+//
+// The reason is that source may query the database. If CopyFrom held the turn, that query would wait for the turn while
+// the copy waits for source, and neither would finish. The query fails with errBusy instead.
 func (s scopeExecutor) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource) (int64, error) {
 	var native pgx.Tx
 	copying := new(busyReader)
@@ -112,9 +119,12 @@ func (s scopeExecutor) CopyFrom(ctx context.Context, table pgx.Identifier, colum
 	}
 
 	n, err := native.CopyFrom(ctx, table, columns, source)
+
+	// The copy ran outside s.run, so the session has not seen its error. A deadlock must fail the unit of work.
 	return n, s.scope.Observe(err)
 }
 
+// Prepare counts as a read, because the rollback of a savepoint does not remove a prepared statement.
 func (s scopeExecutor) Prepare(ctx context.Context, name, sql string) (prepared *pgconn.StatementDescription, err error) {
 	err = s.run(ctx, ambient.Statement{Kind: ambient.Read}, func(tx pgx.Tx) (_ ambient.Reader, err error) {
 		prepared, err = tx.Prepare(ctx, name, sql)
@@ -134,14 +144,16 @@ func (s scopeExecutor) begin(ctx context.Context, opts ambient.SavepointOptions)
 		return nil, mapTxDone(err)
 	}
 
-	// Native fails only if it cannot send a deferred BEGIN, which the savepoint has already sent.
+	// fallbackTx needs the driver's transaction, and Native may be called only in a turn, which Exclusive takes. Native
+	// fails only if it cannot send a deferred BEGIN, and creating the savepoint has already sent that.
 	var native any
 	inner.Session.Exclusive(func() { native, _ = inner.Tx.Native() })
 
 	return nestedTx{scopeExecutor: scopeExecutor{inner}, fallbackTx: fallbackTx{native.(pgx.Tx)}}, nil
 }
 
-// Commit releases the savepoint. If that fails, it rolls back to the savepoint.
+// Commit releases the savepoint. If that fails, it rolls back to the savepoint, so that the enclosing transaction stays
+// usable. Commit and Rollback are reachable only through nestedTx, whose scope always has a savepoint.
 func (s scopeExecutor) Commit(ctx context.Context) error {
 	err := s.scope.Savepoint.Release(ctx)
 	if err == nil {
@@ -151,7 +163,8 @@ func (s scopeExecutor) Commit(ctx context.Context) error {
 	// If the rollback fails too, the session records that and keeps the unit of work from committing.
 	_ = s.Rollback(ctx)
 
-	// This is pgx's error for the commit of an aborted transaction.
+	// A statement in the savepoint has failed earlier, so the server has rejected RELEASE. Return the error that pgx
+	// returns for the commit of an aborted transaction.
 	var answer *pgconn.PgError
 	if errors.As(err, &answer) && answer.Code == inFailedTransaction {
 		return pgx.ErrTxCommitRollback
@@ -160,6 +173,7 @@ func (s scopeExecutor) Commit(ctx context.Context) error {
 	return mapTxDone(err)
 }
 
+// inFailedTransaction is the SQLSTATE of a statement in a transaction that an earlier error has aborted.
 const inFailedTransaction = "25P02"
 
 func (s scopeExecutor) Rollback(ctx context.Context) error {
@@ -181,6 +195,8 @@ type fallbackTx struct{ pgx.Tx }
 // Other statements fail until done is set.
 type busyReader struct{ done atomic.Bool }
 
+// errBusy rejects a statement during a batch or copy. Unusable marks it as the result of an earlier call on the
+// transaction, so that the stages can tell it from an ordinary error of the handler.
 var errBusy = txmark.Unusable(ambient.ErrBusy)
 
 func (b *busyReader) Yield(context.Context) error {

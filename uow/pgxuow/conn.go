@@ -54,6 +54,8 @@ func (j joinedTx) explainError(err error) error {
 	return mapEnded(addPoolerRemedy(err))
 }
 
+// Commit and Rollback report a failure that the server did not send as a broken connection, and a transaction that has
+// already ended as [uow.ErrEnded].
 func (j joinedTx) Commit(ctx context.Context) error   { return mapEnded(asBadConn(j.tx.Commit(ctx))) }
 func (j joinedTx) Rollback(ctx context.Context) error { return mapEnded(asBadConn(j.tx.Rollback(ctx))) }
 
@@ -61,13 +63,14 @@ func (j joinedTx) Rollback(ctx context.Context) error { return mapEnded(asBadCon
 // Rollback, so it can read the connection's status even if the handler has ended the transaction.
 type ownTx struct {
 	joinedTx
-	pooled *watchedConn // nil after release
-	watch  *halfopen.Watch
+	pooled *watchedConn    // nil after release
+	watch  *halfopen.Watch // closes the connection if it is half open: it accepts statements but never responds
 }
 
-// Exec runs a statement of the library. Like Query, it tells the watch for half-open connections that the server lists
-// the statement while it runs. If the server's list lacks it, the watch can therefore close the connection without
-// further evidence.
+// Exec runs a statement of the library. The application's statements bypass it, and use the pgx.Tx directly.
+//
+// When a response is overdue, the watch reads the server's list of sessions. The kind Listed tells the watch that a
+// running statement appears in that list, so its absence shows that the connection is half open.
 func (o *ownTx) Exec(ctx context.Context, query string, args ...any) (int64, error) {
 	previous := o.watch.SetKind(halfopen.Listed)
 	defer o.watch.SetKind(previous)
@@ -75,6 +78,7 @@ func (o *ownTx) Exec(ctx context.Context, query string, args ...any) (int64, err
 	return o.joinedTx.Exec(ctx, query, args...)
 }
 
+// Query runs a query of the library, and sets the watch's kind for the same reason as Exec.
 func (o *ownTx) Query(ctx context.Context, query string, args ...any) (uow.Rows, error) {
 	previous := o.watch.SetKind(halfopen.Listed)
 	defer o.watch.SetKind(previous)
@@ -85,13 +89,19 @@ func (o *ownTx) Query(ctx context.Context, query string, args ...any) (uow.Rows,
 // errOpenRows reports a bug in the handler, so it must not be classified as a connection failure.
 var errOpenRows = txmark.Unusable(errors.New("pgxuow: the handler left rows or batch results open; close them before the handler returns"))
 
+// Commit commits and releases the connection. It fails with errOpenRows if the handler has left rows open.
 func (o *ownTx) Commit(ctx context.Context) error { return o.end(ctx, o.commit, errOpenRows) }
 
-// commit sends COMMIT. If pgx would react to a cancellation of ctx by closing the connection, the watch does
-// that instead. That is cheaper, because pgx would set up its own watcher for every transaction.
+// commit sends COMMIT. By default, pgx closes the connection if ctx is canceled, and sets up a watcher for every call
+// to do so. commit saves that cost: it hides the cancellation from pgx, and has the existing watch close the connection
+// instead.
+//
+// pgx retains the context of its last call. Both paths therefore pass ctx through lastCallCtx, a link that the
+// connection's release cuts, so that an idle connection retains no message.
 func (o *ownTx) commit(ctx context.Context) error {
-	// pgx must see the cancellation itself if it has already happened, or if the application has configured another
-	// reaction. lastCallCtx wraps ctx in both cases, so that the idle connection later retains no message.
+	// pgx must see the cancellation itself in two cases. If ctx is already canceled, the watch would react too late,
+	// because it is inactive during its first second. If the application has configured another reaction, the watch
+	// cannot replace that.
 	if ctx.Err() != nil || !closesOnCancel(o.tx.Conn()) {
 		return o.joinedTx.Commit(o.pooled.lastCallCtx.To(ctx))
 	}
@@ -103,6 +113,7 @@ func (o *ownTx) commit(ctx context.Context) error {
 // rolls back the transaction.
 func (o *ownTx) Rollback(ctx context.Context) error { return o.end(ctx, o.rollback, nil) }
 
+// rollback sends ROLLBACK. It passes ctx through lastCallCtx for the same reason as commit.
 func (o *ownTx) rollback(ctx context.Context) error {
 	return o.joinedTx.Rollback(o.pooled.lastCallCtx.To(ctx))
 }
@@ -112,7 +123,8 @@ func (o *ownTx) rollback(ctx context.Context) error {
 //
 //   - The handler has already ended the transaction, perhaps with raw SQL. end returns
 //     [uow.ErrEnded], whereas pgx would report a second COMMIT as a success.
-//   - The handler left rows open, so no statement can be sent. end returns the argument openRows.
+//   - The handler left rows open, so no statement can be sent. end returns the argument openRows, which is an
+//     error for a commit and nil for a rollback.
 func (o *ownTx) end(ctx context.Context, send func(context.Context) error, openRows error) error {
 	if o.pooled == nil {
 		return uow.ErrEnded
@@ -130,7 +142,8 @@ func (o *ownTx) end(ctx context.Context, send func(context.Context) error, openR
 		return o.watch.Explain(send(ctx))
 	}
 
-	// Close the pgx.Tx, so that a handler that kept it cannot use the connection after its release.
+	// Close the pgx.Tx, so that a handler that kept it cannot use the connection after its release. The error is
+	// irrelevant: either the transaction has already ended, or pgx closes the busy connection, which rolls back.
 	_ = o.tx.Rollback(ctx)
 
 	if endedByHandler {
@@ -143,6 +156,7 @@ func (o *ownTx) end(ctx context.Context, send func(context.Context) error, openR
 // https://www.postgresql.org/docs/current/protocol-message-formats.html
 const txStatusIdle = 'I'
 
+// mapEnded wraps pgx's error for a finished transaction in [uow.ErrEnded], by which package uow recognizes it.
 func mapEnded(err error) error {
 	if errors.Is(err, pgx.ErrTxClosed) {
 		return fmt.Errorf("%w: %w", uow.ErrEnded, err)
@@ -167,7 +181,7 @@ func addPoolerRemedy(err error) error {
 // rows adapts pgx.Rows to uow.Rows. Close also closes the pgx batch, if any.
 type rows struct {
 	pgx.Rows
-	batch pgx.BatchResults
+	batch pgx.BatchResults // set by BeginQuery, whose batch occupies the connection until it is closed
 }
 
 // Scan sets [sqlrows.Text] values directly, because pgx would plan their conversion for every query.
@@ -181,6 +195,7 @@ func (r rows) Scan(dest ...any) error {
 	}
 
 	for i, d := range dest {
+		// Any other destination or column type makes pgx scan the whole row, including the columns already set.
 		text, ok := d.(*sqlrows.Text)
 		if !ok || fields[i].DataTypeOID != pgtype.TextOID {
 			return r.Rows.Scan(dest...)

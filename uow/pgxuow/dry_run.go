@@ -14,14 +14,15 @@ import (
 
 // observedExecutor passes the calls of a dry run to the pool, or to a transaction of the pool.
 type observedExecutor struct {
-	target executor
+	target executor // the pool or the transaction that runs the calls
 
 	// observerFor returns the observer of one call. In a transaction, each call gets a new one, with its own context
 	// and call site.
 	observerFor func(context.Context) *ambient.Observer
 }
 
-// statement shows sql to the observer of the call, and returns that observer.
+// statement shows sql to the observer of the call, which may log a warning. It returns that observer, whose method
+// Result must then see the call's error. Result returns that error unchanged.
 func (o observedExecutor) statement(ctx context.Context, sql string) *ambient.Observer {
 	call := o.observerFor(ctx)
 	call.Statement(sql)
@@ -57,6 +58,8 @@ func (o observedExecutor) SendBatch(ctx context.Context, b *pgx.Batch) pgx.Batch
 	return observedBatch{BatchResults: o.target.SendBatch(ctx, b), observer: call, endTransfer: end}
 }
 
+// CopyFrom announces the copy with Transfer. In a unit of work, the copy would occupy the only connection, so the
+// observer warns about any statement that runs before the copy ends.
 func (o observedExecutor) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource) (int64, error) {
 	call := o.observerFor(ctx)
 	end := call.Transfer()
@@ -71,7 +74,7 @@ func (o observedExecutor) CopyFrom(ctx context.Context, table pgx.Identifier, co
 type observedTx struct {
 	observedExecutor
 	fallbackTx
-	beginObserver *ambient.Observer
+	beginObserver *ambient.Observer // saw Begin; warns if the unit of work succeeds without a Commit
 }
 
 // Commit commits, and warns that in a unit of work it would only release a savepoint.
@@ -112,7 +115,7 @@ func (r observedRow) Scan(dest ...any) error { return r.observer.Result(r.row.Sc
 type observedBatch struct {
 	pgx.BatchResults
 	observer    *ambient.Observer
-	endTransfer func()
+	endTransfer func() // tells the observer that the batch no longer occupies the connection
 }
 
 func (b observedBatch) Close() error {

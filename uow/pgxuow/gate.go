@@ -13,29 +13,34 @@ import (
 // Gate returns the limit on handler transactions that all units of work on the pool share. It leaves connections free
 // for handlers that also query the pool directly, which could otherwise deadlock.
 func (b beginner) Gate() *connpool.Gate {
+	// ForFixed reads the pool's size only once, because that never changes and Stat is costly.
 	return connpool.ForFixed(b.pool, func(pool *pgxpool.Pool) connpool.Stats {
 		stat := pool.Stat()
 		return connpool.Stats{
 			Size:  int(stat.MaxConns()),
 			InUse: int(stat.AcquiredConns()),
 
-			// The gate takes a growing count as evidence that the pool is exhausted. EmptyAcquireCount is unsuitable,
-			// because it also counts every new connection, so only the waits that were given up are counted.
+			// The gate takes a growing count as evidence that the pool is exhausted. CanceledAcquireCount counts only
+			// the callers that gave up waiting. EmptyAcquireCount would count every wait, but it is unsuitable, because
+			// it also grows whenever the pool opens a new connection.
 			Waits: stat.CanceledAcquireCount(),
 		}
 	})
 }
 
-// Overflow returns a pool of one connection, on which package uow renews leases while b's pool is full.
+// Overflow returns a new pool of one connection, and the function that closes it. Package uow renews leases on that
+// connection while b's pool is full, because a late renewal lets another process repeat the work.
 func (b beginner) Overflow() (uow.Beginner, func(), error) {
 	cfg := b.pool.Config()
 
-	// A pool from pgxpool.New2 has an empty configuration, and does not reveal its hooks. Those may select the schema,
-	// so a connection without them could write to other tables. Renewals then wait for the pool.
+	// A nil DialFunc identifies a pool from pgxpool.New2, which has an empty configuration and does not reveal its
+	// hooks. The hooks may select the schema, so a connection without them could write to other tables. After this
+	// error, renewals wait for b's pool.
 	if cfg.ConnConfig.DialFunc == nil {
 		return nil, nil, errors.ErrUnsupported
 	}
 
+	// cfg is a copy. Without minimums, the new pool connects only when it is used.
 	cfg.MaxConns = 1
 	cfg.MinConns = 0
 	cfg.MinIdleConns = 0

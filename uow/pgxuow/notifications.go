@@ -12,12 +12,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 )
 
-// Pool identifies the pool for package notify, which opens only one listening connection for all its units of work.
+// Pool returns the key by which package notify recognizes the pool. All units of work on one pool share a single
+// listening connection.
 func (b beginner) Pool() any { return b.pool }
 
 // ExecOnPool sends a NOTIFY for package notify, outside any transaction.
 func (b beginner) ExecOnPool(ctx context.Context, statement string) error {
-	// The mark keeps Guard from rejecting the library's own call.
+	// Separate declares the call as deliberately outside a transaction. A [Guard] on the pool could otherwise reject
+	// it.
 	_, err := b.pool.Exec(txmark.Separate(ctx), statement)
 	return err
 }
@@ -33,6 +35,8 @@ func (b beginner) Dedicated(ctx context.Context, use func(notify.Conn) error) er
 		return err
 	}
 
+	// ctx is usually canceled by now, so Close gets a separate timeout. The timeout is short, because the server may be
+	// unresponsive.
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
@@ -63,8 +67,9 @@ func (b beginner) Dedicated(ctx context.Context, use func(notify.Conn) error) er
 	return use(listening)
 }
 
-// readNotification returns the payload of the next notification, without calling the callbacks of conn.
-// After an error, the caller must close conn.
+// readNotification returns the payload of the next notification, without calling the callbacks of conn. It skips all
+// other protocol messages, except for an error. After an error, the caller must close conn, whose read deadline may
+// have expired.
 func readNotification(ctx context.Context, conn *pgconn.PgConn) (string, error) {
 	// Receive takes no context, so a deadline in the past interrupts it.
 	stop := context.AfterFunc(ctx, func() { _ = conn.Conn().SetReadDeadline(time.Now()) })

@@ -61,12 +61,17 @@ func (b beginner) Validate() error {
 	return nil
 }
 
-// Renew resets the pool unless a test query shows that the server is writable. The test avoids a
-// reset when only the caller's transaction was read-only. Connections in use are closed when they
-// are released.
+// Renew closes the pool's connections, so that the next transaction reconnects. Package uow calls it when a read-only
+// server has rejected a write: after a failover, the pool could otherwise stay connected to the former primary.
+// Connections in use are closed when they are released.
+//
+// Renew keeps the connections if a test query shows that the server is writable, because then only the caller's
+// transaction was read-only.
 func (b beginner) Renew(ctx context.Context) {
 	const query = `SELECT NOT pg_is_in_recovery() AND NOT current_setting('transaction_read_only')::boolean`
 
+	// Separate declares the call as deliberately outside a transaction. A [Guard] on the pool could otherwise reject
+	// it. The simple protocol prepares no statement, so it also works behind a pooler.
 	var writable bool
 	row := b.pool.QueryRow(txmark.Separate(ctx), query, pgx.QueryExecModeSimpleProtocol)
 	if err := row.Scan(&writable); err != nil {
@@ -88,7 +93,8 @@ func (b beginner) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, erro
 	return r.Begin(ctx)
 }
 
-// Reserve acquires a connection. The pool first pings a connection that has been idle for a while.
+// Reserve acquires a connection and stores opts on it, but does not send BEGIN yet, so that BEGIN can share a round
+// trip with the first query. The pool first pings a connection that has been idle for a while.
 func (b beginner) Reserve(ctx context.Context, opts sql.TxOptions) (uow.Reserved, error) {
 	native, err := pgxTxOptions(opts)
 	if err != nil {
@@ -104,9 +110,11 @@ func (b beginner) Reserve(ctx context.Context, opts sql.TxOptions) (uow.Reserved
 	return reservedConn{pooled}, nil
 }
 
-// Look runs a query on the pool. It takes one round trip in pgx's pooler-safe exec modes.
+// Look runs a query on the pool, outside any transaction. It takes one round trip in pgx's pooler-safe exec modes. The
+// rows hold their connection until they are read to the end or closed.
 func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows, error) {
-	// The mark keeps Guard from rejecting the library's own call.
+	// Separate declares the call as deliberately outside a transaction. A [Guard] on the pool could otherwise reject
+	// it.
 	conn, err := b.acquire(txmark.Separate(ctx))
 	if err != nil {
 		return nil, err
@@ -114,6 +122,9 @@ func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows
 
 	// The server lists this query while it runs, so the watch can tell a slow query from a half-open connection.
 	conn.watch.SetKind(halfopen.Listed)
+
+	// pgx retains the context of its last call. Release cuts the link lastCallCtx, so that the idle connection retains
+	// no message.
 	r, err := conn.Query(conn.lastCallCtx.To(ctx), query, args...)
 	if err != nil {
 		conn.Release()
@@ -132,6 +143,7 @@ func (b beginner) Adopt(tx any) (uow.Conn, error) {
 	return joinedTx{native}, nil
 }
 
+// pgxTxOptions translates the options of database/sql. PostgreSQL implements snapshot isolation as Repeatable Read.
 func pgxTxOptions(opts sql.TxOptions) (native pgx.TxOptions, err error) {
 	switch opts.Isolation {
 	case sql.LevelDefault:
@@ -154,8 +166,8 @@ func pgxTxOptions(opts sql.TxOptions) (native pgx.TxOptions, err error) {
 	return native, nil
 }
 
-// beginError returns the error for a transaction that could not begin: ctx.Err() if ctx is canceled,
-// and otherwise err, marked as a broken connection unless the server sent it.
+// beginError returns the error for a transaction that could not begin. That is ctx.Err() if ctx is canceled. Otherwise
+// it is err, marked as a broken connection unless the server or a [Guard] has rejected the call.
 func beginError(ctx context.Context, err error) error {
 	if ended := ctx.Err(); ended != nil {
 		return ended

@@ -13,8 +13,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
-// Ping pings the database through the pool, or over a temporary connection if ctx asks for that;
-// see [health.BypassPool].
+// Ping pings the database through the pool, or over a temporary connection if ctx comes from [health.BypassPool]. Only
+// a temporary connection can tell an unresponsive database from a pool whose connections are all in use.
 func (b beginner) Ping(ctx context.Context) error {
 	if health.BypassesPool(ctx) {
 		conn, err := connect(ctx, b.pool, b.pool.Config())
@@ -33,16 +33,23 @@ func (b beginner) Ping(ctx context.Context) error {
 	return b.pingThroughPool(ctx)
 }
 
+// pingThroughPool pings over a pooled connection. A watch closes that connection if it is half open, which means that
+// it accepts statements but never responds.
 func (b beginner) pingThroughPool(ctx context.Context) error {
-	// The mark keeps Guard from rejecting the library's own call.
+	// Separate declares the call as deliberately outside a transaction. A [Guard] on the pool could otherwise reject
+	// it.
 	conn, err := b.acquire(txmark.Separate(ctx))
 	if err != nil {
 		return err
 	}
 	defer conn.Release()
 
-	// A server answers a ping immediately, so the watch can treat any long delay as a half-open connection.
+	// A server answers a ping immediately. If the ping is overdue while the server responds on another connection, the
+	// watch can therefore conclude that this connection is half open.
 	conn.watch.SetKind(halfopen.Instant)
+
+	// pgx retains the context of its last call, so ctx is passed through a link that Release cuts. Explain replaces
+	// pgx's error if the watch has closed the connection.
 	return conn.watch.Explain(conn.Ping(conn.lastCallCtx.To(ctx)))
 }
 

@@ -20,9 +20,10 @@ func (r reservedConn) Release() { r.pooled.Release() }
 
 // Begin sends BEGIN. Canceling ctx afterward does not end the transaction.
 func (r reservedConn) Begin(ctx context.Context) (uow.Conn, error) {
-	// The watch detects a half-open connection, which never responds. The server answers BEGIN immediately, so any
-	// long delay proves that state. The statements that follow may be the application's and may be slow, so the watch
-	// needs more evidence for them.
+	// The watch detects a half-open connection, which never responds. The kind tells it how much evidence it needs.
+	// BEGIN is Instant: if it is overdue while the server responds on another connection, this one is half open. The
+	// application's statements that follow are Opaque: they may be slow, and the watch sees only the socket, on which
+	// consecutive statements can look like one long wait.
 	r.pooled.watch.SetKind(halfopen.Instant)
 	tx, err := r.pooled.BeginTx(ctx, r.pooled.opts)
 	r.pooled.watch.SetKind(halfopen.Opaque)
@@ -31,6 +32,7 @@ func (r reservedConn) Begin(ctx context.Context) (uow.Conn, error) {
 		return nil, beginError(ctx, r.pooled.watch.Explain(err))
 	}
 
+	// Without a batch, the statement from DeferSetup takes its own round trip.
 	c := r.pooled.began(tx)
 	if r.pooled.setup != "" {
 		if _, err := c.Exec(ctx, r.pooled.setup); err != nil {
@@ -65,6 +67,9 @@ var _, beginsInBatch = any(new(pgx.Batch)).(batchBeginner)
 
 // BeginQuery sends BEGIN and the query in one pgx batch. In exec modes that describe a statement
 // before running it, the first use on each connection costs an extra round trip.
+//
+// If BEGIN fails, BeginQuery releases the connection and returns a nil Conn. If a later statement fails, it returns the
+// open Conn with the error, and the caller must end the transaction.
 func (r reservedConn) BeginQuery(ctx context.Context, query string, args ...any) (uow.Conn, uow.Rows, error) {
 	if !beginsInBatch {
 		return r.beginThenQuery(ctx, query, args...)
@@ -79,16 +84,20 @@ func (r reservedConn) BeginQuery(ctx context.Context, query string, args ...any)
 
 	batch.Queue(query, args...)
 
+	// The query is the library's, and appears in the server's list of sessions while it runs. The watch can therefore
+	// tell a slow query from a half-open connection.
 	previous := r.pooled.watch.SetKind(halfopen.Listed)
 	defer r.pooled.watch.SetKind(previous)
 
-	// The results arrive in order: BEGIN, the setup statement if there is one, and the query.
+	// The results arrive in order: BEGIN, the setup statement if there is one, and the query. pgx retains the context
+	// of its last batch, so ctx is passed through a link that Release cuts.
 	results := r.pooled.SendBatch(r.pooled.lastBatchCtx.To(ctx), batch)
 	if _, err := results.Exec(); err != nil {
 		_ = results.Close()
 
-		// The batch also fails here if the server cannot describe the query. The connection is then
-		// intact, and BEGIN was not sent.
+		// In some exec modes, pgx has the server describe the batch's statements before it sends BEGIN. An invalid
+		// query then fails here too, although the connection is intact and outside a transaction. Send BEGIN and the
+		// query separately in that case, so that the error is reported as the query's.
 		conn := r.pooled.Conn.Conn()
 		stillIdle := !conn.IsClosed() && conn.PgConn().TxStatus() == txStatusIdle
 		if stillIdle && ctx.Err() == nil {

@@ -11,19 +11,21 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
-// watchedConn is a pooled connection that is closed if it becomes half open. It holds all the state of
-// one checkout, so that a transaction needs few allocations.
+// watchedConn is a pooled connection with a watch. The watch closes the connection if it becomes half open, which means
+// that it accepts statements but never responds. watchedConn holds all the state of one checkout, so that a transaction
+// needs few allocations.
 //
-// pgx retains the context of its last batch, and that of its last other call. An idle connection
-// therefore refers to its last watchedConn, which must not refer to a delivery after Release.
+// pgx retains the context of its last batch, and that of its last other call. A delivery's context refers to its
+// message, so an idle connection would hold a payload. Those calls therefore get lastBatchCtx or lastCallCtx, which
+// stand in for the caller's context until Release cuts them from it.
 type watchedConn struct {
 	*pgxpool.Conn
 	socket                    halfopen.SocketConn
 	watch                     *halfopen.Watch
 	lastBatchCtx, lastCallCtx ctxlink.Link
 
-	opts  pgx.TxOptions // set by Reserve
-	setup string        // set by DeferSetup
+	opts  pgx.TxOptions // for BEGIN; set by Reserve
+	setup string        // a statement to run directly after BEGIN, or ""; set by DeferSetup
 	tx    ownTx         // set by began
 }
 
@@ -34,11 +36,14 @@ func (b beginner) acquire(ctx context.Context) (*watchedConn, error) {
 		return nil, err
 	}
 	c := &watchedConn{Conn: conn, socket: halfopen.SocketConn{Socket: conn.Conn().PgConn().Conn()}}
-	c.watch = b.monitor.Watch(context.Background(), &c.socket) // pgx handles cancellations itself
+
+	// A watch uses its context only to interrupt a driver that ignores a cancellation. pgx reacts to cancellations
+	// itself, so this watch gets an empty context.
+	c.watch = b.monitor.Watch(context.Background(), &c.socket)
 	return c, nil
 }
 
-// began returns the [uow.Conn] for the transaction that has begun on c.
+// began stores the transaction that has begun on c, and returns it as a [uow.Conn]. Its Commit or Rollback releases c.
 func (c *watchedConn) began(tx pgx.Tx) *ownTx {
 	c.tx = ownTx{joinedTx: joinedTx{tx}, pooled: c, watch: c.watch}
 	return &c.tx
@@ -87,6 +92,7 @@ func (r releasingRows) Next() bool {
 	return more
 }
 
+// Err returns [halfopen.ErrUnresponsive] instead of pgx's error if the watch has closed the connection.
 func (r releasingRows) Err() error { return r.conn.watch.Explain(r.Rows.Err()) }
 
 func (r releasingRows) Close() {
@@ -101,21 +107,27 @@ func (b beginner) Monitor() *halfopen.Monitor { return b.monitor }
 // documents the methods.
 type watchedPool struct{ pool *pgxpool.Pool }
 
-// Available reports whether a checkout has no reason to wait. A connection that is still being opened is such a
-// reason, because a slow connection attempt does not show a half-open connection.
+// Available reports whether a checkout has no reason to wait. If a checkout times out anyway, package halfopen
+// concludes that it has met a half-open connection. Available is therefore false while a connection is being opened,
+// because the checkout may only be waiting for that slow attempt.
 func (p watchedPool) Available() bool {
 	stat := p.pool.Stat()
 	return stat.AcquiredConns() < stat.MaxConns() && stat.ConstructingConns() == 0
 }
 
+// Served returns the number of checkouts so far. While it grows, the pool's queue is moving, so a waiting checkout is
+// not restarted.
 func (p watchedPool) Served() int64 { return p.pool.Stat().AcquireCount() }
 
 // CloseEnded does nothing. Only lib/pq holds unresponsive connections permanently.
 func (watchedPool) CloseEnded() {}
 
-// DiscardIdle also closes the connections in use, when they are released.
+// DiscardIdle closes the idle connections after one connection was found half open, because they probably are too.
+// Reset also closes the connections in use, when they are released.
 func (p watchedPool) DiscardIdle() { p.pool.Reset() }
 
+// Direct lets package halfopen query the server over a temporary connection, because those of the pool may all be half
+// open or in use. QueryExecModeExec prepares no named statement, so it also works behind a pooler.
 func (p watchedPool) Direct(ctx context.Context, use func(halfopen.Query) error) error {
 	conn, err := connect(ctx, p.pool, p.pool.Config())
 	if err != nil {

@@ -28,6 +28,9 @@ import (
 // rejects 0.
 func Joiner(ctx context.Context) (uow.Joined, bool) {
 	tx, ok := wmsql.TxFromContext(ctx)
+
+	// The subscriber did not deliver this message. The library begins its own transaction, and passes that
+	// transaction's context to provide.
 	if !ok || tx == nil {
 		return uow.Joined{Provide: provide}, false
 	}
@@ -36,7 +39,8 @@ func Joiner(ctx context.Context) (uow.Joined, bool) {
 
 var _ uow.Joiner = Joiner
 
-// txKey is watermill-sql's private context key, found by observing which key TxFromContext reads.
+// txKey is watermill-sql's private context key. watermill-sql exports no way to set it, so KeyOf calls TxFromContext
+// with a context that records which key is read.
 var txKey = delivery.KeyOf(func(ctx context.Context) { wmsql.TxFromContext(ctx) })
 
 // provide makes TxFromContext return the unit of work's transaction, for a message that the subscriber did not deliver.

@@ -68,8 +68,8 @@ type lentTx struct {
 	endedErr error
 }
 
-// Unwrap returns the subscriber's transaction, which lets the unit of work recognize it across
-// deliveries.
+// Unwrap returns the subscriber's transaction. Each delivery gets a new lentTx, so the unit of work compares the
+// results of Unwrap to recognize messages that arrive in the same transaction.
 func (l *lentTx) Unwrap() any { return l.Tx }
 
 // checkUsable returns the reason why the handler may no longer use the transaction, or nil.
@@ -129,6 +129,8 @@ func (l *lentTx) Rollback(ctx context.Context) error {
 	return l.Tx.Rollback(ctx)
 }
 
+// Begin and the following methods pass their call on, unless checkUsable rejects it. The savepoints and rows that they
+// return are pgx's own, whose calls are not checked.
 func (l *lentTx) Begin(ctx context.Context) (pgx.Tx, error) {
 	if err := l.checkUsable(); err != nil {
 		return nil, err

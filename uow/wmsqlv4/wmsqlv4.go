@@ -49,12 +49,15 @@ func Joiner(ctx context.Context) (uow.Joined, bool) {
 		return joinPgx(ctx, tx.Tx)
 	}
 
+	// The subscriber did not deliver this message. The library begins its own transaction, and passes that
+	// transaction's context to provide.
 	return uow.Joined{Provide: provide}, false
 }
 
 var _ uow.Joiner = Joiner
 
-// txKey is watermill-sql's private context key, found by observing which key TxFromContext reads.
+// txKey is watermill-sql's private context key. watermill-sql exports no way to set it, so ContextKeyOf calls
+// TxFromContext with a context that records which key is read.
 var txKey = modapi.ContextKeyOf(func(ctx context.Context) { wmsql.TxFromContext(ctx) })
 
 // provide makes TxFromContext return the unit of work's transaction, for a message that the subscriber did not deliver.
