@@ -41,8 +41,10 @@ type dedupStatements struct {
 	//
 	// begin inserts an inbox row. find and findBatch read existing inbox rows by message ID or idempotency key.
 	// retryLeased returns a row if a delayed retry still has its lease. leaseLeft reads the time left on an inbox
-	// row's lease. fenceLedger marks inbox rows as processed, where the fence updates only inbox_stored. nameConsumer
-	// inserts the marker row of a rename or a split.
+	// row's lease. nameConsumer inserts a special inbox row that records when a consumer was renamed or split.
+	//
+	// The fence marks stored messages as processed, provided that their leases are still current. On SQLite it updates
+	// only inbox_stored, and fenceLedger then marks the same messages as processed in inbox_messages.
 	begin        statementVariants
 	find         statementVariants
 	findBatch    string
@@ -56,8 +58,9 @@ type dedupStatements struct {
 	findColumns      int
 	findBatchColumns int
 
-	// These flags report which optional statements the dialect has. keylessBatch, fenceOne and fenceRestores select
-	// faster forms of the batch insert and of the fence. guard blocks commits in a shared transaction.
+	// These flags report which optional statements the dialect has. keylessBatch is a faster batch insert for messages
+	// without idempotency keys. fenceOne is a faster fence for a single message. fenceRestores is a form of fenceOne
+	// that also restores the transaction's planner settings. guard blocks commits in a shared transaction.
 	keylessBatch  bool
 	fenceOne      bool
 	fenceRestores bool
@@ -78,6 +81,8 @@ func (v statementVariants) of(key inbox.Key) string {
 }
 
 func newSQLDedup(db *sqlrun.Runner, lockWait time.Duration, paused *pauses.Table) *sqlDedup {
+	// fence_ledger runs with the arguments of the fence before it, and accepts only the JSON list that fence takes.
+	// fence_one takes other arguments, so a dialect that has fence_ledger cannot use it.
 	sql := dedupStatements{
 		begin: statementVariants{general: "begin", keyless: db.Choose("begin_keyless", "begin")},
 		find: statementVariants{
@@ -92,7 +97,7 @@ func newSQLDedup(db *sqlrun.Runner, lockWait time.Duration, paused *pauses.Table
 		fenceLedger:      db.Choose("fence_ledger"),
 		nameConsumer:     db.Choose("name_consumer"),
 		keylessBatch:     db.Has("begin_batch_keyless"),
-		fenceOne:         db.Has("fence_one") && !db.Has("fence_ledger"), // fence_ledger takes the arguments of fence
+		fenceOne:         db.Has("fence_one") && !db.Has("fence_ledger"),
 		fenceRestores:    db.Has("fence_one_restoring"),
 		guard:            db.Has("guard", "unguard"), // guard without unguard would fail every commit
 		hasRenames:       db.Has("name_consumer"),
@@ -389,16 +394,15 @@ func (s *sqlDedup) peekState(ctx context.Context, key inbox.Key) (state, id stri
 	return state, id, err
 }
 
-// A delayed retry is stale if its delivery has lost the lease on its row. For example, another
-// replica takes over and runs the dead hook. Or a redelivery from the broker processes the message,
-// and Purge then deletes both the inbox row and the retry's row.
-// Without an inbox row, the retry would look like a new message. TryBegin therefore returns
-// inbox.InFlight for a stale retry, and the handler does not run.
+// A delayed retry is stale if its delivery has lost the lease on its row. The message may have ended
+// meanwhile and left no inbox row. For example, another replica may have run the dead hook, or a redelivery from the
+// broker may have processed the message before Purge deleted its rows. The stale retry would then look like a new
+// message. TryBegin therefore returns inbox.InFlight for it, and the handler does not run.
 
 // retryClaim returns the subscriber's lease on the message if it is being delivered from the retry queue, and nil
 // otherwise. origin identifies the calling store, and the lease of another store's subscriber does not count.
 //
-// The key of a retry has no Claim. The lease therefore comes from opts.Claims, or else from the delivery in ctx.
+// If key has no Claim, as is usual for a retry, the lease comes from opts.Claims, or else from the delivery in ctx.
 func retryClaim(ctx context.Context, origin any, key inbox.Key, opts delivery.BeginOptions) *rowClaim {
 	if key.Claim == nil {
 		key.Claim = opts.Claims[key.MessageID]

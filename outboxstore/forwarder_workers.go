@@ -23,7 +23,8 @@ type queueEntry struct {
 
 // enqueue queues rows for the workers. It starts workers only on demand, because Workers can be in
 // the hundreds and the garbage collector scans every goroutine's stack. It reports whether
-// rows must wait for a worker. If ctx is canceled while the queue is full, it releases the rows that do not fit.
+// rows must wait for a worker. The cancellation of ctx begins the shutdown. From then on, enqueue may release rows
+// instead of queuing them.
 func (r *forwarderRun) enqueue(ctx context.Context, items []*leasedItem) (busy bool) {
 	entries := r.splitIntoEntries(items)
 
@@ -39,6 +40,9 @@ func (r *forwarderRun) enqueue(ctx context.Context, items []*leasedItem) (busy b
 		case <-ctx.Done():
 			// The send can block. While all workers are stuck, the leases of queued rows can expire. The forwarder then
 			// claims more rows, but the old entries still occupy the channel.
+			//
+			// The entry stays counted in r.queuedEntries, so endEntry will not resolve the suspects. Run resolves them
+			// at the end of the shutdown.
 			r.releaseQueued(entry.rows)
 		}
 	}
@@ -76,6 +80,7 @@ func (r *forwarderRun) worker(publishing context.Context, stop context.CancelFun
 		stop()
 	}()
 
+	// publishGroup and publishLane each count their entry with beginEntry and endEntry.
 	for entry := range r.queue {
 		if entry.isGroup {
 			r.publishGroup(publishing, entry.rows)
@@ -91,11 +96,11 @@ func (r *forwarderRun) worker(publishing context.Context, stop context.CancelFun
 	returned = true
 }
 
-// publishLane publishes rows one at a time, in order, and stops at the first failure. The rows share an
-// ordering key, unless there is only one or [forwarderRun.deprioritize] has merged them.
+// publishLane publishes rows one at a time, in order, and stops at the first failure. The rows are a
+// lane, a single row without an ordering key, or the entries that [forwarderRun.deprioritize] has merged.
 //
-// During a shutdown or a broker outage, it releases the remaining rows. After a failure, publishFirst has already
-// taken charge of them.
+// During a shutdown or a broker outage, it releases the remaining rows. If a row fails, publishFirst withholds the
+// rows behind it, so publishLane only returns.
 func (r *forwarderRun) publishLane(publishing context.Context, lane []*leasedItem) {
 	r.beginEntry()
 	defer r.endEntry()

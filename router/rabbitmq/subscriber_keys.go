@@ -110,8 +110,9 @@ func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unreadable *de
 	// starts, so that the lane has the order in which the broker has delivered the messages.
 	turn, leave := c.lanes.Join(k.key)
 	go func() {
-		// A message can leave its lane unsettled only after the consumer is halted. Its successors
-		// then do not start either, so the order holds.
+		// A message leaves its lane unsettled only if the consumer is halted or the subscription is ending. The
+		// consumer halts before it closes c.channelGone, so that case is included. deliverOnce starts no successor in
+		// either state, so the order holds.
 		defer c.detach(k)
 		defer leave()
 		defer msg.Nack() // the template: ends a wait in awaitRescued
@@ -218,8 +219,8 @@ func (c *consumer) handleFailure(k *keyedMessage) (again bool) {
 		return false
 	}
 
-	// The subscription is ending, so the message is not delivered again despite this result. It stays unacked, and the
-	// channel's close requeues it in order.
+	// While the subscription is ending, the message must stay unacked, so that the channel's close requeues it in order.
+	// The result true only says that it has not been rejected: deliverOnce delivers nothing in this state.
 	if c.isEnding() {
 		return true
 	}
@@ -233,7 +234,8 @@ func (c *consumer) handleFailure(k *keyedMessage) (again bool) {
 	// The failures have used up the delivery limit, and the router cannot store the message. Return it to the
 	// broker, which counts the failure and may have a dead-letter exchange from a policy. If the message stayed
 	// here, it would block its key until a consumer timeout closed the channel. Each such close counts as a
-	// delivery of all prefetched messages, so the broker would finally drop those too.
+	// delivery of all prefetched messages, so the broker would finally drop those too. Later messages with the key can
+	// overtake the returned one.
 	if exhausted && !c.mustStore(k) {
 		c.acks.reject(k.tag, requeue)
 		return false

@@ -29,26 +29,27 @@ const (
 var limitNames = [...]string{totalRunning: "running", totalRate: "rate", tenantRunning: "tenant_running", tenantRate: "tenant_rate"}
 
 const (
-	// claimGap is the time for which a throttled gate collects starts and new messages for one claim.
+	// claimGap is the time for which a gate lets tokens and new messages accumulate, so that one claim starts several
+	// messages.
 	claimGap = 50 * time.Millisecond
 	// emptyReadDelay is added to the delay before a search continues, once for each tenant whose rows the search has
-	// read without finding one that can start.
+	// read without finding one that can start. Reads that find nothing thus become less frequent.
 	emptyReadDelay = 20 * time.Millisecond
-	// takeoverTime is the time within which a replica uses the starts and slots that another has left unused.
+	// takeoverTime is the time within which a replica uses the tokens and slots that another has left unused.
 	takeoverTime = time.Second
-	// maxWait is the longest time between the claims of a throttled gate, so that it notices changed rules.
+	// maxWait is the longest time between claims while messages wait, so that the gate notices changed rules.
 	maxWait = 5 * time.Second
 )
 
 // outcome describes why a claim did not start more messages. [outcome.pace] turns it into the time of the next claim.
 type outcome struct {
 	reached [len(limitNames)]bool // by limit
-	// refill is the time until a reached rate allows one start, or 0 if no rate is reached. gather is the time for
-	// which the gate really waits. It is at least refill, and up to claimGap if the burst has room for more tokens.
+	// refill is the time until a reached rate has one token, or 0 if the gate waits for no rate. gather is the time for
+	// which the gate lets tokens accumulate. It is at least refill, and up to claimGap if the burst has room for more.
 	refill, gather time.Duration
 	// standby is added to gather while another replica's free workers can use all tokens of the reached rates.
 	standby time.Duration
-	// resume is the delay before the search continues, if it is unfinished.
+	// resume is the delay before the next claim if unfinished is true. If it is 0, that claim follows immediately.
 	resume     time.Duration
 	unfinished bool // a tenant may have a message that no limit holds back
 	seeking    bool // a total limit is reached, and the tenant with the next turn is still unknown
@@ -103,7 +104,7 @@ func outcomeOf(s *tenantSearch) (o outcome) {
 	}
 
 	// While a total limit is reached, nothing can start, but further claims can already find the tenant whose turn
-	// is next. That is worthwhile only if recent searches have started messages.
+	// is next. If recent searches have started nothing, these claims would probably lock the consumer's row in vain.
 	o.seeking = s.partial && !s.foundNext && s.total.room() == 0 && s.productive
 
 	// s.startedAt is the time of the consumer's last start as this gate's previous claim saw it, and s.row.startedAt
@@ -111,8 +112,8 @@ func outcomeOf(s *tenantSearch) (o outcome) {
 	// add empty claims. This gate then stands by: it delays its claim for as long as the other replica's spare workers
 	// can use the rate.
 	//
-	// The gate that started last never stands by. Neither does the gate of the retry queue, because the main queue,
-	// that of accepted messages, would then take every token.
+	// The gate that has started the latest message never stands by. Neither does the gate of the retry queue, because
+	// the main queue, that of accepted messages, would then take every token.
 	overtaken := s.total.started == 0 && s.row.startedAt != s.startedAt
 	if overtaken && reachedRate > 0 && s.isMain() {
 		seconds := min(float64(s.row.spareWorkers)/reachedRate, takeoverTime.Seconds())
