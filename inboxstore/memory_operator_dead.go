@@ -57,6 +57,8 @@ func (m *Memory) ReadDead(_ context.Context, seq int64) (DeadRow, error) {
 	return m.operator.readDead(seq)
 }
 
+// readDead returns the dead row with the number seq. It returns ErrNoRow if that row is missing or out of date; see
+// [memoryOperator.deadRows].
 func (o *memoryOperator) readDead(seq int64) (DeadRow, error) {
 	rows := o.deadRows(func(d *memoryDead) bool { return d.seq == seq })
 	if len(rows) == 0 {

@@ -140,6 +140,7 @@ func (r changeRequest) changed(state inbox.State) inbox.ChangeResult {
 	return inbox.ChangeResult{InTime: true, State: state}
 }
 
+// wrap adds the name of the operation, "cancel" or "reschedule", to err.
 func (r changeRequest) wrap(err error) error {
 	if r.cancel {
 		return wrap("cancel", err)

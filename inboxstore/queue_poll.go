@@ -220,6 +220,7 @@ func (p *poller) update(change func([]*polledQueue) []*polledQueue) int {
 	return len(p.queues)
 }
 
+// snapshot returns a copy of the list of polled queues. The caller must not hold p.mu.
 func (p *poller) snapshot() []*polledQueue {
 	p.mu.Lock()
 	defer p.mu.Unlock()

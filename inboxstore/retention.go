@@ -44,14 +44,18 @@ func (r Retention) failures() time.Duration {
 
 // sqlRetention deletes the rows whose retention has expired.
 type sqlRetention struct {
-	db         *sqlrun.Runner
-	sql        purgeStatements
-	dedup      *sqlDedup
-	marks      *optional.Feature // records which messages are canceled or erased
-	expiries   *expiries         // counts each message's expired leases
-	history    *activity.History
-	series     purge.Series     // where the next chunk of each kind starts
-	sweeper    optional.Sweeper // deletes the marks of deleted rows
+	db       *sqlrun.Runner
+	sql      purgeStatements
+	dedup    *sqlDedup
+	marks    *optional.Feature // records which messages are canceled or erased
+	expiries *expiries         // counts each message's expired leases
+	history  *activity.History
+	series   purge.Series     // where the next chunk of each kind starts
+	sweeper  optional.Sweeper // deletes the marks of deleted rows
+
+	// protection caches the keys of the protected inbox rows. An inbox row is protected if a stored message with
+	// another ID is deduplicated by it, for example after a middleware has changed that message's ID. Such a row must
+	// outlive its retention, or a replay of the message could repeat the handler or the dead hook.
 	protection protectedKeyCache
 }
 
@@ -189,7 +193,8 @@ func (s *sqlRetention) purgeProcessed(ctx context.Context, c *purge.Chunk) (int6
 		return 0, err
 	}
 
-	// A stored message with another ID may still need some of the deleted rows, so those are inserted again.
+	// A deleted row is protected if a stored message with another ID still needs it to be recognized as a duplicate.
+	// The statement that deletes the rows cannot see that, so the protected ones are inserted again.
 	last := len(keys) < c.Limit
 	if err := s.restoreProtected(ctx, keys, last); err != nil {
 		return 0, err

@@ -181,6 +181,7 @@ func (s *Store) Forget(ctx context.Context, consumer, messageID string) error {
 	return s.retries.failures.forget(ctx, consumer, messageID)
 }
 
+// forget deletes the failure count of a message.
 func (s *sqlFailures) forget(ctx context.Context, consumer, messageID string) error {
 	_, err := s.db.OwnExec(ctx, "forget", consumer, messageID)
 	return wrap("reset failure count", err)
@@ -250,6 +251,7 @@ func (s *sqlFailures) count(ctx context.Context, key inbox.Key) (n int, err erro
 	return n, err
 }
 
+// selectCount is readCount for a dialect with the statement failure_count. It returns 0 if the message has no count.
 func (s *sqlFailures) selectCount(ctx context.Context, key inbox.Key) (n int, err error) {
 	_, err = s.db.Row(ctx, "failure_count", []any{key.Consumer, key.MessageID}, &n)
 	return n, err

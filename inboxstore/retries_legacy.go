@@ -35,22 +35,28 @@ type copyingTransitions struct {
 	takeRow, describeDead string
 }
 
+// findRetryingOrDead never finds a row, because the dialect cannot look one up.
 func (*copyingTransitions) findRetryingOrDead(context.Context, *record) (seq int64, state string, err error) {
 	return 0, "", nil
 }
 
+// compare reads no earlier row, and always lets the caller store the record.
 func (*copyingTransitions) compare(context.Context, *record, textFunc) (*record, ident.Verdict, error) {
 	return nil, ident.Replace, nil
 }
 
+// isNew always returns false, because the dialect cannot show that a message has no stored row.
 func (*copyingTransitions) isNew(context.Context, *record) (bool, error) { return false, nil }
 
+// readKnown never returns a stored row, because the dialect cannot read one.
 func (*copyingTransitions) readKnown(context.Context, *record) (*record, error) { return nil, nil }
 
+// neverFailed always returns false, because the dialect cannot read the row's last error.
 func (*copyingTransitions) neverFailed(context.Context, *rowClaim) (bool, error) { return false, nil }
 
 func (*copyingTransitions) hasBulk(int) bool { return false }
 
+// giveUpMany changes no row. It returns all of seqs in rest, for the caller to give up individually.
 func (*copyingTransitions) giveUpMany(
 	_ context.Context,
 	seqs []int64,
@@ -59,8 +65,10 @@ func (*copyingTransitions) giveUpMany(
 	return nil, seqs, nil
 }
 
+// keepRemainder does nothing, so the remainder of a split message is not stored.
 func (*copyingTransitions) keepRemainder(context.Context, *record, time.Duration) error { return nil }
 
+// buryRejected is unsupported, so a row that cannot be decoded is not marked as dead.
 func (*copyingTransitions) buryRejected(context.Context, outboxstore.Rejection) error {
 	return errors.ErrUnsupported
 }
@@ -86,6 +94,7 @@ func (s *copyingTransitions) buryFromBroker(ctx context.Context, _ *rowClaim, fa
 	return s.rows.insertDead(ctx, failed, text)
 }
 
+// replay replays the dead rows as if Accept had stored their messages.
 func (s *copyingTransitions) replay(ctx context.Context, seqs []int64) (consumers []string, err error) {
 	return s.rows.replayAccepted(ctx, seqs...)
 }

@@ -134,6 +134,7 @@ func nullable(text string) any {
 // lockTimeout formats d as the lock timeout argument of a statement.
 func lockTimeout(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) + "ms" }
 
+// deref returns *s, or "" if s is nil.
 func deref(s *string) string {
 	if s == nil {
 		return ""

@@ -171,10 +171,11 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 		run.start()
 	}
 
-	// Once this delivery has ended, result may have learned that starts need no statement. The deferred call then lifts
-	// the limit on concurrent starts; see firstStarts.
 	acked := d.awaitAck(ctx, msg)
 	started := run.end()
+
+	// Closing answered lifts the limit on concurrent starts; see firstStarts. It is deferred because result must run
+	// first: result can learn that starts need no statement, and the waiting deliveries then skip that statement.
 	defer d.firstAnswer.Do(func() { close(d.answered) })
 
 	return d.result(ctx, held, row, acked, started)
@@ -193,6 +194,9 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 func (d *deliverer) result(ctx context.Context, held *rowClaim, row outboxstore.Claimed, acked, started bool) error {
 	state := held.state
 
+	// A claim is settled once its outcome is stored. It has transitioned if that outcome is a failure, which Postpone or
+	// Bury has stored. Every transitioned claim is also settled, so this case must precede the ack: acknowledged would
+	// report the failed message as completed.
 	switch {
 	case held.hasTransitioned():
 		return errFailed
@@ -272,10 +276,17 @@ func (d *deliverer) prepare(
 	held.state = state
 	d.source.hold(held)
 
-	// Middlewares can change msg in place, so the snapshot must not share its payload or metadata.
+	// Middlewares can change msg in place, so the snapshot must not share its payload or metadata. msg is the
+	// forwarder's copy of e.Message, which middlewares never see, so the snapshot can use e.Message without copying.
+	//
+	// An empty payload has no bytes to change, and is taken from msg: database drivers do not distinguish nil from
+	// empty, and Decode has restored that difference only in msg.
 	if len(msg.Payload) > 0 {
-		state.Original.Payload = e.Message.Payload // msg has a copy
+		state.Original.Payload = e.Message.Payload
 	}
+
+	// The metadata of e.Message serves too, unless that of msg differs: Decode removes the library's header, and the
+	// forwarder can add entries such as the content type. Only then is a clone needed.
 	if !maps.Equal(msg.Metadata, e.Message.Metadata) {
 		state.Original.Metadata = maps.Clone(msg.Metadata)
 	}
@@ -286,6 +297,8 @@ func (d *deliverer) prepare(
 	// as inherited, so that publishing the message does not reuse it. A broker's message gets no envelope, because it
 	// had none on its first delivery.
 	if !origin.Broker {
+		// Options hold neither field, because outboxstore.FromMessage fills in both from its arguments. Message must
+		// also be nil so that the options do not keep the message alive.
 		e.Topic = ""
 		e.Message = nil
 		delivery.SetRowOptions(msg, delivery.Options{Envelope: e, KeyInherited: e.IdempotencyKey != ""})
@@ -324,9 +337,15 @@ func (d *deliverer) awaitAck(ctx context.Context, msg *message.Message) (acked b
 }
 
 // acknowledged handles the ack of a message that the inbox delivered. If a middleware acked it
-// although the handler failed, the message is marked as dead, unless it has only waited. A nil result
-// tells the caller to complete the message: mark its row as processed or, in the retry queue, delete it.
+// although the handler failed, the message is marked as dead. A nil result tells the caller to
+// complete the message: mark its row as processed or, in the retry queue, delete it.
+//
+// The exception is a message that has only waited: a broker's message that was stored before its handler ran, as
+// during a pause, and had not failed before this delivery. It is deleted instead of marked as dead, because an ack to
+// the broker would have dropped it too.
 func (d *deliverer) acknowledged(held *rowClaim, state *delivery.Delivery, row outboxstore.Claimed) error {
+	// The outcome is already stored, for example by the handler's transaction. isSettled is also true for a failure
+	// that Postpone or Bury has stored (hasTransitioned), but result has handled that case.
 	if held.isSettled() {
 		return nil
 	}

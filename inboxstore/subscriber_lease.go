@@ -148,6 +148,8 @@ func (c *rowClaim) endTransaction(settled bool) {
 	}
 }
 
+// isSettled reports whether the subscriber has nothing left to write for this delivery, because its outcome is stored
+// or the row no longer belongs to it. It is true whenever [rowClaim.hasTransitioned] is.
 func (c *rowClaim) isSettled() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -162,6 +164,8 @@ func (c *rowClaim) transitioned() {
 	c.progress = claimTransitioned
 }
 
+// hasTransitioned reports whether Postpone or Bury has stored the failed message as retrying or dead. Such a claim is
+// also settled, but a claim that was settled in another way, such as by the handler's commit, has not transitioned.
 func (c *rowClaim) hasTransitioned() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

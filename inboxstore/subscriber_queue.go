@@ -27,6 +27,7 @@ type trackedQueue struct {
 	until  time.Time                       // the earliest expiry of the leases that are not in claims yet
 }
 
+// newSource wraps queue in a trackedQueue. retries can be nil.
 func newSource(store *components, queue outboxstore.Source, retries *retryListener) *trackedQueue {
 	return &trackedQueue{Source: queue, store: store, retries: retries, claims: map[outboxstore.Lease]*rowClaim{}}
 }

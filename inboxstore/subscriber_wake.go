@@ -84,6 +84,7 @@ func (ls *listeners) add(l *retryListener) (remove func()) {
 	}
 }
 
+// of returns the consumer's listeners in a new slice. The caller must not hold ls.mu.
 func (ls *listeners) of(consumer string) []*retryListener {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

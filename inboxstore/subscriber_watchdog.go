@@ -105,6 +105,7 @@ func (r *watchedRun) report() {
 	}
 }
 
+// log reports that the delivery has exceeded SubscriberConfig.HandleTimeout.
 func (r *watchedRun) log() {
 	logHandleTimeoutExceeded.Log(r.logger, fmt.Errorf("the delivery did not finish within %s", r.timeout),
 		watermill.LogFields{

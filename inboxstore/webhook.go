@@ -292,6 +292,7 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 
 var errChanged = errors.New("another event with this ID and a different body was already accepted")
 
+// respond writes a plain-text response, and ignores write errors.
 func respond(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("X-Content-Type-Options", "nosniff")

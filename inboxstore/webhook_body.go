@@ -196,6 +196,7 @@ func isJSONDocument(content []byte) bool {
 	return json.Valid(content) && (content[0] == '{' || content[0] == '[')
 }
 
+// declaresJSON reports whether the request's media type is application/json or ends in +json. It does not read the body.
 func declaresJSON(r *http.Request) bool {
 	mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	return mediaType == "application/json" || strings.HasSuffix(mediaType, "+json")
