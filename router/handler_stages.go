@@ -40,8 +40,13 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		Requeue:     p.transport.Requeue,
 		CustomID:    p.spec.cfg.MessageID != nil,
 		Redelivered: p.spec.cfg.Redelivered,
-		// A message that is held for a backoff is nacked at the hold limit, and waits for the rest at its next
-		// delivery. Where a nack can remove a message from its queue, every nack must therefore be a requeue.
+		// Discards means that a plain nack may lose the message, so every nack must be a requeue, with or without a
+		// backoff.
+		//
+		// nackDiscards is wider: it is also true if a nack moves the message to the broker's dead-letter queue. That
+		// is acceptable if the router does not back off, because the broker then handles failed messages. If the
+		// router backs off, it nacks a held message at the hold limit, and the next delivery waits out the rest of
+		// the backoff. That nack must be a requeue, or the message would be dead-lettered before its retry.
 		RequeueAll:  p.transport.Discards || (p.backsOff() && p.nackDiscards()),
 		Telemetry:   middleware.Telemetry(inboxConfig),
 		Interrupted: middleware.Interrupted,
@@ -143,12 +148,15 @@ func (h *handler) guardOutput(decorated *message.Publisher) {
 		// The outbox takes the handler's messages, and no middleware can add any.
 
 	case !isNoPublisher(*decorated):
-		// A decorator may publish or consume the messages, so only the result of Publish shows the problem.
+		// *decorated is neither nil nor the bare placeholder for a missing publisher. Typically, a decorator has
+		// wrapped the placeholder, or the handler was added to Watermill's router directly, with its own publisher.
+		// Either may publish or consume the messages, so only the result of Publish shows the problem.
 		s.Unpublishable = new(pipeline.Unpublishable)
 		*decorated = s.Unpublishable.Watch(*decorated, p.spec.publisher)
 
 	case s.Application.None:
-		// Nothing can consume the messages, so the delivery can fail before its commit.
+		// There is no publisher, decorator or middleware that could consume the messages, so the delivery can fail
+		// before its commit.
 		s.RefuseOutput = pipeline.RejectUnpublishable
 
 	default:
@@ -338,11 +346,17 @@ func (h *handler) attemptsConfig() middleware.AttemptsConfig {
 		OnDead:      middleware.DeadHook(h.DeadHook()),
 	}
 
+	// A message whose dead hook has failed must wait until the hook can run again. It needs the retry queue for that
+	// if all of these are true:
+	//   - The handler has a dead hook.
+	//   - The broker dead-letters nacked messages (failBroker). A message that waits unacked is nacked at the hold
+	//     limit, which would remove it before the hook has succeeded.
+	//   - The router delivers stored messages to this handler (receivesStored). Otherwise, the message would not
+	//     return from the retry queue.
 	if cfg.OnDead != nil && h.plan.onBackoff == failBroker && h.plan.receivesStored {
-		// Failed messages are nacked here, and the broker dead-letters them. If the dead hook fails, that nack
-		// would remove the message before the hook can run again. A closed Crowded channel moves a waiting message
-		// to the retry queue instead. This policy has no backoff, so a message waits only after a failure of the
-		// hook.
+		// With alwaysCrowded, a message that would wait unacked moves to the retry queue immediately. Other failures
+		// are still left to the broker: the policy for its messages has no backoff, so they wait only after a
+		// failure of the hook.
 		cfg.Retry = func(msg *message.Message) middleware.RetryPolicy {
 			policy := h.retryPolicy(msg)
 			policy.Crowded = alwaysCrowded

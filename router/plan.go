@@ -257,16 +257,17 @@ func (p *plan) overridesBroker() bool {
 	return p.inbox && (wantsDelayedRetries || wantsOrder)
 }
 
-// nackDiscards reports whether a nack can remove a message from its queue.
+// nackDiscards reports whether a plain nack can remove a message from its queue, either by dead-lettering it or by
+// losing it. p.transport.Discards covers only the loss.
 func (p *plan) nackDiscards() bool { return p.transport.NackRemoves() }
 
 // backsOff reports whether the router can delay the retry of a failed message, by keeping it
 // unacked or storing it in the retry queue. Otherwise the message is nacked immediately.
 func (p *plan) backsOff() bool { return p.onBackoff != failNack && p.onBackoff != failBroker }
 
-// alwaysCrowded is a closed channel for RetryPolicy.Crowded. It tells the retry middleware that
-// other messages are always waiting, so that a failed message that cannot be moved to the retry
-// queue is nacked instead of staying unacked during its backoff.
+// alwaysCrowded is a closed channel for RetryPolicy.Crowded. It tells the Attempts middleware that other messages are
+// always waiting, so a failed message moves to the retry queue immediately instead of staying unacked during its
+// backoff. If the retry queue fails to take the message, the message stays unacked after all.
 var alwaysCrowded = func() chan struct{} {
 	c := make(chan struct{})
 	close(c)

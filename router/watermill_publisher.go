@@ -63,6 +63,8 @@ func (noPublisher) Close() error { return nil }
 // String returns Watermill's name for a nil publisher.
 func (noPublisher) String() string { return "<nil>" }
 
+// isNoPublisher reports whether publisher is nil or the [noPublisher] placeholder. It does not unwrap publisher, so it
+// returns false for a placeholder that a decorator has wrapped.
 func isNoPublisher(publisher message.Publisher) bool {
 	_, none := publisher.(noPublisher)
 	return none || publisher == nil

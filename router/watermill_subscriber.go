@@ -30,6 +30,7 @@ func configure(s message.Subscriber, describe func(*handlerSpec)) *configuredSub
 	return &configuredSubscriber{Wrapper: transport.Wrapper{Subscriber: s}, describe: describe}
 }
 
+// isConfigured reports whether s itself is a [configuredSubscriber], the wrapper that carries a handler's settings.
 func isConfigured(s message.Subscriber) bool {
 	_, ok := s.(*configuredSubscriber)
 	return ok

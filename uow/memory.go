@@ -23,6 +23,7 @@ var memoryDialect = dialect.Dialect{
 	Classify:   func(error) dialect.Class { return dialect.Other },
 }
 
+// memoryBeginner begins the transactions of an in-memory unit of work, which cannot run SQL.
 type memoryBeginner struct{}
 
 func (memoryBeginner) Validate() error            { return nil }
@@ -57,6 +58,7 @@ func (c *memoryConn) Query(context.Context, string, ...any) (Rows, error) {
 func (c *memoryConn) Commit(context.Context) error   { return c.finish() }
 func (c *memoryConn) Rollback(context.Context) error { return c.finish() }
 
+// finish marks the transaction as ended. It returns [ErrEnded] if the transaction has already ended.
 func (c *memoryConn) finish() error {
 	if c.ended {
 		return ErrEnded

@@ -191,6 +191,7 @@ func (s *statementCache) look(ctx context.Context, query string, args []any) (Ro
 	return releasingRows{Rows: rows, release: release}, nil
 }
 
+// hasPendingWork reports whether any statement is waiting to be prepared or closed. It locks s.mu.
 func (s *statementCache) hasPendingWork() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

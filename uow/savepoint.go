@@ -116,6 +116,7 @@ func (sp savepoint) abort(ctx context.Context, cause error) error {
 	return cause
 }
 
+// release removes the savepoint, and keeps its writes in the enclosing transaction.
 func (sp savepoint) release(ctx context.Context) error {
 	if sp.inSession != nil {
 		return sp.inSession.Release(ctx)

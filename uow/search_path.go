@@ -331,4 +331,5 @@ func (l *qualifyingConn) Query(ctx context.Context, query string, args ...any) (
 	return rows, err
 }
 
+// quoted returns name as a quoted SQL identifier. It escapes nothing, so name must not contain a double quote.
 func quoted(name string) string { return `"` + name + `"` }

@@ -73,6 +73,7 @@ func SQLX(db *sqlx.DB, opts ...SQLOption) Beginner {
 	return b
 }
 
+// fromSQLX converts the result of BeginTxx. It returns the underlying *sql.Tx, and tx as the native transaction.
 func fromSQLX(tx *sqlx.Tx, err error) (*sql.Tx, any, error) {
 	if err != nil {
 		return nil, nil, err
@@ -295,6 +296,7 @@ func (b stdBeginner) Look(ctx context.Context, query string, args ...any) (Rows,
 	return rows, err
 }
 
+// lookUnprepared runs a query outside a transaction, without using the cache of prepared statements.
 func (b stdBeginner) lookUnprepared(ctx context.Context, query string, args []any) (Rows, error) {
 	if b.pool != nil {
 		return b.pool.query(ctx, query, args)
@@ -302,6 +304,7 @@ func (b stdBeginner) lookUnprepared(ctx context.Context, query string, args []an
 	return stdRows(b.db.QueryContext(ctx, query, args...))
 }
 
+// stdRows converts the result of a database/sql query to [Rows], and passes its error through [mapEnded].
 func stdRows(rows *sql.Rows, err error) (Rows, error) {
 	if err != nil {
 		return nil, mapEnded(err) // a nil *sql.Rows would be a non-nil Rows

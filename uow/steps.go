@@ -212,6 +212,7 @@ func (c stepwiseConn) execStep(ctx context.Context, step dialect.Step, args []an
 	return n, err
 }
 
+// queryStep runs one step of a statement and returns its rows. args are the arguments of the whole statement.
 func (c stepwiseConn) queryStep(ctx context.Context, step dialect.Step, args []any) (Rows, error) {
 	picked, err := stepArgs(step, args)
 	if err != nil {

@@ -208,6 +208,7 @@ func (w *UnitOfWork) Look(ctx context.Context, query string, args ...any) (Rows,
 // Option configures one call of [UnitOfWork.Do].
 type Option func(*options)
 
+// options holds the settings of one call of [UnitOfWork.Do]. Each [Option] modifies it.
 type options struct {
 	retries      int
 	isolation    sql.IsolationLevel

@@ -117,6 +117,7 @@ func rejectsBatch(err error) bool {
 	)
 }
 
+// isClassified reports whether err already matches outboxstore's ErrRejected, ErrBusy or ErrUnavailable.
 func isClassified(err error) bool {
 	return matchesAny(err, outboxstore.ErrRejected, outboxstore.ErrBusy, outboxstore.ErrUnavailable)
 }

@@ -239,6 +239,7 @@ func (s *Subscriber) TransportProperties(string) transport.Properties {
 	}
 }
 
+// inFlight returns the in-flight limit: SubscriberConfig.InFlight, or its default.
 func (s *Subscriber) inFlight() int { return cmp.Or(s.cfg.InFlight, defaultInFlight) }
 
 // WithInFlight returns a subscriber like s with an in-flight limit of n. router.Parallel calls it.

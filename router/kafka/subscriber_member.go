@@ -75,6 +75,7 @@ type assignment struct {
 // topicID distinguishes a recreated topic from its predecessor. Before Kafka 3.1, it is zero in fetches.
 type topicID [16]byte
 
+// isKnown reports whether id is set. The zero ID does not identify a topic.
 func (id topicID) isKnown() bool { return id != topicID{} }
 
 // join creates a member with a new client, which joins the group in the background, and stores it in q.member. The

@@ -110,6 +110,8 @@ func newScheduler(inFlight int) *scheduler {
 	}
 }
 
+// newPartition returns the state of a newly assigned partition. The contexts of its messages derive from ctx. setFull
+// is called with true to stop fetching the partition, and with false to resume.
 func newPartition(ctx context.Context, setFull func(bool)) *partition {
 	p := &partition{
 		stopped: make(chan struct{}),
@@ -121,6 +123,7 @@ func newPartition(ctx context.Context, setFull func(bool)) *partition {
 	return p
 }
 
+// isStopped reports whether the partition may start no further record. Records that have started may still be running.
 func (p *partition) isStopped() bool { return isClosed(p.stopped) }
 
 // needsRecords reports whether the handlers are about to run out of records.
@@ -179,6 +182,7 @@ func (s *scheduler) add(p *partition, records []*record, next kgo.EpochOffset) {
 	}
 }
 
+// maxRecords returns the number of unfinished records at which a partition is no longer fetched.
 func (s *scheduler) maxRecords() int { return maxPartitionRecords + 4*s.inFlight }
 
 // seek records that fetching continues at next, and lowers the positions of any unfinished records beyond it; see
@@ -332,8 +336,10 @@ func (s *scheduler) enqueue(r *record) {
 	}
 }
 
+// canStart reports whether an in-flight slot is free and a record is waiting for one. The caller holds s.mu.
 func (s *scheduler) canStart() bool { return s.running < s.inFlight && len(s.ready) > 0 }
 
+// signalStartable signals s.startable if a record can start. The caller holds s.mu.
 func (s *scheduler) signalStartable() {
 	if s.canStart() {
 		signal(s.startable)

@@ -12,6 +12,7 @@ type recordList struct {
 	len            int
 }
 
+// push adds r as the newest record of the list.
 func (l *recordList) push(r *record) {
 	r.older = l.newest
 	if r.older == nil {
@@ -23,6 +24,7 @@ func (l *recordList) push(r *record) {
 	l.len++
 }
 
+// remove unlinks r, which must be in the list.
 func (l *recordList) remove(r *record) {
 	if r.older == nil {
 		l.oldest = r.newer

@@ -28,6 +28,7 @@ type Marshaler struct {
 
 var _ wmamqp.Marshaler = Marshaler{}
 
+// uuidHeader returns the name of the header that holds a message's UUID: m.UUIDHeader, or watermill-amqp's default.
 func (m Marshaler) uuidHeader() string {
 	if m.UUIDHeader != "" {
 		return m.UUIDHeader

@@ -87,6 +87,7 @@ func (r row) String() string {
 	return fmt.Sprintf("the message %q of consumer %q", r.messageID, rowformat.Consumer(r.queue))
 }
 
+// sql returns the SQL for times in the database's dialect.
 func (t tables) sql() timeSQL { return timeSQLOf[t.work.Dialect().Name] }
 
 // read returns the database's time and the unfinished rows, which are those that wait for a claim or are leased. It

@@ -71,6 +71,8 @@ func (s *savepoint) Commit() error {
 	return nil
 }
 
+// release runs RELEASE SAVEPOINT, which keeps the savepoint's writes in the enclosing transaction. If s.ctx is done,
+// release returns its error and sends nothing.
 func (s *savepoint) release() error {
 	if err := s.ctx.Err(); err != nil {
 		return err

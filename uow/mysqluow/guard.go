@@ -22,6 +22,7 @@ import (
 // transaction, for example because of a deadlock. The returned error also wraps the server's error.
 var ErrRolledBack error = rolledBackError{}
 
+// rolledBackError is the type of [ErrRolledBack].
 type rolledBackError struct{}
 
 func (rolledBackError) Error() string {

@@ -170,6 +170,8 @@ func (c *Cron) computeValues() {
 	}
 }
 
+// fieldError reports that text is invalid in a field of a cron expression. field is an index into fieldSpecs. The
+// error's text has no subject; it starts with "has".
 func fieldError(field int, text string) error {
 	f := fieldSpecs[field]
 	return fmt.Errorf("has the invalid %s %q; use *, values from %d to %d, ascending ranges, lists and steps within that range",

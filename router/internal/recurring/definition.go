@@ -56,6 +56,7 @@ func (s *Schedule) definition() definition {
 	return d
 }
 
+// digest returns the first 16 bytes of the SHA-256 hash of data, in hexadecimal.
 func digest(data []byte) string {
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:16])

@@ -41,6 +41,7 @@ type Handler interface {
 	KeepsOrder() bool
 }
 
+// key is the context key of a [Register].
 type key struct{}
 
 // With returns a context that carries register, for the router's call of Subscribe.
