@@ -173,6 +173,7 @@ func (n Names) rewrite(sql string, quote func(string) string) string {
 	return out.String() + sql[copied:]
 }
 
+// quote returns name as a double-quoted SQL identifier.
 func quote(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
 
 // clip truncates user-supplied text for use in an error message.

@@ -150,6 +150,7 @@ func (f Finding) reason() string {
 
 func formatTime(at time.Time) string { return at.UTC().Format(time.RFC3339) }
 
+// formatAttempts returns "once" or "n times", to follow a verb such as "failed".
 func formatAttempts(n int) string {
 	if n == 1 {
 		return "once"

@@ -36,6 +36,7 @@ func (f *Firsts) Of(messageID string) First {
 	return f.byMessageID[messageID]
 }
 
+// firstsKey is the context key for a *Firsts.
 type firstsKey struct{}
 
 // firstsContext holds the context and its Firsts in one allocation, because every delivery creates

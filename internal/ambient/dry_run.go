@@ -65,6 +65,7 @@ func (o *Observer) Inside(ctx context.Context) *Observer {
 	return &Observer{ctx: ctx, unit: o.unit, log: o.log, site: introspect.CallSite(), inTx: true}
 }
 
+// report logs line, unless the pool has already logged that event for o's call site. cause may be nil.
 func (o *Observer) report(line logline.Advisory, cause error) { o.log.once(o.ctx, line, o.site, cause) }
 
 // ErrBusy is the error for a statement during a batch or copy of native pgx.

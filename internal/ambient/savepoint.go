@@ -98,6 +98,7 @@ func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) 
 	return Scope{Session: s.Session, Tx: s.Tx, Savepoint: sp}, nil
 }
 
+// canceled reports whether the context sp.Until is done, in which case sp must be rolled back.
 func (sp *Savepoint) canceled() bool { return sp.Until != nil && sp.Until.Err() != nil }
 
 // trackSQLSavepoint follows the savepoints that the application creates in sp with its own SQL, as ORMs do. For

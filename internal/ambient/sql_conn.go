@@ -34,6 +34,8 @@ type virtualConn struct {
 	boundStmts []*virtualStmt // hold a real statement that must be closed with the transaction or checkout
 }
 
+// inTransaction reports whether a transaction that was begun on c is open: a real one, or a savepoint in a unit of
+// work. The transaction of the unit of work itself does not count.
 func (c *virtualConn) inTransaction() bool { return c.tx != nil || c.savepoint.Session != nil }
 
 // run calls fn with the first of these that exists: the transaction of scope's unit of work, the real transaction of c,

@@ -37,6 +37,7 @@ func (s *semaphore) resize(n int) {
 // resize. It is nil for a call that is not limited.
 type slot <-chan struct{}
 
+// release frees the place in the semaphore. It does nothing if s is nil.
 func (s slot) release() {
 	if s != nil {
 		<-s

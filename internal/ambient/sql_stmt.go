@@ -232,6 +232,7 @@ type poolStatements struct {
 	all map[string]*poolStatement
 }
 
+// poolStatement is the statement of the pool for one query. The virtual connections that prepare that query share it.
 type poolStatement struct {
 	query string
 	users int                      // guarded by poolStatements.mu

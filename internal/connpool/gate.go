@@ -41,6 +41,8 @@ type Gate struct {
 	stalls stallDetector
 }
 
+// newGate returns a gate for the pool whose statistics stats returns. If fixed is true, the gate reads the pool's size
+// only once.
 func newGate(fixed bool, stats func() Stats) *Gate {
 	g := &Gate{
 		fixed:  fixed,
@@ -201,6 +203,7 @@ func (r *Request) Release() {
 
 // The caller of each of the following methods holds g.mu.
 
+// isOpen reports whether r has been admitted and not yet released. The caller holds g.mu.
 func (g *Gate) isOpen(r *Request) bool {
 	_, open := g.open[r]
 	return open

@@ -5,6 +5,7 @@ import (
 	"time"
 )
 
+// leaseKey is the context key for how long a transaction may wait for the pool; see [ForLease].
 type leaseKey struct{}
 
 // maxLeaseWait limits the wait that [ForLease] allows. An eighth of a long lease could otherwise use up the timeout of

@@ -84,6 +84,7 @@ func (c *Carrier) Value(key any) any {
 	return c.Context.Value(key)
 }
 
+// requestIn returns the innermost Request that ctx carries, or nil.
 func requestIn(ctx context.Context) *Request {
 	r, _ := ctx.Value(requestKey{}).(*Request)
 	return r

@@ -107,6 +107,7 @@ func (s *shares) enqueue(r *Request) {
 	}
 }
 
+// dequeue removes the waiting request r from its consumer's queue. The caller holds Gate.mu.
 func (s *shares) dequeue(r *Request) {
 	queue := s.queues[r.Consumer]
 	queue.Remove(r.queued)

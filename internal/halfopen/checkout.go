@@ -61,6 +61,7 @@ func Acquire[C any](ctx context.Context, m *Monitor, checkOut func(context.Conte
 	}
 }
 
+// pastDeadline reports whether the clock has reached the deadline of ctx. That can be true while ctx.Err is still nil.
 func pastDeadline(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
 	return ok && !time.Now().Before(deadline)

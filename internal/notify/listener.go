@@ -52,6 +52,7 @@ func newListener(cfg Config) *listener {
 	return l
 }
 
+// add registers w to be woken by notifications for token. It locks l.mu.
 func (l *listener) add(token string, w *Watcher) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -183,6 +183,7 @@ func (n *Notifier) token(queue string) string {
 	return hash(table + " " + queue)
 }
 
+// hash returns the 64-bit FNV-1a hash of text as 16 hexadecimal digits.
 func hash(text string) string {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(text)) // never fails

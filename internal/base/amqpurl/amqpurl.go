@@ -69,4 +69,5 @@ func ExpandHosts(url string) []string {
 	return urls
 }
 
+// isSeparator reports whether r can separate the elements of a list of URLs or hosts.
 func isSeparator(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) }

@@ -208,10 +208,13 @@ func appendWord(out []byte, word string) []byte {
 // lowercaseBit is the bit that distinguishes a lowercase ASCII letter from its capital.
 const lowercaseBit = 0x20
 
+// isVisible reports whether c is a printable ASCII character other than a space.
 func isVisible(c byte) bool { return ' ' < c && c < 0x7f }
-func isDigit(c byte) bool   { return '0' <= c && c <= '9' }
-func isLetter(c byte) bool  { return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') }
 
+func isDigit(c byte) bool  { return '0' <= c && c <= '9' }
+func isLetter(c byte) bool { return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') }
+
+// isHexadecimal reports whether text contains only hexadecimal digits, in either case. It is true for an empty text.
 func isHexadecimal(text string) bool {
 	for i := range len(text) {
 		lower := text[i] | lowercaseBit

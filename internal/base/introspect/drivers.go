@@ -74,6 +74,7 @@ func driverDeclaring(t Type) *Driver {
 // IsPGX reports whether the type of v belongs to pgx.
 func IsPGX(v any) bool { return TypeOf(v).inPGX() }
 
+// inPGX reports whether t is declared in a package of pgx.
 func (t Type) inPGX() bool { return strings.Contains(t.Package, "/jackc/pgx/") }
 
 // DriverOf describes a driver, which can be wrapped. For an unknown driver, it returns a Driver without defects, and

@@ -36,6 +36,7 @@ type Type struct{ Package, Name string }
 // TypeOf returns the type of v, or the type to which v points. It returns the zero Type for nil.
 func TypeOf(v any) Type { return typeOf(reflect.TypeOf(v)) }
 
+// typeOf is like [TypeOf] for a reflect.Type.
 func typeOf(t reflect.Type) Type {
 	if t == nil {
 		return Type{}

@@ -107,6 +107,7 @@ func isFromRouterPackage(f *runtime.Func) bool {
 		strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/router/routertest.")
 }
 
+// sourceDir returns the directory of the source file that defines f.
 func sourceDir(f *runtime.Func) string {
 	file, _ := f.FileLine(f.Entry())
 	return path.Dir(file)

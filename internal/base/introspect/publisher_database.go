@@ -37,6 +37,7 @@ func UsesDatabase(publisher any) bool {
 	return isDatabaseType(reflect.TypeOf(publisher))
 }
 
+// isDatabaseType reports whether t, or the type to which t points, is declared in one of the [databasePackages].
 func isDatabaseType(t reflect.Type) bool {
 	return slices.ContainsFunc(databasePackages, func(path string) bool {
 		return strings.Contains(typeOf(t).Package, path)

@@ -68,13 +68,13 @@ func (r *fieldReader) kind(path string, kind reflect.Kind) reflect.Value {
 	return v
 }
 
-// bool, string and int return the value of a field, or the zero value if it is nil, missing or of another kind.
-
+// bool returns the value of the field at path, or false if the field is nil, missing or of another kind.
 func (r *fieldReader) bool(path string) bool {
 	v := r.kind(path, reflect.Bool)
 	return v.IsValid() && v.Bool()
 }
 
+// string returns the value of the field at path, or "" if the field is nil, missing or of another kind.
 func (r *fieldReader) string(path string) string {
 	if v := r.kind(path, reflect.String); v.IsValid() {
 		return v.String()
@@ -82,6 +82,7 @@ func (r *fieldReader) string(path string) string {
 	return ""
 }
 
+// int returns the value of the field at path, or 0 if the field is nil, missing or of another kind.
 // Unlike bool and string, int accepts several kinds: signed integers of any size.
 func (r *fieldReader) int(path string) int64 {
 	if v := indirect(r.field(path)); v.CanInt() {

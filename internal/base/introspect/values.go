@@ -34,6 +34,7 @@ func Address(v any) *byte {
 // so it cannot race with a publisher in use.
 func Identical(a, b any) bool { return identical(reflect.ValueOf(a), reflect.ValueOf(b)) }
 
+// identical implements [Identical]. An invalid Value stands for nil.
 func identical(a, b reflect.Value) bool {
 	if !a.IsValid() || !b.IsValid() { // at least one is nil
 		return !a.IsValid() && !b.IsValid()

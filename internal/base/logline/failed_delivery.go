@@ -14,6 +14,7 @@ import (
 // router, the router's own line is logged at debug level.
 func MarkLogged(err error) error { return loggedError{error: err} }
 
+// loggedError wraps an error that the library has already logged; see [MarkLogged].
 type loggedError struct{ error }
 
 func (l loggedError) Unwrap() error { return l.error }

@@ -42,6 +42,7 @@ type repeats struct {
 	groups map[groupKey]*repeatGroup
 }
 
+// groupKey identifies the log lines that count as repeats of each other. error is the fingerprint of the error text.
 type groupKey struct{ event, consumer, topic, error string }
 
 // repeatGroup counts the similar lines that have one groupKey.

@@ -139,6 +139,7 @@ func (t *Tracer) startWithoutProvider(
 // unrecorded is the span that startWithoutProvider returns while it skips spans. It does nothing.
 var unrecorded trace.Span = noop.Span{}
 
+// name returns the name of a span: the tracer's operation, followed by topic unless it is empty.
 func (t *Tracer) name(topic string) string {
 	if topic == "" {
 		return t.operation

@@ -24,6 +24,7 @@ func ParseAge(text string) (time.Duration, error) {
 
 const invalidAge = "the value must be a non-negative duration"
 
+// parseDays parses a number of days without the suffix "d". The number may have a fraction, and a day has 24 hours.
 func parseDays(text string) (time.Duration, error) {
 	days, err := strconv.ParseFloat(text, 64)
 	if err != nil {

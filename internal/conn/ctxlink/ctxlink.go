@@ -53,6 +53,7 @@ func (l *Link) Cut() {
 	l.parent = nil
 }
 
+// current returns the parent context, or nil after [Link.Cut]. It locks l.mu.
 func (l *Link) current() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()

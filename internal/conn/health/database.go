@@ -7,6 +7,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 )
 
+// bypassKey is the context key for the mark that [BypassPool] sets.
 type bypassKey struct{}
 
 // BypassPool returns a context that makes the library's driver adapters ping the database over a

@@ -106,6 +106,7 @@ func (c *Call) Wait(ctx context.Context) error {
 	return ctx.Err()
 }
 
+// finished reports whether the call has ended, without waiting for it.
 func (c *Call) finished() bool {
 	select {
 	case <-c.done:

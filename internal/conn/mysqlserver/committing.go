@@ -97,6 +97,7 @@ func FirstWords(query string) (words [4]string) {
 	return words
 }
 
+// endsWord reports whether r is neither an ASCII letter nor an underscore. A digit therefore ends a word too.
 func endsWord(r rune) bool {
 	isLetter := ('A' <= r && r <= 'Z') || ('a' <= r && r <= 'z')
 	return !isLetter && r != '_'

@@ -5,6 +5,7 @@ package txmark
 
 import "context"
 
+// key is the context key for the mark that [Set] sets.
 type key struct{}
 
 // Set returns a context for beginning the transaction of a unit of work. In a transaction with this mark, package
@@ -14,6 +15,7 @@ func Set(ctx context.Context) context.Context { return context.WithValue(ctx, ke
 // IsSet reports whether ctx comes from [Set].
 func IsSet(ctx context.Context) bool { return ctx.Value(key{}) != nil }
 
+// statementKey is the context key for the mark that [Statement] sets.
 type statementKey struct{}
 
 // Statement returns a context for running one of the library's own statements. The mark has two effects on MySQL.

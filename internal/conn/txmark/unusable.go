@@ -25,6 +25,7 @@ func Unusable(err error) error { return unusable{err} }
 // IsUnusable reports whether err contains a result of [Unusable].
 func IsUnusable(err error) bool { return errors.As(err, new(unusable)) }
 
+// unusable wraps an error whose transaction cannot continue; see [Unusable].
 type unusable struct{ error }
 
 func (u unusable) Unwrap() error { return u.error }

@@ -19,6 +19,7 @@ type parentCache struct {
 	hasDeadline bool
 }
 
+// cacheOf reads the handler name, Done channel and deadline of ctx, which is a delivery's parent context.
 func cacheOf(ctx context.Context) parentCache {
 	c := parentCache{handlerName: ctx.Value(handlerNameKey), done: ctx.Done()}
 	c.deadline, c.hasDeadline = ctx.Deadline()

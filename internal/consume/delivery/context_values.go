@@ -2,6 +2,7 @@ package delivery
 
 import "context"
 
+// deliveredContextKey is the context key for the context that [Mark] saves.
 type deliveredContextKey struct{}
 
 // Mark saves ctx, the context with which a subscriber delivered a message, as a value in the returned context. [From]

@@ -65,6 +65,7 @@ type Unpublishable struct {
 // message IDs.
 type fingerprint struct{ id, payload [sha256.Size]byte }
 
+// fingerprintOf hashes the UUID and the payload of d.Original.
 func fingerprintOf(d *delivery.Delivery) fingerprint {
 	return fingerprint{
 		id:      sha256.Sum256([]byte(d.Original.UUID)),

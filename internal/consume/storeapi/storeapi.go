@@ -55,8 +55,10 @@ func (api Inbox) Handle() InboxHandle { return InboxHandle(backend.New(api)) }
 // Handle returns the value that the store embeds.
 func (api Outbox) Handle() OutboxHandle { return OutboxHandle(backend.New(api)) }
 
+// inbox returns the API in h. [InboxOf] finds this method on a store that embeds h.
 func (h InboxHandle) inbox() Inbox { return backend.Of(backend.Handle[Inbox](h)) }
 
+// outbox returns the API in h. [OutboxOf] finds this method on a store that embeds h.
 func (h OutboxHandle) outbox() Outbox { return backend.Of(backend.Handle[Outbox](h)) }
 
 // InboxOf returns the API of store or of the store that it wraps. It is empty for a custom store.

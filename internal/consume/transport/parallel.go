@@ -25,6 +25,8 @@ func Parallel(s message.Subscriber, n int) (message.Subscriber, error) {
 	return &parallel{Wrapper: Wrapper{Subscriber: s}, subscriptions: n}, nil
 }
 
+// checkParallel returns an error if n is less than 1, or if s is a GoChannel, which sends every message to each
+// subscription.
 func checkParallel(s message.Subscriber, n int) error {
 	if n < 1 {
 		return fmt.Errorf("Parallel requires at least 1 subscription, got %d", n)

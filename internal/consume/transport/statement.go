@@ -68,6 +68,8 @@ type Inherited struct {
 // Inherit returns the Inherited for the result of a subscriber's TransportProperties.
 func Inherit(p public.Properties) Inherited { return Inherited{properties: &p} }
 
+// inheritedProperties returns the properties that were passed to [Inherit], or nil for the zero Inherited.
+// [inheritedBy] finds this method on a subscriber that embeds i.
 func (i Inherited) inheritedProperties() *public.Properties { return i.properties }
 
 // inheritedBy returns the properties of the [Inherited] that layer embeds, or the zero value.
@@ -87,6 +89,8 @@ type Described struct{ subscriber message.Subscriber }
 // a wrapper that has inherited the embedded field.
 func Describe(s message.Subscriber) Described { return Described{subscriber: s} }
 
+// described returns the subscriber that was passed to [Describe]. [Inspect] finds this method on a subscriber that
+// embeds d.
 func (d Described) described() message.Subscriber { return d.subscriber }
 
 // readStatedProperties applies the layers from the inside out, and config last, so that the outermost value wins. s.err

@@ -72,6 +72,7 @@ func (r *Routers) Read(ctx context.Context) ([]Heartbeat, error) {
 	return optional.Peek(ctx, r.feature, "read", []any{routersRead}, scanWithoutReport)
 }
 
+// scanWithoutReport reads a row that has only the columns of a heartbeat, and not those of the router's report.
 func scanWithoutReport(scan sqlrun.Scan) (Heartbeat, error) { return scanHeartbeat(scan) }
 
 // scanHeartbeat reads the columns of a heartbeat, and any further columns into more.

@@ -104,4 +104,6 @@ func Explain(found []inbox.Finding, paused []inbox.Pause, blocked func(inbox.Fin
 	}
 }
 
+// isPending reports whether the message of f waits for its first attempt, and is not scheduled for later, paused or
+// blocked.
 func isPending(f inbox.Finding) bool { return f.StateName() == "pending" }

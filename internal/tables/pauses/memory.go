@@ -95,6 +95,7 @@ func (m *Memory) change(ctx context.Context, apply func()) {
 	}
 }
 
+// has reports whether name is paused. It locks m.mu.
 func (m *Memory) has(name string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -145,6 +145,7 @@ func (s *Series) delete(ctx context.Context, kind Kind, c *Chunk) (int64, error)
 	return n, nil
 }
 
+// progressOf returns a copy of the state of kind in the latest series, or the zero value if it has none. It locks s.mu.
 func (s *Series) progressOf(kind string) progress {
 	s.mu.Lock()
 	defer s.mu.Unlock()

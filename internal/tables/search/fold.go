@@ -26,6 +26,7 @@ type folder struct {
 	characters map[string]string     // by the character
 }
 
+// foldedRune caches the folded form of one rune. text is empty until [folder.lookup] has computed the entry.
 type foldedRune struct {
 	text            string
 	startsCharacter bool // see startsCharacter

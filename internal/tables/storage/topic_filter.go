@@ -77,6 +77,7 @@ func joinPatterns(patterns []string) string {
 	return strings.Join(slices.Compact(slices.Sorted(slices.Values(patterns))), separator)
 }
 
+// splitPatterns decodes a result of [joinPatterns]. It returns nil for an empty string.
 func splitPatterns(patterns string) []string {
 	if patterns == "" {
 		return nil
