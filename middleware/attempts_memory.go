@@ -20,6 +20,7 @@ type unackedBackoffs struct {
 // maxBackoffs limits the size of unackedBackoffs. A message whose entry is evicted is retried early.
 const maxBackoffs = 10_000
 
+// backoffEnd is the time at which the backoff of an unacked message ends.
 type backoffEnd struct {
 	time.Time
 	inPlace bool // the message cannot move to the retry queue
@@ -59,6 +60,7 @@ func (p *unackedBackoffs) remaining(key inbox.Key) (left time.Duration, inPlace 
 	return max(0, left), end.inPlace
 }
 
+// clear removes the backoff of one message, if it has any.
 func (p *unackedBackoffs) clear(key inbox.Key) { p.ends.Delete(messageKey(key)) }
 
 // failureCounts holds one number per message between its deliveries in this process, and returns 0 for an unknown

@@ -62,6 +62,7 @@ type finder interface {
 	Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
 }
 
+// attemptKey is the context key under which an [attemptContext] returns itself.
 type attemptKey struct{}
 
 // attemptContext is the context that [Attempts] passes on. Through it, [Attempt] and executorOf find the delivery's

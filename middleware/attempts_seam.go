@@ -34,6 +34,7 @@ type strategyChooser struct {
 // consumers is an alias, so that attempts.go need not import package rewriting.
 type consumers = rewriting.Consumers
 
+// newConsumers returns the state for middlewares that change IDs or split messages; see [rewriting.Consumers].
 func newConsumers(store FailureStore, cfg AttemptsConfig) *consumers {
 	return &consumers{
 		Functions: cfg.functions(),
@@ -260,6 +261,9 @@ func skipsHandler(msg *message.Message) bool {
 }
 
 // realDelivery returns d, or the delivery for which d is a probe. It lets a middleware call [Attempt] during a probe.
+//
+// A probe is an extra run of the application's middlewares, with a copy of the message and without the handler. It
+// finds the ID that those middlewares give the message.
 func realDelivery(d *delivery.Delivery) *delivery.Delivery {
 	if d.Probe != nil {
 		return d.Probe.Of

@@ -20,6 +20,7 @@ type copyTurns struct {
 	taken sync.Map // by turnKey; each value is a channel that is closed at the end of the turn
 }
 
+// turnKey identifies the copies of one message, by its key and a hash of its payload.
 type turnKey struct {
 	message inbox.Key
 	payload uint64 // different messages can arrive with the same ID

@@ -588,6 +588,7 @@ func (w storeWriter) reportDead(row identity.Record, res writtenFailure) {
 	res.line.Log(w.cfg.Logger, res.cause, about)
 }
 
+// logNextTry logs that the message has failed with cause, and will be retried after wait.
 func (w storeWriter) logNextTry(r identity.Record, attempts int, wait time.Duration, cause error) {
 	logRetryScheduled.Log(w.cfg.Logger, keyFields(r.Key).Add(watermill.LogFields{
 		"topic":       r.Topic,

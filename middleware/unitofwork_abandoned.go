@@ -52,6 +52,7 @@ func (r *txRunner) settleAbandoned(err error) error {
 	return earlier
 }
 
+// isClosing reports whether the application has begun its shutdown, by closing [UnitOfWorkConfig.Closing].
 func (r *txRunner) isClosing() bool {
 	select {
 	case <-r.cfg.Closing:

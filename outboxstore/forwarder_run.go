@@ -220,6 +220,7 @@ func (r *forwarderRun) lastFlush(ctx context.Context, end time.Time) error {
 	}
 }
 
+// panicValue returns the value of the publisher's first panic, or nil if it has not panicked. It locks r.mu.
 func (r *forwarderRun) panicValue() any {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -34,6 +34,8 @@ var outboxSubject = subject{
 	kind:    trace.SpanKindProducer,
 }
 
+// consumerSubject returns the names for the logs, metrics and spans of a forwarder that delivers inbox messages to the
+// named consumer.
 func consumerSubject(name string) subject {
 	return subject{
 		noun:     "Inbox",

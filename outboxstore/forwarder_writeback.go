@@ -107,6 +107,7 @@ type outcomeBuffer struct {
 	unclaim []Release
 }
 
+// count returns the number of buffered row updates of all kinds.
 func (o *outcomeBuffer) count() int {
 	return len(o.complete) + len(o.reject) + len(o.release) + len(o.unclaim)
 }

@@ -285,6 +285,7 @@ func (c *Claimed) bytes() int64 {
 	return int64(size)
 }
 
+// totalBytes returns the combined size of the payloads and metadata of rows.
 func totalBytes(rows []Claimed) (total int64) {
 	for i := range rows {
 		total += rows[i].bytes()

@@ -130,6 +130,7 @@ func (s *Store) Renew(ctx context.Context, leases []Lease, lease time.Duration) 
 	return s.queue.renew(ctx, opts, leases, lease)
 }
 
+// renew sets the leases to expire after the duration lease, and returns the number of rows changed; see [Store.Renew].
 func (q *sqlQueue) renew(ctx context.Context, opts storage.Options, leases []Lease, lease time.Duration) (int, error) {
 	return q.change(ctx, opts, leaseChange{op: "renew", statement: "renew"}, wireLeases(leases), lease.Microseconds())
 }
@@ -254,6 +255,8 @@ func lostLeasesError(op string, list []wireLease, changed []int64) error {
 	return e
 }
 
+// wireLeases converts leases to the form that the SQL statements take. It sets only the sequence numbers and lease
+// tokens.
 func wireLeases(leases []Lease) []wireLease {
 	list := make([]wireLease, len(leases))
 	for i, l := range leases {

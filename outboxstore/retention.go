@@ -62,6 +62,8 @@ type PurgePolicy struct {
 	Chunk int
 }
 
+// kinds returns the two states that Purge deletes, published and dead, each with its retention. It includes a state
+// whose rows are retained indefinitely.
 func (p PurgePolicy) kinds() []purgeKind {
 	return []purgeKind{
 		{state: Forwarded, age: p.Forwarded},
@@ -69,6 +71,7 @@ func (p PurgePolicy) kinds() []purgeKind {
 	}
 }
 
+// chunk returns the maximum number of rows of one state that a call of Purge deletes: p.Chunk, or its default.
 func (p PurgePolicy) chunk() int {
 	if p.Chunk <= 0 {
 		return 1000

@@ -45,6 +45,7 @@ func (t *sqlTable) validate() error {
 	return errors.Join(t.limits.validate(), err)
 }
 
+// isOutbox reports whether t describes the outbox, rather than a queue of the inbox.
 func (t *sqlTable) isOutbox() bool { return t.scope == nil }
 
 // name returns the default name of the table, for error messages. The dialect's Names can rewrite it.

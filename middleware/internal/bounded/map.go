@@ -98,6 +98,7 @@ func (m *Map[K, V]) CompareAndDelete(key K, old V) {
 	m.deleteIf(key, func(value V) bool { return value == old })
 }
 
+// deleteIf removes key if matches accepts its value. It locks m.mu, and holds it while matches runs.
 func (m *Map[K, V]) deleteIf(key K, matches func(V) bool) {
 	if m.size.Load() == 0 {
 		return

@@ -30,6 +30,7 @@ const (
 // consumerThrottle limits an action per consumer. The zero value is ready to use.
 type consumerThrottle struct{ consumers sync.Map }
 
+// throttleState holds the earliest time of one consumer's next action. Its mutex is held while an action runs.
 type throttleState struct {
 	sync.Mutex
 	next time.Time

@@ -261,6 +261,7 @@ func (c *Consumers) IsStored(msg *message.Message) (key inbox.Key, stored bool, 
 	return key, stored, nil
 }
 
+// fields returns the log fields that identify a message and its consumer.
 func fields(key inbox.Key) watermill.LogFields {
 	return watermill.LogFields{"message_uuid": key.MessageID, "consumer": key.Consumer}
 }

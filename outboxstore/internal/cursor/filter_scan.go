@@ -245,6 +245,8 @@ func (s *FilterScan) Rewind(due int64) {
 	}
 }
 
+// rewindKeys makes the next search for rows with an ordering key include the sequence number seq; see
+// [keyMark.rewind]. It locks s.mu.
 func (s *FilterScan) rewindKeys(seq int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -177,6 +177,8 @@ func (b *Breakers) OnlyDeferred(row Row) bool {
 	return b.onlyDeferred(row)
 }
 
+// onlyDeferred reports whether the row is on its first claim, or each earlier claim ended only in a deferral; see
+// [Breakers.OnlyDeferred]. The caller must hold b.mu.
 func (b *Breakers) onlyDeferred(row Row) bool {
 	return row.Attempt == 1 || b.deferredAttempts[row.Seq] == row.Attempt-1
 }
