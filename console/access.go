@@ -45,8 +45,12 @@ func maySee(a Access) bool         { return a.See }
 func maySeePayloads(a Access) bool { return a.See && a.Payloads }
 func mayReplay(a Access) bool      { return a.See && a.Replay }
 func mayDiscard(a Access) bool     { return a.See && a.Discard }
-func mayEdit(a Access) bool        { return maySeePayloads(a) && mayReplay(a) }
-func mayErase(a Access) bool       { return maySeePayloads(a) && mayDiscard(a) }
+
+// mayEdit reports whether the user may edit a dead message, which requires See, Payloads and Replay.
+func mayEdit(a Access) bool { return maySeePayloads(a) && mayReplay(a) }
+
+// mayErase reports whether the user may erase message data, which requires See, Payloads and Discard.
+func mayErase(a Access) bool { return maySeePayloads(a) && mayDiscard(a) }
 
 // requirePermission wraps a handler with a permission check. It calls Config.Access for every request and passes the
 // result to next. It responds with status 403 if permitted rejects the user, and with 400 if the URL's query is

@@ -32,6 +32,8 @@ type activityRow struct {
 	activeAt                time.Time // LastActive as the database reported it, even if that is in the future
 }
 
+// newActivityRow sums the counts of all periods of s, and builds their bar chart. The row's LastActive is never in the
+// future.
 func newActivityRow(s activity.Series) activityRow {
 	var total activity.Counts
 	for _, counts := range s.Periods {

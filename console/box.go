@@ -38,6 +38,8 @@ type box struct {
 	hasOpenIndexed, hasDelayed, hasPreviews, hasNextTopic bool
 }
 
+// newBox returns the box with the given name, "inbox" or "outbox". The error wraps [errors.ErrUnsupported] if the
+// dialect of work has no console.sql.
 func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 	db := sqlrun.New(work, "console.sql")
 	if err := db.Err(); err != nil {

@@ -42,7 +42,9 @@ func polylinePoints(points []chartPoint, now time.Time, value func(chartPoint) f
 
 // depthOf and oldestOf select the value that a chart draws from each point. Ages are cut to whole seconds, so a queue
 // whose messages wait less than a second gets no chart of its age.
-func depthOf(p chartPoint) float64  { return float64(p.depth) }
+func depthOf(p chartPoint) float64 { return float64(p.depth) }
+
+// oldestOf returns how long the oldest pending message had been due at p, in whole seconds.
 func oldestOf(p chartPoint) float64 { return p.oldest.Truncate(time.Second).Seconds() }
 
 // lineCharts holds the two charts of a consumer or of the outbox: the number of pending and running

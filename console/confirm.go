@@ -167,6 +167,7 @@ func (c *console) listRest(ctx context.Context, o workOrder, t tab, all *confirm
 	return err
 }
 
+// appendNumbers appends the message number of each row to seqs.
 func appendNumbers(seqs []int64, rows []row) []int64 {
 	for _, r := range rows {
 		seqs = append(seqs, r.Seq)

@@ -49,6 +49,7 @@ func erasureOf(d messageDetail) erasure {
 	return erasure{Erasure: e}
 }
 
+// parseErasure reads the fields of the erase form that select the messages. It does not validate them.
 func parseErasure(v url.Values) erasure {
 	return erasure{Erasure: inbox.Erasure{
 		MessageID: v.Get("id"),

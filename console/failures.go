@@ -25,6 +25,7 @@ type failureGroups struct {
 	readAt  time.Time // set by the sampler
 }
 
+// all returns the groups of the inbox and the outbox in one list, largest first.
 func (f failureGroups) all() inbox.Failures { return fingerprint.Join(f.in, f.out) }
 
 // readFailures reads the failure groups of the inbox and the outbox concurrently. Sequential reads are too slow when

@@ -144,6 +144,8 @@ func (n *numberScan) dead(ctx context.Context, c *console, b *box, f filter, row
 	return f.period.within(found), end, nil
 }
 
+// deadInInbox reads one page of the inbox's dead messages that match by. Their metadata counts toward the byte limit
+// of a search.
 func (n *numberScan) deadInInbox(ctx context.Context, store *inboxstore.Store, by inboxstore.DeadFilter) ([]row, error) {
 	page, err := store.ListDead(ctx, by)
 	if err != nil {
@@ -164,6 +166,8 @@ func (n *numberScan) deadInInbox(ctx context.Context, store *inboxstore.Store, b
 	return found, nil
 }
 
+// deadInOutbox reads one page of the outbox's dead messages that match by. Their metadata counts toward the byte limit
+// of a search.
 func (n *numberScan) deadInOutbox(ctx context.Context, store *outboxstore.Store, by inboxstore.DeadFilter) ([]row, error) {
 	page, err := store.List(ctx, outboxstore.Filter{
 		State: outboxstore.Dead,

@@ -146,6 +146,7 @@ func parseAbsolute(date, clock, seconds, sign, hours, minutes, zone string) (at 
 	return at.UTC().Truncate(time.Microsecond), clock == "", nil
 }
 
+// isSet reports whether the range has a start, an end or both.
 func (s timeRange) isSet() bool { return !s.from.IsZero() || !s.to.IsZero() }
 
 // String describes the range, as in "from 2026-01-31 14:30:00.000 UTC". It is empty if both bounds
@@ -163,10 +164,11 @@ func (s timeRange) String() string {
 	return "from " + utc(s.from) + " to " + utc(s.to)
 }
 
-// startsAfter reports whether at is earlier than the range, and endsBefore whether it is later. Each is false if
-// that bound is open.
+// startsAfter reports whether at is earlier than the range. It is false if the range has no start.
 func (s timeRange) startsAfter(at time.Time) bool { return !s.from.IsZero() && at.Before(s.from) }
-func (s timeRange) endsBefore(at time.Time) bool  { return !s.to.IsZero() && at.After(s.to) }
+
+// endsBefore reports whether at is later than the range. It is false if the range has no end.
+func (s timeRange) endsBefore(at time.Time) bool { return !s.to.IsZero() && at.After(s.to) }
 
 // descendingStart returns the initial cursor time of a list that starts with the latest time. The list's
 // statement returns only rows before the cursor, but To is inclusive, so the cursor is a microsecond after To.

@@ -150,6 +150,7 @@ func runChecks(ctx context.Context, app *cli.App, flags retentionFlags, handlers
 	return found, nil
 }
 
+// writeFindings writes a row for each finding. A warning or a failure also gets rows for its cause and remedy.
 func writeFindings(w io.Writer, findings []Finding) {
 	for _, f := range findings {
 		switch {

@@ -186,6 +186,7 @@ func missingMySQLPrivileges(ctx context.Context, db *database.DB, tables []probe
 	return missing, nil
 }
 
+// qualifiedMySQLName returns table in backticks, prefixed with the schema if names has one. It escapes neither name.
 func qualifiedMySQLName(names dialect.Names, table string) string {
 	if names.Schema == "" {
 		return "`" + table + "`"

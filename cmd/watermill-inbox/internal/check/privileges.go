@@ -102,4 +102,5 @@ func qualifiedName(names dialect.Names, table string) string {
 	return quoteIdentifier(names.Schema) + "." + quoteIdentifier(table)
 }
 
+// quoteIdentifier puts an SQL identifier in double quotes. It does not escape quotes within name.
 func quoteIdentifier(name string) string { return `"` + name + `"` }

@@ -47,6 +47,7 @@ func readAttempts(
 	return list
 }
 
+// write prints the number, time and error of each attempt as text, not as JSON.
 func (list attemptsJSON) write(w io.Writer) {
 	for _, a := range list {
 		output.Multiline(w, fmt.Sprintf("attempt %d", a.Number), output.Time(a.At)+" "+a.Error)

@@ -155,6 +155,7 @@ func (f editFlags) newEdit(app *cli.App) (inbox.Edit, error) {
 	return edit, nil
 }
 
+// changesMetadata reports whether the flags set or remove any metadata key.
 func (f editFlags) changesMetadata() bool { return len(f.set) > 0 || len(f.without) > 0 }
 
 // editedMetadata returns a copy of stored with --metadata and --without applied.

@@ -34,6 +34,7 @@ import (
 // storedList lists the stored inbox messages with a state name, or all of them for stateAny.
 type storedList string
 
+// includes reports whether m has the state that l names. It is always true for stateAny.
 func (l storedList) includes(m inbox.Finding) bool {
 	return l == stateAny || m.StateName() == string(l)
 }

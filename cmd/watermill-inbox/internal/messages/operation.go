@@ -72,10 +72,18 @@ type operation struct {
 	guardsReused bool
 }
 
+// hasFailed reports whether a row has a failed attempt since it was stored, replayed or requeued.
 func hasFailed(s rowStatus) bool { return s.failed }
-func isDead(s rowStatus) bool    { return s.state == stateDead }
+
+// isDead reports whether the current state of a row's message is dead. See also hasDeadRow.
+func isDead(s rowStatus) bool { return s.state == stateDead }
+
+// isDelayed reports whether a row has a future due time that a retry command can set to now.
 func isDelayed(s rowStatus) bool { return s.delayed }
-func isReused(s rowStatus) bool  { return s.reused }
+
+// isReused reports whether a row is an inbox row whose ID starts with "reused-". Such a row holds a payload that
+// arrived with the ID of another message.
+func isReused(s rowStatus) bool { return s.reused }
 
 // hasDeadRow reports whether a row is stored as dead. Unlike isDead, it is true even if the broker
 // has since redelivered the message and it is now running or processed.
@@ -201,6 +209,7 @@ func preferInterrupt(ctx context.Context, err error) error {
 	return err
 }
 
+// onlyFailed reports whether the user passed --failed, which limits the operation to rows that have failed.
 func (o operation) onlyFailed() bool { return o.failedFlag != nil && *o.failedFlag }
 
 // confirm prints the skipped rows and the warnings, and asks whether to change the accepted rows. It returns an error

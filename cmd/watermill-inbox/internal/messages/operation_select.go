@@ -231,6 +231,7 @@ type skippedRows struct {
 	rest  stateTally
 }
 
+// add stores row in s.first. Once that holds s.limit rows, add counts row in s.rest instead.
 func (s *skippedRows) add(row rowStatus) {
 	if len(s.first) < s.limit {
 		s.first = append(s.first, row)

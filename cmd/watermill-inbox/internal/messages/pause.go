@@ -241,6 +241,7 @@ func (b messageBox) matches(pause, name string) bool {
 	return pause == name || (b.allowsPrefixes && isPrefix && strings.HasPrefix(name, prefix))
 }
 
+// readPauses returns the paused consumers if b is the inbox, or the paused topics if it is the outbox.
 func (b messageBox) readPauses(ctx context.Context, db *database.DB) ([]pauseJSON, error) {
 	pauses, err := b.store(db).Pauses(ctx)
 	return convert(pauses, func(p inbox.Pause) pauseJSON {
@@ -248,6 +249,7 @@ func (b messageBox) readPauses(ctx context.Context, db *database.DB) ([]pauseJSO
 	}), err
 }
 
+// since formats the time at which the pause began. It returns "" if p has no such time.
 func (p pauseJSON) since() string {
 	if p.Since == nil {
 		return ""

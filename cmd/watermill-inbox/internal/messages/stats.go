@@ -28,6 +28,7 @@ type statsJSON struct {
 	Pauses      []pauseJSON      `json:"pauses,omitempty"` // --consumer limits those of the inbox
 }
 
+// outboxStatsJSON is the outbox's part of the output of stats.
 type outboxStatsJSON struct {
 	Pending          int64   `json:"pending"`
 	Leased           int64   `json:"leased"`
@@ -35,6 +36,8 @@ type outboxStatsJSON struct {
 	OldestAgeSeconds float64 `json:"oldest_age_seconds"`
 }
 
+// inboxStatsJSON counts one consumer's stored messages by state, for the output of stats and inbox forget.
+// [inboxstore.Stored] defines the counts.
 type inboxStatsJSON struct {
 	Consumer string `json:"consumer"`
 	Accepted int64  `json:"accepted"`

@@ -85,6 +85,7 @@ func (b *brokerFiles) check(app *cli.App, list string) error {
 	return nil
 }
 
+// checkCA returns an error unless the file of --amqp-ca-file is readable and contains a PEM certificate.
 func (b *brokerFiles) checkCA() error {
 	pem, err := input.ReadFile(b.ca, input.MaxSettings)
 	if err != nil {
@@ -97,6 +98,8 @@ func (b *brokerFiles) checkCA() error {
 	return nil
 }
 
+// checkKeyPair returns an error unless the files of --amqp-cert-file and --amqp-key-file are readable and contain a
+// certificate and its private key.
 func (b *brokerFiles) checkKeyPair() error {
 	cert, err := input.ReadFile(b.cert, input.MaxSettings)
 	if err != nil {
