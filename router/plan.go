@@ -307,8 +307,8 @@ func (p *plan) resolvePolicies(cfg Config) {
 
 	withBackoff.Aside = p.onBackoff == failStore
 
-	// The router has chosen the retry queue because later messages need not wait. If a failed message cannot be
-	// stored, it should not block them either.
+	// The router has chosen the retry queue because later messages need not wait. A failed message that would
+	// otherwise wait unacked, such as one that its handler has nacked, should not block them either.
 	if withBackoff.Aside && p.retry.Aside == Auto {
 		withBackoff.Crowded = alwaysCrowded
 	}
