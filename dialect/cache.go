@@ -13,12 +13,15 @@ var embeddedSQL = []fs.FS{Postgres.SQL, SQLite.SQL, MySQL.SQL}
 // The cached SQL has the default table names, so one entry serves every choice of names.
 var parsedFiles sync.Map
 
+// rewrittenFiles is like parsedFiles, but its SQL is ready to run with the default table names.
+var rewrittenFiles sync.Map
+
 // unknownNames caches the result of [Dialect.Unknown] for the built-in files, as a map from cacheKey to []string.
 // That result lists the statements and files that the library does not recognize. Computing it reads every file, and
 // every router asks for it at startup.
 var unknownNames sync.Map
 
-// cacheKey identifies an entry of parsedFiles. name is the file's name. It is empty in unknownNames, whose entries
+// cacheKey identifies an entry of the caches. name is the file's name. It is empty in unknownNames, whose entries
 // cover all files of sql.
 //
 // stepwise is [Dialect.Stepwise]. A custom dialect can use MySQL's files without being stepwise, and parse then
@@ -32,23 +35,28 @@ type cacheKey struct {
 // parseCached is like parse but caches the built-in files, because every store loads several of
 // them. The caller must not modify the result.
 func (d Dialect) parseCached(file string) (Queries, error) {
-	// The files of a custom dialect can change between calls, so they are parsed every time.
+	return d.loadCached(&parsedFiles, file, d.parse)
+}
+
+// loadCached returns the result of load for a file, from the cache if the file is built in.
+func (d Dialect) loadCached(cache *sync.Map, file string, load func(file string) (Queries, error)) (Queries, error) {
+	// The files of a custom dialect can change between calls, so they are loaded every time.
 	if !slices.Contains(embeddedSQL, d.SQL) {
-		return d.parse(file)
+		return load(file)
 	}
 
 	key := cacheKey{sql: d.SQL, name: file, stepwise: d.Stepwise()}
-	if cached, ok := parsedFiles.Load(key); ok {
+	if cached, ok := cache.Load(key); ok {
 		return cached.(Queries), nil
 	}
 
-	queries, err := d.parse(file)
+	queries, err := load(file)
 	if err != nil {
 		return nil, err
 	}
 
-	// Concurrent callers may each parse the file. Their results are equal, so it does not matter which is stored
+	// Concurrent callers may each load the file. Their results are equal, so it does not matter which is stored
 	// last.
-	parsedFiles.Store(key, queries)
+	cache.Store(key, queries)
 	return queries, nil
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"regexp"
 	"strings"
 )
@@ -18,6 +19,18 @@ type Queries map[string]string
 // same file, in parts.sql or in planner.sql. A statement includes it with {NAME}. The form
 // {NAME TEXT} also replaces {1} in the part with TEXT.
 func (d Dialect) Queries(file string) (Queries, error) {
+	// Each tenant can have its own schema, so a cache for all names would grow without a limit.
+	hasDefaultNames := d.Names() == Names{}.withDefaults()
+	if hasDefaultNames {
+		queries, err := d.loadCached(&rewrittenFiles, file, d.parseAndRewrite)
+		return maps.Clone(queries), err
+	}
+
+	return d.parseAndRewrite(file)
+}
+
+// parseAndRewrite returns the statements of a file, with the dialect's table names.
+func (d Dialect) parseAndRewrite(file string) (Queries, error) {
 	parsed, err := d.parseCached(file)
 	if err != nil {
 		return nil, err
