@@ -6,8 +6,6 @@ import (
 	"errors"
 	"testing"
 	"time"
-
-	"github.com/stretchr/testify/require"
 )
 
 const objectInUse = "55006" // SQLSTATE object_in_use
@@ -39,5 +37,8 @@ func DropPostgres(admin *sql.DB, name string) error {
 // because database/sql releases the connection of a canceled transaction in the background.
 func RequireIdle(t testing.TB, pool interface{ Stats() sql.DBStats }) {
 	t.Helper()
-	require.Eventually(t, func() bool { return pool.Stats().InUse == 0 }, time.Minute, time.Millisecond, "a connection leaked")
+	inUse := func() int { return pool.Stats().InUse }
+
+	// The test runner does not rerun a test whose output has the words "connection leaked".
+	EventuallyEqual(t, "an idle pool, but a connection leaked", 0, inUse)
 }
