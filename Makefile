@@ -36,7 +36,7 @@ test-unit: ## Run the tests that need no server
 # tests/internal/gotest/plan.go defines the tiers. Many tests wait for leases and locks, so more of them run at once than there are cores.
 # .ci/run sets BEFORE_EXTENDED, which omits the packages that make test-extended runs in full.
 .PHONY: test
-test: ## Test every feature on SQLite, Postgres and RabbitMQ; TIMES=1 reports CPU times
+test: ## Test every feature on SQLite, Postgres and RabbitMQ; UNCACHED=1 reruns every test, TIMES=1 reports CPU times
 	@echo "make test: starts temporary Postgres and RabbitMQ servers. As root without Docker, it installs missing ones with apt-get."
 	@$(WITH_SERVICES) -only postgres,rabbitmq -- $(GOTEST) $(if $(BEFORE_EXTENDED),-tier core-in-ci) -- -p 4 -parallel 4 $(TEST_FLAGS)
 

@@ -55,7 +55,7 @@ WITHOUT       += -u WATERMILL_INBOX_REDIS_URL -u WATERMILL_INBOX_MYSQL_DSN
 
 # The stress tag lengthens the timeouts of Watermill's Pub/Sub suite. make verify runs go vet.
 GOTEST     = go run ./tests/internal/gotest -started $$(date +%s) $(if $(TIMES),-times)
-TEST_FLAGS = -vet=off -tags stress -timeout $(TIMEOUT)
+TEST_FLAGS = -vet=off -tags stress -timeout $(TIMEOUT) $(if $(UNCACHED),-count=1)
 
 # Creating and dropping databases costs much less in memory. Set TMPDIR to use a disk.
 MEMORY_DIR = $(shell findmnt -nb -o AVAIL,OPTIONS /dev/shm 2>/dev/null | awk 'END { if ($$1 > 6e9 && !/noexec/) print "/dev/shm" }')

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"html"
 	"net/http"
-	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -15,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/dialect/testdata"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -30,7 +30,7 @@ func onEachDialect(t *testing.T, test func(*testing.T, *bench)) {
 func onOldDialect(t *testing.T) *bench {
 	b := openBench(t, dialect.SQLite, "sqlite", sqliteFile(t))
 	d := dialect.SQLite
-	d.SQL = os.DirFS("../dialect/testdata/20a0752/sqlite")
+	d.SQL = testdata.ReleasedSQL("20a0752", "sqlite")
 	work := uow.New(uow.SQL(b.db), d)
 	b.inbox = inboxstore.New(work)
 	b.outbox = outboxstore.New(work)

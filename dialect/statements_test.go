@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/dialect/testdata"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
@@ -105,7 +106,7 @@ func TestD4_D8_DialectOfTheFirstRelease(t *testing.T) {
 	for directory, d := range map[string]dialect.Dialect{"sqlite": dialect.SQLite, "postgres": dialect.Postgres} {
 		files, err := fs.Glob(d.SQL, "*.sql")
 		require.NoError(t, err)
-		d.SQL = os.DirFS("testdata/first_release/" + directory)
+		d.SQL = testdata.ReleasedSQL("first_release", directory)
 
 		for _, file := range files {
 			_, err := d.Load(file)

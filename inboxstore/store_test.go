@@ -3,7 +3,6 @@ package inboxstore_test
 import (
 	"context"
 	"database/sql"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -17,6 +16,7 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/dialect/testdata"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
@@ -174,7 +174,7 @@ func TestD4_StoresTakeEveryArgument(t *testing.T) {
 	db := open(t)
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
 	older := dialect.SQLite // a custom dialect from the first release lacks the newer files
-	older.SQL = os.DirFS("../dialect/testdata/first_release/sqlite")
+	older.SQL = testdata.ReleasedSQL("first_release", "sqlite")
 
 	for _, store := range []any{
 		inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite)), inboxstore.New(uow.New(uow.SQL(db), older)),

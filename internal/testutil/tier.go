@@ -2,8 +2,8 @@ package testutil
 
 import "testing"
 
-// The test runner (tests/internal/gotest) recognizes the skip messages of Extended and NeedsPostgres. By
-// default, it treats any other skipped test as a failure.
+// The test runner (tests/internal/gotest) recognizes the skip messages of this file. By default, it
+// treats any other skipped test as a failure.
 
 // Deferred is the skip message of [Extended].
 const Deferred = "runs in .ci/run or make test-release"
@@ -19,3 +19,6 @@ func Extended(t testing.TB) {
 
 // NoVersionList is the prefix of the skip message for a module whose releases the module proxy refuses to list.
 const NoVersionList = "the module proxy does not list the releases of "
+
+// OldPostgres is the prefix of the skip message of servicetest.NeedsPostgres.
+const OldPostgres = "Postgres is too old"

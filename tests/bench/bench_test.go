@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 )
 
 func TestMain(m *testing.M) {
@@ -32,7 +32,7 @@ func TestEveryCaseRuns(t *testing.T) {
 			t.Parallel() // the cases share no tables or queues, and spend most of their time waiting
 
 			if strings.HasPrefix(b.name, "F1 ") || strings.HasPrefix(b.name, "F4 ") || strings.HasPrefix(b.name, "S1 ") {
-				testutil.NeedsPostgres(t, 13, "watermill-sql")
+				servicetest.NeedsPostgres(t, 13, "watermill-sql")
 			}
 
 			r := measureCase(t.Context(), b, settings{

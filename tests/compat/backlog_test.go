@@ -2,13 +2,13 @@ package compat
 
 import (
 	"database/sql"
-	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/dialect/testdata"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/tests/internal/compat/backlog"
@@ -30,7 +30,7 @@ func TestD3_BacklogOfRelease20a0752(t *testing.T) {
 // D4: a dialect copied from the release of row format 1 supports retry, blocking, give up, edit and replay.
 func TestD4_DialectOfRelease20a0752(t *testing.T) {
 	d := dialect.SQLite
-	d.SQL = os.DirFS("../../dialect/testdata/20a0752/sqlite")
+	d.SQL = testdata.ReleasedSQL("20a0752", "sqlite")
 	require.Empty(t, d.Unknown())
 
 	t.Run("new messages", func(t *testing.T) {

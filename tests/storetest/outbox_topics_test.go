@@ -2,7 +2,6 @@ package storetest_test
 
 import (
 	"context"
-	"os"
 	"testing"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/dialect/testdata"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -18,7 +18,7 @@ import (
 
 func TestC13_DialectWithoutFilter(t *testing.T) {
 	old := dialect.SQLite
-	old.SQL = os.DirFS("../../dialect/testdata/20a0752/sqlite")
+	old.SQL = testdata.ReleasedSQL("20a0752", "sqlite")
 	store := outboxstore.New(database{driver: "sqlite", dialect: old}.prepare(t)(t))
 	publisher := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	defer publisher.Close()

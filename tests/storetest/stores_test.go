@@ -15,6 +15,7 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/dialect/testdata"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
@@ -112,7 +113,7 @@ var suites = slices.DeleteFunc(slices.Clone(databases), func(d database) bool { 
 // firstRelease returns a custom dialect copied from the first release. The stores must pass its statements their
 // original arguments, and skip features for which it has no statements.
 func firstRelease(d dialect.Dialect, directory string) dialect.Dialect {
-	return dialect.Dialect{Name: d.Name, SQL: os.DirFS("../../dialect/testdata/first_release/" + directory), Migrations: d.Migrations, Classify: d.Classify}
+	return dialect.Dialect{Name: d.Name, SQL: testdata.ReleasedSQL("first_release", directory), Migrations: d.Migrations, Classify: d.Classify}
 }
 
 // modes returns the configurations that differ in their statements or in how the driver sends them.

@@ -112,7 +112,7 @@ type site struct {
 }
 
 func newSite(t *testing.T) site {
-	testutil.NeedsPostgres(t, 13, "watermill-sql")
+	servicetest.NeedsPostgres(t, 13, "watermill-sql")
 	dsn := premigrated.IsolatedPostgresDSN(t)
 	admin, err := sqlx.Open("postgres", dsn)
 	require.NoError(t, err)

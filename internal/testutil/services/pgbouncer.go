@@ -32,6 +32,7 @@ var pgbouncer = kind{
 	binaries: binaries{variable: "WATERMILL_INBOX_PGBOUNCER_BIN", debian: "/usr/sbin", check: hasPrograms("pgbouncer")},
 	url:      postgresURL,
 	ping:     pingThrough,
+	version:  pgbouncerVersion,
 	config:   pgbouncerConfig,
 	local:    localPgBouncer,
 }
@@ -44,6 +45,24 @@ func pingThrough(ctx context.Context, url string) error {
 	}
 	_, err = db.ExecContext(ctx, "SELECT 1")
 	return errors.Join(err, db.Close())
+}
+
+// pgbouncerVersion asks the admin console, which is the pooler's database "pgbouncer".
+func pgbouncerVersion(ctx context.Context, dsn string) (string, error) {
+	console, err := url.Parse(dsn)
+	if err != nil {
+		return "", err
+	}
+	console.Path = "/pgbouncer"
+
+	db, err := sql.Open("postgres", console.String())
+	if err != nil {
+		return "", err
+	}
+
+	var version string
+	err = db.QueryRowContext(ctx, "SHOW VERSION").Scan(&version)
+	return strings.TrimPrefix(version, "PgBouncer "), errors.Join(err, db.Close())
 }
 
 // pgbouncerConfig returns a configuration that proxies every database of the given server in transaction mode. The

@@ -16,7 +16,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// Version asks a running Postgres, RabbitMQ, Redis, MariaDB, MySQL, Kafka or moto for its version number.
+// Version asks a running Postgres, RabbitMQ, PgBouncer, Redis, MariaDB, MySQL, Kafka or moto for its version number.
 func (s *Server) Version(ctx context.Context) (string, error) {
 	if s.Name() == moto.name && s.kind.bin != "" {
 		return versionNumber(motoVersion(ctx, s.kind.bin))

@@ -11,18 +11,17 @@ import (
 	"github.com/lib/pq"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 )
 
 func init() {
 	transports["sql"] = transport{
 		start: func(t *testing.T) broker {
-			testutil.NeedsPostgres(t, 13, "watermill-sql")
+			servicetest.NeedsPostgres(t, 13, "watermill-sql")
 			return broker{address: servicetest.PostgresDSN(t)}
 		},
 		startPrivate: func(t *testing.T) broker {
-			testutil.NeedsPostgres(t, 13, "watermill-sql")
+			servicetest.NeedsPostgres(t, 13, "watermill-sql")
 			return killable(t, servicetest.PrivatePostgres(t))
 		},
 		publisher: func(address string, logger watermill.LoggerAdapter) (message.Publisher, error) {

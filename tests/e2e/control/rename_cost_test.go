@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
@@ -66,7 +66,7 @@ func renameCostDatabases(t *testing.T, run func(*testing.T, *harness.Database)) 
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
 			if engine == "postgres" {
-				testutil.NeedsPostgres(t, 15, "pg_stat_force_next_flush")
+				servicetest.NeedsPostgres(t, 15, "pg_stat_force_next_flush")
 			}
 			d := databases.Fresh(t, engine)
 			d.SetMaxOpenConns(1)

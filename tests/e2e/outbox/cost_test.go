@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -48,7 +48,7 @@ func TestC5_B7_ManyDeadRowsAreChangedAtOnce(t *testing.T) {
 
 // The claim statement is planned once per connection, because planning costs as much as claiming a few hundred rows.
 func TestClaimsArePlannedOnce(t *testing.T) {
-	testutil.NeedsPostgres(t, 14, "counting plans")
+	servicetest.NeedsPostgres(t, 14, "counting plans")
 	db, _ := fixture.OpenPostgresDSN(t)
 	db.SetMaxOpenConns(1)
 

@@ -68,7 +68,7 @@ func TestB14_FailingHookWithRabbitMQ(t *testing.T) {
 
 // The subscriber holds one of the two connections.
 func TestB14_AttemptAndHookWithWatermillSQL(t *testing.T) {
-	testutil.NeedsPostgres(t, 13, "watermill-sql")
+	servicetest.NeedsPostgres(t, 13, "watermill-sql")
 	t.Parallel()
 
 	t.Run("postgres", func(t *testing.T) {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"os"
@@ -9,95 +10,136 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 )
+
+// noCache is the flag of "go test" that disables its cache.
+const noCache = "-count=1"
 
 // commands returns one "go test" command for each build.
 func (p packages) commands(flags, paths []string) map[build]*exec.Cmd {
 	commands := map[build]*exec.Cmd{}
 	for _, importPath := range paths {
-		b := p.builds[importPath]
-		if commands[b] == nil {
-			cmd := exec.Command("go", "test", "-json")
-			if !b.cached { // each of these flags disables the cache
-				cmd.Args = append(cmd.Args, "-count=1", "-shuffle=on")
+		for _, b := range p.buildsOf(importPath, flags) {
+			if commands[b] == nil {
+				commands[b] = p.command(b, flags)
 			}
-			if b.concurrent > 0 {
-				cmd.Args = append(cmd.Args, "-p="+strconv.Itoa(b.concurrent))
-			}
-			if b.run != "" {
-				cmd.Args = append(cmd.Args, "-run="+b.run) // a rerun's -run comes later, and wins
-			}
-
-			cmd.Args = append(cmd.Args, flags...)
-			if b.noRace { // without the flags in RACE (.ci/settings.mk), the build shares its cache with go vet and the linter
-				cmd.Args = slices.DeleteFunc(cmd.Args, func(arg string) bool {
-					return arg == "-race" || arg == "-trimpath" || strings.HasPrefix(arg, "-gcflags=")
-				})
-			}
-
-			cmd.Dir = p.root
-			workspace := "GOWORK="
-			if b.oldest {
-				workspace += "off"
-			}
-
-			cmd.Env = cmd.Environ()
-			if b.cached { // t.TempDir reads this variable, and package services gives it a new value in every run
-				cmd.Env = append(cmd.Env, "GOTMPDIR=")
-			}
-			if p.toolchain != "" { // an inherited GOROOT belongs to another release
-				cmd.Env = append(cmd.Env, "GOTOOLCHAIN="+p.toolchain, "GOROOT=")
-			}
-
-			cmd.Env = append(cmd.Env, workspace)
-			commands[b] = cmd
+			commands[b].Args = append(commands[b].Args, importPath)
 		}
-
-		commands[b].Args = append(commands[b].Args, importPath)
 	}
 
 	return commands
 }
 
-// goTest runs the commands concurrently and passes their events to read. The commands of cached packages get a head start
-// until their first event, so that the other commands do not compile the same dependencies again.
-func (p packages) goTest(flags, paths []string, read func(events io.Reader) error) error {
-	events, out := io.Pipe()
-	commands := p.commands(flags, paths)
+// buildsOf returns the package's build. If that build is cached and skips untracked tests, a second one runs them.
+func (p packages) buildsOf(importPath string, flags []string) []build {
+	whole := p.builds[importPath]
+	if slices.Contains(flags, noCache) { // as in the rerun of a failed test
+		whole.cached = false
+	}
+	if !whole.cached || p.untracked[importPath] == nil {
+		return []build{whole}
+	}
 
+	untracked := whole
+	untracked.cached = false
+	untracked.run = matchAny(p.untracked)
+	return []build{whole, untracked}
+}
+
+// command returns the "go test" command of a build, without its packages.
+func (p packages) command(b build, flags []string) *exec.Cmd {
+	cmd := exec.Command("go", "test", "-json")
+	cmd.Dir = p.root
+
+	if !b.cached { // each of these flags disables the cache
+		cmd.Args = append(cmd.Args, noCache, "-shuffle=on")
+	}
+	if b.concurrent > 0 {
+		cmd.Args = append(cmd.Args, "-p="+strconv.Itoa(b.concurrent))
+	}
+	if b.run != "" {
+		cmd.Args = append(cmd.Args, "-run="+b.run) // a rerun's -run comes later, and wins
+	}
+	if skip := p.skipPattern(b); skip != "" {
+		cmd.Args = append(cmd.Args, "-skip="+skip)
+	}
+
+	cmd.Args = append(cmd.Args, flags...)
+	if b.noRace { // without the flags in RACE (.ci/settings.mk), the build shares its cache with the linter
+		cmd.Args = slices.DeleteFunc(cmd.Args, func(arg string) bool {
+			return arg == "-race" || arg == "-trimpath" || strings.HasPrefix(arg, "-gcflags=")
+		})
+	}
+
+	cmd.Env = cmd.Environ()
+	if b.cached {
+		cmd.Env = append(cmd.Env, services.HideAddresses()...)
+
+		// t.TempDir reads this variable, and package services gives it a new value in every run.
+		cmd.Env = append(cmd.Env, "GOTMPDIR=")
+	}
+	if p.toolchain != "" { // an inherited GOROOT belongs to another release
+		cmd.Env = append(cmd.Env, "GOTOOLCHAIN="+p.toolchain, "GOROOT=")
+	}
+
+	workspace := "GOWORK="
+	if b.oldest {
+		workspace += "off"
+	}
+	cmd.Env = append(cmd.Env, workspace)
+
+	return cmd
+}
+
+// skipPattern returns the pattern of the tests that a build leaves to another tier or build, or "" if there are none.
+func (p packages) skipPattern(b build) string {
+	var patterns []string
+	if p.skip != "" {
+		patterns = append(patterns, p.skip)
+	}
+	if b.cached && len(p.untracked) > 0 {
+		patterns = append(patterns, matchAny(p.untracked))
+	}
+	return strings.Join(patterns, "|")
+}
+
+// runCommands runs the commands of the cached builds concurrently, and then the others. A package can be in both
+// groups, and the order keeps its two series of events apart. The second group also finds its packages compiled.
+func (p packages) runCommands(commands map[build]*exec.Cmd, events io.Writer) error {
 	run := (*exec.Cmd).Run
 	if p.meter != nil {
 		run = p.meter.run
 	}
 
-	ended := make(chan error, 1)
-	go func() {
+	var failures []error
+	for _, cached := range []bool{true, false} {
 		var tests errgroup.Group
-		for _, cached := range []bool{true, false} {
-			var compiling sync.WaitGroup
-			for b, cmd := range commands {
-				if b.cached != cached {
-					continue
-				}
-
-				compiling.Add(1)
-				compiled := sync.OnceFunc(compiling.Done)
-				cmd.Stdout = &lines{out: out, onWrite: compiled}
-				cmd.Stderr = os.Stderr
-
-				tests.Go(func() error {
-					defer compiled()
-					return run(cmd)
-				})
+		for b, cmd := range commands {
+			if b.cached != cached {
+				continue
 			}
 
-			compiling.Wait()
+			cmd.Stdout = &lines{out: events}
+			cmd.Stderr = os.Stderr
+			tests.Go(func() error { return run(cmd) })
 		}
 
-		ended <- tests.Wait()
+		failures = append(failures, tests.Wait())
+	}
+
+	return cmp.Or(failures...)
+}
+
+// goTest tests the packages, and passes the events of "go test" to read.
+func (p packages) goTest(flags, paths []string, read func(events io.Reader) error) error {
+	events, out := io.Pipe()
+	ended := make(chan error, 1)
+	go func() {
+		ended <- p.runCommands(p.commands(flags, paths), out)
 		_ = out.Close()
 	}()
 
@@ -111,16 +153,11 @@ func (p packages) goTest(flags, paths []string, read func(events io.Reader) erro
 
 // lines writes whole lines, so that the output of concurrent commands does not mix.
 type lines struct {
-	out     io.Writer
-	onWrite func() // optional
-	rest    []byte
+	out  io.Writer
+	rest []byte
 }
 
 func (l *lines) Write(text []byte) (int, error) {
-	if l.onWrite != nil {
-		l.onWrite()
-	}
-
 	l.rest = append(l.rest, text...)
 	end := bytes.LastIndexByte(l.rest, '\n') + 1
 	if end == 0 {

@@ -64,6 +64,7 @@ func TestMeasuredResultIsCached(t *testing.T) {
 
 	found, err := plan{}.list(root)
 	require.NoError(t, err)
+	require.NoError(t, found.enableCache())
 
 	run := func() (string, usage) {
 		t.Setenv("GOTMPDIR", t.TempDir())

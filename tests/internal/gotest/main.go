@@ -4,6 +4,7 @@
 //	go run ./tests/internal/gotest -matrix [-only REGEXP] -- [GO TEST FLAGS]
 //
 // Run it in the repository root. A tier needs the servers in the environment; the matrix starts its own.
+// Go's cache serves a tier's unchanged packages. With the flag -count=1, all tests run, in a random order.
 // A skipped test fails the run, unless package testutil skipped it.
 package main
 
@@ -48,6 +49,14 @@ func runTier(tier string, started time.Time, times bool, flags []string) error {
 	found, err := chosen.list(".")
 	if err != nil {
 		return fmt.Errorf("list the packages: %w", err)
+	}
+
+	if setting := untrackedSetting(); setting != "" {
+		fmt.Printf("%s: no cached result is used, because %s is set\n", chosen.name, setting)
+	} else if !slices.Contains(flags, noCache) {
+		if err := found.enableCache(); err != nil {
+			return fmt.Errorf("find the tests that Go can cache: %w", err)
+		}
 	}
 
 	var limit time.Duration

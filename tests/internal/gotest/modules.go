@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"regexp"
@@ -17,6 +18,10 @@ type packages struct {
 	root   string
 	paths  []string         // import paths, in starting order
 	builds map[string]build // by import path
+	skip   string           // pattern of the tests that run only in other tiers
+
+	// untracked lists the tests that run even if the rest of their package is cached, by import path.
+	untracked map[string][]string
 
 	files     []testFile        // of the whole repository
 	modules   map[string]string // the module's directory, by package directory
@@ -80,8 +85,11 @@ func (p plan) list(root string) (packages, error) {
 
 		return nil
 	})
+	if err != nil {
+		return packages{}, err
+	}
 
-	found := packages{root: root, builds: map[string]build{}, files: files, modules: modules}
+	found := packages{root: root, builds: map[string]build{}, skip: p.skip, files: files, modules: modules}
 	for _, dir := range slices.Concat(slowFirst, dirs) {
 		importPath := path.Join(library, dir)
 		if !slices.Contains(dirs, dir) || !p.includes(dir) || slices.Contains(found.paths, importPath) {
@@ -90,29 +98,65 @@ func (p plan) list(root string) (packages, error) {
 
 		found.paths = append(found.paths, importPath)
 		noRace := slices.Contains(p.noRace, dir)
-		b := build{oldest: p.oldest && modules[dir] == "." && !noRace, noRace: noRace, cached: cacheable(dir, modules[dir], files)}
+		b := build{oldest: p.oldest && modules[dir] == "." && !noRace, noRace: noRace}
 		b.concurrent = p.concurrency(noRace)
 
 		if p.tests[dir] != nil {
 			b.run = matchAny(p.tests)
-			b.cached = false
 		}
 
 		found.builds[importPath] = b
 	}
 
-	return found, err
+	return found, nil
 }
 
-// needsMore matches the imports of a test that uses a server or another program. Go's cache does not notice when those change.
-var needsMore = regexp.MustCompile(`"(os/exec|` + regexp.QuoteMeta(library) + `/internal/testutil/services[^"]*)"`)
+// enableCache lets Go reuse earlier results, except those of the tests that have untracked inputs.
+func (p *packages) enableCache() error {
+	p.untracked = map[string][]string{}
+	for _, importPath := range p.paths {
+		tests, all, err := untrackedTests(p.filesOf(importPath))
+		if err != nil {
+			return err
+		}
 
-// cacheable reports whether Go's cache knows all inputs of a package's tests.
-func cacheable(dir, module string, files []testFile) bool {
-	if module != "." {
-		return selfContained(dir)
+		b := p.builds[importPath]
+		b.cached = !all && b.run == ""
+		p.builds[importPath] = b
+
+		if b.cached && len(tests) > 0 {
+			p.untracked[importPath] = tests
+		}
 	}
-	return !slices.ContainsFunc(files, func(file testFile) bool { return file.dir == dir && needsMore.Match(file.source) })
+
+	p.addNamesakes()
+	return nil
+}
+
+// addNamesakes adds the tests that share their name with an untracked test of another package. One -skip pattern
+// applies to all cached packages, so those tests would otherwise never run.
+func (p *packages) addNamesakes() {
+	skipped := slices.Concat(slices.Collect(maps.Values(p.untracked))...)
+	for _, importPath := range p.paths {
+		files := p.filesOf(importPath)
+		for _, name := range skipped {
+			declares := func(file testFile) bool { return bytes.Contains(file.source, []byte("\nfunc "+name+"(")) }
+			isNamesake := !slices.Contains(p.untracked[importPath], name) && slices.ContainsFunc(files, declares)
+			if isNamesake && p.builds[importPath].cached {
+				p.untracked[importPath] = append(p.untracked[importPath], name)
+			}
+		}
+	}
+}
+
+// filesOf returns a package's test files, except those of the matrix.
+func (p packages) filesOf(importPath string) (files []testFile) {
+	for _, file := range p.files {
+		if !file.tagged && path.Join(library, file.dir) == importPath {
+			files = append(files, file)
+		}
+	}
+	return files
 }
 
 // ignored matches the directory names that the go command ignores.

@@ -99,30 +99,28 @@ func TestFirstTierSkipsExactlyTheListedTests(t *testing.T) {
 }
 
 func TestAnotherTierRunsTheTestsThatTheExtendedTierSkips(t *testing.T) {
-	assert.Equal(t, []string{"-skip=" + matchAny(preRelease.tests, coreInCI.tests)}, extended.flags)
+	assert.Equal(t, matchAny(preRelease.tests), extended.skip)
 
-	for _, p := range []plan{preRelease, coreInCI} {
-		found, err := p.list("../../..")
-		require.NoError(t, err)
+	found, err := preRelease.list("../../..")
+	require.NoError(t, err)
 
-		pattern := regexp.MustCompile(matchAny(p.tests))
-		declared := map[string][]string{}
-		for _, file := range found.files {
-			for _, match := range testFunction.FindAllSubmatch(file.source, -1) {
-				if pattern.Match(match[1]) {
-					declared[file.dir] = append(declared[file.dir], string(match[1]))
-				}
+	pattern := regexp.MustCompile(matchAny(preRelease.tests))
+	declared := map[string][]string{}
+	for _, file := range found.files {
+		for _, match := range testFunction.FindAllSubmatch(file.source, -1) {
+			if pattern.Match(match[1]) {
+				declared[file.dir] = append(declared[file.dir], string(match[1]))
 			}
 		}
+	}
 
-		assert.Len(t, declared, len(p.tests), "a test of another package has the same name, and would never run")
+	assert.Len(t, declared, len(preRelease.tests), "a test of another package has the same name, and would never run")
 
-		for dir, names := range p.tests {
-			assert.ElementsMatch(t, names, declared[dir])
-			path := library + "/" + dir
-			require.Contains(t, found.paths, path)
-			assert.Subset(t, found.commands(nil, []string{path})[found.builds[path]].Args, []string{"-count=1", "-run=" + pattern.String(), path})
-		}
+	for dir, names := range preRelease.tests {
+		assert.ElementsMatch(t, names, declared[dir])
+		path := library + "/" + dir
+		require.Contains(t, found.paths, path)
+		assert.Subset(t, found.commands(nil, []string{path})[found.builds[path]].Args, []string{"-count=1", "-run=" + pattern.String(), path})
 	}
 }
 
@@ -130,8 +128,8 @@ func TestRaceDetectorIsDroppedOnlyForListedPackages(t *testing.T) {
 	found, err := extended.list("../../..")
 	require.NoError(t, err)
 	commands := found.commands([]string{"-race", "-trimpath", "-gcflags=x", "-v"}, []string{library + "/tests/compat", library + "/tests/e2e/inbox"})
-	assert.Equal(t, []string{"-v", library + "/tests/compat"}, commands[found.builds[library+"/tests/compat"]].Args[6:])
-	assert.Equal(t, []string{"-race", "-trimpath", "-gcflags=x", "-v", library + "/tests/e2e/inbox"}, commands[found.builds[library+"/tests/e2e/inbox"]].Args[6:])
+	assert.Equal(t, []string{"-v", library + "/tests/compat"}, commands[found.builds[library+"/tests/compat"]].Args[7:])
+	assert.Equal(t, []string{"-race", "-trimpath", "-gcflags=x", "-v", library + "/tests/e2e/inbox"}, commands[found.builds[library+"/tests/e2e/inbox"]].Args[7:])
 }
 
 func TestReleaseTestsFollowTheNoRaceList(t *testing.T) {
@@ -147,47 +145,17 @@ func TestOnlyTheExtendedTierUsesTheOldestVersions(t *testing.T) {
 		found, err := p.list("../../..")
 		require.NoError(t, err)
 		for _, cmd := range found.commands(nil, []string{library + "/uow", library + "/tests/e2e/inbox", library + "/router"}) {
-			args := slices.DeleteFunc(cmd.Args, func(arg string) bool { return strings.HasPrefix(arg, "-p=") })
+			args := slices.DeleteFunc(cmd.Args, func(arg string) bool {
+				return strings.HasPrefix(arg, "-p=") || strings.HasPrefix(arg, "-skip=")
+			})
 			described = append(described, cmd.Env[len(cmd.Env)-1]+" "+strings.ReplaceAll(strings.Join(args, " "), library, "."))
 		}
 		return described
 	}
 
-	const nested = "GOWORK= go test -json -count=1 -shuffle=on ./tests/e2e/inbox"
-	assert.ElementsMatch(t, []string{"GOWORK= go test -json ./uow ./router", nested}, commands(core))
-	assert.ElementsMatch(t, []string{"GOWORK=off go test -json ./uow ./router", nested}, commands(extended))
-}
-
-func TestPackagesThatNeedAServerAreNeverCached(t *testing.T) {
-	t.Setenv("WATERMILL_INBOX_KAFKA_BROKERS", "localhost:9092")
-	found, err := plan{}.list("../../..")
-	require.NoError(t, err)
-	for _, dir := range []string{"router/rabbitmq", "tests/storetest", "tests/docs", "tests/e2e/retries", "tests/e2e/kafka"} {
-		assert.False(t, found.builds[library+"/"+dir].cached, dir)
-	}
-	assert.True(t, found.builds[library+"/middleware"].cached)
-	assert.True(t, found.builds[library+"/tests/e2e/patterns"].cached)
-}
-
-// Go's cache does not track the files outside a module, so a test that reads them could report a stale result.
-func TestCachedTestsOfNestedModulesReadNoOutsideFile(t *testing.T) {
-	t.Setenv("WATERMILL_INBOX_KAFKA_BROKERS", "")
-	found, err := plan{}.list("../../..")
-	require.NoError(t, err)
-
-	readers := map[string][]string{}
-	for _, file := range found.files {
-		for function := range strings.SplitSeq(string(file.source), "\nfunc ") {
-			if name, _, _ := strings.Cut(function, "("); selfContained(file.dir) && strings.Contains(function, `"..`) {
-				readers[file.dir] = append(readers[file.dir], name)
-			}
-		}
-	}
-
-	require.NotEmpty(t, readers)
-	for dir, names := range readers {
-		assert.Subset(t, repositoryTests[dir], names, dir)
-	}
+	const goTest = " go test -json -count=1 -shuffle=on "
+	assert.Equal(t, []string{"GOWORK=" + goTest + "./uow ./tests/e2e/inbox ./router"}, commands(core))
+	assert.ElementsMatch(t, []string{"GOWORK=off" + goTest + "./uow ./router", "GOWORK=" + goTest + "./tests/e2e/inbox"}, commands(extended))
 }
 
 func TestOnlyRepeatedPackagesAreOmitted(t *testing.T) {

@@ -1,18 +1,16 @@
 package main
 
 import (
-	"os"
 	"runtime"
 	"slices"
 	"strings"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 )
 
 // plan describes a tier. Directories are relative to the repository root.
 type plan struct {
 	name    string
 	flags   []string
+	skip    string              // pattern of the tests that run only in other tiers
 	only    []string            // the tier's packages; default: all
 	exclude []string            // packages that run only in other tiers
 	tests   map[string][]string // further packages, of which only the listed tests run
@@ -52,20 +50,12 @@ var (
 	slowToBuild = []string{"examples/kafka", "tests/docs", "uow/entuow"}
 	releaseOnly = []string{"tests/bench", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/faults/run", "tests/e2e/incident", "tests/e2e/install", "tests/e2e/release"}
 	// releaseTests lists the tests that restart or reconfigure servers of their own, as the fault runner does, and the
-	// whole table of scenarios.
+	// cells of the table of scenarios that .ci/run omits.
 	releaseTests = map[string][]string{
 		"tests/e2e/health":   {"TestA25_ReadinessAcrossRestarts"},
 		"tests/e2e/paths":    {"TestAllScenarios"},
 		"tests/e2e/postgres": {"TestA19_C6_FailoverToAStandby"},
 		"tests/e2e/rabbitmq": {"TestA19_C6_RabbitMQRestartsUnderLoad", "TestC6_MessageOverTheBrokersBound"},
-	}
-	// repositoryTests lists the tests that read the manual or the sources, in slow packages that Go can cache. .ci/run runs them
-	// separately and uncached. A file in the module would invalidate the package's result in every new clone, because of its
-	// modification time. A file outside the module would never invalidate it.
-	repositoryTests = map[string][]string{
-		"router":             {"TestDocumentedRouterDefaults"},
-		"router/routertest":  {"TestCloudEventsGuideQuotesTheRecipe", "TestPackageRegistersNoDriver"},
-		"tests/e2e/patterns": {"TestGuideCoversEveryDifference"},
 	}
 
 	// noRace lists the packages on which the race detector is expensive, and whose library code other packages run with it.
@@ -88,13 +78,13 @@ const otherDrivers = "/^pgx"
 
 var (
 	core = plan{
-		name: "make test", flags: []string{"-short", "-skip=" + matchAny(extendedTests) + "|" + otherDrivers},
+		name: "make test", flags: []string{"-short"}, skip: matchAny(extendedTests) + "|" + otherDrivers,
 		exclude: slices.Concat(extendedOnly, slowToBuild, releaseOnly),
 	}
 	// coreInCI replaces make test in .ci/run. It has the tests that make test-extended omits.
-	coreInCI = plan{name: core.name, flags: []string{"-short"}, only: coreOnly, tests: repositoryTests}
+	coreInCI = plan{name: core.name, flags: []string{"-short"}, only: coreOnly}
 	extended = plan{
-		name: "make test-extended", flags: []string{"-skip=" + matchAny(releaseTests, repositoryTests)},
+		name: "make test-extended", skip: matchAny(releaseTests),
 		exclude: slices.Concat(coreOnly, releaseOnly), noRace: slices.Concat(noRace, raceBeforeRelease), oldest: true,
 	}
 	preRelease = plan{name: "make test-release", only: slices.Concat(releaseOnly, raceBeforeRelease), tests: releaseTests, noRace: noRace, oldest: true}
@@ -121,22 +111,14 @@ func (p plan) concurrency(noRace bool) int {
 }
 
 // matchAny returns a pattern for -run or -skip that matches the tests.
-func matchAny(lists ...map[string][]string) string {
+func matchAny(testsByPackage map[string][]string) string {
 	var names []string
-	for _, list := range lists {
-		for _, tests := range list {
-			names = append(names, tests...)
-		}
+	for _, tests := range testsByPackage {
+		names = append(names, tests...)
 	}
-	slices.Sort(names) // the pattern is part of the key of cached results
-	return "^(" + strings.Join(names, "|") + ")$"
-}
 
-// selfContained reports whether a package of a nested module needs no server and no program other than its own test binary.
-// Tests that read files outside the module must be listed in repositoryTests, because Go's cache does not track those files.
-func selfContained(dir string) bool {
-	// The Kafka tests run a broker in the test process, unless the variable names a cluster.
-	return dir == "tests/e2e/patterns" || (dir == "tests/e2e/kafka" && os.Getenv(services.KafkaVariable) == "")
+	slices.Sort(names) // the pattern is part of the key of cached results
+	return "^(" + strings.Join(slices.Compact(names), "|") + ")$"
 }
 
 // slowFirst lists the packages that start first, so that no core is idle at the end.

@@ -49,6 +49,7 @@ type report struct {
 	skipped     []string
 	slow        []timed
 	ran, passed int
+	cached      int // packages whose result came from Go's cache
 }
 
 type timed struct {
@@ -166,7 +167,12 @@ func (r *report) failed(f failure) {
 // packageEnded prints a package's final output. For a passing package, it prints only the last line.
 func (r *report) packageEnded(e event, said string) {
 	if e.Action != "fail" {
-		r.print(tail(said))
+		result := tail(said)
+		if strings.Contains(result, "\t(cached)") {
+			r.cached++
+		}
+
+		r.print(result)
 		return
 	}
 

@@ -50,6 +50,10 @@ func (v verdict) of(flags, packages []string) bool {
 		r.print("SKIPPED " + skip)
 	}
 
+	if len(packages) > 0 {
+		r.print(fmt.Sprintf("%d of %d packages were cached\n", r.cached, len(packages)))
+	}
+
 	word := "ok"
 	wrong := v.wrong(r, failed)
 	if wrong == "" {
@@ -115,7 +119,7 @@ func (v verdict) again(r *report, flags []string) string {
 	for _, f := range r.failures {
 		r.print(fmt.Sprintf("\nrerunning the failed test: %s -run '%s'\n", f.pkg, f.pattern()))
 		second := newReport(v.out)
-		err := v.run(append(slices.Clone(flags), "-count=1", "-run", f.pattern()), []string{f.pkg}, second.read)
+		err := v.run(append(slices.Clone(flags), noCache, "-run", f.pattern()), []string{f.pkg}, second.read)
 		switch {
 		case err != nil:
 			failed = append(failed, f.String())

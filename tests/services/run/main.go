@@ -67,14 +67,20 @@ func run(options services.Options, arguments []string) (code int, err error) {
 		}
 
 		fmt.Fprintf(os.Stderr, "services: paste these lines for the quickstart and the command line, which read %s; tests use only %s\n",
-			databaseVariable, services.PostgresVariable)
+			services.DatabaseVariable, services.PostgresVariable)
 		fmt.Fprintln(os.Stderr, "services: up until interrupted (Ctrl-C)")
 		<-signals
 
 		return 0, nil
 	}
 
-	return runCommand(arguments, environment(servers), signals)
+	versions, err := servers.Versions(context.Background())
+	if err != nil {
+		return 1, err
+	}
+
+	variables := append(environment(servers), services.VersionsVariable+"="+versions)
+	return runCommand(arguments, variables, signals)
 }
 
 var errInterrupted = errors.New("while starting")

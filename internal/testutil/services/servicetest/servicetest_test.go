@@ -97,3 +97,8 @@ func TestServerOfSomebodyElseCannotBeStopped(t *testing.T) {
 	require.ErrorIs(t, server.Start(t.Context()), services.ErrNotOurs)
 	assert.Contains(t, running.Environment(), services.ExternalVariable+"=rabbitmq")
 }
+
+// The test runner hides the addresses from the go command, so a test sees one only if package services has restored it.
+func TestAddressIsAURL(t *testing.T) {
+	require.Regexp(t, "^amqps?://", servicetest.AMQPURL(t))
+}

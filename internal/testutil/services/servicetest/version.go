@@ -1,4 +1,4 @@
-package testutil
+package servicetest
 
 import (
 	"database/sql"
@@ -7,11 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 )
-
-// OldPostgres is the prefix of the skip message of [NeedsPostgres].
-const OldPostgres = "Postgres is too old"
 
 // NeedsPostgres skips the test if the Postgres test server is older than the given major version.
 // feature is the name of the feature that requires that version. It appears in the skip message.
@@ -34,6 +32,6 @@ func NeedsPostgres(t testing.TB, major int, feature string) {
 	require.NoError(t, db.QueryRowContext(t.Context(), "SHOW server_version_num").Scan(&version))
 
 	if version/10000 < major {
-		t.Skipf("%s: %s needs version %d", OldPostgres, feature, major)
+		t.Skipf("%s: %s needs version %d", testutil.OldPostgres, feature, major)
 	}
 }

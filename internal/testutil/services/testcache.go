@@ -1,0 +1,98 @@
+package services
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+)
+
+// Go reruns a cached test if an environment variable that the test has read has changed. The servers get new ports in
+// every run, so their addresses would always defeat that cache. The go command therefore sees the servers' versions
+// in place of each address, and the test binary restores the addresses before its first test.
+const (
+	// VersionsVariable is the environment variable that holds the result of [Running.Versions].
+	VersionsVariable = "WATERMILL_INBOX_SERVER_VERSIONS"
+
+	// hiddenAddressesVariable carries the addresses past the go command, as a JSON object.
+	hiddenAddressesVariable = "WATERMILL_INBOX_HIDDEN_ADDRESSES"
+)
+
+// DatabaseVariable selects the database of the quickstart and the CLI. It may point to production, so the tests use
+// [PostgresVariable] instead.
+const DatabaseVariable = "WATERMILL_INBOX_DSN"
+
+// Versions describes the servers, as in "postgres 15.8, rabbitmq 3.10.8". It returns "" if a server is external,
+// because that server's settings are unknown, so its version does not identify it.
+func (r *Running) Versions(ctx context.Context) (string, error) {
+	var versions []string
+	for _, server := range r.servers {
+		if server.node == nil {
+			return "", nil
+		}
+
+		version, err := server.Version(ctx)
+		if err != nil {
+			return "", err
+		}
+		versions = append(versions, server.Name()+" "+version)
+	}
+
+	return strings.Join(versions, ", "), nil
+}
+
+// HideAddresses returns the variables to add to the environment of "go test", so that it can cache the tests that
+// use servers. Without [VersionsVariable], it returns none, and a new address reruns the tests.
+func HideAddresses() []string {
+	versions := os.Getenv(VersionsVariable)
+	if versions == "" {
+		return nil
+	}
+
+	var variables []string
+	addresses := map[string]string{}
+	for _, name := range addressVariables() {
+		// The variable of a missing server stays unset, so that no result from a run with that server is reused.
+		if address := os.Getenv(name); address != "" {
+			addresses[name] = address
+			variables = append(variables, name+"="+versions)
+		}
+	}
+
+	encoded, _ := json.Marshal(addresses) // a map of strings always encodes
+	return append(variables, hiddenAddressesVariable+"="+string(encoded))
+}
+
+// addressVariables returns the names of the variables whose values differ in every run.
+func addressVariables() []string {
+	names := []string{DatabaseVariable}
+	for _, k := range slices.Concat(kinds, []kind{moto, kafka}) {
+		names = append(names, k.variable)
+		if k.control != "" {
+			names = append(names, k.control)
+		}
+	}
+	return names
+}
+
+// init undoes [HideAddresses] in a test binary. Go does not record what a binary reads during initialization.
+func init() {
+	encoded := os.Getenv(hiddenAddressesVariable)
+	if encoded == "" {
+		return
+	}
+
+	var addresses map[string]string
+	if err := json.Unmarshal([]byte(encoded), &addresses); err != nil {
+		panic(fmt.Sprintf("services: %s is not valid JSON: %v", hiddenAddressesVariable, err))
+	}
+
+	for name, address := range addresses {
+		_ = os.Setenv(name, address)
+	}
+
+	// A test may give a child process other addresses, which the child must not overwrite.
+	_ = os.Unsetenv(hiddenAddressesVariable)
+}
