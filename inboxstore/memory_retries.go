@@ -437,15 +437,18 @@ func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued boo
 	err = rs.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
 		results, err := rs.queue.appendStored(ctx, d.key.Consumer, []outboxstore.Envelope{e})
 		if err != nil {
-			requeued = false
 			return err
 		}
-
-		requeued = results[0].Outcome == outboxstore.Enqueued
-		if requeued {
-			rs.forget(id)
+		if results[0].Outcome != outboxstore.Enqueued {
+			return nil
 		}
-		return nil
+
+		// The transaction can still roll back, for example if ctx is canceled, and the message must then stay dead.
+		// Callbacks run in reverse order, so the count is deleted before a subscriber can claim the message.
+		return uow.AfterCommit(ctx, func() {
+			rs.forget(id)
+			requeued = true
+		})
 	})
 	return requeued, err
 }
