@@ -71,18 +71,18 @@ type Result struct {
 func checkConsumers(envelopes []Envelope) error {
 	var errs []error
 	for i, e := range envelopes {
-		if fault := rowformat.ConsumerProblem(e.Consumer); fault != "" {
-			errs = append(errs, fmt.Errorf("inboxstore: envelope %d: %w: Consumer %s", i, outboxstore.ErrInvalid, fault))
+		if problem := rowformat.ConsumerProblem(e.Consumer); problem != "" {
+			errs = append(errs, fmt.Errorf("inboxstore: envelope %d: %w: Consumer %s", i, outboxstore.ErrInvalid, problem))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// byConsumer returns the sorted consumer names, and in slots the indexes of each consumer's envelopes.
+// groupByConsumer returns the sorted consumer names, and in slots the indexes of each consumer's envelopes.
 //
 // Two calls that inserted the same rows in different orders could deadlock. accept therefore visits the consumers in
 // this order, and the queue sorts the rows of each consumer.
-func byConsumer(envelopes []Envelope) (consumers []string, slots map[string][]int) {
+func groupByConsumer(envelopes []Envelope) (consumers []string, slots map[string][]int) {
 	slots = map[string][]int{}
 	for i, e := range envelopes {
 		if _, known := slots[e.Consumer]; !known {
@@ -202,7 +202,7 @@ func accept(ctx context.Context, to queueComponent, envelopes []Envelope) ([]Res
 		}
 	}
 
-	if err := to.checkStored(withDelayOf(ctx, plain)); err != nil {
+	if err := to.validateEnvelopes(withContextDelay(ctx, plain)); err != nil {
 		return nil, err
 	}
 	if len(envelopes) == 0 {
@@ -218,7 +218,7 @@ func accept(ctx context.Context, to queueComponent, envelopes []Envelope) ([]Res
 	}
 
 	results := make([]Result, len(envelopes))
-	consumers, slots := byConsumer(envelopes)
+	consumers, slots := groupByConsumer(envelopes)
 	for _, consumer := range consumers {
 		group := make([]outboxstore.Envelope, len(slots[consumer]))
 		for n, i := range slots[consumer] {
@@ -261,9 +261,9 @@ func acceptResult(consumer string, r outboxstore.Result) Result {
 	}
 }
 
-// identityOnly returns the Accept result for a duplicate of a message whose content is not stored.
+// duplicateWithoutContent returns the Accept result for a duplicate of a message whose content is not stored.
 // The result has only the ID, tenant and idempotency key.
-func identityOnly(key inbox.Key) outboxstore.Result {
+func duplicateWithoutContent(key inbox.Key) outboxstore.Result {
 	return outboxstore.Result{
 		Outcome: outboxstore.AlreadyEnqueued,
 		Envelope: outboxstore.Envelope{

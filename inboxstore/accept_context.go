@@ -9,11 +9,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// withDelayOf prepares envelopes for validation. A delay can be set on the context of the Accept call, but the
-// validation sees only each message's context. withDelayOf therefore gives ctx to a copy of each message that has
+// withContextDelay prepares envelopes for validation. A delay can be set on the context of the Accept call, but the
+// validation sees only each message's context. withContextDelay therefore gives ctx to a copy of each message that has
 // no delay itself, so that an invalid delay is rejected before any inbox row is inserted. It does not modify its
 // arguments.
-func withDelayOf(ctx context.Context, envelopes []outboxstore.Envelope) []outboxstore.Envelope {
+func withContextDelay(ctx context.Context, envelopes []outboxstore.Envelope) []outboxstore.Envelope {
 	if _, ok := output.Delay(ctx); !ok {
 		return envelopes
 	}
@@ -37,11 +37,11 @@ func withDelayOf(ctx context.Context, envelopes []outboxstore.Envelope) []outbox
 	return envelopes
 }
 
-// withTenants returns the envelopes with the tenants that they inherit from the message whose handler calls Accept.
-// An envelope with a tenant or an idempotency key inherits none. A queue applies this rule when it appends a
-// message, but a [Memory] inserts the inbox rows before that, and needs the tenants for them. A [Store] does not
-// call withTenants, because its queue inserts the inbox rows too.
-func withTenants(ctx context.Context, envelopes []Envelope) []Envelope {
+// withInheritedTenants returns the envelopes with the tenants that they inherit from the message whose handler calls
+// Accept. An envelope with a tenant or an idempotency key inherits none. A queue applies this rule when it appends a
+// message, but a [Memory] inserts the inbox rows before that, and needs the tenants for them. A [Store] does not call
+// withInheritedTenants, because its queue inserts the inbox rows too.
+func withInheritedTenants(ctx context.Context, envelopes []Envelope) []Envelope {
 	envelopes = slices.Clone(envelopes)
 	for i, e := range envelopes {
 		if e.Tenant == "" && e.IdempotencyKey == "" {

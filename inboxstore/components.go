@@ -12,9 +12,9 @@ import (
 
 // components holds the parts of a Store or a Memory that their common code uses, such as a [Subscriber].
 type components struct {
-	// origin is equal for stores that are known to share their rows. Comparing the stores is not enough,
+	// storeID is equal for stores that are known to share their rows. Comparing the stores is not enough,
 	// because an application can wrap a store or create two on one unit of work.
-	origin    any
+	storeID   any
 	queue     queueComponent
 	retries   retriesComponent
 	ordering  delivery.Lanes
@@ -26,8 +26,8 @@ type components struct {
 type queueComponent interface {
 	queueCounter
 
-	// checkStored validates envelopes without writing, so that Accept can reject a whole call in advance.
-	checkStored(envelopes []outboxstore.Envelope) error
+	// validateEnvelopes validates envelopes without writing, so that Accept can reject a whole call in advance.
+	validateEnvelopes(envelopes []outboxstore.Envelope) error
 
 	// appendStored stores messages and their inbox rows in the transaction of ctx. It returns a result for each
 	// envelope.
@@ -36,13 +36,13 @@ type queueComponent interface {
 	// openQueue returns the source from which a Subscriber claims the consumer's accepted messages.
 	openQueue(consumer string) outboxstore.Source
 
-	// completeUnhandled finishes a message that a middleware has acked without running the handler. It leaves no
+	// removeFiltered finishes a message that a middleware has acked without running the handler. It leaves no
 	// inbox row.
-	completeUnhandled(ctx context.Context, held *rowClaim) error
+	removeFiltered(ctx context.Context, claim *rowClaim) error
 
-	// start records that the delivery has started, after which Cancel and Reschedule are too late. It reports
-	// whether held is still the message's lease.
-	start(ctx context.Context, held *rowClaim) (current bool, err error)
+	// startDelivery records that the delivery has started, after which Cancel and Reschedule are too late. It reports
+	// whether claim is still the message's lease.
+	startDelivery(ctx context.Context, claim *rowClaim) (current bool, err error)
 }
 
 // queueCounter counts stored messages.
@@ -56,7 +56,7 @@ type retriesComponent interface {
 	openRetries(consumer, topic string) retryQueue // nil if the dialect has no retry queue
 	failureCount(ctx context.Context, key inbox.Key) (int, error)
 	// neverFailed reports whether the leased row of the retry queue is known to have no last error.
-	neverFailed(ctx context.Context, held *rowClaim) (bool, error)
+	neverFailed(ctx context.Context, claim *rowClaim) (bool, error)
 }
 
 // publicStore lists the exported methods that a Subscriber calls, but that [Acceptor] does not have.

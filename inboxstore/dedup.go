@@ -24,14 +24,14 @@ import (
 
 // sqlDedup owns the inbox rows, which are the deduplication records.
 type sqlDedup struct {
-	db          *sqlrun.Runner
-	sql         dedupStatements
-	pauses      *pauses.Table // a rename copies the pause
-	lockWait    time.Duration
-	lockWaitArg any                    // lockWait as the argument of a statement
-	searchPath  atomic.Pointer[string] // the last search path that begin read, or nil
-	formerNames sync.Map               // consumer to former name, while rows with that name remain
-	renames     sync.Map               // consumer to former name, for dead hooks and intakes; never shrinks
+	db                  *sqlrun.Runner
+	sql                 dedupStatements
+	pauses              *pauses.Table // a rename copies the pause
+	lockWait            time.Duration
+	lockWaitArg         any                    // lockWait as the argument of a statement
+	searchPath          atomic.Pointer[string] // the last search path that insertInboxRow read, or nil
+	formerNamesWithRows sync.Map               // consumer to former name, while rows with that name remain
+	allFormerNames      sync.Map               // consumer to former name, for dead hooks and intakes; never shrinks
 }
 
 // dedupStatements holds the statements that differ between dialects; see dialect/statements.go.
@@ -41,39 +41,39 @@ type dedupStatements struct {
 	//
 	// begin inserts an inbox row. find and findBatch read existing inbox rows by message ID or idempotency key.
 	// retryLeased returns a row if a delayed retry still has its lease. leaseLeft reads the time left on an inbox
-	// row's lease. nameConsumer inserts a special inbox row that records when a consumer was renamed or split.
+	// row's lease. insertMarker inserts a special inbox row that records when a consumer was renamed or split.
 	//
 	// The fence marks stored messages as processed, provided that their leases are still current. On SQLite it updates
-	// only inbox_stored, and fenceLedger then marks the same messages as processed in inbox_messages.
-	begin        statementVariants
-	find         statementVariants
-	findBatch    string
-	retryLeased  string
-	leaseLeft    string
-	fenceLedger  string
-	nameConsumer string
+	// only inbox_stored, and fenceInboxRows then marks the same messages as processed in inbox_messages.
+	begin          statementVariants
+	find           statementVariants
+	findBatch      string
+	retryLeased    string
+	leaseLeft      string
+	fenceInboxRows string
+	insertMarker   string
 
 	// The number of columns that find and findBatch return. Older statements lack the last column, the
 	// original's message ID.
 	findColumns      int
 	findBatchColumns int
 
-	// These flags report which optional statements the dialect has. keylessBatch is a faster batch insert for messages
-	// without idempotency keys. fenceOne is a faster fence for a single message. fenceRestores is a form of fenceOne
-	// that also restores the transaction's planner settings. guard blocks commits in a shared transaction.
-	keylessBatch  bool
-	fenceOne      bool
-	fenceRestores bool
-	guard         bool
-	hasRenames    bool
+	// The keyless batch is a faster insert for messages
+	// without idempotency keys. fence_one is a faster fence for a single message. Its restoring form also restores the
+	// transaction's planner settings.
+	hasKeylessBatch   bool
+	hasFenceOne       bool
+	hasRestoringFence bool
+	canBlockCommits   bool
+	hasRenames        bool
 }
 
 // statementVariants names a statement, and a cheaper statement with the same arguments and results for messages
 // without an idempotency key.
 type statementVariants struct{ general, keyless string }
 
-// of returns the name of the cheapest statement for key.
-func (v statementVariants) of(key inbox.Key) string {
+// forKey returns the name of the cheapest statement for key.
+func (v statementVariants) forKey(key inbox.Key) string {
 	if key.IdempotencyKey == "" {
 		return v.keyless
 	}
@@ -89,18 +89,18 @@ func newSQLDedup(db *sqlrun.Runner, lockWait time.Duration, paused *pauses.Table
 			general: "find_first",
 			keyless: db.Choose("find_first_keyless", "find_first"),
 		},
-		findColumns:      2,
-		findBatch:        "find_batch_first",
-		findBatchColumns: 3,
-		retryLeased:      db.Choose("retry_leased", "retry_exists"),
-		leaseLeft:        db.Choose("lease_left"),
-		fenceLedger:      db.Choose("fence_ledger"),
-		nameConsumer:     db.Choose("name_consumer"),
-		keylessBatch:     db.Has("begin_batch_keyless"),
-		fenceOne:         db.Has("fence_one") && !db.Has("fence_ledger"),
-		fenceRestores:    db.Has("fence_one_restoring"),
-		guard:            db.Has("guard", "unguard"), // guard without unguard would fail every commit
-		hasRenames:       db.Has("name_consumer"),
+		findColumns:       2,
+		findBatch:         "find_batch_first",
+		findBatchColumns:  3,
+		retryLeased:       db.Choose("retry_leased", "retry_exists"),
+		leaseLeft:         db.Choose("lease_left"),
+		fenceInboxRows:    db.Choose("fence_ledger"),
+		insertMarker:      db.Choose("name_consumer"),
+		hasKeylessBatch:   db.Has("begin_batch_keyless"),
+		hasFenceOne:       db.Has("fence_one") && !db.Has("fence_ledger"),
+		hasRestoringFence: db.Has("fence_one_restoring"),
+		canBlockCommits:   db.Has("guard", "unguard"), // guard without unguard would fail every commit
+		hasRenames:        db.Has("name_consumer"),
 	}
 
 	if !db.Has("find_first") {
@@ -118,15 +118,15 @@ func newSQLDedup(db *sqlrun.Runner, lockWait time.Duration, paused *pauses.Table
 
 // States of an inbox row, as stored in inbox_messages.
 const (
-	stateFresh     = "fresh" // not stored; begin returns it for a row that it has just inserted
-	stateProcessed = "p"
-	stateAccepted  = "a" // accepted but not yet processed; the message is in inbox_stored
-	stateLeased    = "l" // being handled outside a transaction
+	inboxInserted  = "fresh" // not stored; insertInboxRow returns it for a new row
+	inboxProcessed = "p"
+	inboxAccepted  = "a" // accepted but not yet processed; the message is in inbox_stored
+	inboxLeased    = "l" // being handled outside a transaction
 )
 
-// findTries limits how often TryBegin attempts to insert the inbox row. It tries again if the conflicting row has
+// maxInsertTries limits how often TryBegin attempts to insert the inbox row. It tries again if the conflicting row has
 // disappeared or had an expired lease. After the last attempt it reports InFlight, so the message is redelivered.
-const findTries = 3
+const maxInsertTries = 3
 
 // TryBegin deduplicates a delivery by inserting its inbox row in the unit of work of ctx. If a
 // [Subscriber] is delivering a message that Accept stored, TryBegin updates the existing row
@@ -149,7 +149,7 @@ func (s *Store) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, err
 // tryBegin implements [Store.TryBegin]. A message that Accept stored already has an inbox row, so it is
 // fenced. For any other message, tryBegin inserts that row.
 func (s *sqlDedup) tryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
-	if claimOf(s.db.Work(), key) != nil {
+	if acceptedClaim(s.db.Work(), key) != nil {
 		outcomes, err := s.fence(ctx, []inbox.Key{key})
 		return outcomes[0], err
 	}
@@ -182,39 +182,39 @@ func (s *sqlDedup) insertOrFind(
 	key inbox.Key,
 	opts delivery.BeginOptions,
 ) (outcome inbox.Outcome, left time.Duration, err error) {
-	for range findTries {
-		state, firstID, err := s.begin(ctx, key)
+	for range maxInsertTries {
+		state, firstID, err := s.insertInboxRow(ctx, key)
 		if err != nil {
-			return inbox.InFlight, 0, s.beginError(err)
+			return inbox.InFlight, 0, s.insertError(err)
 		}
 
 		switch {
-		case state == stateFresh:
-			stale, err := s.discardStale(ctx, key, opts)
+		case state == inboxInserted:
+			stale, err := s.undoInsertIfStale(ctx, key, opts)
 			if err != nil {
-				return inbox.InFlight, 0, s.beginError(err)
+				return inbox.InFlight, 0, s.insertError(err)
 			}
 			if stale {
 				return inbox.InFlight, 0, nil
 			}
 			return inbox.Fresh, 0, nil
 
-		case state == stateLeased:
-			freed, left, err := s.expire(ctx, key)
+		case state == inboxLeased:
+			freed, left, err := s.deleteExpiredLeases(ctx, key)
 			if err != nil {
-				return inbox.InFlight, 0, s.beginError(err)
+				return inbox.InFlight, 0, s.insertError(err)
 			}
 			if !freed && left > 0 {
 				return inbox.InFlight, left, nil
 			}
 
-		case state == stateAccepted && key.Claim != nil:
+		case state == inboxAccepted && key.Claim != nil:
 			// key.Claim shows that a subscriber is delivering this very row, but tryBegin has not fenced it, because
 			// the subscriber uses another store. Reporting a duplicate would lose the message.
 			return inbox.InFlight, 0, errOtherStore
 
 		case isProcessedOrAccepted(state):
-			inbox.TellFirst(ctx, key, inbox.First{MessageID: firstID, Accepted: state == stateAccepted})
+			inbox.TellFirst(ctx, key, inbox.First{MessageID: firstID, Accepted: state == inboxAccepted})
 			return inbox.Duplicate, 0, nil
 		}
 
@@ -224,8 +224,8 @@ func (s *sqlDedup) insertOrFind(
 	return inbox.InFlight, 0, nil
 }
 
-// beginError returns the error that insertOrFind reports for a failed statement.
-func (s *sqlDedup) beginError(err error) error {
+// insertError returns the error that insertOrFind reports for a failed statement.
+func (s *sqlDedup) insertError(err error) error {
 	// Another delivery of the message has held its row for the whole lock timeout.
 	if s.db.Work().Class(err) == dialect.LockTimeout {
 		return delivery.ErrRowLocked
@@ -235,33 +235,33 @@ func (s *sqlDedup) beginError(err error) error {
 
 // isProcessedOrAccepted reports whether an inbox row in this state makes a new delivery a duplicate.
 func isProcessedOrAccepted(state string) bool {
-	return state == stateProcessed || state == stateAccepted
+	return state == inboxProcessed || state == inboxAccepted
 }
 
-// begin inserts the inbox row. It returns stateFresh, or the state and message ID of the conflicting row. The state is
-// "" if that row has been deleted since the conflict.
+// insertInboxRow inserts the inbox row. It returns inboxInserted, or the state and message ID of the conflicting row.
+// The state is "" if that row has been deleted since the conflict.
 //
 // The insert reports a NULL state if the conflicting row has another message ID, or was committed while the insert was
-// waiting. begin then runs a second query, which at Read Committed sees that row.
+// waiting. insertInboxRow then runs a second query, which at Read Committed sees that row.
 //
-// begin also reads the connection's search path, stores it in s.searchPath, and passes it to keepTables.
-func (s *sqlDedup) begin(ctx context.Context, key inbox.Key) (state, first string, err error) {
+// It also reads the connection's search path, stores it in s.searchPath, and passes it to keepTablesReachable.
+func (s *sqlDedup) insertInboxRow(ctx context.Context, key inbox.Key) (state, first string, err error) {
 	// The driver's interfaces move all of these to the heap, so they share one allocation.
 	call := &struct {
 		args        [5]any
 		dest        [2]any
 		found, path sqlrows.Text
-	}{args: [5]any(s.beginArgs(key))}
+	}{args: [5]any(s.insertArgs(key))}
 
 	// Scanning into a Text that already holds the same string allocates nothing. Both destinations therefore start
 	// with their likeliest values: a new message, and the search path of the previous call. If the statement returns
 	// no row, found stays invalid, and find decides.
 	lastPath := deref(s.searchPath.Load())
-	call.found.String = stateFresh
+	call.found.String = inboxInserted
 	call.path.String = lastPath
 	call.dest = [2]any{&call.found, &call.path}
 
-	read, err := s.db.Row(ctx, s.sql.begin.of(key), call.args[:], call.dest[:]...)
+	read, err := s.db.Row(ctx, s.sql.begin.forKey(key), call.args[:], call.dest[:]...)
 	if err != nil {
 		return "", key.MessageID, err
 	}
@@ -271,7 +271,7 @@ func (s *sqlDedup) begin(ctx context.Context, key inbox.Key) (state, first strin
 			path := call.path.String
 			s.searchPath.Store(&path)
 		}
-		if err := s.keepTables(ctx, call.path.String); err != nil {
+		if err := s.keepTablesReachable(ctx, call.path.String); err != nil {
 			return "", key.MessageID, err
 		}
 	}
@@ -282,25 +282,25 @@ func (s *sqlDedup) begin(ctx context.Context, key inbox.Key) (state, first strin
 	return s.find(ctx, key)
 }
 
-// keepTables ensures that later statements in the transaction find the library's tables, even if the handler changes
-// search_path. path lists the schemas before the handler runs, as a PostgreSQL array such as "{public}".
-func (s *sqlDedup) keepTables(ctx context.Context, path string) error {
+// keepTablesReachable ensures that later statements in the transaction find the library's tables, even if the handler
+// changes search_path. path lists the schemas before the handler runs, as a PostgreSQL array such as "{public}".
+func (s *sqlDedup) keepTablesReachable(ctx context.Context, path string) error {
 	if !strings.HasPrefix(path, "{") { // the dialect has no schemas, or its statement does not return them
 		return nil
 	}
 	return s.db.Work().KeepTables(ctx, path)
 }
 
-// beginArgs returns the arguments of the begin, expire and lease_left statements. Custom dialects
+// insertArgs returns the arguments of the begin, expire and lease_left statements. Custom dialects
 // depend on this exact list; see dialect/statements.go.
-func (s *sqlDedup) beginArgs(key inbox.Key) []any {
+func (s *sqlDedup) insertArgs(key inbox.Key) []any {
 	return []any{s.lockWaitArg, key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
 }
 
 // find returns the state and message ID of the inbox row that has the key's ID or idempotency key. The state
 // is "" if there is no such row.
 func (s *sqlDedup) find(ctx context.Context, key inbox.Key) (state, first string, err error) {
-	_, err = s.db.Row(ctx, s.sql.find.of(key), findArgs(key), []any{&state, &first}[:s.sql.findColumns]...)
+	_, err = s.db.Row(ctx, s.sql.find.forKey(key), findArgs(key), []any{&state, &first}[:s.sql.findColumns]...)
 	return state, first, err
 }
 
@@ -323,14 +323,14 @@ func (s *Store) Abandon(ctx context.Context, key inbox.Key) (bool, error) {
 	if err := s.Validate(); err != nil {
 		return false, err
 	}
-	return s.dedup.abandon(ctx, key)
+	return s.dedup.isUnprocessed(ctx, key)
 }
 
-// abandon reports whether the message is still unprocessed. It reads in a separate transaction, and changes
+// isUnprocessed reports whether the message is still unprocessed. It reads in a separate transaction, and changes
 // nothing.
 //
 // Store.Abandon uses it to detect a handler that has committed before it failed.
-func (s *sqlDedup) abandon(ctx context.Context, key inbox.Key) (bool, error) {
+func (s *sqlDedup) isUnprocessed(ctx context.Context, key inbox.Key) (bool, error) {
 	var state string
 	var found bool
 
@@ -342,7 +342,7 @@ func (s *sqlDedup) abandon(ctx context.Context, key inbox.Key) (bool, error) {
 		return false, wrap("abandon", err)
 	}
 
-	return !found || state == stateAccepted || state == stateLeased, nil
+	return !found || state == inboxAccepted || state == inboxLeased, nil
 }
 
 // Seen reports whether the consumer has already processed or accepted a message. It is a fast path
@@ -384,13 +384,13 @@ func (s *sqlDedup) seen(ctx context.Context, key inbox.Key) (bool, error) {
 		return false, nil
 	}
 
-	inbox.TellFirst(ctx, key, inbox.First{MessageID: id, Accepted: state == stateAccepted})
+	inbox.TellFirst(ctx, key, inbox.First{MessageID: id, Accepted: state == inboxAccepted})
 	return true, nil
 }
 
 // peekState is like find, but uses no transaction.
 func (s *sqlDedup) peekState(ctx context.Context, key inbox.Key) (state, id string, err error) {
-	_, err = s.db.LookRow(ctx, s.sql.find.of(key), findArgs(key), []any{&state, &id}[:s.sql.findColumns]...)
+	_, err = s.db.LookRow(ctx, s.sql.find.forKey(key), findArgs(key), []any{&state, &id}[:s.sql.findColumns]...)
 	return state, id, err
 }
 
@@ -400,18 +400,18 @@ func (s *sqlDedup) peekState(ctx context.Context, key inbox.Key) (state, id stri
 // message. TryBegin therefore returns inbox.InFlight for it, and the handler does not run.
 
 // retryClaim returns the subscriber's lease on the message if it is being delivered from the retry queue, and nil
-// otherwise. origin identifies the calling store, and the lease of another store's subscriber does not count.
+// otherwise. storeID identifies the calling store, and the lease of another store's subscriber does not count.
 //
 // If key has no Claim, as is usual for a retry, the lease comes from opts.Claims, or else from the delivery in ctx.
-func retryClaim(ctx context.Context, origin any, key inbox.Key, opts delivery.BeginOptions) *rowClaim {
+func retryClaim(ctx context.Context, storeID any, key inbox.Key, opts delivery.BeginOptions) *rowClaim {
 	if key.Claim == nil {
 		key.Claim = opts.Claims[key.MessageID]
 	}
-	held := heldBy(ctx, key)
-	if held == nil || !held.inRetryQueue || !held.belongsTo(origin) {
+	claim := deliveryClaim(ctx, key)
+	if claim == nil || !claim.inRetryQueue || !claim.belongsTo(storeID) {
 		return nil
 	}
-	return held
+	return claim
 }
 
 // isAcked reports whether the delivery has been acked. An ack deletes the row of a delayed retry,
@@ -426,16 +426,16 @@ func (c *rowClaim) isAcked() bool {
 	}
 }
 
-// discardStale reports whether key belongs to a stale retry. If so, it also deletes
+// undoInsertIfStale reports whether key belongs to a stale retry. If so, it also deletes
 // the inbox row that the caller has just inserted. Call it after that insert: an earlier check
 // could miss a Purge that runs just before the insert.
-func (s *sqlDedup) discardStale(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (stale bool, err error) {
-	held := retryClaim(ctx, s.db.Work(), key, opts)
-	if held == nil || s.sql.retryLeased == sqlrun.Skip {
+func (s *sqlDedup) undoInsertIfStale(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (stale bool, err error) {
+	claim := retryClaim(ctx, s.db.Work(), key, opts)
+	if claim == nil || s.sql.retryLeased == sqlrun.Skip {
 		return false, nil
 	}
 
-	args := []any{key.Consumer, key.MessageID, held.lease.Seq, held.lease.Receipt}
+	args := []any{key.Consumer, key.MessageID, claim.lease.Seq, claim.lease.Receipt}
 	if s.sql.retryLeased == "retry_exists" {
 		args = args[:3] // this older statement takes no lease token
 	}
@@ -444,7 +444,7 @@ func (s *sqlDedup) discardStale(ctx context.Context, key inbox.Key, opts deliver
 	if err != nil {
 		return false, err
 	}
-	if stillLeased || held.isAcked() {
+	if stillLeased || claim.isAcked() {
 		return false, nil
 	}
 
@@ -457,15 +457,15 @@ func (s *sqlDedup) discardStale(ctx context.Context, key inbox.Key, opts deliver
 	return true, err
 }
 
-// requireUnhandled returns an error if the message is already processed or accepted, or is being
+// lockUnhandled returns an error if the message is already processed or accepted, or is being
 // handled. To find out, it inserts the message's inbox row and deletes it again. If it returns nil,
 // concurrent deliveries of the message block until the transaction of ctx ends.
 //
 // Callers use it before they mark a message as dead, which must not happen to a message that another delivery
 // processes.
-func (s *sqlDedup) requireUnhandled(ctx context.Context, r *record) error {
+func (s *sqlDedup) lockUnhandled(ctx context.Context, r *record) error {
 	outcome, _, err := s.insertOrFind(ctx, r.confirmedKey(), delivery.BeginOptions{})
-	if err := unlessFresh(outcome, err); err != nil {
+	if err := requireFresh(outcome, err); err != nil {
 		return err
 	}
 

@@ -15,8 +15,8 @@ import (
 )
 
 // This file inserts the inbox rows of many messages with one statement, for batch handlers and shared transactions.
-// A keyBatch goes through three steps: insertBatch finds the new messages, findBatch reads the rows that the others
-// conflict with, and outcomes derives the results of the keys that repeat an earlier key of the batch.
+// A keyBatch goes through three steps: insertBatch finds the new messages, findConflicts reads the rows that the others
+// conflict with, and finish derives the results of the keys that repeat an earlier key of the batch.
 
 // MaxBatch is the maximum number of keys that [Store.TryBeginBatch] accepts.
 const MaxBatch = 1000
@@ -70,7 +70,7 @@ func (s *sqlDedup) beginBatch(
 		return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
 	}
 
-	if err := s.findBatch(ctx, b); err != nil {
+	if err := s.findConflicts(ctx, b); err != nil {
 		return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
 	}
 
@@ -79,7 +79,7 @@ func (s *sqlDedup) beginBatch(
 			continue
 		}
 
-		stale, err := s.discardStale(ctx, key, opts)
+		stale, err := s.undoInsertIfStale(ctx, key, opts)
 		if err != nil {
 			return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
 		}
@@ -88,23 +88,23 @@ func (s *sqlDedup) beginBatch(
 		}
 	}
 
-	return b.outcomes(ctx), nil
+	return b.finish(ctx), nil
 }
 
 // keyBatch holds the keys of one TryBeginBatch call and their intermediate results. A slot is an
 // index into keys.
 type keyBatch struct {
-	keys    []inbox.Key
-	results []inbox.Outcome  // InFlight until a statement determines the outcome
-	firsts  []inbox.First    // the original message of each Duplicate
-	repeats []int            // slots of keys that duplicate an earlier key
-	rows    []wireKey        // the remaining keys, in insertion order
-	slots   map[identity]int // the slot of each identity in rows
+	keys           []inbox.Key
+	results        []inbox.Outcome  // InFlight until a statement determines the outcome
+	originals      []inbox.First    // the original message of each Duplicate
+	repeats        []int            // slots of keys that duplicate an earlier key
+	rows           []keyJSON        // the remaining keys, in insertion order
+	slotByIdentity map[identity]int // the slot of each identity in rows
 }
 
-// wireKey is the JSON form of a key in the statements of batch.sql. N is its position in keyBatch.rows, by which
-// findBatch matches a result to its key.
-type wireKey struct {
+// keyJSON is the JSON form of a key in the statements of batch.sql. N is its position in keyBatch.rows, by which
+// findConflicts matches a result to its key.
+type keyJSON struct {
 	N      int    `json:"n"`
 	ID     string `json:"id"`
 	Tenant string `json:"tenant"`
@@ -120,12 +120,12 @@ func newKeyBatch(keys []inbox.Key) (*keyBatch, error) {
 	}
 
 	b := &keyBatch{
-		keys:    keys,
-		results: make([]inbox.Outcome, len(keys)),
-		firsts:  make([]inbox.First, len(keys)),
-		slots:   make(map[identity]int, len(keys)),
+		keys:           keys,
+		results:        make([]inbox.Outcome, len(keys)),
+		originals:      make([]inbox.First, len(keys)),
+		slotByIdentity: make(map[identity]int, len(keys)),
 	}
-	b.rows = make([]wireKey, 0, len(keys))
+	b.rows = make([]keyJSON, 0, len(keys))
 	for i, key := range keys {
 		if err := key.Validate(); err != nil {
 			return nil, err
@@ -143,10 +143,10 @@ func newKeyBatch(keys []inbox.Key) (*keyBatch, error) {
 		}
 
 		for _, id := range ids {
-			b.slots[id] = i
+			b.slotByIdentity[id] = i
 		}
 
-		b.rows = append(b.rows, wireKey{
+		b.rows = append(b.rows, keyJSON{
 			ID:     key.MessageID,
 			Tenant: key.Tenant,
 			Key:    nullable(key.IdempotencyKey),
@@ -154,8 +154,8 @@ func newKeyBatch(keys []inbox.Key) (*keyBatch, error) {
 		})
 	}
 
-	slices.SortFunc(b.rows, func(x, y wireKey) int {
-		return byIdentity(identities(keys[x.slot]), identities(keys[y.slot]))
+	slices.SortFunc(b.rows, func(x, y keyJSON) int {
+		return compareInsertOrder(identities(keys[x.slot]), identities(keys[y.slot]))
 	})
 	for n := range b.rows {
 		b.rows[n].N = n
@@ -166,23 +166,23 @@ func newKeyBatch(keys []inbox.Key) (*keyBatch, error) {
 
 // has reports whether an earlier key of the batch has the message ID or idempotency key id.
 func (b *keyBatch) has(id identity) bool {
-	_, found := b.slots[id]
+	_, found := b.slotByIdentity[id]
 	return found
 }
 
-// byIdentity defines the order in which rows are inserted. A consistent order prevents deadlocks between transactions
-// that insert the same messages.
+// compareInsertOrder defines the order in which rows are inserted. A consistent order prevents deadlocks between
+// transactions that insert the same messages.
 //
 // It compares the last identity of each message, which is the idempotency key if there is one, and otherwise the
 // message ID. The key takes precedence because duplicates share it, but often have different IDs.
-func byIdentity(a, b []identity) int {
+func compareInsertOrder(a, b []identity) int {
 	x := a[len(a)-1]
 	y := b[len(b)-1]
 	return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.tenant, y.tenant), cmp.Compare(x.value, y.value))
 }
 
 // insertBatch inserts the rows that do not exist yet and marks their keys as Fresh. wait is the lock timeout. It also
-// calls keepTables, because a handler may change search_path.
+// calls keepTablesReachable, because a handler may change search_path.
 func (s *sqlDedup) insertBatch(ctx context.Context, b *keyBatch, wait time.Duration) error {
 	statement, args := s.insertStatement(b, wait)
 
@@ -197,21 +197,21 @@ func (s *sqlDedup) insertBatch(ctx context.Context, b *keyBatch, wait time.Durat
 		if fresh == nil { // nothing was inserted
 			return nil
 		}
-		return b.markFresh(*fresh)
+		return b.setFresh(*fresh)
 	})
 	if err != nil {
 		return err
 	}
 
-	return s.keepTables(ctx, deref(path))
+	return s.keepTablesReachable(ctx, deref(path))
 }
 
 // insertStatement returns the cheapest statement that inserts the rows of b.
 func (s *sqlDedup) insertStatement(b *keyBatch, wait time.Duration) (name string, args []any) {
 	args = []any{lockTimeout(wait), b.keys[0].Consumer}
 
-	needsAllColumns := func(row wireKey) bool { return row.Tenant != "" || row.Key != nil }
-	if !s.sql.keylessBatch || slices.ContainsFunc(b.rows, needsAllColumns) {
+	needsAllColumns := func(row keyJSON) bool { return row.Tenant != "" || row.Key != nil }
+	if !s.sql.hasKeylessBatch || slices.ContainsFunc(b.rows, needsAllColumns) {
 		return "begin_batch", append(args, sqlrun.JSON(b.rows))
 	}
 
@@ -223,9 +223,9 @@ func (s *sqlDedup) insertStatement(b *keyBatch, wait time.Duration) (name string
 	return "begin_batch_keyless", append(args, sqlrun.JSON(ids), len(ids))
 }
 
-// markFresh sets the results of the inserted keys to Fresh. inserted is a JSON array of their message IDs, or "all" if
+// setFresh sets the results of the inserted keys to Fresh. inserted is a JSON array of their message IDs, or "all" if
 // the statement has inserted every row.
-func (b *keyBatch) markFresh(inserted string) error {
+func (b *keyBatch) setFresh(inserted string) error {
 	if inserted == "all" {
 		for _, row := range b.rows {
 			b.results[row.slot] = inbox.Fresh
@@ -239,7 +239,7 @@ func (b *keyBatch) markFresh(inserted string) error {
 	}
 
 	for _, id := range ids {
-		i, given := b.slots[messageIdentity(b.keys[0].Consumer, id)]
+		i, given := b.slotByIdentity[messageIdentity(b.keys[0].Consumer, id)]
 		if !given {
 			return fmt.Errorf("the database inserted message %q, which is not in the batch", inbox.Clean(id, inbox.MaxID))
 		}
@@ -249,25 +249,25 @@ func (b *keyBatch) markFresh(inserted string) error {
 	return nil
 }
 
-// findBatch reads the existing inbox rows that prevented the insert of some keys. If such a row is processed or
-// accepted, it sets the key's result to Duplicate, and records the original in b.firsts. If the row is leased, or has
+// findConflicts reads the existing inbox rows that prevented the insert of some keys. If such a row is processed or
+// accepted, it sets the key's result to Duplicate, and records the original in b.originals. If the row is leased, or has
 // been deleted since the insert, the key stays InFlight, and is checked again when the message is redelivered.
-func (s *sqlDedup) findBatch(ctx context.Context, b *keyBatch) error {
+func (s *sqlDedup) findConflicts(ctx context.Context, b *keyBatch) error {
 	if !slices.Contains(b.results, inbox.InFlight) {
 		return nil
 	}
 
-	// These are the keys whose insert has conflicted. There may be none, because the keys in b.repeats are still
+	// No insert may have conflicted, because the keys in b.repeats are still
 	// InFlight too.
-	there := slices.DeleteFunc(slices.Clone(b.rows), func(row wireKey) bool { return b.results[row.slot] == inbox.Fresh })
-	if len(there) == 0 {
+	conflicting := slices.DeleteFunc(slices.Clone(b.rows), func(row keyJSON) bool { return b.results[row.slot] == inbox.Fresh })
+	if len(conflicting) == 0 {
 		return nil
 	}
 
 	var n int
 	var state, id *string
 	dest := []any{&n, &state, &id}[:s.sql.findBatchColumns]
-	return s.db.Each(ctx, s.sql.findBatch, []any{b.keys[0].Consumer, sqlrun.JSON(there)}, func(scan sqlrun.Scan) error {
+	return s.db.Each(ctx, s.sql.findBatch, []any{b.keys[0].Consumer, sqlrun.JSON(conflicting)}, func(scan sqlrun.Scan) error {
 		if err := scan(dest...); err != nil {
 			return err
 		}
@@ -276,30 +276,30 @@ func (s *sqlDedup) findBatch(ctx context.Context, b *keyBatch) error {
 
 		// The Claim shows that a subscriber is delivering this very row, but the row was not fenced, because the
 		// subscriber uses another store. Reporting a duplicate would lose the message.
-		if deref(state) == stateAccepted && b.keys[slot].Claim != nil {
+		if deref(state) == inboxAccepted && b.keys[slot].Claim != nil {
 			return errOtherStore
 		}
 		if isProcessedOrAccepted(deref(state)) {
 			b.results[slot] = inbox.Duplicate
-			b.firsts[slot] = inbox.First{MessageID: deref(id), Accepted: *state == stateAccepted}
+			b.originals[slot] = inbox.First{MessageID: deref(id), Accepted: *state == inboxAccepted}
 		}
 
 		return nil
 	})
 }
 
-// outcomes returns the final results. A key that duplicates an earlier key in the batch is
+// finish returns the final results. A key that duplicates an earlier key in the batch is
 // Duplicate, or InFlight if the earlier key is InFlight.
 //
 // It also reports the original of each duplicate through [inbox.TellFirst].
-func (b *keyBatch) outcomes(ctx context.Context) []inbox.Outcome {
+func (b *keyBatch) finish(ctx context.Context) []inbox.Outcome {
 	for _, i := range b.repeats {
 		b.results[i] = inbox.Duplicate
 
 		// The ID and the idempotency key can each match a different earlier key. If that key is Fresh, it is the
 		// original. If it is a duplicate itself, both have the same original.
 		for _, id := range identities(b.keys[i]) {
-			first, found := b.slots[id]
+			first, found := b.slotByIdentity[id]
 			if !found {
 				continue
 			}
@@ -308,27 +308,27 @@ func (b *keyBatch) outcomes(ctx context.Context) []inbox.Outcome {
 			case inbox.InFlight:
 				b.results[i] = inbox.InFlight
 			case inbox.Fresh:
-				b.firsts[i] = inbox.First{MessageID: b.keys[first].MessageID}
+				b.originals[i] = inbox.First{MessageID: b.keys[first].MessageID}
 			default:
-				b.firsts[i] = b.firsts[first]
+				b.originals[i] = b.originals[first]
 			}
 		}
 	}
 
 	for i, key := range b.keys {
 		if b.results[i] == inbox.Duplicate {
-			inbox.TellFirst(ctx, key, b.firsts[i])
+			inbox.TellFirst(ctx, key, b.originals[i])
 		}
 	}
 
 	return b.results
 }
 
-// sharedWait is the lock timeout for inserting the inbox rows of a transaction that several
+// sharedTxLockWait is the lock timeout for inserting the inbox rows of a transaction that several
 // messages share. The insert waits if a concurrent transaction is handling one of those messages.
 // The timeout is short because that wait delays all of them, whereas with a transaction per message
 // it would delay only one.
-const sharedWait = time.Second
+const sharedTxLockWait = time.Second
 
 // TryBeginShared is like [Store.TryBeginBatch] for a shared transaction, in which the handlers of
 // the messages run one after another.
@@ -356,7 +356,7 @@ func (s *sqlDedup) tryBeginShared(
 	ctx context.Context,
 	keys []inbox.Key,
 ) (outcomes []inbox.Outcome, end func(context.Context) error, err error) {
-	if !s.sql.guard {
+	if !s.sql.canBlockCommits {
 		return nil, nil, errors.ErrUnsupported
 	}
 
@@ -365,8 +365,8 @@ func (s *sqlDedup) tryBeginShared(
 		return err
 	}
 
-	// One locked row delays every message of the transaction, so the wait is limited to sharedWait.
-	outcomes, err = s.tryBeginBatch(ctx, keys, min(s.lockWait, sharedWait))
+	// One locked row delays every message of the transaction, so the wait is limited to sharedTxLockWait.
+	outcomes, err = s.tryBeginBatch(ctx, keys, min(s.lockWait, sharedTxLockWait))
 	if err != nil {
 		return outcomes, unguard, err
 	}

@@ -12,11 +12,11 @@ import (
 // A dead hook must commit at most once for a message. It is therefore deduplicated like a consumer, by inbox
 // rows under the name [rowformat.DeadHookConsumer]. This file reads and writes those rows for Bury.
 
-// requireFree returns [delivery.ErrDuplicate] if the key is processed or accepted, also under the consumer's former
+// lockUnusedKey returns [delivery.ErrDuplicate] if the key is processed or accepted, also under the consumer's former
 // name, and another error if a delivery is handling it. It leaves no row, but blocks concurrent deliveries of the
 // key until the transaction ends. Bury uses it to skip the dead hook of a message that may be a duplicate.
-func (s *sqlDedup) requireFree(ctx context.Context, key inbox.Key) error {
-	if former, renamed := s.renames.Load(key.Consumer); renamed {
+func (s *sqlDedup) lockUnusedKey(ctx context.Context, key inbox.Key) error {
+	if former, renamed := s.allFormerNames.Load(key.Consumer); renamed {
 		state, _, err := s.findFormer(ctx, key, former.(string))
 		if err != nil {
 			return err
@@ -26,14 +26,14 @@ func (s *sqlDedup) requireFree(ctx context.Context, key inbox.Key) error {
 		}
 	}
 
-	return s.requireUnhandled(ctx, &record{key: key})
+	return s.lockUnhandled(ctx, &record{key: key})
 }
 
 // beginDeadHook returns the function that inserts the inbox row of a consumer's dead hook. A hook
 // that committed under the consumer's former name counts as a duplicate.
 func (s *sqlDedup) beginDeadHook(consumer string) func(context.Context, inbox.Key) (inbox.Outcome, error) {
 	return func(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
-		hooked, err := s.hookedFormerly(ctx, consumer, key)
+		hooked, err := s.hookCommittedUnderFormerName(ctx, consumer, key)
 		if err != nil {
 			return inbox.Duplicate, err
 		}
@@ -46,9 +46,9 @@ func (s *sqlDedup) beginDeadHook(consumer string) func(context.Context, inbox.Ke
 	}
 }
 
-// hookedFormerly reports whether the dead hook has committed for key under the consumer's former name.
-func (s *sqlDedup) hookedFormerly(ctx context.Context, consumer string, key inbox.Key) (bool, error) {
-	former, renamed := s.renames.Load(consumer)
+// hookCommittedUnderFormerName reports whether the dead hook has committed for key under the consumer's former name.
+func (s *sqlDedup) hookCommittedUnderFormerName(ctx context.Context, consumer string, key inbox.Key) (bool, error) {
+	former, renamed := s.allFormerNames.Load(consumer)
 	if !renamed {
 		return false, nil
 	}
@@ -80,11 +80,10 @@ func (s *sqlDedup) requireDeadHookRow(ctx context.Context, key inbox.Key) error 
 // has already compensated for its failure.
 func (s *sqlDedup) deadHookCommitted(ctx context.Context, key inbox.Key) bool {
 	// Bury's transaction may have failed because ctx was canceled, and the check must still run then.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), detachedTimeout)
 	defer cancel()
 
-	// abandon only reads the row, in a separate transaction. It returns true unless the row is committed as processed.
 	// If the read fails, the commit is unproven, and Bury returns its original error.
-	missing, err := s.abandon(ctx, key)
-	return err == nil && !missing
+	unprocessed, err := s.isUnprocessed(ctx, key)
+	return err == nil && !unprocessed
 }

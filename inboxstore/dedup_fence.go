@@ -17,27 +17,27 @@ import (
 // delivery still has its lease.
 
 // fenceOrBegin returns the TryBegin outcome for each key of a batch. It splits the keys in two:
-//   - Messages that Accept stored and that a store with the given origin is delivering already have
+//   - Messages that Accept stored and that a store with the given ID is delivering already have
 //     an inbox row. The fence argument marks them as processed.
 //   - For the others, the begin argument inserts inbox rows.
-func fenceOrBegin(ctx context.Context, origin any, keys []inbox.Key, fence, begin beginFunc) ([]inbox.Outcome, error) {
+func fenceOrBegin(ctx context.Context, storeID any, keys []inbox.Key, fence, begin beginFunc) ([]inbox.Outcome, error) {
 	// These hold indexes into keys.
 	var claimed, unclaimed []int
 	var secondLeases [][]int
 
 	claimedRows := map[int64]bool{}
 	for i, key := range keys {
-		held := claimOf(origin, key)
+		claim := acceptedClaim(storeID, key)
 		switch {
-		case held == nil:
+		case claim == nil:
 			unclaimed = append(unclaimed, i)
-		case claimedRows[held.lease.Seq]:
+		case claimedRows[claim.lease.Seq]:
 			// A lease has expired and the row was claimed again, so the batch has an old and a new lease on one row. A
 			// fence reports only row numbers, which would not show which lease is current. Each further lease
 			// therefore gets a separate call of fence.
 			secondLeases = append(secondLeases, []int{i})
 		default:
-			claimedRows[held.lease.Seq] = true
+			claimedRows[claim.lease.Seq] = true
 			claimed = append(claimed, i)
 		}
 	}
@@ -94,25 +94,25 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 	claims := make([]*rowClaim, len(keys))
 	leases := make([]outboxstore.Lease, len(keys))
 	for i, key := range keys {
-		c := claimOf(s.db.Work(), key)
+		c := acceptedClaim(s.db.Work(), key)
 		claims[i] = c
 		leases[i] = c.lease
 		outcomes[i] = inbox.InFlight
-		c.beginTransaction()
+		c.beginFence()
 	}
 
-	// beginTransaction has suspended the renewal of each lease, and needs a matching endTransaction. For a fenced
+	// beginFence has suspended the renewal of each lease, and needs a matching endFence. For a fenced
 	// message, AfterEnd below makes that call when the transaction ends. For the others, this function makes it. The
 	// argument is true for a duplicate, whose result another delivery has already stored.
 	defer func() {
 		for i, c := range claims {
 			if !fenced[i] {
-				c.endTransaction(outcomes[i] == inbox.Duplicate)
+				c.endFence(outcomes[i] == inbox.Duplicate)
 			}
 		}
 	}()
 
-	current, err := s.complete(ctx, leases)
+	current, err := s.markProcessedIfLeased(ctx, leases)
 	if err != nil {
 		return outcomes, wrap("mark a message stored with Accept as processed", err)
 	}
@@ -124,14 +124,14 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 			if err != nil {
 				return outcomes, err
 			}
-			if state == stateProcessed {
+			if state == inboxProcessed {
 				outcomes[i] = inbox.Duplicate
 			}
 
 			continue
 		}
 
-		if err := s.db.Work().AfterEnd(ctx, c.endTransaction); err != nil {
+		if err := s.db.Work().AfterEnd(ctx, c.endFence); err != nil {
 			return outcomes, err
 		}
 
@@ -142,11 +142,11 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 	return outcomes, nil
 }
 
-// complete marks messages as processed in the transaction of ctx, if their leases are still
+// markProcessedIfLeased marks messages as processed in the transaction of ctx, if their leases are still
 // current. It returns the row numbers of the messages that it marked.
 //
 // Like the insert of an inbox row, it also keeps the library's tables reachable if the handler changes search_path.
-func (s *sqlDedup) complete(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
+func (s *sqlDedup) markProcessedIfLeased(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
 	statement, args := s.fenceStatement(leases)
 	seqs = make(map[int64]bool, len(leases))
 	var row fencedRow
@@ -167,10 +167,10 @@ func (s *sqlDedup) complete(ctx context.Context, leases []outboxstore.Lease) (se
 		return seqs, nil
 	}
 
-	// On SQLite, the fence updates only inbox_stored, and fenceLedger then marks the inbox rows as processed. If the
+	// On SQLite, the fence updates only inbox_stored, and fenceInboxRows then marks the inbox rows as processed. If the
 	// dialect lacks that statement, Run does nothing.
-	tablesErr := s.keepTables(ctx, row.path)
-	inboxRowsErr := s.db.Run(ctx, s.sql.fenceLedger, args...)
+	tablesErr := s.keepTablesReachable(ctx, row.path)
+	inboxRowsErr := s.db.Run(ctx, s.sql.fenceInboxRows, args...)
 	return seqs, errors.Join(tablesErr, inboxRowsErr)
 }
 
@@ -187,7 +187,7 @@ func (s *sqlDedup) runFence(ctx context.Context, statement string, args []any, r
 	}
 
 	// fence_one_restoring saves a round trip by restoring the settings itself, but only if it returns a row.
-	restores := settings != "" && statement == "fence_one" && s.sql.fenceRestores
+	restores := settings != "" && statement == "fence_one" && s.sql.hasRestoringFence
 	if restores {
 		statement = "fence_one_restoring"
 		args = append(args, settings)
@@ -234,14 +234,14 @@ func (r *fencedRow) parse() (seq int64, err error) {
 // fenceStatement returns the name and arguments of the statement that marks the leased messages as
 // processed.
 func (s *sqlDedup) fenceStatement(leases []outboxstore.Lease) (statement string, args []any) {
-	if len(leases) == 1 && s.sql.fenceOne {
+	if len(leases) == 1 && s.sql.hasFenceOne {
 		return "fence_one", []any{leases[0].Seq, leases[0].Receipt}
 	}
-	return "fence", []any{wireLeases(leases)}
+	return "fence", []any{leaseList(leases)}
 }
 
-// wireLeases encodes leases as JSON, for use as a single statement parameter.
-func wireLeases(leases []outboxstore.Lease) string {
+// leaseList encodes leases as JSON, for use as a single statement parameter.
+func leaseList(leases []outboxstore.Lease) string {
 	type wireLease struct {
 		Seq     int64  `json:"seq"`
 		Receipt string `json:"receipt"`

@@ -75,7 +75,7 @@ func (s *Store) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Lea
 
 	// A message that Accept stored has no lease in its inbox row. The Subscriber owns its lease, and ends it after the
 	// nack. settle(false) only notes in memory that this attempt has stored no result.
-	if c := claimOf(s.work, key); c != nil {
+	if c := acceptedClaim(s.work, key); c != nil {
 		c.settle(false)
 		return nil
 	}
@@ -107,11 +107,11 @@ func (s *sqlDedup) changeLease(
 	return nil
 }
 
-// expire deletes the inbox rows that have the key's message ID or idempotency key and an expired lease, so that the
-// caller can take the message over. freed reports whether it has deleted a row. left is the time remaining on a lease
-// that has not expired.
-func (s *sqlDedup) expire(ctx context.Context, key inbox.Key) (freed bool, left time.Duration, err error) {
-	args := s.beginArgs(key)
+// deleteExpiredLeases deletes the inbox rows that have the key's message ID or idempotency key and an expired lease, so
+// that the caller can take the message over. freed reports whether it has deleted a row. left is the time remaining on
+// a lease that has not expired.
+func (s *sqlDedup) deleteExpiredLeases(ctx context.Context, key inbox.Key) (freed bool, left time.Duration, err error) {
+	args := s.insertArgs(key)
 
 	// On SQLite, one statement cannot both delete the expired rows and return the others, so leaseLeft reads the
 	// remaining time first. If the dialect lacks that statement, micros stays 0.

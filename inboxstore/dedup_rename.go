@@ -32,19 +32,19 @@ func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept
 // nameConsumer records the rename, and reports whether rows of the former name may remain. If former is empty, it only
 // records since when the consumer has had its name.
 //
-// It also stores the former name in two maps of this process. formerNames has it only while such rows may remain, so
-// that Accept can skip the extra lookup otherwise. renames always has it, because the rows of a dead hook and the
-// headers of an intake's stored messages can still use the former name.
+// It also stores the former name in two maps of this process. formerNamesWithRows has it only while such rows may
+// remain, so that Accept can skip the extra lookup otherwise. allFormerNames always has it, because the rows of a dead
+// hook and the headers of an intake's stored messages can still use the former name.
 func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (kept bool, err error) {
 	if !s.sql.hasRenames {
 		return false, nil
 	}
 	if former != "" {
-		s.renames.Store(consumer, former)
+		s.allFormerNames.Store(consumer, former)
 	}
 
 	err = s.db.Own(ctx, func(ctx context.Context) error {
-		if err := s.markRename(ctx, consumer, former); err != nil {
+		if err := s.insertRenameMarker(ctx, consumer, former); err != nil {
 			return err
 		}
 		if former == "" {
@@ -59,18 +59,18 @@ func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (k
 	}
 
 	if kept {
-		s.formerNames.Store(consumer, former)
+		s.formerNamesWithRows.Store(consumer, former)
 	} else {
-		s.formerNames.Delete(consumer)
+		s.formerNamesWithRows.Delete(consumer)
 	}
 
 	return kept, nil
 }
 
-// markRename records the time of a rename, in an inbox row with the reserved ID [rowformat.RenameMarker]. It does
-// nothing if that row exists. Otherwise it also copies the former name's pause, and its record that a middleware
+// insertRenameMarker records the time of a rename, in an inbox row with the reserved ID [rowformat.RenameMarker]. It
+// does nothing if that row exists. Otherwise it also copies the former name's pause, and its record that a middleware
 // splits messages, because both must keep applying under the new name.
-func (s *sqlDedup) markRename(ctx context.Context, consumer, former string) error {
+func (s *sqlDedup) insertRenameMarker(ctx context.Context, consumer, former string) error {
 	markerState, err := s.inboxState(ctx, consumer, rowformat.RenameMarker)
 	if err != nil {
 		return err
@@ -86,7 +86,7 @@ func (s *sqlDedup) markRename(ctx context.Context, consumer, former string) erro
 		return nil
 	}
 
-	if err := s.copySplitMark(ctx, former, consumer); err != nil {
+	if err := s.copySplitMarker(ctx, former, consumer); err != nil {
 		return err
 	}
 
@@ -124,7 +124,7 @@ func (s *sqlDedup) seenFormerly(ctx context.Context, key inbox.Key, former strin
 			// If key.Claim is set, the inbox is delivering a message that Accept stored, and the caller would finish
 			// that message as a duplicate if seen were true. A row that is only accepted under the former name is not
 			// enough for that, because no handler may ever process it.
-			seen = state == stateProcessed || (state == stateAccepted && key.Claim == nil)
+			seen = state == inboxProcessed || (state == inboxAccepted && key.Claim == nil)
 			return err
 		})
 	}

@@ -12,7 +12,7 @@ import (
 // An application's middleware can split a message by calling the next handler once for each piece, called a part.
 // If one part keeps the message's own ID, that part's commit marks the ID as processed, although a later part can
 // still fail. The stages normally ack a failed message whose ID is processed, which would lose the later parts. A
-// consumer's split mark tells the stages of every process not to trust a processed ID for that consumer. The rules
+// consumer's split marker tells the stages of every process not to trust a processed ID for that consumer. The rules
 // are in package middleware/internal/rewriting.
 
 // sqlParts implements the interface PartStore of package internal/consume/identity for a Store.
@@ -21,24 +21,24 @@ type sqlParts struct {
 	transitions transitions
 }
 
-// MarkSplitting inserts the consumer's split mark. The stages call it when they see a part with the ID of its
-// message. It uses a separate transaction, so the mark stays if the delivery rolls back.
+// MarkSplitting inserts the consumer's split marker. The stages call it when they see a part with the ID of its
+// message. It uses a separate transaction, so the marker stays if the delivery rolls back.
 func (p sqlParts) MarkSplitting(ctx context.Context, consumer string) error {
-	return p.dedup.db.Own(ctx, func(ctx context.Context) error { return p.dedup.markSplit(ctx, consumer) })
+	return p.dedup.db.Own(ctx, func(ctx context.Context) error { return p.dedup.insertSplitMarker(ctx, consumer) })
 }
 
-// markSplit inserts the consumer's split mark, an inbox row with the reserved ID [rowformat.SplitMarker].
+// insertSplitMarker inserts the consumer's split marker, an inbox row with the reserved ID [rowformat.SplitMarker].
 //
 // The row is stored under the name of the consumer's dead hook. Under the consumer's own name, a later rename would
 // mistake it for a message of the former name. The statement name_consumer inserts the row unless it exists, in a
 // state that is never purged.
-func (s *sqlDedup) markSplit(ctx context.Context, consumer string) error {
-	return s.db.Run(ctx, s.sql.nameConsumer, rowformat.DeadHookConsumer(consumer), rowformat.SplitMarker)
+func (s *sqlDedup) insertSplitMarker(ctx context.Context, consumer string) error {
+	return s.db.Run(ctx, s.sql.insertMarker, rowformat.DeadHookConsumer(consumer), rowformat.SplitMarker)
 }
 
-// copySplitMark gives a renamed consumer a split mark if its former name has one, because a new name does not
+// copySplitMarker gives a renamed consumer a split marker if its former name has one, because a new name does not
 // change what the consumer's middlewares do.
-func (s *sqlDedup) copySplitMark(ctx context.Context, former, consumer string) error {
+func (s *sqlDedup) copySplitMarker(ctx context.Context, former, consumer string) error {
 	state, err := s.inboxState(ctx, rowformat.DeadHookConsumer(former), rowformat.SplitMarker)
 	if err != nil {
 		return err
@@ -47,10 +47,10 @@ func (s *sqlDedup) copySplitMark(ctx context.Context, former, consumer string) e
 		return nil
 	}
 
-	return s.markSplit(ctx, consumer)
+	return s.insertSplitMarker(ctx, consumer)
 }
 
-// IsSplitting reports whether the consumer has a split mark.
+// IsSplitting reports whether the consumer has a split marker.
 func (p sqlParts) IsSplitting(ctx context.Context, consumer string) (bool, error) {
 	var state string
 	args := []any{rowformat.DeadHookConsumer(consumer), rowformat.SplitMarker}
@@ -75,6 +75,6 @@ func (p sqlParts) KeepRemainder(
 	r := newRecord(postponed, callOptions{Details: details})
 
 	// This only sets the record's error text, and its number of failed deliveries to 0.
-	r.fail(postponed.Error, 0)
-	return p.transitions.keepRemainder(ctx, r, wait)
+	r.setFailure(postponed.Error, 0)
+	return p.transitions.storeRemainder(ctx, r, wait)
 }

@@ -15,7 +15,7 @@ import (
 // The documented defaults match the code.
 func TestDocumentedDefaults(t *testing.T) {
 	var webhook WebhookConfig
-	_ = webhook.prepare() // the error only lists required fields
+	_ = webhook.setDefaultsAndValidate() // the error only lists required fields
 	var delivery SubscriberConfig
 	delivery.setDefaults()
 

@@ -27,15 +27,15 @@ type sqlFacts struct {
 	// These name the statements that find rows with derived IDs; see facts_copies.go. They are [sqlrun.Skip] if the
 	// dialect lacks them.
 	findCopies, reusedQueues string
-	noCopies                 error // set if the dialect cannot support readMessageRows
+	errNoMessageRows         error // set if the dialect cannot support readMessageRows
 }
 
 func newSQLFacts(db *sqlrun.Runner) *sqlFacts {
 	s := &sqlFacts{
-		db:         db,
-		marks:      optional.New(db.Work(), "inbox_cancel.sql"),
-		findCopies: db.Choose("find_copies"),
-		noCopies:   unsupported(db, updatesInPlace(db) && db.Has("find_message"), "dialect %s needs find.sql, lifecycle.sql and retry.sql"),
+		db:               db,
+		marks:            optional.New(db.Work(), "inbox_cancel.sql"),
+		findCopies:       db.Choose("find_copies"),
+		errNoMessageRows: errUnlessSupported(db, updatesInPlace(db) && db.Has("find_message"), "dialect %s needs find.sql, lifecycle.sql and retry.sql"),
 	}
 	if db.Has("find_reused") {
 		s.reusedQueues = db.Choose("reused_queues")
@@ -57,10 +57,10 @@ type fact struct {
 	queue string // the consumer, or one of its queues
 	state string
 	inbox.Finding
-	isOriginal   bool // the row is the saved original of an edited message
-	at, finished time.Time
-	canceledAt   time.Time        // zero unless the row is marked as canceled
-	origin       rowformat.Origin // Store sets it only for a row that it has locked
+	isOriginal     bool // the row is the saved original of an edited message
+	at, finishedAt time.Time
+	canceledAt     time.Time        // zero unless the row is marked as canceled
+	origin         rowformat.Origin // Store sets it only for a row that it has locked
 }
 
 // facts holds all rows about one message. The rows of a consumer can be in any order.
@@ -75,37 +75,37 @@ func (s *sqlFacts) read(ctx context.Context, messageID string) (rows facts, err 
 			&at, &finished, &until, &now)
 
 		f.at = at.UTC()
-		f.finished = finished.UTC()
+		f.finishedAt = finished.UTC()
 		f.Until = until.UTC()
 		f.Now = now.UTC()
 		rows = append(rows, f)
 		return err
 	})
 
-	rows.parse()
+	rows.parseQueueNames()
 	return rows, err
 }
 
-// parse sets the consumer of each row, and recognizes the originals of edited messages. An original is stored as a
-// processed row with a suffix on its consumer's name. ParseOriginal removes that suffix, and splits the editor's name
-// from the error text.
-func (rows facts) parse() {
+// parseQueueNames sets the consumer of each row, and recognizes the originals of edited messages. An original is stored
+// as a processed row with a suffix on its consumer's name. ParseOriginal removes that suffix, and splits the editor's
+// name from the error text.
+func (rows facts) parseQueueNames() {
 	for i := range rows {
 		f := &rows[i]
 		f.Consumer = rowformat.Consumer(f.queue)
-		if f.table == tableStored && f.state == recordProcessed {
+		if f.table == tableStored && f.state == storedProcessed {
 			f.Consumer, f.By, f.LastError, f.isOriginal = rowformat.ParseOriginal(f.Consumer, f.LastError)
 		}
 	}
 }
 
-// withMarks corrects the findings of canceled and erased messages in place, and returns found. Such a message was
+// applyMarks corrects the findings of canceled and erased messages in place, and returns found. Such a message was
 // reported as processed, because only the mark of its stored row shows the difference. An erased message gets the
 // Erased flag. The finding of a canceled message is replaced by that of its stored row.
-func (rows facts) withMarks(found []inbox.Finding) []inbox.Finding {
+func (rows facts) applyMarks(found []inbox.Finding) []inbox.Finding {
 	for i, finding := range found {
 		j := slices.IndexFunc(rows, func(f fact) bool {
-			return f.queue == finding.Consumer && f.state == recordProcessed
+			return f.queue == finding.Consumer && f.state == storedProcessed
 		})
 		if finding.State != inbox.StateHandled || j < 0 {
 			continue
@@ -139,13 +139,13 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 	accepted := map[string]bool{}
 	running := map[string]bool{}
 	for _, f := range rows {
-		if f.table == tableInbox && f.state == stateProcessed {
+		if f.table == tableInbox && f.state == inboxProcessed {
 			processed[f.Consumer] = true
 		}
-		if f.table == tableInbox && f.state == stateAccepted {
+		if f.table == tableInbox && f.state == inboxAccepted {
 			accepted[f.Consumer] = true
 		}
-		if f.state == stateLeased || f.state == recordLeased {
+		if f.state == inboxLeased || f.state == storedLeased {
 			running[f.Consumer] = true
 		}
 	}
@@ -172,19 +172,19 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 			if f.State == "" {
 				continue
 			}
-			if f.state != recordProcessed {
+			if f.state != storedProcessed {
 				reported[f.Consumer] = true
 			}
 
 			f.At = f.at
-			if f.state == recordDead || (f.state == recordProcessed && !f.isOriginal) {
-				f.At = f.finished
+			if f.state == storedDead || (f.state == storedProcessed && !f.isOriginal) {
+				f.At = f.finishedAt
 			}
 			found = append(found, f.Finding)
 		}
 	}
 
-	return rows.withMarks(found)
+	return rows.applyMarks(found)
 }
 
 // reportedState returns the state that Find reports for the row f, or "" if another row describes the
@@ -199,9 +199,9 @@ func (f fact) reportedState(handled, running, reported bool) inbox.State {
 	switch {
 	case f.isOriginal:
 		return inbox.StateEdited
-	case f.table == tableInbox && f.state == stateProcessed:
+	case f.table == tableInbox && f.state == inboxProcessed:
 		return inbox.StateHandled
-	case f.table == tableInbox && f.state == stateLeased:
+	case f.table == tableInbox && f.state == inboxLeased:
 		return inbox.StateRunning
 	case f.table == tableInbox, handled:
 		return ""
@@ -209,15 +209,15 @@ func (f fact) reportedState(handled, running, reported bool) inbox.State {
 		return inbox.StateFailing
 	case f.table == tableFailures:
 		return ""
-	case f.state == recordProcessed: // the inbox row has been deleted
+	case f.state == storedProcessed: // the inbox row has been deleted
 		return inbox.StateHandled
-	case f.state == recordDead && running, f.state == recordLeased && reported:
+	case f.state == storedDead && running, f.state == storedLeased && reported:
 		// Another row already shows the message as running. With middleware.Leased, both the inbox
 		// row and the stored row can have a lease, and Find reports only one of them.
 		return ""
-	case f.state == recordDead:
+	case f.state == storedDead:
 		return inbox.StateDead
-	case f.state == recordLeased:
+	case f.state == storedLeased:
 		return inbox.StateRunning
 	case f.Attempts > 0 || (rowformat.IsRetryQueue(f.queue) && f.LastError == ""):
 		// The message has failed, or it is in the retry queue without an error because it waits for
@@ -230,17 +230,18 @@ func (f fact) reportedState(handled, running, reported bool) inbox.State {
 }
 
 // readMessageRows reads a message's rows, their marks and the times of all renames, without locks. The result singles
-// out the rows of consumer. It returns s.noCopies, an [errors.ErrUnsupported], if the dialect lacks the statements.
+// out the rows of consumer. It returns s.errNoMessageRows, an [errors.ErrUnsupported], if the dialect lacks the
+// statements.
 func (s *sqlFacts) readMessageRows(ctx context.Context, tx optional.Tx, consumer, id string) (*messageRows, error) {
-	if s.noCopies != nil {
-		return nil, s.noCopies
+	if s.errNoMessageRows != nil {
+		return nil, s.errNoMessageRows
 	}
 
 	rows, err := s.read(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	if err := rows.readMarks(ctx, tx); err != nil {
+	if err := rows.loadMarks(ctx, tx); err != nil {
 		return nil, err
 	}
 
@@ -259,16 +260,16 @@ func (s *sqlFacts) readRenames(ctx context.Context) (renameTimes, error) {
 	return renames, err
 }
 
-// recordProcessed is the state of a row in inbox_stored that is processed, canceled or erased, or that is the original
+// storedProcessed is the state of a row in inbox_stored that is processed, canceled or erased, or that is the original
 // of an edited message.
-const recordProcessed = "processed"
+const storedProcessed = "processed"
 
-// readMarks sets canceledAt and Erased in the marked rows.
-func (rows facts) readMarks(ctx context.Context, tx optional.Tx) error {
+// loadMarks sets canceledAt and Erased in the marked rows.
+func (rows facts) loadMarks(ctx context.Context, tx optional.Tx) error {
 	seqs := []int64{}
 	bySeq := map[int64]*fact{}
 	for i, f := range rows {
-		if f.state == recordProcessed {
+		if f.state == storedProcessed {
 			seqs = append(seqs, f.Seq)
 			bySeq[f.Seq] = &rows[i]
 		}
@@ -290,11 +291,11 @@ func (rows facts) readMarks(ctx context.Context, tx optional.Tx) error {
 	})
 }
 
-// readMarksIfAvailable is like readMarks, but does nothing if the store cannot read marks. Only a processed stored row
+// loadMarksIfAvailable is like loadMarks, but does nothing if the store cannot read marks. Only a processed stored row
 // can have a mark, so it also skips the query if there is no such row.
-func (s *sqlFacts) readMarksIfAvailable(ctx context.Context, rows facts) error {
-	if !slices.ContainsFunc(rows, func(f fact) bool { return f.state == recordProcessed }) {
+func (s *sqlFacts) loadMarksIfAvailable(ctx context.Context, rows facts) error {
+	if !slices.ContainsFunc(rows, func(f fact) bool { return f.state == storedProcessed }) {
 		return nil
 	}
-	return optional.IgnoreUnsupported(s.marks.Do(ctx, rows.readMarks))
+	return optional.IgnoreUnsupported(s.marks.Do(ctx, rows.loadMarks))
 }

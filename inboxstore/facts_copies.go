@@ -19,16 +19,16 @@ import (
 //     already in use.
 
 const (
-	// reusedListed is the most "reused-" IDs that Find lists for one consumer.
-	reusedListed = 100
-	// reusedExamined limits the search for "reused-" rows in the older row format 3. Their IDs do not show which ID
+	// maxReusedListed is the most "reused-" IDs that Find lists for one consumer.
+	maxReusedListed = 100
+	// maxReusedExamined limits the search for "reused-" rows in the older row format 3. Their IDs do not show which ID
 	// they derive from, so they must be read one by one. At most this many rows of each queue are examined.
-	reusedExamined = 1000
+	maxReusedExamined = 1000
 )
 
-// reusedOf returns the "reused-" IDs under which other payloads with the given ID are stored, up to
+// findReused returns the "reused-" IDs under which other payloads with the given ID are stored, up to
 // limit for each consumer. An empty consumer selects all consumers.
-func (s *sqlFacts) reusedOf(ctx context.Context, consumer, id string, limit int) ([]messageRef, error) {
+func (s *sqlFacts) findReused(ctx context.Context, consumer, id string, limit int) ([]messageRef, error) {
 	// Only the queues that have at least one "reused-" row are searched.
 	queues, err := queryConsumers(ctx, s.db, s.reusedQueues)
 	if err != nil {
@@ -44,7 +44,7 @@ func (s *sqlFacts) reusedOf(ctx context.Context, consumer, id string, limit int)
 			continue
 		}
 
-		args := []any{queue, from, to, limit, rowformat.HeaderUUID(id), reusedExamined}
+		args := []any{queue, from, to, limit, rowformat.HeaderUUID(id), maxReusedExamined}
 		err := s.db.Each(ctx, "find_reused", args, func(scan sqlrun.Scan) error {
 			var rowID string
 			var payload []byte
@@ -67,7 +67,7 @@ func (s *sqlFacts) reusedOf(ctx context.Context, consumer, id string, limit int)
 		}
 	}
 
-	return firstOfEach(found, limit), nil
+	return limitPerConsumer(found, limit), nil
 }
 
 // compareMessages orders messages by consumer, and then by ID.
@@ -75,8 +75,8 @@ func compareMessages(a, b messageRef) int {
 	return cmp.Or(cmp.Compare(a.consumer, b.consumer), cmp.Compare(a.id, b.id))
 }
 
-// firstOfEach sorts the messages, and returns up to limit distinct messages of each consumer.
-func firstOfEach(messages []messageRef, limit int) []messageRef {
+// limitPerConsumer sorts the messages, and returns up to limit distinct messages of each consumer.
+func limitPerConsumer(messages []messageRef, limit int) []messageRef {
 	slices.SortFunc(messages, compareMessages)
 
 	counts := map[string]int{}

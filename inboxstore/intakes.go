@@ -43,11 +43,11 @@ func newSQLIntakes(db *sqlrun.Runner, dedup *sqlDedup) sqlIntakes {
 	}
 }
 
-// release deletes the intake's inbox row. Every transition that deletes an accepted message's inbox row calls it,
+// deleteInboxRow deletes the intake's inbox row. Every transition that deletes an accepted message's inbox row calls it,
 // except in [copyingTransitions]. in is nil if the message has passed no intake.
 //
 // It also deletes the message's failure count in the intake. It does nothing if the row is retained.
-func (s sqlIntakes) release(ctx context.Context, in *rowformat.Intake) error {
+func (s sqlIntakes) deleteInboxRow(ctx context.Context, in *rowformat.Intake) error {
 	if !in.HasRow() || in.Retained {
 		return nil
 	}
@@ -60,7 +60,7 @@ func (s sqlIntakes) release(ctx context.Context, in *rowformat.Intake) error {
 	if _, err := s.db.Row(ctx, s.findRecord, args, new(int64), &retryState); err != nil {
 		return err
 	}
-	if retryState != recordPending {
+	if retryState != storedPending {
 		if _, err := s.db.Exec(ctx, "forget", in.Consumer, in.MessageID); err != nil {
 			return err
 		}
@@ -71,22 +71,22 @@ func (s sqlIntakes) release(ctx context.Context, in *rowformat.Intake) error {
 	return err
 }
 
-// reserve inserts the intake's inbox row again, and so undoes release. It returns false if another message has taken
-// the idempotency key in the intake. The target's deduplication cannot always detect that, because the other message
-// can have another tenant or key in the target. If the intake does not deduplicate, reserve inserts nothing and
-// returns true.
-func (s sqlIntakes) reserve(ctx context.Context, in *rowformat.Intake) (bool, error) {
+// restoreInboxRow inserts the intake's inbox row again, and so undoes deleteInboxRow. It returns false if another
+// message has taken the idempotency key in the intake. The target's deduplication cannot always detect that, because
+// the other message can have another tenant or key in the target. If the intake does not deduplicate, it inserts
+// nothing and returns true.
+func (s sqlIntakes) restoreInboxRow(ctx context.Context, in *rowformat.Intake) (bool, error) {
 	if !in.HasRow() {
 		return true, nil
 	}
 
-	_, firstID, err := s.dedup.begin(ctx, in.Key())
+	_, firstID, err := s.dedup.insertInboxRow(ctx, in.Key())
 	if err != nil {
 		return false, err
 	}
 
-	// begin returns this message's ID if it has inserted the row, and also if the message still had its row. Both
-	// count as success, because a retained row stays, and older versions of the library delete no intake's row.
+	// insertInboxRow returns this message's ID if it has inserted the row, and also if the message still had its row.
+	// Both count as success, because a retained row stays, and older versions of the library delete no intake's row.
 	return firstID == in.MessageID, nil
 }
 
@@ -104,8 +104,8 @@ func (c *rowClaim) Return(ctx context.Context, publish func() error) error {
 	}
 
 	intakes := retries.queue.intakes
-	release := func(ctx context.Context) error { return intakes.release(ctx, in) }
-	if err := intakes.whileLeased(ctx, c, release); err != nil {
+	release := func(ctx context.Context) error { return intakes.deleteInboxRow(ctx, in) }
+	if err := intakes.commitIfLeased(ctx, c, release); err != nil {
 		return err
 	}
 
@@ -115,22 +115,22 @@ func (c *rowClaim) Return(ctx context.Context, publish func() error) error {
 	}
 
 	// The message stays in the target, so it needs its row in the intake again.
-	reserveErr := intakes.whileLeased(ctx, c, func(ctx context.Context) error {
-		_, err := intakes.reserve(ctx, in)
+	reserveErr := intakes.commitIfLeased(ctx, c, func(ctx context.Context) error {
+		_, err := intakes.restoreInboxRow(ctx, in)
 		return err
 	})
 	return errors.Join(publishErr, reserveErr)
 }
 
-// whileLeased runs fn in a separate transaction, and discards its writes if held has lost its lease.
+// commitIfLeased runs fn in a separate transaction, and discards its writes if claim has lost its lease.
 //
 // A lost lease is not an error, because the message then belongs to another delivery. The lease is checked after fn,
 // because the check locks the stored row, and other transactions lock the intake's inbox row first. The opposite order
 // could deadlock.
 //
 // It runs even if ctx is canceled, so that Return can restore the inbox row after a canceled publish.
-func (s sqlIntakes) whileLeased(ctx context.Context, held *rowClaim, fn func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
+func (s sqlIntakes) commitIfLeased(ctx context.Context, claim *rowClaim, fn func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), detachedTimeout)
 	defer cancel()
 
 	err := s.db.Own(ctx, func(ctx context.Context) error {
@@ -138,8 +138,8 @@ func (s sqlIntakes) whileLeased(ctx context.Context, held *rowClaim, fn func(con
 			return err
 		}
 
-		args := []any{held.lease.Seq, held.lease.Receipt}
-		stillLeased, err := s.db.Row(ctx, "lock_record", args, new(record).lockedColumns()...)
+		args := []any{claim.lease.Seq, claim.lease.Receipt}
+		stillLeased, err := s.db.Row(ctx, "lock_record", args, new(record).lockScanDest()...)
 		if err != nil {
 			return err
 		}

@@ -36,9 +36,9 @@ type intakeQueue struct {
 	opts delivery.IntakeOptions
 }
 
-// checkStored validates envelopes like the ordinary queue, but allows binary metadata. A broker's message can have
+// validateEnvelopes validates envelopes like the ordinary queue, but allows binary metadata. A broker's message can have
 // such metadata, and the delivery header preserves it. The check therefore runs on copies with those bytes masked.
-func (q intakeQueue) checkStored(envelopes []outboxstore.Envelope) error {
+func (q intakeQueue) validateEnvelopes(envelopes []outboxstore.Envelope) error {
 	checked := make([]outboxstore.Envelope, len(envelopes))
 	for i, e := range envelopes {
 		checked[i] = e
@@ -51,7 +51,7 @@ func (q intakeQueue) checkStored(envelopes []outboxstore.Envelope) error {
 		}
 	}
 
-	return q.sqlQueue.checkStored(checked)
+	return q.sqlQueue.validateEnvelopes(checked)
 }
 
 // maskBinary replaces each byte that is not valid text with a question mark.
@@ -77,7 +77,7 @@ func withMetadata(e outboxstore.Envelope, metadata message.Metadata) outboxstore
 // message replaces a dead predecessor. It fails if a different message from another intake has the ID.
 //
 // It skips a duplicate or an unchanged redelivery, and can then delete the inbox row that this delivery has inserted
-// in the intake; see dropOwnRow.
+// in the intake; see deleteNewIntakeRow.
 func (q intakeQueue) appendStored(
 	ctx context.Context,
 	consumer string,
@@ -99,14 +99,14 @@ func (q intakeQueue) appendStored(
 	if known != nil {
 		if q.isRedelivery(e.Message, known) {
 			duplicate := outboxstore.Result{Outcome: outboxstore.AlreadyEnqueued, Envelope: e, Seq: known.seq}
-			return []outboxstore.Result{duplicate}, q.dropOwnRow(ctx)
+			return []outboxstore.Result{duplicate}, q.deleteNewIntakeRow(ctx)
 		}
 		if err := q.checkCollision(e.Message, known.message, known.origin.Intake); err != nil {
 			return nil, err
 		}
 	}
 
-	origin, err := q.origin(ctx)
+	origin, err := q.buildOrigin(ctx)
 	if err != nil {
 		return nil, wrap("accept", err)
 	}
@@ -135,9 +135,9 @@ func (q intakeQueue) appendStored(
 	return results, wrap("accept", err)
 }
 
-// origin returns the delivery header of the message. The header records whether the dead hook has already
+// buildOrigin returns the delivery header of the message. The header records whether the dead hook has already
 // committed under the intake's name, so that it does not run again for the target.
-func (q intakeQueue) origin(ctx context.Context) (rowformat.Origin, error) {
+func (q intakeQueue) buildOrigin(ctx context.Context) (rowformat.Origin, error) {
 	in := q.opts.Intake
 	if q.opts.MayBeHooked && in.HasRow() {
 		state, _, err := q.dedup.find(ctx, in.HookKey())
@@ -147,7 +147,7 @@ func (q intakeQueue) origin(ctx context.Context) (rowformat.Origin, error) {
 		in.Hooked = isProcessedOrAccepted(state)
 
 		if !in.Hooked {
-			in.Hooked, err = q.dedup.hookedFormerly(ctx, in.Consumer, in.Key())
+			in.Hooked, err = q.dedup.hookCommittedUnderFormerName(ctx, in.Consumer, in.Key())
 			if err != nil {
 				return rowformat.Origin{}, err
 			}
@@ -181,7 +181,7 @@ func (q intakeQueue) findPredecessor(ctx context.Context, id string) (*record, e
 	if err != nil {
 		return nil, err
 	}
-	if known == nil || known.state != recordDead || !q.isSameMessage(known.origin.Intake) {
+	if known == nil || known.state != storedDead || !q.isSameMessage(known.origin.Intake) {
 		return nil, nil
 	}
 
@@ -245,7 +245,7 @@ func (q intakeQueue) finishDuplicate(ctx context.Context, e outboxstore.Envelope
 		return err
 	}
 
-	if err := q.checkReturning(ctx, id, from); err != nil {
+	if err := q.requireNotReturning(ctx, id, from); err != nil {
 		return err
 	}
 
@@ -261,18 +261,18 @@ func (q intakeQueue) finishDuplicate(ctx context.Context, e outboxstore.Envelope
 		if err != nil {
 			return wrap("accept", err)
 		}
-		if state == stateProcessed { // the message and its key stay duplicates, so the intake's row can stay too
+		if state == inboxProcessed { // the message and its key stay duplicates, so the intake's row can stay too
 			return nil
 		}
 	}
 
-	return q.dropOwnRow(ctx)
+	return q.deleteNewIntakeRow(ctx)
 }
 
-// checkReturning returns [delivery.ErrReturning] if the original is running or dead, and has already deleted its
+// requireNotReturning returns [delivery.ErrReturning] if the original is running or dead, and has already deleted its
 // inbox row in the intake. The original is then leaving the target, for example to go back to a broker. The new
 // delivery may be that very message, so skipping it as a duplicate could lose it.
-func (q intakeQueue) checkReturning(ctx context.Context, originalID string, from *rowformat.Intake) error {
+func (q intakeQueue) requireNotReturning(ctx context.Context, originalID string, from *rowformat.Intake) error {
 	if !from.HasRow() {
 		return nil
 	}
@@ -281,7 +281,7 @@ func (q intakeQueue) checkReturning(ctx context.Context, originalID string, from
 	if err != nil {
 		return err
 	}
-	if original == nil || original.state == recordPending {
+	if original == nil || original.state == storedPending {
 		return nil
 	}
 
@@ -300,16 +300,16 @@ func (q intakeQueue) checkReturning(ctx context.Context, originalID string, from
 	return delivery.ErrReturning
 }
 
-// dropOwnRow deletes the inbox row that this delivery has inserted in the intake, after the target has skipped the
-// message as a duplicate. No stored message refers to that row, so nothing would delete it if the original became
+// deleteNewIntakeRow deletes the inbox row that this delivery has inserted in the intake, after the target has skipped
+// the message as a duplicate. No stored message refers to that row, so nothing would delete it if the original became
 // dead. The intake would then keep skipping an ID or key that is free again in the target.
-func (q intakeQueue) dropOwnRow(ctx context.Context) error {
+func (q intakeQueue) deleteNewIntakeRow(ctx context.Context) error {
 	if !q.opts.HoldsRow {
 		return nil
 	}
 
 	release := q.db.Borrowed(func(ctx context.Context) error {
-		return q.intakes.release(ctx, &q.opts.Intake)
+		return q.intakes.deleteInboxRow(ctx, &q.opts.Intake)
 	})
 	return wrap("accept", release(ctx))
 }
@@ -329,7 +329,7 @@ func (q intakeQueue) checkCollision(msg, original *message.Message, from *rowfor
 
 // isSameIntake reports whether other names this intake, by its current or its former name.
 func (q intakeQueue) isSameIntake(other *rowformat.Intake) bool {
-	former, _ := q.dedup.renames.Load(q.opts.Intake.Consumer)
+	former, _ := q.dedup.allFormerNames.Load(q.opts.Intake.Consumer)
 	return other.Consumer == q.opts.Intake.Consumer || former == other.Consumer
 }
 
@@ -341,14 +341,14 @@ func (q intakeQueue) isSameMessage(other *rowformat.Intake) bool {
 // hasSameContent reports whether two messages have the same payload and metadata. It ignores the metadata that
 // a redelivery, a dead-letter topic or the append has added.
 func hasSameContent(msg, stored *message.Message) bool {
-	given := transport.StableMetadata(msg.Metadata)
-	kept := transport.StableMetadata(stored.Metadata)
+	newMetadata := transport.StableMetadata(msg.Metadata)
+	storedMetadata := transport.StableMetadata(stored.Metadata)
 
 	// The append adds a correlation ID and a trace context if the message lacks them, so such an entry is compared
 	// only if msg has it. If either message has passed a dead-letter topic, these entries are never compared.
 	tracing := append([]string{delivery.CorrelationKey}, otel.GetTextMapPropagator().Fields()...)
 	deadLetter := isDeadLetter(msg) || isDeadLetter(stored)
-	added := func(key, _ string) bool {
+	wasAdded := func(key, _ string) bool {
 		if slices.Contains(tracing, key) {
 			return deadLetter || msg.Metadata[key] == ""
 		}
@@ -358,11 +358,11 @@ func hasSameContent(msg, stored *message.Message) bool {
 		return deadLetter && addedByDeadLettering
 	}
 
-	maps.DeleteFunc(given, added)
-	maps.DeleteFunc(kept, added)
+	maps.DeleteFunc(newMetadata, wasAdded)
+	maps.DeleteFunc(storedMetadata, wasAdded)
 
 	samePayload := bytes.Equal(msg.Payload, stored.Payload) && (msg.Payload == nil) == (stored.Payload == nil)
-	return samePayload && maps.Equal(given, kept)
+	return samePayload && maps.Equal(newMetadata, storedMetadata)
 }
 
 // hasMetadata reports whether msg has all of the entries.

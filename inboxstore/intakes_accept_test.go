@@ -55,6 +55,6 @@ func TestB18_IntakeRecognizesOnlyAnUnchangedRedelivery(t *testing.T) {
 	require.True(t, q.isRedelivery(requeued, &record{message: requeued, origin: origin}))
 
 	q.opts.Intake.Consumer = "shop/billing"
-	q.dedup.renames.Store("shop/billing", "billing")
+	q.dedup.allFormerNames.Store("shop/billing", "billing")
 	require.True(t, q.isRedelivery(plain, &record{message: plain, origin: origin}), "under the former name")
 }

@@ -40,21 +40,20 @@ func (s sqlIntakes) CountWrites(ctx context.Context) (delivery.WriteCount, error
 // message, so that a redelivery does not repeat the intake's other effects.
 func (s sqlIntakes) Retain(ctx context.Context, target, id string, in rowformat.Intake) error {
 	// If the target has skipped the message as a duplicate, Accept has deleted the intake's inbox row, so it is
-	// inserted again. If the row still exists, reserve changes nothing.
-	if _, err := s.reserve(ctx, &in); err != nil {
+	// inserted again. If the row still exists, restoreInboxRow changes nothing.
+	if _, err := s.restoreInboxRow(ctx, &in); err != nil {
 		return wrap("retain the intake's deduplication record", err)
 	}
 
-	err := writeNested(ctx, s.db, func(ctx context.Context, text textFunc) error {
-		return s.markRetained(ctx, target, id, in, text)
+	err := writeInSavepoint(ctx, s.db, func(ctx context.Context, escape escapeFunc) error {
+		return s.setRetained(ctx, target, id, in, escape)
 	})
 	return wrap("retain the intake's deduplication record", err)
 }
 
-// markRetained sets [rowformat.Intake.Retained] in the delivery header of the target's unprocessed row with the given
-// ID. It does nothing unless that header names the intake's message in. text escapes characters that the database's
-// encoding lacks.
-func (s sqlIntakes) markRetained(ctx context.Context, target, id string, in rowformat.Intake, text textFunc) error {
+// setRetained sets [rowformat.Intake.Retained] in the delivery header of the target's unprocessed row with the given
+// ID. It does nothing unless that header names the intake's message in.
+func (s sqlIntakes) setRetained(ctx context.Context, target, id string, in rowformat.Intake, escape escapeFunc) error {
 	var seq int64
 	var metadata string
 	found, err := s.db.Row(ctx, s.findUnprocessed, []any{target, id}, &seq, new(string), new([]byte), &metadata)
@@ -72,7 +71,7 @@ func (s sqlIntakes) markRetained(ctx context.Context, target, id string, in rowf
 		return nil
 	}
 
-	r, err := s.lockIdle(ctx, seq)
+	r, err := s.lockUnleased(ctx, seq)
 	if err != nil {
 		return err
 	}
@@ -85,16 +84,16 @@ func (s sqlIntakes) markRetained(ctx context.Context, target, id string, in rowf
 	}
 
 	r.origin.Intake.Retained = true
-	return s.relabel(ctx, r, text)
+	return s.relabel(ctx, r, escape)
 }
 
-// lockIdle locks and loads the stored message with the row number seq, without its payload. It returns nil if the row
-// is gone or has an unexpired lease.
-func (s sqlIntakes) lockIdle(ctx context.Context, seq int64) (*record, error) {
+// lockUnleased locks and loads the stored message with the row number seq, without its payload. It returns nil if the
+// row is gone or has an unexpired lease.
+func (s sqlIntakes) lockUnleased(ctx context.Context, seq int64) (*record, error) {
 	const noLeaseToken = ""
 
 	r := &record{seq: seq}
-	found, err := s.db.Row(ctx, "lock_record", []any{seq, noLeaseToken}, r.lockedColumns()...)
+	found, err := s.db.Row(ctx, "lock_record", []any{seq, noLeaseToken}, r.lockScanDest()...)
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +106,7 @@ func (s sqlIntakes) lockIdle(ctx context.Context, seq int64) (*record, error) {
 }
 
 // relabel saves the message ID, the delivery header and the error of r, whose row the caller has locked.
-func (s sqlIntakes) relabel(ctx context.Context, r *record, text textFunc) error {
-	_, err := s.db.Exec(ctx, s.relabelRecord, r.seq, r.key.MessageID, text(r.metadata()), nullable(text(r.lastError.String)))
+func (s sqlIntakes) relabel(ctx context.Context, r *record, escape escapeFunc) error {
+	_, err := s.db.Exec(ctx, s.relabelRecord, r.seq, r.key.MessageID, escape(r.metadata()), nullable(escape(r.lastError.String)))
 	return err
 }

@@ -32,8 +32,8 @@ func (q intakeQueue) appendSuperseding(
 ) (results []outboxstore.Result, keptKnown bool, err error) {
 	var moved *record // as it was before the move
 	if cause := q.reportReuse(msg, known); cause != nil {
-		err := writeNested(ctx, q.db, func(ctx context.Context, text textFunc) (err error) {
-			moved, err = q.moveAside(ctx, known, cause, text)
+		err := writeInSavepoint(ctx, q.db, func(ctx context.Context, escape escapeFunc) (err error) {
+			moved, err = q.moveToReusedID(ctx, known, cause, escape)
 			return err
 		})
 		if err != nil {
@@ -48,8 +48,8 @@ func (q intakeQueue) appendSuperseding(
 
 	// A message that is skipped because of its idempotency key supersedes nothing, so the dead row gets its ID back.
 	if moved != nil && results[0].Outcome != outboxstore.Enqueued {
-		err := writeNested(ctx, q.db, func(ctx context.Context, text textFunc) error {
-			return q.intakes.relabel(ctx, moved, text)
+		err := writeInSavepoint(ctx, q.db, func(ctx context.Context, escape escapeFunc) error {
+			return q.intakes.relabel(ctx, moved, escape)
 		})
 		return results, false, wrap("accept", err)
 	}
@@ -68,7 +68,7 @@ func (q intakeQueue) reportReuse(msg *message.Message, known *record) error {
 // supersedes reports whether msg is a different message with the ID of known, a dead message from the same intake.
 // known may be nil.
 func (q intakeQueue) supersedes(msg *message.Message, known *record) bool {
-	if known == nil || known.state != recordDead || !q.isSameMessage(known.origin.Intake) {
+	if known == nil || known.state != storedDead || !q.isSameMessage(known.origin.Intake) {
 		return false
 	}
 
@@ -88,14 +88,14 @@ func (q intakeQueue) supersedes(msg *message.Message, known *record) bool {
 	return !bytes.Equal(in.Digest, from.Digest)
 }
 
-// moveAside gives the dead row of known a "reused-" ID and the error cause. It returns the row as it was before,
+// moveToReusedID gives the dead row of known a "reused-" ID and the error cause. It returns the row as it was before,
 // or nil if it has not moved the row.
-func (q intakeQueue) moveAside(ctx context.Context, known *record, cause error, text textFunc) (*record, error) {
-	original, err := q.intakes.lockIdle(ctx, known.seq)
+func (q intakeQueue) moveToReusedID(ctx context.Context, known *record, cause error, escape escapeFunc) (*record, error) {
+	original, err := q.intakes.lockUnleased(ctx, known.seq)
 	if err != nil {
 		return nil, err
 	}
-	if original == nil || original.state != recordDead { // an operator has replayed or discarded it since the lookup
+	if original == nil || original.state != storedDead { // an operator has replayed or discarded it since the lookup
 		return nil, nil
 	}
 
@@ -121,7 +121,7 @@ func (q intakeQueue) moveAside(ctx context.Context, known *record, cause error, 
 		return nil, nil
 	}
 
-	if err := q.intakes.relabel(ctx, &moved, text); err != nil {
+	if err := q.intakes.relabel(ctx, &moved, escape); err != nil {
 		return nil, err
 	}
 	return original, nil

@@ -105,9 +105,9 @@ func NewMemory(work *uow.UnitOfWork) *Memory {
 	m.retention = memoryRetention{mu: &m.mu, records: records, dedup: &m.dedup}
 
 	// This tells the listeners which queue to wake for a consumer's accepted messages.
-	m.queue.listeners.accepted = func(consumer string) waker { return m.queue.of(consumer) }
+	m.queue.listeners.acceptedQueue = func(consumer string) waker { return m.queue.forConsumer(consumer) }
 	m.shared = components{
-		origin:    m.dedup.origin(),
+		storeID:   m.dedup.storeID(),
 		queue:     &m.queue,
 		retries:   &m.retries,
 		ordering:  &m.ordering,
@@ -169,9 +169,9 @@ func (m *Memory) Check(context.Context) error { return m.Validate() }
 // and the paused consumers.
 func (m *Memory) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
 	if m != nil {
-		// ForgetProcessed treats the observed consumers as running until stop is called. addUntil wraps stop, so it
+		// ForgetProcessed treats the observed consumers as running until stop is called. addUntilStop wraps stop, so it
 		// must run after the return statement has set that result.
-		defer m.operator.observers.addUntil(&stop, consumers)
+		defer m.operator.observers.addUntilStop(&stop, consumers)
 	}
 	return observe(provider, func(context.Context) ([]string, error) { return consumerNames(consumers), nil }, m)
 }

@@ -25,8 +25,8 @@ type memoryDedup struct {
 	changes *memoryChanges
 
 	// applyChanges applies the committed calls of Cancel and Reschedule. Such a call cannot take effect while its own
-	// transaction still locks the inbox row, so [memoryDedup.end] calls this function after unlocking the row. The
-	// caller holds the lock.
+	// transaction still locks the inbox row, so [memoryDedup.unlockNewRow] calls this function after unlocking the row.
+	// The caller holds the lock.
 	applyChanges func()
 
 	lockWait time.Duration
@@ -35,24 +35,24 @@ type memoryDedup struct {
 	rows map[identity]*memoryRow
 }
 
-// origin returns a value that is unique to this Memory. A subscriber's lease carries the origin of its store, so a
+// storeID returns a value that is unique to this Memory. A subscriber's lease carries the ID of its store, so a
 // store can tell whether a delivered message comes from its own queues.
-func (d *memoryDedup) origin() any { return d }
+func (d *memoryDedup) storeID() any { return d }
 
 // memoryRow is an inbox row. A committed row means that its message is processed, unless it has a lease, or an
 // accepted message that is not finished.
 type memoryRow struct {
-	key      inbox.Key
-	ids      []identity // the row's keys in memoryDedup.rows
-	at       time.Time
-	lockedBy uow.Conn        // the open transaction that locks the row, or nil
-	ended    chan struct{}   // closed when that transaction ends
-	accepted *memoryAccepted // set for an accepted message
-	lease    *memoryLease    // set while the message is handled outside a transaction
+	key        inbox.Key
+	ids        []identity // the row's keys in memoryDedup.rows
+	recordedAt time.Time
+	lockedBy   uow.Conn        // the open transaction that locks the row, or nil
+	unlocked   chan struct{}   // closed when that transaction ends
+	accepted   *memoryAccepted // set for an accepted message
+	lease      *memoryLease    // set while the message is handled outside a transaction
 }
 
 // isAccepted reports whether the row belongs to an accepted message that is not processed yet.
-func (r *memoryRow) isAccepted() bool { return r.accepted != nil && !r.accepted.handled }
+func (r *memoryRow) isAccepted() bool { return r.accepted != nil && !r.accepted.finished }
 
 // isProcessedOrAccepted reports whether the row is committed and its message is processed or accepted. The row may
 // be nil.
@@ -112,18 +112,18 @@ func (d *memoryDedup) begin(ctx context.Context, conn uow.Conn, key inbox.Key) (
 	}
 
 	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
-	if outcome == inbox.Fresh && d.discardStale(ctx, row, opts) {
+	if outcome == inbox.Fresh && d.undoInsertIfStale(ctx, row, opts) {
 		return inbox.InFlight, nil
 	}
 	if outcome == inbox.Duplicate {
-		inbox.TellFirst(ctx, key, d.first(row))
+		inbox.TellFirst(ctx, key, d.describeOriginal(row))
 	}
 
 	return outcome, nil
 }
 
-// first describes the original message that row records, for reporting to a duplicate delivery.
-func (d *memoryDedup) first(row *memoryRow) inbox.First {
+// describeOriginal describes the original message that row records, for reporting to a duplicate delivery.
+func (d *memoryDedup) describeOriginal(row *memoryRow) inbox.First {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return inbox.First{MessageID: row.key.MessageID, Accepted: row.isAccepted()}
@@ -139,7 +139,7 @@ func (d *memoryDedup) insertOrWait(ctx context.Context, conn uow.Conn, key inbox
 	defer timeout.Stop()
 
 	for {
-		row, outcome, ended, err := d.deduplicate(ctx, conn, key)
+		row, outcome, ended, err := d.insertOrFind(ctx, conn, key)
 		if err != nil {
 			return row, outcome, err
 		}
@@ -157,27 +157,26 @@ func (d *memoryDedup) insertOrWait(ctx context.Context, conn uow.Conn, key inbox
 	}
 }
 
-// deduplicate inserts the inbox row for key, or returns the existing row that conflicts with it. A match
+// insertOrFind inserts the inbox row for key, or returns the existing row that conflicts with it. A match
 // by message ID takes precedence over a match by idempotency key. If the outcome depends on another
 // open transaction, ended is a channel that is closed when that transaction ends.
 //
 // It also deletes a conflicting row whose lease has expired, so that this delivery can take the message over. A new
 // row stays locked by conn until that transaction ends.
-func (d *memoryDedup) deduplicate(
+func (d *memoryDedup) insertOrFind(
 	ctx context.Context,
 	conn uow.Conn,
 	key inbox.Key,
-) (row *memoryRow, found inbox.Outcome, ended <-chan struct{}, err error) {
+) (row *memoryRow, outcome inbox.Outcome, ended <-chan struct{}, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
 	ids := identities(key)
 
 	// Wait if another transaction is erasing the message. The message may have no inbox row to wait for until the
-	// erasure takes effect. That transaction does have a pending change, which is recognized by afterApply, the
-	// function that performs the erasure.
+	// erasure takes effect.
 	for _, c := range d.changes.pending {
-		erasedByOther := c.afterApply != nil && c.conn != conn && c.identity() == ids[0]
+		erasedByOther := c.pendingErasure != nil && c.conn != conn && c.identity() == ids[0]
 		if erasedByOther { // an uncommitted erasure locks the message
 			return nil, inbox.InFlight, c.ended, nil
 		}
@@ -187,30 +186,30 @@ func (d *memoryDedup) deduplicate(
 	// case below.
 	var deciding *memoryRow // the row that determines the outcome
 	for _, id := range ids {
-		there, taken := d.rows[id]
-		if !taken {
+		existing, exists := d.rows[id]
+		if !exists {
 			continue
 		}
 
-		if _, expired := there.leaseLeft(); expired && there.lockedBy == nil {
-			d.remove(there)
+		if _, expired := existing.leaseLeft(); expired && existing.lockedBy == nil {
+			d.remove(existing)
 			continue
 		}
 
 		if row == nil {
-			row = there
-			deciding = there
-		} else if row.lease != nil && (there.lockedBy == nil || there.lockedBy == conn) {
+			row = existing
+			deciding = existing
+		} else if row.lease != nil && (existing.lockedBy == nil || existing.lockedBy == conn) {
 			// The message ID matched a row whose handler is still running under a lease and may
 			// fail. The row with the same idempotency key decides the outcome instead.
-			deciding = there
+			deciding = existing
 		}
 	}
 
 	if row != nil {
 		switch {
 		case deciding.lockedBy != nil && deciding.lockedBy != conn: // another transaction locks it
-			return row, inbox.InFlight, deciding.ended, nil
+			return row, inbox.InFlight, deciding.unlocked, nil
 		case deciding.lockedBy == nil && deciding.lease != nil: // a handler runs under a lease
 			return row, inbox.InFlight, nil, nil
 		default:
@@ -218,8 +217,8 @@ func (d *memoryDedup) deduplicate(
 		}
 	}
 
-	row = &memoryRow{key: key, ids: ids, at: time.Now(), lockedBy: conn, ended: make(chan struct{})}
-	err = d.work.AfterEnd(ctx, func(committed bool) { d.end(row, committed) })
+	row = &memoryRow{key: key, ids: ids, recordedAt: time.Now(), lockedBy: conn, unlocked: make(chan struct{})}
+	err = d.work.AfterEnd(ctx, func(committed bool) { d.unlockNewRow(row, committed) })
 	if err != nil {
 		return nil, inbox.InFlight, nil, errors.Join(errors.New("inboxstore: the memory store needs a transaction that the unit of work started, not a joined transaction"), err)
 	}
@@ -231,41 +230,41 @@ func (d *memoryDedup) deduplicate(
 	return row, inbox.Fresh, nil, nil
 }
 
-// end unlocks a new row when its transaction ends, and deletes it after a rollback. It then wakes the deliveries that
-// wait for the row, and applies the calls of Cancel and Reschedule that its lock has held up.
-func (d *memoryDedup) end(row *memoryRow, committed bool) {
+// unlockNewRow unlocks a new row when its transaction ends, and deletes it after a rollback. It then wakes the
+// deliveries that wait for the row, and applies the calls of Cancel and Reschedule that its lock has held up.
+func (d *memoryDedup) unlockNewRow(row *memoryRow, committed bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	row.lockedBy = nil
 	if !committed {
 		d.remove(row)
 	}
-	close(row.ended)
+	close(row.unlocked)
 	d.applyChanges()
 }
 
-// discardStale reports whether row, which the caller has just inserted, belongs to a delivery from the retry queue
+// undoInsertIfStale reports whether row, which the caller has just inserted, belongs to a delivery from the retry queue
 // that has lost its lease. If so, it deletes the row, and the handler must not run.
 //
 // A retry has no inbox row, so a successful insert does not show that it is still wanted. Another subscriber may
 // have taken it over and marked it as dead, or it may have been processed and then purged.
-func (d *memoryDedup) discardStale(ctx context.Context, row *memoryRow, opts delivery.BeginOptions) (stale bool) {
-	held := retryClaim(ctx, d.origin(), row.key, opts)
+func (d *memoryDedup) undoInsertIfStale(ctx context.Context, row *memoryRow, opts delivery.BeginOptions) (stale bool) {
+	claim := retryClaim(ctx, d.storeID(), row.key, opts)
 	id := row.ids[0]
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if held == nil {
+	if claim == nil {
 		return false
 	}
 
 	retry := d.records.retrying[id]
-	stillLeased := retry != nil && retry.receipt == held.lease.Receipt
+	stillLeased := retry != nil && retry.leaseToken == claim.lease.Receipt
 
 	// A middleware can ack before the handler runs, and that ack deletes the retry. The handler must still run
 	// then.
-	if stillLeased || held.isAcked() {
+	if stillLeased || claim.isAcked() {
 		return false
 	}
 
@@ -300,14 +299,14 @@ func (m *Memory) TryBeginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.O
 		return nil, err
 	}
 	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
-	return fenceOrBegin(ctx, m.shared.origin, keys, m.queue.fenceBatch, func(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
+	return fenceOrBegin(ctx, m.shared.storeID, keys, m.queue.fenceBatch, func(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
 		return m.dedup.beginBatch(ctx, keys, opts)
 	})
 }
 
 // beginBatch inserts the inbox rows of keys in the transaction of ctx, and returns one outcome for each key. Unlike
 // begin, it never waits: a row that another transaction locks gives InFlight. b.rows omits the keys that repeat an
-// earlier key of the batch, and b.outcomes fills in their results.
+// earlier key of the batch, and b.finish fills in their results.
 func (d *memoryDedup) beginBatch(
 	ctx context.Context,
 	keys []inbox.Key,
@@ -324,21 +323,21 @@ func (d *memoryDedup) beginBatch(
 	}
 
 	for _, row := range b.rows {
-		there, outcome, _, err := d.deduplicate(ctx, conn, keys[row.slot])
+		inboxRow, outcome, _, err := d.insertOrFind(ctx, conn, keys[row.slot])
 		if err != nil {
 			return nil, err
 		}
-		if outcome == inbox.Fresh && d.discardStale(ctx, there, opts) {
+		if outcome == inbox.Fresh && d.undoInsertIfStale(ctx, inboxRow, opts) {
 			outcome = inbox.InFlight
 		}
 
 		b.results[row.slot] = outcome
 		if outcome == inbox.Duplicate {
-			b.firsts[row.slot] = d.first(there)
+			b.originals[row.slot] = d.describeOriginal(inboxRow)
 		}
 	}
 
-	return b.outcomes(ctx), nil
+	return b.finish(ctx), nil
 }
 
 // Seen behaves like [Store.Seen].

@@ -10,14 +10,14 @@ import (
 )
 
 // This file implements leased mode for a Memory. In that mode a handler runs outside a transaction, so no row lock
-// keeps other deliveries away. The inbox row is committed with a lease instead: a random token, called the receipt,
-// and an expiry. Only the holder of the token can renew the lease, complete it (the message is then processed) or
-// release it (the row is then deleted). After the expiry, another delivery can replace the row.
+// keeps other deliveries away. The inbox row is committed with a lease instead: a random token and an expiry. Only the
+// holder of the token can renew the lease, complete it (the message is then processed) or release it (the row is then
+// deleted). After the expiry, another delivery can replace the row.
 
 // memoryLease is the lease on a message that is handled outside a transaction.
 type memoryLease struct {
-	receipt string
-	until   time.Time
+	token string
+	until time.Time
 }
 
 // leaseLeft returns the time left on the row's lease. expired reports that the row has a lease and
@@ -44,21 +44,21 @@ func (m *Memory) TakeLease(ctx context.Context, key inbox.Key, d time.Duration) 
 		return outcome, inbox.Lease{}, nil
 	}
 
-	return outcome, m.dedup.lease(key, outcome, d), nil
+	return outcome, m.dedup.finishTakeLease(key, outcome, d), nil
 }
 
-// lease finishes TakeLease after TryBegin has returned outcome. For Fresh, it puts a new lease on the row that
+// finishTakeLease finishes TakeLease after TryBegin has returned outcome. For Fresh, it puts a new lease on the row that
 // TryBegin has just inserted. For InFlight, it changes nothing, and returns only the time left on the other
 // delivery's lease.
-func (d *memoryDedup) lease(key inbox.Key, outcome inbox.Outcome, duration time.Duration) inbox.Lease {
+func (d *memoryDedup) finishTakeLease(key inbox.Key, outcome inbox.Outcome, duration time.Duration) inbox.Lease {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
 	row := d.rowOf(key)
 	switch {
 	case outcome == inbox.Fresh:
-		row.lease = &memoryLease{receipt: rand.Text(), until: time.Now().Add(duration)}
-		return inbox.Lease{Receipt: row.lease.receipt}
+		row.lease = &memoryLease{token: rand.Text(), until: time.Now().Add(duration)}
+		return inbox.Lease{Receipt: row.lease.token}
 	// The other delivery has released the message or rolled back since TryBegin.
 	case row == nil:
 		return inbox.Lease{}
@@ -85,7 +85,7 @@ func (m *Memory) CompleteLease(ctx context.Context, key inbox.Key, lease inbox.L
 		row.lease = nil
 
 		// The retention of a processed message is measured from this time.
-		row.at = time.Now()
+		row.recordedAt = time.Now()
 	})
 }
 
@@ -97,7 +97,7 @@ func (m *Memory) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Le
 
 	// A message that Accept stored has no lease in its inbox row. The Subscriber owns its lease, and ends it after the
 	// nack. settle(false) only notes that this attempt has stored no result.
-	if c := claimOf(m.shared.origin, key); c != nil {
+	if c := acceptedClaim(m.shared.storeID, key); c != nil {
 		c.settle(false)
 		return nil
 	}
@@ -119,7 +119,7 @@ func (d *memoryDedup) changeLease(ctx context.Context, key inbox.Key, lease inbo
 	defer d.mu.Unlock()
 
 	row := d.rows[messageIdentityOf(key)]
-	if row == nil || row.lease == nil || row.lease.receipt != lease.Receipt {
+	if row == nil || row.lease == nil || row.lease.token != lease.Receipt {
 		return inbox.ErrLeaseLost
 	}
 
@@ -135,7 +135,7 @@ func (d *memoryDedup) changeLease(ctx context.Context, key inbox.Key, lease inbo
 		// A transaction can change one lease several times. Only the first of its callbacks to run unlocks the row.
 		if row.lockedBy == conn {
 			row.lockedBy = nil
-			close(row.ended)
+			close(row.unlocked)
 		}
 
 		if committed {
@@ -150,7 +150,7 @@ func (d *memoryDedup) changeLease(ctx context.Context, key inbox.Key, lease inbo
 	// cannot run before this.
 	if row.lockedBy == nil {
 		row.lockedBy = conn
-		row.ended = make(chan struct{})
+		row.unlocked = make(chan struct{})
 	}
 	return nil
 }

@@ -23,12 +23,12 @@ type memoryOperator struct {
 	// changes holds the calls of Cancel and Reschedule that wait for their transactions to end.
 	changes memoryChanges
 
-	// edited holds the originals that EditDead has saved, so that ReadEdited can return them.
-	edited []memoryOriginal
+	// originals holds the originals that EditDead has saved, so that ReadEdited can return them.
+	originals []memoryOriginal
 
 	// pauses holds the paused consumers.
 	pauses pauses.Memory
 
 	// observers names the consumers that run in this process, for which ForgetProcessed requires a pause.
-	observers observers
+	observers runningConsumers
 }

@@ -28,9 +28,9 @@ type memoryChange struct {
 	committed bool
 	ended     chan struct{}
 
-	// afterApply is set if the same transaction has also erased the message, and performs that erasure. It runs
+	// pendingErasure is set if the same transaction has also erased the message, and performs that erasure. It runs
 	// under the lock, after the change has taken effect.
-	afterApply func()
+	pendingErasure func()
 }
 
 func (r changeRequest) identity() identity { return messageIdentity(r.consumer, r.id) }
@@ -39,9 +39,9 @@ func (r changeRequest) identity() identity { return messageIdentity(r.consumer, 
 // Only memoryOperator modifies it. Other components read it to find locked messages.
 type memoryChanges struct{ pending []*memoryChange }
 
-// isChanging reports whether a message of the consumer has a pending change. The queues claim none of the consumer's
+// hasPendingFor reports whether a message of the consumer has a pending change. The queues claim none of the consumer's
 // messages meanwhile, so that the message cannot start before the change takes effect. The caller holds the lock.
-func (cs *memoryChanges) isChanging(consumer string) bool {
+func (cs *memoryChanges) hasPendingFor(consumer string) bool {
 	return slices.ContainsFunc(cs.pending, func(c *memoryChange) bool { return c.consumer == consumer })
 }
 
@@ -52,24 +52,24 @@ func (m *Memory) Cancel(ctx context.Context, consumer, messageID string) (inbox.
 	if err := m.Validate(); err != nil {
 		return inbox.ChangeResult{}, errors.Join(r.validate(), err)
 	}
-	return m.operator.change(ctx, r)
+	return m.operator.cancelOrReschedule(ctx, r)
 }
 
-// change implements Cancel and Reschedule. It locks the message and checks its state. To cancel a message in the retry
-// queue, it also inserts inbox rows; see reserveRetry. The change itself follows the commit, in
+// cancelOrReschedule implements Cancel and Reschedule. It locks the message and checks its state. To cancel a message
+// in the retry queue, it also inserts inbox rows; see reserveRetryKeys. The change itself follows the commit, in
 // [memoryOperator.applyChanges].
-func (o *memoryOperator) change(ctx context.Context, r changeRequest) (result inbox.ChangeResult, err error) {
+func (o *memoryOperator) cancelOrReschedule(ctx context.Context, r changeRequest) (result inbox.ChangeResult, err error) {
 	if err := r.validate(); err != nil {
 		return result, err
 	}
 
 	err = o.work.Do(ctx, func(ctx context.Context) error {
-		change, err := o.lockChange(ctx, r)
+		change, err := o.addPendingChange(ctx, r)
 		if err != nil {
 			return err
 		}
 
-		state, err := o.stateFor(ctx, change)
+		state, err := o.stateSeenBy(ctx, change)
 		if err != nil {
 			return err
 		}
@@ -77,19 +77,19 @@ func (o *memoryOperator) change(ctx context.Context, r changeRequest) (result in
 			return tooLateError(state)
 		}
 
-		result = r.changed(state)
+		result = r.changedResult(state)
 		if !r.cancel {
 			return nil
 		}
 
-		return o.reserveRetry(ctx, change)
+		return o.reserveRetryKeys(ctx, change)
 	})
 
 	// A tooLateError has served to roll back the change. For the caller, a message that is too late to change is a
 	// result and not an error.
 	var late tooLateError
 	if errors.As(err, &late) {
-		return r.unchanged(inbox.State(late)), nil
+		return r.unchangedResult(inbox.State(late)), nil
 	}
 
 	if err != nil {
@@ -106,13 +106,13 @@ func (m *Memory) Reschedule(ctx context.Context, consumer, messageID string, due
 	if err := m.Validate(); err != nil {
 		return inbox.ChangeResult{}, errors.Join(r.validate(), err)
 	}
-	return m.operator.reschedule(ctx, r)
+	return m.operator.rescheduleWithCopies(ctx, r)
 }
 
-// reschedule changes the due time of a message and of its copies. A copy is a further retrying row for the same
-// message, stored under an ID of the form "ID#DIGEST" because it could not share the message's row.
-func (o *memoryOperator) reschedule(ctx context.Context, r changeRequest) (inbox.ChangeResult, error) {
-	result, err := o.change(ctx, r)
+// rescheduleWithCopies changes the due time of a message and of its copies. A copy is a further retrying row for the
+// same message, stored under an ID of the form "ID#DIGEST" because it could not share the message's row.
+func (o *memoryOperator) rescheduleWithCopies(ctx context.Context, r changeRequest) (inbox.ChangeResult, error) {
+	result, err := o.cancelOrReschedule(ctx, r)
 	if err != nil {
 		return result, err
 	}
@@ -125,7 +125,7 @@ func (o *memoryOperator) reschedule(ctx context.Context, r changeRequest) (inbox
 	o.mu.Unlock()
 
 	for _, id := range ids { // a copy would otherwise run early
-		if _, err := o.change(ctx, changeRequest{consumer: r.consumer, id: id.value, due: r.due}); err != nil {
+		if _, err := o.cancelOrReschedule(ctx, changeRequest{consumer: r.consumer, id: id.value, due: r.due}); err != nil {
 			return result, err
 		}
 	}
@@ -133,9 +133,9 @@ func (o *memoryOperator) reschedule(ctx context.Context, r changeRequest) (inbox
 	return result, nil
 }
 
-// lockChange adds a pending change, and registers endChange for the end of the transaction. It first waits, for at
+// addPendingChange adds a pending change, and registers endChange for the end of the transaction. It first waits, for at
 // most the lock timeout, until no other transaction has a pending change of the same message.
-func (o *memoryOperator) lockChange(ctx context.Context, r changeRequest) (*memoryChange, error) {
+func (o *memoryOperator) addPendingChange(ctx context.Context, r changeRequest) (*memoryChange, error) {
 	conn, err := o.work.Conn(ctx)
 	if err != nil {
 		return nil, err
@@ -146,8 +146,8 @@ func (o *memoryOperator) lockChange(ctx context.Context, r changeRequest) (*memo
 		return nil, fmt.Errorf("the memory store needs a transaction that the unit of work started, not a joined transaction: %w", err)
 	}
 
-	bound := time.NewTimer(o.dedup.lockWait)
-	defer bound.Stop()
+	timeout := time.NewTimer(o.dedup.lockWait)
+	defer timeout.Stop()
 
 	for {
 		o.mu.Lock()
@@ -165,7 +165,7 @@ func (o *memoryOperator) lockChange(ctx context.Context, r changeRequest) (*memo
 
 		select {
 		case <-ended:
-		case <-bound.C:
+		case <-timeout.C:
 			return nil, errLockWait
 		case <-ctx.Done():
 			return nil, ctx.Err()
@@ -173,10 +173,10 @@ func (o *memoryOperator) lockChange(ctx context.Context, r changeRequest) (*memo
 	}
 }
 
-// stateFor returns the state of a locked message, as the change's transaction sees it. Any other pending change of the
-// message belongs to that transaction, because lockChange has waited for the rest. A pending cancellation therefore
-// counts as done.
-func (o *memoryOperator) stateFor(ctx context.Context, change *memoryChange) (inbox.State, error) {
+// stateSeenBy returns the state of a locked message, as the change's transaction sees it. Any other pending change of
+// the message belongs to that transaction, because addPendingChange has waited for the rest. A pending cancellation
+// therefore counts as done.
+func (o *memoryOperator) stateSeenBy(ctx context.Context, change *memoryChange) (inbox.State, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
@@ -186,7 +186,7 @@ func (o *memoryOperator) stateFor(ctx context.Context, change *memoryChange) (in
 		return inbox.StateCanceled, nil
 	}
 
-	rows, err := o.lockedFacts(ctx, change.id)
+	rows, err := o.factsLocked(ctx, change.id)
 	if err != nil {
 		return "", err
 	}
@@ -215,11 +215,11 @@ func (o *memoryOperator) stateFor(ctx context.Context, change *memoryChange) (in
 	}
 }
 
-// reserveRetry inserts the inbox rows for a message in the retry queue that is being canceled. Such a message has
+// reserveRetryKeys inserts the inbox rows for a message in the retry queue that is being canceled. Such a message has
 // no inbox row, so its broker could redeliver it and the handler would run despite the cancellation. The new rows
 // make every redelivery a duplicate. There is one row for each ID under which the message is deduplicated. An
 // accepted message already has its inbox row, and needs nothing.
-func (o *memoryOperator) reserveRetry(ctx context.Context, change *memoryChange) error {
+func (o *memoryOperator) reserveRetryKeys(ctx context.Context, change *memoryChange) error {
 	row, err := o.retryRow(change)
 	if err != nil {
 		return err
@@ -251,12 +251,12 @@ func (o *memoryOperator) reserveKey(ctx context.Context, change *memoryChange, k
 		return nil
 	}
 
-	first := o.dedup.first(row)
+	first := o.dedup.describeOriginal(row)
 
 	// The conflicting row belongs to another message.
 	if first.MessageID != change.id {
 		cancel := changeRequest{consumer: key.Consumer, id: first.MessageID, cancel: true}
-		if err := requireInTime(o.change(ctx, cancel)); err != nil {
+		if err := requireInTime(o.cancelOrReschedule(ctx, cancel)); err != nil {
 			return err
 		}
 
@@ -279,7 +279,7 @@ func (o *memoryOperator) reserveKey(ctx context.Context, change *memoryChange, k
 	return tooLateError(inbox.StateHandled)
 }
 
-// retryRow describes the message's entry in the retry queue, from which reserveRetry takes the keys. It returns nil
+// retryRow describes the message's entry in the retry queue, from which reserveRetryKeys takes the keys. It returns nil
 // for an accepted message, and a tooLateError if the message is in neither queue anymore.
 func (o *memoryOperator) retryRow(change *memoryChange) (*fact, error) {
 	o.mu.Lock()
@@ -293,7 +293,7 @@ func (o *memoryOperator) retryRow(change *memoryChange) (*fact, error) {
 	case row != nil && row.isAccepted() && (row.lockedBy == nil || row.lockedBy == change.conn):
 		return nil, nil
 	case retry != nil:
-		f := retry.fact(retry.queue, recordPending)
+		f := retry.fact(retry.queue, storedPending)
 		return &f, nil
 	case o.records.dead[id] != nil: // a delivery from the broker has ended since the state was read
 		return nil, tooLateError(inbox.StateDead)
@@ -309,13 +309,13 @@ func (o *memoryOperator) endChange(change *memoryChange, committed bool) {
 	defer o.mu.Unlock()
 	change.committed = committed
 	if !committed {
-		o.unlockChange(change)
+		o.removePendingChange(change)
 	}
 	o.applyChanges()
 }
 
-// unlockChange removes a pending change and wakes the consumer. The caller holds the lock.
-func (o *memoryOperator) unlockChange(change *memoryChange) {
+// removePendingChange removes a pending change and wakes the consumer. The caller holds the lock.
+func (o *memoryOperator) removePendingChange(change *memoryChange) {
 	o.changes.pending = slices.DeleteFunc(o.changes.pending, func(c *memoryChange) bool { return c == change })
 	close(change.ended)
 	o.queue.wakeLocked(change.consumer)
@@ -349,11 +349,11 @@ func (o *memoryOperator) applyChanges() {
 			o.setDue(id, slices.MaxFunc([]time.Time{c.due, time.Now()}, time.Time.Compare))
 		}
 
-		o.unlockChange(c)
-		if c.afterApply != nil {
+		o.removePendingChange(c)
+		if c.pendingErasure != nil {
 			// The erasure is deferred until the loop has ended, because later changes of the same transaction still
 			// lock the message.
-			defer c.afterApply()
+			defer c.pendingErasure()
 		}
 	}
 }
@@ -376,25 +376,25 @@ func (o *memoryOperator) markCanceled(id identity) {
 	case dead != nil:
 		row.accepted = &memoryAccepted{envelope: dead.row().Envelope, seq: dead.seq}
 	default: // only the broker has the message
-		row.accepted = &memoryAccepted{envelope: identityOnly(row.key).Envelope, seq: o.records.nextSeq()}
+		row.accepted = &memoryAccepted{envelope: duplicateWithoutContent(row.key).Envelope, seq: o.records.nextSeq()}
 	}
 
-	row.accepted.handled = true
+	row.accepted.finished = true
 	row.accepted.canceled = true
 	row.lease = nil
-	row.at = time.Now()
-	o.records.drop(id)
+	row.recordedAt = time.Now()
+	o.records.deleteMessage(id)
 }
 
 // setDue ends a message's leases and sets its due time, in both queues. The caller holds the lock.
 func (o *memoryOperator) setDue(id identity, due time.Time) {
 	if retry := o.records.retrying[id]; retry != nil {
 		retry.due = due
-		retry.receipt = ""
+		retry.leaseToken = ""
 		if due.After(time.Now()) {
 			// The messages that a pause has stored share a generated ordering key. A message that is put off loses
 			// that key, or it would hold back all the others.
-			o.records.leaveBacklog(id)
+			o.records.clearBacklogKey(id)
 		}
 	}
 

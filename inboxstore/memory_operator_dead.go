@@ -16,9 +16,9 @@ import (
 // by which operators refer to it. Unlike Cancel, these commands take effect immediately, and are not part of the
 // caller's transaction.
 
-// fits reports whether a message matches the filter. text is its last error, and at is the time of its death
+// matches reports whether a message matches the filter. text is its last error, and at is the time of its death
 // or last failure.
-func (f *DeadFilter) fits(consumer, topic, text string, at time.Time) bool {
+func (f *DeadFilter) matches(consumer, topic, text string, at time.Time) bool {
 	return (f.Consumer == "" || f.Consumer == consumer) &&
 		(f.Topic == "" || f.Topic == topic) &&
 		strings.Contains(text, f.Error) &&
@@ -28,17 +28,17 @@ func (f *DeadFilter) fits(consumer, topic, text string, at time.Time) bool {
 
 // ListDead behaves like [Store.ListDead].
 func (m *Memory) ListDead(_ context.Context, filter DeadFilter) ([]DeadRow, error) {
-	if err := errors.Join(filter.prepare(), m.requireInit()); err != nil {
+	if err := errors.Join(filter.setDefaultsAndValidate(), m.requireInit()); err != nil {
 		return nil, err
 	}
 	return m.operator.listDead(filter), nil
 }
 
 // listDead returns one page of the matching dead messages, without their payloads. The caller must have called
-// filter.prepare, which sets the default limit.
+// filter.setDefaultsAndValidate, which sets the default limit.
 func (o *memoryOperator) listDead(filter DeadFilter) (rows []DeadRow) {
 	selected := func(d *memoryDead) bool {
-		return d.seq > filter.After && filter.fits(d.key.Consumer, d.details.Topic, d.lastError.String, d.diedAt)
+		return d.seq > filter.After && filter.matches(d.key.Consumer, d.envelopeFields.Topic, d.lastError.String, d.diedAt)
 	}
 
 	for _, d := range o.deadRows(selected) {
@@ -67,18 +67,18 @@ func (o *memoryOperator) readDead(seq int64) (DeadRow, error) {
 	return rows[0].row(), nil
 }
 
-// deadRows returns copies of the dead messages for which fit returns true, ordered by row number.
+// deadRows returns copies of the dead messages for which selects returns true, ordered by row number.
 //
 // A dead message has no inbox row, so its ID can be delivered or accepted again. A committed inbox row (one without
 // lockedBy) shows that this has happened. The dead row is then out of date, and deadRows omits it.
-func (o *memoryOperator) deadRows(fit func(*memoryDead) bool) (rows []memoryDead) {
+func (o *memoryOperator) deadRows(selects func(*memoryDead) bool) (rows []memoryDead) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
 	for id, d := range o.records.dead {
 		inboxRow := o.dedup.rows[id]
 		superseded := inboxRow != nil && inboxRow.lockedBy == nil
-		if superseded || !fit(d) {
+		if superseded || !selects(d) {
 			continue
 		}
 
@@ -97,7 +97,7 @@ func (m *Memory) ReplayDead(ctx context.Context, seqs ...int64) (Changed, error)
 	if err := m.requireInit(); err != nil {
 		return Changed{}, err
 	}
-	return m.operator.operateDead(seqs, func(d memoryDead) (bool, error) { return m.retries.replay(ctx, d) })
+	return m.operator.removeDeadIf(seqs, func(d memoryDead) (bool, error) { return m.retries.replay(ctx, d) })
 }
 
 // ReplayAllDead behaves like [Store.ReplayAllDead].
@@ -111,19 +111,19 @@ func (m *Memory) DiscardDead(_ context.Context, seqs ...int64) (Changed, error) 
 		return Changed{}, err
 	}
 
-	// A discard only deletes the dead row, which operateDead does when the operation returns true.
-	return m.operator.operateDead(seqs, func(memoryDead) (bool, error) { return true, nil })
+	// A discard only deletes the dead row, which removeDeadIf does when the operation returns true.
+	return m.operator.removeDeadIf(seqs, func(memoryDead) (bool, error) { return true, nil })
 }
 
 // DiscardAllDead behaves like [Store.DiscardAllDead].
 func (m *Memory) DiscardAllDead(ctx context.Context, filter DeadFilter) (Changed, error) {
-	return onPage(ctx, filter, m.ListDead, deadNumber, m.DiscardDead)
+	return changeMatchingPage(ctx, filter, m.ListDead, deadSeq, m.DiscardDead)
 }
 
-// operateDead calls operation for each dead message in seqs. If operation returns true, operateDead deletes the
+// removeDeadIf calls operation for each dead message in seqs. If operation returns true, it deletes the
 // dead row and wakes the consumer's subscribers, which may now have a replayed message to deliver. An error does
 // not stop the loop. operation gets a copy of the row, and runs without the mutex because a replay takes it.
-func (o *memoryOperator) operateDead(seqs []int64, operation func(memoryDead) (bool, error)) (Changed, error) {
+func (o *memoryOperator) removeDeadIf(seqs []int64, operation func(memoryDead) (bool, error)) (Changed, error) {
 	seqs = slices.Compact(slices.Sorted(slices.Values(seqs)))
 	total := Changed{Asked: len(seqs)}
 	var errs []error
@@ -168,7 +168,7 @@ func (m *Memory) EditDead(ctx context.Context, seq int64, change inbox.Edit) (Ch
 // editDead replays an edited copy of a dead message. It saves the original only if the replay succeeds.
 func (o *memoryOperator) editDead(ctx context.Context, seq int64, change inbox.Edit) (Changed, error) {
 	var before DeadRow
-	changed, err := o.operateDead([]int64{seq}, func(d memoryDead) (bool, error) {
+	changed, err := o.removeDeadIf([]int64{seq}, func(d memoryDead) (bool, error) {
 		before = d.row()
 		d.edit(change)
 		return o.retries.replay(ctx, d)
@@ -185,7 +185,7 @@ func (o *memoryOperator) editDead(ctx context.Context, seq int64, change inbox.E
 	// The original becomes a separate row with a new number. In an EditedRow, DiedAt is the time of the edit.
 	before.Seq = o.records.nextSeq()
 	before.DiedAt = time.Now()
-	o.edited = append(o.edited, memoryOriginal{EditedRow: EditedRow{DeadRow: before, By: change.By}})
+	o.originals = append(o.originals, memoryOriginal{EditedRow: EditedRow{DeadRow: before, By: change.By}})
 	return changed, err
 }
 
@@ -201,9 +201,9 @@ func (o *memoryOperator) readEdited(seq int64) (EditedRow, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	for _, row := range o.edited {
+	for _, row := range o.originals {
 		if row.Seq == seq {
-			row.Envelope = copyOf(row.Envelope)
+			row.Envelope = copyEnvelope(row.Envelope)
 			return row.EditedRow, nil
 		}
 	}

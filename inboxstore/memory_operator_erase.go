@@ -33,17 +33,17 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult,
 
 // erase erases the selected messages. If a handler has called Erase, its own messages are erased when they are
 // finished. The others are erased as soon as no transaction locks them. Those that are still locked at the lock
-// timeout are counted in progress.locked, and progress.result then returns [inbox.ErrInFlight].
+// timeout are counted in progress.lockedCount, and progress.result then returns [inbox.ErrInFlight].
 func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
 	const poll = 10 * time.Millisecond
 	var progress eraseProgress
 	caller := prepareCaller(ctx, o.work, e)
-	others := o.erasable(e)
-	for _, own := range caller.own {
+	others := o.erasureCandidates(e)
+	for _, own := range caller.messages {
 		id := messageIdentity(own.consumer, own.id)
 		delete(others, id)
 
-		counts, err := o.eraseOwn(ctx, caller, e, id)
+		counts, err := o.eraseCallersMessage(ctx, caller, e, id)
 		progress.add(counts)
 		if err != nil {
 			return progress.result(err)
@@ -51,7 +51,7 @@ func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.Eras
 	}
 
 	// Count before erasing, because eraseUnlocked empties the map others.
-	progress.total.Unattributed = o.unattributed(ctx, e, others)
+	progress.total.Unattributed = o.countUnattributed(ctx, e, others)
 
 	// A locked message is tried again until the lock timeout, like a statement that waits for a row lock.
 	began := time.Now()
@@ -74,7 +74,7 @@ func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.Eras
 		}
 
 		if waited > o.dedup.lockWait {
-			progress.locked = len(others)
+			progress.lockedCount = len(others)
 			return progress.result(nil)
 		}
 
@@ -110,10 +110,10 @@ func (o *memoryOperator) eraseUnlocked(
 	return nil
 }
 
-// erasable returns the messages that match the erasure's consumer and message ID. Their tenant is checked later, by
-// the plan. The result includes the rows that hold the message under a derived ID: "reused-" rows, which hold other
-// payloads with its ID, and copies with an ID of the form "ID#DIGEST".
-func (o *memoryOperator) erasable(e inbox.Erasure) map[identity]bool {
+// erasureCandidates returns the messages that match the erasure's consumer and message ID. Their tenant is checked
+// later, by the plan. The result includes the rows that hold the message under a derived ID: "reused-" rows, which hold
+// other payloads with its ID, and copies with an ID of the form "ID#DIGEST".
+func (o *memoryOperator) erasureCandidates(e inbox.Erasure) map[identity]bool {
 	found := o.selectMessages(e.Consumer, func(id string) bool { return coversID(e, id) })
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -151,17 +151,17 @@ func (o *memoryOperator) selectMessages(consumer string, selected func(id string
 		add(id.consumer, id.value)
 	}
 
-	for _, row := range o.edited {
+	for _, row := range o.originals {
 		add(row.Consumer, row.Envelope.Message.UUID)
 	}
 
 	return found
 }
 
-// unattributed counts the messages in ids that an erasure by tenant misses although they may belong to the tenant.
+// countUnattributed counts the messages in ids that an erasure by tenant misses although they may belong to the tenant.
 // These are retrying or dead messages that were stored before a middleware could compute their tenant. Erase
 // reports the number as [inbox.EraseResult.Unattributed].
-func (o *memoryOperator) unattributed(ctx context.Context, e inbox.Erasure, ids map[identity]bool) (n int) {
+func (o *memoryOperator) countUnattributed(ctx context.Context, e inbox.Erasure, ids map[identity]bool) (n int) {
 	if e.MessageID != "" {
 		return 0
 	}
@@ -188,10 +188,10 @@ func (o *memoryOperator) unattributed(ctx context.Context, e inbox.Erasure, ids 
 	return n
 }
 
-// eraseOwn schedules the erasure of a message that the caller of Erase is handling, and returns the counts that it
-// will have. Erasing the message now would have to wait for the caller's own transaction, or cancel the message
+// eraseCallersMessage schedules the erasure of a message that the caller of Erase is handling, and returns the counts
+// that it will have. Erasing the message now would have to wait for the caller's own transaction, or cancel the message
 // under its handler. The erasure therefore follows the commit that finishes the message.
-func (o *memoryOperator) eraseOwn(
+func (o *memoryOperator) eraseCallersMessage(
 	ctx context.Context,
 	caller eraseCaller,
 	e inbox.Erasure,
@@ -228,7 +228,7 @@ func (o *memoryOperator) eraseOwn(
 			// row has not run yet. The plan ignores locked rows, and has therefore not asked to mark this one as
 			// erased.
 			if row := o.dedup.rows[id]; row != nil && row.lockedBy != nil && row.accepted == nil {
-				plan.mark = e.Tenant == "" || e.Tenant == row.key.Tenant
+				plan.needsMarkRow = e.Tenant == "" || e.Tenant == row.key.Tenant
 			}
 
 			o.eraseRows(id, plan)
@@ -259,7 +259,7 @@ func (o *memoryOperator) eraseOwn(
 // nothing. The nil arguments stand for the renames and the attempt history, which a Memory lacks. The caller holds
 // the mutex.
 func (o *memoryOperator) planErasure(ctx context.Context, e inbox.Erasure, id identity) (*messageRows, erasePlan, error) {
-	rows, err := o.lockedFacts(ctx, id.value)
+	rows, err := o.factsLocked(ctx, id.value)
 	if err := errors.Join(err, ctx.Err()); err != nil {
 		return nil, erasePlan{}, err
 	}
@@ -283,13 +283,13 @@ func (o *memoryOperator) applyErasure(ctx context.Context, e inbox.Erasure, id i
 	if err != nil {
 		return plan.counts, err
 	}
-	if e.DryRun || !plan.writes() {
+	if e.DryRun || !plan.changesRows() {
 		return plan.counts, nil
 	}
 
 	// changes.pending holds the calls of Cancel and Reschedule whose transactions are still open.
 	if i := slices.IndexFunc(o.changes.pending, func(c *memoryChange) bool { return c.identity() == id }); i >= 0 {
-		return o.eraseAfter(ctx, o.changes.pending[i], e, plan)
+		return o.eraseAfterChange(ctx, o.changes.pending[i], e, plan)
 	}
 
 	row := o.dedup.rows[id]
@@ -299,9 +299,9 @@ func (o *memoryOperator) applyErasure(ctx context.Context, e inbox.Erasure, id i
 
 	// The inbox row records the cancellation, so a message without one gets one first. markCanceled sets
 	// row.accepted, also for a message from a broker.
-	if plan.cancel {
+	if plan.cancels {
 		if row == nil {
-			row = o.recordErased(c, plan.tenant)
+			row = o.insertErasedInboxRows(c, plan.tenant)
 		}
 		o.markCanceled(id)
 		row.accepted.erase()
@@ -314,11 +314,11 @@ func (o *memoryOperator) applyErasure(ctx context.Context, e inbox.Erasure, id i
 	return plan.counts, nil
 }
 
-// eraseAfter handles a message that an uncommitted Cancel or Reschedule, change, has locked. If change belongs to the
-// transaction of ctx, waiting for it would never end. eraseAfter then schedules the erasure for that commit, and
-// returns the counts that it will have. It returns errLockWait if another transaction locks the message. The caller
+// eraseAfterChange handles a message that an uncommitted Cancel or Reschedule, change, has locked. If change belongs to
+// the transaction of ctx, waiting for it would never end. eraseAfterChange then schedules the erasure for that commit,
+// and returns the counts that it will have. It returns errLockWait if another transaction locks the message. The caller
 // holds the mutex.
-func (o *memoryOperator) eraseAfter(
+func (o *memoryOperator) eraseAfterChange(
 	ctx context.Context,
 	change *memoryChange,
 	e inbox.Erasure,
@@ -335,7 +335,7 @@ func (o *memoryOperator) eraseAfter(
 	}
 
 	// Erase has returned by the time of the commit, so no caller remains to receive the counts or an error.
-	change.afterApply = func() { _, _ = o.applyErasure(context.WithoutCancel(ctx), e, change.identity()) }
+	change.pendingErasure = func() { _, _ = o.applyErasure(context.WithoutCancel(ctx), e, change.identity()) }
 
 	// If the caller's transaction cancels the message, the erasure does not count as canceling it.
 	cancelsMessage := func(c *memoryChange) bool { return c.cancel && c.identity() == change.identity() }
@@ -348,9 +348,9 @@ func (o *memoryOperator) eraseAfter(
 
 // eraseRows removes the data of a message that is processed or canceled, as plan selects it. It deletes the failure
 // count and any dead row or retry, and empties the accepted message and the originals that EditDead has saved. With
-// plan.mark, it also flags the inbox row as erased. The caller holds the mutex.
+// plan.needsMarkRow, it also flags the inbox row as erased. The caller holds the mutex.
 func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
-	if plan.failure {
+	if plan.deletesFailureCount {
 		delete(o.records.failures, id)
 	}
 
@@ -358,12 +358,12 @@ func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 	for _, f := range plan.rows {
 		switch {
 		case f.isOriginal:
-			i := slices.IndexFunc(o.edited, func(row memoryOriginal) bool { return row.Seq == f.Seq })
-			original := &o.edited[i]
+			i := slices.IndexFunc(o.originals, func(row memoryOriginal) bool { return row.Seq == f.Seq })
+			original := &o.originals[i]
 			original.Envelope = erasedEnvelope(original.Envelope)
 			original.LastError = ""
 			original.erased = true
-		case f.state == recordDead:
+		case f.state == storedDead:
 			delete(o.records.dead, id)
 		// The row is in the consumer's retry queue.
 		case f.queue != id.consumer:
@@ -375,29 +375,29 @@ func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 
 	// A processed message from a broker has only its inbox row. An entry without content gives it a place for the
 	// erased flag.
-	if plan.mark {
+	if plan.needsMarkRow {
 		row.accepted = &memoryAccepted{
-			envelope: identityOnly(row.key).Envelope,
+			envelope: duplicateWithoutContent(row.key).Envelope,
 			seq:      o.records.nextSeq(),
-			handled:  true,
+			finished: true,
 			erased:   true,
 			stripped: true,
 		}
 	}
 }
 
-// recordErased inserts committed inbox rows for a message that is being erased and has none, such as a retrying or
-// dead message. They make every redelivery a duplicate, so that no handler writes the erased data again. There is
-// one row for each ID under which the message is deduplicated. recordErased returns the row with the message's own
-// ID. The caller holds the mutex.
-func (o *memoryOperator) recordErased(c *messageRows, tenant string) *memoryRow {
+// insertErasedInboxRows inserts committed inbox rows for a message that is being erased and has none, such as a
+// retrying or dead message. They make every redelivery a duplicate, so that no handler writes the erased data again.
+// There is one row for each ID under which the message is deduplicated. insertErasedInboxRows returns the row with the
+// message's own ID. The caller holds the mutex.
+func (o *memoryOperator) insertErasedInboxRows(c *messageRows, tenant string) *memoryRow {
 	keys := []inbox.Key{{Consumer: c.consumer, MessageID: c.id, Tenant: tenant}}
-	current := c.current()
+	current := c.currentRow()
 	if current != nil {
 		keys = c.keys(current)
 	}
 
-	isDead := current != nil && current.state == recordDead
+	isDead := current != nil && current.state == storedDead
 	for _, key := range keys {
 		// rowOf matches by ID or by idempotency key. If it finds a row, that row may be another message's with the
 		// same key, so only the ID is reserved. A dead message reserves no key either, so that a corrected message
@@ -409,7 +409,7 @@ func (o *memoryOperator) recordErased(c *messageRows, tenant string) *memoryRow 
 			continue
 		}
 
-		row := &memoryRow{key: key, ids: identities(key), at: time.Now()}
+		row := &memoryRow{key: key, ids: identities(key), recordedAt: time.Now()}
 		for _, id := range row.ids {
 			o.dedup.rows[id] = row
 		}

@@ -38,20 +38,19 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 // find selects the messages that l refers to, and returns their states. A lookup by ID also selects the "reused-"
 // rows of that ID, and a lookup by idempotency key selects the messages that have the key.
 func (o *memoryOperator) find(ctx context.Context, l inbox.Lookup) (found []inbox.Finding, err error) {
-	var named []messageRef
+	var selected []messageRef
 
-	// A lookup without a message ID is a lookup by idempotency key. reusedListed limits the "reused-" rows per
-	// consumer.
+	// A lookup without a message ID is a lookup by idempotency key.
 	if l.MessageID == "" {
-		named = o.holders(l)
+		selected = o.findByIdempotencyKey(l)
 	} else {
-		named = slices.Insert(o.reusedOf(l.Consumer, l.MessageID, reusedListed), 0, messageRef{
+		selected = slices.Insert(o.findReused(l.Consumer, l.MessageID, maxReusedListed), 0, messageRef{
 			consumer: l.Consumer,
 			id:       l.MessageID,
 		})
 	}
 
-	for _, message := range named {
+	for _, message := range selected {
 		rows, err := o.facts(ctx, message.id)
 		if err != nil {
 			return nil, err
@@ -69,10 +68,10 @@ func (o *memoryOperator) find(ctx context.Context, l inbox.Lookup) (found []inbo
 	return found, nil
 }
 
-// holders returns, for each consumer, the message whose inbox row has the lookup's idempotency key.
+// findByIdempotencyKey returns, for each consumer, the message whose inbox row has the lookup's idempotency key.
 // If a consumer has no such row, it returns that consumer's dead and retrying messages with the
 // key.
-func (o *memoryOperator) holders(l inbox.Lookup) []messageRef {
+func (o *memoryOperator) findByIdempotencyKey(l inbox.Lookup) []messageRef {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
@@ -111,15 +110,15 @@ func (o *memoryOperator) holders(l inbox.Lookup) []messageRef {
 func (o *memoryOperator) facts(ctx context.Context, messageID string) (facts, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.lockedFacts(ctx, messageID)
+	return o.factsLocked(ctx, messageID)
 }
 
-// lockedFacts is like facts, for a caller that holds the lock. It omits an inbox row that an open transaction
+// factsLocked is like facts, for a caller that holds the lock. It omits an inbox row that an open transaction
 // locks, because a query would not see an uncommitted insert.
 //
 // The result has the inbox rows, dead messages, retries, saved originals, failure counts and queued accepted messages
 // with that ID, for all consumers. It is sorted by queue and row number.
-func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (rows facts, err error) {
+func (o *memoryOperator) factsLocked(ctx context.Context, messageID string) (rows facts, err error) {
 	now := time.Now()
 
 	for id, row := range o.dedup.rows {
@@ -129,21 +128,21 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 			continue
 		}
 
-		f := fact{table: tableInbox, queue: id.consumer, state: stateProcessed, at: row.at}
+		f := fact{table: tableInbox, queue: id.consumer, state: inboxProcessed, at: row.recordedAt}
 		f.Tenant = row.key.Tenant
 		f.IdempotencyKey = row.key.IdempotencyKey
 
 		switch {
 		case row.lease != nil:
-			f.state = stateLeased
+			f.state = inboxLeased
 			f.Until = row.lease.until
 		case row.isAccepted():
-			f.state = stateAccepted
+			f.state = inboxAccepted
 		}
 
 		// The consumer's queue no longer reports an accepted message that is finished or that a handler's transaction
 		// has locked. The other accepted messages are added from the queues below.
-		if row.accepted != nil && (row.accepted.handled || row.accepted.fencedBy != nil) {
+		if row.accepted != nil && (row.accepted.finished || row.accepted.fencedBy != nil) {
 			rows = append(rows, row.storedFact())
 		}
 
@@ -152,22 +151,21 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 
 	for id, d := range o.records.dead {
 		if id.value == messageID {
-			f := d.fact(id.consumer, recordDead)
-			f.Topic = d.details.Topic
-			f.finished = d.diedAt
+			f := d.fact(id.consumer, storedDead)
+			f.Topic = d.envelopeFields.Topic
+			f.finishedAt = d.diedAt
 			rows = append(rows, f)
 		}
 	}
 
 	for id, r := range o.records.retrying {
 		if id.value == messageID {
-			f := r.fact(r.queue, recordPending)
+			f := r.fact(r.queue, storedPending)
 			f.at = r.due
 
-			// A retry has a receipt, its lease token, only while a subscriber has leased it.
-			if r.receipt != "" {
-				f.state = recordLeased
-				f.Until = r.until
+			if r.leaseToken != "" {
+				f.state = storedLeased
+				f.Until = r.leaseUntil
 			}
 
 			rows = append(rows, f)
@@ -175,13 +173,13 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 	}
 
 	// A SQL store keeps the original of an edited message as a processed row, with a suffix on the consumer's name
-	// and the editor in the first line of the error. rows.parse recognizes it by that format.
-	for _, row := range o.edited {
+	// and the editor in the first line of the error. rows.parseQueueNames recognizes it by that format.
+	for _, row := range o.originals {
 		if row.Envelope.Message.UUID == messageID {
 			f := fact{
 				table: tableStored,
 				queue: row.Consumer + rowformat.OriginalSuffix(1),
-				state: recordProcessed,
+				state: storedProcessed,
 				at:    row.DiedAt,
 			}
 			f.Seq = row.Seq
@@ -206,12 +204,12 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 	}
 
 	for name, queue := range o.queue.byConsumer {
-		kept, err := queue.Find(ctx, inbox.Lookup{MessageID: messageID})
+		queued, err := queue.Find(ctx, inbox.Lookup{MessageID: messageID})
 		if err != nil {
 			return nil, err
 		}
 
-		for _, finding := range kept {
+		for _, finding := range queued {
 			rows = append(rows, queueFact(name, finding))
 		}
 	}
@@ -222,7 +220,7 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 	}
 
 	slices.SortFunc(rows, func(a, b fact) int { return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.Seq, b.Seq)) })
-	rows.parse()
+	rows.parseQueueNames()
 	return rows, nil
 }
 
@@ -230,7 +228,7 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 // because the message is finished or a handler's transaction has locked it.
 func (r *memoryRow) storedFact() fact {
 	a := r.accepted
-	f := fact{table: tableStored, queue: r.key.Consumer, state: recordProcessed, at: a.envelope.DueAt, finished: r.at}
+	f := fact{table: tableStored, queue: r.key.Consumer, state: storedProcessed, at: a.envelope.DueAt, finishedAt: r.recordedAt}
 	f.Seq = a.seq
 	f.Topic = a.envelope.Topic
 	f.Tenant = a.envelope.Tenant
@@ -239,15 +237,15 @@ func (r *memoryRow) storedFact() fact {
 
 	// The Unix epoch as the finish time means that the row has no content; see [fact.isStripped].
 	if a.stripped {
-		f.finished = time.Unix(0, 0)
+		f.finishedAt = time.Unix(0, 0)
 	}
 
 	switch {
 	case a.canceled:
-		f.canceledAt = r.at
-	case !a.handled:
+		f.canceledAt = r.recordedAt
+	case !a.finished:
 		// A handler's transaction locks the row. That lock does not expire, so any future time will do.
-		f.state = recordLeased
+		f.state = storedLeased
 		f.Until = time.Now().Add(DefaultLockWait)
 	}
 
@@ -260,7 +258,7 @@ func (r *memoryRow) storedFact() fact {
 // That queue is an in-memory outbox, so "publishing" means that a subscriber has leased the message, and
 // "published" that it is processed.
 func queueFact(queue string, finding inbox.Finding) fact {
-	f := fact{table: tableStored, queue: queue, Finding: finding, at: finding.At, finished: finding.At}
+	f := fact{table: tableStored, queue: queue, Finding: finding, at: finding.At, finishedAt: finding.At}
 
 	// The queue knows only its own messages. find sets this field later, from both of the consumer's queues.
 	f.Blocked = false
@@ -269,9 +267,9 @@ func queueFact(queue string, finding inbox.Finding) fact {
 	case inbox.StatePublishing:
 		f.state = string(outboxstore.Leased)
 	case inbox.StatePublished:
-		f.state = recordProcessed
+		f.state = storedProcessed
 	default:
-		f.state = recordPending
+		f.state = storedPending
 	}
 
 	return f
@@ -295,13 +293,13 @@ func (r *record) fact(queue, state string) fact {
 	}
 }
 
-// reusedOf returns up to limit "reused-" rows of a message ID for each consumer. If a producer sends a different
+// findReused returns up to limit "reused-" rows of a message ID for each consumer. If a producer sends a different
 // payload with an ID that is already in use, that payload can be stored under such a derived ID. An empty consumer
 // selects all consumers.
-func (o *memoryOperator) reusedOf(consumer, id string, limit int) []messageRef {
+func (o *memoryOperator) findReused(consumer, id string, limit int) []messageRef {
 	var found []messageRef
 	for row := range o.selectMessages(consumer, func(rowID string) bool { return ident.IsReusedOf(rowID, id) }) {
 		found = append(found, messageRef{consumer: row.consumer, id: row.value})
 	}
-	return firstOfEach(found, limit)
+	return limitPerConsumer(found, limit)
 }

@@ -17,7 +17,7 @@ func (m *Memory) ForgetProcessed(
 	consumer string,
 	progress func(forgotten int64),
 ) (forgotten int64, err error) {
-	if err := checkForget(ctx, m.Validate(), m.UnitOfWork(), consumer); err != nil {
+	if err := validateForget(ctx, m.Validate(), m.UnitOfWork(), consumer); err != nil {
 		return 0, err
 	}
 	return m.operator.forgetProcessed(ctx, consumer, progress)
@@ -31,8 +31,8 @@ func (o *memoryOperator) forgetProcessed(
 	consumer string,
 	progress func(int64),
 ) (forgotten int64, err error) {
-	// guard.check fails if a router can still start a handler of the consumer. awaitHandlers repeats the function
-	// below while it reports a running handler, and fails after handlerWait.
+	// guard.awaitPausedOrStopped fails if a router can still start a handler of the consumer. awaitHandlers repeats the
+	// function below while it reports a running handler, and fails after maxHandlerWait.
 	guard := forgetGuard{
 		consumer:  consumer,
 		pauses:    &o.pauses,
@@ -41,14 +41,14 @@ func (o *memoryOperator) forgetProcessed(
 	}
 
 	err = awaitHandlers(ctx, func() (running bool, err error) {
-		if err := guard.check(ctx); err != nil {
+		if err := guard.awaitPausedOrStopped(ctx); err != nil {
 			return false, err
 		}
 
 		o.mu.Lock()
 		defer o.mu.Unlock()
 
-		running, err = o.queue.isHandling(ctx, consumer)
+		running, err = o.queue.findRunningHandler(ctx, consumer)
 		if err != nil {
 			return running, err
 		}
@@ -74,7 +74,7 @@ func (o *memoryOperator) forgetProcessed(
 func (o *memoryOperator) deleteProcessed(consumer string) (n int64) {
 	// A message also counts as erased if only the original that EditDead saved has that flag.
 	erased := map[string]bool{}
-	for _, original := range o.edited {
+	for _, original := range o.originals {
 		if original.erased && original.Consumer == consumer {
 			erased[original.Envelope.Message.UUID] = true
 		}
@@ -90,7 +90,7 @@ func (o *memoryOperator) deleteProcessed(consumer string) (n int64) {
 		// A row with an idempotency key has two entries in the map. remove deletes both, so the row is counted once.
 		// ids[0] is the message ID, under which its retry, dead row and failure count are stored.
 		o.dedup.remove(row)
-		o.records.drop(row.ids[0])
+		o.records.deleteMessage(row.ids[0])
 		n++
 	}
 

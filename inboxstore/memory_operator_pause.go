@@ -9,7 +9,7 @@ import (
 
 // Pause is like [Store.Pause].
 func (m *Memory) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
-	if err := checkPause(m.Validate(), p.Name); err != nil {
+	if err := validateStoreAndConsumer(m.Validate(), p.Name); err != nil {
 		return false, err
 	}
 	return m.operator.pauses.Pause(ctx, p)
@@ -17,7 +17,7 @@ func (m *Memory) Pause(ctx context.Context, p inbox.Pause) (changed bool, err er
 
 // Resume is like [Store.Resume].
 func (m *Memory) Resume(ctx context.Context, consumer string) (changed bool, err error) {
-	if err := checkPause(m.Validate(), consumer); err != nil {
+	if err := validateStoreAndConsumer(m.Validate(), consumer); err != nil {
 		return false, err
 	}
 	return m.operator.resume(ctx, consumer)

@@ -16,7 +16,7 @@ import (
 // overtake a stored message with its key, so Behind puts it in the retry queue, where it waits for its turn. The
 // first unprocessed stored message of a key is the key's head.
 //
-// A consumer has two queues, whose row numbers are unrelated. To order them, each retry records in its field after
+// A consumer has two queues, whose row numbers are unrelated. To order them, each retry records in lastAcceptedSeq
 // the number of the last message that had been accepted when the retry was stored. An accepted message precedes the
 // retry if its number is at most that value. The exception is an accepted message that is scheduled for later and
 // has never run, which blocks no retry until it is due.
@@ -38,22 +38,22 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy b
 	if err := m.requireInit(); err != nil {
 		return false, false, err
 	}
-	if heldBy(ctx, p.Key) != nil { // the inbox delivers its own messages in order
+	if deliveryClaim(ctx, p.Key) != nil { // the inbox delivers its own messages in order
 		return false, false, nil
 	}
 
-	return m.ordering.behind(p, optionsOf(ctx))
+	return m.ordering.storeIfBlocked(p, optionsOf(ctx))
 }
 
-// behind stores p in the retry queue if an earlier message with its ordering key is unprocessed. The options in
+// storeIfBlocked stores p in the retry queue if an earlier message with its ordering key is unprocessed. The options in
 // [delivery.Queueing] add exceptions. The results are those of [Store.Behind]:
 //   - kept: the inbox has the message, so the caller acks it without running the handler.
 //   - hasCopy: the message's own retry is the head. The caller runs the handler, and then calls Retire.
 //   - Neither: the caller runs the handler.
 //
-// behind also changes ordering keys through mergeKeys, and always wakes the consumer's subscribers.
-func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasCopy bool, err error) {
-	how := opts.Queueing
+// It also changes ordering keys through mergeKeys, and always wakes the consumer's subscribers.
+func (o *memoryOrdering) storeIfBlocked(p inbox.Postponed, opts callOptions) (kept, hasCopy bool, err error) {
+	queueing := opts.Queueing
 	id := messageIdentityOf(p.Key)
 	defer o.queue.listeners.wake(p.Key.Consumer)
 
@@ -62,33 +62,33 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 
 	o.mergeKeys(&p, opts.Details)
 
-	// known is the retrying or dead message that already has this ID, or nil. The two errors matter only if behind
+	// known is the retrying or dead message that already has this ID, or nil. The two errors matter only if this call
 	// would rely on its row. idTakenErr means that p is a different message, which must not overwrite that row.
 	// leasedErr means that a subscriber is delivering the row, and may still delete it unprocessed.
 	known := o.records.retryingOrDead(id)
 
 	r := newRecord(p, opts)
 	verdict, idTakenErr := r.compare(known)
-	leasedErr := r.requireKept(known)
-	head := o.head(p)
+	leasedErr := r.requireSafeToAck(known)
+	head := o.pruneAndFindHead(p)
 	row := o.dedup.rows[id]
 
 	// With KeepStored, any retrying or dead message with this ID stands in for the delivery, which is acked.
-	if known != nil && how.KeepStored {
+	if known != nil && queueing.KeepStored {
 		return true, false, nil
 	}
 
 	// With KeepIdentical, the stored message stands in only for an unchanged redelivery. If that message is being
 	// delivered, the redelivery gets leasedErr instead of an ack.
-	if r.repeats(known, how) {
+	if r.isSkippableRedelivery(known, queueing) {
 		return leasedErr == nil, false, leasedErr
 	}
 
 	// With Check, the caller wants to determine the identity of a new, blocked message before it is stored.
-	if head != "" && how.Check && !r.isUnchanged(known) {
+	if head != "" && queueing.Check && !r.isUnchanged(known) {
 		return false, false, delivery.ErrBlocked
 	}
-	if head == "" && !how.Force { // nothing blocks the message
+	if head == "" && !queueing.Force { // nothing blocks the message
 		return false, false, nil
 	}
 
@@ -99,8 +99,8 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 		return true, false, nil
 	}
 
-	// From here on, behind would store p. With Refuse, the caller wants an error instead.
-	if how.Refuse {
+	// From here on, p would be stored. With Refuse, the caller wants an error instead.
+	if queueing.Refuse {
 		return false, false, delivery.ErrBlocked
 	}
 	if idTakenErr != nil {
@@ -111,7 +111,7 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 	// now instead of that retry. With KeepFirst, the retry must wait for its full backoff, and with Force, the
 	// message must be stored in any case.
 	ownRetryIsFirst := head == p.Key.MessageID
-	if ownRetryIsFirst && !how.KeepFirst && !how.Force && yieldsToRedelivery(known) {
+	if ownRetryIsFirst && !queueing.KeepFirst && !queueing.Force && yieldsToRedelivery(known) {
 		return false, true, nil
 	}
 
@@ -130,14 +130,14 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 	return true, false, nil
 }
 
-// acceptedHead is what [memoryOrdering.head] returns instead of an ID if the first unprocessed message of
+// acceptedHead is what [memoryOrdering.pruneAndFindHead] returns instead of an ID if the first unprocessed message of
 // an ordering key was stored by Accept. It is not a valid message ID.
 const acceptedHead = "\x00"
 
-// head returns the ID of the first unprocessed stored message with the ordering key of p. It returns acceptedHead
-// if that is an accepted message, and "" if there is none. It also deletes the retries that it passes whose
-// messages another delivery has processed, so that they no longer block the key. The caller holds the lock.
-func (o *memoryOrdering) head(p inbox.Postponed) string {
+// pruneAndFindHead returns the ID of the first unprocessed stored message with the ordering key of p. It returns
+// acceptedHead if that is an accepted message, and "" if there is none. It also deletes the retries that it passes
+// whose messages another delivery has processed, so that they no longer block the key. The caller holds the lock.
+func (o *memoryOrdering) pruneAndFindHead(p inbox.Postponed) string {
 	if p.OrderingKey == "" {
 		return ""
 	}
@@ -156,7 +156,7 @@ func (o *memoryOrdering) head(p inbox.Postponed) string {
 			continue
 		}
 
-		if hasAccepted && accepted <= r.after {
+		if hasAccepted && accepted <= r.lastAcceptedSeq {
 			return acceptedHead
 		}
 		return r.key.MessageID
@@ -200,7 +200,7 @@ func (o *memoryOrdering) isBlocked(f inbox.Finding) bool {
 		// The key's first retry blocks this accepted message in three cases: the retry was stored first, the retry
 		// is running, or this message has never run and is scheduled for a time after the retry is due.
 		r := retries[key]
-		return r != nil && (r.after < seq || r.receipt != "" || o.queue.isScheduledAfter(f.Consumer, seq, r.due))
+		return r != nil && (r.lastAcceptedSeq < seq || r.leaseToken != "" || o.queue.isScheduledAfter(f.Consumer, seq, r.due))
 	}
 
 	r := o.records.retrying[id]
@@ -214,7 +214,7 @@ func (o *memoryOrdering) isBlocked(f inbox.Finding) bool {
 
 	// An earlier accepted message blocks a retry, unless it is scheduled for a later time.
 	head, exists := accepted[r.orderingKey]
-	return exists && head <= r.after && !o.queue.isScheduledAfter(f.Consumer, head, r.due)
+	return exists && head <= r.lastAcceptedSeq && !o.queue.isScheduledAfter(f.Consumer, head, r.due)
 }
 
 // Retire behaves like [Store.Retire].
@@ -222,13 +222,13 @@ func (m *Memory) Retire(_ context.Context, key inbox.Key) error {
 	if err := m.requireInit(); err != nil {
 		return err
 	}
-	m.ordering.retire(key)
+	m.ordering.deleteRetry(key)
 	return nil
 }
 
-// retire deletes the retry of a message that a redelivery has processed. It wakes the subscribers, because the next
+// deleteRetry deletes the retry of a message that a redelivery has processed. It wakes the subscribers, because the next
 // message with that ordering key can now run.
-func (o *memoryOrdering) retire(key inbox.Key) {
+func (o *memoryOrdering) deleteRetry(key inbox.Key) {
 	o.mu.Lock()
 	delete(o.records.retrying, messageIdentityOf(key))
 	o.mu.Unlock()
@@ -242,7 +242,7 @@ func (o *memoryOrdering) Lane(_ context.Context, p inbox.Postponed, details deli
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	merged := o.mergeKeys(&p, details)
-	return delivery.Lane{Key: p.OrderingKey, Head: o.head(p), Merged: merged}, nil
+	return delivery.Lane{Key: p.OrderingKey, Head: o.pruneAndFindHead(p), Merged: merged}, nil
 }
 
 // Summarize returns the zero Summary, which rules out no stored message, so the stages check each message

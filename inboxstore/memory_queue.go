@@ -34,31 +34,31 @@ type memoryQueue struct {
 type memoryAccepted struct {
 	envelope outboxstore.Envelope
 	seq      int64 // the message's row number
-	handled  bool  // processed or canceled
+	finished bool  // processed or canceled
 	canceled bool  // Cancel or Erase has finished the message without its handler
 	erased   bool  // Erase has removed the content
 	stripped bool  // only the flags remain, because the content is purged or was never stored
 
 	// fencedBy is the open transaction of the message's handler, or nil. Its commit marks the message as processed,
 	// and the message cannot be claimed or changed until it ends.
-	fencedBy uow.Conn
-	lease    outboxstore.Lease // the latest claim
-	started  string            // the token of the latest lease whose delivery has started
+	fencedBy     uow.Conn
+	lease        outboxstore.Lease // the latest claim
+	startedToken string            // the token of the latest lease whose delivery has started
 }
 
 // largestPayload is the highest value that [MaxPayload] allows.
 const largestPayload = 256 << 20
 
-// of returns the queue of a consumer, and creates it if needed.
-func (q *memoryQueue) of(consumer string) *outboxstore.Memory {
+// forConsumer returns the queue of a consumer, and creates it if needed.
+func (q *memoryQueue) forConsumer(consumer string) *outboxstore.Memory {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
 	if q.byConsumer[consumer] == nil {
 		opts := []outboxstore.Option{outboxstore.LockWait(q.dedup.lockWait)}
 
-		// The queue without a name stores nothing. checkStored uses it to validate new messages against the default
-		// size limit. The real queues allow the maximum, because a replayed dead message never had to pass that
+		// The queue without a name stores nothing. validateEnvelopes uses it to validate new messages against the
+		// default size limit. The real queues allow the maximum, because a replayed dead message never had to pass that
 		// check.
 		if consumer != "" {
 			opts = append(opts, outboxstore.MaxPayload(largestPayload))
@@ -104,10 +104,10 @@ func (q *memoryQueue) isScheduledAfter(consumer string, seq int64, t time.Time) 
 	return err == nil && row.Attempt == 0 && row.Envelope.DueAt.After(t)
 }
 
-// isHandling tells ForgetProcessed whether a handler of the consumer may still commit. It returns true if a
+// findRunningHandler tells ForgetProcessed whether a handler of the consumer may still commit. It returns true if a
 // transaction locks one of the consumer's messages, and ForgetProcessed then waits. Otherwise it returns
 // errStillHandling if a message is leased, and ForgetProcessed fails. The caller holds the lock.
-func (q *memoryQueue) isHandling(ctx context.Context, consumer string) (locked bool, err error) {
+func (q *memoryQueue) findRunningHandler(ctx context.Context, consumer string) (locked bool, err error) {
 	for id, row := range q.dedup.rows {
 		if id.consumer != consumer {
 			continue
@@ -125,7 +125,7 @@ func (q *memoryQueue) isHandling(ctx context.Context, consumer string) (locked b
 	}
 
 	// An uncommitted Cancel or Reschedule also locks a message.
-	if q.changes.isChanging(consumer) {
+	if q.changes.hasPendingFor(consumer) {
 		return true, nil
 	}
 
@@ -160,7 +160,7 @@ func (q *memoryQueue) stats(ctx context.Context, consumer string) (outboxstore.S
 		// OldestAge is how long a retry has been due without being claimed, so leased retries are left out of it.
 		for _, r := range q.records.retriesOf(rowformat.Consumer(consumer)) {
 			stats.Pending++
-			if r.receipt == "" {
+			if r.leaseToken == "" {
 				stats.OldestAge = max(stats.OldestAge, time.Since(r.due))
 			}
 		}
@@ -168,7 +168,7 @@ func (q *memoryQueue) stats(ctx context.Context, consumer string) (outboxstore.S
 		return stats, nil
 	}
 
-	stats, err := q.of(consumer).Stats(ctx)
+	stats, err := q.forConsumer(consumer).Stats(ctx)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
@@ -187,7 +187,7 @@ func (q *memoryQueue) stats(ctx context.Context, consumer string) (outboxstore.S
 // countRetrying counts the consumer's pending accepted messages that have failed before, among the first MaxPage.
 // Stored reports them as Waiting instead of Accepted.
 func (q *memoryQueue) countRetrying(ctx context.Context, consumer string) (n int64, err error) {
-	rows, err := q.of(consumer).List(ctx, outboxstore.Filter{State: outboxstore.Pending, Limit: MaxPage})
+	rows, err := q.forConsumer(consumer).List(ctx, outboxstore.Filter{State: outboxstore.Pending, Limit: MaxPage})
 	for _, row := range rows {
 		if row.Rejections > 0 {
 			n++

@@ -27,7 +27,7 @@ func (m *Memory) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, e
 	if _, err := m.work.Conn(ctx); err != nil {
 		return nil, err
 	}
-	return accept(ctx, &m.queue, withTenants(ctx, envelopes))
+	return accept(ctx, &m.queue, withInheritedTenants(ctx, envelopes))
 }
 
 // AcceptOwn behaves like [Store.AcceptOwn].
@@ -48,10 +48,10 @@ func (m *Memory) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results 
 	return results, nil
 }
 
-// checkStored validates envelopes before any is written. It uses the queue with the empty name, which exists only
+// validateEnvelopes validates envelopes before any is written. It uses the queue with the empty name, which exists only
 // for this check and has the default size limit. The consumers' queues allow larger payloads, for replays.
-func (q *memoryQueue) checkStored(envelopes []outboxstore.Envelope) error {
-	return q.of("").CheckEnvelopes(envelopes...)
+func (q *memoryQueue) validateEnvelopes(envelopes []outboxstore.Envelope) error {
+	return q.forConsumer("").CheckEnvelopes(envelopes...)
 }
 
 // appendStored inserts an inbox row for each new message, and appends it to the consumer's queue, in the transaction
@@ -66,11 +66,11 @@ func (q *memoryQueue) appendStored(
 		return nil, err
 	}
 
-	// An envelope repeats an earlier one of this call if it has the same ID or idempotency key. order gets the
+	// An envelope repeats an earlier one of this call if it has the same ID or idempotency key. distinct gets the
 	// indexes of the envelopes that repeat none.
 	keys := make([]inbox.Key, len(envelopes))
-	slots := make([]int, len(envelopes)) // for each envelope, the index of its first occurrence
-	var order []int
+	firstOccurrence := make([]int, len(envelopes)) // for each envelope, the index of its first occurrence
+	var distinct []int
 	seen := map[identity]int{}
 	for i, e := range envelopes {
 		keys[i] = inbox.Key{
@@ -79,29 +79,29 @@ func (q *memoryQueue) appendStored(
 			Tenant:         e.Tenant,
 			IdempotencyKey: e.IdempotencyKey,
 		}
-		slots[i] = i
+		firstOccurrence[i] = i
 		for _, id := range identities(keys[i]) {
 			if first, repeats := seen[id]; repeats {
-				slots[i] = first
+				firstOccurrence[i] = first
 				break
 			}
 		}
 
-		if slots[i] == i {
-			order = append(order, i)
+		if firstOccurrence[i] == i {
+			distinct = append(distinct, i)
 			for _, id := range identities(keys[i]) {
 				seen[id] = i
 			}
 		}
 	}
 
-	// Insert or find the inbox row of each envelope in order. An inserted row stays locked until the commit, so all
+	// Insert or find the inbox row of each distinct envelope. An inserted row stays locked until the commit, so all
 	// calls insert in the same order, or two of them could deadlock. fresh gets the indexes of the new messages.
-	slices.SortFunc(order, func(i, j int) int { return compareKeys(keys[i], keys[j]) })
+	slices.SortFunc(distinct, func(i, j int) int { return compareKeys(keys[i], keys[j]) })
 	rows := make([]*memoryRow, len(envelopes))
 	var fresh []int
-	for _, i := range order {
-		rows[i] = q.rowForRetry(keys[i])
+	for _, i := range distinct {
+		rows[i] = q.substituteRowOfRetry(keys[i])
 		if rows[i] != nil {
 			continue
 		}
@@ -128,17 +128,17 @@ func (q *memoryQueue) appendStored(
 	// An envelope that has no result yet is a duplicate.
 	for i, e := range envelopes {
 		if results[i].Outcome == 0 {
-			results[i] = duplicateResult(rows[slots[i]], e)
+			results[i] = duplicateResult(rows[firstOccurrence[i]], e)
 		}
 	}
 
 	return results, nil
 }
 
-// rowForRetry lets Accept treat a message in the retry queue as a duplicate. Such a message has no
-// inbox row, so rowForRetry returns a substitute row that is not stored. It returns nil if the message
+// substituteRowOfRetry lets Accept treat a message in the retry queue as a duplicate. Such a message has no
+// inbox row, so substituteRowOfRetry returns a substitute row that is not stored. It returns nil if the message
 // is not in the retry queue or does have an inbox row.
-func (q *memoryQueue) rowForRetry(key inbox.Key) *memoryRow {
+func (q *memoryQueue) substituteRowOfRetry(key inbox.Key) *memoryRow {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	r := q.records.retrying[messageIdentityOf(key)]
@@ -160,14 +160,14 @@ func (q *memoryQueue) appendFresh(
 ) error {
 	// fresh is in lock order. Sorting restores the caller's order, in which messages with one ordering key must run.
 	slices.Sort(fresh)
-	kept := make([]outboxstore.Envelope, len(fresh))
+	freshEnvelopes := make([]outboxstore.Envelope, len(fresh))
 	for n, i := range fresh {
-		kept[n] = envelopes[i]
+		freshEnvelopes[n] = envelopes[i]
 	}
 
 	// The envelopes already have their final tenants. Without WithoutTenant, a message that has none would inherit
 	// that of the calling handler's message, which is wrong if the handler replays an unrelated dead message.
-	stored, err := q.of(consumer).Append(delivery.WithoutTenant(ctx), kept...)
+	stored, err := q.forConsumer(consumer).Append(delivery.WithoutTenant(ctx), freshEnvelopes...)
 	if err != nil {
 		return err
 	}
@@ -177,7 +177,7 @@ func (q *memoryQueue) appendFresh(
 
 	for n, i := range fresh {
 		results[i] = stored[n]
-		rows[i].accepted = &memoryAccepted{envelope: copyOf(envelopes[i]), seq: stored[n].Seq}
+		rows[i].accepted = &memoryAccepted{envelope: copyEnvelope(envelopes[i]), seq: stored[n].Seq}
 
 		// A retry that is stored later notes this number, so that it runs after these messages if it has their
 		// ordering key.
@@ -190,7 +190,7 @@ func (q *memoryQueue) appendFresh(
 // compareKeys defines the order in which rows are locked, which is the same as in the outbox. A message
 // with an idempotency key is sorted by that key, because its duplicates can have different IDs.
 func compareKeys(a, b inbox.Key) int {
-	return byIdentity(identities(a), identities(b))
+	return compareInsertOrder(identities(a), identities(b))
 }
 
 // duplicateResult returns the Accept result for the envelope given, which is a duplicate of the message in
@@ -199,18 +199,18 @@ func duplicateResult(row *memoryRow, given outboxstore.Envelope) outboxstore.Res
 	// There is no payload to return or compare if the original came from a broker, or its content was erased or
 	// purged.
 	if row.accepted == nil || row.accepted.erased || row.accepted.stripped {
-		return identityOnly(row.key)
+		return duplicateWithoutContent(row.key)
 	}
 	return outboxstore.Result{
 		Outcome:  outboxstore.AlreadyEnqueued,
-		Envelope: copyOf(row.accepted.envelope),
+		Envelope: copyEnvelope(row.accepted.envelope),
 		Seq:      row.accepted.seq,
 		Conflict: !bytes.Equal(row.accepted.envelope.Message.Payload, given.Message.Payload),
 	}
 }
 
-// copyOf returns e with a separate message, so that the application and the store cannot change each other's data.
-func copyOf(e outboxstore.Envelope) outboxstore.Envelope {
+// copyEnvelope returns e with a separate message, so that the application and the store cannot change each other's data.
+func copyEnvelope(e outboxstore.Envelope) outboxstore.Envelope {
 	e.Message = copyMessage(e.Message)
 	return e
 }

@@ -30,7 +30,7 @@ type memoryQueueSource struct {
 
 // openQueue returns the source from which a Subscriber claims the consumer's accepted messages.
 func (q *memoryQueue) openQueue(consumer string) outboxstore.Source {
-	return memoryQueueSource{Memory: q.of(consumer), queue: q, consumer: consumer}
+	return memoryQueueSource{Memory: q.forConsumer(consumer), queue: q, consumer: consumer}
 }
 
 // Claim leases due messages, except those that are blocked by an earlier message with the same
@@ -54,7 +54,7 @@ func (s memoryQueueSource) awaitInboxRow(ctx context.Context, id string) {
 		return
 	}
 
-	ended := row.ended
+	ended := row.unlocked
 	s.queue.mu.Unlock()
 
 	select {
@@ -70,7 +70,7 @@ func (s memoryQueueSource) claim(ctx context.Context, request outboxstore.ClaimR
 	s.queue.mu.Lock()
 	defer s.queue.mu.Unlock()
 
-	if s.queue.changes.isChanging(s.consumer) {
+	if s.queue.changes.hasPendingFor(s.consumer) {
 		return nil, nil
 	}
 
@@ -84,15 +84,15 @@ func (s memoryQueueSource) claim(ctx context.Context, request outboxstore.ClaimR
 			continue
 		}
 
-		if r.receipt != "" { // a running retry blocks all accepted messages with its key
+		if r.leaseToken != "" { // a running retry blocks all accepted messages with its key
 			limits[r.orderingKey] = storage.ClaimLimit{}
 		} else {
-			limits[r.orderingKey] = storage.ClaimLimit{Seq: r.after, Due: r.due}
+			limits[r.orderingKey] = storage.ClaimLimit{Seq: r.lastAcceptedSeq, Due: r.due}
 		}
 	}
 
 	claimed, err := s.Memory.Claim(storage.WithOptions(ctx, storage.Options{Limits: limits}), request)
-	s.queue.noteClaims(s.consumer, claimed)
+	s.queue.saveLeases(s.consumer, claimed)
 	return claimed, err
 }
 
@@ -103,10 +103,10 @@ func (s memoryQueueSource) Complete(ctx context.Context, leases []outboxstore.Le
 	s.queue.mu.Lock()
 	defer s.queue.mu.Unlock()
 
-	// The queue's error lists the leases that were lost. filterLost returns nil if err concerns only other leases
+	// The queue's error lists the leases that were lost. filterLostLeases returns nil if err concerns only other leases
 	// than l, which means that the queue has completed l.
 	for _, l := range leases {
-		leaseErr := filterLost(err, func(lost outboxstore.Lease) bool { return lost == l })
+		leaseErr := filterLostLeases(err, func(lost outboxstore.Lease) bool { return lost == l })
 		if leaseErr == nil {
 			s.queue.markProcessed(s.consumer, l.Seq)
 		}
@@ -115,9 +115,9 @@ func (s memoryQueueSource) Complete(ctx context.Context, leases []outboxstore.Le
 	return n, err
 }
 
-// noteClaims saves the new leases in the messages' inbox rows. recordStart compares a delivery's lease with the
+// saveLeases saves the new leases in the messages' inbox rows. recordStart compares a delivery's lease with the
 // saved one, and Reschedule needs it to end the lease. The caller holds the lock.
-func (q *memoryQueue) noteClaims(consumer string, claimed []outboxstore.Claimed) {
+func (q *memoryQueue) saveLeases(consumer string, claimed []outboxstore.Claimed) {
 	for _, c := range claimed {
 		if row := q.dedup.rows[messageIdentity(consumer, c.Envelope.Message.UUID)]; row != nil && row.isAccepted() {
 			row.accepted.lease = c.Lease
@@ -129,23 +129,23 @@ func (q *memoryQueue) noteClaims(consumer string, claimed []outboxstore.Claimed)
 func (q *memoryQueue) markProcessed(consumer string, seq int64) {
 	for id, row := range q.dedup.rows {
 		if id.consumer == consumer && row.isAccepted() && row.accepted.seq == seq {
-			row.accepted.handled = true
-			row.at = time.Now()
+			row.accepted.finished = true
+			row.recordedAt = time.Now()
 		}
 	}
 }
 
-// start records that the delivery with the lease held has started, so that Cancel and Reschedule can no longer
+// startDelivery records that the delivery with the given claim has started, so that Cancel and Reschedule can no longer
 // change the message. It returns false if the lease has ended, and the message must then not be delivered. It first
 // waits for any transaction that is canceling or rescheduling the message, whose commit would end the lease.
-func (q *memoryQueue) start(ctx context.Context, held *rowClaim) (current bool, _ error) {
-	id := messageIdentityOf(held.key)
+func (q *memoryQueue) startDelivery(ctx context.Context, claim *rowClaim) (current bool, _ error) {
+	id := messageIdentityOf(claim.key)
 	for {
 		q.mu.Lock()
 		i := slices.IndexFunc(q.changes.pending, func(c *memoryChange) bool { return c.identity() == id })
 		if i < 0 {
 			defer q.mu.Unlock()
-			return q.recordStart(ctx, id, held), nil
+			return q.recordStart(ctx, id, claim), nil
 		}
 
 		ended := q.changes.pending[i].ended
@@ -159,26 +159,26 @@ func (q *memoryQueue) start(ctx context.Context, held *rowClaim) (current bool, 
 	}
 }
 
-// recordStart marks the delivery as started and returns true, if held is still the message's lease. The message can
+// recordStart marks the delivery as started and returns true, if claim is still the message's lease. The message can
 // be a retry or an accepted message. The caller holds the lock.
-func (q *memoryQueue) recordStart(ctx context.Context, id identity, held *rowClaim) (current bool) {
-	if held.inRetryQueue {
+func (q *memoryQueue) recordStart(ctx context.Context, id identity, claim *rowClaim) (current bool) {
+	if claim.inRetryQueue {
 		retry := q.records.retrying[id]
-		current = retry != nil && retry.receipt == held.lease.Receipt
+		current = retry != nil && retry.leaseToken == claim.lease.Receipt
 		if current {
-			retry.started = retry.receipt
+			retry.startedToken = retry.leaseToken
 		}
 		return current
 	}
 
 	row := q.dedup.rows[id]
-	if row == nil || !row.isAccepted() || row.accepted.lease != held.lease {
+	if row == nil || !row.isAccepted() || row.accepted.lease != claim.lease {
 		return false
 	}
 
 	// The inbox row retains the latest lease after it has ended, so only the queue shows whether it is still in
 	// force.
-	queued, err := q.byConsumer[id.consumer].Read(context.WithoutCancel(ctx), held.lease.Seq)
+	queued, err := q.byConsumer[id.consumer].Read(context.WithoutCancel(ctx), claim.lease.Seq)
 	if err != nil { // the row is gone
 		return false
 	}
@@ -186,7 +186,7 @@ func (q *memoryQueue) recordStart(ctx context.Context, id identity, held *rowCla
 		return false
 	}
 
-	row.accepted.started = held.lease.Receipt
+	row.accepted.startedToken = claim.lease.Receipt
 	return true
 }
 
@@ -198,10 +198,10 @@ func (q *memoryQueue) recordStart(ctx context.Context, id identity, held *rowCla
 func (q *memoryQueue) hasStarted(id identity, queue string) bool {
 	if rowformat.IsRetryQueue(queue) {
 		retry := q.records.retrying[id]
-		return retry == nil || retry.started == retry.receipt
+		return retry == nil || retry.startedToken == retry.leaseToken
 	}
 	row := q.dedup.rows[id]
-	return row == nil || row.accepted == nil || row.accepted.started == row.accepted.lease.Receipt
+	return row == nil || row.accepted == nil || row.accepted.startedToken == row.accepted.lease.Receipt
 }
 
 // fence is TryBegin for an accepted message, whose inbox row already exists. c is the delivery's lease. The
@@ -210,12 +210,12 @@ func (q *memoryQueue) hasStarted(id identity, queue string) bool {
 //   - Duplicate: the lease is lost, and another delivery has processed the message.
 //   - InFlight: the lease is lost, and the message is not processed yet.
 func (q *memoryQueue) fence(ctx context.Context, key inbox.Key, c *rowClaim) (inbox.Outcome, error) {
-	// The subscriber does not renew the lease between beginTransaction and endTransaction. The argument of
-	// endTransaction tells it whether the message is finished, so that it has nothing to write after the ack.
-	c.beginTransaction()
+	// The subscriber does not renew the lease between beginFence and endFence. The argument of
+	// endFence tells it whether the message is finished, so that it has nothing to write after the ack.
+	c.beginFence()
 	fenced, err := q.lockAccepted(ctx, c)
 	if err != nil {
-		c.endTransaction(false)
+		c.endFence(false)
 		return inbox.InFlight, err
 	}
 
@@ -224,11 +224,11 @@ func (q *memoryQueue) fence(ctx context.Context, key inbox.Key, c *rowClaim) (in
 		defer q.mu.Unlock()
 
 		if row := q.dedup.rowOf(key); row != nil && row.isProcessed() {
-			c.endTransaction(true)
+			c.endFence(true)
 			return inbox.Duplicate, nil
 		}
 
-		c.endTransaction(false)
+		c.endFence(false)
 		return inbox.InFlight, nil
 	}
 
@@ -238,7 +238,7 @@ func (q *memoryQueue) fence(ctx context.Context, key inbox.Key, c *rowClaim) (in
 			q.markProcessed(key.Consumer, c.lease.Seq)
 			q.mu.Unlock()
 		}
-		c.endTransaction(committed)
+		c.endFence(committed)
 	})
 	return inbox.Fresh, err
 }
@@ -266,7 +266,7 @@ func (q *memoryQueue) lockAccepted(ctx context.Context, c *rowClaim) (bool, erro
 		return false, err
 	}
 
-	queue := q.of(c.key.Consumer)
+	queue := q.forConsumer(c.key.Consumer)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
@@ -280,11 +280,11 @@ func (q *memoryQueue) lockAccepted(ctx context.Context, c *rowClaim) (bool, erro
 }
 
 // fenceBatch is fence for a batch of accepted messages, and returns one outcome per key. Every key must carry the
-// lease of a subscriber on this store, which claimOf extracts.
+// lease of a subscriber on this store, which acceptedClaim extracts.
 func (q *memoryQueue) fenceBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
 	outcomes := make([]inbox.Outcome, len(keys))
 	for i, key := range keys {
-		outcome, err := q.fence(ctx, key, claimOf(q.dedup.origin(), key))
+		outcome, err := q.fence(ctx, key, acceptedClaim(q.dedup.storeID(), key))
 		if err != nil {
 			return nil, err
 		}
@@ -294,32 +294,32 @@ func (q *memoryQueue) fenceBatch(ctx context.Context, keys []inbox.Key) ([]inbox
 }
 
 // removeAccepted removes an accepted message from its queue and deletes its inbox row, which frees its ID and
-// idempotency key. It returns [inbox.ErrInFlight] if held is no longer the message's lease. Otherwise it tells the
+// idempotency key. It returns [inbox.ErrInFlight] if claim is no longer the message's lease. Otherwise it tells the
 // subscriber that nothing remains to be written, and calls the function then with the removed envelope, under the
 // lock.
-func (q *memoryQueue) removeAccepted(ctx context.Context, held *rowClaim, then func(outboxstore.Envelope)) error {
-	queue := q.of(held.key.Consumer)
+func (q *memoryQueue) removeAccepted(ctx context.Context, claim *rowClaim, then func(outboxstore.Envelope)) error {
+	queue := q.forConsumer(claim.key.Consumer)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	if n, err := queue.Complete(ctx, []outboxstore.Lease{held.lease}, false); n == 0 {
+	if n, err := queue.Complete(ctx, []outboxstore.Lease{claim.lease}, false); n == 0 {
 		return errors.Join(inbox.ErrInFlight, err)
 	}
 
-	held.settle(true)
-	row := q.dedup.rowOf(held.key)
+	claim.settle(true)
+	row := q.dedup.rowOf(claim.key)
 	q.dedup.remove(row)
 	then(row.accepted.envelope)
 
 	return nil
 }
 
-// completeUnhandled removes an accepted message that a middleware has acked without running the handler, with its
+// removeFiltered removes an accepted message that a middleware has acked without running the handler, with its
 // failure count and any dead row. It leaves no inbox row, because the message was not processed: a later message
 // with the same ID must not be skipped as a duplicate.
-func (q *memoryQueue) completeUnhandled(ctx context.Context, held *rowClaim) error {
-	return q.removeAccepted(ctx, held, func(outboxstore.Envelope) {
-		id := messageIdentityOf(held.key)
+func (q *memoryQueue) removeFiltered(ctx context.Context, claim *rowClaim) error {
+	return q.removeAccepted(ctx, claim, func(outboxstore.Envelope) {
+		id := messageIdentityOf(claim.key)
 		delete(q.records.failures, id)
 		delete(q.records.dead, id)
 	})
@@ -337,7 +337,7 @@ func (q *memoryQueue) tryBegin(ctx context.Context, key inbox.Key) (inbox.Outcom
 		return inbox.InFlight, err
 	}
 
-	if c := claimOf(q.dedup.origin(), key); c != nil {
+	if c := acceptedClaim(q.dedup.storeID(), key); c != nil {
 		return q.fence(ctx, key, c)
 	}
 

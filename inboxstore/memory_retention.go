@@ -36,35 +36,34 @@ func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 
-	// old reports whether a row from the time at can be purged now. An age of zero or less keeps rows indefinitely.
+	// canPurge reports whether a row from the time at can be purged now. An age of zero or less keeps rows indefinitely.
 	// purged is the number of rows of that kind that this call has already purged.
-	old := func(at time.Time, age time.Duration, purged int64) bool {
+	canPurge := func(at time.Time, age time.Duration, purged int64) bool {
 		return age > 0 && time.Since(at) > age && purged < int64(limit)
 	}
 
-	// Both sets name inbox rows that stored messages still rely on. A row in hooks stays whole. A row in needed stays
-	// too, but can lose its content.
-	needed := rt.neededKeys()
-	hooks := rt.neededDeadHooks()
+	// A row in protectedRows stays whole. A row with one of protectedKeys stays too, but can lose its content.
+	protectedKeys := rt.protectedIdempotencyKeys()
+	protectedRows := rt.protectedInboxRows()
 	var processed, stored, dead int64
 	for _, row := range rt.dedup.rows {
-		if !row.isProcessed() || slices.ContainsFunc(row.ids, func(id identity) bool { return hooks[id] }) {
+		if !row.isProcessed() || slices.ContainsFunc(row.ids, func(id identity) bool { return protectedRows[id] }) {
 			continue
 		}
 
-		if row.accepted != nil && !row.accepted.stripped && old(row.at, keep.Stored, stored) {
+		if row.accepted != nil && !row.accepted.stripped && canPurge(row.recordedAt, keep.Stored, stored) {
 			row.expireContent()
 			stored++
 		}
 
-		// The tenant is left out, because neededKeys protects a key in all tenants.
+		// The tenant is left out, because protectedIdempotencyKeys protects a key in all tenants.
 		idempotencyKey := inbox.Key{Consumer: row.key.Consumer, IdempotencyKey: row.key.IdempotencyKey}
-		if old(row.at, keep.Processed, processed) && !needed[idempotencyKey] {
+		if canPurge(row.recordedAt, keep.Processed, processed) && !protectedKeys[idempotencyKey] {
 			// The row has a map entry for its ID and one for its idempotency key, but counts once. A leftover retry
 			// or dead row goes with it, because it could otherwise run the processed message again.
 			for _, id := range row.ids {
 				delete(rt.dedup.rows, id)
-				rt.records.drop(id)
+				rt.records.deleteMessage(id)
 			}
 			processed++
 		}
@@ -72,14 +71,14 @@ func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 
 	// Failure counts and dead messages share one limit, so both loops count in dead.
 	for id, f := range rt.records.failures {
-		if old(f.LastFailedAt, keep.failures(), dead) {
+		if canPurge(f.LastFailedAt, keep.failureCountAge(), dead) {
 			delete(rt.records.failures, id)
 			dead++
 		}
 	}
 
 	for id, d := range rt.records.dead {
-		if old(d.diedAt, keep.Dead, dead) {
+		if canPurge(d.diedAt, keep.Dead, dead) {
 			delete(rt.records.dead, id)
 			dead++
 		}
@@ -88,11 +87,11 @@ func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 	return processed + dead + stored
 }
 
-// neededKeys returns the consumer and idempotency key of each dead or retrying message that has no
+// protectedIdempotencyKeys returns the consumer and idempotency key of each dead or retrying message that has no
 // inbox row under its own ID. Purge keeps other messages' inbox rows with these keys, in any
 // tenant, so that a later replay or retry is still recognized as a duplicate. The caller holds the
 // lock.
-func (rt *memoryRetention) neededKeys() map[inbox.Key]bool {
+func (rt *memoryRetention) protectedIdempotencyKeys() map[inbox.Key]bool {
 	needed := map[inbox.Key]bool{}
 	need := func(id identity, key inbox.Key) {
 		if key.IdempotencyKey != "" && rt.dedup.rows[id] == nil {
@@ -111,13 +110,13 @@ func (rt *memoryRetention) neededKeys() map[inbox.Key]bool {
 	return needed
 }
 
-// neededDeadHooks returns the IDs and idempotency keys of the inbox rows that Purge must keep for stored messages.
+// protectedInboxRows returns the IDs and idempotency keys of the inbox rows that Purge must keep for stored messages.
 // Most are rows of dead hooks. A dead hook is deduplicated like a consumer, by an inbox row under a derived name. A
 // stored message can become dead again, and without that row its hook would run a second time.
 //
 // The result also has the rows of any other IDs under which a stored message is deduplicated, for example after a
 // middleware has changed its ID; see [record.protectedKeys]. The caller holds the lock.
-func (rt *memoryRetention) neededDeadHooks() map[identity]bool {
+func (rt *memoryRetention) protectedInboxRows() map[identity]bool {
 	needed := map[identity]bool{}
 	need := func(key inbox.Key) {
 		key.Consumer = rowformat.DeadHookConsumer(key.Consumer)

@@ -19,10 +19,10 @@ import (
 
 // This file moves a Memory's failed messages between states. Postpone schedules a retry, Bury marks a message as
 // dead, and replay makes a dead message pending again. Each step depends on where the message came from, which the
-// parameter held shows. held is the lease of the subscriber that has delivered the message:
-//   - held is nil: the message came directly from a broker. It has no inbox row, and a retry copies it to the retry
+// parameter claim shows. claim is the lease of the subscriber that has delivered the message:
+//   - claim is nil: the message came directly from a broker. It has no inbox row, and a retry copies it to the retry
 //     queue.
-//   - held.inRetryQueue is set: the message is such a retry. It has no inbox row either.
+//   - claim.inRetryQueue is set: the message is such a retry. It has no inbox row either.
 //   - Otherwise Accept stored the message. It has an inbox row, and stays in its own queue for a retry.
 //
 // A Memory cannot roll these changes back, so checks precede them. "The lock" is the mutex that all components
@@ -37,10 +37,10 @@ type memoryRetries struct {
 	dedup   *memoryDedup
 	queue   *memoryQueue
 
-	// counting is held from the count of a failure until its retry is stored. If two deliveries of one message fail
+	// countMu is held from the count of a failure until its retry is stored. If two deliveries of one message fail
 	// together, the second then finds the retry of the first, and can be recognized as a redelivery that must not
 	// count.
-	counting sync.Mutex
+	countMu sync.Mutex
 }
 
 // Postpone behaves like [Store.Postpone].
@@ -49,32 +49,32 @@ func (m *Memory) Postpone(
 	p inbox.Postponed,
 	backoff func(attempts int) time.Duration,
 ) (attempts int, wait time.Duration, err error) {
-	held := heldBy(ctx, p.Key)
+	claim := deliveryClaim(ctx, p.Key)
 
 	// A subscriber on another store has delivered the message. That store has its row, so it must schedule the
 	// retry.
-	if held != nil && (m == nil || !held.belongsTo(m.shared.origin)) {
-		return held.store.public.Postpone(ctx, p, backoff)
+	if claim != nil && (m == nil || !claim.belongsTo(m.shared.storeID)) {
+		return claim.store.public.Postpone(ctx, p, backoff)
 	}
 	if err := m.requireInit(); err != nil {
 		return 0, 0, err
 	}
-	return m.retries.postpone(ctx, held, p, backoff)
+	return m.retries.postpone(ctx, claim, p, backoff)
 }
 
 // postpone counts a failure, and schedules a retry after the delay that backoff returns for the new count. If that
 // delay is not positive, it only counts. It also sets a timer that wakes the subscribers when the retry is due.
 func (rs *memoryRetries) postpone(
 	ctx context.Context,
-	held *rowClaim,
+	claim *rowClaim,
 	p inbox.Postponed,
 	backoff func(attempts int) time.Duration,
 ) (attempts int, wait time.Duration, err error) {
-	rs.counting.Lock()
-	defer rs.counting.Unlock()
+	rs.countMu.Lock()
+	defer rs.countMu.Unlock()
 
 	opts := optionsOf(ctx)
-	if err := rs.requireOwnRow(held, newRecord(p, opts)); err != nil { // first, because Memory cannot roll back the count
+	if err := rs.requireIDNotTaken(claim, newRecord(p, opts)); err != nil { // first, because Memory cannot roll back the count
 		return 0, 0, err
 	}
 
@@ -89,31 +89,31 @@ func (rs *memoryRetries) postpone(
 	}
 
 	failed := newRecord(p, opts)
-	failed.fail(p.Error, attempts)
+	failed.setFailure(p.Error, attempts)
 
-	if err := rs.schedule(ctx, held, failed, wait); err != nil {
+	if err := rs.schedule(ctx, claim, failed, wait); err != nil {
 		return 0, 0, err
 	}
 
-	rs.queue.listeners.scheduled(held, failed, wait)
+	rs.queue.listeners.afterPostpone(claim, failed, wait)
 	return attempts, wait, nil
 }
 
 // schedule makes a failed message due after wait. A broker's message that has been processed or accepted
 // meanwhile needs no retry.
-func (rs *memoryRetries) schedule(ctx context.Context, held *rowClaim, failed *record, wait time.Duration) error {
-	if held != nil && !held.inRetryQueue {
+func (rs *memoryRetries) schedule(ctx context.Context, claim *rowClaim, failed *record, wait time.Duration) error {
+	if claim != nil && !claim.inRetryQueue {
 		// An accepted message stays in its queue, where a rejection ends the lease and sets the new due time.
 		// Allowed is so high that the queue never marks the message as dead, because the stages make that decision.
 		rejection := outboxstore.Rejection{
-			Lease:   held.lease,
+			Lease:   claim.lease,
 			Error:   failed.lastError.String,
 			Delay:   wait,
 			Allowed: math.MaxInt32,
 		}
 
 		// If no row was changed, the lease is lost, and another delivery may be handling the message.
-		if n, err := rs.queue.of(held.key.Consumer).Reject(ctx, []outboxstore.Rejection{rejection}); n == 0 {
+		if n, err := rs.queue.forConsumer(claim.key.Consumer).Reject(ctx, []outboxstore.Rejection{rejection}); n == 0 {
 			return errors.Join(inbox.ErrInFlight, err)
 		}
 		return nil
@@ -122,38 +122,38 @@ func (rs *memoryRetries) schedule(ctx context.Context, held *rowClaim, failed *r
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 
-	if held == nil && rs.dedup.rows[messageIdentityOf(failed.key)].isProcessedOrAccepted() {
+	if claim == nil && rs.dedup.rows[messageIdentityOf(failed.key)].isProcessedOrAccepted() {
 		return nil
 	}
 
-	r, err := rs.failRetry(held, failed)
+	r, err := rs.saveFailureInRetry(claim, failed)
 	if err != nil {
 		return err
 	}
 
-	r.receipt = "" // ends the lease, if the retry has one
+	r.leaseToken = "" // ends the lease, if the retry has one
 	r.due = time.Now().Add(wait)
 	return nil
 }
 
-// failRetry stores the error and attempt count of a failed delivery in the message's entry in the retry queue, and
-// returns that entry. If held is nil, the message came directly from a broker and is enqueued first. That fails if
-// a different stored message has its ID. Otherwise held must still be the entry's lease, and the entry also gets
-// the tenant and idempotency key that this delivery has computed. The caller holds the lock.
-func (rs *memoryRetries) failRetry(held *rowClaim, failed *record) (*memoryRetry, error) {
+// saveFailureInRetry stores the error and attempt count of a failed delivery in the message's entry in the retry queue,
+// and returns that entry. If claim is nil, the message came directly from a broker and is enqueued first. That fails if
+// a different stored message has its ID. Otherwise claim must still be the entry's lease, and the entry also gets the
+// tenant and idempotency key that this delivery has computed. The caller holds the lock.
+func (rs *memoryRetries) saveFailureInRetry(claim *rowClaim, failed *record) (*memoryRetry, error) {
 	r := rs.records.retrying[messageIdentityOf(failed.key)]
 	switch {
-	case held == nil:
+	case claim == nil:
 		known := rs.records.retryingOrDead(messageIdentityOf(failed.key))
 		if _, err := failed.compare(known); err != nil {
 			return nil, err
 		}
 		failed.inheritKey(known)
 		r = rs.enqueue(failed)
-	case r == nil || r.receipt != held.lease.Receipt:
+	case r == nil || r.leaseToken != claim.lease.Receipt:
 		return nil, inbox.ErrInFlight
 	default:
-		r.refineKey(failed)
+		r.adoptKeyOf(failed)
 	}
 
 	r.lastError = failed.lastError
@@ -161,14 +161,14 @@ func (rs *memoryRetries) failRetry(held *rowClaim, failed *record) (*memoryRetry
 	return r, nil
 }
 
-// neverFailed reports whether the retry that held leases has no last error, so it was stored only to wait, for
+// neverFailed reports whether the retry that claim has leased has no last error, so it was stored only to wait, for
 // example behind its ordering key. The attempt count cannot show that, because a replay resets it. The result is
 // false if the lease is lost.
-func (rs *memoryRetries) neverFailed(_ context.Context, held *rowClaim) (bool, error) {
+func (rs *memoryRetries) neverFailed(_ context.Context, claim *rowClaim) (bool, error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	r := rs.records.retrying[messageIdentityOf(held.key)]
-	return r != nil && r.receipt == held.lease.Receipt && !r.lastError.Valid, nil
+	r := rs.records.retrying[messageIdentityOf(claim.key)]
+	return r != nil && r.leaseToken == claim.lease.Receipt && !r.lastError.Valid, nil
 }
 
 // enqueue appends a record to the retry queue, due now, and returns its entry. It deletes any dead message with
@@ -180,7 +180,7 @@ func (rs *memoryRetries) enqueue(r *record) *memoryRetry {
 
 	known := rs.records.retrying[id]
 	if known == nil {
-		retry := &memoryRetry{record: *r, due: time.Now(), after: rs.queue.lastAccepted[r.key.Consumer]}
+		retry := &memoryRetry{record: *r, due: time.Now(), lastAcceptedSeq: rs.queue.lastAccepted[r.key.Consumer]}
 		retry.seq = rs.records.nextSeq()
 		retry.message = copyMessage(r.message)
 		rs.records.retrying[id] = retry
@@ -201,12 +201,12 @@ func (rs *memoryRetries) enqueue(r *record) *memoryRetry {
 	return known
 }
 
-// requireOwnRow returns [delivery.ErrIDTaken] if a different retrying or dead message has the ID of a failed
+// requireIDNotTaken returns [delivery.ErrIDTaken] if a different retrying or dead message has the ID of a failed
 // delivery from a broker. Storing the delivery would overwrite that message, so the stages must choose another ID
-// for it. requireOwnRow also raises failed.attempts to at least 1.
-func (rs *memoryRetries) requireOwnRow(held *rowClaim, failed *record) error {
+// for it. requireIDNotTaken also raises failed.attempts to at least 1.
+func (rs *memoryRetries) requireIDNotTaken(claim *rowClaim, failed *record) error {
 	// A stored message already has its row. An application that calls the store directly cannot choose another ID.
-	if held != nil || failed.direct {
+	if claim != nil || failed.calledDirectly {
 		return nil
 	}
 	rs.mu.Lock()
@@ -225,7 +225,7 @@ func (rs *memoryRetries) readCopy(_ context.Context, key inbox.Key) (c ident.Cop
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if known := rs.records.retryingOrDead(messageIdentityOf(key)); known != nil {
-		c = known.copy()
+		c = known.asCopy()
 		c.Message = c.Message.Copy()
 	}
 	return c, nil
@@ -239,45 +239,44 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
 		return err
 	}
 
-	held := heldBy(ctx, failed.key)
-	if held != nil && !held.belongsTo(m.shared.origin) {
+	claim := deliveryClaim(ctx, failed.key)
+	if claim != nil && !claim.belongsTo(m.shared.storeID) {
 		// The subscriber's store has the message's row, but Fail has counted in this store.
-		buryErr := held.store.public.Bury(ctx, d)
+		buryErr := claim.store.public.Bury(ctx, d)
 		forgetErr := m.Forget(ctx, d.Consumer, d.MessageID)
 		return errors.Join(buryErr, forgetErr)
 	}
 
-	return m.retries.bury(ctx, held, d, failed, opts)
+	return m.retries.bury(ctx, claim, d, failed, opts)
 }
 
 // bury runs the dead hook in a new transaction, and marks the message as dead after its commit. If the hook fails,
 // the message does not become dead. A reservation keeps other deliveries from processing the message in between: a
 // longer lease for an accepted message, and a temporary inbox row for any other.
-func (rs *memoryRetries) bury(ctx context.Context, held *rowClaim, d inbox.Dead, failed *record, opts callOptions) error {
+func (rs *memoryRetries) bury(ctx context.Context, claim *rowClaim, d inbox.Dead, failed *record, opts callOptions) error {
 	hook := newDeadHook(opts.DeadHook(ctx), d, failed, opts)
-	reserve := rs.reserveUnhandled
-	bury := rs.buryUnhandled
-	if held != nil && !held.inRetryQueue {
+	reserve := rs.reserveUnaccepted
+	bury := rs.buryUnaccepted
+	if claim != nil && !claim.inRetryQueue {
 		reserve = rs.reserveAccepted
 		bury = rs.buryAccepted
 	}
 
 	var buryErr error
 
-	// Detach hides any transaction in ctx, so that the hook commits separately. limited makes the transaction
-	// count toward the pool's limit.
-	err := rs.work.Do(uow.Detach(hook.limited(ctx)), func(ctx context.Context) error {
+	// Detach hides any transaction in ctx, so that the hook commits separately.
+	err := rs.work.Do(uow.Detach(hook.withPoolLimit(ctx)), func(ctx context.Context) error {
 		// If the message failed before its idempotency key was confirmed, it may be a duplicate of a processed
 		// message. This check then suppresses the hook, which would undo that message's work.
-		if err := hook.checkProvisional(ctx, rs.requireFree); err != nil {
+		if err := hook.suppressIfDuplicate(ctx, rs.requireUnusedKey); err != nil {
 			return err
 		}
 
-		if err := reserve(ctx, held, failed); err != nil {
+		if err := reserve(ctx, claim, failed); err != nil {
 			return err
 		}
 
-		if err := rs.requireOwnRow(held, failed); err != nil {
+		if err := rs.requireIDNotTaken(claim, failed); err != nil {
 			return err
 		}
 
@@ -295,11 +294,11 @@ func (rs *memoryRetries) bury(ctx context.Context, held *rowClaim, d inbox.Dead,
 
 		// Marking a message as dead cannot be rolled back here, so it follows the commit. Callbacks
 		// run in reverse order: this one runs after those of the hook, and before the reservation ends.
-		if err := uow.AfterCommit(ctx, func() { buryErr = bury(uow.Detach(ctx), held, failed) }); err != nil {
+		if err := uow.AfterCommit(ctx, func() { buryErr = bury(uow.Detach(ctx), claim, failed) }); err != nil {
 			return err
 		}
 
-		return hook.run(ctx, rs.queue.tryBegin)
+		return hook.runOnce(ctx, rs.queue.tryBegin)
 	})
 	if err != nil {
 		return hook.asHookError(err)
@@ -309,17 +308,17 @@ func (rs *memoryRetries) bury(ctx context.Context, held *rowClaim, d inbox.Dead,
 		return buryErr
 	}
 
-	rs.queue.listeners.buried(held, failed)
+	rs.queue.listeners.afterBury(claim, failed)
 
 	// Run what the hook has deferred until the message is dead, such as the erasure of that message.
 	return hook.handling.Finish(ctx)
 }
 
-// requireFree returns [delivery.ErrDuplicate] if the key is processed or accepted, and [inbox.ErrInFlight] if
+// requireUnusedKey returns [delivery.ErrDuplicate] if the key is processed or accepted, and [inbox.ErrInFlight] if
 // another delivery is still handling it. To find out, it inserts the key's inbox row, which waits for a concurrent
 // transaction, and then deletes that row again.
-func (rs *memoryRetries) requireFree(ctx context.Context, key inbox.Key) error {
-	if err := unlessFresh(rs.queue.tryBegin(ctx, key)); err != nil {
+func (rs *memoryRetries) requireUnusedKey(ctx context.Context, key inbox.Key) error {
+	if err := requireFresh(rs.queue.tryBegin(ctx, key)); err != nil {
 		return err
 	}
 	rs.mu.Lock()
@@ -328,54 +327,54 @@ func (rs *memoryRetries) requireFree(ctx context.Context, key inbox.Key) error {
 	return nil
 }
 
-// reserveAccepted checks that held is still the lease of a message that Accept stored, and extends
+// reserveAccepted checks that claim is still the lease of a message that Accept stored, and extends
 // that lease beyond the dead hook's timeout.
-func (rs *memoryRetries) reserveAccepted(ctx context.Context, held *rowClaim, _ *record) error {
-	if n, err := rs.queue.of(held.key.Consumer).Renew(ctx, []outboxstore.Lease{held.lease}, time.Minute); n == 0 {
+func (rs *memoryRetries) reserveAccepted(ctx context.Context, claim *rowClaim, _ *record) error {
+	if n, err := rs.queue.forConsumer(claim.key.Consumer).Renew(ctx, []outboxstore.Lease{claim.lease}, time.Minute); n == 0 {
 		return errors.Join(inbox.ErrInFlight, err)
 	}
 	return nil
 }
 
-// buryAccepted marks a message that Accept stored as dead, if held is still its lease. The message leaves its queue
+// buryAccepted marks a message that Accept stored as dead, if claim is still its lease. The message leaves its queue
 // and loses its inbox row, which frees its ID and idempotency key. r is overwritten with the accepted key and
 // content, so that a replay repeats the message as it was accepted.
-func (rs *memoryRetries) buryAccepted(ctx context.Context, held *rowClaim, r *record) error {
-	return rs.queue.removeAccepted(ctx, held, func(e outboxstore.Envelope) {
+func (rs *memoryRetries) buryAccepted(ctx context.Context, claim *rowClaim, r *record) error {
+	return rs.queue.removeAccepted(ctx, claim, func(e outboxstore.Envelope) {
 		// markDead would reuse the row number of an earlier dead message with this ID. Deleting that one gives r a
 		// new number.
-		delete(rs.records.dead, messageIdentityOf(held.key))
-		r.key = held.key
+		delete(rs.records.dead, messageIdentityOf(claim.key))
+		r.key = claim.key
 		r.message = e.Message
 		r.origin = rowformat.Origin{} // the zero origin makes replay accept the message again
 		rs.records.markDead(r, e)
 	})
 }
 
-// reserveUnhandled reserves a message that has no inbox row: one from a broker or from the retry queue. It inserts
-// that row, so that no other delivery can process the message while the dead hook runs, and buryUnhandled removes it
-// again. It returns an error if the message is processed, accepted or being handled, or if the lease held is lost.
-func (rs *memoryRetries) reserveUnhandled(ctx context.Context, held *rowClaim, r *record) error {
-	if err := unlessFresh(rs.queue.tryBegin(ctx, r.confirmedKey())); err != nil {
+// reserveUnaccepted reserves a message that has no inbox row: one from a broker or from the retry queue. It inserts
+// that row, so that no other delivery can process the message while the dead hook runs, and buryUnaccepted removes it
+// again. It returns an error if the message is processed, accepted or being handled, or if claim has lost its lease.
+func (rs *memoryRetries) reserveUnaccepted(ctx context.Context, claim *rowClaim, r *record) error {
+	if err := requireFresh(rs.queue.tryBegin(ctx, r.confirmedKey())); err != nil {
 		return err
 	}
-	if held == nil {
+	if claim == nil {
 		return nil
 	}
 
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 
-	if retry := rs.records.retrying[messageIdentityOf(held.key)]; retry == nil || retry.receipt != held.lease.Receipt {
+	if retry := rs.records.retrying[messageIdentityOf(claim.key)]; retry == nil || retry.leaseToken != claim.lease.Receipt {
 		return inbox.ErrInFlight
 	}
 
 	return nil
 }
 
-// buryUnhandled marks a message that reserveUnhandled has reserved as dead. It deletes the reserving inbox row,
+// buryUnaccepted marks a message that reserveUnaccepted has reserved as dead. It deletes the reserving inbox row,
 // because a dead message must not make a later delivery a duplicate.
-func (rs *memoryRetries) buryUnhandled(_ context.Context, held *rowClaim, r *record) error {
+func (rs *memoryRetries) buryUnaccepted(_ context.Context, claim *rowClaim, r *record) error {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 
@@ -394,8 +393,8 @@ func (rs *memoryRetries) buryUnhandled(_ context.Context, held *rowClaim, r *rec
 
 	// A broker's message passes through the retry queue, so that it is merged with any entry that it already has
 	// there. Only a message that the application has passed to Bury itself skips this step.
-	if held != nil || r.origin.Broker {
-		retry, err := rs.failRetry(held, r)
+	if claim != nil || r.origin.Broker {
+		retry, err := rs.saveFailureInRetry(claim, r)
 		if err != nil {
 			return err
 		}
@@ -446,7 +445,7 @@ func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued boo
 		// The transaction can still roll back, for example if ctx is canceled, and the message must then stay dead.
 		// Callbacks run in reverse order, so the count is deleted before a subscriber can claim the message.
 		return uow.AfterCommit(ctx, func() {
-			rs.forget(id)
+			rs.deleteFailureCount(id)
 			requeued = true
 		})
 	})

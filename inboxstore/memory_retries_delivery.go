@@ -12,8 +12,8 @@ import (
 
 // This file lets a Subscriber deliver the retry queue of a Memory. That queue holds messages from brokers that have
 // failed, were replayed, or wait behind an ordering key. The subscriber's forwarder claims entries, renews their
-// leases, and reports each result through Complete, Release or Reject. An entry's receipt is its lease token, and
-// is empty while it has no lease. The methods that take leases return how many of those were still current.
+// leases, and reports each result through Complete, Release or Reject. An entry's lease token is empty while it has no
+// lease. The methods that take leases return how many of those were still current.
 
 // memoryRetrySource is one subscription's view of a consumer's retry queue. An empty topic selects all topics.
 type memoryRetrySource struct {
@@ -49,7 +49,7 @@ func (s memoryRetrySource) Claim(
 	s.retries.mu.Lock()
 	defer s.retries.mu.Unlock()
 
-	if s.retries.changes.isChanging(s.consumer) {
+	if s.retries.changes.hasPendingFor(s.consumer) {
 		return nil, nil
 	}
 
@@ -59,7 +59,7 @@ func (s memoryRetrySource) Claim(
 
 	// Find the retries that are due, not leased, and first in their ordering key. heads holds the first
 	// accepted message of each key, and 0 once the loop has passed a retry with that key.
-	var free []*memoryRetry
+	var claimable []*memoryRetry
 	for _, r := range s.retries.records.retriesOf(s.consumer) {
 		head, blocked := heads[r.orderingKey]
 
@@ -67,7 +67,7 @@ func (s memoryRetrySource) Claim(
 		// accepted before the retry was stored, and is not scheduled for a later time. A retry that already has a
 		// lease has had its turn, and is not blocked.
 		if blocked && head > 0 {
-			blocked = head <= r.after && r.receipt == "" && !s.retries.queue.isScheduledAfter(s.consumer, head, r.due)
+			blocked = head <= r.lastAcceptedSeq && r.leaseToken == "" && !s.retries.queue.isScheduledAfter(s.consumer, head, r.due)
 		}
 		if r.orderingKey != "" {
 			heads[r.orderingKey] = 0 // blocks later messages with this ordering key
@@ -79,20 +79,20 @@ func (s memoryRetrySource) Claim(
 		earlyDuplicate := r.orderingKey != "" && r.claims <= r.attempts &&
 			s.retries.dedup.rows[messageIdentityOf(r.key)].isProcessedOrAccepted()
 		due := !r.due.After(now) || earlyDuplicate
-		leased := r.receipt != "" && r.until.After(now)
+		leased := r.leaseToken != "" && r.leaseUntil.After(now)
 		if blocked || !due || leased || !matchesTopic(s.topic, r.topic) {
 			continue
 		}
 
-		free = append(free, r)
+		claimable = append(claimable, r)
 	}
 
 	// Lease the retries that have been due longest, until the request's limit of messages or bytes is reached.
-	slices.SortStableFunc(free, func(a, b *memoryRetry) int { return a.due.Compare(b.due) })
+	slices.SortStableFunc(claimable, func(a, b *memoryRetry) int { return a.due.Compare(b.due) })
 
-	for _, r := range free {
-		r.receipt = rand.Text()
-		r.until = now.Add(request.Lease)
+	for _, r := range claimable {
+		r.leaseToken = rand.Text()
+		r.leaseUntil = now.Add(request.Lease)
 		r.claims++
 		e := r.envelope()
 		e.DueAt = r.due
@@ -102,11 +102,11 @@ func (s memoryRetrySource) Claim(
 		e.Message.Metadata = rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
 
 		claimed = append(claimed, outboxstore.Claimed{
-			Lease:      outboxstore.Lease{Seq: r.seq, Receipt: r.receipt},
+			Lease:      outboxstore.Lease{Seq: r.seq, Receipt: r.leaseToken},
 			Envelope:   e,
 			Attempt:    r.claims,
 			Rejections: r.attempts,
-			Until:      r.until,
+			Until:      r.leaseUntil,
 		})
 		size += int64(len(e.Message.Payload))
 		if len(claimed) == request.Limit || size >= request.MaxBytes {
@@ -117,14 +117,14 @@ func (s memoryRetrySource) Claim(
 	return claimed, nil
 }
 
-// change calls fn on the retry that lease refers to. It returns the number of retries changed: 1,
+// updateIfLeased calls fn on the retry that lease refers to. It returns the number of retries changed: 1,
 // or 0 if the lease is lost.
-func (s memoryRetrySource) change(lease outboxstore.Lease, fn func(*memoryRetry)) int {
+func (s memoryRetrySource) updateIfLeased(lease outboxstore.Lease, fn func(*memoryRetry)) int {
 	s.retries.mu.Lock()
 	defer s.retries.mu.Unlock()
 
 	for _, r := range s.retries.records.retrying {
-		if r.seq == lease.Seq && r.receipt == lease.Receipt {
+		if r.seq == lease.Seq && r.leaseToken == lease.Receipt {
 			fn(r)
 			return 1
 		}
@@ -137,7 +137,7 @@ func (s memoryRetrySource) change(lease outboxstore.Lease, fn func(*memoryRetry)
 // retry queue holds only unfinished messages.
 func (s memoryRetrySource) Complete(_ context.Context, leases []outboxstore.Lease, _ bool) (n int, _ error) {
 	for _, lease := range leases {
-		n += s.change(lease, func(r *memoryRetry) { delete(s.retries.records.retrying, messageIdentityOf(r.key)) })
+		n += s.updateIfLeased(lease, func(r *memoryRetry) { delete(s.retries.records.retrying, messageIdentityOf(r.key)) })
 	}
 	return n, nil
 }
@@ -145,7 +145,7 @@ func (s memoryRetrySource) Complete(_ context.Context, leases []outboxstore.Leas
 // Renew makes the leases expire d from now.
 func (s memoryRetrySource) Renew(_ context.Context, leases []outboxstore.Lease, d time.Duration) (n int, _ error) {
 	for _, lease := range leases {
-		n += s.change(lease, func(r *memoryRetry) { r.until = time.Now().Add(d) })
+		n += s.updateIfLeased(lease, func(r *memoryRetry) { r.leaseUntil = time.Now().Add(d) })
 	}
 	return n, nil
 }
@@ -154,8 +154,8 @@ func (s memoryRetrySource) Renew(_ context.Context, leases []outboxstore.Lease, 
 // a delay.
 func (s memoryRetrySource) Release(_ context.Context, releases []outboxstore.Release) (n int, _ error) {
 	for _, release := range releases {
-		n += s.change(release.Lease, func(r *memoryRetry) {
-			r.receipt = ""
+		n += s.updateIfLeased(release.Lease, func(r *memoryRetry) {
+			r.leaseToken = ""
 			if release.Delay > 0 {
 				r.due = time.Now().Add(release.Delay)
 			}

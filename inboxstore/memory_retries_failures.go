@@ -21,21 +21,21 @@ func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err e
 		// An invalid key is reported together with the missing initialization.
 		return 0, errors.Join(inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}.Validate(), err)
 	}
-	m.retries.counting.Lock()
-	defer m.retries.counting.Unlock()
-	return m.retries.fail(ctx, f, optionsOf(ctx))
+	m.retries.countMu.Lock()
+	defer m.retries.countMu.Unlock()
+	return m.retries.countFailure(ctx, f, optionsOf(ctx))
 }
 
-// fail counts a failed delivery, stores its error, and returns the delivery's attempt number. If the message was
+// countFailure counts a failed delivery, stores its error, and returns the delivery's attempt number. If the message was
 // stored by a pause, it also loses the generated ordering key of that backlog, so that its retries do not hold back
-// the others. The caller holds rs.counting.
-func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOptions) (attempts int, err error) {
+// the others. The caller holds rs.countMu.
+func (rs *memoryRetries) countFailure(ctx context.Context, f inbox.Failure, opts callOptions) (attempts int, err error) {
 	key := inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}
 	if err := key.Validate(); err != nil {
 		return 0, err
 	}
 
-	if err := rs.requireCountable(opts); err != nil {
+	if err := rs.refreshIfAlreadyStored(opts); err != nil {
 		return 0, err
 	}
 
@@ -46,10 +46,10 @@ func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOpt
 	row := rs.dedup.rows[id]
 
 	// If the message was erased while its handler ran, the error text may contain the erased data, so the failure is
-	// rejected. mayBeErased exempts a provisional count, which has no error text, and an ID that other messages may
-	// share.
+	// rejected. needsErasureCheck exempts a provisional count, which has no error text, and an ID that other messages
+	// may share.
 	erased := row != nil && row.accepted != nil && row.accepted.erased
-	if erased && mayBeErased(ctx, f.Consumer, f.MessageID, opts) {
+	if erased && needsErasureCheck(ctx, f.Consumer, f.MessageID, opts) {
 		return 0, inbox.ErrInFlight // see sqlFailures.requireUnerased
 	}
 
@@ -67,10 +67,10 @@ func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOpt
 	// attemptNumber limits the count to the one that this delivery got before its handler ran, if it got one.
 	//
 	// The count is taken back within the message's grace period, or if the broker has redelivered the message before
-	// its backoff has passed. Rapid redeliveries would otherwise use up its attempts. excusedFor returns for how long
-	// after the first failure that applies.
+	// its backoff has passed. Rapid redeliveries would otherwise use up its attempts. uncountedPeriod returns for how
+	// long after the first failure that applies.
 	attempts = opts.attemptNumber(known.Attempts)
-	if period := opts.excusedFor(attempts); period > 0 && time.Since(known.FirstFailedAt) < period {
+	if period := opts.uncountedPeriod(attempts); period > 0 && time.Since(known.FirstFailedAt) < period {
 		known.Attempts--
 		attempts--
 	}
@@ -79,21 +79,21 @@ func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOpt
 	known.Topic = f.Topic
 	known.LastFailedAt = time.Now()
 
-	if mayLeaveBacklog(ctx, f, opts) {
-		rs.records.leaveBacklog(id)
+	if mayHaveBacklogKey(ctx, f, opts) {
+		rs.records.clearBacklogKey(id)
 	}
 
 	return attempts, nil
 }
 
-// requireCountable returns an error if a failure must not be counted, because the broker has redelivered a message
+// refreshIfAlreadyStored returns an error if a failure must not be counted, because the broker has redelivered a message
 // that the inbox already stores unchanged. The stored message has its own schedule of retries, and counting the
 // redeliveries too would use up its attempts early. opts.Copy is the delivered message, or nil if no check is needed.
 //
-// requireCountable can also write. If it returns [delivery.ErrAlreadyStored] for a delivery whose handler has failed,
+// If it returns [delivery.ErrAlreadyStored] for a delivery whose handler has failed,
 // it first passes that delivery to enqueue. The stored retry can then take the delivery's metadata and idempotency
 // key, which the producer may have corrected. A provisional count, made before the handler runs, writes nothing.
-func (rs *memoryRetries) requireCountable(opts callOptions) error {
+func (rs *memoryRetries) refreshIfAlreadyStored(opts callOptions) error {
 	if opts.Copy == nil {
 		return nil
 	}
@@ -150,12 +150,12 @@ func (m *Memory) Forget(_ context.Context, consumer, messageID string) error {
 	if err := m.requireInit(); err != nil {
 		return err
 	}
-	m.retries.forget(messageIdentity(consumer, messageID))
+	m.retries.deleteFailureCount(messageIdentity(consumer, messageID))
 	return nil
 }
 
-// forget deletes a message's failure count and last error, so that its next failure counts as the first.
-func (rs *memoryRetries) forget(id identity) {
+// deleteFailureCount deletes a message's failure count and last error, so that its next failure counts as the first.
+func (rs *memoryRetries) deleteFailureCount(id identity) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	delete(rs.records.failures, id)
@@ -163,27 +163,27 @@ func (rs *memoryRetries) forget(id identity) {
 
 // countPostponed counts the failure for Postpone, and returns the message's number of failed deliveries. With
 // opts.Uncounted, the retry must not use up an attempt, so the number is only read. The check for a redelivery and
-// the removal from a paused backlog then still apply, as in fail.
+// the removal from a paused backlog then still apply, as in countFailure.
 func (rs *memoryRetries) countPostponed(
 	ctx context.Context,
 	p inbox.Postponed,
 	opts callOptions,
 ) (attempts int, err error) {
 	if !opts.Uncounted {
-		return rs.fail(ctx, failureOf(p), opts)
+		return rs.countFailure(ctx, failureOf(p), opts)
 	}
 
 	if err := p.Key.Validate(); err != nil {
 		return 0, err
 	}
 
-	if err := rs.requireCountable(opts); err != nil {
+	if err := rs.refreshIfAlreadyStored(opts); err != nil {
 		return 0, err
 	}
 
-	if mayLeaveBacklog(ctx, failureOf(p), opts) {
+	if mayHaveBacklogKey(ctx, failureOf(p), opts) {
 		rs.mu.Lock()
-		rs.records.leaveBacklog(messageIdentityOf(p.Key))
+		rs.records.clearBacklogKey(messageIdentityOf(p.Key))
 		rs.mu.Unlock()
 	}
 
@@ -215,7 +215,7 @@ func (rs *memoryRetries) extendGrace(consumer string, since time.Time) {
 
 // Failing behaves like [Store.Failing].
 func (m *Memory) Failing(_ context.Context, filter DeadFilter) (found []Failing, err error) {
-	if err := errors.Join(filter.prepare(), m.requireInit()); err != nil {
+	if err := errors.Join(filter.setDefaultsAndValidate(), m.requireInit()); err != nil {
 		return nil, err
 	}
 	return m.retries.failing(filter), nil
@@ -229,7 +229,7 @@ func (rs *memoryRetries) failing(filter DeadFilter) (found []Failing) {
 	for id, f := range rs.records.failures {
 		row := rs.dedup.rows[id]
 		processed := row != nil && row.isProcessed()
-		if processed || !filter.fits(f.Consumer, f.Topic, f.LastError, f.LastFailedAt) {
+		if processed || !filter.matches(f.Consumer, f.Topic, f.LastError, f.LastFailedAt) {
 			continue
 		}
 

@@ -33,30 +33,31 @@ type memoryRecords struct {
 type memoryRetry struct {
 	record
 
-	// after is the row number of the last message that had been accepted when this retry was stored. The two queues
-	// number their rows separately, so this field orders the retry among accepted messages with its ordering key.
-	after int64
+	// lastAcceptedSeq is the row number of the last message that had been accepted when this retry was stored. The two
+	// queues number their rows separately, so this field orders the retry among accepted messages with its ordering
+	// key.
+	lastAcceptedSeq int64
 
 	// claims counts how often a subscriber has leased the retry, whether or not the delivery failed.
-	claims  int
-	receipt string // empty unless leased
-	started string // the token of the latest lease whose delivery has started
+	claims       int
+	leaseToken   string // empty unless leased
+	startedToken string // the token of the latest lease whose delivery has started
 
 	// due is when the retry can be claimed, and until is when its lease expires.
-	due, until time.Time
+	due, leaseUntil time.Time
 }
 
 // memoryDead is a dead message.
 type memoryDead struct {
 	record
-	details outboxstore.Envelope // without the message
-	diedAt  time.Time
+	envelopeFields outboxstore.Envelope // without the message
+	diedAt         time.Time
 }
 
 // row returns the dead message as operators see it, with a separate copy of its content.
 func (d *memoryDead) row() DeadRow {
 	// The record holds the message, and details holds the other fields of the envelope.
-	e := d.details
+	e := d.envelopeFields
 	e.Message = d.envelope().Message
 	return DeadRow{
 		Seq:       d.seq,
@@ -106,15 +107,15 @@ func (t *memoryRecords) retryingOrDead(id identity) *record {
 	if retry := t.retrying[id]; retry != nil {
 		known := retry.record
 		known.dueAt = retry.due
-		if retry.receipt != "" {
-			known.state = recordLeased
+		if retry.leaseToken != "" {
+			known.state = storedLeased
 		}
 		return &known
 	}
 
 	if dead := t.dead[id]; dead != nil {
 		known := dead.record
-		known.state = recordDead
+		known.state = storedDead
 		return &known
 	}
 
@@ -141,10 +142,10 @@ func (t *memoryRecords) copiesOfID(consumer, messageID string) (found []identity
 	return found
 }
 
-// leaveBacklog removes a retry's ordering key if the library has generated it for a paused backlog. The messages
+// clearBacklogKey removes a retry's ordering key if the library has generated it for a paused backlog. The messages
 // that arrive during a pause are stored under such a key, so that they later run in their original order. One that
 // fails or is rescheduled would hold back all the others, so it loses the key. The caller holds the lock.
-func (t *memoryRecords) leaveBacklog(id identity) {
+func (t *memoryRecords) clearBacklogKey(id identity) {
 	if r := t.retrying[id]; r != nil && strings.HasPrefix(r.orderingKey, rowformat.BacklogKeyPrefix) {
 		r.orderingKey = ""
 	}
@@ -154,7 +155,7 @@ func (t *memoryRecords) leaveBacklog(id identity) {
 // that operators see. A message that is already dead keeps its row number. The caller holds the lock.
 func (t *memoryRecords) markDead(r *record, e outboxstore.Envelope) {
 	id := messageIdentityOf(r.key)
-	dead := &memoryDead{record: *r, details: e, diedAt: time.Now()}
+	dead := &memoryDead{record: *r, envelopeFields: e, diedAt: time.Now()}
 	if known := t.dead[id]; known != nil {
 		dead.seq = known.seq
 	} else {
@@ -162,8 +163,8 @@ func (t *memoryRecords) markDead(r *record, e outboxstore.Envelope) {
 	}
 
 	dead.message = copyMessage(r.message)
-	dead.details.Message = nil       // the record holds the only copy
-	dead.details.DueAt = time.Time{} // a dead message is never due
+	dead.envelopeFields.Message = nil       // the record holds the only copy
+	dead.envelopeFields.DueAt = time.Time{} // a dead message is never due
 
 	// Invalid makes a retry run only the dead hook, and not the handler. The hook is done now, so a replay must not
 	// inherit that restriction.
@@ -175,8 +176,8 @@ func (t *memoryRecords) markDead(r *record, e outboxstore.Envelope) {
 	delete(t.retrying, id)
 }
 
-// drop deletes a message's retry, dead row and failure count. The caller holds the lock.
-func (t *memoryRecords) drop(id identity) {
+// deleteMessage deletes a message's retry, dead row and failure count. The caller holds the lock.
+func (t *memoryRecords) deleteMessage(id identity) {
 	delete(t.retrying, id)
 	delete(t.dead, id)
 	delete(t.failures, id)

@@ -17,7 +17,7 @@ type sqlOperator struct {
 	retries   *sqlRetries
 	retention *sqlRetention
 	facts     *sqlFacts
-	observers observers
+	observers runningConsumers
 
 	// These need the tables of migration 3 or later. An optional.Feature runs the statements of one SQL file, and
 	// returns errors.ErrUnsupported if their tables are unavailable.
@@ -26,36 +26,35 @@ type sqlOperator struct {
 	routers *activity.Routers // the heartbeats, from which ForgetProcessed learns which consumers run
 
 	// These run the statements of Erase, of ForgetProcessed, and of Resume's extension of grace periods.
-	erasing, forgetting, grace *optional.Feature
+	eraseSQL, forgetSQL, graceSQL *optional.Feature
 
-	throttles *optional.Feature // needs the tables of package router/throttle
+	throttleSQL *optional.Feature // needs the tables of package router/throttle
 }
 
 // operatorStatements holds the statements that differ between dialects; see dialect/statements.go. Each string is a
 // statement's name, or [sqlrun.Skip] if the dialect lacks the statement.
 type operatorStatements struct {
-	listWaiting string // lists a page of retrying messages
-	retryNow    string // makes failed messages due now
-	readEdited  string // reads the original that EditDead has saved
-	lockWait    string // sets the transaction's lock timeout, and returns the previous one
+	listWaiting     string // lists a page of retrying messages
+	retryNow        string // makes failed messages due now
+	readEdited      string // reads the original that EditDead has saved
+	swapLockTimeout string // sets the transaction's lock timeout, and returns the previous one
 
 	// inbox_erase.sql
 	scanStored     string // reads a page of inbox_stored, and flags a tenant's rows
-	payload        string // reads a row's payload, to compare it with an outbox message
+	readPayload    string // reads a row's payload, to compare it with an outbox message
 	insertStripped string // inserts empty rows, which carry the erasure marks of processed messages
 
 	// inbox_forget.sql
-	lockStored string // locks the stored rows that ForgetProcessed will delete
-	writers    string // lists the open transactions that have written inbox rows
+	lockStored  string // locks the stored rows that ForgetProcessed will delete
+	listWriters string // lists the open transactions that have written inbox rows
 
 	// Optional statements that the dialect has.
-	unclaim       bool // ends the lease of a message that is claimed but has not started
-	extendGrace   bool // extends the grace periods of a consumer's failed messages after a pause
-	scanProcessed bool // pages through the inbox rows, to mark a tenant's processed messages as erased
+	hasUnclaim       bool // ends the lease of a message that is claimed but has not started
+	hasExtendGrace   bool // extends the grace periods of a consumer's failed messages after a pause
+	hasScanProcessed bool // pages through the inbox rows, to mark a tenant's processed messages as erased
 
-	// Each error is nil unless the dialect cannot support a command. In order, they are for Find, EditDead,
-	// FailureGroups, ForgetProcessed, and reading the database's clock, which ForgetProcessed needs too.
-	noFind, noEdit, noGroups, noForget, noClock error
+	// Each error is nil unless the dialect cannot support a command. ForgetProcessed also needs the clock.
+	errNoFind, errNoEdit, errNoFailureGroups, errNoForget, errNoClock error
 }
 
 // newSQLOperator chooses the statements once, from those that the dialect has. A custom dialect can lack newer
@@ -71,44 +70,44 @@ func newSQLOperator(
 ) *sqlOperator {
 	work := db.Work()
 	s := &sqlOperator{
-		db:         db,
-		dedup:      dedup,
-		queue:      queue,
-		retries:    retries,
-		retention:  retention,
-		facts:      facts,
-		pauses:     paused,
-		states:     msgstate.NewReader(work, optional.Inbox),
-		routers:    activity.NewRouters(work),
-		erasing:    optional.New(work, "inbox_erase.sql"),
-		forgetting: optional.New(work, "inbox_forget.sql"),
-		grace:      optional.New(work, "failures.sql"),
-		throttles:  optional.New(work, "throttle_operator.sql"),
+		db:          db,
+		dedup:       dedup,
+		queue:       queue,
+		retries:     retries,
+		retention:   retention,
+		facts:       facts,
+		pauses:      paused,
+		states:      msgstate.NewReader(work, optional.Inbox),
+		routers:     activity.NewRouters(work),
+		eraseSQL:    optional.New(work, "inbox_erase.sql"),
+		forgetSQL:   optional.New(work, "inbox_forget.sql"),
+		graceSQL:    optional.New(work, "failures.sql"),
+		throttleSQL: optional.New(work, "throttle_operator.sql"),
 	}
 
 	s.sql = operatorStatements{
-		listWaiting:   db.Choose("list_postponed"),
-		retryNow:      db.Choose("retry_now"),
-		readEdited:    db.Choose("read_as_was"),
-		lockWait:      facts.marks.Choose("lock_wait"),
-		scanStored:    s.erasing.Choose("scan_messages", "scan_stored"),
-		payload:       s.erasing.Choose("payload"),
-		lockStored:    s.forgetting.Choose("lock_stored"),
-		writers:       s.forgetting.Choose("writers"),
-		unclaim:       facts.marks.Has("unclaim"),
-		extendGrace:   db.Has("extend_grace"),
-		scanProcessed: s.erasing.Has("scan_processed"),
+		listWaiting:      db.Choose("list_postponed"),
+		retryNow:         db.Choose("retry_now"),
+		readEdited:       db.Choose("read_as_was"),
+		swapLockTimeout:  facts.marks.Choose("lock_wait"),
+		scanStored:       s.eraseSQL.Choose("scan_messages", "scan_stored"),
+		readPayload:      s.eraseSQL.Choose("payload"),
+		lockStored:       s.forgetSQL.Choose("lock_stored"),
+		listWriters:      s.forgetSQL.Choose("writers"),
+		hasUnclaim:       facts.marks.Has("unclaim"),
+		hasExtendGrace:   db.Has("extend_grace"),
+		hasScanProcessed: s.eraseSQL.Has("scan_processed"),
 
-		noFind:   unsupported(db, db.Has("find_message"), "inboxstore: dialect %s has no find.sql, which Find requires"),
-		noEdit:   unsupported(db, db.Has("edit"), "inboxstore: dialect %s has no edit.sql, which EditDead requires"),
-		noGroups: unsupported(db, db.Has("dead_errors"), "inboxstore: dialect %s has no failures.sql, which FailureGroups requires"),
-		noForget: unsupported(db, db.Has("find_message"), "dialect %s needs find.sql"),
-		noClock:  unsupported(db, retention.sql.db.Has("clock"), "dialect %s needs purge.sql"),
+		errNoFind:          errUnlessSupported(db, db.Has("find_message"), "inboxstore: dialect %s has no find.sql, which Find requires"),
+		errNoEdit:          errUnlessSupported(db, db.Has("edit"), "inboxstore: dialect %s has no edit.sql, which EditDead requires"),
+		errNoFailureGroups: errUnlessSupported(db, db.Has("dead_errors"), "inboxstore: dialect %s has no failures.sql, which FailureGroups requires"),
+		errNoForget:        errUnlessSupported(db, db.Has("find_message"), "dialect %s needs find.sql"),
+		errNoClock:         errUnlessSupported(db, retention.sql.db.Has("clock"), "dialect %s needs purge.sql"),
 	}
 
 	// The rows of insert_stripped exist only to carry the marks of mark_stripped, so a dialect needs both statements.
-	if s.erasing.Has("mark_stripped") {
-		s.sql.insertStripped = s.erasing.Choose("insert_stripped")
+	if s.eraseSQL.Has("mark_stripped") {
+		s.sql.insertStripped = s.eraseSQL.Choose("insert_stripped")
 	}
 
 	return s

@@ -49,7 +49,7 @@ func (s *Store) Cancel(ctx context.Context, consumer, messageID string) (inbox.C
 	if err := errors.Join(r.validate(), s.Validate()); err != nil {
 		return inbox.ChangeResult{}, err
 	}
-	return s.operator.change(ctx, r)
+	return s.operator.cancelOrReschedule(ctx, r)
 }
 
 // Reschedule sets the due time of a consumer's stored message that is pending, scheduled or
@@ -64,13 +64,13 @@ func (s *Store) Reschedule(ctx context.Context, consumer, messageID string, due 
 	if err := errors.Join(r.validate(), s.Validate()); err != nil {
 		return inbox.ChangeResult{}, err
 	}
-	return s.operator.rescheduleCopies(ctx, r)
+	return s.operator.rescheduleWithCopies(ctx, r)
 }
 
-// rescheduleCopies reschedules a message, and then its copies. A copy is a further retrying row for the same
+// rescheduleWithCopies reschedules a message, and then its copies. A copy is a further retrying row for the same
 // message, stored under an ID of the form "ID#DIGEST" because it could not share the message's row.
-func (s *sqlOperator) rescheduleCopies(ctx context.Context, r changeRequest) (inbox.ChangeResult, error) {
-	result, err := s.change(ctx, r)
+func (s *sqlOperator) rescheduleWithCopies(ctx context.Context, r changeRequest) (inbox.ChangeResult, error) {
+	result, err := s.cancelOrReschedule(ctx, r)
 	if err != nil {
 		return result, err
 	}
@@ -89,7 +89,7 @@ func (s *sqlOperator) rescheduleCopies(ctx context.Context, r changeRequest) (in
 	}
 
 	for _, id := range ids { // a copy would otherwise run early
-		if _, err := s.change(ctx, changeRequest{consumer: r.consumer, id: id, due: r.due}); err != nil {
+		if _, err := s.cancelOrReschedule(ctx, changeRequest{consumer: r.consumer, id: id, due: r.due}); err != nil {
 			return result, err
 		}
 	}
@@ -112,8 +112,8 @@ func (r changeRequest) validate() error {
 
 	if r.id == "" {
 		errs = append(errs, errors.New("inboxstore: the message ID is empty; pass the ID of a stored message"))
-	} else if fault := inbox.TextFault(r.id, inbox.MaxID); fault != "" {
-		errs = append(errs, fmt.Errorf("inboxstore: the message ID %s", fault))
+	} else if problem := inbox.TextFault(r.id, inbox.MaxID); problem != "" {
+		errs = append(errs, fmt.Errorf("inboxstore: the message ID %s", problem))
 	}
 
 	switch year := r.due.UTC().Year(); {
@@ -127,13 +127,13 @@ func (r changeRequest) validate() error {
 	return errors.Join(errs...)
 }
 
-// unchanged returns the result for a message that needs no write, or cannot be changed.
-func (r changeRequest) unchanged(state inbox.State) inbox.ChangeResult {
+// unchangedResult returns the result for a message that needs no write, or cannot be changed.
+func (r changeRequest) unchangedResult(state inbox.State) inbox.ChangeResult {
 	return inbox.ChangeResult{InTime: r.cancel && state == inbox.StateCanceled, State: state}
 }
 
-// changed returns the result for a message that was changed while in the given state.
-func (r changeRequest) changed(state inbox.State) inbox.ChangeResult {
+// changedResult returns the result for a message that was changed while in the given state.
+func (r changeRequest) changedResult(state inbox.State) inbox.ChangeResult {
 	if r.cancel {
 		state = inbox.StateCanceled
 	}
@@ -158,15 +158,15 @@ type tooLateError inbox.State
 
 func (e tooLateError) Error() string { return "the message is " + string(e) }
 
-// change implements Cancel and Reschedule for one message ID, in the transaction of ctx or in a new one. It reads the
-// message's rows without locks, and locks and changes them only if their state allows that. If the rows change in
-// between, a step returns errUnstable, and untilStable starts again. A new transaction uses Read Committed, so that
-// the second read under the locks sees such a change.
-func (s *sqlOperator) change(ctx context.Context, r changeRequest) (result inbox.ChangeResult, err error) {
+// cancelOrReschedule implements Cancel and Reschedule for one message ID, in the transaction of ctx or in a new one. It
+// reads the message's rows without locks, and locks and changes them only if their state allows that. If the rows
+// change in between, a step returns errRowsChanged, and retryIfRowsChanged starts again. A new transaction uses Read
+// Committed, so that the second read under the locks sees such a change.
+func (s *sqlOperator) cancelOrReschedule(ctx context.Context, r changeRequest) (result inbox.ChangeResult, err error) {
 	// A lock timeout often means that a handler has started the message, which is a result and not an error. After
-	// one, change sets timeout and calls try once more, only to read the state. That call reports the state if the
-	// message is no longer changeable, and otherwise returns timeout.
-	var timeout error
+	// one, the function sets lockTimeoutErr and calls try once more, only to read the state. That call reports the
+	// state if the message is no longer changeable, and otherwise returns lockTimeoutErr.
+	var lockTimeoutErr error
 	try := func() error {
 		return s.facts.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 			// Require fails if this inbox has no usable table of marks.
@@ -180,11 +180,11 @@ func (s *sqlOperator) change(ctx context.Context, r changeRequest) (result inbox
 			}
 
 			state := c.state()
-			result = r.unchanged(state)
+			result = r.unchangedResult(state)
 
 			// A claimed message can still be changed until its delivery starts. Treat it as pending for now;
 			// the statement unclaim then finds out whether it has started.
-			if state == inbox.StateRunning && timeout == nil && s.sql.unclaim {
+			if state == inbox.StateRunning && lockTimeoutErr == nil && s.sql.hasUnclaim {
 				state = c.stateIfUnclaimed(func(fact) bool { return true })
 			}
 
@@ -195,25 +195,25 @@ func (s *sqlOperator) change(ctx context.Context, r changeRequest) (result inbox
 			if !isChangeable(state) || storedBeforeRename {
 				return nil
 			}
-			if timeout != nil {
-				return timeout
+			if lockTimeoutErr != nil {
+				return lockTimeoutErr
 			}
 
-			result = r.changed(state)
+			result = r.changedResult(state)
 			return s.withLockWait(ctx, tx, s.dedup.lockWait, func() error { return s.applyChange(ctx, tx, r, c) })
 		}, uow.At(sql.LevelReadCommitted))
 	}
 
-	err = untilStable(try)
+	err = retryIfRowsChanged(try)
 	if s.db.Work().Class(err) == dialect.LockTimeout {
 		// A handler may have claimed and locked the row, so read the state again. This try writes nothing.
-		timeout = err
+		lockTimeoutErr = err
 		err = try()
 	}
 
 	var late tooLateError
 	if errors.As(err, &late) {
-		return r.unchanged(inbox.State(late)), nil
+		return r.unchangedResult(inbox.State(late)), nil
 	}
 
 	if err != nil {
@@ -237,10 +237,10 @@ func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeR
 
 	due := timeutil.DueMicros(r.due)
 	now := c.now.UnixMicro()
-	for _, row := range c.queued() {
+	for _, row := range c.queuedRows() {
 		// Only a pending row has a due time that matters. lockQueued has made the claimed rows pending where it
 		// could.
-		if row.state != recordPending {
+		if row.state != storedPending {
 			continue
 		}
 		if _, err := tx.Exec(ctx, "reschedule", row.Seq, max(due, now)); err != nil {
@@ -251,7 +251,7 @@ func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeR
 	// The messages that a pause has stored share a generated ordering key. A message that is put off loses that
 	// key, or it would hold back all the others.
 	if due > now {
-		return s.retries.failures.leaveBacklog(ctx, r.consumer, r.id)
+		return s.retries.failures.clearBacklogKey(ctx, r.consumer, r.id)
 	}
 
 	return nil
@@ -280,11 +280,11 @@ func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *mess
 			return err
 		}
 		if rows.rowsOfConsumer(c.consumer, c.id, nil).failure != nil {
-			return errUnstable
+			return errRowsChanged
 		}
 	}
 
-	row := c.current()
+	row := c.currentRow()
 	if c.inboxRow == nil {
 		// A message in the retry queue has no inbox row, so its broker may be delivering it again. Inserting the
 		// inbox rows detects such a delivery, and makes later ones duplicates.
@@ -302,10 +302,10 @@ func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *mess
 // It also cancels an accepted duplicate, which would otherwise run instead of the message.
 func (s *sqlOperator) reserveKey(ctx context.Context, id string, key inbox.Key) error {
 	// If an inbox row already has the ID or the idempotency key, state and firstID describe that row.
-	state, firstID, err := s.dedup.begin(ctx, key)
+	state, firstID, err := s.dedup.insertInboxRow(ctx, key)
 
 	// A running handler either locks the inbox row or has leased it.
-	if s.db.Work().Class(err) == dialect.LockTimeout || state == stateLeased {
+	if s.db.Work().Class(err) == dialect.LockTimeout || state == inboxLeased {
 		return tooLateError(inbox.StateRunning)
 	}
 	if err != nil {
@@ -313,14 +313,14 @@ func (s *sqlOperator) reserveKey(ctx context.Context, id string, key inbox.Key) 
 	}
 
 	switch {
-	case state == stateFresh:
+	case state == inboxInserted:
 		return nil
 
 	// The conflicting row belongs to another message, which is canceled too. If that row has the ID of key, nothing
 	// remains to reserve. Otherwise it has only the idempotency key, and the ID still needs a row.
 	case firstID != "" && firstID != id:
 		cancel := changeRequest{consumer: key.Consumer, id: firstID, cancel: true}
-		if err := requireInTime(s.change(ctx, cancel)); err != nil {
+		if err := requireInTime(s.cancelOrReschedule(ctx, cancel)); err != nil {
 			return err
 		}
 		if firstID == key.MessageID {
@@ -330,14 +330,14 @@ func (s *sqlOperator) reserveKey(ctx context.Context, id string, key inbox.Key) 
 		key.IdempotencyKey = "" // the duplicate's inbox row has the key
 		return s.reserveKey(ctx, id, key)
 
-	case state == stateProcessed:
+	case state == inboxProcessed:
 		return tooLateError(inbox.StateHandled)
 
-	case state == stateAccepted:
+	case state == inboxAccepted:
 		return tooLateError(inbox.StateAccepted)
 
 	default: // the conflicting row has disappeared
-		return errUnstable
+		return errRowsChanged
 	}
 }
 
@@ -358,21 +358,21 @@ func requireInTime(result inbox.ChangeResult, err error) error {
 func (s *sqlOperator) markCanceled(ctx context.Context, tx optional.Tx, c *messageRows, seq int64) error {
 	// from is the state in which the statement record expects the inbox row. A row that the caller has just inserted
 	// is already processed, and gets only its time.
-	from := stateProcessed
+	from := inboxProcessed
 	if c.inboxRow != nil {
 		from = c.inboxRow.state
 	}
 
 	// The inbox row of a canceled message says that it is processed, so that redeliveries are skipped.
-	updated, err := tx.Exec(ctx, "record", c.consumer, c.id, from, c.recordTime().UnixMicro())
+	updated, err := tx.Exec(ctx, "record", c.consumer, c.id, from, c.inboxRowTime().UnixMicro())
 	if err != nil {
 		return err
 	}
 	if updated == 0 && c.inboxRow != nil {
-		return errUnstable
+		return errRowsChanged
 	}
 
-	if err := s.deleteOthers(ctx, c, seq); err != nil {
+	if err := s.deleteOtherQueuedRows(ctx, c, seq); err != nil {
 		return err
 	}
 
@@ -386,9 +386,9 @@ func (s *sqlOperator) markCanceled(ctx context.Context, tx optional.Tx, c *messa
 	return err
 }
 
-// deleteOthers deletes the queued rows of c, except row seq.
-func (s *sqlOperator) deleteOthers(ctx context.Context, c *messageRows, seq int64) (err error) {
-	rows := c.queued()
+// deleteOtherQueuedRows deletes the queued rows of c, except row seq.
+func (s *sqlOperator) deleteOtherQueuedRows(ctx context.Context, c *messageRows, seq int64) (err error) {
+	rows := c.queuedRows()
 	for _, other := range rows {
 		if other.Seq == seq {
 			continue

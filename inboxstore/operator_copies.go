@@ -24,13 +24,13 @@ type messageRows struct {
 	now               time.Time   // the store's clock when the rows were read
 	inboxRow, failure *fact       // the inbox row and the failure count, or nil
 	stored            []*fact     // the rows of both queues, and the originals of edits
-	all               facts       // the message's rows for all consumers
+	allConsumers      facts       // the message's rows for all consumers
 	renames           renameTimes // for recognizing the rows of a consumer's former name
 }
 
 // rowsOfConsumer selects the rows of one consumer. renames may be nil.
 func (rows facts) rowsOfConsumer(consumer, id string, renames renameTimes) *messageRows {
-	c := &messageRows{consumer: consumer, id: id, all: rows, renames: renames}
+	c := &messageRows{consumer: consumer, id: id, allConsumers: rows, renames: renames}
 	for i := range rows {
 		f := &rows[i]
 		c.now = f.Now
@@ -52,18 +52,18 @@ func (rows facts) rowsOfConsumer(consumer, id string, renames renameTimes) *mess
 	return c
 }
 
-// queued returns the stored rows without the originals of edits. They can be in any state. Each is in the retry queue
-// or in the main queue, which has the consumer's name and holds its accepted and dead messages.
-func (c *messageRows) queued() []*fact {
+// queuedRows returns the stored rows without the originals of edits. They can be in any state. Each is in the retry
+// queue or in the main queue, which has the consumer's name and holds its accepted and dead messages.
+func (c *messageRows) queuedRows() []*fact {
 	return slices.DeleteFunc(slices.Clone(c.stored), func(f *fact) bool { return f.isOriginal })
 }
 
-// current returns the queued row that represents the message, or nil. The other row, if there is
+// currentRow returns the queued row that represents the message, or nil. The other row, if there is
 // one, is redundant or left over from an earlier delivery.
-func (c *messageRows) current() (row *fact) {
-	for _, f := range c.queued() {
+func (c *messageRows) currentRow() (row *fact) {
+	for _, f := range c.queuedRows() {
 		inRetryQueue := rowformat.IsRetryQueue(f.queue)
-		unfinished := f.state == recordPending || f.state == recordLeased
+		unfinished := f.state == storedPending || f.state == storedLeased
 
 		// An unfinished accepted message takes precedence over a retry, and a retry over a dead or processed row.
 		if !inRetryQueue && unfinished {
@@ -80,12 +80,12 @@ func (c *messageRows) current() (row *fact) {
 // state returns the state of the message, or "" if the consumer has no record of it.
 func (c *messageRows) state() inbox.State {
 	has := func(consumer string, state inbox.State) bool {
-		return slices.ContainsFunc(c.all.findings(consumer), func(f inbox.Finding) bool { return f.State == state })
+		return slices.ContainsFunc(c.allConsumers.findings(consumer), func(f inbox.Finding) bool { return f.State == state })
 	}
 
 	// A message that the consumer processed under its former name counts as processed.
-	for _, f := range c.all {
-		if f.table == tableInbox && c.renames.isFormer(c.consumer, f) && has(f.Consumer, inbox.StateHandled) {
+	for _, f := range c.allConsumers {
+		if f.table == tableInbox && c.renames.isRowOfFormerName(c.consumer, f) && has(f.Consumer, inbox.StateHandled) {
 			return inbox.StateHandled
 		}
 	}
@@ -166,18 +166,18 @@ func (c *messageRows) ownKeys(row *fact) []inbox.Key {
 // If several names qualify, it returns the earliest time. If none does, it returns the zero time.
 func (c *messageRows) renamedAt() (at time.Time) {
 	for successor, renamed := range c.renames {
-		former := func(f fact) bool { return f.Consumer == c.consumer && c.renames.isFormer(successor, f) }
-		if slices.ContainsFunc(c.all, former) && (at.IsZero() || renamed.Before(at)) {
+		former := func(f fact) bool { return f.Consumer == c.consumer && c.renames.isRowOfFormerName(successor, f) }
+		if slices.ContainsFunc(c.allConsumers, former) && (at.IsZero() || renamed.Before(at)) {
 			at = renamed
 		}
 	}
 	return at
 }
 
-// recordTime returns the time for the inbox row of a canceled message, which is usually now. If c.consumer is a
+// inboxRowTime returns the time for the inbox row of a canceled message, which is usually now. If c.consumer is a
 // former name, the consumer with the new name honors only the inbox rows that precede the rename. The row is then
 // dated just before the rename, so that this consumer skips the message too.
-func (c *messageRows) recordTime() time.Time {
+func (c *messageRows) inboxRowTime() time.Time {
 	if renamed := c.renamedAt(); !renamed.IsZero() {
 		return renamed.Add(-time.Microsecond)
 	}
@@ -187,10 +187,10 @@ func (c *messageRows) recordTime() time.Time {
 // renameTimes holds the time at which each renamed consumer first used its name.
 type renameTimes map[string]time.Time
 
-// isFormer reports whether consumer wrote the row f under its former name. The database does not
+// isRowOfFormerName reports whether consumer wrote the row f under its former name. The database does not
 // record that name, but it differs from the current name only by a service prefix. Rows written
 // after the rename belong to another service.
-func (r renameTimes) isFormer(consumer string, f fact) bool {
+func (r renameTimes) isRowOfFormerName(consumer string, f fact) bool {
 	renamed, ok := r[consumer]
 	if !ok || !f.at.Before(renamed) || rowformat.IsDeadHookConsumer(f.Consumer) {
 		return false

@@ -54,14 +54,14 @@ type DeadFilter struct {
 // transaction.
 const MaxPage = outboxstore.MaxPage
 
-// prepare sets the default limit, and returns all validation errors joined in one.
-func (f *DeadFilter) prepare() error {
+// setDefaultsAndValidate sets the default limit, and returns all validation errors joined in one.
+func (f *DeadFilter) setDefaultsAndValidate() error {
 	if f.Limit == 0 {
 		f.Limit = 100
 	}
 
 	var errs []error
-	fault := func(format string, args ...any) {
+	addError := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("inboxstore: DeadFilter."+format, args...))
 	}
 
@@ -72,16 +72,16 @@ func (f *DeadFilter) prepare() error {
 		{field: "Group", value: f.Group},
 	}
 	for _, text := range texts {
-		if found := inbox.TextFault(text.value, MaxErrorLength); found != "" {
-			fault("%s %s", text.field, found)
+		if problem := inbox.TextFault(text.value, MaxErrorLength); problem != "" {
+			addError("%s %s", text.field, problem)
 		}
 	}
 
 	if f.Age < 0 {
-		fault("Age is %s; use at least 0", f.Age)
+		addError("Age is %s; use at least 0", f.Age)
 	}
 	if f.Limit < 1 || f.Limit > MaxPage {
-		fault("Limit is %d; use 1 to %d", f.Limit, MaxPage)
+		addError("Limit is %d; use 1 to %d", f.Limit, MaxPage)
 	}
 
 	return errors.Join(errs...)
@@ -123,9 +123,9 @@ func (s *Store) ListDead(ctx context.Context, filter DeadFilter) ([]DeadRow, err
 		return s.operator.listDead(ctx, f, withoutPayload)
 	}
 
-	// SQL cannot evaluate the pattern in filter.Group, so inGroup matches the listed rows' errors against it. It
+	// SQL cannot evaluate the pattern in filter.Group, so listInGroup matches the listed rows' errors against it. It
 	// also validates the filter.
-	rows, err := inGroup(ctx, filter, list, func(row DeadRow) (int64, string) { return row.Seq, row.LastError })
+	rows, err := listInGroup(ctx, filter, list, func(row DeadRow) (int64, string) { return row.Seq, row.LastError })
 	return rows, wrap("list dead messages", err)
 }
 
@@ -148,7 +148,7 @@ func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
 }
 
 // listDead returns one page of dead messages, with their payloads if payload is set. The caller must have set the
-// filter's limit, usually with prepare. The filter's Group is not applied here; see inGroup.
+// filter's limit, usually with setDefaultsAndValidate. The filter's Group is not applied here; see listInGroup.
 func (s *sqlOperator) listDead(ctx context.Context, f DeadFilter, payload bool) (found []DeadRow, err error) {
 	args := []any{f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
 	return sqlrun.OwnAll(ctx, s.db, "list_dead", args, scanDead, uow.ReadOnly())
@@ -198,7 +198,7 @@ func (s *Store) ReplayDead(ctx context.Context, seqs ...int64) (Changed, error) 
 // replayDead replays the rows, and then wakes their consumers' subscribers in all processes, also after a partial
 // failure.
 func (s *sqlOperator) replayDead(ctx context.Context, seqs ...int64) (Changed, error) {
-	changed, consumers, err := s.operateDead(ctx, seqs, s.retries.transitions.replay)
+	changed, consumers, err := s.changeInPages(ctx, seqs, s.retries.transitions.replay)
 	s.queue.wakeEverywhere(ctx, consumers...)
 	return changed, err
 }
@@ -263,7 +263,7 @@ func replayPage(
 		}
 	}
 
-	changed, err := onPage(ctx, filter, withoutReused, deadNumber, replay)
+	changed, err := changeMatchingPage(ctx, filter, withoutReused, deadSeq, replay)
 	if atEnd {
 		changed.Skipped = skipped
 	}
@@ -283,7 +283,7 @@ func (s *Store) DiscardDead(ctx context.Context, seqs ...int64) (Changed, error)
 // discardDead deletes those of the rows that are still dead. It wakes no subscriber, because dead messages block no
 // others.
 func (s *sqlOperator) discardDead(ctx context.Context, seqs ...int64) (Changed, error) {
-	changed, _, err := s.operateDead(ctx, seqs, func(ctx context.Context, page []int64) ([]string, error) {
+	changed, _, err := s.changeInPages(ctx, seqs, func(ctx context.Context, page []int64) ([]string, error) {
 		return queryConsumers(ctx, s.db, "discard_dead", seqList(page...))
 	})
 	return changed, err
@@ -292,27 +292,25 @@ func (s *sqlOperator) discardDead(ctx context.Context, seqs ...int64) (Changed, 
 // DiscardAllDead deletes one page of the dead messages that match filter, including rows with a
 // "reused-" ID. See [Store.ReplayAllDead] for paging.
 func (s *Store) DiscardAllDead(ctx context.Context, filter DeadFilter) (Changed, error) {
-	return onPage(ctx, filter, s.ListDead, deadNumber, s.DiscardDead)
+	return changeMatchingPage(ctx, filter, s.ListDead, deadSeq, s.DiscardDead)
 }
 
-// deadOperation changes the rows with the given numbers. It returns the consumer of each row that
+// pageOperation changes the rows with the given numbers. It returns the consumer of each row that
 // it changed.
-type deadOperation func(ctx context.Context, seqs []int64) (consumers []string, err error)
+type pageOperation func(ctx context.Context, seqs []int64) (consumers []string, err error)
 
-// operateDead runs an operation on the given rows, in transactions of at most MaxPage rows. It
+// changeInPages runs an operation on the given rows, in transactions of at most MaxPage rows. It
 // returns the consumers whose rows were changed.
-//
-// RetryNow also uses it, for retrying rows.
-func (s *sqlOperator) operateDead(
+func (s *sqlOperator) changeInPages(
 	ctx context.Context,
 	seqs []int64,
-	operation deadOperation,
+	operation pageOperation,
 ) (total Changed, consumers []string, err error) {
 	seqs = slices.Compact(slices.Sorted(slices.Values(seqs)))
 	total.Asked = len(seqs)
 
 	for page := range slices.Chunk(seqs, MaxPage) {
-		changed, err := s.operatePage(ctx, page, operation)
+		changed, err := s.changePage(ctx, page, operation)
 		total.Changed += len(changed)
 		consumers = append(consumers, changed...)
 		if err != nil {
@@ -324,15 +322,15 @@ func (s *sqlOperator) operateDead(
 	return total, slices.Compact(consumers), nil
 }
 
-// operatePage runs an operation in one separate transaction, and returns the consumer of each changed row.
+// changePage runs an operation in one separate transaction, and returns the consumer of each changed row.
 //
-// One locked row makes the whole transaction time out and roll back. operatePage then divides the page and repeats
+// One locked row makes the whole transaction time out and roll back. changePage then divides the page and repeats
 // the operation for each part, so that the other rows are still changed. A single row that times out is skipped
 // without an error.
-func (s *sqlOperator) operatePage(
+func (s *sqlOperator) changePage(
 	ctx context.Context,
 	page []int64,
-	operation deadOperation,
+	operation pageOperation,
 ) (changed []string, err error) {
 	err = s.db.Own(ctx, func(ctx context.Context) (err error) {
 		changed, err = operation(ctx, page)
@@ -350,7 +348,7 @@ func (s *sqlOperator) operatePage(
 
 	changed = nil // the rollback has undone these changes
 	for _, part := range dividePage(page) {
-		more, err := s.operatePage(ctx, part, operation)
+		more, err := s.changePage(ctx, part, operation)
 		if err != nil {
 			return changed, err
 		}
@@ -369,18 +367,18 @@ func dividePage(page []int64) [][]int64 {
 	return slices.Collect(slices.Chunk(page, partSize))
 }
 
-// onPage applies an operation to one page of the messages that match filter. number returns a row's number.
+// changeMatchingPage applies an operation to one page of the messages that match filter.
 //
 // Rows that the operation cannot change stay in the list. If they filled a page, a caller that loops would get that
-// page every time. onPage therefore moves on to the next page until a row changes or the list ends.
-func onPage[Row any](
+// page every time. changeMatchingPage therefore moves on to the next page until a row changes or the list ends.
+func changeMatchingPage[Row any](
 	ctx context.Context,
 	filter DeadFilter,
 	list func(context.Context, DeadFilter) ([]Row, error),
-	number func(Row) int64,
+	seqOf func(Row) int64,
 	operation func(context.Context, ...int64) (Changed, error),
 ) (Changed, error) {
-	if err := filter.prepare(); err != nil {
+	if err := filter.setDefaultsAndValidate(); err != nil {
 		return Changed{}, err
 	}
 
@@ -392,7 +390,7 @@ func onPage[Row any](
 
 		seqs := make([]int64, len(rows))
 		for i, row := range rows {
-			seqs[i] = number(row)
+			seqs[i] = seqOf(row)
 		}
 
 		changed, err := operation(ctx, seqs...)
@@ -407,5 +405,5 @@ func onPage[Row any](
 	}
 }
 
-func deadNumber(row DeadRow) int64       { return row.Seq }
-func waitingNumber(row WaitingRow) int64 { return row.Seq }
+func deadSeq(row DeadRow) int64       { return row.Seq }
+func waitingSeq(row WaitingRow) int64 { return row.Seq }

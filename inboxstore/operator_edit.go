@@ -32,15 +32,15 @@ func (s *Store) EditDead(ctx context.Context, seq int64, m Edit) (Changed, error
 // editDead edits and replays a dead message in one separate transaction, and then wakes its consumer's subscribers in
 // all processes. A message that cannot be replayed, or that stays locked, is not an error and is not changed.
 func (s *sqlOperator) editDead(ctx context.Context, seq int64, m Edit) (Changed, error) {
-	if s.sql.noEdit != nil {
-		return Changed{}, s.sql.noEdit
+	if s.sql.errNoEdit != nil {
+		return Changed{}, s.sql.errNoEdit
 	}
 
 	changed := Changed{Asked: 1}
 	var consumers []string
 
-	err := writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
-		if err := s.edit(ctx, seq, m, text); err != nil {
+	err := writeSeparately(ctx, s.db, func(ctx context.Context, escape escapeFunc) (err error) {
+		if err := s.edit(ctx, seq, m, escape); err != nil {
 			return err
 		}
 
@@ -95,9 +95,8 @@ func validateEdit(ctx context.Context, read func(context.Context, int64) (DeadRo
 var errNotReplayable = errors.New("the message is no longer dead, or another message has its ID or idempotency key")
 
 // edit saves a copy of a dead message and then changes the message, in the transaction of ctx. It first locks the
-// row with hold_dead, so that no replay or discard can come between. text adapts a string to the database's
-// encoding.
-func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, text func(string) string) error {
+// row with hold_dead, so that no replay or discard can come between.
+func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, escape escapeFunc) error {
 	locked, err := s.db.Exec(ctx, "hold_dead", seq)
 	if err != nil {
 		return err
@@ -106,7 +105,7 @@ func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, text func(str
 		return errNotReplayable
 	}
 
-	r, err := s.deadRecord(ctx, seq)
+	r, err := s.readDeadRecord(ctx, seq)
 	if err != nil {
 		return err
 	}
@@ -124,12 +123,12 @@ func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, text func(str
 			return s.db.Exec(ctx, statement, args...)
 		},
 	}
-	return statements.Apply(seq, m, text)
+	return statements.Apply(seq, m, escape)
 }
 
-// deadRecord loads the ID and metadata of a dead message. It reuses the SQL statement that lists
+// readDeadRecord loads the ID and metadata of a dead message. It reuses the SQL statement that lists
 // dead messages, because every dialect has it.
-func (s *sqlOperator) deadRecord(ctx context.Context, seq int64) (*record, error) {
+func (s *sqlOperator) readDeadRecord(ctx context.Context, seq int64) (*record, error) {
 	var r record
 	var metadata string
 	skip := new(any)

@@ -32,8 +32,8 @@ import (
 // inbox hides the package.
 type Erasure = inbox.Erasure
 
-// erasePage is the number of rows that one statement of an erasure's scan reads.
-const erasePage = 600
+// erasePageSize is the number of rows that one statement of an erasure's scan reads.
+const erasePageSize = 600
 
 // Erase removes the payload, metadata, content type, source, ordering key and error texts of the
 // selected messages, in every state. That includes the originals of edited messages. IDs, tenants
@@ -90,27 +90,27 @@ func (s *Store) erase(
 	if err := errors.Join(e.Validate(), s.Validate()); err != nil {
 		return inbox.EraseResult{}, nil, err
 	}
-	run := &eraser{
-		op:           s.operator,
+	r := &eraser{
+		operator:     s.operator,
 		erasure:      e,
 		sources:      sources,
 		caller:       prepareCaller(ctx, s.work, e),
-		seen:         map[messageRef]bool{},
+		visited:      map[messageRef]bool{},
 		unattributed: map[messageRef]bool{},
 	}
-	result, err := run.result(run.eraseAll(ctx))
-	result.Unattributed = len(run.unattributed)
-	return result, run.unverified, err
+	result, err := r.result(r.eraseAll(ctx))
+	result.Unattributed = len(r.unattributed)
+	return result, r.unverified, err
 }
 
 // eraser is the state of one call of Store.Erase.
 type eraser struct {
 	eraseProgress
-	op      *sqlOperator
-	erasure inbox.Erasure
-	caller  eraseCaller
-	seen    map[messageRef]bool // the messages already visited, because several scans can find the same one
-	blocked []lockedMessage     // the messages that stayed locked, for a second attempt in eraseAll
+	operator     *sqlOperator
+	erasure      inbox.Erasure
+	caller       eraseCaller
+	visited      map[messageRef]bool // the messages already visited, because several scans can find the same one
+	stayedLocked []lockedMessage     // the messages that stayed locked, for a second attempt in eraseAll
 
 	// unattributed holds the unfinished or dead messages whose tenant is unknown. They are not erased, although
 	// they may be the tenant's.
@@ -132,26 +132,26 @@ type lockedMessage struct {
 func (r *eraser) eraseAll(ctx context.Context) error {
 	// Apart removes the caller's transaction from ctx, unless a second transaction would have to wait for it, as on
 	// SQLite.
-	apart := optional.Apart(ctx, r.op.db.Work())
+	apart := optional.Apart(ctx, r.operator.db.Work())
 	if err := r.eraseOthers(apart); err != nil {
 		return err
 	}
 
 	// The caller's own transaction may hold the locks that the separate transactions have waited for. The blocked
-	// messages therefore get a second attempt in it. r.locked restarts at zero, because tally counts each message
-	// that is still locked once more.
-	callerHasOtherTx := optional.InTransaction(ctx, r.op.db.Work()) && !optional.InTransaction(apart, r.op.db.Work())
+	// messages therefore get a second attempt in it. r.lockedCount restarts at zero, because countResult counts each
+	// message that is still locked once more.
+	callerHasOtherTx := optional.InTransaction(ctx, r.operator.db.Work()) && !optional.InTransaction(apart, r.operator.db.Work())
 	if callerHasOtherTx {
-		r.locked = 0
-		for _, m := range r.blocked {
-			if err := r.tally(r.eraseAsCaller(m, r.op.dedup.lockWait)); err != nil {
+		r.lockedCount = 0
+		for _, m := range r.stayedLocked {
+			if err := r.countResult(r.eraseInCallersTx(m, r.operator.dedup.lockWait)); err != nil {
 				return err
 			}
 		}
 	}
 
-	for _, m := range r.caller.own {
-		if err := r.eraseOwn(ctx, m); err != nil {
+	for _, m := range r.caller.messages {
+		if err := r.eraseCallersMessage(ctx, m); err != nil {
 			return err
 		}
 	}
@@ -163,7 +163,7 @@ func (r *eraser) eraseAll(ctx context.Context) error {
 // the tenant's processed messages as erased, and deletes the tenant's rate limits. It fails first if the table of
 // marks is unavailable.
 func (r *eraser) eraseOthers(ctx context.Context) error {
-	if err := r.op.facts.marks.Require(ctx); err != nil {
+	if err := r.operator.facts.marks.Require(ctx); err != nil {
 		return err
 	}
 
@@ -173,7 +173,7 @@ func (r *eraser) eraseOthers(ctx context.Context) error {
 
 	// No index starts with the tenant, so three tables are scanned: the stored messages, the failure counts and the
 	// history of attempts. A message that only its broker retries appears only in the last two.
-	for _, statement := range []string{r.op.sql.scanStored, "scan_failures", "scan_attempts"} {
+	for _, statement := range []string{r.operator.sql.scanStored, "scan_failures", "scan_attempts"} {
 		if err := r.eraseScanned(ctx, statement); err != nil {
 			return err
 		}
@@ -185,7 +185,7 @@ func (r *eraser) eraseOthers(ctx context.Context) error {
 		return nil
 	}
 
-	if r.op.sql.scanProcessed {
+	if r.operator.sql.hasScanProcessed {
 		if err := r.markProcessed(ctx); err != nil {
 			return err
 		}
@@ -202,15 +202,15 @@ type eraseTx struct {
 
 // inEraseTx runs fn in the transaction of ctx, or in a new one.
 func (s *sqlOperator) inEraseTx(ctx context.Context, fn func(context.Context, eraseTx) error, opts ...uow.Option) error {
-	return s.erasing.Do(ctx, func(ctx context.Context, erase optional.Tx) error {
+	return s.eraseSQL.Do(ctx, func(ctx context.Context, erase optional.Tx) error {
 		return s.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
 			return fn(ctx, eraseTx{erase: erase, cancel: cancel, sql: &s.sql})
 		})
 	}, opts...)
 }
 
-// attempts returns the number of recorded attempts of a message ID, by consumer and tenant.
-func (tx eraseTx) attempts(ctx context.Context, id string) (map[string]map[string]int, error) {
+// countAttempts returns the number of recorded attempts of a message ID, by consumer and tenant.
+func (tx eraseTx) countAttempts(ctx context.Context, id string) (map[string]map[string]int, error) {
 	counts := map[string]map[string]int{}
 	return counts, tx.erase.Each(ctx, "count_attempts", []any{id}, func(scan sqlrun.Scan) error {
 		var consumer, tenant string
@@ -233,21 +233,21 @@ func (r *eraser) eraseByID(ctx context.Context) error {
 
 	var consumers []string
 	id := r.erasure.MessageID
-	err := r.op.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
-		// The consumer is empty because only c.all is used, which has the rows of all consumers. eraseFound skips
-		// repeated consumers, and those that the erasure does not select.
-		c, err := r.op.facts.readMessageRows(ctx, tx.cancel, "", id)
+	err := r.operator.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
+		// The consumer is empty because only c.allConsumers is used, which has the rows of all consumers.
+		// eraseCandidate skips repeated consumers, and those that the erasure does not select.
+		c, err := r.operator.facts.readMessageRows(ctx, tx.cancel, "", id)
 		if err != nil {
 			return err
 		}
 
-		attempts, err := tx.attempts(ctx, id)
+		attempts, err := tx.countAttempts(ctx, id)
 		if err != nil {
 			return err
 		}
 
 		consumers = slices.Sorted(maps.Keys(attempts))
-		for _, f := range c.all {
+		for _, f := range c.allConsumers {
 			consumers = append(consumers, f.Consumer)
 		}
 		return nil
@@ -257,7 +257,7 @@ func (r *eraser) eraseByID(ctx context.Context) error {
 	}
 
 	for _, consumer := range consumers {
-		if err := r.eraseFound(ctx, messageRef{consumer: consumer, id: id}); err != nil {
+		if err := r.eraseCandidate(ctx, messageRef{consumer: consumer, id: id}); err != nil {
 			return err
 		}
 	}
@@ -272,8 +272,8 @@ func (r *eraser) eraseByID(ctx context.Context) error {
 // eraseReused erases the "reused-" rows that hold other payloads with the message's ID.
 func (r *eraser) eraseReused(ctx context.Context) error {
 	var found []messageRef
-	err := r.op.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) (err error) {
-		found, err = r.op.facts.reusedOf(ctx, r.erasure.Consumer, r.erasure.MessageID, math.MaxInt32)
+	err := r.operator.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) (err error) {
+		found, err = r.operator.facts.findReused(ctx, r.erasure.Consumer, r.erasure.MessageID, math.MaxInt32)
 		return err
 	}, uow.ReadOnly())
 	if err != nil {
@@ -286,7 +286,7 @@ func (r *eraser) eraseReused(ctx context.Context) error {
 // eraseEach erases messages in order, and stops at the first error.
 func (r *eraser) eraseEach(ctx context.Context, messages []messageRef) error {
 	for _, m := range messages {
-		if err := r.eraseFound(ctx, m); err != nil {
+		if err := r.eraseCandidate(ctx, m); err != nil {
 			return err
 		}
 	}
@@ -296,14 +296,14 @@ func (r *eraser) eraseEach(ctx context.Context, messages []messageRef) error {
 // eraseCopies erases the rows that hold the message under an ID of the form "ID#DIGEST", in the queues of all
 // consumers. A delivery gets such a row if sharing the row of its ID could lose a message.
 func (r *eraser) eraseCopies(ctx context.Context) error {
-	if r.op.facts.findCopies == sqlrun.Skip { // a custom dialect can lack the statement
+	if r.operator.facts.findCopies == sqlrun.Skip { // a custom dialect can lack the statement
 		return nil
 	}
 
 	var found []messageRef
-	err := r.op.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) error {
+	err := r.operator.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) error {
 		found = nil // the transaction may be retried
-		queues, err := queryConsumers(ctx, r.op.db, "consumers")
+		queues, err := queryConsumers(ctx, r.operator.db, "consumers")
 		if err != nil {
 			return err
 		}
@@ -317,7 +317,7 @@ func (r *eraser) eraseCopies(ctx context.Context) error {
 		slices.Sort(queues)
 
 		for _, consumer := range slices.Compact(queues) {
-			ids, err := r.op.facts.copyIDs(ctx, consumer, r.erasure.MessageID)
+			ids, err := r.operator.facts.copyIDs(ctx, consumer, r.erasure.MessageID)
 			if err != nil {
 				return err
 			}
@@ -350,7 +350,7 @@ func (r *eraser) eraseScanned(ctx context.Context, statement string) error {
 		// the row's content shows which it is, so both names are tried.
 		owner, _ := rowformat.OriginalOwner(row.consumer)
 		for _, consumer := range []string{owner, row.consumer} {
-			if err := r.eraseFound(ctx, messageRef{consumer: rowformat.Consumer(consumer), id: row.id}); err != nil {
+			if err := r.eraseCandidate(ctx, messageRef{consumer: rowformat.Consumer(consumer), id: row.id}); err != nil {
 				return err
 			}
 		}
@@ -373,12 +373,12 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []message
 	last := scanned{seq: -math.MaxInt64} // MinInt64 overflows if a driver writes it into $2::bigint
 	for {
 		// inbox_stored is paged by row number, and the other tables by consumer and message ID.
-		args := []any{r.erasure.Tenant, last.consumer, last.id, erasePage}
+		args := []any{r.erasure.Tenant, last.consumer, last.id, erasePageSize}
 		if statement == "scan_messages" || statement == "scan_stored" {
-			args = []any{r.erasure.Tenant, last.seq, erasePage}
+			args = []any{r.erasure.Tenant, last.seq, erasePageSize}
 		}
 
-		page, err := optional.Query(ctx, r.op.erasing, statement, args, func(scan sqlrun.Scan) (row scanned, err error) {
+		page, err := optional.Query(ctx, r.operator.eraseSQL, statement, args, func(scan sqlrun.Scan) (row scanned, err error) {
 			// scan_stored, which a custom dialect can have instead of scan_messages, lacks the metadata column.
 			dest := []any{&row.seq, &row.consumer, &row.id, &row.selected}
 			if statement == "scan_messages" {
@@ -394,44 +394,44 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []message
 				selected = append(selected, row.messageRef)
 			}
 			if row.metadata != nil {
-				r.noteTenantless(row.consumer, row.id, *row.metadata)
+				r.noteIfUnattributed(row.consumer, row.id, *row.metadata)
 			}
 		}
 
 		if err != nil {
 			return selected, err
 		}
-		if len(page) < erasePage {
+		if len(page) < erasePageSize {
 			return selected, nil
 		}
 	}
 }
 
-// noteTenantless records an unfinished row without a tenant, if its message may have one.
-func (r *eraser) noteTenantless(queue, id, metadata string) {
+// noteIfUnattributed records an unfinished row without a tenant, if its message may have one.
+func (r *eraser) noteIfUnattributed(queue, id, metadata string) {
 	m := messageRef{consumer: rowformat.Consumer(queue), id: id}
-	if _, origin := rowformat.Parse(queue, id, nil, metadata); mayHaveTenant(origin) && r.isOther(m) {
+	if _, origin := rowformat.Parse(queue, id, nil, metadata); mayHaveTenant(origin) && r.isOtherCandidate(m) {
 		r.unattributed[m] = true
 	}
 }
 
-// isOther reports whether m has the erasure's consumer, and does not belong to the calling handler.
-func (r *eraser) isOther(m messageRef) bool {
-	return (r.erasure.Consumer == "" || r.erasure.Consumer == m.consumer) && !slices.Contains(r.caller.own, m)
+// isOtherCandidate reports whether m has the erasure's consumer, and does not belong to the calling handler.
+func (r *eraser) isOtherCandidate(m messageRef) bool {
+	return (r.erasure.Consumer == "" || r.erasure.Consumer == m.consumer) && !slices.Contains(r.caller.messages, m)
 }
 
-// eraseFound erases a message that a scan has found, unless it belongs to the calling handler.
+// eraseCandidate erases a message that a scan has found, unless it belongs to the calling handler.
 //
-// It handles each message once, and adds it to the counts. A message that stays locked is saved in r.blocked for a
+// It handles each message once, and adds it to the counts. A message that stays locked is saved in r.stayedLocked for a
 // second attempt, and a possible copy of a source in r.unverified.
-func (r *eraser) eraseFound(ctx context.Context, m messageRef) error {
+func (r *eraser) eraseCandidate(ctx context.Context, m messageRef) error {
 	e := r.erasure
 	isMarker := m.id == rowformat.RenameMarker || m.id == rowformat.SplitMarker // these rows are not messages
-	if r.seen[m] || isMarker || !r.isOther(m) {
+	if r.visited[m] || isMarker || !r.isOtherCandidate(m) {
 		return nil
 	}
 
-	r.seen[m] = true
+	r.visited[m] = true
 
 	// Load queries the outbox for whether other messages share the ID, and does nothing if m has no source. It runs
 	// before the transaction of eraseMessage begins, where it could need a second connection.
@@ -443,45 +443,45 @@ func (r *eraser) eraseFound(ctx context.Context, m messageRef) error {
 		return r.eraseOrYield(ctx, m)
 	}
 
-	plan, err := r.eraseMessage(ctx, e, m, r.op.dedup.lockWait)
-	if r.isLocked(err) {
-		r.blocked = append(r.blocked, lockedMessage{messageRef: m, plan: plan})
+	plan, err := r.eraseMessage(ctx, e, m, r.operator.dedup.lockWait)
+	if r.isLockConflict(err) {
+		r.stayedLocked = append(r.stayedLocked, lockedMessage{messageRef: m, plan: plan})
 	}
 	if plan.unverified {
 		r.unverified = append(r.unverified, erasure.Message{Consumer: m.consumer, MessageID: m.id})
 	}
 
-	return r.tally(plan, err)
+	return r.countResult(plan, err)
 }
 
-// eraseAsCaller erases a locked message in the caller's transaction. The lock may be the caller's, for
+// eraseInCallersTx erases a locked message in the caller's transaction. The lock may be the caller's, for
 // example after a Cancel.
-func (r *eraser) eraseAsCaller(m lockedMessage, wait time.Duration) (erasePlan, error) {
+func (r *eraser) eraseInCallersTx(m lockedMessage, wait time.Duration) (erasePlan, error) {
 	plan, err := r.eraseMessage(r.caller.ctx, r.erasure, m.messageRef, wait)
 	if err != nil {
 		return plan, err
 	}
 
 	// The first attempt, m.plan, found data to erase. If the caller's transaction sees no row at all, the message is
-	// newer than its snapshot, so the lock was not the caller's. errUnstable makes the message count as still locked
+	// newer than its snapshot, so the lock was not the caller's. errRowsChanged makes the message count as still locked
 	// instead of erased.
-	invisible := plan.isEmpty() && !plan.stored
+	invisible := plan.isEmpty() && !plan.messageExists
 	if invisible && m.plan.counts.Messages > 0 {
-		return plan, errUnstable
+		return plan, errRowsChanged
 	}
 
 	return plan, nil
 }
 
-// isLocked reports whether err means that another transaction locks the message, or keeps changing it.
-func (r *eraser) isLocked(err error) bool {
-	return r.op.db.Work().Class(err) == dialect.LockTimeout || errors.Is(err, errUnstable)
+// isLockConflict reports whether err means that another transaction locks the message, or keeps changing it.
+func (r *eraser) isLockConflict(err error) bool {
+	return r.operator.db.Work().Class(err) == dialect.LockTimeout || errors.Is(err, errRowsChanged)
 }
 
-// tally records the result of erasing one message. It returns err, unless the message was locked.
-func (r *eraser) tally(plan erasePlan, err error) error {
-	if r.isLocked(err) {
-		r.locked++
+// countResult records the result of erasing one message. It returns err, unless the message was locked.
+func (r *eraser) countResult(plan erasePlan, err error) error {
+	if r.isLockConflict(err) {
+		r.lockedCount++
 		return nil
 	}
 	if err != nil {
@@ -496,37 +496,37 @@ func (r *eraser) tally(plan erasePlan, err error) error {
 // eraseMessage erases one consumer's rows of one message, in the transaction of ctx or in a new one.
 //
 // wait is the lock timeout. eraseMessage starts again if the rows change between reading and locking them, and only
-// plans if e is a dry run. It returns the plan, which the caller must pass to tally. A message that turns out to be
-// selected is removed from r.unattributed.
+// plans if e is a dry run. It returns the plan, which the caller must pass to countResult. A message that turns out to
+// be selected is removed from r.unattributed.
 func (r *eraser) eraseMessage(
 	ctx context.Context,
 	e inbox.Erasure,
 	m messageRef,
 	wait time.Duration,
 ) (plan erasePlan, err error) {
-	err = untilStable(func() error {
-		return r.op.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
+	err = retryIfRowsChanged(func() error {
+		return r.operator.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
 			plan = erasePlan{}
-			c, err := r.op.facts.readMessageRows(ctx, tx.cancel, m.consumer, m.id)
+			c, err := r.operator.facts.readMessageRows(ctx, tx.cancel, m.consumer, m.id)
 			if err != nil {
 				return err
 			}
 
-			attempts, err := tx.attempts(ctx, m.id)
+			attempts, err := tx.countAttempts(ctx, m.id)
 			if err != nil {
 				return err
 			}
 
-			plan, err = r.plan(ctx, tx, c, attempts[m.consumer])
+			plan, err = r.planWithSources(ctx, tx, c, attempts[m.consumer])
 			if err != nil {
 				return err
 			}
-			if e.DryRun || !plan.writes() {
+			if e.DryRun || !plan.changesRows() {
 				return nil
 			}
 
-			return r.op.withLockWait(ctx, tx.cancel, wait, func() error { return r.applyErasure(ctx, tx, e, c, plan) })
-		}, eraseOption(e))
+			return r.operator.withLockWait(ctx, tx.cancel, wait, func() error { return r.applyErasure(ctx, tx, e, c, plan) })
+		}, eraseTxOption(e))
 	})
 
 	if !plan.isEmpty() { // another row, an attempt or an outbox message has shown the tenant
@@ -536,10 +536,10 @@ func (r *eraser) eraseMessage(
 	return plan, err
 }
 
-// eraseOption returns the option of a transaction that erases data, or only counts it in a dry run.
+// eraseTxOption returns the option of a transaction that erases data, or only counts it in a dry run.
 //
 // At Read Committed, the second read in lockAndRecheck sees what other transactions have committed since the first.
-func eraseOption(e inbox.Erasure) uow.Option {
+func eraseTxOption(e inbox.Erasure) uow.Option {
 	if e.DryRun {
 		return uow.ReadOnly()
 	}
@@ -552,47 +552,46 @@ func (r *eraser) sourceOf(id string) *erasure.Source {
 	if source := r.sources[id]; source != nil || len(r.sources) == 0 {
 		return source
 	}
-	if match := qualifiedID.FindStringSubmatch(id); match != nil {
+	if match := copyIDPattern.FindStringSubmatch(id); match != nil {
 		return r.sources[match[1]]
 	}
 	return nil
 }
 
-// plan is like planErasure, but also selects a message that is a copy of one of the tenant's outbox messages, its
-// source. A message with the ID of a source is treated as follows:
+// planWithSources is like planErasure, but also selects a message that is a copy of one of the tenant's outbox
+// messages, its source. A message with the ID of a source is treated as follows:
 //   - Without a tenant, it is erased if it has the source's payload. It is also erased if only error texts remain
 //     of it, unless the source's ID is shared with other messages. Otherwise it is reported as unverified.
 //   - With another tenant, it is never erased. It is reported as unverified if it has the source's payload, or if
 //     the source is already erased, and so cannot be compared, and its ID is not shared.
-func (r *eraser) plan(ctx context.Context, tx eraseTx, c *messageRows, attempts map[string]int) (erasePlan, error) {
+func (r *eraser) planWithSources(ctx context.Context, tx eraseTx, c *messageRows, attempts map[string]int) (erasePlan, error) {
 	plan := planErasure(r.erasure, c, attempts)
 	source := r.sourceOf(c.id)
 	if source == nil || plan.tenant != "" { // the tenant is set if the message's own rows select it
 		return plan, nil
 	}
 
-	// whole would erase the message regardless of its tenant.
-	whole := planErasure(inbox.Erasure{}, c, attempts)
+	anyTenantPlan := planErasure(inbox.Erasure{}, c, attempts)
 	hasTenant := func(tenant string) bool { return tenant != "" }
-	ofOtherTenant := whole.tenant != "" || slices.ContainsFunc(slices.Collect(maps.Keys(attempts)), hasTenant)
+	ofOtherTenant := anyTenantPlan.tenant != "" || slices.ContainsFunc(slices.Collect(maps.Keys(attempts)), hasTenant)
 
-	matches, err := tx.matches(ctx, source, whole.rows)
+	matches, err := tx.hasSourcePayload(ctx, source, anyTenantPlan.rows)
 	if err != nil {
 		return plan, err
 	}
 
 	// A processed message may have left no payload to compare. It is then marked as erased only if its ID alone
 	// identifies the source, because a rebuild would skip an unrelated message with that mark.
-	whole.mark = whole.mark && !ofOtherTenant && (matches || source.IdentifiesCopy())
-	onlyErrorTexts := whole.counts.Messages == 0 // a finished message may have left nothing else
+	anyTenantPlan.needsMarkRow = anyTenantPlan.needsMarkRow && !ofOtherTenant && (matches || source.IdentifiesCopy())
+	onlyErrorTexts := anyTenantPlan.counts.Messages == 0 // a finished message may have left nothing else
 
 	switch {
-	case whole.isEmpty():
-		plan.mark = whole.mark
+	case anyTenantPlan.isEmpty():
+		plan.needsMarkRow = anyTenantPlan.needsMarkRow
 	case ofOtherTenant:
 		plan.unverified = matches || (source.Erased && !source.Shared)
 	case matches, onlyErrorTexts && !source.Shared:
-		plan = whole
+		plan = anyTenantPlan
 	default:
 		plan.unverified = true
 	}
@@ -600,14 +599,14 @@ func (r *eraser) plan(ctx context.Context, tx eraseTx, c *messageRows, attempts 
 	return plan, nil
 }
 
-// matches reports whether a message has the payload of source. All of its stored rows must have that payload, and
-// there must be at least one. The exception is an edited message, for which one matching original is enough, because
-// the edit may have changed the payload of the other rows.
-func (tx eraseTx) matches(ctx context.Context, source *erasure.Source, rows []*fact) (bool, error) {
+// hasSourcePayload reports whether a message has the payload of source. All of its stored rows must have that payload,
+// and there must be at least one. The exception is an edited message, for which one matching original is enough,
+// because the edit may have changed the payload of the other rows.
+func (tx eraseTx) hasSourcePayload(ctx context.Context, source *erasure.Source, rows []*fact) (bool, error) {
 	all := len(rows) > 0
 	for _, row := range rows {
 		var same bool
-		err := tx.erase.Each(ctx, tx.sql.payload, []any{row.Seq}, func(scan sqlrun.Scan) error {
+		err := tx.erase.Each(ctx, tx.sql.readPayload, []any{row.Seq}, func(scan sqlrun.Scan) error {
 			var payload []byte
 			err := scan(&payload)
 			same = source.Matches(row.Topic, payload)
@@ -626,9 +625,9 @@ func (tx eraseTx) matches(ctx context.Context, source *erasure.Source, rows []*f
 	return all, nil
 }
 
-// qualifiedID matches the ID under which the inbox stores a message whose ID a middleware has
+// copyIDPattern matches the ID under which the inbox stores a message whose ID a middleware has
 // changed. The first group is the ID with which the broker delivered the message.
-var qualifiedID = regexp.MustCompile(`(?s)^(.+)#[0-9A-V]{26}$`)
+var copyIDPattern = regexp.MustCompile(`(?s)^(.+)#[0-9A-V]{26}$`)
 
 // deleteDeliveredAttempts applies to an erasure of an ID of the form "ID#DIGEST". Before the inbox stored the message
 // under that ID, its attempts were recorded under the ID that the broker delivered. They hold error texts, so they
@@ -638,21 +637,21 @@ var qualifiedID = regexp.MustCompile(`(?s)^(.+)#[0-9A-V]{26}$`)
 // attempts are deleted.
 func (r *eraser) deleteDeliveredAttempts(ctx context.Context) error {
 	e := r.erasure
-	match := qualifiedID.FindStringSubmatch(e.MessageID)
+	match := copyIDPattern.FindStringSubmatch(e.MessageID)
 	if match == nil {
 		return nil
 	}
 
 	var deleted int
-	err := r.op.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
+	err := r.operator.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
 		deleted = 0 // the transaction may be retried
-		own, err := tx.attempts(ctx, e.MessageID)
+		own, err := tx.countAttempts(ctx, e.MessageID)
 		if err != nil {
 			return err
 		}
 
 		deliveredID := match[1]
-		delivered, err := tx.attempts(ctx, deliveredID)
+		delivered, err := tx.countAttempts(ctx, deliveredID)
 		if err != nil {
 			return err
 		}
@@ -675,7 +674,7 @@ func (r *eraser) deleteDeliveredAttempts(ctx context.Context) error {
 		}
 
 		return nil
-	}, eraseOption(e))
+	}, eraseTxOption(e))
 	if err != nil {
 		return err
 	}

@@ -15,38 +15,38 @@ import (
 // then loses its content and gets a mark, which records the erasure so that ForgetProcessed keeps the message's
 // inbox row. Finally the history of attempts is deleted, because it holds error texts.
 
-// applyErasure carries out a plan in the transaction of ctx. It returns errUnstable if the message has changed since
+// applyErasure carries out a plan in the transaction of ctx. It returns errRowsChanged if the message has changed since
 // c was read, and the caller then starts again.
 func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, c *messageRows, plan erasePlan) error {
-	if plan.cancel || plan.failure || plan.mark {
+	if plan.cancels || plan.deletesFailureCount || plan.needsMarkRow {
 		// The statement fail creates or locks the failure count, and forget deletes it. Deleting alone would lock
 		// nothing if there is no count. A handler that fails now must wait for this transaction, then sees the
 		// erasure, and does not store an error text that may contain the erased data.
-		if _, err := r.op.db.Row(ctx, "fail", []any{c.consumer, c.id, "", "", 0}, new(int)); err != nil {
+		if _, err := r.operator.db.Row(ctx, "fail", []any{c.consumer, c.id, "", "", 0}, new(int)); err != nil {
 			return err
 		}
-		if _, err := r.op.db.Exec(ctx, "forget", c.consumer, c.id); err != nil {
+		if _, err := r.operator.db.Exec(ctx, "forget", c.consumer, c.id); err != nil {
 			return err
 		}
 	}
 
-	if err := r.op.lockAndRecheck(ctx, tx.cancel, c, c.stored); err != nil {
+	if err := r.operator.lockAndRecheck(ctx, tx.cancel, c, c.stored); err != nil {
 		return err
 	}
 
 	rows := plan.rows
-	if plan.cancel {
+	if plan.cancels {
 		seq, err := r.cancelErased(ctx, tx, c, plan.tenant)
 		if err != nil {
 			return err
 		}
 
 		// The canceled message may have blocked others with its ordering key.
-		r.op.queue.wakeAfterCommit(ctx, c.consumer)
+		r.operator.queue.wakeAfterCommit(ctx, c.consumer)
 
 		// The cancellation has left one queued row, seq, and deleted the others. The originals of edits remain too.
 		rows = slices.DeleteFunc(slices.Clone(rows), func(f *fact) bool { return !f.isOriginal })
-		rows = append(rows, &fact{state: recordProcessed, Finding: inbox.Finding{Seq: seq}})
+		rows = append(rows, &fact{state: storedProcessed, Finding: inbox.Finding{Seq: seq}})
 	}
 
 	for _, row := range rows {
@@ -56,7 +56,7 @@ func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, 
 	}
 
 	// A mark belongs to a stored row. A processed message that has none gets an empty row to carry it.
-	if plan.mark {
+	if plan.needsMarkRow {
 		if err := tx.insertMarks(ctx, inbox.Key{Consumer: c.consumer, MessageID: c.id}); err != nil {
 			return err
 		}
@@ -68,10 +68,10 @@ func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, 
 
 // eraseRow removes the content of a finished row and marks it as erased. It deletes any other row.
 func (r *eraser) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
-	if row.state != recordProcessed { // a dead or retrying copy that another delivery has superseded
+	if row.state != storedProcessed { // a dead or retrying copy that another delivery has superseded
 
 		// Despite its name, unpostpone deletes the message's row in any given queue.
-		_, err := r.op.db.Exec(ctx, "unpostpone", row.queue, row.MessageID)
+		_, err := r.operator.db.Exec(ctx, "unpostpone", row.queue, row.MessageID)
 		return err
 	}
 
@@ -94,7 +94,7 @@ func (r *eraser) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
 // number. A message that only its broker has gets an empty row, which carries the mark.
 func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *messageRows, tenant string) (seq int64, err error) {
 	// A message that only its broker has is not stored. The zero fact, with row number 0, stands in for its row.
-	row := cmp.Or(c.current(), &fact{})
+	row := cmp.Or(c.currentRow(), &fact{})
 
 	// Insert an inbox row for each ID under which the message is deduplicated, so that its redeliveries are
 	// skipped.
@@ -104,33 +104,31 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *messageRows, t
 
 			// A dead message has freed its idempotency key, so that a corrected message can use it. A key is also
 			// scoped by its tenant, so it is not reserved under a tenant that the row did not have.
-			if row.state == recordDead || row.Tenant != key.Tenant {
+			if row.state == storedDead || row.Tenant != key.Tenant {
 				key.IdempotencyKey = ""
 			}
 
-			// begin inserts the inbox row and returns stateFresh, unless a row already has the ID or the idempotency
-			// key.
-			state, _, err := r.op.dedup.begin(ctx, key)
+			state, _, err := r.operator.dedup.insertInboxRow(ctx, key)
 			if err != nil {
 				return 0, err
 			}
 
-			if state != stateFresh && key.IdempotencyKey != "" { // another message has the key
+			if state != inboxInserted && key.IdempotencyKey != "" { // another message has the key
 				key.IdempotencyKey = ""
-				state, _, err = r.op.dedup.begin(ctx, key)
+				state, _, err = r.operator.dedup.insertInboxRow(ctx, key)
 				if err != nil {
 					return 0, err
 				}
 			}
 
-			if state != stateFresh && key.MessageID == c.id { // the inbox row was inserted since c was read
-				return 0, errUnstable
+			if state != inboxInserted && key.MessageID == c.id { // the inbox row was inserted since c was read
+				return 0, errRowsChanged
 			}
 
-			// The statement record dates the new inbox row, so that it also counts after a rename; see recordTime.
+			// The statement record dates the new inbox row, so that it also counts after a rename; see inboxRowTime.
 			// markCanceled does the same for the row with the message's own ID.
-			if state == stateFresh && key.MessageID != c.id {
-				_, err := tx.cancel.Exec(ctx, "record", c.consumer, key.MessageID, stateProcessed, c.recordTime().UnixMicro())
+			if state == inboxInserted && key.MessageID != c.id {
+				_, err := tx.cancel.Exec(ctx, "record", c.consumer, key.MessageID, inboxProcessed, c.inboxRowTime().UnixMicro())
 				if err != nil {
 					return 0, err
 				}
@@ -146,7 +144,7 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *messageRows, t
 		}
 	}
 
-	return seq, r.op.markCanceled(ctx, tx.cancel, c, seq)
+	return seq, r.operator.markCanceled(ctx, tx.cancel, c, seq)
 }
 
 // insertEmpty stores a dead row without content for the message, and returns its number.
@@ -165,11 +163,11 @@ func (r *eraser) insertEmpty(ctx context.Context, c *messageRows, tenant string)
 	}
 
 	// The last argument is the idempotency key. bury does not return the row's number, so findRecord reads it.
-	_, err = r.op.db.Exec(ctx, "bury", c.consumer, c.id, topic, []byte{}, noMetadata, noError, noAttempts, tenant, nil)
+	_, err = r.operator.db.Exec(ctx, "bury", c.consumer, c.id, topic, []byte{}, noMetadata, noError, noAttempts, tenant, nil)
 	if err != nil {
 		return 0, err
 	}
 
-	seq, _, err = r.op.retries.rows.findRecord(ctx, c.consumer, c.id)
+	seq, _, err = r.operator.retries.rows.findRecord(ctx, c.consumer, c.id)
 	return seq, err
 }

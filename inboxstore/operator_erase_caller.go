@@ -17,12 +17,12 @@ import (
 // "delete this account" message erases the tenant to which that very message belongs. Two problems arise:
 //   - The erasure selects the caller's own message. Erase cannot wait for the handler that is waiting for Erase,
 //     and canceling the message would keep the handler from committing. The transaction that finishes the message
-//     therefore erases it; see eraseOwn.
+//     therefore erases it; see eraseCallersMessage.
 //   - Several handlers can erase the same tenant concurrently. Each locks its own message and waits for those of
 //     the others, so none would commit. All but one therefore yield: their Erase fails early, and their rollback
 //     releases their locks; see yieldsTo.
 
-// eraseCaller describes the code that has called Erase. If that is not a handler or dead hook, own is empty.
+// eraseCaller describes the code that has called Erase. If that is not a handler or dead hook, messages is empty.
 type eraseCaller struct {
 	// Handling says how the caller runs, and which messages it holds. It is never nil.
 	*delivery.Handling
@@ -30,9 +30,9 @@ type eraseCaller struct {
 	// ctx is the context that was passed to Erase. It carries the caller's transaction, if there is one.
 	ctx context.Context
 
-	// own lists the caller's messages that match the erasure's consumer and message ID. Their tenant is checked
+	// messages lists the caller's messages that match the erasure's consumer and message ID. Their tenant is checked
 	// later, when their rows are read.
-	own []messageRef
+	messages []messageRef
 }
 
 // prepareCaller finds the handler or dead hook to which ctx belongs, and lists its own messages that the erasure e
@@ -61,8 +61,8 @@ func prepareCaller(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) e
 
 	for _, key := range c.Keys() {
 		m := messageRef{consumer: key.Consumer, id: key.MessageID}
-		if (e.Consumer == "" || e.Consumer == m.consumer) && coversID(e, m.id) && !slices.Contains(c.own, m) {
-			c.own = append(c.own, m)
+		if (e.Consumer == "" || e.Consumer == m.consumer) && coversID(e, m.id) && !slices.Contains(c.messages, m) {
+			c.messages = append(c.messages, m)
 		}
 	}
 
@@ -82,7 +82,7 @@ var errYield = fmt.Errorf("another handler locks one of the messages; return thi
 func (c eraseCaller) yieldsTo(m messageRef) bool {
 	// A handler in leased mode has no transaction, and a caller without own messages locks none that the erasure
 	// selects. Yielding would release nothing in either case.
-	if c.Mode == delivery.InLease || len(c.own) == 0 {
+	if c.Mode == delivery.InLease || len(c.messages) == 0 {
 		return false
 	}
 
@@ -90,7 +90,7 @@ func (c eraseCaller) yieldsTo(m messageRef) bool {
 	precedes := func(own messageRef) bool {
 		return cmp.Or(cmp.Compare(own.id, m.id), cmp.Compare(own.consumer, m.consumer)) < 0
 	}
-	return !slices.ContainsFunc(c.own, precedes)
+	return !slices.ContainsFunc(c.messages, precedes)
 }
 
 // eraseOrYield erases a message m for which yieldsTo is true, and adds it to the erasure's counts. It returns
@@ -99,45 +99,45 @@ func (c eraseCaller) yieldsTo(m messageRef) bool {
 func (r *eraser) eraseOrYield(ctx context.Context, m messageRef) error {
 	// minWait is the shortest lock timeout. Statements take whole milliseconds, and zero would mean no limit.
 	const minWait = time.Millisecond
-	plan, err := r.eraseMessage(ctx, r.erasure, m, max(r.op.dedup.lockWait/2, minWait))
-	if r.isLocked(err) {
+	plan, err := r.eraseMessage(ctx, r.erasure, m, max(r.operator.dedup.lockWait/2, minWait))
+	if r.isLockConflict(err) {
 		// The lock may be the caller's own, for example if the handler has canceled m before it called Erase. The
 		// handler would then yield to itself on every retry. So try again in the caller's transaction, which does
 		// not wait for its own locks. If this attempt has to wait at all, the lock belongs to another transaction,
 		// for which the first attempt has already waited long enough.
-		plan, err = r.eraseAsCaller(lockedMessage{messageRef: m, plan: plan}, minWait)
+		plan, err = r.eraseInCallersTx(lockedMessage{messageRef: m, plan: plan}, minWait)
 	}
-	if r.isLocked(err) {
+	if r.isLockConflict(err) {
 		return errYield
 	}
 
-	return r.tally(plan, err)
+	return r.countResult(plan, err)
 }
 
 // asIfFinished returns p adjusted for a message that is unfinished now, but will be finished when the erasure takes
 // effect, for example because its handler will have committed. A plan for an unfinished message cancels it. The
 // adjusted plan cancels nothing, and counts only the stored rows whose content is removed.
 func (p erasePlan) asIfFinished() erasePlan {
-	p.cancel = false
+	p.cancels = false
 	p.counts.Canceled = 0
 	p.counts.Messages = len(p.rows)
 	return p
 }
 
-// eraseOwn erases a message that the caller itself is handling, and adds it to the erasure's counts. The erasure
-// commits together with the transaction that finishes the message. ctx is the caller's context.
-func (r *eraser) eraseOwn(ctx context.Context, m messageRef) error {
+// eraseCallersMessage erases a message that the caller itself is handling, and adds it to the erasure's counts. The
+// erasure commits together with the transaction that finishes the message. ctx is the caller's context.
+func (r *eraser) eraseCallersMessage(ctx context.Context, m messageRef) error {
 	e := r.erasure
 
 	// Outside leased mode, ctx carries that transaction. It already holds the message's locks, and has marked the
 	// message as processed or, for a dead hook, as dead.
 	if r.caller.Mode != delivery.InLease {
-		return r.tally(r.eraseMessage(ctx, e, m, r.op.dedup.lockWait))
+		return r.countResult(r.eraseMessage(ctx, e, m, r.operator.dedup.lockWait))
 	}
 
 	// In leased mode, that transaction begins only after the handler has succeeded. Defer makes it call erase then.
 	erase := func(ctx context.Context) error {
-		_, err := r.eraseMessage(ctx, e, m, r.op.dedup.lockWait)
+		_, err := r.eraseMessage(ctx, e, m, r.operator.dedup.lockWait)
 		return err
 	}
 
@@ -147,7 +147,7 @@ func (r *eraser) eraseOwn(ctx context.Context, m messageRef) error {
 		// Defer fails if the handler has already returned, so the message is erased now, like any other. Apart
 		// removes any transaction from ctx, unless a second transaction would have to wait for that one.
 		if !deferred {
-			return r.tally(r.eraseMessage(optional.Apart(ctx, r.op.db.Work()), e, m, r.op.dedup.lockWait))
+			return r.countResult(r.eraseMessage(optional.Apart(ctx, r.operator.db.Work()), e, m, r.operator.dedup.lockWait))
 		}
 	}
 
@@ -156,6 +156,6 @@ func (r *eraser) eraseOwn(ctx context.Context, m messageRef) error {
 	// asIfFinished corrects.
 	dry := e
 	dry.DryRun = true
-	plan, err := r.eraseMessage(optional.Apart(ctx, r.op.db.Work()), dry, m, r.op.dedup.lockWait)
-	return r.tally(plan.asIfFinished(), err)
+	plan, err := r.eraseMessage(optional.Apart(ctx, r.operator.db.Work()), dry, m, r.operator.dedup.lockWait)
+	return r.countResult(plan.asIfFinished(), err)
 }

@@ -18,13 +18,13 @@ import (
 // erasePlan describes how an erasure changes one consumer's rows of one message. Store and Memory
 // share it, and a dry run reports its counts.
 type erasePlan struct {
-	rows    []*fact // the selected stored rows that are not yet erased
-	cancel  bool    // the message is unfinished or dead
-	mark    bool    // the message is processed, and needs a new row for its mark
-	failure bool    // the failure count is deleted
-	stored  bool    // the message has an inbox row or a stored row, selected or not
-	tenant  string  // the message's tenant, if known
-	counts  inbox.EraseResult
+	rows                []*fact // the selected stored rows that are not yet erased
+	cancels             bool    // the message is unfinished or dead
+	needsMarkRow        bool    // the message is processed, and needs a new row for its mark
+	deletesFailureCount bool    // the failure count is deleted
+	messageExists       bool    // the message has an inbox row or a stored row, selected or not
+	tenant              string  // the message's tenant, if known
+	counts              inbox.EraseResult
 
 	unverified bool // the message is not selected, but may be a copy of the tenant's outbox message
 }
@@ -36,23 +36,23 @@ type erasePlan struct {
 // Such a row is selected together with the message's other rows. Rows of another tenant are never
 // selected: two tenants can use one message ID, if the first message is dead.
 func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p erasePlan) {
-	p.stored = c.inboxRow != nil || len(c.stored) > 0
+	p.messageExists = c.inboxRow != nil || len(c.stored) > 0
 
-	// named holds the rows that name a tenant, and the first one decides whose message this is. The inbox row comes
+	// The first row that names a tenant decides whose message this is. The inbox row comes
 	// first, because it reserves the ID. The current row, the stored row that represents the message now, is next.
-	named := slices.Concat([]*fact{c.inboxRow, c.current()}, c.stored)
-	named = slices.DeleteFunc(named, func(f *fact) bool { return f == nil || f.Tenant == "" })
+	withTenant := slices.Concat([]*fact{c.inboxRow, c.currentRow()}, c.stored)
+	withTenant = slices.DeleteFunc(withTenant, func(f *fact) bool { return f == nil || f.Tenant == "" })
 
 	// An erasure by tenant leaves the message alone unless one of its rows or recorded errors names that tenant.
 	namesTenant := func(f *fact) bool { return f.Tenant == e.Tenant }
-	if e.Tenant != "" && attempts[e.Tenant] == 0 && !slices.ContainsFunc(named, namesTenant) {
+	if e.Tenant != "" && attempts[e.Tenant] == 0 && !slices.ContainsFunc(withTenant, namesTenant) {
 		return p
 	}
 
 	selects := func(tenant string) bool { return e.Tenant == "" || tenant == "" || tenant == e.Tenant }
 	p.tenant = e.Tenant
-	if len(named) > 0 {
-		p.tenant = named[0].Tenant
+	if len(withTenant) > 0 {
+		p.tenant = withTenant[0].Tenant
 	}
 
 	for _, row := range c.stored {
@@ -61,48 +61,48 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 		}
 	}
 
-	current := c.current()
+	current := c.currentRow()
 
-	// foreign means that the ID may now belong to another tenant's message, which this erasure must not cancel. If
+	// The ID may now belong to another tenant's message, which this erasure must not cancel. If
 	// no row names a tenant, the recorded attempts are the only evidence.
-	foreign := current != nil && !selects(current.Tenant)
+	ofOtherTenant := current != nil && !selects(current.Tenant)
 	for tenant, n := range attempts {
 		if selects(tenant) {
 			p.counts.Errors += n
-		} else if len(named) == 0 {
-			foreign = true
+		} else if len(withTenant) == 0 {
+			ofOtherTenant = true
 		}
 	}
 
 	// An unfinished or dead message is canceled. Dead messages and a broker's retrying messages have no inbox row, so
 	// a failure count or an unprocessed stored row identifies them.
 	if c.inboxRow != nil {
-		p.cancel = c.inboxRow.state != stateProcessed
+		p.cancels = c.inboxRow.state != inboxProcessed
 	} else {
-		p.cancel = c.failure != nil || (current != nil && current.state != recordProcessed)
+		p.cancels = c.failure != nil || (current != nil && current.state != storedProcessed)
 	}
 
-	p.cancel = p.cancel && selects(p.tenant) && !foreign
+	p.cancels = p.cancels && selects(p.tenant) && !ofOtherTenant
 
 	// A processed message needs a new row for its mark, unless one of its rows remains in the main queue. That queue
 	// holds only one row per ID: either a processed row, which can carry the mark, or another tenant's row, which
 	// must stay. A dead hook's inbox row needs no mark, because ForgetProcessed never deletes it.
 	remainsInMainQueue := func(f *fact) bool {
-		return f.queue == c.consumer && (f.state == recordProcessed || !selects(f.Tenant))
+		return f.queue == c.consumer && (f.state == storedProcessed || !selects(f.Tenant))
 	}
-	processed := c.inboxRow != nil && c.inboxRow.state == stateProcessed
-	p.mark = processed &&
+	processed := c.inboxRow != nil && c.inboxRow.state == inboxProcessed
+	p.needsMarkRow = processed &&
 		selects(p.tenant) &&
 		!rowformat.IsDeadHookConsumer(c.consumer) &&
 		!slices.ContainsFunc(c.stored, remainsInMainQueue)
 
 	p.counts.Messages = len(p.rows)
-	p.failure = c.failure != nil && selects(p.tenant)
-	if p.failure {
+	p.deletesFailureCount = c.failure != nil && selects(p.tenant)
+	if p.deletesFailureCount {
 		p.counts.Errors++
 	}
 
-	if p.cancel {
+	if p.cancels {
 		p.counts.Canceled = 1
 		if !slices.Contains(p.rows, current) { // only the broker has the message
 			p.counts.Messages++
@@ -115,8 +115,8 @@ func planErasure(e inbox.Erasure, c *messageRows, attempts map[string]int) (p er
 // isEmpty reports whether the plan erases nothing that the result counts.
 func (p erasePlan) isEmpty() bool { return p.counts == inbox.EraseResult{} }
 
-// writes reports whether the plan changes any row. A plan that only adds a mark has no counts.
-func (p erasePlan) writes() bool { return p.mark || !p.isEmpty() }
+// changesRows reports whether the plan changes any row. A plan that only adds a mark has no counts.
+func (p erasePlan) changesRows() bool { return p.needsMarkRow || !p.isEmpty() }
 
 // coversID reports whether e applies to a row with the given ID. An erasure by ID also covers the "reused-" rows of
 // that ID, which hold other payloads that arrived with it.
@@ -130,8 +130,8 @@ func mayHaveTenant(origin rowformat.Origin) bool { return origin.Broker && !orig
 
 // eraseProgress sums the results of an erasure.
 type eraseProgress struct {
-	total  inbox.EraseResult
-	locked int // messages that another transaction locked for too long
+	total       inbox.EraseResult
+	lockedCount int // messages that another transaction locked for too long
 }
 
 func (p *eraseProgress) add(counts inbox.EraseResult) {
@@ -143,8 +143,8 @@ func (p *eraseProgress) add(counts inbox.EraseResult) {
 // result returns the results of Erase. If err is nil but messages have stayed locked, the error is
 // [inbox.ErrInFlight].
 func (p *eraseProgress) result(err error) (inbox.EraseResult, error) {
-	if err == nil && p.locked > 0 {
-		err = fmt.Errorf("running handlers or other transactions lock %d of the messages; repeat the erasure when they have finished: %w", p.locked, inbox.ErrInFlight)
+	if err == nil && p.lockedCount > 0 {
+		err = fmt.Errorf("running handlers or other transactions lock %d of the messages; repeat the erasure when they have finished: %w", p.lockedCount, inbox.ErrInFlight)
 	}
 	return p.total, wrap("erase", err)
 }

@@ -26,8 +26,8 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 
 	var last messageRef
 	for {
-		args := []any{last.consumer, last.id, erasePage}
-		page, err := optional.Query(ctx, r.op.erasing, "scan_processed", args, func(scan sqlrun.Scan) (row scanned, err error) {
+		args := []any{last.consumer, last.id, erasePageSize}
+		page, err := optional.Query(ctx, r.operator.eraseSQL, "scan_processed", args, func(scan sqlrun.Scan) (row scanned, err error) {
 			err = scan(&row.consumer, &row.id, &row.tenant)
 			return row, err
 		})
@@ -37,15 +37,14 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 
 		var selected []inbox.Key
 		for _, row := range page {
-			// The row is skipped if it is unprocessed, if the erasure has already visited it (seen), or if it belongs
-			// to an unselected consumer or to the handler that called Erase (isOther is false). A dead hook's row
+			// A dead hook's row
 			// needs no mark, because ForgetProcessed never deletes it.
 			last = row.messageRef
-			if row.tenant == nil || r.seen[last] || !r.isOther(last) || rowformat.IsDeadHookConsumer(last.consumer) {
+			if row.tenant == nil || r.visited[last] || !r.isOtherCandidate(last) || rowformat.IsDeadHookConsumer(last.consumer) {
 				continue
 			}
 
-			owned, err := r.ownsProcessed(ctx, last.id, *row.tenant)
+			owned, err := r.coversProcessed(ctx, last.id, *row.tenant)
 			if err != nil {
 				return err
 			}
@@ -57,16 +56,16 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 		if err := r.markPage(ctx, selected); err != nil {
 			return err
 		}
-		if len(page) < erasePage {
+		if len(page) < erasePageSize {
 			return nil
 		}
 	}
 }
 
-// ownsProcessed reports whether the erasure covers a processed message without stored rows. If the inbox row names a
+// coversProcessed reports whether the erasure covers a processed message without stored rows. If the inbox row names a
 // tenant, that tenant decides. Otherwise the message is covered if it is a copy of one of the tenant's outbox
 // messages. No payload is left to compare, so the ID alone must identify the copy.
-func (r *eraser) ownsProcessed(ctx context.Context, id, tenant string) (bool, error) {
+func (r *eraser) coversProcessed(ctx context.Context, id, tenant string) (bool, error) {
 	source := r.sourceOf(id)
 	if tenant != "" || source == nil {
 		return tenant == r.erasure.Tenant, nil
@@ -82,17 +81,17 @@ func (r *eraser) markPage(ctx context.Context, keys []inbox.Key) error {
 		return nil
 	}
 
-	err := r.op.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
-		return r.op.withLockWait(ctx, tx.cancel, r.op.dedup.lockWait, func() error {
+	err := r.operator.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
+		return r.operator.withLockWait(ctx, tx.cancel, r.operator.dedup.lockWait, func() error {
 			return tx.insertMarks(ctx, keys...)
 		})
-	}, eraseOption(r.erasure))
-	if !r.isLocked(err) {
+	}, eraseTxOption(r.erasure))
+	if !r.isLockConflict(err) {
 		return err
 	}
 
 	for _, key := range keys {
-		if err := r.eraseFound(ctx, messageRef{consumer: key.Consumer, id: key.MessageID}); err != nil {
+		if err := r.eraseCandidate(ctx, messageRef{consumer: key.Consumer, id: key.MessageID}); err != nil {
 			return err
 		}
 	}

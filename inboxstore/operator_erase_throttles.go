@@ -13,7 +13,7 @@ import (
 // eraseThrottles removes the tenant's name from the tables of package router/throttle, if they are available. It
 // must follow the erasure of the messages, because a claim of one of them would add the tenant again.
 func (r *eraser) eraseThrottles(ctx context.Context) error {
-	err := r.op.throttles.Require(ctx)
+	err := r.operator.throttleSQL.Require(ctx)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return nil
 	}
@@ -21,7 +21,7 @@ func (r *eraser) eraseThrottles(ctx context.Context) error {
 		return err
 	}
 
-	consumers, err := optional.Query(ctx, r.op.throttles, "consumers_of_tenant", []any{r.erasure.Tenant}, sqlrun.Column[string])
+	consumers, err := optional.Query(ctx, r.operator.throttleSQL, "consumers_of_tenant", []any{r.erasure.Tenant}, sqlrun.Column[string])
 	if err != nil {
 		return err
 	}
@@ -32,7 +32,7 @@ func (r *eraser) eraseThrottles(ctx context.Context) error {
 		}
 
 		err := r.eraseThrottle(ctx, consumer)
-		if r.isLocked(err) {
+		if r.isLockConflict(err) {
 			return fmt.Errorf("another transaction locks the limits of consumer %q; repeat the erasure: %w", consumer, inbox.ErrInFlight)
 		}
 		if err != nil {
@@ -50,9 +50,9 @@ func (r *eraser) eraseThrottles(ctx context.Context) error {
 func (r *eraser) eraseThrottle(ctx context.Context, consumer string) error {
 	// Both calls of Do share one transaction. No mark is read or written: the statement that sets the lock timeout is
 	// in inbox_cancel.sql, and marks.Do provides that file's statements as cancel.
-	return r.op.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
-		return r.op.withLockWait(ctx, cancel, r.op.dedup.lockWait, func() error {
-			return r.op.throttles.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+	return r.operator.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
+		return r.operator.withLockWait(ctx, cancel, r.operator.dedup.lockWait, func() error {
+			return r.operator.throttleSQL.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 				if _, err := tx.Exec(ctx, "clear_last_tenant", consumer, r.erasure.Tenant); err != nil {
 					return err
 				}
@@ -61,5 +61,5 @@ func (r *eraser) eraseThrottle(ctx context.Context, consumer string) error {
 				return err
 			})
 		})
-	}, eraseOption(r.erasure))
+	}, eraseTxOption(r.erasure))
 }

@@ -34,7 +34,7 @@ type Failing struct {
 // includes messages that are retried through the broker's redelivery. [DeadFilter.After] is
 // ignored.
 func (s *Store) Failing(ctx context.Context, filter DeadFilter) (found []Failing, err error) {
-	if err := errors.Join(filter.prepare(), s.Validate()); err != nil {
+	if err := errors.Join(filter.setDefaultsAndValidate(), s.Validate()); err != nil {
 		return nil, err
 	}
 	return s.operator.failing(ctx, filter)
@@ -48,14 +48,14 @@ func (s *sqlOperator) failing(ctx context.Context, filter DeadFilter) (found []F
 
 		// The statement takes one substring. With a group, the exact match discards some of the rows, so the
 		// statement must read more than the caller's limit.
-		part := filter.Error
+		substring := filter.Error
 		limit := filter.Limit
 		if filter.Group != "" {
-			part = cmp.Or(part, fingerprint.Literal(filter.Group))
+			substring = cmp.Or(substring, fingerprint.Literal(filter.Group))
 			limit = outboxstore.FailuresRead
 		}
 
-		args := []any{filter.Consumer, filter.Topic, part, filter.Age.Microseconds(), limit}
+		args := []any{filter.Consumer, filter.Topic, substring, filter.Age.Microseconds(), limit}
 		return s.db.Each(ctx, "failures", args, func(scan sqlrun.Scan) error {
 			f, err := scanFailing(scan)
 			hasRoom := len(found) < filter.Limit
@@ -105,7 +105,7 @@ func (s *Store) Attempts(ctx context.Context, consumer, messageID string) ([]inb
 // messages. If the filter has a consumer, topic or error text to search for, the limit is
 // [outboxstore.FailuresSearched] instead. The filter's After and Limit fields are ignored.
 func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inbox.Failures, err error) {
-	if err := errors.Join(filter.prepare(), s.Validate()); err != nil {
+	if err := errors.Join(filter.setDefaultsAndValidate(), s.Validate()); err != nil {
 		return found, err
 	}
 	return s.operator.failureGroups(ctx, filter)
@@ -116,18 +116,18 @@ func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inb
 // messages, but needs the optional table of expired leases. If that table is unavailable, a second transaction reads
 // everything again with "failing_errors", which covers only the failure counts.
 func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (found inbox.Failures, err error) {
-	if s.sql.noGroups != nil {
-		return found, s.sql.noGroups
+	if s.sql.errNoFailureGroups != nil {
+		return found, s.sql.errNoFailureGroups
 	}
 
 	// SQL cannot evaluate a group's pattern, so the statements preselect rows by a substring. The exact match follows
 	// below.
-	part := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
+	substring := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
 	limit := outboxstore.FailuresRead
-	if filter.Consumer != "" || filter.Topic != "" || part != "" {
+	if filter.Consumer != "" || filter.Topic != "" || substring != "" {
 		limit = outboxstore.FailuresSearched
 	}
-	args := []any{filter.Consumer, filter.Topic, part, filter.Age.Microseconds(), limit}
+	args := []any{filter.Consumer, filter.Topic, substring, filter.Age.Microseconds(), limit}
 
 	var dead, failing failureRows
 
@@ -164,14 +164,14 @@ func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (fou
 		}
 	}
 
-	return inbox.Failures{Groups: groups.All(), MoreDead: dead.more, MoreFailing: failing.more}, nil
+	return inbox.Failures{Groups: groups.All(), MoreDead: dead.truncated, MoreFailing: failing.truncated}, nil
 }
 
 // failureRows collects the result of a statement like those of failures.sql.
 type failureRows struct {
-	dead bool // the rows are dead messages, not retrying ones
-	all  []fingerprint.Failure
-	more bool // the statement has reached its limit
+	dead      bool // the rows are dead messages, not retrying ones
+	all       []fingerprint.Failure
+	truncated bool // the statement has reached its limit
 }
 
 // scan adds one row. A row without an error text signals that the statement has reached its limit.
@@ -185,7 +185,7 @@ func (r *failureRows) scan(scan sqlrun.Scan) error {
 	f.Last = last.UTC()
 
 	if text == nil {
-		r.more = true
+		r.truncated = true
 	} else {
 		r.all = append(r.all, f)
 	}
@@ -211,17 +211,16 @@ func latestFailures(all []fingerprint.Failure) []fingerprint.Failure {
 	return latest
 }
 
-// inGroup returns one page of messages from list. If f.Group is set, it keeps only messages whose
+// listInGroup returns one page of messages from list. If f.Group is set, it keeps only messages whose
 // error matches that pattern. SQL cannot evaluate the pattern, so the query preselects rows by a
-// substring, and the exact match is checked here. inGroup reads further pages until its result is full. The function
-// of returns a row's number, after which the next page starts, and its error text.
-func inGroup[Row any](
+// substring, and the exact match is checked here. listInGroup reads further pages until its result is full.
+func listInGroup[Row any](
 	ctx context.Context,
 	f DeadFilter,
 	list func(context.Context, DeadFilter) ([]Row, error),
-	of func(Row) (seq int64, text string),
+	seqAndError func(Row) (seq int64, text string),
 ) (found []Row, err error) {
-	if err := f.prepare(); err != nil {
+	if err := f.setDefaultsAndValidate(); err != nil {
 		return nil, err
 	}
 
@@ -229,20 +228,20 @@ func inGroup[Row any](
 		return list(ctx, f)
 	}
 
-	wider := f
-	wider.Group = ""
-	wider.Error = cmp.Or(f.Error, fingerprint.Literal(f.Group))
-	wider.Limit = MaxPage
+	preselection := f
+	preselection.Group = ""
+	preselection.Error = cmp.Or(f.Error, fingerprint.Literal(f.Group))
+	preselection.Limit = MaxPage
 
 	for {
-		rows, err := list(ctx, wider)
+		rows, err := list(ctx, preselection)
 		if err != nil {
 			return nil, err
 		}
 
 		for _, row := range rows {
-			seq, text := of(row)
-			wider.After = seq
+			seq, text := seqAndError(row)
+			preselection.After = seq
 
 			if !fingerprint.Matches(f.Group, text) {
 				continue

@@ -45,37 +45,37 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 // rows of each. A lookup by ID also selects that ID's "reused-" rows. The last step adds why a message is not
 // running: a pause, or an earlier message with its ordering key.
 func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
-	if s.sql.noFind != nil {
-		return nil, s.sql.noFind
+	if s.sql.errNoFind != nil {
+		return nil, s.sql.errNoFind
 	}
 
 	find := func(ctx context.Context) error {
 		found = nil
-		var named []messageRef
+		var selected []messageRef
 
 		if l.MessageID == "" {
-			named, err = s.holders(ctx, l)
+			selected, err = s.findByIdempotencyKey(ctx, l)
 		} else {
 			// A "reused-" row holds another payload that arrived with this ID. The message itself is listed first.
-			named, err = s.facts.reusedOf(ctx, l.Consumer, l.MessageID, reusedListed)
-			named = slices.Insert(named, 0, messageRef{consumer: l.Consumer, id: l.MessageID})
+			selected, err = s.facts.findReused(ctx, l.Consumer, l.MessageID, maxReusedListed)
+			selected = slices.Insert(selected, 0, messageRef{consumer: l.Consumer, id: l.MessageID})
 		}
 		if err != nil {
 			return err
 		}
 
-		for _, message := range named {
+		for _, message := range selected {
 			// read returns the rows of all consumers with this ID, and findings keeps those of message.consumer, or
 			// all if that is empty. A canceled message's rows say processed, so only its mark shows the difference.
-			more, err := s.facts.read(ctx, message.id)
+			rows, err := s.facts.read(ctx, message.id)
 			if err != nil {
 				return err
 			}
-			if err := s.facts.readMarksIfAvailable(ctx, more); err != nil {
+			if err := s.facts.loadMarksIfAvailable(ctx, rows); err != nil {
 				return err
 			}
 
-			found = append(found, more.findings(message.consumer)...)
+			found = append(found, rows.findings(message.consumer)...)
 		}
 
 		return s.states.Explain(ctx, found)
@@ -98,10 +98,10 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 // messageRef identifies a consumer's message.
 type messageRef struct{ consumer, id string }
 
-// holders returns the messages that have the lookup's idempotency key. A message holds a key while it has an inbox
-// row with it. Dead and retrying messages have no inbox row, so a second statement searches the stored rows for
-// them.
-func (s *sqlOperator) holders(ctx context.Context, l Lookup) ([]messageRef, error) {
+// findByIdempotencyKey returns the messages that have the lookup's idempotency key. A message holds a key while it has
+// an inbox row with it. Dead and retrying messages have no inbox row, so a second statement searches the stored rows
+// for them.
+func (s *sqlOperator) findByIdempotencyKey(ctx context.Context, l Lookup) ([]messageRef, error) {
 	holding, err := s.queryByKey(ctx, "find_holder", l.Tenant, l.IdempotencyKey)
 	if err != nil {
 		return nil, err

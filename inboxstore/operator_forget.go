@@ -23,8 +23,8 @@ import (
 // that a message was canceled or erased, and such a message must stay a duplicate. The guard, in
 // operator_forget_guard.go, checks that the consumer is paused or stopped.
 
-// forgetChunk is the number of inbox rows that one transaction of ForgetProcessed examines.
-const forgetChunk = 1000
+// forgetPageSize is the number of inbox rows that one transaction of ForgetProcessed examines.
+const forgetPageSize = 1000
 
 // ForgetProcessed deletes the deduplication records of a consumer's processed messages, so that the
 // consumer handles them again when they are redelivered. Use it to rebuild a projection: stop the
@@ -64,11 +64,11 @@ const forgetChunk = 1000
 // It returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks privileges
 // on its tables.
 func (s *Store) ForgetProcessed(ctx context.Context, consumer string, progress func(forgotten int64)) (int64, error) {
-	if err := checkForget(ctx, s.Validate(), s.UnitOfWork(), consumer); err != nil {
+	if err := validateForget(ctx, s.Validate(), s.UnitOfWork(), consumer); err != nil {
 		return 0, err
 	}
 
-	f := &forgetter{op: s.operator, consumer: consumer, progress: progress}
+	f := &forgetter{operator: s.operator, consumer: consumer, progress: progress}
 	err := f.run(ctx)
 
 	// A lock timeout means that another transaction still holds one of the rows.
@@ -81,7 +81,7 @@ func (s *Store) ForgetProcessed(ctx context.Context, consumer string, progress f
 
 // forgetter is one call of [Store.ForgetProcessed].
 type forgetter struct {
-	op       *sqlOperator
+	operator *sqlOperator
 	consumer string
 	progress func(int64)
 	total    int64
@@ -96,8 +96,8 @@ func (f *forgetter) run(ctx context.Context) error {
 		return err
 	}
 
-	guard := f.op.forgetGuard(f.consumer)
-	if err := guard.check(ctx); err != nil {
+	guard := f.operator.forgetGuard(f.consumer)
+	if err := guard.awaitPausedOrStopped(ctx); err != nil {
 		return err
 	}
 
@@ -115,7 +115,7 @@ func (f *forgetter) run(ctx context.Context) error {
 		return err
 	}
 
-	found, err := f.hasRecord(ctx, f.consumer, func(forgetRow) bool { return true })
+	found, err := f.lockAndSearch(ctx, f.consumer, func(forgetRow) bool { return true })
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (f *forgetter) run(ctx context.Context) error {
 		return errProcessedMeanwhile
 	}
 
-	if err := guard.check(ctx); err != nil {
+	if err := guard.awaitPausedOrStopped(ctx); err != nil {
 		return err
 	}
 
@@ -139,27 +139,27 @@ func (f *forgetter) deleteAll(ctx context.Context, guard *forgetGuard) error {
 	}
 
 	// pace delays the chunks on SQLite, so that other writers get their turn. Its Do returns whether to continue.
-	pace := purge.NewPace(f.op.db.Work())
+	pace := purge.NewPace(f.operator.db.Work())
 	leased := false
 	after := ""
 	for more := true; more; {
-		if err := guard.check(ctx); err != nil {
+		if err := guard.awaitPausedOrStopped(ctx); err != nil {
 			return err
 		}
 
 		var page forgetPage
 		var err error
 		more = pace.Do(ctx, func() bool {
-			page, err = f.deleteChunk(ctx, after)
-			return page.more
+			page, err = f.deletePage(ctx, after)
+			return page.hasMore
 		})
 
 		if err != nil {
 			return err
 		}
 
-		after = page.last
-		leased = leased || page.leased
+		after = page.lastID
+		leased = leased || page.hasLeased
 
 		f.total += int64(len(page.rows))
 		if f.progress != nil {
@@ -176,20 +176,20 @@ func (f *forgetter) deleteAll(ctx context.Context, guard *forgetGuard) error {
 
 // forgetRow is the inbox row of a processed message.
 type forgetRow struct {
-	id string
-	at time.Time // when the inbox row was recorded
+	id         string
+	recordedAt time.Time // when the inbox row was recorded
 
-	// The numbers of the rows that can carry the message's mark, or 0 if there is no such row. stored is its
-	// processed row in the consumer's main queue, and original is the copy saved before an operator first edited it.
-	stored, original int64
+	// The numbers of the rows that can carry the message's mark, or 0 if there is no such row. storedSeq is its
+	// processed row in the consumer's main queue, and originalSeq is the copy saved before an operator first edited it.
+	storedSeq, originalSeq int64
 }
 
 // forgetPage is the result of reading one chunk of inbox rows.
 type forgetPage struct {
-	rows   []forgetRow // the processed messages that are neither canceled nor erased
-	last   string      // the greatest message ID that was read
-	more   bool        // the chunk was full, so further rows may follow
-	leased bool        // a message is running under a lease
+	rows      []forgetRow // the processed messages that are neither canceled nor erased
+	lastID    string      // the greatest message ID that was read
+	hasMore   bool        // the chunk was full, so further rows may follow
+	hasLeased bool        // a message is running under a lease
 }
 
 // forgetTx runs the statements of inbox_cancel.sql and inbox_forget.sql in one transaction.
@@ -198,27 +198,27 @@ type forgetTx struct {
 	sql            *operatorStatements
 }
 
-// transact runs fn in a new transaction, with the store's lock timeout. The nested calls of Do share that
+// inForgetTx runs fn in a new transaction, with the store's lock timeout. The nested calls of Do share that
 // transaction, and each provides one file's statements. At Read Committed, a statement that follows a lock wait sees
 // the marks that the lock's holder has committed.
-func (f *forgetter) transact(ctx context.Context, fn func(context.Context, forgetTx) error) error {
-	return f.op.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
+func (f *forgetter) inForgetTx(ctx context.Context, fn func(context.Context, forgetTx) error) error {
+	return f.operator.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
 		if err := cancel.Require(ctx); err != nil { // without the marks, canceled messages would look processed
 			return err
 		}
-		return f.op.forgetting.Do(ctx, func(ctx context.Context, forget optional.Tx) error {
-			return f.op.withLockWait(ctx, cancel, f.op.dedup.lockWait, func() error {
-				return fn(ctx, forgetTx{cancel: cancel, forget: forget, sql: &f.op.sql})
+		return f.operator.forgetSQL.Do(ctx, func(ctx context.Context, forget optional.Tx) error {
+			return f.operator.withLockWait(ctx, cancel, f.operator.dedup.lockWait, func() error {
+				return fn(ctx, forgetTx{cancel: cancel, forget: forget, sql: &f.operator.sql})
 			})
 		})
 	}, uow.At(sql.LevelReadCommitted))
 }
 
-// deleteChunk deletes the unmarked processed messages of one page, which begins after the given message ID. It
+// deletePage deletes the unmarked processed messages of one page, which begins after the given message ID. It
 // deletes their stored rows and inbox rows, and then their failure counts, dead rows and retries.
-func (f *forgetter) deleteChunk(ctx context.Context, after string) (page forgetPage, err error) {
-	err = f.transact(ctx, func(ctx context.Context, tx forgetTx) (err error) {
-		page, err = tx.readPage(ctx, f.consumer, after)
+func (f *forgetter) deletePage(ctx context.Context, after string) (page forgetPage, err error) {
+	err = f.inForgetTx(ctx, func(ctx context.Context, tx forgetTx) (err error) {
+		page, err = tx.readAndLockPage(ctx, f.consumer, after)
 		if err != nil {
 			return err
 		}
@@ -230,8 +230,8 @@ func (f *forgetter) deleteChunk(ctx context.Context, after string) (page forgetP
 		var seqs []int64
 		for _, row := range page.rows {
 			keys = append(keys, inbox.Key{Consumer: f.consumer, MessageID: row.id})
-			if row.stored != 0 {
-				seqs = append(seqs, row.stored)
+			if row.storedSeq != 0 {
+				seqs = append(seqs, row.storedSeq)
 			}
 		}
 
@@ -248,32 +248,32 @@ func (f *forgetter) deleteChunk(ctx context.Context, after string) (page forgetP
 			return err
 		}
 
-		return f.op.retention.deleteRelated(ctx, list)
+		return f.operator.retention.deleteRelated(ctx, list)
 	})
 	return page, err
 }
 
-// readPage reads one page of the consumer's inbox rows, those with IDs greater than the argument after. It also
+// readAndLockPage reads one page of the consumer's inbox rows, those with IDs greater than the argument after. It also
 // locks the stored rows of the processed messages, and leaves the marked ones out of the result.
-func (tx forgetTx) readPage(ctx context.Context, consumer, after string) (page forgetPage, err error) {
+func (tx forgetTx) readAndLockPage(ctx context.Context, consumer, after string) (page forgetPage, err error) {
 	read := 0
-	args := []any{consumer, after, forgetChunk, consumer + rowformat.OriginalSuffix(1)}
+	args := []any{consumer, after, forgetPageSize, consumer + rowformat.OriginalSuffix(1)}
 
 	err = tx.forget.Each(ctx, "page", args, func(scan sqlrun.Scan) error {
 		var row forgetRow
 		var state string
 		var at storage.Time
 		var leased int
-		if err := scan(&row.id, &state, &at, &leased, &row.stored, &row.original); err != nil {
+		if err := scan(&row.id, &state, &at, &leased, &row.storedSeq, &row.originalSeq); err != nil {
 			return err
 		}
 
 		read++
-		row.at = at.UTC()
-		page.last = max(page.last, row.id)
-		page.leased = page.leased || leased == 1
+		row.recordedAt = at.UTC()
+		page.lastID = max(page.lastID, row.id)
+		page.hasLeased = page.hasLeased || leased == 1
 
-		if state == stateProcessed {
+		if state == inboxProcessed {
 			page.rows = append(page.rows, row)
 		}
 
@@ -283,20 +283,20 @@ func (tx forgetTx) readPage(ctx context.Context, consumer, after string) (page f
 		return page, err
 	}
 
-	marked, err := tx.lockMarked(ctx, page.rows)
+	marked, err := tx.lockAndFindMarked(ctx, page.rows)
 	page.rows = slices.DeleteFunc(page.rows, func(row forgetRow) bool {
-		return marked[row.stored] || marked[row.original]
+		return marked[row.storedSeq] || marked[row.originalSeq]
 	})
-	page.more = read == forgetChunk
+	page.hasMore = read == forgetPageSize
 	return page, err
 }
 
-// lockMarked locks the stored rows of the messages, which excludes a concurrent erasure. It returns the
+// lockAndFindMarked locks the stored rows of the messages, which excludes a concurrent erasure. It returns the
 // numbers of those that are canceled or erased.
-func (tx forgetTx) lockMarked(ctx context.Context, messages []forgetRow) (map[int64]bool, error) {
+func (tx forgetTx) lockAndFindMarked(ctx context.Context, messages []forgetRow) (map[int64]bool, error) {
 	var seqs []int64
 	for _, m := range messages {
-		seqs = append(seqs, m.stored, m.original)
+		seqs = append(seqs, m.storedSeq, m.originalSeq)
 	}
 
 	seqs = slices.DeleteFunc(seqs, func(seq int64) bool { return seq == 0 })
@@ -320,25 +320,25 @@ func (tx forgetTx) lockMarked(ctx context.Context, messages []forgetRow) (map[in
 	})
 }
 
-// hasRecord reports whether ForgetProcessed would delete a row of the consumer for which match is true. It changes
-// nothing, but briefly locks each page's stored rows, because it reads the pages as deleteChunk does.
-func (f *forgetter) hasRecord(ctx context.Context, consumer string, match func(forgetRow) bool) (found bool, err error) {
-	pace := purge.NewPace(f.op.db.Work())
+// lockAndSearch reports whether ForgetProcessed would delete a row of the consumer for which match is true. It changes
+// nothing, but briefly locks each page's stored rows, because it reads the pages as deletePage does.
+func (f *forgetter) lockAndSearch(ctx context.Context, consumer string, match func(forgetRow) bool) (found bool, err error) {
+	pace := purge.NewPace(f.operator.db.Work())
 	after := ""
 	for more := true; more; {
 		more = pace.Do(ctx, func() bool {
 			var page forgetPage
-			err = f.transact(ctx, func(ctx context.Context, tx forgetTx) (err error) {
-				page, err = tx.readPage(ctx, consumer, after)
+			err = f.inForgetTx(ctx, func(ctx context.Context, tx forgetTx) (err error) {
+				page, err = tx.readAndLockPage(ctx, consumer, after)
 				return err
 			})
 
-			after = page.last
+			after = page.lastID
 			found = slices.ContainsFunc(page.rows, match)
 			if err != nil {
 				return false
 			}
-			return !found && page.more
+			return !found && page.hasMore
 		})
 	}
 
@@ -352,8 +352,8 @@ func (f *forgetter) awaitWriters(ctx context.Context) error {
 	var earlier []string
 	return awaitHandlers(ctx, func() (running bool, err error) {
 		var open []string
-		err = f.op.forgetting.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
-			open, err = sqlrun.All(ctx, tx.Runner, f.op.sql.writers, nil, sqlrun.Column[string])
+		err = f.operator.forgetSQL.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+			open, err = sqlrun.All(ctx, tx.Runner, f.operator.sql.listWriters, nil, sqlrun.Column[string])
 			return err
 		}, uow.ReadOnly())
 
@@ -369,33 +369,33 @@ func (f *forgetter) awaitWriters(ctx context.Context) error {
 // readRenames returns when each consumer was renamed. It is the first step of a run, so it also reports a missing
 // statement or table before any wait.
 func (f *forgetter) readRenames(ctx context.Context) (renames renameTimes, err error) {
-	if f.op.sql.noForget != nil {
-		return nil, f.op.sql.noForget
+	if f.operator.sql.errNoForget != nil {
+		return nil, f.operator.sql.errNoForget
 	}
-	err = f.transact(ctx, func(ctx context.Context, _ forgetTx) (err error) {
-		renames, err = f.op.facts.readRenames(ctx)
+	err = f.inForgetTx(ctx, func(ctx context.Context, _ forgetTx) (err error) {
+		renames, err = f.operator.facts.readRenames(ctx)
 		return err
 	})
 	return renames, err
 }
 
-// hasFormerRecord reports whether a record of the name former may make consumer skip a message. That requires the two
+// searchFormerName reports whether a record of the name former may make consumer skip a message. That requires the two
 // names to differ by a service prefix, and the record to be older than consumer's rename.
-func (f *forgetter) hasFormerRecord(ctx context.Context, renames renameTimes, consumer, former string) (bool, error) {
+func (f *forgetter) searchFormerName(ctx context.Context, renames renameTimes, consumer, former string) (bool, error) {
 	isFormer := func(row forgetRow) bool {
-		return renames.isFormer(consumer, fact{Finding: inbox.Finding{Consumer: former}, at: row.at})
+		return renames.isRowOfFormerName(consumer, fact{Finding: inbox.Finding{Consumer: former}, at: row.recordedAt})
 	}
 	if !isFormer(forgetRow{}) { // even a row with the zero time does not count, so no page needs reading
 		return false, nil
 	}
-	return f.hasRecord(ctx, former, isFormer)
+	return f.lockAndSearch(ctx, former, isFormer)
 }
 
 // checkSuccessors fails if the name that is being forgotten may be the former name of a running consumer. That
 // consumer, the successor, still relies on the former name's inbox rows to skip old messages.
 func (f *forgetter) checkSuccessors(ctx context.Context, renames renameTimes) error {
 	for successor := range renames {
-		found, err := f.hasFormerRecord(ctx, renames, successor, f.consumer)
+		found, err := f.searchFormerName(ctx, renames, successor, f.consumer)
 		if err != nil {
 			return err
 		}
@@ -403,7 +403,7 @@ func (f *forgetter) checkSuccessors(ctx context.Context, renames renameTimes) er
 			continue
 		}
 
-		if err := f.op.forgetGuard(successor).check(ctx); err != nil {
+		if err := f.operator.forgetGuard(successor).awaitPausedOrStopped(ctx); err != nil {
 			return fmt.Errorf("consumer %q may have had this name before, and still use its records: %w", successor, err)
 		}
 	}
@@ -430,7 +430,7 @@ func (f *forgetter) checkFormerNames(ctx context.Context, renames renameTimes) e
 	}
 
 	for _, former := range names {
-		found, err := f.hasFormerRecord(ctx, renames, f.consumer, former)
+		found, err := f.searchFormerName(ctx, renames, f.consumer, former)
 		if err != nil {
 			return err
 		}

@@ -33,15 +33,15 @@ var (
 )
 
 const (
-	// pauseDelay is the time after which no handler of a paused consumer starts.
-	pauseDelay = 5 * time.Second
-	// handlerWait limits the wait for the transactions of running handlers.
-	handlerWait = time.Minute
+	// pausePropagation is the time after which no handler of a paused consumer starts.
+	pausePropagation = 5 * time.Second
+	// maxHandlerWait limits the wait for the transactions of running handlers.
+	maxHandlerWait = time.Minute
 )
 
-// checkForget returns the store's error, if there is one, or else the error for an invalid argument.
-func checkForget(ctx context.Context, storeErr error, work *uow.UnitOfWork, consumer string) error {
-	if err := checkPause(storeErr, consumer); err != nil {
+// validateForget returns the store's error, if there is one, or else the error for an invalid argument.
+func validateForget(ctx context.Context, storeErr error, work *uow.UnitOfWork, consumer string) error {
+	if err := validateStoreAndConsumer(storeErr, consumer); err != nil {
 		return err
 	}
 
@@ -66,11 +66,11 @@ func wrapForget(consumer string, err error) error {
 type forgetGuard struct {
 	consumer   string
 	pauses     pauses.Source
-	observers  *observers                                          // the consumers that run in this process
+	observers  *runningConsumers                                   // the consumers that run in this process
 	now        func(context.Context) (time.Time, error)            // the clock of the pauses
 	heartbeats func(context.Context) ([]activity.Heartbeat, error) // of all routers; nil for a Memory
 
-	settledPause time.Time // the start of the pause that has reached all routers, or zero
+	propagatedPause time.Time // the start of the pause that has reached all routers, or zero
 }
 
 func (s *sqlOperator) forgetGuard(consumer string) *forgetGuard {
@@ -85,20 +85,20 @@ func (s *sqlOperator) forgetGuard(consumer string) *forgetGuard {
 
 // now reads the database's clock.
 func (s *sqlOperator) now(ctx context.Context) (time.Time, error) {
-	if s.sql.noClock != nil {
-		return time.Time{}, s.sql.noClock
+	if s.sql.errNoClock != nil {
+		return time.Time{}, s.sql.errNoClock
 	}
 	var micros int64
 	_, err := s.retention.sql.db.ReadRow(ctx, "clock", nil, &micros)
 	return time.UnixMicro(micros), err
 }
 
-// check returns [ErrConsumerRunning] unless the consumer is paused or stopped. A pause takes pauseDelay to reach all
-// routers, so check waits until the pause is that old.
+// awaitPausedOrStopped returns [ErrConsumerRunning] unless the consumer is paused or stopped. A pause takes
+// pausePropagation to reach all routers, so it waits until the pause is that old.
 //
-// It remembers that pause in g.settledPause, so later calls do not wait again, and fail if the consumer has been
+// It remembers that pause in g.propagatedPause, so later calls do not wait again, and fail if the consumer has been
 // resumed.
-func (g *forgetGuard) check(ctx context.Context) error {
+func (g *forgetGuard) awaitPausedOrStopped(ctx context.Context) error {
 	for {
 		list, err := g.pauses.Pauses(ctx)
 		if err != nil {
@@ -107,11 +107,11 @@ func (g *forgetGuard) check(ctx context.Context) error {
 
 		since, paused := pausedSince(list, g.consumer)
 		switch {
-		case !paused && !g.settledPause.IsZero():
+		case !paused && !g.propagatedPause.IsZero():
 			return fmt.Errorf("%w: it was resumed; pause it and try again", ErrConsumerRunning)
 		case !paused:
 			return g.requireStopped(ctx)
-		case since.Equal(g.settledPause):
+		case since.Equal(g.propagatedPause):
 			return nil
 		}
 
@@ -120,13 +120,13 @@ func (g *forgetGuard) check(ctx context.Context) error {
 			return err
 		}
 
-		// Sleep for the rest of pauseDelay. min limits the wait if the pause's start is ahead of the clock.
-		if !timeutil.Sleep(ctx, min(pauseDelay, pauseDelay-now.Sub(since))) {
+		// Sleep for the rest of pausePropagation. min limits the wait if the pause's start is ahead of the clock.
+		if !timeutil.Sleep(ctx, min(pausePropagation, pausePropagation-now.Sub(since))) {
 			return ctx.Err()
 		}
 
 		// The loop reads the pauses again, because the consumer may have been resumed during the wait.
-		g.settledPause = since
+		g.propagatedPause = since
 	}
 }
 
@@ -160,15 +160,15 @@ func (g *forgetGuard) requireStopped(ctx context.Context) error {
 }
 
 // awaitHandlers polls, with a growing delay, until running returns false. It returns errStillHandling if that takes
-// longer than handlerWait.
+// longer than maxHandlerWait.
 func awaitHandlers(ctx context.Context, running func() (bool, error)) error {
-	deadline := time.Now().Add(handlerWait)
+	deadline := time.Now().Add(maxHandlerWait)
 	for delay := time.Millisecond; ; delay = min(2*delay, pauses.Tick) {
-		busy, err := running()
+		stillRunning, err := running()
 		if err != nil {
 			return err
 		}
-		if !busy {
+		if !stillRunning {
 			return nil
 		}
 
@@ -181,17 +181,17 @@ func awaitHandlers(ctx context.Context, running func() (bool, error)) error {
 	}
 }
 
-// observers records which consumers run in this process. Heartbeats cannot show that in a router's first seconds, or
-// on a Memory. A router calls Observe with a function that lists its consumers, and observers holds that function
-// until the observation stops. The zero value is ready to use.
-type observers struct {
+// runningConsumers records which consumers run in this process. Heartbeats cannot show that in a router's first
+// seconds, or on a Memory. A router calls Observe with a function that lists its consumers, and this type holds that
+// function until the observation stops. The zero value is ready to use.
+type runningConsumers struct {
 	mu    sync.Mutex
 	funcs map[*func() []string]bool // a set of pointers, because functions cannot be map keys
 }
 
-// addUntil registers consumers, and replaces *stop with a function that also removes the registration. Observe
+// addUntilStop registers consumers, and replaces *stop with a function that also removes the registration. Observe
 // defers the call, so that it wraps the stop function that Observe returns.
-func (o *observers) addUntil(stop *func(), consumers func() []string) {
+func (o *runningConsumers) addUntilStop(stop *func(), consumers func() []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
@@ -210,7 +210,7 @@ func (o *observers) addUntil(stop *func(), consumers func() []string) {
 }
 
 // include reports whether a registered function lists the consumer. It calls the functions without the lock.
-func (o *observers) include(consumer string) bool {
+func (o *runningConsumers) include(consumer string) bool {
 	o.mu.Lock()
 	funcs := slices.Collect(maps.Keys(o.funcs))
 	o.mu.Unlock()

@@ -17,16 +17,16 @@ import (
 // handler only if they must. They then lock the rows, and start again if the rows have changed.
 // In this file, tx runs the statements of inbox_cancel.sql.
 
-// errUnstable means that a message's rows have changed between reading and locking them, so the decision must be
+// errRowsChanged means that a message's rows have changed between reading and locking them, so the decision must be
 // made again.
-var errUnstable = errors.New("other transactions keep changing the message; try again")
+var errRowsChanged = errors.New("other transactions keep changing the message; try again")
 
-// untilStable calls try again while it returns errUnstable. After 10 calls, it returns that error.
-func untilStable(try func() error) (err error) {
+// retryIfRowsChanged calls try again while it returns errRowsChanged. After 10 calls, it returns that error.
+func retryIfRowsChanged(try func() error) (err error) {
 	const tries = 10
 	for range tries {
 		err = try()
-		if !errors.Is(err, errUnstable) {
+		if !errors.Is(err, errRowsChanged) {
 			break
 		}
 	}
@@ -38,10 +38,10 @@ func untilStable(try func() error) (err error) {
 // Cancel and Reschedule use it for a message that a subscriber has claimed but not started, whose lease they may
 // end.
 func (c *messageRows) stateIfUnclaimed(selected func(fact) bool) inbox.State {
-	rows := slices.Clone(c.all)
+	rows := slices.Clone(c.allConsumers)
 	for i, f := range rows {
-		if f.state == recordLeased && selected(f) {
-			rows[i].state = recordPending
+		if f.state == storedLeased && selected(f) {
+			rows[i].state = storedPending
 		}
 	}
 	return rows.rowsOfConsumer(c.consumer, c.id, c.renames).state()
@@ -49,12 +49,12 @@ func (c *messageRows) stateIfUnclaimed(selected func(fact) bool) inbox.State {
 
 // lockQueued locks the message's rows in the consumer's main queue and retry queue. It first ends the lease of each
 // row that a subscriber has claimed but not started, if the dialect has the statement unclaim. It returns a
-// tooLateError if a delivery has started, and errUnstable if the message has changed since c was read.
+// tooLateError if a delivery has started, and errRowsChanged if the message has changed since c was read.
 //
 // It updates the rows in c to match.
 func (s *sqlOperator) lockQueued(ctx context.Context, tx optional.Tx, c *messageRows) error {
-	for _, row := range c.queued() {
-		if row.state != recordLeased || !s.sql.unclaim {
+	for _, row := range c.queuedRows() {
+		if row.state != storedLeased || !s.sql.hasUnclaim {
 			continue
 		}
 
@@ -63,7 +63,7 @@ func (s *sqlOperator) lockQueued(ctx context.Context, tx optional.Tx, c *message
 			return err
 		}
 		if ended {
-			row.state = recordPending
+			row.state = storedPending
 			continue
 		}
 
@@ -74,7 +74,7 @@ func (s *sqlOperator) lockQueued(ctx context.Context, tx optional.Tx, c *message
 		}
 	}
 
-	return s.lockAndRecheck(ctx, tx, c, c.queued())
+	return s.lockAndRecheck(ctx, tx, c, c.queuedRows())
 }
 
 // The statement unclaim skips a locked row. A running handler holds that lock, but so does a subscriber that renews
@@ -86,7 +86,7 @@ const (
 	unclaimBackoff = 5 * time.Millisecond
 )
 
-// unclaim ends the lease of row seq, unless its delivery has started. It returns errUnstable if the
+// unclaim ends the lease of row seq, unless its delivery has started. It returns errRowsChanged if the
 // message has changed since c was read, for example because the subscriber has released it.
 func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *messageRows, seq int64) (ended bool, err error) {
 	for retries := 0; ; retries++ {
@@ -113,7 +113,7 @@ func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *messageRow
 	}
 }
 
-// lockAndRecheck locks the given rows of c and loads their origins. It returns errUnstable if the
+// lockAndRecheck locks the given rows of c and loads their origins. It returns errRowsChanged if the
 // message has changed since c was read.
 //
 // The origin is the header in a row's metadata, which says under which IDs and keys the message is deduplicated.
@@ -125,7 +125,7 @@ func (s *sqlOperator) lockAndRecheck(ctx context.Context, tx optional.Tx, c *mes
 			return err
 		}
 		if !found {
-			return errUnstable
+			return errRowsChanged
 		}
 
 		_, row.origin = rowformat.Parse(row.queue, c.id, nil, metadata)
@@ -138,7 +138,7 @@ func (s *sqlOperator) lockAndRecheck(ctx context.Context, tx optional.Tx, c *mes
 
 	now := again.rowsOfConsumer(c.consumer, c.id, nil)
 	if !isSameRow(c.inboxRow, now.inboxRow) || !slices.EqualFunc(c.stored, now.stored, isSameRow) {
-		return errUnstable
+		return errRowsChanged
 	}
 
 	return nil
@@ -157,7 +157,7 @@ func isSameRow(a, b *fact) bool {
 // previous one. In a dialect without that statement, the connection's timeout applies.
 func (s *sqlOperator) withLockWait(ctx context.Context, tx optional.Tx, wait time.Duration, fn func() error) error {
 	var before string
-	if _, err := tx.Row(ctx, s.sql.lockWait, []any{lockTimeout(wait)}, &before); err != nil {
+	if _, err := tx.Row(ctx, s.sql.swapLockTimeout, []any{lockTimeout(wait)}, &before); err != nil {
 		return err
 	}
 
@@ -165,6 +165,6 @@ func (s *sqlOperator) withLockWait(ctx context.Context, tx optional.Tx, wait tim
 		return err
 	}
 
-	_, err := tx.Row(ctx, s.sql.lockWait, []any{before}, new(string))
+	_, err := tx.Row(ctx, s.sql.swapLockTimeout, []any{before}, new(string))
 	return err
 }

@@ -28,7 +28,7 @@ type Pause = inbox.Pause
 // inbox is off obeys it if its router has Config.Inbox. Adding Config.Service copies the pause to
 // the new name, but the messages that it has stored stay under the old name.
 func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
-	if err := checkPause(s.Validate(), p.Name); err != nil {
+	if err := validateStoreAndConsumer(s.Validate(), p.Name); err != nil {
 		return false, err
 	}
 	changed, err = s.operator.pauses.Pause(ctx, p)
@@ -50,7 +50,7 @@ func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err err
 //
 // A generated key looks like `(paused backlog of "orders")`.
 func (s *Store) Resume(ctx context.Context, consumer string) (changed bool, err error) {
-	if err := checkPause(s.Validate(), consumer); err != nil {
+	if err := validateStoreAndConsumer(s.Validate(), consumer); err != nil {
 		return false, err
 	}
 	changed, err = s.operator.resume(ctx, consumer)
@@ -66,8 +66,8 @@ func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 	return list, wrap("read pauses", err)
 }
 
-// checkPause returns the store's error, if there is one, or else the error for an invalid name.
-func checkPause(storeErr error, consumer string) error {
+// validateStoreAndConsumer returns the store's error, if there is one, or else the error for an invalid name.
+func validateStoreAndConsumer(storeErr error, consumer string) error {
 	if storeErr != nil {
 		return storeErr
 	}
@@ -79,8 +79,8 @@ func checkPause(storeErr error, consumer string) error {
 }
 
 // A handler that returns a RetryAfter error gets a grace period, which starts at the message's first failure.
-// Failures within that period do not count as attempts; see [sqlFailures.isExcused]. The end of a pause moves the
-// time of the first failure forward, so that the pause does not use up the period.
+// Failures within that period do not count as attempts; see [sqlFailures.firstFailedWithin]. The end of a pause moves
+// the time of the first failure forward, so that the pause does not use up the period.
 
 // resume ends a pause and extends the grace periods of the consumer's messages, in one transaction.
 func (s *sqlOperator) resume(ctx context.Context, consumer string) (changed bool, err error) {
@@ -117,12 +117,12 @@ func (s *sqlOperator) resume(ctx context.Context, consumer string) (changed bool
 // read, or if the dialect lacks the statement.
 func (s *sqlOperator) extendGrace(ctx context.Context, list []inbox.Pause, consumer string) error {
 	since, found := pausedSince(list, consumer)
-	if !found || !s.sql.extendGrace {
+	if !found || !s.sql.hasExtendGrace {
 		return nil
 	}
 	// The update is unsupported if the database role cannot write inbox_failures. Such a role must still be able to
 	// resume, so that error is ignored.
-	return optional.IgnoreUnsupported(s.grace.Exec(ctx, "extend_grace", []any{consumer, since.UnixMicro()}))
+	return optional.IgnoreUnsupported(s.graceSQL.Exec(ctx, "extend_grace", []any{consumer, since.UnixMicro()}))
 }
 
 // pausedSince returns when the consumer's pause began, if list has one.

@@ -49,8 +49,8 @@ func (s *Store) ListWaiting(ctx context.Context, filter DeadFilter) ([]WaitingRo
 	list := func(ctx context.Context, f DeadFilter) ([]WaitingRow, error) {
 		return s.operator.listWaiting(ctx, f, withoutPayload)
 	}
-	return inGroup(ctx, filter, list, func(row WaitingRow) (int64, string) {
-		// inGroup matches this text against the filter's group. A message that has not failed gets blockedErrorText,
+	return listInGroup(ctx, filter, list, func(row WaitingRow) (int64, string) {
+		// listInGroup matches this text against the filter's group. A message that has not failed gets blockedErrorText,
 		// so that it does not join the group of messages that failed with an empty error.
 		return row.Seq, cmp.Or(row.LastError, blockedErrorText)
 	})
@@ -80,7 +80,7 @@ func (s *Store) ReadWaiting(ctx context.Context, seq int64) (WaitingRow, error) 
 const blockedErrorText = msgstate.NoError
 
 // listWaiting returns one page of retrying messages, with their payloads if payload is set. The caller must have
-// set the filter's limit, usually with prepare. The filter's Group is not applied here; see inGroup.
+// set the filter's limit, usually with setDefaultsAndValidate. The filter's Group is not applied here; see listInGroup.
 func (s *sqlOperator) listWaiting(ctx context.Context, f DeadFilter, payload bool) (found []WaitingRow, err error) {
 	args := []any{rowformat.RetrySuffix, f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
 	found, err = sqlrun.OwnAll(ctx, s.db, s.sql.listWaiting, args, scanWaiting, uow.ReadOnly())
@@ -130,10 +130,10 @@ func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 	return s.operator.retryNow(ctx, seqs...)
 }
 
-// retryNow makes the rows due, and wakes their consumers' subscribers in all processes. Despite its name,
-// operateDead only divides the rows into transactions, and skips those that stay locked.
+// retryNow makes the rows due, and wakes their consumers' subscribers in all processes. It skips the rows that stay
+// locked.
 func (s *sqlOperator) retryNow(ctx context.Context, seqs ...int64) (Changed, error) {
-	changed, queues, err := s.operateDead(ctx, seqs, func(ctx context.Context, page []int64) ([]string, error) {
+	changed, queues, err := s.changeInPages(ctx, seqs, func(ctx context.Context, page []int64) ([]string, error) {
 		return queryConsumers(ctx, s.db, s.sql.retryNow, seqList(page...))
 	})
 	consumers := make([]string, len(queues))
@@ -149,7 +149,7 @@ func (s *sqlOperator) retryNow(ctx context.Context, seqs ...int64) (Changed, err
 // RetryAllNow calls [Store.RetryNow] for one page of the retrying messages that match filter. See
 // [Store.ReplayAllDead] for paging.
 func (s *Store) RetryAllNow(ctx context.Context, filter DeadFilter) (Changed, error) {
-	return onPage(ctx, filter, s.ListWaiting, waitingNumber, s.RetryNow)
+	return changeMatchingPage(ctx, filter, s.ListWaiting, waitingSeq, s.RetryNow)
 }
 
 // GiveUp marks retrying messages as dead immediately. A message that is running, processed, or no
@@ -198,9 +198,9 @@ func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (changed []s
 	// whole page if it has one row or the dialect lacks the bulk statements. Dividing a page thus ends at single
 	// rows.
 	rest := page
-	if s.retries.transitions.hasBulk(len(page)) {
-		err := writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
-			changed, rest, err = s.retries.transitions.giveUpMany(ctx, page, text)
+	if s.retries.transitions.usesBulk(len(page)) {
+		err := writeSeparately(ctx, s.db, func(ctx context.Context, escape escapeFunc) (err error) {
+			changed, rest, err = s.retries.transitions.giveUpMany(ctx, page, escape)
 			return err
 		})
 
@@ -215,8 +215,8 @@ func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (changed []s
 
 	for _, seq := range rest {
 		var consumer string
-		err := writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
-			consumer, err = s.retries.transitions.giveUp(ctx, seq, text)
+		err := writeSeparately(ctx, s.db, func(ctx context.Context, escape escapeFunc) (err error) {
+			consumer, err = s.retries.transitions.giveUp(ctx, seq, escape)
 			return err
 		})
 		if errors.Is(err, inbox.ErrInFlight) || s.db.Work().Class(err) == dialect.LockTimeout {
@@ -249,5 +249,5 @@ func (s *sqlOperator) giveUpParts(ctx context.Context, page []int64) (changed []
 // GiveUpAll calls [Store.GiveUp] for one page of the retrying messages that match filter. See
 // [Store.ReplayAllDead] for paging.
 func (s *Store) GiveUpAll(ctx context.Context, filter DeadFilter) (Changed, error) {
-	return onPage(ctx, filter, s.ListWaiting, waitingNumber, s.GiveUp)
+	return changeMatchingPage(ctx, filter, s.ListWaiting, waitingSeq, s.GiveUp)
 }

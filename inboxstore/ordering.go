@@ -25,7 +25,7 @@ type sqlOrdering struct {
 	listeners *listeners
 	lookups   lookupGroups
 
-	summarize string // the statement that lists the ordering keys and IDs with stored rows; see Summarize
+	summarizeSQL string // the statement that lists the ordering keys and IDs with stored rows; see Summarize
 
 	// What the dialect's statements support.
 	sharesLookups bool // concurrent calls of Behind share a query; see ordering_lookup.go
@@ -39,7 +39,7 @@ func newSQLOrdering(db *sqlrun.Runner, dedup *sqlDedup, retries *sqlRetries, lis
 		dedup:         dedup,
 		retries:       retries,
 		listeners:     listeners,
-		summarize:     db.Choose("summarize_stored"),
+		summarizeSQL:  db.Choose("summarize_stored"),
 		sharesLookups: db.Has("find_stored"),
 		hasRecordKeys: db.Has("topic_head"),
 		mergesKeys:    db.Has("topic_head", "merge_keys"),
@@ -71,17 +71,17 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bo
 func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bool, err error) {
 	// A message that an inbox subscriber delivers was already claimed in order. Without a retry queue, there is no
 	// place in which a message could wait.
-	if heldBy(ctx, p.Key) != nil || !s.retries.hasQueue {
+	if deliveryClaim(ctx, p.Key) != nil || !s.retries.hasRetryQueue {
 		return false, false, nil
 	}
 
 	opts := optionsOf(ctx)
-	how := opts.Queueing
+	queueing := opts.Queueing
 
 	// KeepIdentical needs a search for the message's own stored row. Without the shared query, that search would cost
 	// a transaction for every message, so its limited form, OnlyAhead, is dropped.
-	if how.OnlyAhead && !s.sharesLookups {
-		how.KeepIdentical = false
+	if queueing.OnlyAhead && !s.sharesLookups {
+		queueing.KeepIdentical = false
 	}
 
 	head, unaffected, err := s.findLaneShared(ctx, &p, &opts.Details)
@@ -91,7 +91,7 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 
 	// The usual case ends here, after one round trip: nothing is ahead of the message. Three options can have the
 	// inbox keep a message even then, and need the transaction below unless the shared query has ruled them out.
-	mayKeepUnblocked := how.Force || how.KeepStored || how.KeepIdentical
+	mayKeepUnblocked := queueing.Force || queueing.KeepStored || queueing.KeepIdentical
 	if unaffected || (head == "" && !mayKeepUnblocked) {
 		return false, false, nil
 	}
@@ -100,47 +100,47 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 	// before it is stored. If another message is the head, that answer needs no transaction. The shortcut is not
 	// taken if a middleware changes IDs, because different messages can then arrive with one ID.
 	behindOtherMessage := head != "" && head != p.Key.MessageID
-	if how.Check && behindOtherMessage && opts.IDs != delivery.IDsChanged {
+	if queueing.Check && behindOtherMessage && opts.IDs != delivery.IDsChanged {
 		return false, false, delivery.ErrBlocked
 	}
 
 	r := newRecord(p, opts)
-	err = writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
-		kept, hasCopy, err = s.block(ctx, r, how, text)
+	err = writeSeparately(ctx, s.db, func(ctx context.Context, escape escapeFunc) (err error) {
+		kept, hasCopy, err = s.storeIfBlocked(ctx, r, queueing, escape)
 		return err
 	})
 	if err != nil {
 		return false, false, wrap("check the ordering key", err)
 	}
 
-	// A listener sets drained to skip its checks for blocked rows. The retry queue may now have such a row, so the
-	// checks must resume; see [retryListener.wakeBlocked].
-	for _, l := range s.listeners.of(p.Key.Consumer) {
-		l.drained.Store(false)
+	// A listener sets noKeyedRetries to skip its checks for blocked rows. The retry queue may now have such a row, so
+	// the checks must resume; see [retryListener.wakeBlocked].
+	for _, l := range s.listeners.forConsumer(p.Key.Consumer) {
+		l.noKeyedRetries.Store(false)
 	}
 
 	// The head may have finished while the new message was being stored. Its wakeup then came before the new row was
 	// visible, and that row would wait for the next poll. So wake the subscribers if the head has changed or cannot
 	// be read. With Force, there may be no earlier message whose end would wake them.
-	if now, known := s.peekHead(ctx, p); !known || now != head || how.Force {
-		s.listeners.unblocked(p.Key.Consumer)
+	if now, known := s.peekHead(ctx, p); !known || now != head || queueing.Force {
+		s.listeners.wakeUnblocked(p.Key.Consumer)
 	}
 
 	return kept, hasCopy, nil
 }
 
-// block decides, in the transaction of ctx, whether r must wait for an earlier message with its ordering key. If so,
-// it stores r in the retry queue. It has the results of [Store.Behind]. It also deletes the retries of processed
-// messages that it finds at the head. text adapts a string to the database's encoding.
-func (s *sqlOrdering) block(
+// storeIfBlocked decides, in the transaction of ctx, whether r must wait for an earlier message with its ordering key.
+// If so, it stores r in the retry queue. It has the results of [Store.Behind]. It also deletes the retries of processed
+// messages that it finds at the head.
+func (s *sqlOrdering) storeIfBlocked(
 	ctx context.Context,
 	r *record,
-	how delivery.Queueing,
-	text textFunc,
+	queueing delivery.Queueing,
+	escape escapeFunc,
 ) (kept, hasCopy bool, err error) {
 	// With KeepStored or KeepIdentical, the delivery is acked if the inbox already stores this message as retrying or
 	// dead. KeepIdentical also requires the same content.
-	if how.KeepStored {
+	if queueing.KeepStored {
 		seq, _, err := s.retries.transitions.findRetryingOrDead(ctx, r)
 		if err != nil {
 			return false, false, err
@@ -150,27 +150,27 @@ func (s *sqlOrdering) block(
 		}
 	}
 
-	if how.KeepIdentical {
-		known, err := s.retries.transitions.readKnown(ctx, r)
+	if queueing.KeepIdentical {
+		known, err := s.retries.transitions.readRetryingOrDead(ctx, r)
 		if err != nil {
 			return false, false, err
 		}
-		if r.repeats(known, how) {
-			err := r.requireKept(known)
+		if r.isSkippableRedelivery(known, queueing) {
+			err := r.requireSafeToAck(known)
 			return err == nil, false, err
 		}
 	}
 
-	head, err := s.head(ctx, r)
+	head, err := s.pruneAndFindHead(ctx, r)
 	if err != nil {
 		return false, false, err
 	}
-	if head == "" && !how.Force { // nothing blocks the message
+	if head == "" && !queueing.Force { // nothing blocks the message
 		return false, false, nil
 	}
 
 	// The message must wait. With Check, the caller identifies a new message first, and then calls Behind again.
-	if how.Check {
+	if queueing.Check {
 		isNew, err := s.retries.transitions.isNew(ctx, r)
 		if err != nil {
 			return false, false, err
@@ -184,20 +184,20 @@ func (s *sqlOrdering) block(
 	if err != nil {
 		return false, false, err
 	}
-	if state == stateProcessed { // the inbox middleware will skip the duplicate
+	if state == inboxProcessed { // the inbox middleware will skip the duplicate
 		return false, false, nil
 	}
-	if state == stateAccepted { // Accept has stored the message
+	if state == inboxAccepted { // Accept has stored the message
 		return true, false, nil
 	}
 
 	// With Refuse, the caller does not want a blocked message stored.
-	if how.Refuse {
+	if queueing.Refuse {
 		return false, false, delivery.ErrBlocked
 	}
 
-	// known is the stored row with the ID of r, if any. compare fails if that row holds a different message.
-	known, verdict, err := s.retries.transitions.compare(ctx, r, text)
+	// known is the stored row with the ID of r, if any. compareOrInsert fails if that row holds a different message.
+	known, verdict, err := s.retries.transitions.compareOrInsert(ctx, r, escape)
 	if err != nil {
 		return false, false, err
 	}
@@ -205,8 +205,8 @@ func (s *sqlOrdering) block(
 	// If the broker redelivers a failed message whose retry is the head, the redelivery overtakes nothing. It may
 	// run now instead of that retry.
 	ownRetryIsFirst := head == r.key.MessageID
-	if ownRetryIsFirst && !how.KeepFirst && !how.Force {
-		retry, err := s.retries.transitions.readKnown(ctx, r)
+	if ownRetryIsFirst && !queueing.KeepFirst && !queueing.Force {
+		retry, err := s.retries.transitions.readRetryingOrDead(ctx, r)
 		if err != nil {
 			return false, false, err
 		}
@@ -217,7 +217,7 @@ func (s *sqlOrdering) block(
 
 	// The caller will ack the delivery, which is unsafe while a subscriber is delivering the stored row and may
 	// still delete it unprocessed.
-	if err := r.requireKept(known); err != nil {
+	if err := r.requireSafeToAck(known); err != nil {
 		return false, false, err
 	}
 
@@ -226,16 +226,16 @@ func (s *sqlOrdering) block(
 		return true, false, s.retries.rows.deleteSuperseded(ctx, r)
 	}
 
-	return true, false, s.retries.transitions.enqueue(ctx, r, text, "behind", r.keyColumns()...)
+	return true, false, s.retries.transitions.enqueue(ctx, r, escape, "behind", r.keyArgs()...)
 }
 
 // yieldsToRedelivery reports whether a redelivery may run now instead of the stored message known. It may if known is
 // nil, or has failed and only waits out its backoff. A stored message that has never failed must keep its due time.
 func yieldsToRedelivery(known *record) bool { return known == nil || known.attempts > 0 }
 
-// head returns the ID of the first unprocessed message with the ordering key of r, or "". It
+// pruneAndFindHead returns the ID of the first unprocessed message with the ordering key of r, or "". It
 // deletes any earlier retries whose messages are already processed.
-func (s *sqlOrdering) head(ctx context.Context, r *record) (id string, err error) {
+func (s *sqlOrdering) pruneAndFindHead(ctx context.Context, r *record) (id string, err error) {
 	lastDeleted := ""
 	for {
 		found, err := s.db.Row(ctx, "postponed", []any{r.queue, r.orderingKey}, &id)
@@ -252,7 +252,7 @@ func (s *sqlOrdering) head(ctx context.Context, r *record) (id string, err error
 		}
 
 		// If the delete has not removed the row, repeating it would never end.
-		if state != stateProcessed || id == lastDeleted {
+		if state != inboxProcessed || id == lastDeleted {
 			return id, nil
 		}
 
@@ -275,12 +275,12 @@ func (s *Store) Retire(ctx context.Context, key inbox.Key) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	return s.ordering.retire(ctx, key)
+	return s.ordering.deleteRetry(ctx, key)
 }
 
-// retire deletes the retry of a message that a redelivery has processed. It wakes the subscribers, because the next
+// deleteRetry deletes the retry of a message that a redelivery has processed. It wakes the subscribers, because the next
 // message with that ordering key can now run.
-func (s *sqlOrdering) retire(ctx context.Context, key inbox.Key) error {
+func (s *sqlOrdering) deleteRetry(ctx context.Context, key inbox.Key) error {
 	err := s.db.Own(ctx, func(ctx context.Context) error {
 		return s.retries.rows.deleteRetry(ctx, key)
 	})
@@ -288,7 +288,7 @@ func (s *sqlOrdering) retire(ctx context.Context, key inbox.Key) error {
 		return wrap("delete retry", err)
 	}
 
-	s.listeners.unblocked(key.Consumer)
+	s.listeners.wakeUnblocked(key.Consumer)
 	return nil
 }
 
@@ -376,7 +376,7 @@ func (s *sqlOrdering) findRecordLane(
 // Lane tells the stages what Behind would make p wait for, without storing p. Like Behind, it can merge the
 // ordering keys of stored messages.
 func (s *sqlOrdering) Lane(ctx context.Context, p inbox.Postponed, details delivery.Details) (delivery.Lane, error) {
-	if !s.retries.hasQueue {
+	if !s.retries.hasRetryQueue {
 		return delivery.Lane{}, nil
 	}
 	lane, err := s.findLane(ctx, &p, details)
@@ -384,24 +384,24 @@ func (s *sqlOrdering) Lane(ctx context.Context, p inbox.Postponed, details deliv
 	return lane, err
 }
 
-// errNotFirst releases a claimed message that must wait for an earlier message; see errEnding.
+// errNotFirst releases a claimed message that must wait for an earlier message; see errSubscriptionClosing.
 var errNotFirst = fmt.Errorf("the ordering key has an earlier message: %w", context.Canceled)
 
-// requireFirst checks the order before a message's first delivery from the retry queue. A replay enters that queue
-// with its old ordering key, and without the merge that Behind performs, so it could overtake messages of its topic
-// with the other kind of key. requireFirst performs the merge, and returns errNotFirst if another message is then
-// the head.
-func requireFirst(ctx context.Context, held *rowClaim, e outboxstore.Envelope, topicKey string) error {
-	if !held.inRetryQueue || held.failedBefore || e.OrderingKey == "" || topicKey == "" {
+// mergeKeysAndRequireHead checks the order before a message's first delivery from the retry queue. A replay enters that
+// queue with its old ordering key, and without the merge that Behind performs, so it could overtake messages of its
+// topic with the other kind of key. mergeKeysAndRequireHead performs the merge, and returns errNotFirst if another
+// message is then the head.
+func mergeKeysAndRequireHead(ctx context.Context, claim *rowClaim, e outboxstore.Envelope, topicKey string) error {
+	if !claim.inRetryQueue || claim.failedBefore || e.OrderingKey == "" || topicKey == "" {
 		return nil
 	}
 
-	p := inbox.Postponed{Key: held.key, Topic: e.Topic, OrderingKey: e.OrderingKey}
-	lane, err := held.store.ordering.Lane(ctx, p, delivery.Details{TopicKey: topicKey})
+	p := inbox.Postponed{Key: claim.key, Topic: e.Topic, OrderingKey: e.OrderingKey}
+	lane, err := claim.store.ordering.Lane(ctx, p, delivery.Details{TopicKey: topicKey})
 	if err != nil {
 		return outboxstore.Rejected(err)
 	}
-	if lane.Merged && lane.Head != held.key.MessageID {
+	if lane.Merged && lane.Head != claim.key.MessageID {
 		return errNotFirst
 	}
 

@@ -20,8 +20,8 @@ import (
 // The shared query only rules stored messages out. If it finds a row for a call, or if it fails, is
 // canceled or stalls, that call runs its own statements.
 
-// lookupStall is how long a query can delay other calls. Its connection may be half-open.
-const lookupStall = time.Second
+// lookupStallTimeout is how long a query can delay other calls. Its connection may be half-open.
+const lookupStallTimeout = time.Second
 
 // lookupCall lists the ordering keys and the message ID whose rows can affect one call of Behind. Unused
 // fields are empty.
@@ -33,18 +33,18 @@ type lookupCall struct {
 // newLookupCall returns what the shared query must search for on behalf of p. ok is false if the call cannot use that
 // query.
 func newLookupCall(p *inbox.Postponed, details *delivery.Details) (l lookupCall, ok bool) {
-	how := details.Queueing
+	queueing := details.Queueing
 	hasTopicKey := details.TopicKey != "" && details.TopicKey == p.OrderingKey
 
 	// The shared query cannot rule anything out for these calls. With Force, the message is stored in any case.
 	// With KeepStored, the call checks its stored row itself. With the topic's key, a row with any other key
 	// affects it.
-	if how.Force || how.KeepStored || hasTopicKey {
+	if queueing.Force || queueing.KeepStored || hasTopicKey {
 		return l, false
 	}
 
 	l.keys = [...]string{p.OrderingKey, details.TopicKey, details.RecordKeys.Record, details.RecordKeys.Partition}
-	if how.KeepIdentical {
+	if queueing.KeepIdentical {
 		l.id = p.Key.MessageID
 	}
 
@@ -193,7 +193,7 @@ func (s *sqlOrdering) Summarize(ctx context.Context, consumer string) (summary d
 	ctx = delivery.WithValuesOf(ctx, delivery.In(ctx).Subscription) // as for findStored
 	listed := map[int][]string{}
 
-	err := s.db.LookEach(ctx, s.summarize, []any{rowformat.RetryQueue(consumer), consumer}, func(scan sqlrun.Scan) error {
+	err := s.db.LookEach(ctx, s.summarizeSQL, []any{rowformat.RetryQueue(consumer), consumer}, func(scan sqlrun.Scan) error {
 		var kind int
 		var text string
 		err := scan(&kind, &text)
@@ -227,8 +227,8 @@ type lookupScope struct {
 
 // lookupGroups runs one query at a time for each scope. The zero value is ready to use.
 type lookupGroups struct {
-	mu   sync.Mutex
-	last map[lookupScope]*lookupGroup // only unfinished groups
+	mu     sync.Mutex
+	newest map[lookupScope]*lookupGroup // only unfinished groups
 }
 
 // lookupGroup holds the calls that share one query.
@@ -247,13 +247,13 @@ func (gs *lookupGroups) join(scope lookupScope, l lookupCall) (g *lookupGroup, f
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
 
-	g = gs.last[scope]
+	g = gs.newest[scope]
 	if g == nil || g.started || len(g.calls) == MaxBatch {
-		if gs.last == nil {
-			gs.last = map[lookupScope]*lookupGroup{}
+		if gs.newest == nil {
+			gs.newest = map[lookupScope]*lookupGroup{}
 		}
 		g = &lookupGroup{scope: scope, previous: g, done: make(chan struct{})}
-		gs.last[scope] = g
+		gs.newest[scope] = g
 	}
 
 	g.calls = append(g.calls, l)
@@ -285,7 +285,7 @@ func (gs *lookupGroups) run(ctx context.Context, g *lookupGroup, query func() *l
 	gs.mu.Unlock()
 
 	// If the query stalls, release the waiting calls without a result. Each then runs its own statements.
-	stalled := time.AfterFunc(lookupStall, func() { gs.finish(g, nil) })
+	stalled := time.AfterFunc(lookupStallTimeout, func() { gs.finish(g, nil) })
 	defer stalled.Stop()
 
 	result = query()
@@ -299,8 +299,8 @@ func (gs *lookupGroups) finish(g *lookupGroup, result *lookupResult) {
 	if g.finished {
 		return
 	}
-	if gs.last[g.scope] == g {
-		delete(gs.last, g.scope)
+	if gs.newest[g.scope] == g {
+		delete(gs.newest, g.scope)
 	}
 
 	g.finished = true

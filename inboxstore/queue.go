@@ -29,18 +29,18 @@ type sqlQueue struct {
 	dedup     *sqlDedup
 	facts     *sqlFacts
 	intakes   sqlIntakes
-	stored    *outboxstore.Store // not scoped to a consumer
-	expiries  *expiries
+	unscoped  *outboxstore.Store // not scoped to a consumer
+	expiries  *expiryCounts
 	listeners listeners
 	pollers   pollers
-	// startOnce records the start of a delivery; see [queueComponent].
-	startOnce func(context.Context, *rowClaim) (current bool, err error)
-	// ownerSuffix is appended to the owner of a new lease, and means that the delivery has not started. recordStart
+	// tryStart records the start of a delivery; see [queueComponent].
+	tryStart func(context.Context, *rowClaim) (current bool, err error)
+	// notStartedSuffix is appended to the owner of a new lease, and means that the delivery has not started. recordStart
 	// removes it. It is empty if the dialect cannot record a start.
-	ownerSuffix string
+	notStartedSuffix string
 
-	mu   sync.Mutex
-	subs map[string]*outboxstore.Store // queues of the consumers that have subscribed in this process
+	mu         sync.Mutex
+	subscribed map[string]*outboxstore.Store // queues of the consumers that have subscribed in this process
 }
 
 // queueStatements holds the statements that differ between dialects; see dialect/statements.go.
@@ -51,68 +51,68 @@ type queueStatements struct {
 	findUnprocessed string // reads a stored message by ID, for an intake
 
 	// Optional statements that the dialect has.
-	poll        bool // finds the queues that may have due rows
-	firstKeyed  bool // checks whether a queue has an unfinished row with an ordering key
-	countQueues bool // counts the rows of several queues together
+	hasPoll        bool // finds the queues that may have due rows
+	hasFirstKeyed  bool // checks whether a queue has an unfinished row with an ordering key
+	hasCountQueues bool // counts the rows of several queues together
 }
 
 func newSQLQueue(db *sqlrun.Runner, stored *outboxstore.Store, dedup *sqlDedup, facts *sqlFacts) *sqlQueue {
 	s := &sqlQueue{
-		db:       db,
-		dedup:    dedup,
-		facts:    facts,
-		stored:   stored,
-		expiries: newExpiries(db.Work()),
-		subs:     map[string]*outboxstore.Store{},
+		db:         db,
+		dedup:      dedup,
+		facts:      facts,
+		unscoped:   stored,
+		expiries:   newExpiries(db.Work()),
+		subscribed: map[string]*outboxstore.Store{},
 	}
 	s.sql = queueStatements{
 		beforePoll:      db.Choose("before_poll"),
-		poll:            db.Has("poll"),
-		firstKeyed:      db.Has("first_keyed"),
-		countQueues:     db.Has("count_queues"),
+		hasPoll:         db.Has("poll"),
+		hasFirstKeyed:   db.Has("first_keyed"),
+		hasCountQueues:  db.Has("count_queues"),
 		countRetrying:   db.Choose("count_retrying"),
 		countByTopic:    db.Choose("count_by_topic"),
 		findUnprocessed: db.Choose("find_unprocessed"),
 	}
 
 	s.intakes = newSQLIntakes(db, dedup)
-	s.listeners.accepted = func(consumer string) waker { return s.of(consumer) }
+	s.listeners.acceptedQueue = func(consumer string) waker { return s.forConsumer(consumer) }
 
-	s.startOnce = s.startUnrecorded
+	s.tryStart = s.checkLeaseWithoutStart
 	if db.Has("start") {
-		s.startOnce = s.recordStart
-		s.ownerSuffix = rowformat.ClaimedSuffix
+		s.tryStart = s.recordStart
+		s.notStartedSuffix = rowformat.ClaimedSuffix
 	}
 
 	return s
 }
 
-// of returns the queue of a consumer. Only queues with subscribers are cached, because only they
+// forConsumer returns the queue of a consumer. Only queues with subscribers are cached, because only they
 // need wake-ups. Caching every queue could use unlimited memory, since consumer names may come from
 // external input.
-func (s *sqlQueue) of(consumer string) *outboxstore.Store {
+func (s *sqlQueue) forConsumer(consumer string) *outboxstore.Store {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if known := s.subs[consumer]; known != nil {
+	if known := s.subscribed[consumer]; known != nil {
 		return known
 	}
-	return s.stored.Scope(consumer)
+	return s.unscoped.Scope(consumer)
 }
 
-// subscribed returns the queue of a consumer and caches it. Accept then appends to the same value that the
+// subscribe returns the queue of a consumer and caches it. Accept then appends to the same value that the
 // subscriber claims from, and so can wake it.
-func (s *sqlQueue) subscribed(consumer string) *outboxstore.Store {
+func (s *sqlQueue) subscribe(consumer string) *outboxstore.Store {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.subs[consumer] == nil {
-		s.subs[consumer] = s.stored.Scope(consumer)
+	if s.subscribed[consumer] == nil {
+		s.subscribed[consumer] = s.unscoped.Scope(consumer)
 	}
-	return s.subs[consumer]
+	return s.subscribed[consumer]
 }
 
-// checkStored validates envelopes for appendStored. It stores nothing.
-func (s *sqlQueue) checkStored(envelopes []outboxstore.Envelope) error {
-	return s.stored.CheckEnvelopes(envelopes...)
+// validateEnvelopes validates envelopes for appendStored. It stores nothing.
+func (s *sqlQueue) validateEnvelopes(envelopes []outboxstore.Envelope) error {
+	return s.unscoped.CheckEnvelopes(envelopes...)
 }
 
 // appendStored inserts the stored rows and inbox rows of accepted messages, in the transaction of ctx.
@@ -121,16 +121,16 @@ func (s *sqlQueue) appendStored(
 	consumer string,
 	envelopes []outboxstore.Envelope,
 ) (results []outboxstore.Result, err error) {
-	if former, renamed := s.dedup.formerNames.Load(consumer); renamed {
+	if former, renamed := s.dedup.formerNamesWithRows.Load(consumer); renamed {
 		results, err = s.appendRenamed(ctx, consumer, former.(string), envelopes)
 	} else {
-		results, err = s.of(consumer).Append(ctx, envelopes...)
+		results, err = s.forConsumer(consumer).Append(ctx, envelopes...)
 	}
 	if err != nil {
 		return nil, wrap("accept", err)
 	}
 
-	if err := s.hideErased(ctx, consumer, results); err != nil {
+	if err := s.clearErasedConflicts(ctx, consumer, results); err != nil {
 		return nil, wrap("accept", err)
 	}
 
@@ -162,17 +162,17 @@ func (s *sqlQueue) appendRenamed(
 			return nil, err
 		}
 
-		if state == stateProcessed {
+		if state == inboxProcessed {
 			// If the idempotency key has matched, the processed message can have another ID, which the result names.
 			key.MessageID = cmp.Or(id, key.MessageID)
-			results[i] = identityOnly(key)
+			results[i] = duplicateWithoutContent(key)
 		} else {
 			fresh = append(fresh, e)
 			slots = append(slots, i)
 		}
 	}
 
-	appended, err := s.of(consumer).Append(ctx, fresh...)
+	appended, err := s.forConsumer(consumer).Append(ctx, fresh...)
 	for i, result := range appended {
 		results[slots[i]] = result
 	}
@@ -180,10 +180,10 @@ func (s *sqlQueue) appendRenamed(
 	return results, err
 }
 
-// hideErased corrects results in place. An erased message has lost its payload, and so has a canceled one whose
-// content is purged. If such a message is accepted again, Append compares it with the empty payload and reports a
-// conflict. hideErased finds those rows by their marks, and reports plain duplicates instead.
-func (s *sqlQueue) hideErased(ctx context.Context, consumer string, results []outboxstore.Result) error {
+// clearErasedConflicts corrects results in place. An erased message has lost its payload, and so has a canceled one
+// whose content is purged. If such a message is accepted again, Append compares it with the empty payload and reports a
+// conflict. clearErasedConflicts finds those rows by their marks, and reports plain duplicates instead.
+func (s *sqlQueue) clearErasedConflicts(ctx context.Context, consumer string, results []outboxstore.Result) error {
 	var rows facts
 	for _, r := range results {
 		msg := r.Envelope.Message
@@ -192,7 +192,7 @@ func (s *sqlQueue) hideErased(ctx context.Context, consumer string, results []ou
 		// Removing a row's content also removes the intake from its metadata. If the intake is still there, the
 		// payload was empty from the start, and the conflict is real.
 		if conflictsWithEmpty && rowformat.Decode(consumer, msg.Copy()).Intake == nil {
-			rows = append(rows, fact{state: recordProcessed, Finding: inbox.Finding{Seq: r.Seq}})
+			rows = append(rows, fact{state: storedProcessed, Finding: inbox.Finding{Seq: r.Seq}})
 		}
 	}
 
@@ -200,7 +200,7 @@ func (s *sqlQueue) hideErased(ctx context.Context, consumer string, results []ou
 		return nil
 	}
 
-	if err := s.facts.readMarksIfAvailable(ctx, rows); err != nil {
+	if err := s.facts.loadMarksIfAvailable(ctx, rows); err != nil {
 		return err
 	}
 
@@ -211,7 +211,7 @@ func (s *sqlQueue) hideErased(ctx context.Context, consumer string, results []ou
 
 	for i, r := range results {
 		if e := r.Envelope; erased[r.Seq] {
-			results[i] = identityOnly(inbox.Key{
+			results[i] = duplicateWithoutContent(inbox.Key{
 				MessageID:      e.Message.UUID,
 				Tenant:         e.Tenant,
 				IdempotencyKey: e.IdempotencyKey,
@@ -222,9 +222,9 @@ func (s *sqlQueue) hideErased(ctx context.Context, consumer string, results []ou
 	return nil
 }
 
-// sqlAccepted is a queue of accepted messages. Completing a message updates both inbox_stored and
+// sqlAcceptedQueue is a queue of accepted messages. Completing a message updates both inbox_stored and
 // inbox_messages.
-type sqlAccepted struct {
+type sqlAcceptedQueue struct {
 	*outboxstore.Store
 	queue *sqlQueue
 }
@@ -232,7 +232,7 @@ type sqlAccepted struct {
 // openQueue returns the source from which a subscriber claims the consumer's accepted messages. It caches the queue,
 // so that Accept can wake that subscriber.
 func (s *sqlQueue) openQueue(consumer string) outboxstore.Source {
-	return sqlAccepted{Store: s.subscribed(consumer), queue: s}
+	return sqlAcceptedQueue{Store: s.subscribe(consumer), queue: s}
 }
 
 // Complete marks messages as processed.
@@ -240,12 +240,12 @@ func (s *sqlQueue) openQueue(consumer string) outboxstore.Source {
 // It is called for acked messages that no handler's transaction has already finished, and reports lost leases in its
 // error. The unused argument tells an outbox whether to retain completed rows. The inbox always retains them until a
 // purge.
-func (q sqlAccepted) Complete(ctx context.Context, leases []outboxstore.Lease, _ bool) (int, error) {
+func (q sqlAcceptedQueue) Complete(ctx context.Context, leases []outboxstore.Lease, _ bool) (int, error) {
 	if len(leases) == 0 {
 		return 0, nil
 	}
 
-	seqs, err := q.queue.completeOwn(ctx, leases)
+	seqs, err := q.queue.completeSeparately(ctx, leases)
 	if err != nil {
 		return 0, wrap("complete", err)
 	}
@@ -264,64 +264,64 @@ func (q sqlAccepted) Complete(ctx context.Context, leases []outboxstore.Lease, _
 	return len(seqs), lost
 }
 
-// completeOwn marks the leased messages as processed in a separate transaction, and returns the row numbers of those
-// whose leases were still current. It ignores the cancellation of ctx, because messages that were already handled
+// completeSeparately marks the leased messages as processed in a separate transaction, and returns the row numbers of
+// those whose leases were still current. It ignores the cancellation of ctx, because messages that were already handled
 // must still be marked as processed.
-func (s *sqlQueue) completeOwn(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
+func (s *sqlQueue) completeSeparately(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), detachedTimeout)
 	defer cancel()
 	err = s.db.OwnPlain(ctx, func(ctx context.Context) error {
-		seqs, err = s.dedup.complete(ctx, leases)
+		seqs, err = s.dedup.markProcessedIfLeased(ctx, leases)
 		return err
 	})
 	return seqs, err
 }
 
-// completeUnhandled finishes an accepted message that a middleware acked without running the
+// removeFiltered finishes an accepted message that a middleware acked without running the
 // handler. It deletes the message's inbox row, so that a later message with the same ID is not
 // skipped as a duplicate. A message from a broker that is filtered out in this way leaves no inbox
 // row either.
-func (s *sqlQueue) completeUnhandled(ctx context.Context, held *rowClaim) error {
-	// Record in held that a transaction is about to finish its row. endTransaction records whether it did.
-	held.beginTransaction()
+func (s *sqlQueue) removeFiltered(ctx context.Context, claim *rowClaim) error {
+	// Record in claim that a transaction is about to finish its row. endFence records whether it did.
+	claim.beginFence()
 
 	err := s.db.Own(ctx, func(ctx context.Context) error {
 		// If the message came through a throttled consumer's intake, delete its inbox row there too.
-		if err := s.intakes.release(ctx, held.stored.Intake); err != nil {
+		if err := s.intakes.deleteInboxRow(ctx, claim.stored.Intake); err != nil {
 			return err
 		}
 
-		current, err := s.dedup.complete(ctx, []outboxstore.Lease{held.lease})
+		current, err := s.dedup.markProcessedIfLeased(ctx, []outboxstore.Lease{claim.lease})
 		if err != nil {
 			return err
 		}
-		if !current[held.lease.Seq] {
+		if !current[claim.lease.Seq] {
 			return inbox.ErrInFlight
 		}
 
 		// The statement forget deletes the failure count, and unstage the inbox row.
-		if _, err := s.db.Exec(ctx, "forget", held.key.Consumer, held.key.MessageID); err != nil {
+		if _, err := s.db.Exec(ctx, "forget", claim.key.Consumer, claim.key.MessageID); err != nil {
 			return err
 		}
 
-		_, err = s.db.Exec(ctx, "unstage", held.key.Consumer, held.key.MessageID)
+		_, err = s.db.Exec(ctx, "unstage", claim.key.Consumer, claim.key.MessageID)
 		return err
 	})
-	held.endTransaction(err == nil)
+	claim.endFence(err == nil)
 
 	return err
 }
 
-// start records the start of a delivery, and reports whether held is still the lease. It waits while the
+// startDelivery records the start of a delivery, and reports whether claim is still the lease. It waits while the
 // database is unavailable, because an outage must not count against a message.
-func (s *sqlQueue) start(ctx context.Context, held *rowClaim) (current bool, err error) {
+func (s *sqlQueue) startDelivery(ctx context.Context, claim *rowClaim) (current bool, err error) {
 	for {
-		current, err = s.startOnce(ctx, held)
+		current, err = s.tryStart(ctx, claim)
 		if !s.isUnavailable(err) {
 			return current, err
 		}
 
-		if !timeutil.Sleep(ctx, startRetry) {
+		if !timeutil.Sleep(ctx, startRetryDelay) {
 			return current, err
 		}
 	}
@@ -337,22 +337,22 @@ func (s *sqlQueue) isUnavailable(err error) bool {
 	return class == dialect.Infrastructure || class == dialect.Retryable || class == dialect.LockTimeout
 }
 
-// startUnrecorded is startOnce for a dialect without the statement start. It writes nothing. In such a dialect, only
-// Erase ends a lease early, and it marks the message as processed. So the lease counts as current while the message
-// is unprocessed, which is all that abandon checks, despite its name.
-func (s *sqlQueue) startUnrecorded(ctx context.Context, held *rowClaim) (current bool, err error) {
+// checkLeaseWithoutStart is tryStart for a dialect without the statement start. It writes nothing. In such a dialect,
+// only Erase ends a lease early, and it marks the message as processed. So the lease counts as current while the
+// message is unprocessed.
+func (s *sqlQueue) checkLeaseWithoutStart(ctx context.Context, claim *rowClaim) (current bool, err error) {
 	// A retry needs no check here. If it was canceled, it has an inbox row, and the inbox stage skips it.
-	if held.inRetryQueue {
+	if claim.inRetryQueue {
 		return true, nil
 	}
-	return s.dedup.abandon(ctx, held.key)
+	return s.dedup.isUnprocessed(ctx, claim.key)
 }
 
 // recordStart marks the lease as started, so that Cancel and Reschedule can no longer end it. It returns false
-// if held has lost its lease.
-func (s *sqlQueue) recordStart(ctx context.Context, held *rowClaim) (current bool, err error) {
+// if claim has lost its lease.
+func (s *sqlQueue) recordStart(ctx context.Context, claim *rowClaim) (current bool, err error) {
 	err = s.db.Own(ctx, func(ctx context.Context) (err error) {
-		args := []any{held.lease.Seq, held.lease.Receipt, rowformat.ClaimedSuffix}
+		args := []any{claim.lease.Seq, claim.lease.Receipt, rowformat.ClaimedSuffix}
 		current, err = s.db.Row(ctx, "start", args, new(int64))
 		return err
 	}, uow.At(sql.LevelReadCommitted))

@@ -104,13 +104,13 @@ func (s *sqlQueue) storedConsumers(ctx context.Context) (names []string, err err
 // stats returns the statistics of one queue. Pass a consumer's name for its accepted and dead
 // messages, or the name of its retry queue.
 func (s *sqlQueue) stats(ctx context.Context, consumer string) (outboxstore.Stats, error) {
-	stats, err := s.of(consumer).Stats(ctx)
+	stats, err := s.forConsumer(consumer).Stats(ctx)
 	return stats, wrap("count stored messages", err)
 }
 
-// queueCounts is a store whose counts were read in advance. It queries the store only for the
+// prefetchedCounter is a store whose counts were read in advance. It queries the store only for the
 // queues that are missing.
-type queueCounts struct {
+type prefetchedCounter struct {
 	queueCounter
 	byQueue map[string]queueCount
 }
@@ -121,15 +121,15 @@ type queueCount struct {
 	retrying int64 // the pending messages that have failed before
 }
 
-// countTogether counts the queues of the consumers in one statement, if the store supports that. Otherwise its result
+// prefetchCounts counts the queues of the consumers in one statement, if the store supports that. Otherwise its result
 // holds no counts, and queries the store for each queue when asked.
 //
 // If the statement fails, the queues are counted separately, which reports any lasting error. Those
 // shorter statements may also succeed under the server's statement timeout.
-func countTogether(ctx context.Context, store queueCounter, consumers []string) queueCounts {
+func prefetchCounts(ctx context.Context, store queueCounter, consumers []string) prefetchedCounter {
 	s, ok := store.(*sqlQueue)
-	if !ok || !s.sql.countQueues || len(consumers) == 0 {
-		return queueCounts{queueCounter: store}
+	if !ok || !s.sql.hasCountQueues || len(consumers) == 0 {
+		return prefetchedCounter{queueCounter: store}
 	}
 
 	queues := make([]string, 0, 2*len(consumers))
@@ -139,7 +139,7 @@ func countTogether(ctx context.Context, store queueCounter, consumers []string) 
 
 	byQueue, err := s.countQueues(ctx, queues)
 	if err != nil {
-		return queueCounts{queueCounter: store}
+		return prefetchedCounter{queueCounter: store}
 	}
 
 	// If the statement has left out a consumer's main queue, that queue is counted later. Its retry queue must then
@@ -150,7 +150,7 @@ func countTogether(ctx context.Context, store queueCounter, consumers []string) 
 		}
 	}
 
-	return queueCounts{queueCounter: store, byQueue: byQueue}
+	return prefetchedCounter{queueCounter: store, byQueue: byQueue}
 }
 
 // countQueues counts the named queues with one statement. A result row identifies its queue by its position in
@@ -174,14 +174,14 @@ func (s *sqlQueue) countQueues(ctx context.Context, queues []string) (byQueue ma
 	return byQueue, err
 }
 
-func (q queueCounts) stats(ctx context.Context, queue string) (outboxstore.Stats, error) {
+func (q prefetchedCounter) stats(ctx context.Context, queue string) (outboxstore.Stats, error) {
 	if c, counted := q.byQueue[queue]; counted {
 		return c.Stats, nil
 	}
 	return q.queueCounter.stats(ctx, queue)
 }
 
-func (q queueCounts) countRetrying(ctx context.Context, consumer string) (int64, error) {
+func (q prefetchedCounter) countRetrying(ctx context.Context, consumer string) (int64, error) {
 	if c, counted := q.byQueue[consumer]; counted {
 		return c.retrying, nil
 	}
@@ -195,7 +195,7 @@ func (s *Store) StoredByConsumer(ctx context.Context, consumers ...string) (map[
 		return nil, err
 	}
 
-	counts := countTogether(ctx, s.queue, consumers)
+	counts := prefetchCounts(ctx, s.queue, consumers)
 	all := make(map[string]Stored, len(consumers))
 	for _, consumer := range consumers {
 		count, _, err := countStored(ctx, counts, consumer)

@@ -58,7 +58,7 @@ func TestC8_DueRetriesAndUnblockedKeysCauseNoFullClaim(t *testing.T) {
 			c.alarm.wake()
 			require.Equal(t, 1, claimed(), name)
 
-			ls.unblocked("c")
+			ls.wakeUnblocked("c")
 			require.Zero(t, claimed(), name)
 
 			ls.wake("c")
@@ -70,7 +70,7 @@ func TestC8_DueRetriesAndUnblockedKeysCauseNoFullClaim(t *testing.T) {
 func TestC8_BusyQueueIsWokenInsteadOfPolled(t *testing.T) {
 	woken := 0
 	queues := []*polledQueue{{"c", func() { woken++ }, new(atomic.Int64)}}
-	queues[0].claimed.Store(busyRows)
+	queues[0].claimedSincePoll.Store(busyQueueRows)
 	require.Empty(t, wakeBusy(queues))
 	require.Len(t, wakeBusy(queues), 1, "without further rows")
 	require.Equal(t, 1, woken)

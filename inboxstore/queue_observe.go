@@ -12,9 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 )
 
-// maxObserved limits the number of observed consumers that have no handler in this process. Their
+// maxOtherConsumers limits the number of observed consumers that have no handler in this process. Their
 // names may come from external input, so metric cardinality needs a limit.
-const maxObserved = 100
+const maxOtherConsumers = 100
 
 // Observe exports the counts of [Store.Stored] as OpenTelemetry gauges until stop is called. If
 // provider is nil, the global provider is used. A router calls Observe automatically for its
@@ -37,10 +37,10 @@ const maxObserved = 100
 // [Store.ForgetProcessed] treats the names that consumers returns as live.
 func (s *Store) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
 	// Both deferred calls run after the return statement has set stop, and wrap it, so that stop also ends what they
-	// start. addUntil makes ForgetProcessed treat the consumers as running, and Accompany starts saving the activity
+	// start. addUntilStop makes ForgetProcessed treat the consumers as running, and Accompany starts saving the activity
 	// counts. An invalid store has no operator component.
 	if s.Validate() == nil {
-		defer s.operator.observers.addUntil(&stop, consumers)
+		defer s.operator.observers.addUntilStop(&stop, consumers)
 	}
 	defer activity.Accompany(s.UnitOfWork(), &stop)
 
@@ -48,7 +48,7 @@ func (s *Store) Observe(provider metric.MeterProvider, consumers func() []string
 		own := consumerNames(consumers)
 		stored, err := s.StoredConsumers(ctx)
 		others := slices.DeleteFunc(stored, func(name string) bool { return slices.Contains(own, name) })
-		return slices.Concat(own, others[:min(len(others), maxObserved)]), err
+		return slices.Concat(own, others[:min(len(others), maxOtherConsumers)]), err
 	}, s)
 }
 
@@ -90,7 +90,7 @@ func observe(
 		// A paused consumer is reported even if it has no handler here and no stored message. Clip makes append copy
 		// names, whose array belongs to the consumers function.
 		paused := map[string]bool{}
-		limit := len(names) + maxObserved
+		limit := len(names) + maxOtherConsumers
 		for _, p := range list {
 			paused[p.Name] = true
 			if len(names) < limit && !slices.Contains(names, p.Name) {
@@ -99,7 +99,7 @@ func observe(
 		}
 
 		var depths []telemetry.Depth
-		counts := countTogether(ctx, store.components().queue, names)
+		counts := prefetchCounts(ctx, store.components().queue, names)
 		for _, consumer := range names {
 			now, age, err := countStored(ctx, counts, consumer)
 			if err != nil {

@@ -27,12 +27,12 @@ import (
 // watchedQueue is a subscription's queue in a [Store]. It learns of the rows that other processes commit
 // through notifications and a shared poll.
 type watchedQueue struct {
-	pausable
-	owner   *sqlQueue
-	name    string
-	cfg     *SubscriberConfig
-	poller  pollerKey
-	claimed *atomic.Int64 // rows since the last poll
+	pausableQueue
+	owner            *sqlQueue
+	name             string
+	cfg              *SubscriberConfig
+	poller           pollerKey
+	claimedSincePoll *atomic.Int64 // rows since the last poll
 }
 
 // watch adds notifications and the shared poll to the named queue. A queue in memory needs neither. routerPauses only
@@ -40,27 +40,27 @@ type watchedQueue struct {
 func (s *Subscriber) watch(
 	name string,
 	cfg *SubscriberConfig,
-	queue pausable,
+	queue pausableQueue,
 	routerPauses *pauses.Cache,
 ) outboxstore.Source {
 	if owner, ok := s.store.queue.(*sqlQueue); ok {
 		return watchedQueue{
-			pausable: queue,
-			owner:    owner,
-			name:     name,
-			cfg:      cfg,
-			poller:   pollerKey{interval: cfg.Poll, router: routerPauses},
-			claimed:  new(atomic.Int64),
+			pausableQueue:    queue,
+			owner:            owner,
+			name:             name,
+			cfg:              cfg,
+			poller:           pollerKey{interval: cfg.Poll, router: routerPauses},
+			claimedSincePoll: new(atomic.Int64),
 		}
 	}
 	return queue
 }
 
 // Claim claims rows from the underlying queue, and counts them so that the poller can recognize a busy queue; see
-// busyRows.
+// busyQueueRows.
 func (q watchedQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
-	rows, err := q.pausable.Claim(ctx, request)
-	q.claimed.Add(int64(len(rows)))
+	rows, err := q.pausableQueue.Claim(ctx, request)
+	q.claimedSincePoll.Add(int64(len(rows)))
 	return rows, err
 }
 
@@ -83,10 +83,10 @@ func (q watchedQueue) Watch(
 		Logger:  q.cfg.Logger,
 	}
 	stopPolling := func() {}
-	polled = q.owner.sql.poll
+	polled = q.owner.sql.hasPoll
 	if polled {
 		// With a shared poll, Poll requests one query for all queues, instead of waking each to claim.
-		w.Poll, stopPolling = q.owner.poll(ctx, q.poller, &polledQueue{name: q.name, wake: wake, claimed: q.claimed})
+		w.Poll, stopPolling = q.owner.joinPoller(ctx, q.poller, &polledQueue{name: q.name, wake: wake, claimedSincePoll: q.claimedSincePoll})
 	}
 
 	stopListening := backend.Of(q.owner.db.Work()).Notifier().Watch(uow.Detach(ctx), w)
@@ -130,10 +130,10 @@ func (s *sqlQueue) wakeAfterCommit(ctx context.Context, consumer string) {
 // a customized claim statement.
 const spotCheckEvery = 4
 
-// busyRows is the number of rows, claimed between two polls, from which a queue is woken without being polled. A
+// busyQueueRows is the number of rows, claimed between two polls, from which a queue is woken without being polled. A
 // busy queue leaves many dead index entries, which a long-running transaction keeps from being removed. The poll
 // would read them all, whereas the queue's claim continues at the position where its last claim stopped.
-const busyRows = 8
+const busyQueueRows = 8
 
 // A poller finds the due queues of many subscriptions with one query, so that the cost of an idle
 // process does not depend on its number of handlers.
@@ -141,7 +141,7 @@ type poller struct {
 	timeout  timeutil.Timeout // limits each query, so that one that hangs cannot stop the polling
 	owner    *sqlQueue
 	interval time.Duration
-	early    chan struct{} // requests a poll now
+	pollNow  chan struct{} // requests a poll now
 	cancel   context.CancelFunc
 	running  sync.WaitGroup
 
@@ -151,9 +151,9 @@ type poller struct {
 
 // polledQueue is one subscription's queue, as its poller sees it.
 type polledQueue struct {
-	name    string
-	wake    func()        // makes the queue's forwarder claim
-	claimed *atomic.Int64 // rows since the last poll; shared with the watchedQueue
+	name             string
+	wake             func()        // makes the queue's forwarder claim
+	claimedSincePoll *atomic.Int64 // rows since the last poll; shared with the watchedQueue
 }
 
 // pollers holds the running pollers of a store.
@@ -170,16 +170,16 @@ type pollerKey struct {
 	router *pauses.Cache
 }
 
-// poll adds q to the poller for key, and starts that poller if q is its first queue. The poller calls q.wake whenever
-// the queue may have due rows. Calling early requests a poll immediately. Calling stop removes q, and if no queue is
-// left, ends the poller and waits for it.
-func (s *sqlQueue) poll(ctx context.Context, key pollerKey, q *polledQueue) (early, stop func()) {
+// joinPoller adds q to the poller for key, and starts that poller if q is its first queue. The poller calls q.wake
+// whenever the queue may have due rows. Calling early requests a poll immediately. Calling stop removes q, and if no
+// queue is left, ends the poller and waits for it.
+func (s *sqlQueue) joinPoller(ctx context.Context, key pollerKey, q *polledQueue) (early, stop func()) {
 	s.pollers.mu.Lock()
 	defer s.pollers.mu.Unlock()
 
 	p := s.pollers.all[key]
 	if p == nil {
-		p = &poller{owner: s, interval: key.interval, early: make(chan struct{}, 1)}
+		p = &poller{owner: s, interval: key.interval, pollNow: make(chan struct{}, 1)}
 
 		// The poller can outlive the subscription that starts it, so it keeps only that context's values, without its
 		// cancellation or transaction.
@@ -195,7 +195,7 @@ func (s *sqlQueue) poll(ctx context.Context, key pollerKey, q *polledQueue) (ear
 
 	p.update(func(queues []*polledQueue) []*polledQueue { return append(queues, q) })
 
-	return p.request, func() {
+	return p.requestPoll, func() {
 		s.pollers.mu.Lock()
 		left := p.update(func(queues []*polledQueue) []*polledQueue {
 			return slices.DeleteFunc(queues, func(other *polledQueue) bool { return other == q })
@@ -227,10 +227,10 @@ func (p *poller) snapshot() []*polledQueue {
 	return slices.Clone(p.queues)
 }
 
-// request asks for a poll now. It does not block.
-func (p *poller) request() {
+// requestPoll asks for a poll now. It does not block.
+func (p *poller) requestPoll() {
 	select {
-	case p.early <- struct{}{}:
+	case p.pollNow <- struct{}{}:
 	default:
 	}
 }
@@ -242,7 +242,7 @@ func (p *poller) run(ctx context.Context) {
 	wait := max(p.interval/16, time.Millisecond)
 	for n := 1; ; n++ {
 		jitter := rand.N(wait / 5)
-		sleptFully := timeutil.Sleep(ctx, wait-jitter, p.early)
+		sleptFully := timeutil.Sleep(ctx, wait-jitter, p.pollNow)
 		if sleptFully { // a requested poll does not lengthen the wait
 			wait += min(wait, p.interval-wait)
 		}
@@ -295,11 +295,11 @@ func (p *poller) pollOnce(ctx context.Context, queues []*polledQueue) {
 	wakeAll(due)
 }
 
-// wakeBusy wakes the queues that have claimed at least busyRows rows since the last poll, and returns the others.
+// wakeBusy wakes the queues that have claimed at least busyQueueRows rows since the last poll, and returns the others.
 // It resets each queue's count.
 func wakeBusy(queues []*polledQueue) (others []*polledQueue) {
 	for _, q := range queues {
-		if q.claimed.Swap(0) >= busyRows {
+		if q.claimedSincePoll.Swap(0) >= busyQueueRows {
 			q.wake()
 		} else {
 			others = append(others, q)

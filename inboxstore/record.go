@@ -29,15 +29,15 @@ const MaxErrorLength = 2048
 
 // States of a row in inbox_stored.
 const (
-	recordPending = "accepted"
-	recordLeased  = "leased"
-	recordDead    = "dead"
+	storedPending = "accepted"
+	storedLeased  = "leased"
+	storedDead    = "dead"
 )
 
 // callOptions are the options of one call of Fail, Postpone, Behind or Bury.
 type callOptions struct {
 	delivery.Details
-	direct bool // the application has called the store, which then runs no dead hook
+	calledDirectly bool // the application has called the store, which then runs no dead hook
 }
 
 // optionsOf returns the options that the stages have put in ctx for this call. Without any, the application has
@@ -46,7 +46,7 @@ type callOptions struct {
 func optionsOf(ctx context.Context) callOptions {
 	details, ok := delivery.StoreOptionsIn[delivery.Details](ctx)
 	details.NoHook = details.NoHook || !ok
-	return callOptions{Details: details, direct: !ok}
+	return callOptions{Details: details, calledDirectly: !ok}
 }
 
 // attemptNumber returns the attempt number of a delivery whose message has the given failure count. If the delivery
@@ -54,10 +54,10 @@ func optionsOf(ctx context.Context) callOptions {
 // through other deliveries of the message.
 func (o callOptions) attemptNumber(count int) int { return min(count, cmp.Or(o.Number, count)) }
 
-// excusedFor returns the period after a message's first failure in which the given attempt is not counted. That is
+// uncountedPeriod returns the period after a message's first failure in which the given attempt is not counted. That is
 // the longer of the grace period and the total backoff that should have preceded the attempt. A broker that
 // redelivers early would otherwise use up the attempts. The first attempt always counts.
-func (o callOptions) excusedFor(attempt int) time.Duration {
+func (o callOptions) uncountedPeriod(attempt int) time.Duration {
 	switch {
 	case attempt <= 1:
 		return 0
@@ -78,23 +78,23 @@ type record struct {
 	origin             rowformat.Origin
 
 	// These fields are set only for a new delivery, from the options of its call.
-	ids          delivery.IDs // whether the application's middlewares are known to change message IDs
-	keepPayloads bool         // the delivery must not replace a row that has its ID but another payload
-	movedFrom    string       // the ID of a retrying or dead row that this dead row replaces, if any
-	direct       bool         // the application has called the store, and cannot choose another ID
-	skipsStored  bool         // the caller does not deliver the retry queue
+	idChanges             delivery.IDs // whether the application's middlewares are known to change message IDs
+	keepPayloads          bool         // the delivery must not replace a row that has its ID but another payload
+	movedFrom             string       // the ID of a retrying or dead row that this dead row replaces, if any
+	calledDirectly        bool         // the application has called the store, and cannot choose another ID
+	callerSkipsRetryQueue bool         // the caller does not deliver the retry queue
 
-	dueAt       time.Time // set only for a row of the retry queue that a delivery is compared with
-	attempts    int       // the number of failed deliveries
-	lastError   sql.NullString
-	rawMetadata string // the metadata column of a locked row
-	undecodable string // the metadata column, if it cannot be decoded
+	dueAt               time.Time // set only for a row of the retry queue that a delivery is compared with
+	attempts            int       // the number of failed deliveries
+	lastError           sql.NullString
+	rawMetadata         string // the metadata column of a locked row
+	undecodableMetadata string // the metadata column, if it cannot be decoded
 }
 
 // newRecord returns the record of a broker's message that enters the retry queue.
 func newRecord(p inbox.Postponed, opts callOptions) *record {
 	// A direct call has no stages that describe the origin. The application has supplied the key, so it is final.
-	if opts.direct {
+	if opts.calledDirectly {
 		opts.Origin = rowformat.Origin{Broker: true, KeyConfirmed: true}
 	}
 
@@ -103,17 +103,17 @@ func newRecord(p inbox.Postponed, opts callOptions) *record {
 	p.Key.Claim = nil // a lease belongs to one delivery, not to the stored message
 
 	return &record{
-		queue:        rowformat.RetryQueue(p.Key.Consumer),
-		state:        recordPending,
-		key:          p.Key,
-		topic:        storedTopic(p.Topic),
-		orderingKey:  p.OrderingKey,
-		message:      msg,
-		origin:       opts.Origin,
-		ids:          opts.IDs,
-		keepPayloads: opts.KeepPayloads,
-		direct:       opts.direct,
-		skipsStored:  opts.SkipsStored,
+		queue:                 rowformat.RetryQueue(p.Key.Consumer),
+		state:                 storedPending,
+		key:                   p.Key,
+		topic:                 storedTopic(p.Topic),
+		orderingKey:           p.OrderingKey,
+		message:               msg,
+		origin:                opts.Origin,
+		idChanges:             opts.IDs,
+		keepPayloads:          opts.KeepPayloads,
+		calledDirectly:        opts.calledDirectly,
+		callerSkipsRetryQueue: opts.SkipsStored,
 	}
 }
 
@@ -121,7 +121,7 @@ func newRecord(p inbox.Postponed, opts callOptions) *record {
 // calls Bury directly, the row is not marked as coming from a broker, so a replay delivers it
 // regardless of topic.
 func newDeadRecord(d inbox.Dead, opts callOptions) *record {
-	if opts.direct {
+	if opts.calledDirectly {
 		opts.UUID = d.MessageID
 	}
 
@@ -141,15 +141,15 @@ func newDeadRecord(d inbox.Dead, opts callOptions) *record {
 
 	r.origin = opts.Origin // newRecord marks a direct call as coming from a broker
 	r.movedFrom = opts.MovedFrom
-	r.fail(d.Error, d.Attempts)
+	r.setFailure(d.Error, d.Attempts)
 	return r
 }
 
 // storedTopic returns a topic as the topic column holds it: valid text of limited length.
 func storedTopic(topic string) string { return inbox.Clean(topic, inbox.MaxID) }
 
-// fail sets the last error and the number of failed deliveries. It writes nothing.
-func (r *record) fail(cause string, attempts int) {
+// setFailure sets the last error and the number of failed deliveries. It writes nothing.
+func (r *record) setFailure(cause string, attempts int) {
 	r.lastError = sql.NullString{String: inbox.Clean(cause, MaxErrorLength), Valid: true}
 	r.attempts = attempts
 }
@@ -157,15 +157,15 @@ func (r *record) fail(cause string, attempts int) {
 // canGiveUp reports whether an operator may mark the message as dead. It must be unfinished, and either have failed
 // or be in the retry queue. An accepted message that has never failed does not qualify.
 func (r *record) canGiveUp() bool {
-	unfinished := r.state == recordPending || r.state == recordLeased
+	unfinished := r.state == storedPending || r.state == storedLeased
 	return unfinished && (r.lastError.Valid || rowformat.IsRetryQueue(r.queue))
 }
 
-// refineKey updates the tenant and idempotency key of a message from a broker to those of failed,
+// adoptKeyOf updates the tenant and idempotency key of a message from a broker to those of failed,
 // which the latest delivery computed. The stored values may be guesses, if an earlier delivery
 // failed before computing them. A message that Accept stored is left unchanged.
-func (r *record) refineKey(failed *record) {
-	if !failed.direct && r.origin.Broker {
+func (r *record) adoptKeyOf(failed *record) {
+	if !failed.calledDirectly && r.origin.Broker {
 		r.key.Tenant = failed.key.Tenant
 		r.key.IdempotencyKey = failed.key.IdempotencyKey
 		r.origin = failed.origin
@@ -187,8 +187,8 @@ func (r *record) confirmedKey() inbox.Key {
 // decoded, it is returned unchanged. Replacing it with empty metadata would let a replay deliver
 // the message with its metadata missing.
 func (r *record) metadata() string {
-	if r.undecodable != "" {
-		return r.undecodable
+	if r.undecodableMetadata != "" {
+		return r.undecodableMetadata
 	}
 	return rowformat.Encode(r.queue, r.key.MessageID, r.message, r.origin)
 }
@@ -242,9 +242,9 @@ func failureOf(p inbox.Postponed) inbox.Failure {
 	}
 }
 
-// unlessFresh returns nil if TryBegin returned inbox.Fresh, and an error for any other result.
+// requireFresh returns nil if TryBegin returned inbox.Fresh, and an error for any other result.
 // Callers use it to avoid marking a message as dead that is already processed or is being handled.
-func unlessFresh(outcome inbox.Outcome, err error) error {
+func requireFresh(outcome inbox.Outcome, err error) error {
 	if err != nil {
 		return err
 	}
@@ -259,40 +259,39 @@ func unlessFresh(outcome inbox.Outcome, err error) error {
 	}
 }
 
-// content returns the first arguments of the statements that store a message in the retry queue. text adapts a string
-// to the database's encoding.
-func (r *record) content(text textFunc) []any {
-	return []any{r.queue, r.key.MessageID, text(r.topic), r.payload(), text(r.metadata())}
+// contentArgs returns the first arguments of the statements that store a message in the retry queue.
+func (r *record) contentArgs(escape escapeFunc) []any {
+	return []any{r.queue, r.key.MessageID, escape(r.topic), r.payload(), escape(r.metadata())}
 }
 
-// keyColumns returns the arguments that follow those of content in the statement named "behind", which inserts a
+// keyArgs returns the arguments that follow contentArgs in the statement named "behind", which inserts a
 // blocked message into the retry queue.
-func (r *record) keyColumns() []any {
+func (r *record) keyArgs() []any {
 	return []any{r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey)}
 }
 
-// lockedColumns returns the scan destinations for a row of lock_record. Call decode after the scan.
-func (r *record) lockedColumns() []any {
+// lockScanDest returns the scan destinations for a row of lock_record. Call decode after the scan.
+func (r *record) lockScanDest() []any {
 	return []any{&r.queue, &r.key.MessageID, &r.state, &r.key.Tenant, &r.key.IdempotencyKey, &r.rawMetadata, &r.lastError, &r.attempts}
 }
 
 // decode sets the fields that derive from the scanned columns. If the metadata is not a valid JSON object of strings,
-// decode saves it in undecodable, so that [record.metadata] writes it back unchanged.
+// decode saves it in undecodableMetadata, so that [record.metadata] writes it back unchanged.
 func (r *record) decode() {
 	r.key.Consumer = rowformat.Consumer(r.queue)
 	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, []byte{}, r.rawMetadata)
 	if json.Unmarshal([]byte(r.rawMetadata), new(map[string]string)) != nil {
-		r.undecodable = r.rawMetadata
+		r.undecodableMetadata = r.rawMetadata
 	}
 }
 
-// copy returns the form of r that package identity compares.
-func (r *record) copy() ident.Copy {
+// asCopy returns the form of r that package identity compares.
+func (r *record) asCopy() ident.Copy {
 	return ident.Copy{
 		Origin:       r.origin,
 		Key:          r.key,
 		Message:      r.message,
-		Failed:       r.attempts > 0 || r.lastError.Valid || r.state == recordDead,
+		Failed:       r.attempts > 0 || r.lastError.Valid || r.state == storedDead,
 		KeepPayloads: r.keepPayloads,
 	}
 }
@@ -302,12 +301,12 @@ func (r *record) copy() ident.Copy {
 // another payload under the same ID, and otherwise [delivery.ErrIDTaken]. A direct call always replaces the row,
 // because its caller cannot choose another ID.
 func (r *record) compare(known *record) (ident.Verdict, error) {
-	if known == nil || r.direct {
+	if known == nil || r.calledDirectly {
 		return ident.Replace, nil
 	}
 
-	verdict := ident.Compare(known.copy(), r.copy(), r.ids)
-	if verdict == ident.Apart && ident.IsSecondPayload(known.copy(), r.copy()) {
+	verdict := ident.Compare(known.asCopy(), r.asCopy(), r.idChanges)
+	if verdict == ident.Apart && ident.IsSecondPayload(known.asCopy(), r.asCopy()) {
 		return verdict, delivery.ErrSecondPayload
 	}
 	if verdict == ident.Apart {
@@ -317,26 +316,26 @@ func (r *record) compare(known *record) (ident.Verdict, error) {
 	return verdict, nil
 }
 
-// repeats reports whether r is an unchanged redelivery of known that must not run now; see
+// isSkippableRedelivery reports whether r is an unchanged redelivery of known that must not run now; see
 // [delivery.Queueing.KeepIdentical]. known may be nil.
-func (r *record) repeats(known *record, how delivery.Queueing) bool {
-	return how.KeepIdentical && r.isUnchanged(known) && (!how.OnlyAhead || known.origin.AheadOfOffset)
+func (r *record) isSkippableRedelivery(known *record, queueing delivery.Queueing) bool {
+	return queueing.KeepIdentical && r.isUnchanged(known) && (!queueing.OnlyAhead || known.origin.AheadOfOffset)
 }
 
 // isUnchanged reports whether r has the content of known, which may be nil.
 func (r *record) isUnchanged(known *record) bool {
-	return known != nil && ident.Unchanged(known.copy(), r.copy(), r.ids)
+	return known != nil && ident.Unchanged(known.asCopy(), r.asCopy(), r.idChanges)
 }
 
-// requireKept checks that the delivery r can be acked in reliance on the stored row known, which may be nil. It
+// requireSafeToAck checks that the delivery r can be acked in reliance on the stored row known, which may be nil. It
 // returns [delivery.ErrRowLeased] if a subscriber is delivering that row and may still delete it unprocessed.
 //
 // The subscriber deletes the row if a middleware filters the message, or if the message has never failed and now goes
 // to a dead-letter topic. If that message is then requeued at the broker and arrives as r, acking r would lose it. A
 // message that has already failed in its handler becomes dead instead of being deleted, so an unchanged r can be
 // acked in that case.
-func (r *record) requireKept(known *record) error {
-	if known == nil || known.state != recordLeased {
+func (r *record) requireSafeToAck(known *record) error {
+	if known == nil || known.state != storedLeased {
 		return nil
 	}
 
@@ -350,18 +349,18 @@ func (r *record) requireKept(known *record) error {
 // requireCountable returns an error if the failure of r must not be counted, because r is an unchanged copy of
 // the retrying message known; see [delivery.Details.Copy]. known may be nil.
 func (r *record) requireCountable(known *record) error {
-	if !r.isUnchanged(known) || known.state == recordDead {
+	if !r.isUnchanged(known) || known.state == storedDead {
 		return nil
 	}
 
 	// If the caller does not deliver the retry queue, a row that is due may never run. The broker's redeliveries
 	// are then the only attempts, and must count.
-	waitsForDelivery := known.state != recordLeased && !known.dueAt.After(time.Now())
-	if r.skipsStored && waitsForDelivery {
+	waitsForDelivery := known.state != storedLeased && !known.dueAt.After(time.Now())
+	if r.callerSkipsRetryQueue && waitsForDelivery {
 		return nil
 	}
 
-	if err := r.requireKept(known); err != nil {
+	if err := r.requireSafeToAck(known); err != nil {
 		return err
 	}
 	return delivery.ErrAlreadyStored

@@ -32,10 +32,10 @@ type Retention struct {
 	Dead time.Duration
 }
 
-// failures returns how long failure counts are kept: 0 (indefinitely) if r.Dead is not positive,
+// failureCountAge returns how long failure counts are kept: 0 (indefinitely) if r.Dead is not positive,
 // and otherwise the longer of r.Dead and r.Processed. Deleting a count too early would reset the
 // attempts of a message that is still retrying.
-func (r Retention) failures() time.Duration {
+func (r Retention) failureCountAge() time.Duration {
 	if r.Dead <= 0 {
 		return 0
 	}
@@ -48,22 +48,22 @@ type sqlRetention struct {
 	sql      purgeStatements
 	dedup    *sqlDedup
 	marks    *optional.Feature // records which messages are canceled or erased
-	expiries *expiries         // counts each message's expired leases
+	expiries *expiryCounts     // counts each message's expired leases
 	history  *activity.History
 	series   purge.Series     // where the next chunk of each kind starts
 	sweeper  optional.Sweeper // deletes the marks of deleted rows
 
-	// protection caches the keys of the protected inbox rows. An inbox row is protected if a stored message with
+	// protectedKeys caches the keys of the protected inbox rows. An inbox row is protected if a stored message with
 	// another ID is deduplicated by it, for example after a middleware has changed that message's ID. Such a row must
 	// outlive its retention, or a replay of the message could repeat the handler or the dead hook.
-	protection protectedKeyCache
+	protectedKeys protectedKeyCache
 }
 
 func newSQLRetention(
 	db *sqlrun.Runner,
 	dedup *sqlDedup,
 	marks *optional.Feature,
-	expiries *expiries,
+	expiries *expiryCounts,
 	history *activity.History,
 ) *sqlRetention {
 	return &sqlRetention{
@@ -142,8 +142,7 @@ func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 
 	type transactionFunc = func(context.Context, func(context.Context) error, ...uow.Option) error
 
-	// in returns a function that runs fn in a new transaction.
-	in := func(transaction transactionFunc, fn deleteFunc) deleteFunc {
+	inTx := func(transaction transactionFunc, fn deleteFunc) deleteFunc {
 		return func(ctx context.Context, c *purge.Chunk) (n int64, err error) {
 			err = transaction(ctx, func(ctx context.Context) (err error) {
 				n, err = fn(ctx, c)
@@ -153,23 +152,23 @@ func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 		}
 	}
 
-	dead := func(ctx context.Context, c *purge.Chunk) (int64, error) {
-		return s.sql.deleteStored(ctx, c, recordDead)
+	deleteDead := func(ctx context.Context, c *purge.Chunk) (int64, error) {
+		return s.sql.deleteStored(ctx, c, storedDead)
 	}
 
 	// Own disables table scans in its transaction. Inbox rows use OwnPlain, which does not, because deleteInboxRows
 	// may need a scan.
 	return []purge.Kind{
-		{Name: "processed", Age: keep.Processed, Delete: in(s.db.OwnPlain, s.purgeProcessed), Oldest: "oldest_inbox"},
+		{Name: "processed", Age: keep.Processed, Delete: inTx(s.db.OwnPlain, s.purgeProcessed), Oldest: "oldest_inbox"},
 		{
 			Name:   "stored",
 			Age:    keep.Stored,
-			Delete: in(s.db.Own, s.purgeStored),
+			Delete: inTx(s.db.Own, s.purgeStored),
 			Oldest: "oldest_stored",
-			Args:   []any{recordProcessed},
+			Args:   []any{storedProcessed},
 		},
-		{Name: "dead", Age: keep.Dead, Delete: in(s.db.Own, dead), Oldest: "oldest_stored", Args: []any{recordDead}},
-		{Name: "failure", Age: keep.failures(), Delete: in(s.db.Own, s.sql.deleteFailures), Oldest: "oldest_failure"},
+		{Name: "dead", Age: keep.Dead, Delete: inTx(s.db.Own, deleteDead), Oldest: "oldest_stored", Args: []any{storedDead}},
+		{Name: "failure", Age: keep.failureCountAge(), Delete: inTx(s.db.Own, s.sql.deleteFailures), Oldest: "oldest_failure"},
 	}
 }
 
@@ -200,7 +199,7 @@ func (s *sqlRetention) purgeProcessed(ctx context.Context, c *purge.Chunk) (int6
 		return 0, err
 	}
 
-	for part := range slices.Chunk(keys, s.sql.maxList) {
+	for part := range slices.Chunk(keys, s.sql.maxListLength) {
 		if err := s.deleteRelated(ctx, messageList(part)); err != nil {
 			return 0, err
 		}
@@ -215,16 +214,16 @@ func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (key
 	var key inbox.Key
 
 	// The statement delete_inbox deletes rows in order of age, and each chunk continues where the previous one ended.
-	// It needs the index of migration 2, so hasAgeIndex overwrites ordered with whether that index exists. A dialect
-	// without that check leaves ordered set.
-	ordered := s.sql.deleteInbox
-	if ordered {
-		if _, err := s.sql.db.Row(ctx, s.sql.hasAgeIndex, nil, &ordered); err != nil {
+	// It needs the index of migration 2, so findAgeIndex overwrites byAge with whether that index exists. A dialect
+	// without that check leaves byAge set.
+	byAge := s.sql.canDeleteInboxByAge
+	if byAge {
+		if _, err := s.sql.db.Row(ctx, s.sql.findAgeIndex, nil, &byAge); err != nil {
 			return nil, err
 		}
 	}
 
-	if ordered {
+	if byAge {
 		if _, err := s.db.UseIndexes(ctx); err != nil {
 			return nil, err
 		}
@@ -257,7 +256,7 @@ func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (key
 // deleteRelated deletes the failure counts, dead rows, stripped rows and retries of messages whose inbox rows the
 // caller has deleted. list is a [messageList].
 func (s *sqlRetention) deleteRelated(ctx context.Context, list string) error {
-	for _, statement := range s.sql.related {
+	for _, statement := range s.sql.deleteRelated {
 		if _, err := statement.db.Exec(ctx, statement.name, append([]any{list}, statement.args...)...); err != nil {
 			return err
 		}
@@ -271,7 +270,7 @@ func (s *sqlRetention) deleteRelated(ctx context.Context, list string) error {
 // do not read the stripped rows again. Earlier releases simply delete them.
 
 // isStripped reports whether the row remains only for its mark.
-func (f fact) isStripped() bool { return f.state == recordProcessed && f.finished.Unix() <= 0 }
+func (f fact) isStripped() bool { return f.state == storedProcessed && f.finishedAt.Unix() <= 0 }
 
 // purgeStored deletes or strips a chunk of expired rows of processed messages, and returns their
 // number. Without access to the marks, it deletes all of them.
@@ -310,7 +309,7 @@ func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk) (n int64
 		return nil
 	})
 	if errors.Is(err, errors.ErrUnsupported) {
-		return s.sql.deleteStored(ctx, c, recordProcessed)
+		return s.sql.deleteStored(ctx, c, storedProcessed)
 	}
 
 	return n, err

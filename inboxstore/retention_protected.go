@@ -48,7 +48,7 @@ type protectedKeyCache struct {
 // caches the protected keys for the next call, for at most a minute, unless last says that the series ends.
 func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key, last bool) error {
 	// The cache is emptied here and refilled below, so that an early return leaves no outdated keys behind.
-	p := &s.protection
+	p := &s.protectedKeys
 	p.mu.Lock()
 	keys := p.keys
 	until := p.until
@@ -56,17 +56,17 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 	p.mu.Unlock()
 
 	// A custom dialect can lack both statements that list copies. It then protects no rows.
-	canListCopies := s.sql.copies != sqlrun.Skip || s.sql.listCopies != sqlrun.Skip
+	canListCopies := s.sql.listCopiesIndexed != sqlrun.Skip || s.sql.listCopies != sqlrun.Skip
 	if len(purged) == 0 || !canListCopies {
 		return nil
 	}
 
 	if keys == nil || time.Now().After(until) {
-		stores, err := s.hasStoredMessages(ctx, purged)
+		hasStored, err := s.hasStoredMessages(ctx, purged)
 		if err != nil {
 			return err
 		}
-		if !stores { // only a stored message protects an inbox row
+		if !hasStored { // only a stored message protects an inbox row
 			return nil
 		}
 
@@ -90,8 +90,8 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 			continue
 		}
 
-		// begin inserts a processed inbox row with the current time, so the row's retention starts again.
-		if _, _, err := s.dedup.begin(ctx, key); err != nil {
+		// insertInboxRow inserts a processed inbox row with the current time, so the row's retention starts again.
+		if _, _, err := s.dedup.insertInboxRow(ctx, key); err != nil {
 			return err
 		}
 	}
@@ -145,9 +145,9 @@ func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, e
 	}
 
 	hasFallback := s.sql.listCopies != sqlrun.Skip
-	canUseIndex := indexed && s.sql.copies != sqlrun.Skip
+	canUseIndex := indexed && s.sql.listCopiesIndexed != sqlrun.Skip
 	if canUseIndex || !hasFallback {
-		err := s.sql.db.Each(ctx, s.sql.copies, nil, read)
+		err := s.sql.db.Each(ctx, s.sql.listCopiesIndexed, nil, read)
 		if !s.db.Dropped(err) {
 			return keys, err
 		}

@@ -26,20 +26,20 @@ type purgeStatements struct {
 	// content instead of deleting it. lockStored is nil if the dialect cannot strip rows.
 	lockStored func(ctx context.Context, tx optional.Tx, c *purge.Chunk, marked *int64, add func(purge.Cursor)) error
 
-	related []listStatement // delete the other rows of messages whose inbox rows are deleted
-	maxList int             // the most messages that one statement of related receives
+	deleteRelated []listStatement // delete the other rows of messages whose inbox rows are deleted
+	maxListLength int             // the most messages that one statement of deleteRelated receives
 
-	// deleteInbox is set if the dialect can delete inbox rows in order of age, from a cursor.
-	deleteInbox bool
+	// canDeleteInboxByAge is set if the dialect can delete inbox rows in order of age, from a cursor.
+	canDeleteInboxByAge bool
 
 	// These are statement names, or sqlrun.Skip if the dialect lacks the statement. purgeNumbers deletes used row
-	// numbers from the table in which MySQL allocates them. hasAgeIndex checks for the index that deleteInbox needs.
-	// beforePurge sets the planner's options for deleting inbox rows without a cursor.
-	purgeNumbers, hasAgeIndex, beforePurge string
+	// numbers from the table in which MySQL allocates them. findAgeIndex checks for the index that canDeleteInboxByAge
+	// needs. beforePurge sets the planner's options for deleting inbox rows without a cursor.
+	purgeNumbers, findAgeIndex, beforePurge string
 
 	// Both statements list the dead and retrying rows that are deduplicated under another ID than their own, whose
-	// inbox rows the purge must retain. copies is faster, but only with the indexes of migration 5.
-	copies, listCopies string
+	// inbox rows the purge must retain. listCopiesIndexed is faster, but only with the indexes of migration 5.
+	listCopiesIndexed, listCopies string
 }
 
 // listStatement is a statement whose first argument is a [messageList].
@@ -62,15 +62,15 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 	}
 
 	p := purgeStatements{
-		db:           db,
-		deleteInbox:  db.Has("delete_inbox"),
-		purgeNumbers: older.Choose("purge_numbers"),
-		hasAgeIndex:  db.Choose("has_age_index"),
-		beforePurge:  older.Choose("before_purge"),
-		copies:       db.Choose("copies"),
-		listCopies:   older.Choose("list_copies"),
-		maxList:      math.MaxInt,
-		related: []listStatement{
+		db:                  db,
+		canDeleteInboxByAge: db.Has("delete_inbox"),
+		purgeNumbers:        older.Choose("purge_numbers"),
+		findAgeIndex:        db.Choose("has_age_index"),
+		beforePurge:         older.Choose("before_purge"),
+		listCopiesIndexed:   db.Choose("copies"),
+		listCopies:          older.Choose("list_copies"),
+		maxListLength:       math.MaxInt,
+		deleteRelated: []listStatement{
 			// Failure counts, dead rows and stripped rows.
 			either("delete_related", "purge_rest"),
 			// Rows in retry queues.
@@ -87,7 +87,7 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 	}
 
 	if older.Work().Dialect().Name == dialect.MySQL.Name {
-		p.maxList = 250 // each connection of the driver retains a buffer for its largest statement
+		p.maxListLength = 250 // each connection of the driver retains a buffer for its largest statement
 	}
 
 	if !db.Has("delete_stored") {

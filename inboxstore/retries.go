@@ -54,38 +54,38 @@ type sqlRetries struct {
 	rows        *storedRows
 	transitions transitions
 
-	hasQueue        bool   // the dialect has retry.sql, and thus a retry queue
-	fenceBuryLedger string // deletes the inbox row, in a dialect whose fence_bury does not
+	hasRetryQueue     bool   // the dialect has retry.sql, and thus a retry queue
+	fenceBuryInboxRow string // deletes the inbox row, in a dialect whose fence_bury does not
 }
 
 func newSQLRetries(db *sqlrun.Runner, dedup *sqlDedup, queue *sqlQueue, facts *sqlFacts) *sqlRetries {
 	s := &sqlRetries{
-		db:              db,
-		dedup:           dedup,
-		queue:           queue,
-		facts:           facts,
-		failures:        newSQLFailures(db, dedup, facts),
-		rows:            &storedRows{db: db, dedup: dedup, intakes: queue.intakes, unpostpone: db.Choose("unpostpone")},
-		hasQueue:        db.Has("postpone"),
-		fenceBuryLedger: db.Choose("fence_bury_ledger"),
+		db:                db,
+		dedup:             dedup,
+		queue:             queue,
+		facts:             facts,
+		failures:          newSQLFailures(db, dedup, facts),
+		rows:              &storedRows{db: db, dedup: dedup, intakes: queue.intakes, deleteRowSQL: db.Choose("unpostpone")},
+		hasRetryQueue:     db.Has("postpone"),
+		fenceBuryInboxRow: db.Choose("fence_bury_ledger"),
 	}
 
 	// An older custom dialect lacks the statements that change a row in place. Its transitions copy the message to a
 	// new row instead.
 	if updatesInPlace(db) {
 		s.transitions = &inPlaceTransitions{
-			db:       db,
-			dedup:    dedup,
-			failures: s.failures,
-			rows:     s.rows,
-			bulk:     db.Has("lock_records"),
+			db:         db,
+			dedup:      dedup,
+			failures:   s.failures,
+			rows:       s.rows,
+			hasBulkSQL: db.Has("lock_records"),
 		}
 	} else {
 		s.transitions = &copyingTransitions{
-			db:           db,
-			rows:         s.rows,
-			takeRow:      db.Choose("give_up"),
-			describeDead: db.Choose("describe_dead"),
+			db:             db,
+			rows:           s.rows,
+			deleteRetrying: db.Choose("give_up"),
+			describeDead:   db.Choose("describe_dead"),
 		}
 	}
 
@@ -124,7 +124,7 @@ func (s *sqlRetries) postpone(
 	p inbox.Postponed,
 	backoff func(attempts int) time.Duration,
 ) (attempts int, wait time.Duration, err error) {
-	if !s.hasQueue {
+	if !s.hasRetryQueue {
 		return 0, 0, errors.ErrUnsupported
 	}
 
@@ -132,17 +132,17 @@ func (s *sqlRetries) postpone(
 		return 0, 0, err
 	}
 
-	// held is the lease under which an inbox subscriber delivers the message. It is nil for a broker's delivery.
-	held := heldBy(ctx, p.Key)
-	if held != nil && !held.belongsTo(s.db.Work()) {
-		return held.store.public.Postpone(ctx, p, backoff)
+	// claim is the lease under which an inbox subscriber delivers the message. It is nil for a broker's delivery.
+	claim := deliveryClaim(ctx, p.Key)
+	if claim != nil && !claim.belongsTo(s.db.Work()) {
+		return claim.store.public.Postpone(ctx, p, backoff)
 	}
 
 	opts := optionsOf(ctx)
 	r := newRecord(p, opts)
 
-	err = writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
-		attempts, err = s.failures.countPostponed(ctx, p, opts, text)
+	err = writeSeparately(ctx, s.db, func(ctx context.Context, escape escapeFunc) (err error) {
+		attempts, err = s.failures.countPostponed(ctx, p, opts, escape)
 		if err != nil {
 			return err
 		}
@@ -150,20 +150,20 @@ func (s *sqlRetries) postpone(
 			return err
 		}
 
-		r.fail(p.Error, attempts)
+		r.setFailure(p.Error, attempts)
 		wait = backoff(attempts)
 
 		if wait <= 0 { // the failure is counted, but no retry is scheduled
 			// Nothing is stored here, so no write would notice that a different message has this ID.
-			if held == nil {
-				if err := s.requireOwnRow(ctx, r); err != nil {
+			if claim == nil {
+				if err := s.requireIDNotTaken(ctx, r); err != nil {
 					return err
 				}
 			}
-			return s.failures.recordAttempt(ctx, p.Key, p.Error, attempts, opts, text)
+			return s.failures.addAttemptIfRunning(ctx, p.Key, p.Error, attempts, opts, escape)
 		}
 
-		scheduled, err := s.schedule(ctx, held, r, wait, text)
+		scheduled, err := s.schedule(ctx, claim, r, wait, escape)
 		if err != nil {
 			return err
 		}
@@ -173,24 +173,24 @@ func (s *sqlRetries) postpone(
 			return nil
 		}
 
-		return s.failures.addAttempt(ctx, p.Key, text(r.lastError.String), attempts, nil)
+		return s.failures.addAttempt(ctx, p.Key, escape(r.lastError.String), attempts, nil)
 	})
 	if err != nil {
-		return 0, 0, wrap("schedule retry", s.refreshCopy(ctx, opts, err))
+		return 0, 0, wrap("schedule retry", s.refreshIfAlreadyStored(ctx, opts, err))
 	}
 
 	// Tell this process's subscribers when the retry is due, so that it does not wait for a poll.
 	if wait > 0 {
-		s.queue.listeners.scheduled(held, r, wait)
+		s.queue.listeners.afterPostpone(claim, r, wait)
 	}
 
 	return attempts, wait, nil
 }
 
-// requireOwnRow returns an error if a different retrying or dead message has the ID of r, a failed
+// requireIDNotTaken returns an error if a different retrying or dead message has the ID of r, a failed
 // delivery from a broker. The failure count under that ID may then belong to the other message.
-func (s *sqlRetries) requireOwnRow(ctx context.Context, r *record) error {
-	known, err := s.transitions.readKnown(ctx, r)
+func (s *sqlRetries) requireIDNotTaken(ctx context.Context, r *record) error {
+	known, err := s.transitions.readRetryingOrDead(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -199,19 +199,17 @@ func (s *sqlRetries) requireOwnRow(ctx context.Context, r *record) error {
 	return err
 }
 
-// schedule makes a failed message due after wait. held is nil if the message came directly from a broker.
+// schedule makes a failed message due after wait. claim is nil if the message came directly from a broker.
 // Such a message needs no retry if it has been processed or accepted meanwhile, and schedule then returns false.
-//
-// text adapts a string to the database's encoding.
 func (s *sqlRetries) schedule(
 	ctx context.Context,
-	held *rowClaim,
+	claim *rowClaim,
 	failed *record,
 	wait time.Duration,
-	text textFunc,
+	escape escapeFunc,
 ) (scheduled bool, err error) {
-	if held != nil {
-		err := s.transitions.reschedule(ctx, held, failed, wait, text)
+	if claim != nil {
+		err := s.transitions.reschedule(ctx, claim, failed, wait, escape)
 		return err == nil, err
 	}
 
@@ -223,16 +221,16 @@ func (s *sqlRetries) schedule(
 		return false, nil
 	}
 
-	err = insertRetry(ctx, s.transitions, failed, wait, text)
+	err = insertRetry(ctx, s.transitions, failed, wait, escape)
 	return err == nil, err
 }
 
-// fail implements [Store.Fail]. It counts the failure and adds it to the history, in one transaction.
-func (s *sqlRetries) fail(ctx context.Context, f inbox.Failure) (attempts int, err error) {
+// countFailure implements [Store.Fail]. It counts the failure and adds it to the history, in one transaction.
+func (s *sqlRetries) countFailure(ctx context.Context, f inbox.Failure) (attempts int, err error) {
 	opts := optionsOf(ctx)
 
-	err = writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
-		attempts, err = s.failures.increment(ctx, f, opts, text)
+	err = writeSeparately(ctx, s.db, func(ctx context.Context, escape escapeFunc) (err error) {
+		attempts, err = s.failures.increment(ctx, f, opts, escape)
 		if err != nil {
 			return err
 		}
@@ -241,10 +239,10 @@ func (s *sqlRetries) fail(ctx context.Context, f inbox.Failure) (attempts int, e
 		}
 
 		key := inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}
-		return s.failures.recordAttempt(ctx, key, f.Error, attempts, opts, text)
-	}, s.failures.options...)
+		return s.failures.addAttemptIfRunning(ctx, key, f.Error, attempts, opts, escape)
+	}, s.failures.txOptions...)
 	if err != nil {
-		return 0, wrap("count failure", s.refreshCopy(ctx, opts, err))
+		return 0, wrap("count failure", s.refreshIfAlreadyStored(ctx, opts, err))
 	}
 
 	return attempts, nil
@@ -270,7 +268,7 @@ func (s *sqlRetries) requireCountable(ctx context.Context, opts callOptions) err
 		if err != nil {
 			return err
 		}
-		if state == recordPending || state == recordLeased { // the inbox will skip the copy of an accepted message
+		if state == storedPending || state == storedLeased { // the inbox will skip the copy of an accepted message
 			return delivery.ErrAlreadyStored
 		}
 	}
@@ -283,38 +281,38 @@ func (s *sqlRetries) requireCountable(ctx context.Context, opts callOptions) err
 		return nil
 	}
 
-	known, err := s.transitions.readKnown(ctx, r)
+	known, err := s.transitions.readRetryingOrDead(ctx, r)
 	if err != nil {
 		return err
 	}
 	return r.requireCountable(known)
 }
 
-// refreshCopy handles countErr, the error of a transaction that counted a failure, and usually returns it unchanged.
-// [delivery.ErrAlreadyStored] means that the failed delivery is a copy of a stored retry. refreshCopy then writes the
-// copy's metadata and key to that row, in a new transaction, because the producer may have corrected them. If a
-// subscriber has taken the row meanwhile, it returns [delivery.ErrRowLeased], so that the caller repeats the count. A
-// provisional count, which precedes the handler, refreshes nothing.
-func (s *sqlRetries) refreshCopy(ctx context.Context, opts callOptions, countErr error) error {
+// refreshIfAlreadyStored handles countErr, the error of a transaction that counted a failure, and usually returns it
+// unchanged. [delivery.ErrAlreadyStored] means that the failed delivery is a copy of a stored retry.
+// refreshIfAlreadyStored then writes the copy's metadata and key to that row, in a new transaction, because the
+// producer may have corrected them. If a subscriber has taken the row meanwhile, it returns [delivery.ErrRowLeased], so
+// that the caller repeats the count. A provisional count, which precedes the handler, refreshes nothing.
+func (s *sqlRetries) refreshIfAlreadyStored(ctx context.Context, opts callOptions, countErr error) error {
 	if opts.Provisional || !errors.Is(countErr, delivery.ErrAlreadyStored) {
 		return countErr
 	}
 
-	err := writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) error {
+	err := writeSeparately(ctx, s.db, func(ctx context.Context, escape escapeFunc) error {
 		r := newRecord(*opts.Copy, opts)
-		known, err := s.transitions.readKnown(ctx, r)
+		known, err := s.transitions.readRetryingOrDead(ctx, r)
 		if err != nil {
 			return err
 		}
 		if known == nil {
 			return delivery.ErrRowLeased
 		}
-		if known.state == recordDead || !r.isUnchanged(known) {
+		if known.state == storedDead || !r.isUnchanged(known) {
 			return nil
 		}
 
 		r.inheritKey(known)
-		if err := s.rows.replace(ctx, r, r.content(text), r.origin.KeyConfirmed); err != nil {
+		if err := s.rows.replaceContent(ctx, r, r.contentArgs(escape), r.origin.KeyConfirmed); err != nil {
 			return err
 		}
 
@@ -329,7 +327,7 @@ func (s *sqlRetries) refreshCopy(ctx context.Context, opts callOptions, countErr
 			return delivery.ErrRowLeased
 		}
 
-		return r.requireKept(known)
+		return r.requireSafeToAck(known)
 	})
 	if err != nil {
 		return err
@@ -356,23 +354,23 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 
 // bury implements [Store.Bury]. The dead row and the writes of the dead hook commit in one transaction.
 func (s *sqlRetries) bury(ctx context.Context, d inbox.Dead, failed *record, opts callOptions) error {
-	held := heldBy(ctx, failed.key)
-	if held != nil && !held.belongsTo(s.db.Work()) {
+	claim := deliveryClaim(ctx, failed.key)
+	if claim != nil && !claim.belongsTo(s.db.Work()) {
 		// A subscriber on another store has delivered the message, so that store has the row to mark as dead. Fail
 		// has counted the failures in this store, so the count is deleted here.
-		buryErr := held.store.public.Bury(ctx, d)
-		forgetErr := s.failures.forget(ctx, d.Consumer, d.MessageID)
+		buryErr := claim.store.public.Bury(ctx, d)
+		forgetErr := s.failures.deleteCount(ctx, d.Consumer, d.MessageID)
 		return errors.Join(buryErr, forgetErr)
 	}
 
 	hook := newDeadHook(opts.DeadHook(ctx), d, failed, opts)
 	var hookErr error
 
-	err := writeShared(hook.limited(ctx), s.db, func(ctx context.Context, text textFunc, restore func() error) error {
+	err := writeWithAppCode(hook.withPoolLimit(ctx), s.db, func(ctx context.Context, escape escapeFunc, restore func() error) error {
 		hook.ran = false // the transaction can be retried
 
 		// All of the library's writes precede the hook, because the hook might commit.
-		if err := s.writeDeath(ctx, d, held, failed, hook, text); err != nil {
+		if err := s.writeDeath(ctx, d, claim, failed, hook, escape); err != nil {
 			return err
 		}
 		if hook.fn == nil {
@@ -384,7 +382,7 @@ func (s *sqlRetries) bury(ctx context.Context, d inbox.Dead, failed *record, opt
 			return err
 		}
 
-		hookErr = hook.run(ctx, s.dedup.beginDeadHook(d.Consumer))
+		hookErr = hook.runOnce(ctx, s.dedup.beginDeadHook(d.Consumer))
 		if hookErr != nil {
 			return hookErr
 		}
@@ -394,7 +392,7 @@ func (s *sqlRetries) bury(ctx context.Context, d inbox.Dead, failed *record, opt
 
 		// The hook may have rolled the transaction back. Its inbox row shows whether the writes above still exist.
 		return s.dedup.requireDeadHookRow(ctx, hook.key)
-	}, hook.options(ctx)...)
+	}, hook.txOptions(ctx)...)
 	if err != nil {
 		// The hook may have committed the transaction itself, or the response to the commit may have been lost. The
 		// message is then dead despite the error.
@@ -404,7 +402,7 @@ func (s *sqlRetries) bury(ctx context.Context, d inbox.Dead, failed *record, opt
 		}
 	}
 
-	s.queue.listeners.buried(held, failed)
+	s.queue.listeners.afterBury(claim, failed)
 
 	if hookErr != nil {
 		// The hook committed and then failed. The message is dead, and the caller only learns of the error.
@@ -419,10 +417,10 @@ func (s *sqlRetries) bury(ctx context.Context, d inbox.Dead, failed *record, opt
 func (s *sqlRetries) writeDeath(
 	ctx context.Context,
 	d inbox.Dead,
-	held *rowClaim,
+	claim *rowClaim,
 	failed *record,
 	hook *deadHook,
-	text textFunc,
+	escape escapeFunc,
 ) error {
 	// The statement forget deletes the failure count. Postpone and Cancel also lock that row first, and the same
 	// order prevents deadlocks.
@@ -430,17 +428,17 @@ func (s *sqlRetries) writeDeath(
 		return err
 	}
 
-	if err := s.deleteMoved(ctx, d.Consumer, failed.movedFrom); err != nil {
+	if err := s.deleteReplacedRow(ctx, d.Consumer, failed.movedFrom); err != nil {
 		return err
 	}
 
-	// The message may have failed before its idempotency key was confirmed. If that provisional key is processed, or
+	// The message may have failed before its idempotency key was confirmed. If that estimated key is processed, or
 	// its hook has committed, this suppresses the hook.
-	if err := hook.checkProvisional(ctx, s.dedup.requireFree); err != nil {
+	if err := hook.suppressIfDuplicate(ctx, s.dedup.lockUnusedKey); err != nil {
 		return err
 	}
 
-	if err := s.storeDead(ctx, held, failed, text); err != nil {
+	if err := s.storeDead(ctx, claim, failed, escape); err != nil {
 		return err
 	}
 
@@ -448,57 +446,57 @@ func (s *sqlRetries) writeDeath(
 	// not run if another delivery has processed that message, or is handling it.
 	if hook.key.MessageID != d.MessageID {
 		original := &record{key: inbox.Key{Consumer: d.Consumer, MessageID: hook.key.MessageID}}
-		if err := s.dedup.requireUnhandled(ctx, original); err != nil {
+		if err := s.dedup.lockUnhandled(ctx, original); err != nil {
 			return err
 		}
 	}
 
 	// The message can also have rows with IDs of the form "ID#DIGEST". If the hook has committed for one of them,
 	// it must not run again.
-	if hook.fn != nil && failed.ids != delivery.IDsChanged {
-		copies, err := s.hookedCopies(ctx, d.Consumer, hook.key.MessageID)
+	if hook.fn != nil && failed.idChanges != delivery.IDsChanged {
+		copies, err := s.copiesWithCommittedHook(ctx, d.Consumer, hook.key.MessageID)
 		if err != nil {
 			return err
 		}
 		hook.formerIDs = append(hook.formerIDs, copies...)
 	}
 
-	return s.failures.recordDeath(ctx, failed, text)
+	return s.failures.recordDeath(ctx, failed, escape)
 }
 
-// storeDead writes the dead row, in the transaction of ctx. held is nil unless a subscriber has delivered
+// storeDead writes the dead row, in the transaction of ctx. claim is nil unless a subscriber has delivered
 // the message.
-func (s *sqlRetries) storeDead(ctx context.Context, held *rowClaim, failed *record, text textFunc) error {
+func (s *sqlRetries) storeDead(ctx context.Context, claim *rowClaim, failed *record, escape escapeFunc) error {
 	switch {
-	case held != nil && !held.inRetryQueue:
-		return s.buryAccepted(ctx, held, failed, text)
-	case held == nil && !failed.origin.Broker: // the application has called Bury itself
-		return s.rows.insertDead(ctx, failed, text)
+	case claim != nil && !claim.inRetryQueue:
+		return s.buryAccepted(ctx, claim, failed, escape)
+	case claim == nil && !failed.origin.Broker: // the application has called Bury itself
+		return s.rows.insertDead(ctx, failed, escape)
 	default:
-		return s.transitions.buryFromBroker(ctx, held, failed, text)
+		return s.transitions.buryFromBroker(ctx, claim, failed, escape)
 	}
 }
 
-// buryAccepted marks a message that Accept stored as dead and deletes its inbox row, if held is still its lease.
-func (s *sqlRetries) buryAccepted(ctx context.Context, held *rowClaim, failed *record, text textFunc) error {
+// buryAccepted marks a message that Accept stored as dead and deletes its inbox row, if claim is still its lease.
+func (s *sqlRetries) buryAccepted(ctx context.Context, claim *rowClaim, failed *record, escape escapeFunc) error {
 	// If an intake has stored the message, delete its inbox row there. That comes first, because an intake locks the
 	// rows in this order.
-	if err := s.rows.intakes.release(ctx, held.stored.Intake); err != nil {
+	if err := s.rows.intakes.deleteInboxRow(ctx, claim.stored.Intake); err != nil {
 		return err
 	}
 
 	// fence_bury marks the stored row as dead if the lease token is current. The inbox row is deleted by the same
-	// statement, or by fenceBuryLedger in a dialect that needs two.
-	args := []any{held.lease.Seq, held.lease.Receipt, text(failed.lastError.String), failed.attempts}
+	// statement, or by fenceBuryInboxRow in a dialect that needs two.
+	args := []any{claim.lease.Seq, claim.lease.Receipt, escape(failed.lastError.String), failed.attempts}
 	if err := s.rows.execFenced(ctx, "fence_bury", args...); err != nil {
 		return err
 	}
-	if err := s.db.Run(ctx, s.fenceBuryLedger, args...); err != nil {
+	if err := s.db.Run(ctx, s.fenceBuryInboxRow, args...); err != nil {
 		return err
 	}
 
 	// A broker's delivery with the same ID may have left a retry, which must not run after the message is dead.
-	return s.rows.deleteRetry(ctx, held.key)
+	return s.rows.deleteRetry(ctx, claim.key)
 }
 
 // readCopy returns the retrying or dead message with the key's ID, or the zero value. It reads in a separate
@@ -507,9 +505,9 @@ func (s *sqlRetries) buryAccepted(ctx context.Context, held *rowClaim, failed *r
 // The stages compare a new delivery with this stored form to decide whether both are the same message.
 func (s *sqlRetries) readCopy(ctx context.Context, key inbox.Key) (c ident.Copy, err error) {
 	err = s.db.Own(ctx, func(ctx context.Context) error {
-		known, err := s.transitions.readKnown(ctx, &record{queue: rowformat.RetryQueue(key.Consumer), key: key})
+		known, err := s.transitions.readRetryingOrDead(ctx, &record{queue: rowformat.RetryQueue(key.Consumer), key: key})
 		if known != nil {
-			c = known.copy()
+			c = known.asCopy()
 		}
 		return err
 	})
@@ -520,23 +518,23 @@ func (s *sqlRetries) readCopy(ctx context.Context, key inbox.Key) (c ident.Copy,
 // hook.
 func (s *sqlRetries) moveCopy(ctx context.Context, d inbox.Dead, details delivery.Details) error {
 	failed := newDeadRecord(d, callOptions{Details: details})
-	move := func(ctx context.Context, text textFunc) error {
-		if err := s.deleteMoved(ctx, failed.key.Consumer, failed.movedFrom); err != nil {
+	move := func(ctx context.Context, escape escapeFunc) error {
+		if err := s.deleteReplacedRow(ctx, failed.key.Consumer, failed.movedFrom); err != nil {
 			return err
 		}
-		if err := s.storeDead(ctx, nil, failed, text); err != nil {
+		if err := s.storeDead(ctx, nil, failed, escape); err != nil {
 			return err
 		}
-		return s.failures.recordDeath(ctx, failed, text)
+		return s.failures.recordDeath(ctx, failed, escape)
 	}
 
-	return writeNested(ctx, s.db, move)
+	return writeInSavepoint(ctx, s.db, move)
 }
 
-// deleteMoved deletes the retrying or dead row that a new dead row replaces; see [delivery.Details.MovedFrom].
-// id is empty if there is none. A row that is gone may have been erased, so deleteMoved then returns
+// deleteReplacedRow deletes the retrying or dead row that a new dead row replaces; see [delivery.Details.MovedFrom].
+// id is empty if there is none. A row that is gone may have been erased, so deleteReplacedRow then returns
 // [inbox.ErrInFlight].
-func (s *sqlRetries) deleteMoved(ctx context.Context, consumer, id string) error {
+func (s *sqlRetries) deleteReplacedRow(ctx context.Context, consumer, id string) error {
 	if id == "" {
 		return nil
 	}
@@ -550,7 +548,7 @@ func (s *sqlRetries) deleteMoved(ctx context.Context, consumer, id string) error
 		return inbox.ErrInFlight
 	}
 
-	if state == recordDead { // dead rows are in the consumer's own queue
+	if state == storedDead { // dead rows are in the consumer's own queue
 		r.queue = consumer
 	}
 
@@ -566,9 +564,9 @@ func (s *sqlRetries) deleteMoved(ctx context.Context, consumer, id string) error
 	return nil
 }
 
-// hookedCopies returns the IDs of a message's copies for which the dead hook has committed. An earlier
+// copiesWithCommittedHook returns the IDs of a message's copies for which the dead hook has committed. An earlier
 // release ran the hook for each copy.
-func (s *sqlRetries) hookedCopies(ctx context.Context, consumer, id string) (hooked []string, err error) {
+func (s *sqlRetries) copiesWithCommittedHook(ctx context.Context, consumer, id string) (hooked []string, err error) {
 	copies, err := s.facts.copyIDs(ctx, consumer, id)
 	if err != nil {
 		return nil, err
@@ -591,6 +589,6 @@ func (s *sqlRetries) failureCount(ctx context.Context, key inbox.Key) (int, erro
 	return s.failures.count(ctx, key)
 }
 
-func (s *sqlRetries) neverFailed(ctx context.Context, held *rowClaim) (bool, error) {
-	return s.transitions.neverFailed(ctx, held)
+func (s *sqlRetries) neverFailed(ctx context.Context, claim *rowClaim) (bool, error) {
+	return s.transitions.neverFailed(ctx, claim)
 }

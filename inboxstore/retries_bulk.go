@@ -18,24 +18,24 @@ import (
 // broker's message in the retry queue, which has none. In statement names, "ledger" and "unstage" refer to inbox
 // rows, "forget" deletes failure counts, and "unpostpone" deletes stored rows.
 
-// hasBulk reports whether n messages are changed with the statements of bulk.sql.
-func (s *inPlaceTransitions) hasBulk(n int) bool {
-	return n > 1 && s.bulk
+// usesBulk reports whether n messages are changed with the statements of bulk.sql.
+func (s *inPlaceTransitions) usesBulk(n int) bool {
+	return n > 1 && s.hasBulkSQL
 }
 
-// wireRecord is the JSON form of a row in the statements of bulk.sql. The statements read IDs and keys
+// recordJSON is the JSON form of a row in the statements of bulk.sql. The statements read IDs and keys
 // from the row, because JSON cannot hold invalid UTF-8, which another program may have stored.
-type wireRecord struct {
+type recordJSON struct {
 	Seq      int64  `json:"seq"`
 	Keyed    int    `json:"keyed"`  // 1 if the row's idempotency key counts
 	Broker   int    `json:"broker"` // 1 if the message came from a broker
 	Metadata string `json:"metadata,omitempty"`
 }
 
-// wire returns the JSON form of r, without metadata. Only a confirmed idempotency key counts, because an unconfirmed
+// toJSON returns the JSON form of r, without metadata. Only a confirmed idempotency key counts, because an unconfirmed
 // one may be wrong.
-func (r *record) wire() wireRecord {
-	w := wireRecord{Seq: r.seq}
+func (r *record) toJSON() recordJSON {
+	w := recordJSON{Seq: r.seq}
 	if r.confirmedKey().IdempotencyKey != "" {
 		w.Keyed = 1
 	}
@@ -45,16 +45,16 @@ func (r *record) wire() wireRecord {
 	return w
 }
 
-func wireRecords(records []*record) []wireRecord {
-	rows := make([]wireRecord, len(records))
+func recordsJSON(records []*record) []recordJSON {
+	rows := make([]recordJSON, len(records))
 	for i, r := range records {
-		rows[i] = r.wire()
+		rows[i] = r.toJSON()
 	}
 	return rows
 }
 
 // execRecords runs a statement of bulk.sql, unless there are no rows.
-func (s *inPlaceTransitions) execRecords(ctx context.Context, name string, rows []wireRecord, args ...any) (err error) {
+func (s *inPlaceTransitions) execRecords(ctx context.Context, name string, rows []recordJSON, args ...any) (err error) {
 	if len(rows) > 0 {
 		_, err = s.db.Exec(ctx, name, append([]any{sqlrun.JSON(rows)}, args...)...)
 	}
@@ -65,7 +65,7 @@ func (s *inPlaceTransitions) execRecords(ctx context.Context, name string, rows 
 func (s *inPlaceTransitions) eachRecord(
 	ctx context.Context,
 	name string,
-	rows []wireRecord,
+	rows []recordJSON,
 	fn func(sqlrun.Scan) error,
 ) error {
 	if len(rows) == 0 {
@@ -83,7 +83,7 @@ func (s *inPlaceTransitions) lockPage(
 ) (records []*record, err error) {
 	err = s.db.Each(ctx, "lock_records", []any{seqList(seqs...), lockTimeout(s.dedup.lockWait)}, func(scan sqlrun.Scan) error {
 		r := new(record)
-		if err := scan(append([]any{&r.seq}, r.lockedColumns()...)...); err != nil {
+		if err := scan(append([]any{&r.seq}, r.lockScanDest()...)...); err != nil {
 			return err
 		}
 
@@ -99,12 +99,12 @@ func (s *inPlaceTransitions) lockPage(
 	return records, err
 }
 
-// findRecords returns, by row number, the state of the inbox row that has each record's ID or confirmed idempotency
+// findInboxStates returns, by row number, the state of the inbox row that has each record's ID or confirmed idempotency
 // key, or "" if there is none. If both have a row, the key's row decides, unless the ID's row is processed or
 // accepted. [sqlDedup.find] does the same for one message.
-func (s *inPlaceTransitions) findRecords(ctx context.Context, records []*record) (states map[int64]string, err error) {
+func (s *inPlaceTransitions) findInboxStates(ctx context.Context, records []*record) (states map[int64]string, err error) {
 	states = make(map[int64]string, len(records))
-	err = s.eachRecord(ctx, "find_records", wireRecords(records), func(scan sqlrun.Scan) error {
+	err = s.eachRecord(ctx, "find_records", recordsJSON(records), func(scan sqlrun.Scan) error {
 		var seq int64
 		var byID, byKey *string
 		err := scan(&seq, &byID, &byKey)
@@ -134,55 +134,55 @@ func (set identitySet) hasAny(ids ...identity) bool {
 // of each replayed row. A message stays dead if it would be a duplicate. Unlike replayEach, it uses a fixed number of
 // statements, except for intakes and for the rows that it must try again.
 func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (consumers []string, err error) {
-	records, err := s.lockPage(ctx, seqs, func(r *record) bool { return r.state == recordDead })
+	records, err := s.lockPage(ctx, seqs, func(r *record) bool { return r.state == storedDead })
 	if err != nil {
 		return nil, err
 	}
 
-	states, err := s.findRecords(ctx, records)
+	states, err := s.findInboxStates(ctx, records)
 	if err != nil {
 		return nil, err
 	}
 
 	// Choose the rows to replay. Accepted messages also need new inbox rows.
 	var (
-		wanted           []*record
-		accepted, losers []int64 // a loser's ID or idempotency key is taken by an earlier row, or in its intake
-		taken            = identitySet{}
+		chosen               []*record
+		accepted, duplicates []int64 // a duplicate's ID or idempotency key is taken by an earlier row, or in its intake
+		usedIdentities       = identitySet{}
 	)
 
 	for _, r := range records {
 		// The message stays dead if a processed or accepted message has its ID or key. A leased inbox row stops only
 		// an accepted message, which needs an inbox row now. A broker's message is deduplicated on delivery.
 		state := states[r.seq]
-		if isProcessedOrAccepted(state) || (state == stateLeased && !r.origin.Broker) {
+		if isProcessedOrAccepted(state) || (state == inboxLeased && !r.origin.Broker) {
 			continue
 		}
 
 		ids := identities(r.confirmedKey())
-		if taken.hasAny(ids...) {
-			losers = append(losers, r.seq)
+		if usedIdentities.hasAny(ids...) {
+			duplicates = append(duplicates, r.seq)
 			continue
 		}
 
 		if r.origin.Broker { // it gets no inbox row, so its key stays free
-			taken.add(ids[0])
-			wanted = append(wanted, r)
+			usedIdentities.add(ids[0])
+			chosen = append(chosen, r)
 			continue
 		}
 
 		// A message that came through an intake needs its inbox row there again too.
-		reserved, err := s.rows.intakes.reserve(ctx, r.origin.Intake)
+		reserved, err := s.rows.intakes.restoreInboxRow(ctx, r.origin.Intake)
 		if err != nil {
 			return nil, err
 		}
 		if !reserved {
-			losers = append(losers, r.seq)
+			duplicates = append(duplicates, r.seq)
 			continue
 		}
 
-		taken.add(ids...)
-		wanted = append(wanted, r)
+		usedIdentities.add(ids...)
+		chosen = append(chosen, r)
 		accepted = append(accepted, r.seq)
 	}
 
@@ -194,9 +194,9 @@ func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (cons
 
 	// requeue_records gives the rows new numbers, and returns those. It skips an accepted message that got no inbox
 	// row, and a broker's message whose ID is already in the retry queue.
-	var requeued []wireRecord
-	err = s.eachRecord(ctx, "requeue_records", wireRecords(wanted), func(scan sqlrun.Scan) error {
-		var row wireRecord
+	var requeued []recordJSON
+	err = s.eachRecord(ctx, "requeue_records", recordsJSON(chosen), func(scan sqlrun.Scan) error {
+		var row recordJSON
 		var queue string
 		err := scan(&row.Seq, &queue)
 		requeued = append(requeued, row)
@@ -211,18 +211,18 @@ func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (cons
 		return consumers, err
 	}
 
-	// All chosen rows were replayed, so the losers are duplicates and stay dead.
-	if len(requeued) == len(wanted) {
+	// All chosen rows were replayed, so their duplicates stay dead.
+	if len(requeued) == len(chosen) {
 		return consumers, nil
 	}
 
 	// Delete the intakes' inbox rows that were inserted above for the messages that have stayed dead.
-	if err := s.rows.releaseIfDead(ctx, wanted...); err != nil {
+	if err := s.rows.deleteIntakeRowsOfDead(ctx, chosen...); err != nil {
 		return nil, err
 	}
 
-	// Some rows have stayed dead, for example after a race, so the rows that lost to them get their turn.
-	more, err := s.replayEach(ctx, losers)
+	// Some rows have stayed dead, for example after a race, so their duplicates can be replayed instead.
+	more, err := s.replayEach(ctx, duplicates)
 	return append(consumers, more...), err
 }
 
@@ -232,7 +232,7 @@ func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (cons
 func (s *inPlaceTransitions) giveUpMany(
 	ctx context.Context,
 	seqs []int64,
-	text textFunc,
+	escape escapeFunc,
 ) (consumers []string, rest []int64, err error) {
 	records, err := s.lockPage(ctx, seqs, (*record).canGiveUp)
 	if err != nil {
@@ -242,7 +242,7 @@ func (s *inPlaceTransitions) giveUpMany(
 	// A retry is redundant if another delivery has processed or accepted its message. Only retries are checked,
 	// because an accepted message would find its own inbox row.
 	isAccepted := func(r *record) bool { return !rowformat.IsRetryQueue(r.queue) }
-	states, err := s.findRecords(ctx, slices.DeleteFunc(slices.Clone(records), isAccepted))
+	states, err := s.findInboxStates(ctx, slices.DeleteFunc(slices.Clone(records), isAccepted))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -259,7 +259,7 @@ func (s *inPlaceTransitions) giveUpMany(
 			earlier.add(ids[0])
 			retries = append(retries, r)
 		default:
-			if err := s.rows.intakes.release(ctx, r.origin.Intake); err != nil {
+			if err := s.rows.intakes.deleteInboxRow(ctx, r.origin.Intake); err != nil {
 				return nil, nil, err
 			}
 			earlier.add(ids...)
@@ -268,7 +268,7 @@ func (s *inPlaceTransitions) giveUpMany(
 	}
 
 	// A retry has no inbox row. Inserting one shows that no other delivery has or is processing the message.
-	inserted, free, err := s.beginRecords(ctx, retries)
+	inserted, free, err := s.insertInboxRows(ctx, retries)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -283,7 +283,7 @@ func (s *inPlaceTransitions) giveUpMany(
 	}
 
 	// A dead message has no inbox row. Delete those of the accepted messages, and those inserted for the check.
-	if err := s.execRecords(ctx, "unstage_records", wireRecords(slices.Concat(accepted, inserted))); err != nil {
+	if err := s.execRecords(ctx, "unstage_records", recordsJSON(slices.Concat(accepted, inserted))); err != nil {
 		return nil, nil, err
 	}
 
@@ -292,13 +292,13 @@ func (s *inPlaceTransitions) giveUpMany(
 	}
 
 	slices.Sort(rest)
-	return consumers, rest, s.buryRecords(ctx, dead, text)
+	return consumers, rest, s.buryRecords(ctx, dead, escape)
 }
 
-// beginRecords inserts the inbox rows of records with distinct message IDs, as requireUnhandled does.
+// insertInboxRows inserts the inbox rows of records with distinct message IDs, as lockUnhandled does.
 // Concurrent deliveries then block until the transaction ends. The caller must delete the inbox rows of
 // inserted. free holds the row numbers of the records whose ID and idempotency key had no inbox row.
-func (s *inPlaceTransitions) beginRecords(
+func (s *inPlaceTransitions) insertInboxRows(
 	ctx context.Context,
 	records []*record,
 ) (inserted []*record, free map[int64]bool, err error) {
@@ -308,11 +308,11 @@ func (s *inPlaceTransitions) beginRecords(
 	}
 
 	records = slices.SortedStableFunc(slices.Values(records), func(a, b *record) int {
-		return byIdentity(ids[a], ids[b])
+		return compareInsertOrder(ids[a], ids[b])
 	})
 
 	// Retries can share an idempotency key. The first of them inserts it for all.
-	rows := wireRecords(records)
+	rows := recordsJSON(records)
 	lastIdentity := func(r *record) identity { return ids[r][len(ids[r])-1] } // the idempotency key, or else the ID
 	holders := map[identity]*record{}
 	for i, r := range records {
@@ -352,16 +352,16 @@ const maxBulkMetadata = 1 << 20
 // buryRecords marks locked rows as dead, after the caller has deleted their inbox rows. It also deletes their failure
 // counts, and any row with the same ID in the consumer's other queue. It changes the records' queue and origin to
 // match. A row without an error has only waited for its ordering key, and gets blockedErrorText.
-func (s *inPlaceTransitions) buryRecords(ctx context.Context, records []*record, text textFunc) error {
-	all := wireRecords(records)
+func (s *inPlaceTransitions) buryRecords(ctx context.Context, records []*record, escape escapeFunc) error {
+	all := recordsJSON(records)
 	if err := s.execRecords(ctx, "unpostpone_records", all); err != nil {
 		return err
 	}
 
-	var rows []wireRecord
+	var rows []recordJSON
 	size := 0
 	for i, r := range records {
-		row := wireRecord{Seq: r.seq}
+		row := recordJSON{Seq: r.seq}
 
 		// A dead row is in the consumer's own queue, and the header in its metadata depends on the queue. The
 		// metadata is sent only if it changes.
@@ -369,7 +369,7 @@ func (s *inPlaceTransitions) buryRecords(ctx context.Context, records []*record,
 		r.origin.Invalid = "" // this error applies only while the message waits in the retry queue
 
 		if metadata := r.metadata(); metadata != r.rawMetadata {
-			row.Metadata = text(metadata)
+			row.Metadata = escape(metadata)
 		}
 
 		rows = append(rows, row)

@@ -13,17 +13,17 @@ import (
 // A broker can deliver a message whose ID already has a retrying or dead row. This file reads that row, and
 // decides whether the delivery replaces it, leaves it unchanged, or needs a separate row.
 
-// compare returns the stored row with the ID of r, or nil, and the verdict on storing r in that row; see
+// compareOrInsert returns the stored row with the ID of r, or nil, and the verdict on storing r in that row; see
 // [record.compare]. It also lets r inherit that row's keys; see [record.inheritKey].
 //
-// compare can write: if no row has the ID, it usually inserts r into the retry queue, in the transaction of ctx.
-func (s *inPlaceTransitions) compare(ctx context.Context, r *record, text textFunc) (*record, ident.Verdict, error) {
+// If no row has the ID, it usually inserts r into the retry queue, in the transaction of ctx.
+func (s *inPlaceTransitions) compareOrInsert(ctx context.Context, r *record, escape escapeFunc) (*record, ident.Verdict, error) {
 	// An application that calls the store itself cannot choose another ID, so its message always replaces the row.
-	if r.direct {
+	if r.calledDirectly {
 		return nil, ident.Replace, nil
 	}
 
-	known, err := s.readKnown(ctx, r)
+	known, err := s.readRetryingOrDead(ctx, r)
 	if err != nil {
 		return nil, ident.Replace, err
 	}
@@ -32,13 +32,13 @@ func (s *inPlaceTransitions) compare(ctx context.Context, r *record, text textFu
 	// comparison. Each therefore runs the statement "behind", which inserts the row only if it is missing, and then
 	// reads the row that exists. A failed message whose ID and key are final skips those steps, because it would
 	// replace the other delivery's row anyway.
-	failedAndIdentified := r.lastError.Valid && r.origin.KeyConfirmed && r.ids != delivery.IDsChanged
+	failedAndIdentified := r.lastError.Valid && r.origin.KeyConfirmed && r.idChanges != delivery.IDsChanged
 	if known == nil && !failedAndIdentified {
-		if _, err := s.db.Exec(ctx, "behind", append(r.content(text), r.keyColumns()...)...); err != nil {
+		if _, err := s.db.Exec(ctx, "behind", append(r.contentArgs(escape), r.keyArgs()...)...); err != nil {
 			return nil, ident.Replace, err
 		}
 
-		known, err = s.readKnown(ctx, r) // nil if the message has been processed in the meantime
+		known, err = s.readRetryingOrDead(ctx, r) // nil if the message has been processed in the meantime
 		if err != nil {
 			return nil, ident.Replace, err
 		}
@@ -58,12 +58,12 @@ func (s *inPlaceTransitions) compare(ctx context.Context, r *record, text textFu
 
 // isNew reports whether the store lacks a retrying or dead row with the content of r.
 func (s *inPlaceTransitions) isNew(ctx context.Context, r *record) (bool, error) {
-	known, err := s.readKnown(ctx, r)
+	known, err := s.readRetryingOrDead(ctx, r)
 	return !r.isUnchanged(known), err
 }
 
-// readKnown returns the retrying or dead message with the ID of r, or nil.
-func (s *inPlaceTransitions) readKnown(ctx context.Context, r *record) (*record, error) {
+// readRetryingOrDead returns the retrying or dead message with the ID of r, or nil.
+func (s *inPlaceTransitions) readRetryingOrDead(ctx context.Context, r *record) (*record, error) {
 	// findRetryingOrDead can find a retrying row that becomes dead before readContent runs. readContent then searches
 	// the retrying rows and misses it, so a second round looks the row up again.
 	for range 2 {
@@ -100,7 +100,7 @@ func (s *inPlaceTransitions) findRetryingOrDead(ctx context.Context, r *record) 
 
 	// Dead rows are in the consumer's own queue.
 	seq, state, err = s.rows.findRecord(ctx, r.key.Consumer, r.key.MessageID)
-	if state != recordDead {
+	if state != storedDead {
 		return 0, "", err
 	}
 	return seq, state, nil
@@ -120,7 +120,7 @@ func (s *inPlaceTransitions) readContent(
 	// first row after seq-1, which is another message if row seq has left the list.
 	statement := "list_dead"
 	args := []any{anyConsumer, anyTopic, anyError, int64(anyAge), seq - 1, oneRow, withPayload}
-	if state != recordDead {
+	if state != storedDead {
 		row.queue = r.queue
 		statement = "list_postponed"
 		args = append([]any{rowformat.RetrySuffix}, args...)
@@ -147,7 +147,7 @@ func (s *inPlaceTransitions) readContent(
 		known = row
 		known.key.IdempotencyKey = deref(key)
 		known.message, known.origin = rowformat.Parse(row.queue, r.key.MessageID, payload, metadata)
-		if state != recordDead && dueAt != nil {
+		if state != storedDead && dueAt != nil {
 			known.dueAt = time.UnixMicro(*dueAt)
 		}
 		return nil

@@ -24,18 +24,18 @@ import (
 // deadHook runs the application's dead hook during one call of Bury. The hook is deduplicated like
 // a consumer, by an inbox row in the same transaction; see [rowformat.DeadHookConsumer].
 type deadHook struct {
-	fn        delivery.DeadHook                     // nil if there is no hook
-	limit     func(context.Context) context.Context // makes Bury's transaction count toward the pool's limit
-	dead      inbox.Dead                            // the argument of fn
-	key       inbox.Key                             // the hook's inbox row
-	formerIDs []string                              // the hook may have committed under these IDs
-	intake    *rowformat.Intake                     // the hook is also recorded under the name of this intake
-	ran       bool                                  // fn was called in the latest transaction
-	// provisional is the message's key with an estimated idempotency key, or nil. A message has only an estimate if it
+	fn           delivery.DeadHook                     // nil if there is no hook
+	addPoolLimit func(context.Context) context.Context // makes Bury's transaction count toward the pool's limit
+	dead         inbox.Dead                            // the argument of fn
+	key          inbox.Key                             // the hook's inbox row
+	formerIDs    []string                              // the hook may have committed under these IDs
+	intake       *rowformat.Intake                     // the hook is also recorded under the name of this intake
+	ran          bool                                  // fn was called in the latest transaction
+	// estimatedKey is the message's key with an estimated idempotency key, or nil. A message has only an estimate if it
 	// failed before the inbox middleware computed its key. The estimate can suppress the hook, but never discards the
 	// message.
-	provisional *inbox.Key
-	suppressed  bool // the provisional key is already processed or has had its hook, so fn must not run
+	estimatedKey *inbox.Key
+	suppressed   bool // the estimated key is already processed or has had its hook, so fn must not run
 
 	// handling is the context that fn received, or nil. Bury uses it to run the work that fn has deferred until the
 	// message is dead.
@@ -51,14 +51,14 @@ func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOp
 	}
 
 	key := failed.confirmedKey()
-	var provisional *inbox.Key
+	var estimatedKey *inbox.Key
 
 	// confirmedKey omits an idempotency key that is only an estimate.
-	whole := failed.origin.InnerID == "" && failed.origin.Parts == "" // no middleware has renamed or split the message
+	isUnmodified := failed.origin.InnerID == "" && failed.origin.Parts == "" // no middleware has renamed or split the message
 	keyIsEstimate := key.IdempotencyKey != failed.key.IdempotencyKey
-	if whole && keyIsEstimate {
+	if isUnmodified && keyIsEstimate {
 		estimate := failed.key
-		provisional = &estimate
+		estimatedKey = &estimate
 
 		// The estimate is trusted only if it comes from the message alone, or if the middlewares are known to leave
 		// keys unchanged. Otherwise it may lack its tenant, and its record would suppress the hook of another
@@ -79,7 +79,7 @@ func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOp
 	key.Consumer = rowformat.DeadHookConsumer(key.Consumer)
 	key.MessageID = cmp.Or(opts.MessageID, key.MessageID)
 
-	h := &deadHook{fn: fn, limit: opts.LimitHook, dead: d, key: key, provisional: provisional}
+	h := &deadHook{fn: fn, addPoolLimit: opts.LimitHook, dead: d, key: key, estimatedKey: estimatedKey}
 
 	// The message came through an intake, the consumer that stores a broker's messages for a throttled one. It can
 	// become dead under either name, so the hook is recorded under both.
@@ -99,15 +99,15 @@ func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOp
 	return h
 }
 
-// checkProvisional suppresses the hook if the provisional key is processed, or if its hook has
+// suppressIfDuplicate suppresses the hook if the estimated key is processed, or if its hook has
 // committed. requireFree returns [delivery.ErrDuplicate] if a key has an inbox row, and waits for a
 // concurrent transaction that inserts that row.
-func (h *deadHook) checkProvisional(ctx context.Context, requireFree func(context.Context, inbox.Key) error) error {
-	if h.fn == nil || h.provisional == nil {
+func (h *deadHook) suppressIfDuplicate(ctx context.Context, requireFree func(context.Context, inbox.Key) error) error {
+	if h.fn == nil || h.estimatedKey == nil {
 		return nil
 	}
 
-	err := h.requireProvisionalFree(ctx, requireFree)
+	err := h.requireEstimateUnused(ctx, requireFree)
 
 	h.suppressed = errors.Is(err, delivery.ErrDuplicate)
 	if h.suppressed {
@@ -117,14 +117,14 @@ func (h *deadHook) checkProvisional(ctx context.Context, requireFree func(contex
 	return err
 }
 
-// requireProvisionalFree checks the provisional key under the consumer's name, and then under the hook's name.
-func (h *deadHook) requireProvisionalFree(ctx context.Context, requireFree func(context.Context, inbox.Key) error) error {
-	key := *h.provisional
+// requireEstimateUnused checks the estimated key under the consumer's name, and then under the hook's name.
+func (h *deadHook) requireEstimateUnused(ctx context.Context, requireFree func(context.Context, inbox.Key) error) error {
+	key := *h.estimatedKey
 	if err := requireFree(ctx, key); err != nil {
 		return err
 	}
 
-	if h.key.IdempotencyKey != "" { // h.key has the estimate too, so [deadHook.run] checks it under the hook's name
+	if h.key.IdempotencyKey != "" { // h.key has the estimate too, so [deadHook.runOnce] checks it under the hook's name
 		return nil
 	}
 
@@ -132,10 +132,10 @@ func (h *deadHook) requireProvisionalFree(ctx context.Context, requireFree func(
 	return requireFree(ctx, key)
 }
 
-// run calls the hook in the transaction of ctx, unless it has already committed for the message.
-// begin inserts the hook's inbox row. run returns the hook's error unchanged, so that the unit of
+// runOnce calls the hook in the transaction of ctx, unless it has already committed for the message.
+// begin inserts the hook's inbox row. runOnce returns the hook's error unchanged, so that the unit of
 // work can retry a deadlock.
-func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Key) (inbox.Outcome, error)) (err error) {
+func (h *deadHook) runOnce(ctx context.Context, begin func(context.Context, inbox.Key) (inbox.Outcome, error)) (err error) {
 	if h.fn == nil {
 		return nil
 	}
@@ -217,16 +217,16 @@ func (h *deadHook) keys() (keys []inbox.Key) {
 	return keys
 }
 
-// limited returns the context with which to begin Bury's transaction; see [delivery.Details.LimitHook].
-func (h *deadHook) limited(ctx context.Context) context.Context {
-	if h.fn == nil || h.limit == nil {
+// withPoolLimit returns the context with which to begin Bury's transaction; see [delivery.Details.LimitHook].
+func (h *deadHook) withPoolLimit(ctx context.Context) context.Context {
+	if h.fn == nil || h.addPoolLimit == nil {
 		return ctx
 	}
-	return h.limit(ctx)
+	return h.addPoolLimit(ctx)
 }
 
-// options returns the options of Bury's transaction. A hook runs at its handler's isolation level.
-func (h *deadHook) options(ctx context.Context) []uow.Option {
+// txOptions returns the options of Bury's transaction. A hook runs at its handler's isolation level.
+func (h *deadHook) txOptions(ctx context.Context) []uow.Option {
 	handler, ok := delivery.RouteIn(ctx).Handler.(delivery.HookedHandler)
 	if ok && h.fn != nil && handler.Isolation() != sql.LevelDefault {
 		return []uow.Option{uow.At(handler.Isolation())}

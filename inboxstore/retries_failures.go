@@ -23,15 +23,15 @@ import (
 
 // sqlFailures is the part of [sqlRetries] that owns the failure counts and the history of attempts.
 type sqlFailures struct {
-	db      *sqlrun.Runner
-	dedup   *sqlDedup
-	facts   *sqlFacts
-	history *activity.History
-	options []uow.Option // of Fail's transaction
+	db        *sqlrun.Runner
+	dedup     *sqlDedup
+	facts     *sqlFacts
+	history   *activity.History
+	txOptions []uow.Option // of Fail's transaction
 
 	// These are names of statements, or empty if the dialect lacks them, in which case running them does nothing.
-	// failingFor returns the time since a message's first failure. For releaseBacklog, see leaveBacklog.
-	failingFor, releaseBacklog string
+	// failingFor returns the time since a message's first failure. For clearBacklogKeySQL, see clearBacklogKey.
+	failingFor, clearBacklogKeySQL string
 
 	// readCount returns a failure count, in the transaction of ctx.
 	readCount func(context.Context, inbox.Key) (int, error)
@@ -39,17 +39,17 @@ type sqlFailures struct {
 
 func newSQLFailures(db *sqlrun.Runner, dedup *sqlDedup, facts *sqlFacts) *sqlFailures {
 	s := &sqlFailures{
-		db:             db,
-		dedup:          dedup,
-		facts:          facts,
-		history:        activity.NewHistory(db.Work(), optional.Inbox),
-		releaseBacklog: db.Choose("leave_backlog"),
+		db:                 db,
+		dedup:              dedup,
+		facts:              facts,
+		history:            activity.NewHistory(db.Work(), optional.Inbox),
+		clearBacklogKeySQL: db.Choose("leave_backlog"),
 	}
 
 	// At Serializable, PostgreSQL would abort concurrent failures of different messages because each
 	// reads and writes the history. Fail needs only row locks.
 	if db.Work().Dialect().Name == dialect.Postgres.Name {
-		s.options = []uow.Option{uow.At(sql.LevelReadCommitted)}
+		s.txOptions = []uow.Option{uow.At(sql.LevelReadCommitted)}
 	}
 	if updatesInPlace(db) {
 		s.failingFor = "failing_for"
@@ -80,7 +80,7 @@ func (s *Store) Fail(ctx context.Context, f inbox.Failure) (attempts int, err er
 		return 0, err
 	}
 
-	return s.retries.fail(ctx, f)
+	return s.retries.countFailure(ctx, f)
 }
 
 // increment counts a failed delivery and stores its error, in the transaction of ctx. It returns the delivery's
@@ -89,7 +89,7 @@ func (s *sqlFailures) increment(
 	ctx context.Context,
 	f inbox.Failure,
 	opts callOptions,
-	text func(string) string,
+	escape escapeFunc,
 ) (attempts int, err error) {
 	// A delivery that was counted before its handler ran only adds its error.
 	increment := 1
@@ -99,8 +99,8 @@ func (s *sqlFailures) increment(
 
 	// The statement "fail" inserts or updates the row with the failure count. It runs first, because its row lock makes
 	// concurrent deliveries of the message record their failures one at a time.
-	topic := text(inbox.Clean(f.Topic, inbox.MaxID))
-	lastError := text(inbox.Clean(f.Error, MaxErrorLength))
+	topic := escape(inbox.Clean(f.Topic, inbox.MaxID))
+	lastError := escape(inbox.Clean(f.Error, MaxErrorLength))
 	args := []any{f.Consumer, f.MessageID, topic, lastError, increment}
 	if _, err := s.db.Row(ctx, "fail", args, &attempts); err != nil {
 		return 0, err
@@ -110,7 +110,7 @@ func (s *sqlFailures) increment(
 	// redelivered the message before its backoff has passed. Rapid redeliveries would otherwise use up its
 	// attempts.
 	attempts = opts.attemptNumber(attempts)
-	excused, err := s.isExcused(ctx, f, opts.excusedFor(attempts))
+	excused, err := s.firstFailedWithin(ctx, f, opts.uncountedPeriod(attempts))
 	if err != nil {
 		return attempts, err
 	}
@@ -121,8 +121,8 @@ func (s *sqlFailures) increment(
 		}
 	}
 
-	if mayLeaveBacklog(ctx, f, opts) {
-		if err := s.leaveBacklog(ctx, f.Consumer, f.MessageID); err != nil {
+	if mayHaveBacklogKey(ctx, f, opts) {
+		if err := s.clearBacklogKey(ctx, f.Consumer, f.MessageID); err != nil {
 			return attempts, err
 		}
 	}
@@ -130,8 +130,8 @@ func (s *sqlFailures) increment(
 	return attempts, s.requireUnerased(ctx, f.Consumer, f.MessageID, opts)
 }
 
-// isExcused reports whether less than period has passed since the message's first failure.
-func (s *sqlFailures) isExcused(ctx context.Context, f inbox.Failure, period time.Duration) (bool, error) {
+// firstFailedWithin reports whether less than period has passed since the message's first failure.
+func (s *sqlFailures) firstFailedWithin(ctx context.Context, f inbox.Failure, period time.Duration) (bool, error) {
 	if period <= 0 {
 		return false, nil
 	}
@@ -178,11 +178,11 @@ func (s *Store) Forget(ctx context.Context, consumer, messageID string) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	return s.retries.failures.forget(ctx, consumer, messageID)
+	return s.retries.failures.deleteCount(ctx, consumer, messageID)
 }
 
-// forget deletes the failure count of a message.
-func (s *sqlFailures) forget(ctx context.Context, consumer, messageID string) error {
+// deleteCount deletes the failure count of a message.
+func (s *sqlFailures) deleteCount(ctx context.Context, consumer, messageID string) error {
 	_, err := s.db.OwnExec(ctx, "forget", consumer, messageID)
 	return wrap("reset failure count", err)
 }
@@ -196,10 +196,10 @@ func (s *sqlFailures) countPostponed(
 	ctx context.Context,
 	p inbox.Postponed,
 	opts callOptions,
-	text textFunc,
+	escape escapeFunc,
 ) (attempts int, err error) {
 	if !opts.Uncounted {
-		return s.increment(ctx, failureOf(p), opts, text)
+		return s.increment(ctx, failureOf(p), opts, escape)
 	}
 
 	attempts, err = s.count(ctx, p.Key)
@@ -207,8 +207,8 @@ func (s *sqlFailures) countPostponed(
 		return 0, err
 	}
 
-	if mayLeaveBacklog(ctx, failureOf(p), opts) {
-		if err := s.leaveBacklog(ctx, p.Key.Consumer, p.Key.MessageID); err != nil {
+	if mayHaveBacklogKey(ctx, failureOf(p), opts) {
+		if err := s.clearBacklogKey(ctx, p.Key.Consumer, p.Key.MessageID); err != nil {
 			return 0, err
 		}
 	}
@@ -227,8 +227,8 @@ func findFailureCount(ctx context.Context, store *components, l Lookup) ([]inbox
 
 	// The subscriber and the handler can use different stores. Postpone counts in the subscriber's store, and Fail in
 	// the handler's, so the higher count is returned.
-	if held := heldBy(ctx, key); held != nil && !held.belongsTo(store.origin) {
-		other, err := held.store.retries.failureCount(ctx, key)
+	if claim := deliveryClaim(ctx, key); claim != nil && !claim.belongsTo(store.storeID) {
+		other, err := claim.store.retries.failureCount(ctx, key)
 		if err != nil {
 			return nil, wrap("read failure count", err)
 		}
@@ -257,16 +257,16 @@ func (s *sqlFailures) selectCount(ctx context.Context, key inbox.Key) (n int, er
 	return n, err
 }
 
-// recordAttempt adds a counted failure to the message's history, in the transaction that counted
+// addAttemptIfRunning adds a counted failure to the message's history, in the transaction that counted
 // it. It skips a delivery that has lost its lease or whose message is processed, so that the error
 // of an erased message cannot come back.
-func (s *sqlFailures) recordAttempt(
+func (s *sqlFailures) addAttemptIfRunning(
 	ctx context.Context,
 	key inbox.Key,
 	cause string,
 	number int,
 	opts callOptions,
-	text textFunc,
+	escape escapeFunc,
 ) error {
 	if opts.Provisional {
 		return nil
@@ -277,23 +277,23 @@ func (s *sqlFailures) recordAttempt(
 	// A stored message is still running if its lease token is current, which lock_leased tests by locking the row. Any
 	// other message is still running unless its inbox row says that it is processed, as it does after an erasure.
 	stillRunning := func(ctx context.Context, tx optional.Tx) (bool, error) {
-		if held := heldBy(ctx, key); held != nil && held.belongsTo(s.db.Work()) {
-			return tx.Row(ctx, "lock_leased", []any{held.lease.Seq, held.lease.Receipt}, new(int64))
+		if claim := deliveryClaim(ctx, key); claim != nil && claim.belongsTo(s.db.Work()) {
+			return tx.Row(ctx, "lock_leased", []any{claim.lease.Seq, claim.lease.Receipt}, new(int64))
 		}
 
 		state, err := s.dedup.inboxState(ctx, key.Consumer, key.MessageID)
-		return state != stateProcessed, err
+		return state != inboxProcessed, err
 	}
-	return s.addAttempt(ctx, key, text(inbox.Clean(cause, MaxErrorLength)), number, stillRunning)
+	return s.addAttempt(ctx, key, escape(inbox.Clean(cause, MaxErrorLength)), number, stillRunning)
 }
 
 // recordDeath adds the last error of a message that the transaction of ctx has marked as dead to its history. After
 // the commit, it also increments the consumer's activity count of dead messages, which the console shows.
-func (s *sqlFailures) recordDeath(ctx context.Context, r *record, text textFunc) error {
+func (s *sqlFailures) recordDeath(ctx context.Context, r *record, escape escapeFunc) error {
 	// AfterCommit cannot fail, because the transaction is the store's own.
 	_ = uow.AfterCommit(ctx, func() { activity.Count(s.db.Work(), r.key.Consumer, activity.Dead, 1) })
 
-	return s.addAttempt(ctx, r.key, text(r.lastError.String), r.attempts, nil)
+	return s.addAttempt(ctx, r.key, escape(r.lastError.String), r.attempts, nil)
 }
 
 // addAttempt writes a history entry, unless the delivery in ctx has already written it. A delivery
@@ -333,7 +333,7 @@ func (s *sqlFailures) addAttempt(
 // That rolls back the error text, which may contain the erased data, and ends the delivery's
 // retries. Call it after writing the failure count, which waits for a concurrent erasure.
 func (s *sqlFailures) requireUnerased(ctx context.Context, consumer, id string, opts callOptions) error {
-	if !mayBeErased(ctx, consumer, id, opts) {
+	if !needsErasureCheck(ctx, consumer, id, opts) {
 		return nil
 	}
 
@@ -343,7 +343,7 @@ func (s *sqlFailures) requireUnerased(ctx context.Context, consumer, id string, 
 	if err != nil {
 		return err
 	}
-	if state != stateProcessed {
+	if state != inboxProcessed {
 		return nil
 	}
 
@@ -353,7 +353,7 @@ func (s *sqlFailures) requireUnerased(ctx context.Context, consumer, id string, 
 			return err
 		}
 
-		if row := c.current(); row != nil && row.Erased {
+		if row := c.currentRow(); row != nil && row.Erased {
 			return inbox.ErrInFlight
 		}
 		return nil
@@ -363,30 +363,31 @@ func (s *sqlFailures) requireUnerased(ctx context.Context, consumer, id string, 
 	return optional.IgnoreUnsupported(err)
 }
 
-// mayBeErased reports whether requireUnerased must check the failure that opts describes. It need not in two cases:
+// needsErasureCheck reports whether requireUnerased must check the failure that opts describes. It need not in two
+// cases:
 //
 // A provisional count stores no error text, so it cannot bring back erased data.
 //
 // A broker's message can fail before a middleware has given it its final ID. Other messages can arrive with the same
 // ID, and the erasure of one must not keep their failures from being counted.
-func mayBeErased(ctx context.Context, consumer, id string, opts callOptions) bool {
+func needsErasureCheck(ctx context.Context, consumer, id string, opts callOptions) bool {
 	idMayChange := opts.Broker && !opts.KeyConfirmed && !opts.GeneratedID
-	shared := idMayChange && heldBy(ctx, inbox.Key{Consumer: consumer, MessageID: id}) == nil
+	shared := idMayChange && deliveryClaim(ctx, inbox.Key{Consumer: consumer, MessageID: id}) == nil
 	return !opts.Provisional && !shared
 }
 
-// mayLeaveBacklog reports whether f is the failure of a message that may be part of a paused backlog, which is a row of
-// the retry queue with an ordering key; see [sqlFailures.leaveBacklog]. A provisional count is no failure yet, so it
-// leaves the message in its place.
-func mayLeaveBacklog(ctx context.Context, f inbox.Failure, opts callOptions) bool {
-	held := heldBy(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID})
-	return held != nil && held.inRetryQueue && held.ordered && !opts.Provisional
+// mayHaveBacklogKey reports whether f is the failure of a message that may be part of a paused backlog, which is a row
+// of the retry queue with an ordering key; see [sqlFailures.clearBacklogKey]. A provisional count is no failure yet, so
+// it leaves the message in its place.
+func mayHaveBacklogKey(ctx context.Context, f inbox.Failure, opts callOptions) bool {
+	claim := deliveryClaim(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID})
+	return claim != nil && claim.inRetryQueue && claim.hasOrderingKey && !opts.Provisional
 }
 
-// leaveBacklog lets the rest of a paused backlog overtake a message, if the message is part of one. The
-// messages that a pause has stored stay in order under a generated ordering key, and leaveBacklog removes that
+// clearBacklogKey lets the rest of a paused backlog overtake a message, if the message is part of one. The
+// messages that a pause has stored stay in order under a generated ordering key, and clearBacklogKey removes that
 // key; see [rowformat.BacklogKey].
-func (s *sqlFailures) leaveBacklog(ctx context.Context, consumer, id string) (err error) {
-	_, err = s.db.Exec(ctx, s.releaseBacklog, rowformat.RetryQueue(consumer), id, rowformat.BacklogKeyPrefix)
+func (s *sqlFailures) clearBacklogKey(ctx context.Context, consumer, id string) (err error) {
+	_, err = s.db.Exec(ctx, s.clearBacklogKeySQL, rowformat.RetryQueue(consumer), id, rowformat.BacklogKeyPrefix)
 	return err
 }

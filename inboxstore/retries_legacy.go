@@ -30,9 +30,9 @@ type copyingTransitions struct {
 	db   *sqlrun.Runner
 	rows *storedRows
 
-	// These are names of statements, or empty if the dialect lacks them. takeRow deletes a retrying row and returns its
-	// columns. describeDead sets the content type, source and time of occurrence of a dead row.
-	takeRow, describeDead string
+	// These are names of statements, or empty if the dialect lacks them. deleteRetrying deletes a retrying row and
+	// returns its columns. describeDead sets the content type, source and time of occurrence of a dead row.
+	deleteRetrying, describeDead string
 }
 
 // findRetryingOrDead never finds a row, because the dialect cannot look one up.
@@ -40,58 +40,60 @@ func (*copyingTransitions) findRetryingOrDead(context.Context, *record) (seq int
 	return 0, "", nil
 }
 
-// compare reads no earlier row, and always lets the caller store the record.
-func (*copyingTransitions) compare(context.Context, *record, textFunc) (*record, ident.Verdict, error) {
+// compareOrInsert reads no earlier row, and always lets the caller store the record.
+func (*copyingTransitions) compareOrInsert(context.Context, *record, escapeFunc) (*record, ident.Verdict, error) {
 	return nil, ident.Replace, nil
 }
 
 // isNew always returns false, because the dialect cannot show that a message has no stored row.
 func (*copyingTransitions) isNew(context.Context, *record) (bool, error) { return false, nil }
 
-// readKnown never returns a stored row, because the dialect cannot read one.
-func (*copyingTransitions) readKnown(context.Context, *record) (*record, error) { return nil, nil }
+// readRetryingOrDead never returns a stored row, because the dialect cannot read one.
+func (*copyingTransitions) readRetryingOrDead(context.Context, *record) (*record, error) {
+	return nil, nil
+}
 
 // neverFailed always returns false, because the dialect cannot read the row's last error.
 func (*copyingTransitions) neverFailed(context.Context, *rowClaim) (bool, error) { return false, nil }
 
-func (*copyingTransitions) hasBulk(int) bool { return false }
+func (*copyingTransitions) usesBulk(int) bool { return false }
 
 // giveUpMany changes no row. It returns all of seqs in rest, for the caller to give up individually.
 func (*copyingTransitions) giveUpMany(
 	_ context.Context,
 	seqs []int64,
-	_ textFunc,
+	_ escapeFunc,
 ) (consumers []string, rest []int64, err error) {
 	return nil, seqs, nil
 }
 
-// keepRemainder does nothing, so the remainder of a split message is not stored.
-func (*copyingTransitions) keepRemainder(context.Context, *record, time.Duration) error { return nil }
+// storeRemainder does nothing, so the remainder of a split message is not stored.
+func (*copyingTransitions) storeRemainder(context.Context, *record, time.Duration) error { return nil }
 
-// buryRejected is unsupported, so a row that cannot be decoded is not marked as dead.
-func (*copyingTransitions) buryRejected(context.Context, outboxstore.Rejection) error {
+// buryUndecodable is unsupported, so a row that cannot be decoded is not marked as dead.
+func (*copyingTransitions) buryUndecodable(context.Context, outboxstore.Rejection) error {
 	return errors.ErrUnsupported
 }
 
 // enqueue runs a statement that adds a broker's message to the retry queue. It does not replace the content of an
 // earlier copy, or delete a dead one.
-func (s *copyingTransitions) enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error {
-	_, err := s.db.Exec(ctx, statement, slices.Concat(r.content(text), args)...)
+func (s *copyingTransitions) enqueue(ctx context.Context, r *record, escape escapeFunc, statement string, args ...any) error {
+	_, err := s.db.Exec(ctx, statement, slices.Concat(r.contentArgs(escape), args)...)
 	return err
 }
 
 func (s *copyingTransitions) reschedule(
 	ctx context.Context,
-	held *rowClaim,
+	claim *rowClaim,
 	failed *record,
 	wait time.Duration,
-	text textFunc,
+	escape escapeFunc,
 ) error {
-	return s.rows.postponeAgain(ctx, held, failed, wait, text)
+	return s.rows.postponeAgain(ctx, claim, failed, wait, escape)
 }
 
-func (s *copyingTransitions) buryFromBroker(ctx context.Context, _ *rowClaim, failed *record, text textFunc) error {
-	return s.rows.insertDead(ctx, failed, text)
+func (s *copyingTransitions) buryFromBroker(ctx context.Context, _ *rowClaim, failed *record, escape escapeFunc) error {
+	return s.rows.insertDead(ctx, failed, escape)
 }
 
 // replay replays the dead rows as if Accept had stored their messages.
@@ -100,8 +102,8 @@ func (s *copyingTransitions) replay(ctx context.Context, seqs []int64) (consumer
 }
 
 // giveUp deletes a retrying row, and inserts a dead row with its content. It also deletes the message's failure count.
-// It returns [inbox.ErrInFlight] if takeRow finds no row to delete.
-func (s *copyingTransitions) giveUp(ctx context.Context, seq int64, text textFunc) (consumer string, err error) {
+// It returns [inbox.ErrInFlight] if deleteRetrying finds no row to delete.
+func (s *copyingTransitions) giveUp(ctx context.Context, seq int64, escape escapeFunc) (consumer string, err error) {
 	var (
 		r                   record
 		payload             []byte
@@ -110,7 +112,7 @@ func (s *copyingTransitions) giveUp(ctx context.Context, seq int64, text textFun
 		occurred            storage.Time
 	)
 
-	found, err := s.db.Row(ctx, s.takeRow, []any{seq, rowformat.RetrySuffix},
+	found, err := s.db.Row(ctx, s.deleteRetrying, []any{seq, rowformat.RetrySuffix},
 		&r.queue, &r.topic, &r.key.MessageID, &r.key.Tenant, &r.key.IdempotencyKey,
 		&payload, &metadata, &r.attempts, &cause, &contentType, &source, &occurred)
 	if err != nil {
@@ -124,7 +126,7 @@ func (s *copyingTransitions) giveUp(ctx context.Context, seq int64, text textFun
 	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, payload, metadata)
 
 	// A message that has only waited behind its ordering key has no error of its own.
-	r.fail(cmp.Or(cause, blockedErrorText), r.attempts)
+	r.setFailure(cmp.Or(cause, blockedErrorText), r.attempts)
 
 	consumer = r.key.Consumer
 	id := r.key.MessageID
@@ -134,7 +136,7 @@ func (s *copyingTransitions) giveUp(ctx context.Context, seq int64, text textFun
 		}
 	}
 
-	if err := s.rows.insertDead(ctx, &r, text); err != nil {
+	if err := s.rows.insertDead(ctx, &r, escape); err != nil {
 		return "", err
 	}
 
@@ -151,7 +153,7 @@ func (s *copyingTransitions) giveUp(ctx context.Context, seq int64, text textFun
 // countFromFacts returns sqlFailures.readCount for a dialect without the statement failure_count. The function reads
 // all rows that Find would read for the message ID, and picks the failure count of the consumer.
 func countFromFacts(facts *sqlFacts) func(context.Context, inbox.Key) (int, error) {
-	missing := unsupported(facts.db, facts.db.Has("find_message"), "dialect %s has no statement failure_count; add it to dead.sql")
+	missing := errUnlessSupported(facts.db, facts.db.Has("find_message"), "dialect %s has no statement failure_count; add it to dead.sql")
 	return func(ctx context.Context, key inbox.Key) (n int, _ error) {
 		if missing != nil {
 			return 0, missing

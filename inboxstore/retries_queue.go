@@ -30,11 +30,11 @@ type sqlRetryQueue struct {
 // openRetries returns one subscription's view of the consumer's retry queue, or nil if the dialect has no such
 // queue. An empty topic selects all topics.
 func (s *sqlRetries) openRetries(consumer, topic string) retryQueue {
-	if !s.hasQueue {
+	if !s.hasRetryQueue {
 		return nil
 	}
 	queue := rowformat.RetryQueue(consumer)
-	return sqlRetryQueue{Store: s.queue.stored.Scope(queue), escaped: s.queue.stored.Scope(queue), db: s.db, topic: topic}
+	return sqlRetryQueue{Store: s.queue.unscoped.Scope(queue), escaped: s.queue.unscoped.Scope(queue), db: s.db, topic: topic}
 }
 
 // Claim leases due messages of the subscription's topic.
@@ -48,8 +48,8 @@ func (q sqlRetryQueue) Claim(
 	request outboxstore.ClaimRequest,
 ) (claimed []outboxstore.Claimed, err error) {
 	ctx, opts := storage.TakeOptions(ctx)
-	err = storage.RetryEscaped(func(text textFunc) (err error) {
-		claimOpts := storage.Options{Topic: text(q.topic), Expired: opts.Expired, Gate: opts.Gate}
+	err = storage.RetryEscaped(func(escape escapeFunc) (err error) {
+		claimOpts := storage.Options{Topic: escape(q.topic), Expired: opts.Expired, Gate: opts.Gate}
 		claimed, err = q.Store.Claim(storage.WithOptions(ctx, claimOpts), request)
 		return err
 	})
@@ -93,10 +93,10 @@ func (q sqlRetryQueue) Complete(ctx context.Context, leases []outboxstore.Lease,
 	}
 
 	// The messages are already acked, so their rows are deleted even during a shutdown.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), detachedTimeout)
 	defer cancel()
 
-	if _, err := q.db.OwnExec(ctx, "retried", wireLeases(leases)); err != nil {
+	if _, err := q.db.OwnExec(ctx, "retried", leaseList(leases)); err != nil {
 		return 0, wrap("complete", err)
 	}
 

@@ -9,17 +9,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// This file holds single steps that several state changes share. Each runs in the transaction of ctx. A text
-// argument adapts a string to the database's encoding. An intake is a consumer that stores a broker's messages for
-// a throttled consumer. It has a second inbox row for each message, which a death deletes and a replay must insert
-// again.
+// This file holds single steps that several state changes share. Each runs in the transaction of ctx. An intake is a
+// consumer that stores a broker's messages for a throttled consumer. It has a second inbox row for each message, which
+// a death deletes and a replay must insert again.
 
 // storedRows holds the steps on rows of inbox_stored that do not depend on the [transitions].
 type storedRows struct {
-	db         *sqlrun.Runner
-	dedup      *sqlDedup
-	intakes    sqlIntakes
-	unpostpone string // the statement that deletes a message's row from one queue; empty if the dialect lacks it
+	db           *sqlrun.Runner
+	dedup        *sqlDedup
+	intakes      sqlIntakes
+	deleteRowSQL string // the statement that deletes a message's row from one queue; empty if the dialect lacks it
 }
 
 // findRecord returns the number and state of a message's row in one queue. The state is "" if there is no row.
@@ -44,15 +43,15 @@ func (s *storedRows) execFenced(ctx context.Context, statement string, args ...a
 
 // deleteRetry deletes the row of a message in the retry queue, if there is one.
 func (s *storedRows) deleteRetry(ctx context.Context, key inbox.Key) (err error) {
-	_, err = s.db.Exec(ctx, s.unpostpone, rowformat.RetryQueue(key.Consumer), key.MessageID)
+	_, err = s.db.Exec(ctx, s.deleteRowSQL, rowformat.RetryQueue(key.Consumer), key.MessageID)
 	return err
 }
 
-// replace overwrites the content, tenant and idempotency key of the row of r in the retry queue, because the
-// producer may have corrected the message. content is the result of [record.content], and confirmed says whether
+// replaceContent overwrites the content, tenant and idempotency key of the row of r in the retry queue, because the
+// producer may have corrected the message. content is the result of [record.contentArgs], and confirmed says whether
 // the inbox stage has computed the key. The row stays unchanged if an operator has edited it, or if the payload is
 // the same and the key is not confirmed.
-func (s *storedRows) replace(ctx context.Context, r *record, content []any, confirmed bool) error {
+func (s *storedRows) replaceContent(ctx context.Context, r *record, content []any, confirmed bool) error {
 	_, err := s.db.Exec(ctx, "replace_message", append(content, r.key.Tenant, nullable(r.key.IdempotencyKey), confirmed)...)
 	return err
 }
@@ -60,9 +59,9 @@ func (s *storedRows) replace(ctx context.Context, r *record, content []any, conf
 // insertDead stores a message as dead in a new row, and deletes its row in the retry queue, if any.
 // It is used for dialects without lifecycle.sql and, on any dialect, when the application calls
 // Bury itself rather than through the middlewares.
-func (s *storedRows) insertDead(ctx context.Context, r *record, text textFunc) error {
+func (s *storedRows) insertDead(ctx context.Context, r *record, escape escapeFunc) error {
 	// A message that another delivery has processed, or is handling, must not become dead.
-	if err := s.dedup.requireUnhandled(ctx, r); err != nil {
+	if err := s.dedup.lockUnhandled(ctx, r); err != nil {
 		return err
 	}
 
@@ -72,8 +71,8 @@ func (s *storedRows) insertDead(ctx context.Context, r *record, text textFunc) e
 	metadata := rowformat.Encode(key.Consumer, key.MessageID, r.message, r.origin)
 
 	_, err := s.db.Exec(ctx, "bury",
-		key.Consumer, key.MessageID, text(r.topic), r.payload(), text(metadata),
-		text(r.lastError.String), r.attempts, key.Tenant, nullable(key.IdempotencyKey))
+		key.Consumer, key.MessageID, escape(r.topic), r.payload(), escape(metadata),
+		escape(r.lastError.String), r.attempts, key.Tenant, nullable(key.IdempotencyKey))
 	if err != nil {
 		return err
 	}
@@ -89,7 +88,7 @@ func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
 	if err != nil {
 		return err
 	}
-	if state != recordDead {
+	if state != storedDead {
 		return nil
 	}
 
@@ -113,13 +112,13 @@ func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
 // [inbox.ErrInFlight] if the lease is lost.
 func (s *storedRows) postponeAgain(
 	ctx context.Context,
-	held *rowClaim,
+	claim *rowClaim,
 	failed *record,
 	wait time.Duration,
-	text textFunc,
+	escape escapeFunc,
 ) error {
 	return s.execFenced(ctx, "postpone_again",
-		held.lease.Seq, held.lease.Receipt, text(failed.lastError.String), failed.attempts, wait.Microseconds())
+		claim.lease.Seq, claim.lease.Receipt, escape(failed.lastError.String), failed.attempts, wait.Microseconds())
 }
 
 // replayAccepted replays dead messages as accepted messages. A message stays dead if another inbox
@@ -147,7 +146,7 @@ func (s *storedRows) replayAccepted(ctx context.Context, seqs ...int64) (consume
 // inbox row again, and leaves the message dead if it cannot. If the replay itself leaves the message dead, that inbox
 // row is deleted again.
 func (s *storedRows) replayFromIntake(ctx context.Context, r *record) (requeued bool, err error) {
-	reserved, err := s.intakes.reserve(ctx, r.origin.Intake)
+	reserved, err := s.intakes.restoreInboxRow(ctx, r.origin.Intake)
 	if err != nil {
 		return false, err
 	}
@@ -163,12 +162,12 @@ func (s *storedRows) replayFromIntake(ctx context.Context, r *record) (requeued 
 		return true, nil
 	}
 
-	return false, s.releaseIfDead(ctx, r)
+	return false, s.deleteIntakeRowsOfDead(ctx, r)
 }
 
-// releaseIfDead deletes the intake's inbox row, which [sqlIntakes.reserve] has inserted, for each record that a replay
-// has left dead.
-func (s *storedRows) releaseIfDead(ctx context.Context, records ...*record) error {
+// deleteIntakeRowsOfDead deletes the intake's inbox row, which [sqlIntakes.restoreInboxRow] has inserted, for each
+// record that a replay has left dead.
+func (s *storedRows) deleteIntakeRowsOfDead(ctx context.Context, records ...*record) error {
 	for _, r := range records {
 		if !r.origin.Intake.HasRow() {
 			continue
@@ -185,7 +184,7 @@ func (s *storedRows) releaseIfDead(ctx context.Context, records ...*record) erro
 			continue
 		}
 
-		if err := s.intakes.release(ctx, r.origin.Intake); err != nil {
+		if err := s.intakes.deleteInboxRow(ctx, r.origin.Intake); err != nil {
 			return err
 		}
 	}

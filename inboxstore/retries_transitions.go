@@ -16,51 +16,51 @@ import (
 )
 
 // This file changes the state of a stored message by locking its row, changing the record, and writing it back. The
-// parameter held is the lease of the subscriber that has delivered the message, or nil if it came directly from a
-// broker. text adapts a string to the database's encoding. The statement forget deletes a failure count, unstage an
+// parameter claim is the lease of the subscriber that has delivered the message, or nil if it came directly from a
+// broker. The statement forget deletes a failure count, unstage an
 // inbox row, and unpostpone a message's row in one queue.
 
 // transitions are the steps that depend on lifecycle.sql and retry.sql. newSQLRetries chooses the
 // implementation: [inPlaceTransitions], or [copyingTransitions] if the dialect lacks those files.
 type transitions interface {
 	findRetryingOrDead(context.Context, *record) (seq int64, state string, err error)
-	compare(context.Context, *record, textFunc) (*record, ident.Verdict, error)
+	compareOrInsert(context.Context, *record, escapeFunc) (*record, ident.Verdict, error)
 	isNew(context.Context, *record) (bool, error)
-	readKnown(context.Context, *record) (*record, error)
+	readRetryingOrDead(context.Context, *record) (*record, error)
 	neverFailed(context.Context, *rowClaim) (bool, error)
 
-	enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error
-	keepRemainder(ctx context.Context, r *record, wait time.Duration) error
-	reschedule(ctx context.Context, held *rowClaim, failed *record, wait time.Duration, text textFunc) error
-	buryFromBroker(ctx context.Context, held *rowClaim, failed *record, text textFunc) error
-	buryRejected(context.Context, outboxstore.Rejection) error
-	giveUp(ctx context.Context, seq int64, text textFunc) (consumer string, err error)
+	enqueue(ctx context.Context, r *record, escape escapeFunc, statement string, args ...any) error
+	storeRemainder(ctx context.Context, r *record, wait time.Duration) error
+	reschedule(ctx context.Context, claim *rowClaim, failed *record, wait time.Duration, escape escapeFunc) error
+	buryFromBroker(ctx context.Context, claim *rowClaim, failed *record, escape escapeFunc) error
+	buryUndecodable(context.Context, outboxstore.Rejection) error
+	giveUp(ctx context.Context, seq int64, escape escapeFunc) (consumer string, err error)
 	replay(ctx context.Context, seqs []int64) (consumers []string, err error)
 
-	hasBulk(n int) bool // reports whether the statements for many rows apply to n rows
-	giveUpMany(ctx context.Context, seqs []int64, text textFunc) (consumers []string, rest []int64, err error)
+	usesBulk(n int) bool // reports whether the statements for many rows apply to n rows
+	giveUpMany(ctx context.Context, seqs []int64, escape escapeFunc) (consumers []string, rest []int64, err error)
 }
 
 // insertRetry puts a broker's message in the retry queue, or reschedules it if it is already there. The message is due
 // after wait.
-func insertRetry(ctx context.Context, t transitions, r *record, wait time.Duration, text textFunc) error {
-	// compare fails if the row with this ID holds another message, which must not be overwritten.
-	if _, _, err := t.compare(ctx, r, text); err != nil {
+func insertRetry(ctx context.Context, t transitions, r *record, wait time.Duration, escape escapeFunc) error {
+	// compareOrInsert fails if the row with this ID holds another message, which must not be overwritten.
+	if _, _, err := t.compareOrInsert(ctx, r, escape); err != nil {
 		return err
 	}
 
 	// The last three arguments are the content type, source and time of occurrence, which a broker's message lacks.
-	return t.enqueue(ctx, r, text, "postpone", text(r.lastError.String), r.attempts,
+	return t.enqueue(ctx, r, escape, "postpone", escape(r.lastError.String), r.attempts,
 		r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey), wait.Microseconds(), nil, nil, nil)
 }
 
 // inPlaceTransitions implements [transitions] by updating a message's row.
 type inPlaceTransitions struct {
-	db       *sqlrun.Runner
-	dedup    *sqlDedup
-	failures *sqlFailures
-	rows     *storedRows
-	bulk     bool // the dialect has bulk.sql
+	db         *sqlrun.Runner
+	dedup      *sqlDedup
+	failures   *sqlFailures
+	rows       *storedRows
+	hasBulkSQL bool // the dialect has bulk.sql
 }
 
 // enqueue runs a statement that adds a message from a broker to the retry queue. The message
@@ -68,8 +68,8 @@ type inPlaceTransitions struct {
 //   - A copy in the retry queue keeps its position but gets the new content, unless an operator has
 //     edited it.
 //   - A dead copy is deleted.
-func (s *inPlaceTransitions) enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error {
-	content := r.content(text)
+func (s *inPlaceTransitions) enqueue(ctx context.Context, r *record, escape escapeFunc, statement string, args ...any) error {
+	content := r.contentArgs(escape)
 	_, state, err := s.rows.findRecord(ctx, r.queue, r.key.MessageID)
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func (s *inPlaceTransitions) enqueue(ctx context.Context, r *record, text textFu
 
 	// Replacing the content first locks the row, so that it cannot be marked dead with its old payload.
 	if queued {
-		if err := s.rows.replace(ctx, r, content, r.origin.KeyConfirmed); err != nil {
+		if err := s.rows.replaceContent(ctx, r, content, r.origin.KeyConfirmed); err != nil {
 			return err
 		}
 	}
@@ -89,10 +89,10 @@ func (s *inPlaceTransitions) enqueue(ctx context.Context, r *record, text textFu
 
 	// An operator may have replayed a dead copy since findRecord ran. The statement above has then found that row and
 	// left its old content, so the content is replaced now. In the usual case, the statement has inserted the row with
-	// the same payload, and keyConfirmed = false makes replace leave it unchanged.
+	// the same payload, and keyConfirmed = false makes replaceContent leave it unchanged.
 	if !queued {
 		const keyConfirmed = false
-		if err := s.rows.replace(ctx, r, content, keyConfirmed); err != nil {
+		if err := s.rows.replaceContent(ctx, r, content, keyConfirmed); err != nil {
 			return err
 		}
 	}
@@ -102,52 +102,52 @@ func (s *inPlaceTransitions) enqueue(ctx context.Context, r *record, text textFu
 	return s.rows.deleteSuperseded(ctx, r)
 }
 
-// keepRemainder stores r in the retry queue, in a savepoint of the transaction of ctx. r is a message that a middleware
+// storeRemainder stores r in the retry queue, in a savepoint of the transaction of ctx. r is a message that a middleware
 // has split into parts. The transaction that handles one part also finishes the message's stored row, so a crash would
 // lose the other parts. The new row lets them be delivered again.
-func (s *inPlaceTransitions) keepRemainder(ctx context.Context, r *record, wait time.Duration) error {
-	return writeNested(ctx, s.db, func(ctx context.Context, text textFunc) error {
-		return insertRetry(ctx, s, r, wait, text)
+func (s *inPlaceTransitions) storeRemainder(ctx context.Context, r *record, wait time.Duration) error {
+	return writeInSavepoint(ctx, s.db, func(ctx context.Context, escape escapeFunc) error {
+		return insertRetry(ctx, s, r, wait, escape)
 	})
 }
 
 // reschedule ends the lease of a failed delivery and makes its row due after wait.
 func (s *inPlaceTransitions) reschedule(
 	ctx context.Context,
-	held *rowClaim,
+	claim *rowClaim,
 	failed *record,
 	wait time.Duration,
-	text textFunc,
+	escape escapeFunc,
 ) error {
 	// An accepted message got its final key from Accept. A broker's message may have been stored with an estimate,
-	// which lockFailed corrects below.
-	if !held.inRetryQueue {
-		return s.rows.postponeAgain(ctx, held, failed, wait, text)
+	// which lockWithFailure corrects below.
+	if !claim.inRetryQueue {
+		return s.rows.postponeAgain(ctx, claim, failed, wait, escape)
 	}
 
-	r, err := s.lockFailed(ctx, held, failed)
+	r, err := s.lockWithFailure(ctx, claim, failed)
 	if err != nil {
 		return err
 	}
 
-	r.state = recordPending
-	return s.update(ctx, r, wait, text)
+	r.state = storedPending
+	return s.update(ctx, r, wait, escape)
 }
 
-// buryFromBroker marks a broker's message as dead. held is nil unless the retry queue has delivered it.
-func (s *inPlaceTransitions) buryFromBroker(ctx context.Context, held *rowClaim, failed *record, text textFunc) error {
-	if held != nil {
-		r, err := s.lockFailed(ctx, held, failed)
+// buryFromBroker marks a broker's message as dead. claim is nil unless the retry queue has delivered it.
+func (s *inPlaceTransitions) buryFromBroker(ctx context.Context, claim *rowClaim, failed *record, escape escapeFunc) error {
+	if claim != nil {
+		r, err := s.lockWithFailure(ctx, claim, failed)
 		if err != nil {
 			return err
 		}
-		return s.markDead(ctx, r, text)
+		return s.markDead(ctx, r, escape)
 	}
 
 	// The message came directly from a broker, but an earlier failure may have left a row in the
 	// retry queue. Insert or update that row and then mark it as dead, so that only one row
 	// remains.
-	if err := insertRetry(ctx, s, failed, 0, text); err != nil {
+	if err := insertRetry(ctx, s, failed, 0, escape); err != nil {
 		return err
 	}
 
@@ -161,22 +161,22 @@ func (s *inPlaceTransitions) buryFromBroker(ctx context.Context, held *rowClaim,
 		return err
 	}
 
-	return s.markDead(ctx, r, text)
+	return s.markDead(ctx, r, escape)
 }
 
-// buryRejected marks the stored message that rejection refers to as dead. If the row is a delayed
+// buryUndecodable marks the stored message that rejection refers to as dead. If the row is a delayed
 // retry and another delivery has already processed the message, it deletes the row instead.
 //
 // The subscriber calls it for a row that cannot be decoded, and so never reaches a handler. No dead hook runs.
-func (s *inPlaceTransitions) buryRejected(ctx context.Context, rejection outboxstore.Rejection) error {
-	return writeSeparately(ctx, s.db, func(ctx context.Context, text textFunc) error {
+func (s *inPlaceTransitions) buryUndecodable(ctx context.Context, rejection outboxstore.Rejection) error {
+	return writeSeparately(ctx, s.db, func(ctx context.Context, escape escapeFunc) error {
 		r, err := s.lock(ctx, rejection.Lease)
 		if err != nil {
 			return err
 		}
 
-		r.fail(rejection.Error, r.attempts+1)
-		err = s.markDead(ctx, r, text)
+		r.setFailure(rejection.Error, r.attempts+1)
+		err = s.markDead(ctx, r, escape)
 		if errors.Is(err, delivery.ErrDuplicate) {
 			return s.rows.deleteRetry(ctx, r.key)
 		}
@@ -187,13 +187,13 @@ func (s *inPlaceTransitions) buryRejected(ctx context.Context, rejection outboxs
 		if _, err := s.db.Exec(ctx, "forget", r.key.Consumer, r.key.MessageID); err != nil {
 			return err
 		}
-		return s.failures.recordDeath(ctx, r, text)
+		return s.failures.recordDeath(ctx, r, escape)
 	})
 }
 
 // giveUp marks a message as dead and returns its consumer. The message must be retrying or be in
 // the retry queue, and must not be running. Otherwise giveUp returns [inbox.ErrInFlight].
-func (s *inPlaceTransitions) giveUp(ctx context.Context, seq int64, text textFunc) (consumer string, err error) {
+func (s *inPlaceTransitions) giveUp(ctx context.Context, seq int64, escape escapeFunc) (consumer string, err error) {
 	r, err := s.lock(ctx, outboxstore.Lease{Seq: seq})
 	if err != nil {
 		return "", err
@@ -204,7 +204,7 @@ func (s *inPlaceTransitions) giveUp(ctx context.Context, seq int64, text textFun
 
 	// A message that has only waited behind its ordering key has no error of its own.
 	r.lastError.String = cmp.Or(r.lastError.String, blockedErrorText)
-	if err := s.markDead(ctx, r, text); err != nil {
+	if err := s.markDead(ctx, r, escape); err != nil {
 		return "", err
 	}
 
@@ -215,19 +215,19 @@ func (s *inPlaceTransitions) giveUp(ctx context.Context, seq int64, text textFun
 // markDead marks a stored message as dead. The caller has locked its row. Afterward, the message's
 // ID and idempotency key no longer make other messages duplicates, and it no longer blocks later
 // messages with its ordering key.
-func (s *inPlaceTransitions) markDead(ctx context.Context, r *record, text textFunc) error {
+func (s *inPlaceTransitions) markDead(ctx context.Context, r *record, escape escapeFunc) error {
 	var otherQueue string
 	if rowformat.IsRetryQueue(r.queue) {
 		// A retry has no inbox row, so another delivery may have processed the message.
 		otherQueue = r.key.Consumer
-		if err := s.dedup.requireUnhandled(ctx, r); err != nil {
+		if err := s.dedup.lockUnhandled(ctx, r); err != nil {
 			return err
 		}
 	} else {
 		// An accepted message has an inbox row, and a second one if it came through an intake. Both would make a
 		// later delivery a duplicate, so they are deleted.
 		otherQueue = rowformat.RetryQueue(r.key.Consumer)
-		if err := s.rows.intakes.release(ctx, r.origin.Intake); err != nil {
+		if err := s.rows.intakes.deleteInboxRow(ctx, r.origin.Intake); err != nil {
 			return err
 		}
 		if _, err := s.db.Exec(ctx, "unstage", r.key.Consumer, r.key.MessageID); err != nil {
@@ -243,15 +243,15 @@ func (s *inPlaceTransitions) markDead(ctx context.Context, r *record, text textF
 
 	// Dead rows are in the consumer's main queue, wherever they came from.
 	r.queue = r.key.Consumer
-	r.state = recordDead
+	r.state = storedDead
 	r.origin.Invalid = "" // only a retry needs this note that the message has no valid ID
-	return s.update(ctx, r, 0, text)
+	return s.update(ctx, r, 0, escape)
 }
 
 // replay replays dead messages in the order of seqs, which is ascending. It returns the consumer of
 // each replayed message.
 func (s *inPlaceTransitions) replay(ctx context.Context, seqs []int64) (consumers []string, err error) {
-	if s.hasBulk(len(seqs)) {
+	if s.usesBulk(len(seqs)) {
 		return s.replayMany(ctx, seqs)
 	}
 	return s.replayEach(ctx, seqs)
@@ -275,7 +275,7 @@ func (s *inPlaceTransitions) replayEach(ctx context.Context, seqs []int64) (cons
 		if err != nil {
 			return nil, err
 		}
-		if r.state != recordDead {
+		if r.state != storedDead {
 			continue
 		}
 
@@ -340,7 +340,7 @@ func (s *inPlaceTransitions) replayFromBroker(ctx context.Context, r *record) (r
 // [inbox.ErrInFlight] if that condition fails or the row does not exist.
 func (s *inPlaceTransitions) lock(ctx context.Context, lease outboxstore.Lease) (*record, error) {
 	r := &record{seq: lease.Seq}
-	found, err := s.db.Row(ctx, "lock_record", []any{lease.Seq, lease.Receipt}, r.lockedColumns()...)
+	found, err := s.db.Row(ctx, "lock_record", []any{lease.Seq, lease.Receipt}, r.lockScanDest()...)
 	if err != nil {
 		return nil, err
 	}
@@ -352,24 +352,24 @@ func (s *inPlaceTransitions) lock(ctx context.Context, lease outboxstore.Lease) 
 	return r, nil
 }
 
-// lockFailed locks and loads the row that a subscriber has leased. The returned record gets the
+// lockWithFailure locks and loads the row that a subscriber has leased. The returned record gets the
 // error and attempt count of the failed argument and, for a message from a broker, its tenant and
 // idempotency key. Nothing is written.
-func (s *inPlaceTransitions) lockFailed(ctx context.Context, held *rowClaim, failed *record) (*record, error) {
-	r, err := s.lock(ctx, held.lease)
+func (s *inPlaceTransitions) lockWithFailure(ctx context.Context, claim *rowClaim, failed *record) (*record, error) {
+	r, err := s.lock(ctx, claim.lease)
 	if err != nil {
 		return nil, err
 	}
 	r.lastError = failed.lastError
 	r.attempts = failed.attempts
-	r.refineKey(failed)
+	r.adoptKeyOf(failed)
 	return r, nil
 }
 
 // update saves r to its row, which the caller has locked, and ends the row's lease.
-func (s *inPlaceTransitions) update(ctx context.Context, r *record, delay time.Duration, text textFunc) error {
+func (s *inPlaceTransitions) update(ctx context.Context, r *record, delay time.Duration, escape escapeFunc) error {
 	_, err := s.db.Exec(ctx, "update_record", r.seq, r.queue, r.state, r.key.Tenant, nullable(r.key.IdempotencyKey),
-		text(r.metadata()), text(r.lastError.String), r.attempts, delay.Microseconds())
+		escape(r.metadata()), escape(r.lastError.String), r.attempts, delay.Microseconds())
 	return err
 }
 
@@ -378,9 +378,9 @@ func (s *inPlaceTransitions) update(ctx context.Context, r *record, delay time.D
 //
 // A message without a last error was stored only to wait, for example behind an ordering key. An attempt count of 0
 // cannot show that, because a replay resets the count.
-func (s *inPlaceTransitions) neverFailed(ctx context.Context, held *rowClaim) (never bool, err error) {
+func (s *inPlaceTransitions) neverFailed(ctx context.Context, claim *rowClaim) (never bool, err error) {
 	err = s.db.Own(ctx, func(ctx context.Context) error {
-		r, err := s.lock(ctx, held.lease)
+		r, err := s.lock(ctx, claim.lease)
 		never = err == nil && !r.lastError.Valid
 		return err
 	})

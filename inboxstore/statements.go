@@ -25,52 +25,53 @@ var sqlFiles = []string{
 // updatesInPlace reports whether the dialect has lifecycle.sql and retry.sql; see [transitions].
 func updatesInPlace(db *sqlrun.Runner) bool { return db.Has("lock_record", "postpone") }
 
-// unsupported returns nil if the dialect supports an operation, and otherwise that operation's error.
+// errUnlessSupported returns nil if the dialect supports an operation, and otherwise that operation's error.
 // The verb in format receives the dialect's name.
-func unsupported(db *sqlrun.Runner, supported bool, format string) error {
+func errUnlessSupported(db *sqlrun.Runner, supported bool, format string) error {
 	if supported {
 		return nil
 	}
 	return fmt.Errorf(format+": %w", db.Work().Dialect().Name, errors.ErrUnsupported)
 }
 
-// textFunc adapts text to the encoding of the database.
-type textFunc = func(string) string
+// escapeFunc adapts text to the encoding of the database. It returns the text unchanged unless the database has
+// rejected a character; see [writeSeparately].
+type escapeFunc = func(string) string
 
 // writeSeparately runs fn in a separate transaction. If the database's encoding cannot represent a character,
-// writeSeparately runs fn again with a textFunc that escapes the text.
+// writeSeparately runs fn again with a escapeFunc that escapes the text.
 func writeSeparately(
 	ctx context.Context,
 	db *sqlrun.Runner,
-	fn func(ctx context.Context, text textFunc) error,
+	fn func(ctx context.Context, escape escapeFunc) error,
 	opts ...uow.Option,
 ) error {
-	return writeShared(ctx, db, func(ctx context.Context, text textFunc, _ func() error) error {
-		return fn(ctx, text)
+	return writeWithAppCode(ctx, db, func(ctx context.Context, escape escapeFunc, _ func() error) error {
+		return fn(ctx, escape)
 	}, opts...)
 }
 
-// writeShared is like writeSeparately, for a transaction in which the application's code runs too. The transaction
+// writeWithAppCode is like writeSeparately, for a transaction in which the application's code runs too. The transaction
 // begins with table scans disabled, so that the library's statements use their indexes. fn must call restore before the
 // application's code runs, which enables table scans again.
 //
 // An error from before the first call of fn is wrapped in [delivery.NotBegunError], which tells the stages that nothing
 // was written.
-func writeShared(
+func writeWithAppCode(
 	ctx context.Context,
 	db *sqlrun.Runner,
-	fn func(ctx context.Context, text textFunc, restore func() error) error,
+	fn func(ctx context.Context, escape escapeFunc, restore func() error) error,
 	opts ...uow.Option,
 ) error {
 	began := false
-	err := storage.RetryEscaped(func(text textFunc) error {
+	err := storage.RetryEscaped(func(escape escapeFunc) error {
 		return db.OwnPlain(ctx, func(ctx context.Context) error {
 			restore, err := db.UseIndexes(ctx)
 			if err != nil {
 				return err
 			}
 			began = true
-			return fn(ctx, text, restore)
+			return fn(ctx, escape, restore)
 		}, opts...)
 	})
 	if err != nil && !began {
@@ -80,10 +81,10 @@ func writeShared(
 	return err
 }
 
-// writeNested is like writeSeparately, but runs fn in a savepoint of the transaction of ctx.
-func writeNested(ctx context.Context, db *sqlrun.Runner, fn func(ctx context.Context, text textFunc) error) error {
-	return storage.RetryEscaped(func(text textFunc) error {
-		return db.Work().Do(ctx, db.Borrowed(func(ctx context.Context) error { return fn(ctx, text) }))
+// writeInSavepoint is like writeSeparately, but runs fn in a savepoint of the transaction of ctx.
+func writeInSavepoint(ctx context.Context, db *sqlrun.Runner, fn func(ctx context.Context, escape escapeFunc) error) error {
+	return storage.RetryEscaped(func(escape escapeFunc) error {
+		return db.Work().Do(ctx, db.Borrowed(func(ctx context.Context) error { return fn(ctx, escape) }))
 	})
 }
 

@@ -114,7 +114,7 @@ func (s *Store) build() error {
 	s.retention = newSQLRetention(s.db, s.dedup, facts.marks, s.queue.expiries, s.retries.failures.history)
 	s.operator = newSQLOperator(s.db, s.dedup, s.queue, s.retries, s.retention, facts, paused)
 	s.shared = components{
-		origin:    s.work,
+		storeID:   s.work,
 		queue:     s.queue,
 		retries:   s.retries,
 		ordering:  s.ordering,

@@ -39,9 +39,9 @@ type Subscriber struct {
 	store *components
 	cfg   SubscriberConfig
 
-	closing  *closeSignal
-	mu       sync.Mutex     // keeps Subscribe from adding to sessions once Close has begun to wait
-	sessions sync.WaitGroup // the subscriptions whose channels are still open
+	closing       *closeSignal
+	mu            sync.Mutex     // keeps Subscribe from adding to subscriptions once Close has begun to wait
+	subscriptions sync.WaitGroup // the subscriptions whose channels are still open
 }
 
 // inherited and subscriberHandle give the router access to a Subscriber's properties and unexported operations. The
@@ -89,7 +89,7 @@ func (a subscriberAPI) SubscribeGated(
 // closeSignal is a context that Close cancels.
 type closeSignal struct {
 	context.Context
-	end context.CancelFunc
+	cancel context.CancelFunc
 }
 
 // ErrClosed is returned by Subscribe after Close.
@@ -104,7 +104,7 @@ func NewSubscriber(store Acceptor, cfg SubscriberConfig) (*Subscriber, error) {
 	}
 
 	ctx, end := context.WithCancel(context.Background())
-	s := &Subscriber{store: store.components(), cfg: cfg, closing: &closeSignal{Context: ctx, end: end}}
+	s := &Subscriber{store: store.components(), cfg: cfg, closing: &closeSignal{Context: ctx, cancel: end}}
 	s.subscriberHandle = backend.New(subscriberAPI{subscriber: s})
 	s.inherited = internal.Inherit(s.TransportProperties(""))
 
@@ -187,34 +187,35 @@ func (s *Subscriber) subscribe(
 	watchdog := newWatchdog(s.store, cfg)
 	for name, queue := range queues {
 		d := &deliverer{
-			consumer:    consumer,
-			queue:       name,
-			source:      newSource(s.store, queue, retries),
-			timeout:     cfg.HandleTimeout,
-			watchdog:    watchdog,
-			ending:      ctx,
-			overdue:     interrupt.Done(),
-			workerSlots: workerSlots,
-			out:         out,
-			pauses:      paused,
-			plan:        plan,
+			consumer:        consumer,
+			queue:           name,
+			source:          newTrackedQueue(s.store, queue, retries),
+			timeout:         cfg.HandleTimeout,
+			watchdog:        watchdog,
+			subscriptionCtx: ctx,
+			routerInterrupt: interrupt.Done(),
+			workerSlots:     workerSlots,
+			out:             out,
+			pauses:          paused,
+			plan:            plan,
 		}
 
-		// backOffExpired also inserts a wrapper into d.source, which delays a message whose earlier lease has expired.
-		d.expiries = d.source.backOffExpired(name, cfg)
-		d.starting = make(chan struct{}, firstStarts)
-		d.answered = make(chan struct{})
+		// installExpiryBackoff also inserts a wrapper into d.source, which delays a message whose earlier lease has
+		// expired.
+		d.expiries = d.source.installExpiryBackoff(name, cfg)
+		d.startSlots = make(chan struct{}, maxInitialStarts)
+		d.firstAckOrNack = make(chan struct{})
 
-		settings := cfg.forwarder()
+		settings := cfg.forwarderConfig()
 
 		// The queue of accepted messages has the consumer's name, so this is the retry queue.
 		if name != consumer {
-			settings = cfg.retryForwarder()
+			settings = cfg.retryForwarderConfig()
 		}
 
 		// Claims pass the wrappers from the outside in: notifications and the shared poll, the pause, the
 		// tracking of leases, the backoff after an expired lease, and the queue itself.
-		unlessPaused := pausable{Source: d.source, store: s.store, consumer: consumer, pauses: paused}
+		unlessPaused := pausableQueue{Source: d.source, store: s.store, consumer: consumer, pauses: paused}
 		watchedSource := s.watch(name, &cfg, unlessPaused, routerPauses)
 		forwarder, err := outboxstore.NewConsumer(watchedSource, consumer, d.deliver, settings)
 		if err != nil { // both queues share their settings, so this fails before any forwarder starts
@@ -243,7 +244,7 @@ func (s *Subscriber) subscribe(
 
 	// The alarms wake the queues when a retry is due. They run only while the consumer has a subscription.
 	stopAlarms := s.store.listeners.alarmsOf(consumer).subscribe()
-	s.sessions.Go(func() {
+	s.subscriptions.Go(func() {
 		defer cancel()
 
 		// Close ends the subscription. So does the router's interrupt, because an application's wrapper of this
@@ -255,7 +256,7 @@ func (s *Subscriber) subscribe(
 
 		// The channel is closed only after the forwarders, their deliveries and the watchdog have finished.
 		running.Wait()
-		watchdog.runs.Wait()
+		watchdog.timers.Wait()
 		stopAlarms()
 		close(out)
 	})
@@ -275,8 +276,8 @@ func (s *Subscriber) Close() error {
 		return nil
 	}
 	s.mu.Lock()
-	s.closing.end()
+	s.closing.cancel()
 	s.mu.Unlock()
-	s.sessions.Wait()
+	s.subscriptions.Wait()
 	return nil
 }

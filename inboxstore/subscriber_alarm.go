@@ -23,7 +23,7 @@ type alarm struct {
 	wake func()
 
 	mu            sync.Mutex
-	start         time.Time     // next and later are offsets from start
+	epoch         time.Time     // next and later are offsets from epoch
 	next          time.Duration // the earliest time, or 0 if no retry is waiting
 	later         []alarmWord   // the other times, rounded up to ticks and sorted by index
 	subscriptions int
@@ -43,15 +43,15 @@ func (a *alarm) add(wait time.Duration) {
 
 	// Without subscriptions, no timer removes the times that have passed, so they are removed here.
 	if a.subscriptions == 0 {
-		a.expire()
+		a.removePassed()
 	}
 
-	// An empty alarm holds no offsets, so its start can move to the present.
+	// An empty alarm holds no offsets, so its epoch can move to the present.
 	if a.next == 0 {
-		a.start = time.Now()
+		a.epoch = time.Now()
 	}
 
-	due := time.Since(a.start) + wait
+	due := time.Since(a.epoch) + wait
 
 	// due is negative only if the sum has overflowed, which takes a wait of about 292 years. A time that equals a.next
 	// already has its wake-up.
@@ -60,21 +60,21 @@ func (a *alarm) add(wait time.Duration) {
 	}
 
 	if a.next != 0 && due > a.next {
-		a.mark(due)
+		a.addLater(due)
 		return
 	}
 
 	// due is the new earliest time. The former one moves to the bitmap.
 	if a.next != 0 {
-		a.mark(a.next)
+		a.addLater(a.next)
 	}
 	a.next = due
-	a.reset()
+	a.resetTimer()
 }
 
-// mark adds due to the bitmap a.later. It rounds up to the next tick, so that the wake-up is never early. The caller
+// addLater adds due to the bitmap a.later. It rounds up to the next tick, so that the wake-up is never early. The caller
 // holds a.mu.
-func (a *alarm) mark(due time.Duration) {
+func (a *alarm) addLater(due time.Duration) {
 	tick := int64((due-1)/alarmTick) + 1
 	i, found := slices.BinarySearchFunc(a.later, tick/64, func(w alarmWord, index int64) int {
 		return cmp.Compare(w.index, index)
@@ -92,11 +92,11 @@ func (a *alarm) mark(due time.Duration) {
 	a.later[i].ticks |= 1 << (tick % 64)
 }
 
-// expire removes the times that have passed, and reports whether there were any.
+// removePassed removes the times that have passed, and reports whether there were any.
 //
 // It advances a.next to the earliest time that remains. The caller holds a.mu.
-func (a *alarm) expire() (expired bool) {
-	now := time.Since(a.start)
+func (a *alarm) removePassed() (expired bool) {
+	now := time.Since(a.epoch)
 	for a.next != 0 && a.next <= now {
 		expired = true
 		if len(a.later) == 0 {
@@ -117,14 +117,14 @@ func (a *alarm) expire() (expired bool) {
 	return expired
 }
 
-// reset replaces the timer with one for the earliest time, if the queue has subscriptions. The caller holds a.mu.
-func (a *alarm) reset() {
+// resetTimer replaces the timer with one for the earliest time, if the queue has subscriptions. The caller holds a.mu.
+func (a *alarm) resetTimer() {
 	if a.timer != nil {
 		a.timer.Stop()
 		a.timer = nil
 	}
 	if a.next != 0 && a.subscriptions > 0 {
-		a.timer = time.AfterFunc(a.next-time.Since(a.start), func() { a.update(0) })
+		a.timer = time.AfterFunc(a.next-time.Since(a.epoch), func() { a.update(0) })
 	}
 }
 
@@ -134,8 +134,8 @@ func (a *alarm) reset() {
 func (a *alarm) update(delta int) {
 	a.mu.Lock()
 	a.subscriptions += delta
-	due := a.expire() && a.subscriptions > 0
-	a.reset()
+	due := a.removePassed() && a.subscriptions > 0
+	a.resetTimer()
 	a.mu.Unlock()
 	if due {
 		a.wake()

@@ -92,22 +92,22 @@ func (c *SubscriberConfig) setDefaults() {
 
 func (c SubscriberConfig) validate() error {
 	var errs []error
-	fault := func(format string, args ...any) {
+	addError := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("inboxstore: SubscriberConfig."+format, args...))
 	}
 	if c.Consumer != "" {
 		if err := checkConsumers([]Envelope{{Consumer: c.Consumer}}); err != nil {
-			fault("Consumer: %w", err)
+			addError("Consumer: %w", err)
 		}
 	}
 
 	if c.BatchBytes < 0 {
-		fault("BatchBytes is %d; use at least 1", c.BatchBytes)
+		addError("BatchBytes is %d; use at least 1", c.BatchBytes)
 	}
 
 	for field, n := range map[string]int{"Workers": c.Workers, "Batch": c.Batch} {
 		if n < 1 || n > 10_000 {
-			fault("%s is %d; use 1 to 10000", field, n)
+			addError("%s is %d; use 1 to 10000", field, n)
 		}
 	}
 
@@ -124,28 +124,28 @@ func (c SubscriberConfig) validate() error {
 	}
 	for _, d := range durations {
 		if d.value < d.least {
-			fault("%s is %s; use at least %s", d.field, d.value, d.least)
+			addError("%s is %s; use at least %s", d.field, d.value, d.least)
 		}
 	}
 
 	return errors.Join(errs...)
 }
 
-// retryForwarder returns the settings for delivering from the retry queue. PublishTimeout is unlimited, because
+// retryForwarderConfig returns the settings for delivering from the retry queue. PublishTimeout is unlimited, because
 // [deliverer.deliver] sets the time limit of each retry. This queue is polled less often than the queue of accepted
 // messages, because a timer wakes the subscriber for each retry that this process schedules.
-func (c SubscriberConfig) retryForwarder() outboxstore.ForwarderConfig {
-	cfg := c.forwarder()
+func (c SubscriberConfig) retryForwarderConfig() outboxstore.ForwarderConfig {
+	cfg := c.forwarderConfig()
 	cfg.Poll = 3 * c.Poll
 	cfg.PublishTimeout = math.MaxInt64
 	return cfg
 }
 
-// forwarder returns the settings for the outboxstore.Forwarder that a subscription reuses to claim
+// forwarderConfig returns the settings for the outboxstore.Forwarder that a subscription reuses to claim
 // and deliver stored messages. MaxRejections has the highest value that the forwarder allows, so that
 // the forwarder does not mark a nacked message as dead. The middleware around the handler counts the attempts
 // and makes that decision.
-func (c SubscriberConfig) forwarder() outboxstore.ForwarderConfig {
+func (c SubscriberConfig) forwarderConfig() outboxstore.ForwarderConfig {
 	return outboxstore.ForwarderConfig{
 		Batch:          c.Batch,
 		BatchBytes:     c.BatchBytes,

@@ -28,25 +28,25 @@ import (
 // deliverer sends the messages of one queue (accepted messages or retries) to a subscription's
 // channel.
 type deliverer struct {
-	consumer    string
-	queue       string // the consumer's own queue or its retry queue
-	source      *trackedQueue
-	expiries    *expiries     // nil for a Memory
-	timeout     time.Duration // SubscriberConfig.HandleTimeout
-	watchdog    *watchdog
-	ending      context.Context // canceled when the subscription ends
-	overdue     <-chan struct{} // closed when the router stops waiting for handlers
-	workerSlots chan struct{}   // limits the concurrent deliveries of both queues
-	out         chan *message.Message
-	pauses      *pauses.Cache
-	plan        func() transport.InboxPlan // how the router's handler wants messages delivered
-	inProgress  sync.WaitGroup             // the running calls of deliver
+	consumer        string
+	queue           string // the consumer's own queue or its retry queue
+	source          *trackedQueue
+	expiries        *expiryCounts // nil for a Memory
+	timeout         time.Duration // SubscriberConfig.HandleTimeout
+	watchdog        *watchdog
+	subscriptionCtx context.Context // canceled when the subscription ends
+	routerInterrupt <-chan struct{} // closed when the router stops waiting for handlers
+	workerSlots     chan struct{}   // limits the concurrent deliveries of both queues
+	out             chan *message.Message
+	pauses          *pauses.Cache
+	plan            func() transport.InboxPlan // how the router's handler wants messages delivered
+	inProgress      sync.WaitGroup             // the running calls of deliver
 
 	// These fields decide whether the start of a delivery needs a statement; see subscriber_start.go.
-	middlewaresFence atomic.Bool   // the handler's middlewares record the start
-	starting         chan struct{} // limits the concurrent starts until answered is closed
-	answered         chan struct{} // closed after the first ack or nack
-	firstAnswer      sync.Once
+	handlerFences      atomic.Bool   // the handler's middlewares record the start
+	startSlots         chan struct{} // limits the concurrent starts until firstAckOrNack is closed
+	firstAckOrNack     chan struct{} // closed after the first ack or nack
+	firstAckOrNackOnce sync.Once
 }
 
 var (
@@ -57,13 +57,13 @@ var (
 	// These errors wrap context.Canceled so that the outboxstore.Forwarder that runs the
 	// subscription counts no failed attempt. It also releases its leases on later messages with the
 	// same ordering key.
-	errEnding = fmt.Errorf("the subscription is closing: %w", context.Canceled)
-	errFailed = fmt.Errorf("the message is retrying or dead: %w", context.Canceled)
+	errSubscriptionClosing = fmt.Errorf("the subscription is closing: %w", context.Canceled)
+	errFailureStored       = fmt.Errorf("the message is retrying or dead: %w", context.Canceled)
 )
 
 // deliver sends one message to the subscription's channel and waits for its ack or nack. Its error tells the forwarder
-// what to write; see [deliverer.result]. When deliver returns, the forwarder cancels ctx, and with it the message's
-// context.
+// what to write; see [deliverer.finishDelivery]. When deliver returns, the forwarder cancels ctx, and with it the
+// message's context.
 func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outboxstore.Claimed) error {
 	d.inProgress.Add(1)
 	defer d.inProgress.Done()
@@ -82,23 +82,23 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 		defer cancelRetry()
 	}
 
-	held, state := d.prepare(ctx, msg, row, origin)
-	if held.inRetryQueue && state.Stored.Broker && !matchesTopic(d.source.retries.topic, row.Envelope.Topic) {
+	claim, state := d.registerDelivery(ctx, msg, row, origin)
+	if claim.inRetryQueue && state.Stored.Broker && !matchesTopic(d.source.retries.topic, row.Envelope.Topic) {
 		return outboxstore.Rejected(errOtherTopic)
 	}
 
 	queued := time.Now()
-	if !held.inRetryQueue {
+	if !claim.inRetryQueue {
 		state.Stored.Deadline = queued.Add(d.timeout)
 	}
 
 	// A message whose lease keeps expiring may be crashing the process. Only one such message runs at a time, so
 	// that a further crash is not also counted against the other suspects; see subscriber_expiry.go.
-	state.Stored.ExpiredLeases = d.expiries.count(ctx, row)
+	state.Stored.ExpiredLeases = d.expiries.countIfSuspect(ctx, row)
 	if state.Stored.ExpiredLeases > 0 {
 		select {
-		case d.expiries.soloSlot <- struct{}{}:
-			defer func() { <-d.expiries.soloSlot }()
+		case d.expiries.suspectSlot <- struct{}{}:
+			defer func() { <-d.expiries.suspectSlot }()
 		default: // waiting would occupy a worker for as long as another consumer's handler hangs
 			return outboxstore.Rejected(delivery.ExpiredLeasesError(state.Stored.ExpiredLeases))
 		}
@@ -107,8 +107,8 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 	select {
 	case d.workerSlots <- struct{}{}:
 		defer func() { <-d.workerSlots }()
-	case <-d.ending.Done():
-		return errEnding
+	case <-d.subscriptionCtx.Done():
+		return errSubscriptionClosing
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -118,27 +118,27 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 		return errPaused
 	}
 
-	// A replayed message may have to wait behind other messages of its topic. requireFirst checks that, and can rewrite
-	// the ordering keys of stored rows to do so.
+	// A replayed message may have to wait behind other messages of its topic. mergeKeysAndRequireHead checks that, and
+	// can rewrite the ordering keys of stored rows to do so.
 	plan := d.plan()
-	if err := requireFirst(ctx, held, row.Envelope, plan.TopicKey); err != nil {
+	if err := mergeKeysAndRequireHead(ctx, claim, row.Envelope, plan.TopicKey); err != nil {
 		return err
 	}
 
 	// Cancel and Reschedule can end the lease until its start is recorded. With StartsLate, the message must still
-	// wait for the handler's in-flight limit, so the handler's stages call Start after that wait. run is the
+	// wait for the handler's in-flight limit, so the handler's stages call Start after that wait. watched is the
 	// watchdog's timer for a hung handler, and begins only once all waits are over.
-	run := &watchedRun{watchdog: d.watchdog, held: held}
+	watched := &watchedRun{watchdog: d.watchdog, claim: claim}
 	if plan.StartsLate {
 		state.Stored.Start = sync.OnceValue(func() error {
-			err := d.start(ctx, held)
-			held.withdrawn.Store(errors.Is(err, errWithdrawn))
+			err := d.recordStart(ctx, claim)
+			claim.lostBeforeStart.Store(errors.Is(err, errLostBeforeStart))
 			if err == nil {
-				run.start()
+				watched.start()
 			}
 			return err
 		})
-	} else if err := d.start(ctx, held); err != nil {
+	} else if err := d.recordStart(ctx, claim); err != nil {
 		return err
 	}
 
@@ -156,79 +156,77 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 	state.Stored.TimedOut = func() bool {
 		totalWait := waited + time.Duration(state.Stored.Waited.Load())
 		hadFullTime := totalWait < limit/10
-		return hadFullTime && ctx.Err() != nil && d.ending.Err() == nil
+		return hadFullTime && ctx.Err() != nil && d.subscriptionCtx.Err() == nil
 	}
 
 	select {
 	case d.out <- msg:
-	case <-d.ending.Done():
-		return errEnding
+	case <-d.subscriptionCtx.Done():
+		return errSubscriptionClosing
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 
 	if !plan.StartsLate {
-		run.start()
+		watched.start()
 	}
 
 	acked := d.awaitAck(ctx, msg)
-	started := run.end()
+	started := watched.end()
 
-	// Closing answered lifts the limit on concurrent starts; see firstStarts. It is deferred because result must run
-	// first: result can learn that starts need no statement, and the waiting deliveries then skip that statement.
-	defer d.firstAnswer.Do(func() { close(d.answered) })
+	// Closing firstAckOrNack lifts the limit on concurrent starts; see maxInitialStarts. It is deferred because
+	// finishDelivery must run first: it can learn that starts need no statement, and the waiting deliveries then skip
+	// that statement.
+	defer d.firstAckOrNackOnce.Do(func() { close(d.firstAckOrNack) })
 
-	return d.result(ctx, held, row, acked, started)
+	return d.finishDelivery(ctx, claim, row, acked, started)
 }
 
-// result returns the error that tells the forwarder what to write for a delivery that has ended:
+// finishDelivery returns the error that tells the forwarder what to write for a delivery that has ended:
 //   - nil completes the row.
 //   - An error that wraps context.Canceled releases the lease, and counts no attempt.
 //   - A rejection delivers the message again after a backoff.
 //
 // The queue skips that write if the outcome is already stored; see [writeBack].
 //
-// result also has effects. After an ack, it can mark the message as dead or delete its failure count; see
-// acknowledged. After a shutdown, it notes whether the handler was interrupted, so that the release moves the
-// message behind the others.
-func (d *deliverer) result(ctx context.Context, held *rowClaim, row outboxstore.Claimed, acked, started bool) error {
-	state := held.state
+// After an ack, it can mark the message as dead or delete its failure count; see handleAck. After a shutdown, it notes
+// whether the handler was interrupted, so that the release moves the message behind the others.
+func (d *deliverer) finishDelivery(ctx context.Context, claim *rowClaim, row outboxstore.Claimed, acked, started bool) error {
+	state := claim.state
 
-	// A claim is settled once its outcome is stored. It has transitioned if that outcome is a failure, which Postpone or
-	// Bury has stored. Every transitioned claim is also settled, so this case must precede the ack: acknowledged would
-	// report the failed message as completed.
+	// A stored failure precedes the ack, because handleAck would report the failed message as completed.
 	switch {
-	case held.hasTransitioned():
-		return errFailed
-	case held.withdrawn.Load():
-		return errWithdrawn
+	case claim.isFailureStored():
+		return errFailureStored
+	case claim.lostBeforeStart.Load():
+		return errLostBeforeStart
 	case acked:
-		d.noteFence(held, state)
-		return d.acknowledged(held, state, row)
+		d.noteIfHandlerFences(claim, state)
+		return d.handleAck(claim, state, row)
 	case state.Pause.Nacked.Load():
 		return errPaused
-	case d.ending.Err() != nil:
-		handlerCanceled := started && (ctx.Err() != nil || d.isOverdue())
-		held.interrupted.Store(handlerCanceled)
-		return errEnding
+	case d.subscriptionCtx.Err() != nil:
+		handlerCanceled := started && (ctx.Err() != nil || d.isRouterInterrupted())
+		claim.interrupted.Store(handlerCanceled)
+		return errSubscriptionClosing
 	default:
 		return outboxstore.Rejected(errNacked)
 	}
 }
 
-// isOverdue reports whether the router has stopped waiting for handlers.
-func (d *deliverer) isOverdue() bool {
+// isRouterInterrupted reports whether the router has stopped waiting for handlers.
+func (d *deliverer) isRouterInterrupted() bool {
 	select {
-	case <-d.overdue:
+	case <-d.routerInterrupt:
 		return true
 	default:
 		return false
 	}
 }
 
-// prepare creates the claim and the delivery state of a decoded message, registers the claim with the queue,
+// registerDelivery creates the claim and the delivery state of a decoded message, registers the claim with the queue,
 // and makes the state the message's context.
-func (d *deliverer) prepare(
+func (d *deliverer) registerDelivery(
 	ctx context.Context,
 	msg *message.Message,
 	row outboxstore.Claimed,
@@ -236,45 +234,45 @@ func (d *deliverer) prepare(
 ) (*rowClaim, *delivery.Delivery) {
 	e := row.Envelope
 	key := inbox.Key{Consumer: d.consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
-	held := &rowClaim{
+	claim := &rowClaim{
 		lease:          row.Lease,
 		store:          d.source.store,
 		key:            key,
 		inRetryQueue:   rowformat.IsRetryQueue(d.queue),
-		ordered:        e.OrderingKey != "",
+		hasOrderingKey: e.OrderingKey != "",
 		failedBefore:   row.Rejections > 0,
 		mayHaveCrashed: unexplainedClaims(row) > 0,
 		acked:          msg.Acked(),
 	}
 
-	if !held.inRetryQueue { // a retry has no inbox row to fence, so it is deduplicated like a broker's delivery
-		key.Claim = held
+	if !claim.inRetryQueue { // a retry has no inbox row to fence, so it is deduplicated like a broker's delivery
+		key.Claim = claim
 	}
 
-	held.stored = delivery.Stored{
+	claim.stored = delivery.Stored{
 		Origin:      origin,
 		Key:         key,
 		Topic:       e.Topic,
 		OrderingKey: e.OrderingKey,
-		Claim:       held,
-		Retry:       held.inRetryQueue || row.Attempt > 1,
-		Failed:      held.failedBefore,
+		Claim:       claim,
+		Retry:       claim.inRetryQueue || row.Attempt > 1,
+		Failed:      claim.failedBefore,
 		OnlyWaited:  neverWaited,
 	}
 
-	if held.inRetryQueue && !held.failedBefore {
-		held.stored.OnlyWaited = held.onlyWaited
+	if claim.inRetryQueue && !claim.failedBefore {
+		claim.stored.OnlyWaited = claim.onlyWaited
 	}
 
 	state := &delivery.Delivery{
 		Context:  inbox.WithKeyOf(introspect.WithKafkaValues(ctx, origin.KafkaValues), msg.UUID, key),
 		Message:  msg,
 		Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: e.Message.Metadata},
-		Stored:   &held.stored,
+		Stored:   &claim.stored,
 	}
 
-	held.state = state
-	d.source.hold(held)
+	claim.state = state
+	d.source.track(claim)
 
 	// Middlewares can change msg in place, so the snapshot must not share its payload or metadata. msg is the
 	// forwarder's copy of e.Message, which middlewares never see, so the snapshot can use e.Message without copying.
@@ -304,7 +302,7 @@ func (d *deliverer) prepare(
 		delivery.SetRowOptions(msg, delivery.Options{Envelope: e, KeyInherited: e.IdempotencyKey != ""})
 	}
 
-	return held, state
+	return claim, state
 }
 
 // awaitAck waits until msg is acked or nacked, and reports whether it was acked.
@@ -314,17 +312,17 @@ func (d *deliverer) prepare(
 // for handlers.
 func (d *deliverer) awaitAck(ctx context.Context, msg *message.Message) (acked bool) {
 	// The loop waits for each of the two channels in turn, so it ends only when both are closed.
-	for _, done := range []<-chan struct{}{ctx.Done(), d.ending.Done()} {
+	for _, done := range []<-chan struct{}{ctx.Done(), d.subscriptionCtx.Done()} {
 		select {
 		case <-msg.Acked():
 			return true
 		case <-msg.Nacked():
 			return false
 		case <-done:
-		case <-d.overdue:
-			// The router's interrupt also ends the subscription. Waiting for that lets result see a shutdown instead of
-			// a nack.
-			<-d.ending.Done()
+		case <-d.routerInterrupt:
+			// The router's interrupt also ends the subscription. Waiting for that lets finishDelivery see a shutdown
+			// instead of a nack.
+			<-d.subscriptionCtx.Done()
 		}
 	}
 
@@ -336,17 +334,17 @@ func (d *deliverer) awaitAck(ctx context.Context, msg *message.Message) (acked b
 	}
 }
 
-// acknowledged handles the ack of a message that the inbox delivered. If a middleware acked it
+// handleAck handles the ack of a message that the inbox delivered. If a middleware acked it
 // although the handler failed, the message is marked as dead. A nil result tells the caller to
 // complete the message: mark its row as processed or, in the retry queue, delete it.
 //
 // The exception is a message that has only waited: a broker's message that was stored before its handler ran, as
 // during a pause, and had not failed before this delivery. It is deleted instead of marked as dead, because an ack to
 // the broker would have dropped it too.
-func (d *deliverer) acknowledged(held *rowClaim, state *delivery.Delivery, row outboxstore.Claimed) error {
-	// The outcome is already stored, for example by the handler's transaction. isSettled is also true for a failure
-	// that Postpone or Bury has stored (hasTransitioned), but result has handled that case.
-	if held.isSettled() {
+func (d *deliverer) handleAck(claim *rowClaim, state *delivery.Delivery, row outboxstore.Claimed) error {
+	// The outcome is already stored, for example by the handler's transaction. finishDelivery has already handled a
+	// stored failure.
+	if claim.hasNothingToWrite() {
 		return nil
 	}
 
@@ -354,15 +352,15 @@ func (d *deliverer) acknowledged(held *rowClaim, state *delivery.Delivery, row o
 
 	// The outcome is unknown if the application calls TryBegin itself instead of using the inbox
 	// middlewares. Treat a rolled-back transaction as a failure of the handler.
-	if outcome == delivery.Unknown && held.rolledBack() {
+	if outcome == delivery.Unknown && claim.rolledBack() {
 		outcome = delivery.Failed
 	}
 
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(state), settleTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(state), detachedTimeout)
 	defer cancel()
 
 	store := d.source.store
-	key := held.key
+	key := claim.key
 
 	// The stored message already includes the changes of the subscriber decorators. They run again on a retry, and one
 	// of them may ack its own output as invalid. The message then never enters the inbox middlewares, and completing it
@@ -377,15 +375,15 @@ func (d *deliverer) acknowledged(held *rowClaim, state *delivery.Delivery, row o
 		err = store.public.Forget(ctx, key.Consumer, key.MessageID)
 
 	case outcome == delivery.Failed, ackedBeforeInbox:
-		err = d.buryAcked(ctx, held, state, row, ackedReason(ackedBeforeInbox, cause))
+		err = d.buryAcked(ctx, claim, state, row, ackedReason(ackedBeforeInbox, cause))
 		if err == nil {
-			return errFailed
+			return errFailureStored
 		}
 
 	// A middleware has acked an accepted message without running the handler. Its inbox row is deleted, so that a later
 	// message with the same ID is not skipped.
-	case outcome == delivery.Filtered && !held.inRetryQueue:
-		err = store.queue.completeUnhandled(ctx, held)
+	case outcome == delivery.Filtered && !claim.inRetryQueue:
+		err = store.queue.removeFiltered(ctx, claim)
 
 	case outcome == delivery.Filtered, outcome == delivery.Duplicate:
 		// The message was filtered out or is a duplicate, so it may have no inbox row that shows it
@@ -419,7 +417,7 @@ func ackedReason(ackedBeforeInbox bool, cause error) string {
 // before the middlewares ran.
 func (d *deliverer) buryAcked(
 	ctx context.Context,
-	held *rowClaim,
+	claim *rowClaim,
 	state *delivery.Delivery,
 	row outboxstore.Claimed,
 	reason string,
@@ -433,7 +431,7 @@ func (d *deliverer) buryAcked(
 		reason = doubt.Explain(errors.New(reason)).Error()
 	}
 
-	key := held.key
+	key := claim.key
 	return d.source.store.public.Bury(delivery.WithStoreOptions(ctx, details), inbox.Dead{
 		Consumer:       key.Consumer,
 		MessageID:      key.MessageID,

@@ -24,38 +24,38 @@ import (
 // A crash also ends the leases of healthy messages. Three rules keep them from becoming dead:
 //   - The count is separate from the message's attempts.
 //   - A lease counts only if its delivery may have started.
-//   - Messages with [aloneAfter] expired leases run one at a time. The others back off.
+//   - Messages with [crashSuspectExpiries] expired leases run one at a time. The others back off.
 //
 // A Memory needs no count, because it does not survive a crash.
 
-// aloneAfter is the count from which a message does not run together with other such messages.
-const aloneAfter = 3
+// crashSuspectExpiries is the count from which a message does not run together with other such messages.
+const crashSuspectExpiries = 3
 
-// expiries holds the counts. Without their table, a message is delivered as soon as its lease has expired.
-type expiries struct {
-	table    *optional.Feature // runs the statements of expiries.sql, if the migration has been applied
-	sweeper  optional.Sweeper  // the progress of purge
-	soloSlot chan struct{}     // full while a message with aloneAfter expired leases runs
+// expiryCounts holds the counts. Without their table, a message is delivered as soon as its lease has expired.
+type expiryCounts struct {
+	table       *optional.Feature // runs the statements of expiries.sql, if the migration has been applied
+	sweeper     optional.Sweeper  // the progress of purge
+	suspectSlot chan struct{}     // full while a message with crashSuspectExpiries expired leases runs
 }
 
-func newExpiries(work *uow.UnitOfWork) *expiries {
-	return &expiries{table: optional.New(work, "expiries.sql"), soloSlot: make(chan struct{}, 1)}
+func newExpiries(work *uow.UnitOfWork) *expiryCounts {
+	return &expiryCounts{table: optional.New(work, "expiries.sql"), suspectSlot: make(chan struct{}, 1)}
 }
 
 // unexplainedClaims returns how many earlier claims of an accepted message did not end in a failure. Each expired lease
 // leaves one such claim. row.Attempt counts the claims, including the current one, and row.Rejections the failures.
 func unexplainedClaims(row outboxstore.Claimed) int { return row.Attempt - 1 - row.Rejections }
 
-// count returns the number of a row's expired leases, or 0 if they are fewer than aloneAfter. It also returns 0 if the
-// query fails, so the message is then delivered like any other. e may be nil.
-func (e *expiries) count(ctx context.Context, row outboxstore.Claimed) (n int) {
+// countIfSuspect returns the number of a row's expired leases, or 0 if they are fewer than crashSuspectExpiries. It
+// also returns 0 if the query fails, so the message is then delivered like any other. e may be nil.
+func (e *expiryCounts) countIfSuspect(ctx context.Context, row outboxstore.Claimed) (n int) {
 	// Each counted lease takes two claims: the one that expires, and the one that finds it and makes the message
-	// back off. A row with fewer claims cannot have reached aloneAfter, and needs no query.
-	if e == nil || row.Attempt <= 2*aloneAfter {
+	// back off. A row with fewer claims cannot have reached crashSuspectExpiries, and needs no query.
+	if e == nil || row.Attempt <= 2*crashSuspectExpiries {
 		return 0
 	}
 
-	ctx, cancel := context.WithTimeout(uow.Detach(ctx), settleTimeout)
+	ctx, cancel := context.WithTimeout(uow.Detach(ctx), detachedTimeout)
 	defer cancel()
 
 	err := e.table.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
@@ -66,7 +66,7 @@ func (e *expiries) count(ctx context.Context, row outboxstore.Claimed) (n int) {
 	if err != nil {
 		return 0
 	}
-	if n < aloneAfter {
+	if n < crashSuspectExpiries {
 		return 0
 	}
 
@@ -74,27 +74,27 @@ func (e *expiries) count(ctx context.Context, row outboxstore.Claimed) (n int) {
 }
 
 // purge deletes the counts of finished messages; see [optional.Sweeper.Sweep].
-func (e *expiries) purge(ctx context.Context, chunk int, last bool) error {
+func (e *expiryCounts) purge(ctx context.Context, chunk int, last bool) error {
 	return e.sweeper.Sweep(ctx, e.table, chunk, last)
 }
 
 // expiryBackoff is a queue whose messages back off after an expired lease.
 type expiryBackoff struct {
 	outboxstore.Source
-	*expiries
-	source *trackedQueue // wraps this queue
-	name   string
-	cfg    SubscriberConfig
+	*expiryCounts
+	tracker *trackedQueue // wraps this queue
+	name    string
+	cfg     SubscriberConfig
 }
 
-// backOffExpired wraps s.Source in an expiryBackoff for the named queue, and returns the store's counts of expired
+// installExpiryBackoff wraps s.Source in an expiryBackoff for the named queue, and returns the store's counts of expired
 // leases. For a Memory, it changes nothing and returns nil.
-func (s *trackedQueue) backOffExpired(name string, cfg SubscriberConfig) *expiries {
+func (s *trackedQueue) installExpiryBackoff(name string, cfg SubscriberConfig) *expiryCounts {
 	queue, ok := s.store.queue.(*sqlQueue)
 	if !ok {
 		return nil
 	}
-	s.Source = &expiryBackoff{Source: s.Source, expiries: queue.expiries, source: s, name: name, cfg: cfg}
+	s.Source = &expiryBackoff{Source: s.Source, expiryCounts: queue.expiries, tracker: s, name: name, cfg: cfg}
 	return queue.expiries
 }
 
@@ -112,7 +112,7 @@ func (q *expiryBackoff) Claim(ctx context.Context, request outboxstore.ClaimRequ
 		return rows, err
 	}
 
-	rows = q.withoutCrashed(ctx, rows, started)
+	rows = q.backOffCrashed(ctx, rows, started)
 	if opts.Gate != nil {
 		rows = q.releaseExpired(ctx, rows, started)
 	}
@@ -137,19 +137,19 @@ func (q *expiryBackoff) releaseExpired(
 		}
 	}
 
-	_, _ = q.Release(ctx, releases)                           // after an error, these leases expire
-	q.source.store.listeners.wake(rowformat.Consumer(q.name)) // the released rows need another claim
+	_, _ = q.Release(ctx, releases)                            // after an error, these leases expire
+	q.tracker.store.listeners.wake(rowformat.Consumer(q.name)) // the released rows need another claim
 	return others
 }
 
-// withoutCrashed makes the rows that may have been running during a crash back off. It also releases the later rows of
+// backOffCrashed makes the rows that may have been running during a crash back off. It also releases the later rows of
 // their ordering keys, which must not overtake them. It returns the rows that are still leased.
-func (q *expiryBackoff) withoutCrashed(
+func (q *expiryBackoff) backOffCrashed(
 	ctx context.Context,
 	rows []outboxstore.Claimed,
 	started map[int64]bool,
 ) []outboxstore.Claimed {
-	ready, crashed, blocked := q.divide(rows, started)
+	ready, crashed, blocked := q.splitByCrash(rows, started)
 	if len(crashed) == 0 {
 		return rows
 	}
@@ -175,16 +175,16 @@ func (q *expiryBackoff) withoutCrashed(
 
 	// The forwarder gets fewer rows than were claimed, and would conclude that no more are due. The wake-up makes it
 	// claim again.
-	q.source.store.listeners.wake(consumer)
+	q.tracker.store.listeners.wake(consumer)
 	return ready
 }
 
-// divide separates the rows that may have been running during a crash, and the later rows of their
+// splitByCrash separates the rows that may have been running during a crash, and the later rows of their
 // ordering keys.
 //
 // Only one row of a key was running. An accepted message is finished in its handler's transaction, so
 // that row is the first. A retry is deleted only after its ack, so that row is the last that has started.
-func (q *expiryBackoff) divide(
+func (q *expiryBackoff) splitByCrash(
 	rows []outboxstore.Claimed,
 	started map[int64]bool,
 ) (ready, crashed []outboxstore.Claimed, blocked []outboxstore.Release) {
@@ -200,7 +200,7 @@ func (q *expiryBackoff) divide(
 
 		// An expired lease is no crash if this subscription is still delivering the row. A slow handler outlasts its
 		// lease and fails. Its rollback unlocks the row, and this claim takes the row before the failure is stored.
-		return (recorded || unrecorded) && !q.source.isDelivering(row.Lease.Seq)
+		return (recorded || unrecorded) && !q.tracker.isDelivering(row.Lease.Seq)
 	}
 
 	// For each ordering key, find the number of the row that was running.
@@ -251,7 +251,7 @@ func (q *expiryBackoff) backOff(ctx context.Context, rows []outboxstore.Claimed)
 		seqs[i] = row.Lease.Seq
 	}
 
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(ctx)), settleTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(ctx)), detachedTimeout)
 	defer cancel()
 
 	err := q.table.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
@@ -282,7 +282,7 @@ func (q *expiryBackoff) backOff(ctx context.Context, rows []outboxstore.Claimed)
 		return err
 	}
 
-	alarms := q.source.store.listeners.alarmsOf(rowformat.Consumer(q.name))
+	alarms := q.tracker.store.listeners.alarmsOf(rowformat.Consumer(q.name))
 	alarm := alarms.accepted
 	if rowformat.IsRetryQueue(q.name) {
 		alarm = alarms.retries

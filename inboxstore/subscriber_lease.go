@@ -14,35 +14,35 @@ import (
 
 // A subscriber and a handler's transaction both act on the row of a stored message, and this file is how they
 // coordinate. The transaction fences the row: it locks the row and marks it as processed, if the lease is still
-// current. The subscriber must not renew the lease meanwhile. A claim is settled once its outcome is stored, and
-// the subscriber then writes nothing after the ack or nack.
+// current. The subscriber must not renew the lease meanwhile. Once the outcome is stored, the subscriber writes nothing
+// after the ack or nack.
 
 // rowClaim holds a subscriber's lease on a row of inbox_stored, and the state of that delivery. For a
 // message that Accept stored, it is also the value of inbox.Key.Claim.
 type rowClaim struct {
-	lease          outboxstore.Lease
-	store          *components
-	key            inbox.Key
-	acked          <-chan struct{} // closed when the message is acked
-	state          *delivery.Delivery
-	stored         delivery.Stored // the value to which state.Stored points
-	withdrawn      atomic.Bool     // the lease was lost while the message waited for the handler's in-flight limit
-	interrupted    atomic.Bool     // a shutdown has canceled the running handler
-	obsolete       atomic.Bool     // the message needs no lease anymore; see [rowClaim.isObsolete]
-	inRetryQueue   bool            // the row is in the retry queue
-	ordered        bool            // the row has an ordering key
-	failedBefore   bool            // an earlier delivery has failed
-	mayHaveCrashed bool            // an earlier claim has ended without a failure
+	lease           outboxstore.Lease
+	store           *components
+	key             inbox.Key
+	acked           <-chan struct{} // closed when the message is acked
+	state           *delivery.Delivery
+	stored          delivery.Stored // the value to which state.Stored points
+	lostBeforeStart atomic.Bool     // the lease was lost while the message waited for the handler's in-flight limit
+	interrupted     atomic.Bool     // a shutdown has canceled the running handler
+	obsolete        atomic.Bool     // the message needs no lease anymore; see [rowClaim.lookUpObsolete]
+	inRetryQueue    bool            // the row is in the retry queue
+	hasOrderingKey  bool            // the row has an ordering key
+	failedBefore    bool            // an earlier delivery has failed
+	mayHaveCrashed  bool            // an earlier claim has ended without a failure
 
-	readHistory sync.Once // sets neverFailed and historyErr
-	neverFailed bool
-	historyErr  error
+	readNeverFailed sync.Once // sets neverFailed and neverFailedErr
+	neverFailed     bool
+	neverFailedErr  error
 
-	mu               sync.Mutex
-	openTransactions int // open transactions that have fenced the row (see sqlDedup.fence)
-	fences           int // number of times that the row was fenced
-	progress         claimProgress
-	until            time.Time // the lease lasts at least until this time, by the local clock
+	mu          sync.Mutex
+	openFences  int // open transactions that have fenced the row (see sqlDedup.fence)
+	totalFences int // number of times that the row was fenced
+	progress    claimProgress
+	leaseUntil  time.Time // the lease lasts at least until this time, by the local clock
 
 	// notRenewed tells a handler in leased mode that a renewal has reported the lease as lost. It is guarded by mu, and
 	// is nil until such a handler asks for it.
@@ -53,9 +53,9 @@ type rowClaim struct {
 type claimProgress uint8
 
 const (
-	claimUnsettled    claimProgress = iota // the subscriber must still write the outcome
-	claimSettled                           // the outcome is stored, so the subscriber has nothing to write
-	claimTransitioned                      // likewise, and the outcome is a failure that Postpone or Bury has stored
+	claimNeedsWrite     claimProgress = iota // the subscriber must still write the outcome
+	claimNothingToWrite                      // the outcome is stored, so the subscriber has nothing to write
+	claimFailureStored                       // likewise, and the outcome is a failure that Postpone or Bury has stored
 )
 
 // String identifies the row. It never includes the lease token.
@@ -64,52 +64,52 @@ func (c *rowClaim) String() string { return c.lease.String() }
 // onlyWaited implements [delivery.Stored.OnlyWaited] for a retry without counted failures. A replay resets
 // the failure count, so only the row's last error shows whether the message has ever failed.
 func (c *rowClaim) onlyWaited() (bool, error) {
-	c.readHistory.Do(func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.state), settleTimeout)
+	c.readNeverFailed.Do(func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.state), detachedTimeout)
 		defer cancel()
-		c.neverFailed, c.historyErr = c.store.retries.neverFailed(ctx, c)
+		c.neverFailed, c.neverFailedErr = c.store.retries.neverFailed(ctx, c)
 	})
-	return c.neverFailed, c.historyErr
+	return c.neverFailed, c.neverFailedErr
 }
 
 // neverWaited implements [delivery.Stored.OnlyWaited] for all other messages.
 func neverWaited() (bool, error) { return false, nil }
 
-// claimOf returns the subscriber's lease in key.Claim, if that subscriber uses a store with the
-// given origin. It returns nil otherwise.
-func claimOf(origin any, key inbox.Key) *rowClaim {
-	if c, ok := key.Claim.(*rowClaim); ok && c.belongsTo(origin) {
+// acceptedClaim returns the subscriber's lease in key.Claim, if that subscriber uses the store with the given ID. It
+// returns nil otherwise.
+func acceptedClaim(storeID any, key inbox.Key) *rowClaim {
+	if c, ok := key.Claim.(*rowClaim); ok && c.belongsTo(storeID) {
 		return c
 	}
 	return nil
 }
 
-// belongsTo reports whether the subscriber's store has the given origin. An origin identifies where a store keeps its
+// belongsTo reports whether the subscriber's store has the given ID, which identifies where a store keeps its
 // rows: for a [Store], it is the unit of work.
-func (c *rowClaim) belongsTo(origin any) bool { return c.store.origin == origin }
+func (c *rowClaim) belongsTo(storeID any) bool { return c.store.storeID == storeID }
 
 // errOtherStore is returned when the subscriber and the handler use stores with the same tables but
 // different units of work. The handler's store cannot recognize the subscriber's lease, so an
 // unprocessed message looks like a duplicate. Skipping it would lose the message.
 var errOtherStore = errors.New("inboxstore: the subscriber and the handler use the same inbox tables, but the subscriber's store was created on another unit of work; pass the handler's inbox store to NewSubscriber")
 
-// heldBy returns the lease under which an inbox subscriber is delivering the message, or nil if the
+// deliveryClaim returns the lease under which an inbox subscriber is delivering the message, or nil if the
 // message comes directly from a broker. The subscriber may use a different store than the caller.
-func heldBy(ctx context.Context, key inbox.Key) *rowClaim {
+func deliveryClaim(ctx context.Context, key inbox.Key) *rowClaim {
 	// The lease can be in three places: in the caller's key, in the delivery of ctx, or in the key that the subscriber
 	// has put into the message's context.
-	held := key.Claim
-	if d := delivery.In(ctx); held == nil && d != nil && d.Stored != nil {
-		held = d.Stored.Claim
+	claim := key.Claim
+	if d := delivery.In(ctx); claim == nil && d != nil && d.Stored != nil {
+		claim = d.Stored.Claim
 	}
 
-	if held == nil {
+	if claim == nil {
 		given, _ := inbox.KeyFrom(ctx, key.Consumer, key.MessageID)
-		held = given.Claim
+		claim = given.Claim
 	}
 
 	// A handler can pass its context to a call about another message, to which its lease does not apply.
-	if c, ok := held.(*rowClaim); ok && c.key.Consumer == key.Consumer && c.key.MessageID == key.MessageID {
+	if c, ok := claim.(*rowClaim); ok && c.key.Consumer == key.Consumer && c.key.MessageID == key.MessageID {
 		return c
 	}
 
@@ -128,48 +128,46 @@ func WasAccepted(ctx context.Context, key inbox.Key) bool {
 	return key.Claim != nil
 }
 
-// beginTransaction records that a transaction is about to fence the row. Every call needs a call of
-// endTransaction.
-func (c *rowClaim) beginTransaction() {
+// beginFence records that a transaction is about to fence the row. Every call needs a call of
+// endFence.
+func (c *rowClaim) beginFence() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.openTransactions++
-	c.fences++
+	c.openFences++
+	c.totalFences++
 }
 
-// endTransaction records the end of that transaction. settled reports whether the message's outcome is now
-// stored.
-func (c *rowClaim) endTransaction(settled bool) {
+// endFence records the end of that transaction.
+func (c *rowClaim) endFence(outcomeStored bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.openTransactions--
-	if settled && c.progress == claimUnsettled {
-		c.progress = claimSettled
+	c.openFences--
+	if outcomeStored && c.progress == claimNeedsWrite {
+		c.progress = claimNothingToWrite
 	}
 }
 
-// isSettled reports whether the subscriber has nothing left to write for this delivery, because its outcome is stored
-// or the row no longer belongs to it. It is true whenever [rowClaim.hasTransitioned] is.
-func (c *rowClaim) isSettled() bool {
+// hasNothingToWrite reports whether the subscriber has nothing left to write for this delivery, because its outcome is
+// stored or the row no longer belongs to it. It is true whenever [rowClaim.isFailureStored] is.
+func (c *rowClaim) hasNothingToWrite() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.progress != claimUnsettled
+	return c.progress != claimNeedsWrite
 }
 
-// transitioned records that Postpone or Bury has stored the failed message as retrying or dead, so
+// noteFailureStored records that Postpone or Bury has stored the failed message as retrying or dead, so
 // the subscriber must not update its row after the ack or nack.
-func (c *rowClaim) transitioned() {
+func (c *rowClaim) noteFailureStored() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.progress = claimTransitioned
+	c.progress = claimFailureStored
 }
 
-// hasTransitioned reports whether Postpone or Bury has stored the failed message as retrying or dead. Such a claim is
-// also settled, but a claim that was settled in another way, such as by the handler's commit, has not transitioned.
-func (c *rowClaim) hasTransitioned() bool {
+// isFailureStored reports whether Postpone or Bury has stored the failed message as retrying or dead.
+func (c *rowClaim) isFailureStored() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.progress == claimTransitioned
+	return c.progress == claimFailureStored
 }
 
 // renewalState returns how often the row has been fenced, and whether the subscriber must still renew the lease.
@@ -178,7 +176,7 @@ func (c *rowClaim) hasTransitioned() bool {
 func (c *rowClaim) renewalState() (fences int, renew bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.fences, c.openTransactions == 0 && c.progress == claimUnsettled
+	return c.totalFences, c.openFences == 0 && c.progress == claimNeedsWrite
 }
 
 // rolledBack reports whether a handler has started on the message and all of its transactions have
@@ -186,17 +184,17 @@ func (c *rowClaim) renewalState() (fences int, renew bool) {
 func (c *rowClaim) rolledBack() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.fences > 0 && c.openTransactions == 0 && c.progress == claimUnsettled
+	return c.totalFences > 0 && c.openFences == 0 && c.progress == claimNeedsWrite
 }
 
 // settle records whether a write outside the handler's transaction has stored the message's result.
 // If it has, the subscriber does not update the row. If not, the write counts as a rolled-back
 // transaction.
 func (c *rowClaim) settle(settled bool) {
-	c.beginTransaction()
-	c.endTransaction(settled)
+	c.beginFence()
+	c.endFence(settled)
 }
 
-// settleTimeout limits the statements that run regardless of a canceled context, such as those that store the
+// detachedTimeout limits the statements that run regardless of a canceled context, such as those that store the
 // outcome of a delivery.
-const settleTimeout = 10 * time.Second
+const detachedTimeout = 10 * time.Second

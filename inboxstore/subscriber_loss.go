@@ -18,14 +18,14 @@ import (
 // affects only the report: the fence and the start check the lease token themselves.
 
 // noteRenewal records until as the new expiry of the leases that a renewal has extended. err is the renewal's error,
-// which lists the leases that it has skipped. noteRenewal also advances s.until, the expiry that a claimed message gets
-// when its delivery begins.
+// which lists the leases that it has skipped. noteRenewal also advances s.untrackedLeaseUntil, the expiry that a
+// claimed message gets when its delivery begins.
 func (s *trackedQueue) noteRenewal(leases []outboxstore.Lease, until time.Time, err error) {
 	var skipped []outboxstore.Lease
 
 	// The callback collects the skipped leases and removes them all from the error, so only another kind of error
 	// remains.
-	otherErr := filterLost(err, func(l outboxstore.Lease) bool {
+	otherErr := filterLostLeases(err, func(l outboxstore.Lease) bool {
 		skipped = append(skipped, l)
 		return false
 	})
@@ -36,10 +36,10 @@ func (s *trackedQueue) noteRenewal(leases []outboxstore.Lease, until time.Time, 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.until = until
+	s.untrackedLeaseUntil = until
 	for _, l := range leases {
 		if c := s.claims[l]; c != nil && !slices.Contains(skipped, l) {
-			c.extend(until)
+			c.setLeaseUntil(until)
 		}
 	}
 }
@@ -76,61 +76,61 @@ func (c *rowClaim) NotRenewed() <-chan struct{} {
 	return c.notRenewed
 }
 
-// extend records that the lease lasts at least until the given time.
-func (c *rowClaim) extend(until time.Time) {
+// setLeaseUntil records that the lease lasts at least until the given time.
+func (c *rowClaim) setLeaseUntil(until time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.until = until
+	c.leaseUntil = until
 }
 
 // mayHaveExpired reports whether another subscriber can have claimed the row.
 func (c *rowClaim) mayHaveExpired() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !time.Now().Before(c.until)
+	return !time.Now().Before(c.leaseUntil)
 }
 
 // isStoringFailure reports whether the delivery has failed within its lease, so that Postpone or Bury may be storing
-// the failure. They lock the row and end the lease first, and call [rowClaim.transitioned] only afterward. A renewal in
-// between skips the row, although no other subscriber has claimed it.
+// the failure. They lock the row and end the lease first, and call [rowClaim.noteFailureStored] only afterward. A
+// renewal in between skips the row, although no other subscriber has claimed it.
 func (c *rowClaim) isStoringFailure() bool {
 	outcome, _ := c.state.Outcome()
 	return outcome == delivery.Failed && !c.mayHaveExpired()
 }
 
-// withoutObsolete returns err, an error of the queue, without the lost leases whose messages need no lease anymore; see
-// [rowClaim.isObsolete]. It returns nil if no lost lease remains.
+// ignoreObsoleteLeases returns err, an error of the queue, without the lost leases whose messages need no lease
+// anymore; see [rowClaim.lookUpObsolete]. It returns nil if no lost lease remains.
 //
 // Like the queue's writes, its queries continue during a graceful shutdown, until the forwarder's shutdown deadline
 // cancels opts.Abort.
-func (s *trackedQueue) withoutObsolete(ctx context.Context, err error) error {
+func (s *trackedQueue) ignoreObsoleteLeases(ctx context.Context, err error) error {
 	if !errors.Is(err, outboxstore.ErrLeaseLost) {
 		return err
 	}
 
 	ctx, opts := storage.TakeOptions(ctx)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(ctx)), settleTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(ctx)), detachedTimeout)
 	defer cancel()
 
 	if opts.Abort != nil {
 		defer context.AfterFunc(opts.Abort, cancel)()
 	}
 
-	return filterLost(err, func(l outboxstore.Lease) bool {
+	return filterLostLeases(err, func(l outboxstore.Lease) bool {
 		c := s.claimFor(l)
-		return c == nil || !c.isObsolete(ctx)
+		return c == nil || !c.lookUpObsolete(ctx)
 	})
 }
 
-// isObsolete reports whether the message needs no lease anymore, because one of these happened
+// lookUpObsolete reports whether the message needs no lease anymore, because one of these happened
 // before the lease expired:
 //   - The message was canceled.
 //   - The message is a retry, and was processed. Any process may then delete its row before the ack;
-//     see [sqlOrdering.head].
+//     see [sqlOrdering.pruneAndFindHead].
 //
 // It queries the store only while the lease cannot have expired. After that, another subscriber may have claimed the
 // message, so the loss must be reported. A positive result is remembered, and still holds after the expiry.
-func (c *rowClaim) isObsolete(ctx context.Context) bool {
+func (c *rowClaim) lookUpObsolete(ctx context.Context) bool {
 	if !c.obsolete.Load() && !c.mayHaveExpired() {
 		// After an error, the lease is reported as lost.
 		found, _ := c.find(ctx)

@@ -32,11 +32,11 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 				_, err := store.AcceptOwn(ctx, Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("m1", nil)}})
 				require.NoError(t, err)
 
-				s := newSource(store.components(), store.queue.openQueue("billing"), nil)
+				s := newTrackedQueue(store.components(), store.queue.openQueue("billing"), nil)
 				claimed, err := s.Claim(ctx, outboxstore.ClaimRequest{Owner: "host", Limit: 1, Lease: lease})
 				require.NoError(t, err)
 				row := claimed[0]
-				_, state := (&deliverer{consumer: "billing", queue: "billing", source: s}).prepare(ctx, row.Envelope.Message.Copy(), row, rowformat.Origin{})
+				_, state := (&deliverer{consumer: "billing", queue: "billing", source: s}).registerDelivery(ctx, row.Envelope.Message.Copy(), row, rowformat.Origin{})
 
 				renew := func(lost bool) {
 					t.Helper()

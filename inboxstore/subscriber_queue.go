@@ -22,23 +22,23 @@ type trackedQueue struct {
 	store   *components
 	retries *retryListener // the subscription's retry queue; nil if the dialect has none
 
-	mu     sync.Mutex
-	claims map[outboxstore.Lease]*rowClaim // the deliveries that have begun and are not written back yet
-	until  time.Time                       // the earliest expiry of the leases that are not in claims yet
+	mu                  sync.Mutex
+	claims              map[outboxstore.Lease]*rowClaim // the deliveries that have begun and are not written back yet
+	untrackedLeaseUntil time.Time                       // the earliest expiry of the leases that are not in claims yet
 }
 
-// newSource wraps queue in a trackedQueue. retries can be nil.
-func newSource(store *components, queue outboxstore.Source, retries *retryListener) *trackedQueue {
+// newTrackedQueue wraps queue in a trackedQueue. retries can be nil.
+func newTrackedQueue(store *components, queue outboxstore.Source, retries *retryListener) *trackedQueue {
 	return &trackedQueue{Source: queue, store: store, retries: retries, claims: map[outboxstore.Lease]*rowClaim{}}
 }
 
-// hold adds c, the lease of a message that is about to be delivered, to s.claims. It also gives c its first expiry
+// track adds c, the lease of a message that is about to be delivered, to s.claims. It also gives c its first expiry
 // time, which renewals then advance.
-func (s *trackedQueue) hold(c *rowClaim) {
+func (s *trackedQueue) track(c *rowClaim) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.claims[c.lease] = c
-	c.until = s.until
+	c.leaseUntil = s.untrackedLeaseUntil
 }
 
 // claimFor returns the claim of a delivered message, or nil if the lease has not been delivered or is
@@ -74,28 +74,28 @@ func writeBack[T any](
 	lease func(T) outboxstore.Lease,
 	fn func([]T) (int, error),
 ) (int, error) {
-	var left []T
+	var toWrite []T
 	for _, entry := range list {
-		if c := s.claimFor(lease(entry)); c == nil || !c.isSettled() {
-			left = append(left, entry)
+		if c := s.claimFor(lease(entry)); c == nil || !c.hasNothingToWrite() {
+			toWrite = append(toWrite, entry)
 		}
 	}
 
-	n, err := fn(left)
+	n, err := fn(toWrite)
 	if err != nil && !errors.Is(err, outboxstore.ErrLeaseLost) {
 		return n, err
 	}
 
-	err = s.withoutObsolete(ctx, err)
+	err = s.ignoreObsoleteLeases(ctx, err)
 
-	ordered := false // some finished message has an ordering key
-	delayed := false // some finished message has an ordering key, and was a retry or had failed before
+	anyOrdered := false      // some finished message has an ordering key
+	anyOrderedRetry := false // some finished message has an ordering key, and was a retry or had failed before
 
 	s.mu.Lock()
 	for _, entry := range list {
 		if c := s.claims[lease(entry)]; c != nil {
-			ordered = ordered || c.ordered
-			delayed = delayed || (c.ordered && (c.inRetryQueue || c.failedBefore))
+			anyOrdered = anyOrdered || c.hasOrderingKey
+			anyOrderedRetry = anyOrderedRetry || (c.hasOrderingKey && (c.inRetryQueue || c.failedBefore))
 			delete(s.claims, c.lease)
 		}
 	}
@@ -106,14 +106,14 @@ func writeBack[T any](
 	// message, both queues are woken. Other ordered messages are ordinary traffic, so wakeBlocked first checks
 	// whether the retry queue has anything to unblock.
 	if s.retries != nil {
-		if delayed {
-			s.store.listeners.unblocked(s.retries.consumer)
-		} else if ordered {
+		if anyOrderedRetry {
+			s.store.listeners.wakeUnblocked(s.retries.consumer)
+		} else if anyOrdered {
 			s.retries.wakeBlocked(ctx, s.store)
 		}
 	}
 
-	return n + len(list) - len(left), err
+	return n + len(list) - len(toWrite), err
 }
 
 // Complete completes the acked messages that were not already completed by a handler's transaction.
@@ -180,7 +180,7 @@ func (s *trackedQueue) Renew(ctx context.Context, leases []outboxstore.Lease, le
 	// The renewal also skips a row that its own delivery has locked or finished meanwhile. A skipped lease is therefore
 	// lost only if it still needs renewal, no transaction has fenced its row during the call, and no failure is being
 	// stored.
-	err = filterLost(err, func(l outboxstore.Lease) bool {
+	err = filterLostLeases(err, func(l outboxstore.Lease) bool {
 		c := s.claimFor(l)
 		if c == nil {
 			return true
@@ -189,14 +189,14 @@ func (s *trackedQueue) Renew(ctx context.Context, leases []outboxstore.Lease, le
 		return renew && fences == fencesBefore[l] && !c.isStoringFailure()
 	})
 
-	err = s.withoutObsolete(ctx, err)
+	err = s.ignoreObsoleteLeases(ctx, err)
 	s.signalNotRenewed(err)
 	return n, err
 }
 
-// filterLost filters an *outboxstore.LeaseLostError down to the leases for which lost returns true, and
+// filterLostLeases filters an *outboxstore.LeaseLostError down to the leases for which lost returns true, and
 // returns nil if none remain. It returns any other error unchanged.
-func filterLost(err error, lost func(outboxstore.Lease) bool) error {
+func filterLostLeases(err error, lost func(outboxstore.Lease) bool) error {
 	var e *outboxstore.LeaseLostError
 	if !errors.As(err, &e) {
 		return err
@@ -219,15 +219,15 @@ func filterLost(err error, lost func(outboxstore.Lease) bool) error {
 
 // Claim leases due messages. In a database, it adds a suffix to the lease's owner that means "not started", so
 // Cancel and Reschedule can still end the lease. Recording the start removes the suffix. The first call also
-// initializes s.until.
+// initializes s.untrackedLeaseUntil.
 func (s *trackedQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	if queue, ok := s.store.queue.(*sqlQueue); ok {
-		request.Owner += queue.ownerSuffix
+		request.Owner += queue.notStartedSuffix
 	}
 
 	s.mu.Lock()
-	if s.until.IsZero() { // renewals advance it from here on
-		s.until = time.Now().Add(request.Lease)
+	if s.untrackedLeaseUntil.IsZero() { // renewals advance it from here on
+		s.untrackedLeaseUntil = time.Now().Add(request.Lease)
 	}
 	s.mu.Unlock()
 
@@ -251,7 +251,7 @@ func (s *trackedQueue) buryUndecodable(
 		if r.Allowed == 1 {
 			err := errors.ErrUnsupported
 			if retries != nil {
-				err = retries.transitions.buryRejected(ctx, r)
+				err = retries.transitions.buryUndecodable(ctx, r)
 			}
 			if err == nil {
 				continue
@@ -267,7 +267,7 @@ func (s *trackedQueue) buryUndecodable(
 	return left
 }
 
-// errPaused releases a claimed message without counting an attempt; see errEnding.
+// errPaused releases a claimed message without counting an attempt; see errSubscriptionClosing.
 var errPaused = fmt.Errorf("the consumer is paused: %w", context.Canceled)
 
 // pausesOf returns shared, the router's cache of pauses, or a new cache if shared is nil.
@@ -278,8 +278,8 @@ func pausesOf(store *components, shared *pauses.Cache) *pauses.Cache {
 	return pauses.NewCache(store.public)
 }
 
-// pausable is a queue from which nothing is claimed while its consumer is paused.
-type pausable struct {
+// pausableQueue is a queue from which nothing is claimed while its consumer is paused.
+type pausableQueue struct {
 	outboxstore.Source
 	store    *components
 	consumer string
@@ -288,11 +288,11 @@ type pausable struct {
 
 // Subscribed tells the forwarder to cancel a delivery's context when [deliverer.deliver] returns, and to leave
 // setting the message's context to that function.
-func (pausable) Subscribed() {}
+func (pausableQueue) Subscribed() {}
 
 // Claim leases due messages. During a pause, it waits for the resume and returns no messages,
 // because the caller measures their leases from the start of the call.
-func (q pausable) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+func (q pausableQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	// Verify would query in a transaction that ctx carries, which Detach removes.
 	paused, err := q.pauses.Verify(uow.Detach(ctx), q.consumer)
 	if err != nil {

@@ -21,88 +21,88 @@ import (
 //     handler's transaction locks the row with its fence, which needs no further statement. Leased
 //     mode calls [rowClaim.Start].
 
-// startRetry is the delay before a start is recorded again while the database is unavailable.
-const startRetry = time.Second
+// startRetryDelay is the delay before a start is recorded again while the database is unavailable.
+const startRetryDelay = time.Second
 
-// firstStarts limits the concurrent starts until a delivery has been acked or nacked. The first ack usually shows
+// maxInitialStarts limits the concurrent starts until a delivery has been acked or nacked. The first ack usually shows
 // that the handler's middlewares record the start, so that the statement is unnecessary. Without the limit, all
 // workers would run the statement together, and that first handler would wait behind them for a connection.
-const firstStarts = 4
+const maxInitialStarts = 4
 
-// errWithdrawn ends a delivery whose lease was lost before the start. It wraps context.Canceled, so that the forwarder
-// counts no failed attempt.
-var errWithdrawn = fmt.Errorf("the message was canceled, rescheduled or claimed again: %w", context.Canceled)
+// errLostBeforeStart ends a delivery whose lease was lost before the start. It wraps context.Canceled, so that the
+// forwarder counts no failed attempt.
+var errLostBeforeStart = fmt.Errorf("the message was canceled, rescheduled or claimed again: %w", context.Canceled)
 
-// start records the start of a delivery in its row, unless the handler's middlewares do that. It returns errWithdrawn
-// if the lease has ended, and errEnding if ctx is canceled or the subscription ends.
-func (d *deliverer) start(ctx context.Context, held *rowClaim) error {
-	if d.middlewaresRecordStart(held) {
+// recordStart records the start of a delivery in its row, unless the handler's middlewares do that. It returns
+// errLostBeforeStart if the lease has ended, and errSubscriptionClosing if ctx is canceled or the subscription ends.
+func (d *deliverer) recordStart(ctx context.Context, claim *rowClaim) error {
+	if d.middlewaresRecordStart(claim) {
 		return nil
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stopWatchingEnd := context.AfterFunc(d.ending, cancel)
+	stopWatchingEnd := context.AfterFunc(d.subscriptionCtx, cancel)
 	defer stopWatchingEnd()
 
-	// Until the first ack or nack, only firstStarts deliveries pass this point at a time.
+	// Until the first ack or nack, only maxInitialStarts deliveries pass this point at a time.
 	select {
-	case d.starting <- struct{}{}:
-		defer func() { <-d.starting }()
-	case <-d.answered:
+	case d.startSlots <- struct{}{}:
+		defer func() { <-d.startSlots }()
+	case <-d.firstAckOrNack:
 	case <-ctx.Done():
-		return errEnding
+		return errSubscriptionClosing
 	}
 
 	// A delivery that has ended during the wait may have shown that the statement is unnecessary.
-	if d.middlewaresRecordStart(held) {
+	if d.middlewaresRecordStart(claim) {
 		return nil
 	}
 
-	current, err := held.store.queue.start(ctx, held)
+	current, err := claim.store.queue.startDelivery(ctx, claim)
 	if ctx.Err() != nil {
-		return errEnding
+		return errSubscriptionClosing
 	}
 	if err != nil {
 		return outboxstore.Rejected(err)
 	}
 	if !current {
 		// The row no longer belongs to this delivery, so the subscriber must write nothing for it.
-		held.settle(true)
-		return errWithdrawn
+		claim.settle(true)
+		return errLostBeforeStart
 	}
 
 	return nil
 }
 
-// middlewaresRecordStart reports whether the subscriber can leave the start of held to the handler's middlewares. A
+// middlewaresRecordStart reports whether the subscriber can leave the start of claim to the handler's middlewares. A
 // crash rolls back their record, so the subscriber itself records the start of a message that may have caused a crash.
 // The next expired lease then shows whether that message was running.
-func (d *deliverer) middlewaresRecordStart(held *rowClaim) bool {
-	return d.middlewaresFence.Load() && !held.mayHaveCrashed
+func (d *deliverer) middlewaresRecordStart(claim *rowClaim) bool {
+	return d.handlerFences.Load() && !claim.mayHaveCrashed
 }
 
-// noteFence sets d.middlewaresFence if an acked delivery has shown that the subscription's handler has the inbox
+// noteIfHandlerFences sets d.handlerFences if an acked delivery has shown that the subscription's handler has the inbox
 // middlewares, on the subscriber's store. The evidence is that a fence has stored the outcome. The fence is the first
 // statement of the handler's transaction, which checks the lease and locks the row. Once the flag is set, later
 // deliveries skip the statement that records their start.
 //
 // The flag is never set for the retry queue, whose rows are not fenced, or for a Memory, where recording a start costs
 // no statement.
-func (d *deliverer) noteFence(held *rowClaim, state *delivery.Delivery) {
-	_, inDatabase := held.store.queue.(*sqlQueue)
-	fences, _ := held.renewalState()
+func (d *deliverer) noteIfHandlerFences(claim *rowClaim, state *delivery.Delivery) {
+	_, inDatabase := claim.store.queue.(*sqlQueue)
+	fences, _ := claim.renewalState()
 
-	settledByFence := inDatabase && fences > 0 && held.isSettled()
-	if settledByFence && !held.inRetryQueue && state.HasInbox {
-		d.middlewaresFence.Store(true)
+	settledByFence := inDatabase && fences > 0 && claim.hasNothingToWrite()
+	if settledByFence && !claim.inRetryQueue && state.HasInbox {
+		d.handlerFences.Store(true)
 	}
 }
 
 // Start implements [delivery.Starter]. It records the start of a handler in leased mode, which has no
 // transaction for a fence. The handler may run only if the outcome is [inbox.Fresh].
 func (c *rowClaim) Start(ctx context.Context) (inbox.Outcome, error) {
-	current, err := c.store.queue.start(ctx, c)
+	current, err := c.store.queue.startDelivery(ctx, c)
 	if err != nil {
 		return inbox.InFlight, err
 	}

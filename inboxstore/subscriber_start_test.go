@@ -25,21 +25,23 @@ func (s *blockedStarts) start(context.Context, *rowClaim) (bool, error) {
 
 func TestStartsAreLimitedUntilTheFirstAnswer(t *testing.T) {
 	const workers = 100
-	for fenced, want := range map[bool]int32{true: firstStarts, false: workers} {
+	for fenced, want := range map[bool]int32{true: maxInitialStarts, false: workers} {
 		synctest.Test(t, func(t *testing.T) {
 			store := &blockedStarts{release: make(chan struct{})}
 			defer close(store.release)
 
-			d := &deliverer{ending: context.Background(), starting: make(chan struct{}, firstStarts), answered: make(chan struct{})}
+			d := &deliverer{subscriptionCtx: context.Background(), startSlots: make(chan struct{}, maxInitialStarts), firstAckOrNack: make(chan struct{})}
 			for range workers {
-				go func() { assert.NoError(t, d.start(context.Background(), &rowClaim{store: &components{queue: store}})) }()
+				go func() {
+					assert.NoError(t, d.recordStart(context.Background(), &rowClaim{store: &components{queue: store}}))
+				}()
 			}
 
 			synctest.Wait()
-			require.EqualValues(t, firstStarts, store.calls.Load())
+			require.EqualValues(t, maxInitialStarts, store.calls.Load())
 
-			d.middlewaresFence.Store(fenced)
-			close(d.answered)
+			d.handlerFences.Store(fenced)
+			close(d.firstAckOrNack)
 			synctest.Wait()
 			require.Equal(t, want, store.calls.Load())
 		})

@@ -24,7 +24,7 @@ func TestA15_TakeoverCancelsHandlerInMemory(t *testing.T) {
 		_, err := store.AcceptOwn(ctx, Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("a", nil)}})
 		require.NoError(t, err)
 
-		s := newSource(store.components(), store.queue.openQueue("billing"), nil)
+		s := newTrackedQueue(store.components(), store.queue.openQueue("billing"), nil)
 		take := func() outboxstore.Claimed {
 			rows, err := s.Claim(ctx, outboxstore.ClaimRequest{Owner: "test", Limit: 1, PerKey: 1, Lease: time.Minute})
 			require.NoError(t, err)
@@ -33,7 +33,7 @@ func TestA15_TakeoverCancelsHandlerInMemory(t *testing.T) {
 
 		row := take()
 		msg := row.Envelope.Message.Copy()
-		(&deliverer{consumer: "billing", queue: "billing", source: s}).prepare(ctx, msg, row, rowformat.Origin{})
+		(&deliverer{consumer: "billing", queue: "billing", source: s}).registerDelivery(ctx, msg, row, rowformat.Origin{})
 
 		_, err = middleware.Leased(work, store, middleware.LeasedConfig{})(func(msg *message.Message) ([]*message.Message, error) {
 			time.Sleep(2 * time.Minute)

@@ -22,14 +22,14 @@ type retryListener struct {
 	consumer, topic string
 	queue           retryQueue
 	logger          watermill.LoggerAdapter
-	drained         atomic.Bool // the retry queue had no row with an ordering key, and this process has not added to it since
-	warned          sync.Once   // limits the warning of warnOfTopic
+	noKeyedRetries  atomic.Bool // the retry queue had no row with an ordering key, and this process has not added to it since
+	topicWarning    sync.Once   // limits the warning of warnIfTopicUnsubscribed
 }
 
 // listeners holds a store's subscriptions in this process, so that they can be woken. Other
 // processes rely on notifications and polling; see [watchedQueue].
 type listeners struct {
-	accepted func(consumer string) waker // returns the queue of accepted messages
+	acceptedQueue func(consumer string) waker // returns the queue of accepted messages
 
 	mu     sync.Mutex
 	all    []*retryListener
@@ -48,8 +48,8 @@ func (ls *listeners) alarmsOf(consumer string) queueAlarms {
 	alarms, found := ls.alarms[consumer]
 	if !found {
 		alarms = queueAlarms{
-			accepted: &alarm{wake: func() { wakeAtMarks(ls.accepted(consumer)) }},
-			retries:  &alarm{wake: func() { ls.wakeRetries(consumer, wakeAtMarks) }},
+			accepted: &alarm{wake: func() { wakeAtClaimMarks(ls.acceptedQueue(consumer)) }},
+			retries:  &alarm{wake: func() { ls.wakeRetries(consumer, wakeAtClaimMarks) }},
 		}
 
 		if ls.alarms == nil {
@@ -84,8 +84,8 @@ func (ls *listeners) add(l *retryListener) (remove func()) {
 	}
 }
 
-// of returns the consumer's listeners in a new slice. The caller must not hold ls.mu.
-func (ls *listeners) of(consumer string) []*retryListener {
+// forConsumer returns the consumer's listeners in a new slice. The caller must not hold ls.mu.
+func (ls *listeners) forConsumer(consumer string) []*retryListener {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(ls.all), func(l *retryListener) bool { return l.consumer != consumer })
@@ -94,25 +94,25 @@ func (ls *listeners) of(consumer string) []*retryListener {
 // wake makes this process's subscriptions to a consumer check for due messages now, instead
 // of at their next poll.
 func (ls *listeners) wake(consumer string) {
-	ls.accepted(consumer).WakeUp()
+	ls.acceptedQueue(consumer).WakeUp()
 	ls.wakeRetries(consumer, waker.WakeUp)
 }
 
-// unblocked is like wake, after a message has stopped blocking its ordering key. That happens often, so it causes the
-// cheaper claim of [wakeAtMarks].
-func (ls *listeners) unblocked(consumer string) {
-	wakeAtMarks(ls.accepted(consumer))
-	ls.wakeRetries(consumer, wakeAtMarks)
+// wakeUnblocked is like wake, after a message has stopped blocking its ordering key. That happens often, so it causes
+// the cheaper claim of [wakeAtClaimMarks].
+func (ls *listeners) wakeUnblocked(consumer string) {
+	wakeAtClaimMarks(ls.acceptedQueue(consumer))
+	ls.wakeRetries(consumer, wakeAtClaimMarks)
 }
 
 // A waker is a queue whose WakeUp causes a claim that searches all rows.
 type waker interface{ WakeUp() }
 
-// wakeAtMarks causes a claim that continues at the queue's marks, the positions where its earlier claims stopped. A
+// wakeAtClaimMarks causes a claim that continues at the queue's marks, the positions where its earlier claims stopped. A
 // mark never moves past a delayed or blocked row, so that claim still finds the row. Frequent events use
-// wakeAtMarks instead of WakeUp, because a search of all rows is slow while a long-running transaction retains old
+// wakeAtClaimMarks instead of WakeUp, because a search of all rows is slow while a long-running transaction retains old
 // index entries.
-func wakeAtMarks(queue waker) {
+func wakeAtClaimMarks(queue waker) {
 	wake := storeapi.OutboxOf(queue).Wake
 	if wake == nil { // a queue in memory has no marks
 		queue.WakeUp()
@@ -126,11 +126,11 @@ func wakeAtMarks(queue waker) {
 	}
 }
 
-// wakeRetries calls wake for each subscription to the consumer's retry queue. It also clears their drained flags,
+// wakeRetries calls wake for each subscription to the consumer's retry queue. It also clears their noKeyedRetries flags,
 // because the queue may have new rows.
 func (ls *listeners) wakeRetries(consumer string, wake func(waker)) {
-	for _, l := range ls.of(consumer) {
-		l.drained.Store(false)
+	for _, l := range ls.forConsumer(consumer) {
+		l.noKeyedRetries.Store(false)
 		wake(l.queue)
 	}
 }
@@ -142,34 +142,34 @@ func (ls *listeners) wakeRetries(consumer string, wake func(waker)) {
 func (l *retryListener) wakeBlocked(ctx context.Context, store *components) {
 	// The flag is set before the query, so that a row that is added meanwhile clears it again. It stays set only if
 	// the query finds no row with an ordering key.
-	if l.drained.Swap(true) {
+	if l.noKeyedRetries.Swap(true) {
 		return
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 
-	found, due, err := keyedRetries(ctx, store, l.consumer)
+	found, due, err := findKeyedRetries(ctx, store, l.consumer)
 	mayBeDue := err != nil || due // after a failed query, waking is the safe choice
 	if mayBeDue {
-		store.listeners.wakeRetries(l.consumer, wakeAtMarks)
+		store.listeners.wakeRetries(l.consumer, wakeAtClaimMarks)
 		return
 	}
 
 	if found {
-		l.drained.Store(false)
+		l.noKeyedRetries.Store(false)
 	}
 }
 
-// keyedRetries reports whether a consumer's retry queue may have rows with an ordering key, and
+// findKeyedRetries reports whether a consumer's retry queue may have rows with an ordering key, and
 // whether one of them may be due.
-func keyedRetries(ctx context.Context, store *components, consumer string) (found, due bool, err error) {
+func findKeyedRetries(ctx context.Context, store *components, consumer string) (found, due bool, err error) {
 	queue := rowformat.RetryQueue(consumer)
 	s, ok := store.queue.(*sqlQueue)
 
 	// A Memory, or a dialect without the statement first_keyed, can only count the queue's rows. Any row may then have
 	// an ordering key and be due.
-	if !ok || !s.sql.firstKeyed {
+	if !ok || !s.sql.hasFirstKeyed {
 		stats, err := store.queue.stats(ctx, queue)
 		found = stats.Pending+stats.Leased > 0
 		return found, found, err
@@ -179,51 +179,51 @@ func keyedRetries(ctx context.Context, store *components, consumer string) (foun
 	return found, due, err
 }
 
-// scheduled is called after Postpone has committed a delayed retry. It makes an alarm wake this
+// afterPostpone is called after Postpone has committed a delayed retry. It makes an alarm wake this
 // process's subscribers when the retry is due.
 //
-// If a subscriber has delivered the message, held is its lease, which is told that the outcome is stored. Otherwise
-// scheduled warns if no subscription would receive the retry.
-func (ls *listeners) scheduled(held *rowClaim, r *record, wait time.Duration) {
-	if held != nil {
-		held.transitioned()
+// If a subscriber has delivered the message, claim is its lease, which is told that the outcome is stored. Otherwise
+// afterPostpone warns if no subscription would receive the retry.
+func (ls *listeners) afterPostpone(claim *rowClaim, r *record, wait time.Duration) {
+	if claim != nil {
+		claim.noteFailureStored()
 	} else {
-		ls.warnOfTopic(r)
+		ls.warnIfTopicUnsubscribed(r)
 	}
 
-	if alarms := ls.alarmsOf(r.key.Consumer); held != nil && !held.inRetryQueue {
+	if alarms := ls.alarmsOf(r.key.Consumer); claim != nil && !claim.inRetryQueue {
 		alarms.accepted.add(wait)
 	} else {
 		alarms.retries.add(wait)
 	}
 }
 
-// buried is called after a message was marked as dead. If the message has an ordering key, it wakes
+// afterBury is called after a message was marked as dead. If the message has an ordering key, it wakes
 // the subscribers so that they deliver the next message with that key.
 //
-// Like scheduled, it also tells the lease that the outcome is stored, or warns if no subscription would receive a
+// Like afterPostpone, it also tells the lease that the outcome is stored, or warns if no subscription would receive a
 // replay.
-func (ls *listeners) buried(held *rowClaim, r *record) {
-	if held != nil {
-		held.transitioned()
+func (ls *listeners) afterBury(claim *rowClaim, r *record) {
+	if claim != nil {
+		claim.noteFailureStored()
 	} else if r.origin.Broker {
-		ls.warnOfTopic(r)
+		ls.warnIfTopicUnsubscribed(r)
 	}
 	if r.orderingKey != "" {
-		ls.unblocked(r.key.Consumer)
+		ls.wakeUnblocked(r.key.Consumer)
 	}
 }
 
-// warnOfTopic logs a warning, once, if this process cannot deliver the failed message r again: it
+// warnIfTopicUnsubscribed logs a warning, once, if this process cannot deliver the failed message r again: it
 // has inbox subscriptions for the message's consumer, but none for the message's topic.
-func (ls *listeners) warnOfTopic(r *record) {
-	all := ls.of(r.key.Consumer)
+func (ls *listeners) warnIfTopicUnsubscribed(r *record) {
+	all := ls.forConsumer(r.key.Consumer)
 	if len(all) == 0 || slices.ContainsFunc(all, func(l *retryListener) bool { return matchesTopic(l.topic, r.topic) }) {
 		return
 	}
 
 	// Any of the subscriptions could log the warning. Always choosing the first keeps the others from repeating it.
-	all[0].warned.Do(func() {
+	all[0].topicWarning.Do(func() {
 		logRetryTopicNotSubscribed.Log(all[0].logger,
 			watermill.LogFields{"consumer": r.key.Consumer, "topic": r.topic, "subscribed_topic": all[0].topic})
 	})

@@ -14,16 +14,16 @@ import (
 // watchdog reports a subscription's messages that run longer than HandleTimeout. Their rows cannot show
 // that: a retry keeps renewing its lease, and a handler's transaction hides its changes.
 type watchdog struct {
-	timeout time.Duration
-	logger  watermill.LoggerAdapter
-	table   *activity.Overruns // shows the overdue runs to other processes; nil for a Memory
-	runs    sync.WaitGroup     // counts the timers and their reports, for which a subscription waits when it ends
+	timeout  time.Duration
+	logger   watermill.LoggerAdapter
+	overruns *activity.Overruns // shows the overdue runs to other processes; nil for a Memory
+	timers   sync.WaitGroup     // counts the timers and their reports, for which a subscription waits when it ends
 }
 
 func newWatchdog(store *components, cfg SubscriberConfig) *watchdog {
 	w := &watchdog{timeout: cfg.HandleTimeout, logger: cfg.Logger}
 	if queue, ok := store.queue.(*sqlQueue); ok {
-		w.table = activity.NewOverruns(queue.db.Work())
+		w.overruns = activity.NewOverruns(queue.db.Work())
 	}
 	return w
 }
@@ -32,7 +32,7 @@ func newWatchdog(store *components, cfg SubscriberConfig) *watchdog {
 // messages behind a hung handler are not reported.
 type watchedRun struct {
 	*watchdog
-	held *rowClaim
+	claim *rowClaim
 
 	mu        sync.Mutex
 	timer     *time.Timer // calls report after the timeout; nil until start
@@ -45,7 +45,7 @@ func (r *watchedRun) start() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.ended {
-		r.runs.Add(1)
+		r.timers.Add(1)
 		r.timer = time.AfterFunc(r.timeout, r.report)
 	}
 }
@@ -68,14 +68,14 @@ func (r *watchedRun) end() (started bool) {
 		return true
 	}
 
-	// If Stop succeeds, report never runs, so its call of runs.Done is made here. Otherwise report has begun but has
+	// If Stop succeeds, report never runs, so its call of timers.Done is made here. Otherwise report has begun but has
 	// not set endReport yet. It will see r.ended and store nothing.
 	if timer.Stop() {
-		defer r.runs.Done()
+		defer r.timers.Done()
 
 		// The timer that cancels the message's context has started earlier than this one. A handler that it has
 		// stopped can therefore end just before this timer fires, and is still logged.
-		if r.held.stored.TimedOut() {
+		if r.claim.stored.TimedOut() {
 			r.log()
 		}
 	}
@@ -86,7 +86,7 @@ func (r *watchedRun) end() (started bool) {
 // report runs when the timer fires. It logs the message, and stores a row that shows the overdue run to other
 // processes. It blocks and renews that row until [watchedRun.end] calls endReport, and then deletes the row.
 func (r *watchedRun) report() {
-	defer r.runs.Done()
+	defer r.timers.Done()
 	r.log()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -96,10 +96,10 @@ func (r *watchedRun) report() {
 	r.endReport = cancel
 	r.mu.Unlock()
 
-	if !ended && r.table != nil {
-		r.table.Report(ctx, activity.Overrun{
-			Consumer: r.held.key.Consumer,
-			Seq:      r.held.lease.Seq,
+	if !ended && r.overruns != nil {
+		r.overruns.Report(ctx, activity.Overrun{
+			Consumer: r.claim.key.Consumer,
+			Seq:      r.claim.lease.Seq,
 			Running:  r.timeout,
 		}, r.logger)
 	}
@@ -109,8 +109,8 @@ func (r *watchedRun) report() {
 func (r *watchedRun) log() {
 	logHandleTimeoutExceeded.Log(r.logger, fmt.Errorf("the delivery did not finish within %s", r.timeout),
 		watermill.LogFields{
-			"consumer":     r.held.key.Consumer,
-			"message_uuid": r.held.key.MessageID,
-			"seq":          r.held.lease.Seq,
+			"consumer":     r.claim.key.Consumer,
+			"message_uuid": r.claim.key.MessageID,
+			"seq":          r.claim.lease.Seq,
 		})
 }

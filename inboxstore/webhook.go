@@ -71,8 +71,8 @@ type WebhookConfig struct {
 	Logger watermill.LoggerAdapter
 }
 
-// prepare sets the defaults, and returns all configuration problems joined in one error.
-func (c *WebhookConfig) prepare() error {
+// setDefaultsAndValidate sets the defaults, and returns all configuration problems joined in one error.
+func (c *WebhookConfig) setDefaultsAndValidate() error {
 	if c.MaxBody == 0 {
 		c.MaxBody = DefaultMaxBody
 	}
@@ -87,27 +87,27 @@ func (c *WebhookConfig) prepare() error {
 	c.Logger = logline.Summarizing(c.Logger)
 	var errs []error
 
-	fault := func(format string, args ...any) {
+	addError := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("inboxstore: WebhookConfig."+format, args...))
 	}
 	if len(c.Consumers) == 0 {
-		fault("Consumers is empty; list the consumers that should receive the events")
+		addError("Consumers is empty; list the consumers that should receive the events")
 	}
 
 	for _, consumer := range c.Consumers {
 		if err := checkConsumers([]Envelope{{Consumer: consumer}}); err != nil {
-			fault("Consumers: %w", err)
+			addError("Consumers: %w", err)
 		}
 	}
 
 	if (c.IDHeader == "") == (c.ID == nil) {
-		fault("IDHeader and ID: set exactly one of them")
+		addError("IDHeader and ID: set exactly one of them")
 	}
 	if c.MaxBody < 1 || c.MaxBody > largestPayload {
-		fault("MaxBody is %d; use 1 to 268435456 bytes", c.MaxBody)
+		addError("MaxBody is %d; use 1 to 268435456 bytes", c.MaxBody)
 	}
 	if c.RetryAfter < time.Second {
-		fault("RetryAfter is %s; use at least 1s", c.RetryAfter)
+		addError("RetryAfter is %s; use at least 1s", c.RetryAfter)
 	}
 
 	return errors.Join(errs...)
@@ -120,7 +120,7 @@ func (c *WebhookConfig) prepare() error {
 // The response is 200 if the event was accepted, now or earlier, and 503 if it could not be
 // committed. For the other statuses, see docs/durable-inbox.md#webhooks.
 func Webhook(store Acceptor, cfg WebhookConfig) (http.Handler, error) {
-	if err := errors.Join(cfg.prepare(), checkStore(store, "webhook")); err != nil {
+	if err := errors.Join(cfg.setDefaultsAndValidate(), checkStore(store, "webhook")); err != nil {
 		return nil, err
 	}
 	return &webhook{store: store, cfg: cfg}, nil
@@ -146,11 +146,11 @@ func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case errors.As(err, &tooLong):
 		respond(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("the body has more than %d bytes", h.cfg.MaxBody))
 		return
-	case errors.Is(err, errEncoding), errors.Is(err, errTooManyEncodings):
+	case errors.Is(err, errUnsupportedEncoding), errors.Is(err, errTooManyEncodings):
 		w.Header().Set("Accept-Encoding", "gzip, deflate")
 		respond(w, http.StatusUnsupportedMediaType, err.Error())
 		return
-	case errors.Is(err, errConsumed):
+	case errors.Is(err, errBodyConsumed):
 		logWebhookBodyConsumed.Log(h.cfg.Logger, err, nil)
 		respond(w, http.StatusInternalServerError, err.Error())
 		return
@@ -279,8 +279,8 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 		// idempotency key is an ordinary duplicate, whose body may differ.
 		if result.Conflict && result.Envelope.Message.UUID == envelopes[i].Message.UUID {
 			if h.cfg.RefuseChanged {
-				logWebhookChangedBodyRejected.Log(h.cfg.Logger, errChanged, fields)
-				respond(w, http.StatusConflict, errChanged.Error())
+				logWebhookChangedBodyRejected.Log(h.cfg.Logger, errBodyChanged, fields)
+				respond(w, http.StatusConflict, errBodyChanged.Error())
 				return
 			}
 			logWebhookChangedBodyIgnored.Log(h.cfg.Logger, fields)
@@ -290,7 +290,7 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 	respond(w, http.StatusOK, outcome.String())
 }
 
-var errChanged = errors.New("another event with this ID and a different body was already accepted")
+var errBodyChanged = errors.New("another event with this ID and a different body was already accepted")
 
 // respond writes a plain-text response, and ignores write errors.
 func respond(w http.ResponseWriter, status int, text string) {

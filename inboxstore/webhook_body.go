@@ -25,20 +25,20 @@ import (
 const maxEncodings = 3
 
 var (
-	errEncoding         = errors.New("unsupported Content-Encoding; send the event uncompressed, or use gzip or deflate")
-	errTooManyEncodings = fmt.Errorf("too many encodings in Content-Encoding; use at most %d", maxEncodings)
+	errUnsupportedEncoding = errors.New("unsupported Content-Encoding; send the event uncompressed, or use gzip or deflate")
+	errTooManyEncodings    = fmt.Errorf("too many encodings in Content-Encoding; use at most %d", maxEncodings)
 )
 
 // readBody returns the decompressed body. It replaces r.Body with a rewindable copy of the bytes
-// that were sent, so that the configured callbacks can read them. If either form exceeds bound
+// that were sent, so that the configured callbacks can read them. If either form exceeds limit
 // bytes, the error is an *http.MaxBytesError.
-func readBody(w http.ResponseWriter, r *http.Request, bound int64) ([]byte, error) {
+func readBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
 	encodings, err := contentEncodings(r.Header)
 	if err != nil {
 		return nil, err
 	}
 
-	sent, err := readSent(w, r, bound)
+	sent, err := readRawBody(w, r, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func readBody(w http.ResponseWriter, r *http.Request, bound int64) ([]byte, erro
 	r.Body = &rewindableBody{sent: sent}
 	body := sent
 	for _, encoding := range slices.Backward(encodings) {
-		body, err = decompress(body, encoding, bound)
+		body, err = decompress(body, encoding, limit)
 		if err != nil {
 			return nil, err
 		}
@@ -73,9 +73,9 @@ func contentEncodings(header http.Header) (encodings []string, err error) {
 	return encodings, nil
 }
 
-// decompress reverses one content encoding. If the result exceeds bound bytes, the error is an
+// decompress reverses one content encoding. If the result exceeds limit bytes, the error is an
 // *http.MaxBytesError.
-func decompress(body []byte, encoding string, bound int64) ([]byte, error) {
+func decompress(body []byte, encoding string, limit int64) ([]byte, error) {
 	var decoded io.Reader
 	var err error
 
@@ -94,19 +94,19 @@ func decompress(body []byte, encoding string, bound int64) ([]byte, error) {
 			err = nil
 		}
 	default:
-		return nil, errEncoding
+		return nil, errUnsupportedEncoding
 	}
 	if err != nil {
 		return nil, fmt.Errorf("decode %s: %w", encoding, err)
 	}
 
-	// Reading one byte more than bound reveals an oversized body without decompressing all of it.
-	text, err := io.ReadAll(io.LimitReader(decoded, bound+1))
+	// Reading one byte more than limit reveals an oversized body without decompressing all of it.
+	text, err := io.ReadAll(io.LimitReader(decoded, limit+1))
 	if err != nil {
 		return nil, fmt.Errorf("decode %s: %w", encoding, err)
 	}
-	if int64(len(text)) > bound {
-		return nil, &http.MaxBytesError{Limit: bound}
+	if int64(len(text)) > limit {
+		return nil, &http.MaxBytesError{Limit: limit}
 	}
 
 	return text, nil
@@ -134,18 +134,18 @@ func (b *rewindableBody) Close() error {
 	return nil
 }
 
-// errConsumed reports that other code has read the request body before the webhook.
-var errConsumed = errors.New("the request body was read before it reached the webhook")
+// errBodyConsumed reports that other code has read the request body before the webhook.
+var errBodyConsumed = errors.New("the request body was read before it reached the webhook")
 
-// readSent reads r.Body. It returns errConsumed if part of the body is missing, because a 2xx
+// readRawBody reads r.Body. It returns errBodyConsumed if part of the body is missing, because a 2xx
 // response would tell the sender never to send that part again.
-func readSent(w http.ResponseWriter, r *http.Request, limit int64) (sent []byte, err error) {
+func readRawBody(w http.ResponseWriter, r *http.Request, limit int64) (sent []byte, err error) {
 	if r.Body != nil {
 		sent, err = io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	}
 
 	if errors.Is(err, http.ErrBodyReadAfterClose) {
-		return nil, fmt.Errorf("%w: it is closed", errConsumed)
+		return nil, fmt.Errorf("%w: it is closed", errBodyConsumed)
 	}
 	if err != nil {
 		return nil, err
@@ -154,7 +154,7 @@ func readSent(w http.ResponseWriter, r *http.Request, limit int64) (sent []byte,
 	return sent, checkComplete(r, sent)
 }
 
-// checkComplete returns errConsumed if sent is only the remainder of the request's body.
+// checkComplete returns errBodyConsumed if sent is only the remainder of the request's body.
 func checkComplete(r *http.Request, sent []byte) error {
 	length := bodyLength(r)
 	content := bytes.TrimSpace(sent)
@@ -163,17 +163,17 @@ func checkComplete(r *http.Request, sent []byte) error {
 		// A short body usually means that its beginning was read. But a middleware can also replace the body with a
 		// shorter one and leave ContentLength unchanged, so a whole JSON object or array is accepted.
 		if int64(len(sent)) < length && !isJSONDocument(content) {
-			return fmt.Errorf("%w: %d of %d bytes are left", errConsumed, len(sent), length)
+			return fmt.Errorf("%w: %d of %d bytes are left", errBodyConsumed, len(sent), length)
 		}
 
 	// In the remaining cases, the length is unknown. Whitespace counts as nothing, because a JSON decoder that has read
 	// the body can leave the final newline.
 	case len(content) == 0:
-		return fmt.Errorf("%w: nothing is left, and an empty event needs Content-Length: 0", errConsumed)
+		return fmt.Errorf("%w: nothing is left, and an empty event needs Content-Length: 0", errBodyConsumed)
 	case r.MultipartForm != nil && !startsWithBoundary(r, content):
-		return fmt.Errorf("%w: it was parsed as a multipart form", errConsumed)
-	case isEndOfJSON(r, content):
-		return fmt.Errorf("%w: the rest is not a complete JSON document", errConsumed)
+		return fmt.Errorf("%w: it was parsed as a multipart form", errBodyConsumed)
+	case isJSONTail(r, content):
+		return fmt.Errorf("%w: the rest is not a complete JSON document", errBodyConsumed)
 	}
 
 	return nil
@@ -202,10 +202,10 @@ func declaresJSON(r *http.Request) bool {
 	return mediaType == "application/json" || strings.HasSuffix(mediaType, "+json")
 }
 
-// isEndOfJSON reports whether the request declares JSON, and content is an object or array that lacks its beginning.
+// isJSONTail reports whether the request declares JSON, and content is an object or array that lacks its beginning.
 // Other syntax errors are the sender's, and do not show that anything is missing. Compressed content cannot be judged.
 // content must not be empty.
-func isEndOfJSON(r *http.Request, content []byte) bool {
+func isJSONTail(r *http.Request, content []byte) bool {
 	encodings, _ := contentEncodings(r.Header) // readBody has already checked the error
 	last := content[len(content)-1]
 	if !declaresJSON(r) || len(encodings) > 0 || (last != '}' && last != ']') {
