@@ -335,7 +335,7 @@ func (s *sqlDedup) isUnprocessed(ctx context.Context, key inbox.Key) (bool, erro
 	var found bool
 
 	err := s.db.OwnPlain(ctx, func(ctx context.Context) (err error) {
-		found, err = s.db.Row(ctx, "exists", []any{key.Consumer, key.MessageID}, &state)
+		found, err = s.db.Row(ctx, stmtReadInboxState, []any{key.Consumer, key.MessageID}, &state)
 		return err
 	})
 	if err != nil {
@@ -448,10 +448,10 @@ func (s *sqlDedup) undoInsertIfStale(ctx context.Context, key inbox.Key, opts de
 		return false, nil
 	}
 
-	// The statement unstage deletes the inbox row. Borrowed disables table scans for it, and then restores the
+	// Borrowed disables table scans for the statement, and then restores the
 	// settings of the handler's transaction.
 	err = s.db.Borrowed(func(ctx context.Context) error {
-		_, err := s.db.Exec(ctx, "unstage", key.Consumer, key.MessageID)
+		_, err := s.db.Exec(ctx, stmtDeleteInboxRow, key.Consumer, key.MessageID)
 		return err
 	})(ctx)
 	return true, err
@@ -469,13 +469,13 @@ func (s *sqlDedup) lockUnhandled(ctx context.Context, r *record) error {
 		return err
 	}
 
-	// The statement unstage deletes the new inbox row. Its unique key stays locked until the transaction ends.
-	_, err = s.db.Exec(ctx, "unstage", r.key.Consumer, r.key.MessageID)
+	// The row's unique key stays locked until the transaction ends.
+	_, err = s.db.Exec(ctx, stmtDeleteInboxRow, r.key.Consumer, r.key.MessageID)
 	return err
 }
 
 // inboxState returns the state of a message's inbox row, or "" if there is no row.
 func (s *sqlDedup) inboxState(ctx context.Context, consumer, id string) (state string, err error) {
-	_, err = s.db.Row(ctx, "exists", []any{consumer, id}, &state)
+	_, err = s.db.Row(ctx, stmtReadInboxState, []any{consumer, id}, &state)
 	return state, err
 }

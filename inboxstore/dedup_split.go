@@ -54,7 +54,7 @@ func (s *sqlDedup) copySplitMarker(ctx context.Context, former, consumer string)
 func (p sqlParts) IsSplitting(ctx context.Context, consumer string) (bool, error) {
 	var state string
 	args := []any{rowformat.DeadHookConsumer(consumer), rowformat.SplitMarker}
-	if err := peekRow(ctx, p.dedup.db, "exists", args, &state); err != nil {
+	if err := peekRow(ctx, p.dedup.db, stmtReadInboxState, args, &state); err != nil {
 		return false, wrap("check for split messages", err)
 	}
 	return state != "", nil

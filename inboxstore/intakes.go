@@ -53,7 +53,7 @@ func (s sqlIntakes) deleteInboxRow(ctx context.Context, in *rowformat.Intake) er
 	}
 
 	// The message may have failed in the intake before it was stored. Only the inbox row hides that failure count from
-	// lists, so the statement forget deletes the count too. The exception is a second delivery that awaits a retry in
+	// lists, so the count is deleted too. The exception is a second delivery that awaits a retry in
 	// the intake's retry queue, which still needs the count.
 	var retryState string
 	args := []any{rowformat.RetryQueue(in.Consumer), in.MessageID}
@@ -61,13 +61,12 @@ func (s sqlIntakes) deleteInboxRow(ctx context.Context, in *rowformat.Intake) er
 		return err
 	}
 	if retryState != storedPending {
-		if _, err := s.db.Exec(ctx, "forget", in.Consumer, in.MessageID); err != nil {
+		if _, err := s.db.Exec(ctx, stmtDeleteFailureCount, in.Consumer, in.MessageID); err != nil {
 			return err
 		}
 	}
 
-	// The statement unstage deletes the inbox row.
-	_, err := s.db.Exec(ctx, "unstage", in.Consumer, in.MessageID)
+	_, err := s.db.Exec(ctx, stmtDeleteInboxRow, in.Consumer, in.MessageID)
 	return err
 }
 

@@ -259,11 +259,11 @@ func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeR
 
 // cancelPending cancels a message that was pending, scheduled or retrying when c was read.
 func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *messageRows) error {
-	// The statement forget deletes the failure count. It comes first, because Postpone and Bury also lock the count
+	// The failure count is deleted first, because Postpone and Bury also lock the count
 	// first, and the same order prevents deadlocks. It is skipped if there is no count, because deleting a missing
 	// row would lock a gap at Repeatable Read on MySQL and MariaDB.
 	if c.failure != nil {
-		if _, err := s.db.Exec(ctx, "forget", c.consumer, c.id); err != nil {
+		if _, err := s.db.Exec(ctx, stmtDeleteFailureCount, c.consumer, c.id); err != nil {
 			return err
 		}
 	}
@@ -356,7 +356,7 @@ func requireInTime(result inbox.ChangeResult, err error) error {
 // canceled, and deletes the message's other queued rows. The caller has locked the rows, and has inserted an inbox
 // row if c has none.
 func (s *sqlOperator) markCanceled(ctx context.Context, tx optional.Tx, c *messageRows, seq int64) error {
-	// from is the state in which the statement record expects the inbox row. A row that the caller has just inserted
+	// from is the state in which the update expects the inbox row. A row that the caller has just inserted
 	// is already processed, and gets only its time.
 	from := inboxProcessed
 	if c.inboxRow != nil {
@@ -364,7 +364,7 @@ func (s *sqlOperator) markCanceled(ctx context.Context, tx optional.Tx, c *messa
 	}
 
 	// The inbox row of a canceled message says that it is processed, so that redeliveries are skipped.
-	updated, err := tx.Exec(ctx, "record", c.consumer, c.id, from, c.inboxRowTime().UnixMicro())
+	updated, err := tx.Exec(ctx, stmtSetInboxProcessed, c.consumer, c.id, from, c.inboxRowTime().UnixMicro())
 	if err != nil {
 		return err
 	}
@@ -399,8 +399,7 @@ func (s *sqlOperator) deleteOtherQueuedRows(ctx context.Context, c *messageRows,
 			// Only a dead row can share the queue; see superseded in dialect/mysql/dead.sql.
 			_, err = queryConsumers(ctx, s.db, "discard_dead", seqList(other.Seq))
 		} else {
-			// The statement unpostpone deletes a message's row in the given queue.
-			_, err = s.db.Exec(ctx, "unpostpone", other.queue, c.id)
+			_, err = s.db.Exec(ctx, stmtDeleteStoredRow, other.queue, c.id)
 		}
 		if err != nil {
 			return err

@@ -303,7 +303,7 @@ func (r *eraser) eraseCopies(ctx context.Context) error {
 	var found []messageRef
 	err := r.operator.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) error {
 		found = nil // the transaction may be retried
-		queues, err := queryConsumers(ctx, r.operator.db, "consumers")
+		queues, err := queryConsumers(ctx, r.operator.db, stmtListQueues)
 		if err != nil {
 			return err
 		}

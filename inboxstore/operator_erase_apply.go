@@ -19,13 +19,13 @@ import (
 // c was read, and the caller then starts again.
 func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, c *messageRows, plan erasePlan) error {
 	if plan.cancels || plan.deletesFailureCount || plan.needsMarkRow {
-		// The statement fail creates or locks the failure count, and forget deletes it. Deleting alone would lock
+		// The upsert creates or locks the failure count before it is deleted. Deleting alone would lock
 		// nothing if there is no count. A handler that fails now must wait for this transaction, then sees the
 		// erasure, and does not store an error text that may contain the erased data.
-		if _, err := r.operator.db.Row(ctx, "fail", []any{c.consumer, c.id, "", "", 0}, new(int)); err != nil {
+		if _, err := r.operator.db.Row(ctx, stmtUpsertFailureCount, []any{c.consumer, c.id, "", "", 0}, new(int)); err != nil {
 			return err
 		}
-		if _, err := r.operator.db.Exec(ctx, "forget", c.consumer, c.id); err != nil {
+		if _, err := r.operator.db.Exec(ctx, stmtDeleteFailureCount, c.consumer, c.id); err != nil {
 			return err
 		}
 	}
@@ -69,9 +69,7 @@ func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, 
 // eraseRow removes the content of a finished row and marks it as erased. It deletes any other row.
 func (r *eraser) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
 	if row.state != storedProcessed { // a dead or retrying copy that another delivery has superseded
-
-		// Despite its name, unpostpone deletes the message's row in any given queue.
-		_, err := r.operator.db.Exec(ctx, "unpostpone", row.queue, row.MessageID)
+		_, err := r.operator.db.Exec(ctx, stmtDeleteStoredRow, row.queue, row.MessageID)
 		return err
 	}
 
@@ -125,10 +123,10 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *messageRows, t
 				return 0, errRowsChanged
 			}
 
-			// The statement record dates the new inbox row, so that it also counts after a rename; see inboxRowTime.
+			// The update dates the new inbox row, so that it also counts after a rename; see inboxRowTime.
 			// markCanceled does the same for the row with the message's own ID.
 			if state == inboxInserted && key.MessageID != c.id {
-				_, err := tx.cancel.Exec(ctx, "record", c.consumer, key.MessageID, inboxProcessed, c.inboxRowTime().UnixMicro())
+				_, err := tx.cancel.Exec(ctx, stmtSetInboxProcessed, c.consumer, key.MessageID, inboxProcessed, c.inboxRowTime().UnixMicro())
 				if err != nil {
 					return 0, err
 				}

@@ -226,7 +226,7 @@ func (s *sqlOrdering) storeIfBlocked(
 		return true, false, s.retries.rows.deleteSuperseded(ctx, r)
 	}
 
-	return true, false, s.retries.transitions.enqueue(ctx, r, escape, "behind", r.keyArgs()...)
+	return true, false, s.retries.transitions.enqueue(ctx, r, escape, stmtInsertBlocked, r.keyArgs()...)
 }
 
 // yieldsToRedelivery reports whether a redelivery may run now instead of the stored message known. It may if known is
@@ -238,7 +238,7 @@ func yieldsToRedelivery(known *record) bool { return known == nil || known.attem
 func (s *sqlOrdering) pruneAndFindHead(ctx context.Context, r *record) (id string, err error) {
 	lastDeleted := ""
 	for {
-		found, err := s.db.Row(ctx, "postponed", []any{r.queue, r.orderingKey}, &id)
+		found, err := s.db.Row(ctx, stmtReadKeyHead, []any{r.queue, r.orderingKey}, &id)
 		if err != nil {
 			return "", err
 		}
@@ -256,7 +256,7 @@ func (s *sqlOrdering) pruneAndFindHead(ctx context.Context, r *record) (id strin
 			return id, nil
 		}
 
-		if _, err := s.db.Exec(ctx, "unpostpone", r.queue, id); err != nil {
+		if _, err := s.db.Exec(ctx, stmtDeleteStoredRow, r.queue, id); err != nil {
 			return "", err
 		}
 		lastDeleted = id
@@ -266,7 +266,7 @@ func (s *sqlOrdering) pruneAndFindHead(ctx context.Context, r *record) (id strin
 // peekHead returns the ID of the first unfinished message of an ordering key, or "", without using
 // a transaction. known is false if the query fails or the driver does not support it.
 func (s *sqlOrdering) peekHead(ctx context.Context, p inbox.Postponed) (id string, known bool) {
-	_, err := s.db.LookRow(ctx, "postponed", []any{rowformat.RetryQueue(p.Key.Consumer), p.OrderingKey}, &id)
+	_, err := s.db.LookRow(ctx, stmtReadKeyHead, []any{rowformat.RetryQueue(p.Key.Consumer), p.OrderingKey}, &id)
 	return id, err == nil
 }
 
@@ -318,7 +318,7 @@ func (s *sqlOrdering) findLane(
 	if details.TopicKey != "" && s.mergesKeys {
 		err = peekRow(ctx, s.db, "topic_head", []any{queue, p.OrderingKey, topic, details.TopicKey}, &lane.Head, &lane.Merged)
 	} else {
-		err = peekRow(ctx, s.db, "postponed", []any{queue, p.OrderingKey}, &lane.Head)
+		err = peekRow(ctx, s.db, stmtReadKeyHead, []any{queue, p.OrderingKey}, &lane.Head)
 	}
 	if err != nil {
 		return lane, err
@@ -335,7 +335,7 @@ func (s *sqlOrdering) findLane(
 			return err
 		}
 
-		_, err := s.db.Row(ctx, "postponed", []any{queue, details.TopicKey}, &lane.Head)
+		_, err := s.db.Row(ctx, stmtReadKeyHead, []any{queue, details.TopicKey}, &lane.Head)
 		return err
 	})
 

@@ -299,12 +299,11 @@ func (s *sqlQueue) removeFiltered(ctx context.Context, claim *rowClaim) error {
 			return inbox.ErrInFlight
 		}
 
-		// The statement forget deletes the failure count, and unstage the inbox row.
-		if _, err := s.db.Exec(ctx, "forget", claim.key.Consumer, claim.key.MessageID); err != nil {
+		if _, err := s.db.Exec(ctx, stmtDeleteFailureCount, claim.key.Consumer, claim.key.MessageID); err != nil {
 			return err
 		}
 
-		_, err = s.db.Exec(ctx, "unstage", claim.key.Consumer, claim.key.MessageID)
+		_, err = s.db.Exec(ctx, stmtDeleteInboxRow, claim.key.Consumer, claim.key.MessageID)
 		return err
 	})
 	claim.endFence(err == nil)

@@ -88,7 +88,7 @@ func (s *Store) StoredConsumers(ctx context.Context) (names []string, err error)
 // The consumer column also holds the names of retry queues and of the originals of edited messages, which have
 // suffixes.
 func (s *sqlQueue) storedConsumers(ctx context.Context) (names []string, err error) {
-	names, err = sqlrun.OwnAll(ctx, s.db, "consumers", nil, sqlrun.Column[string], uow.ReadOnly())
+	names, err = sqlrun.OwnAll(ctx, s.db, stmtListQueues, nil, sqlrun.Column[string], uow.ReadOnly())
 	if err != nil {
 		return nil, wrap("list consumers", err)
 	}

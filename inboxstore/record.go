@@ -264,8 +264,7 @@ func (r *record) contentArgs(escape escapeFunc) []any {
 	return []any{r.queue, r.key.MessageID, escape(r.topic), r.payload(), escape(r.metadata())}
 }
 
-// keyArgs returns the arguments that follow contentArgs in the statement named "behind", which inserts a
-// blocked message into the retry queue.
+// keyArgs returns the arguments that follow contentArgs in stmtInsertBlocked.
 func (r *record) keyArgs() []any {
 	return []any{r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey)}
 }

@@ -102,7 +102,7 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 // hasStoredMessages reports whether the consumer of one of the keys has a stored message. For a dead hook's key, that
 // is the consumer to which the hook belongs. The check saves the costlier readProtected.
 func (s *sqlRetention) hasStoredMessages(ctx context.Context, keys []inbox.Key) (bool, error) {
-	queues, err := queryConsumers(ctx, s.db, "consumers")
+	queues, err := queryConsumers(ctx, s.db, stmtListQueues)
 	if err != nil {
 		return false, err
 	}

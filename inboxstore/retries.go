@@ -65,7 +65,7 @@ func newSQLRetries(db *sqlrun.Runner, dedup *sqlDedup, queue *sqlQueue, facts *s
 		queue:             queue,
 		facts:             facts,
 		failures:          newSQLFailures(db, dedup, facts),
-		rows:              &storedRows{db: db, dedup: dedup, intakes: queue.intakes, deleteRowSQL: db.Choose("unpostpone")},
+		rows:              &storedRows{db: db, dedup: dedup, intakes: queue.intakes, deleteRowSQL: db.Choose(stmtDeleteStoredRow)},
 		hasRetryQueue:     db.Has("postpone"),
 		fenceBuryInboxRow: db.Choose("fence_bury_ledger"),
 	}
@@ -422,9 +422,9 @@ func (s *sqlRetries) writeDeath(
 	hook *deadHook,
 	escape escapeFunc,
 ) error {
-	// The statement forget deletes the failure count. Postpone and Cancel also lock that row first, and the same
+	// Postpone and Cancel also lock the failure count first, and the same
 	// order prevents deadlocks.
-	if _, err := s.db.Exec(ctx, "forget", d.Consumer, d.MessageID); err != nil {
+	if _, err := s.db.Exec(ctx, stmtDeleteFailureCount, d.Consumer, d.MessageID); err != nil {
 		return err
 	}
 
@@ -552,8 +552,7 @@ func (s *sqlRetries) deleteReplacedRow(ctx context.Context, consumer, id string)
 		r.queue = consumer
 	}
 
-	// Despite its name, unpostpone deletes the row with this ID from any queue.
-	deleted, err := s.db.Exec(ctx, "unpostpone", r.queue, id)
+	deleted, err := s.db.Exec(ctx, stmtDeleteStoredRow, r.queue, id)
 	if err != nil {
 		return err
 	}

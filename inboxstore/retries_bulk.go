@@ -187,7 +187,7 @@ func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (cons
 	}
 
 	if len(accepted) > 0 {
-		if _, err := s.db.Exec(ctx, "replay_ledger", seqList(accepted...), lockTimeout(s.dedup.lockWait)); err != nil {
+		if _, err := s.db.Exec(ctx, stmtInsertReplayedInboxRows, seqList(accepted...), lockTimeout(s.dedup.lockWait)); err != nil {
 			return nil, err
 		}
 	}

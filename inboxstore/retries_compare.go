@@ -29,12 +29,12 @@ func (s *inPlaceTransitions) compareOrInsert(ctx context.Context, r *record, esc
 	}
 
 	// Two concurrent deliveries can both find the ID free, and the second would then overwrite the first without a
-	// comparison. Each therefore runs the statement "behind", which inserts the row only if it is missing, and then
+	// comparison. Each therefore runs stmtInsertBlocked, which inserts the row only if it is missing, and then
 	// reads the row that exists. A failed message whose ID and key are final skips those steps, because it would
 	// replace the other delivery's row anyway.
 	failedAndIdentified := r.lastError.Valid && r.origin.KeyConfirmed && r.idChanges != delivery.IDsChanged
 	if known == nil && !failedAndIdentified {
-		if _, err := s.db.Exec(ctx, "behind", append(r.contentArgs(escape), r.keyArgs()...)...); err != nil {
+		if _, err := s.db.Exec(ctx, stmtInsertBlocked, append(r.contentArgs(escape), r.keyArgs()...)...); err != nil {
 			return nil, ident.Replace, err
 		}
 

@@ -97,12 +97,12 @@ func (s *sqlFailures) increment(
 		increment = 0
 	}
 
-	// The statement "fail" inserts or updates the row with the failure count. It runs first, because its row lock makes
+	// The upsert runs first, because its row lock makes
 	// concurrent deliveries of the message record their failures one at a time.
 	topic := escape(inbox.Clean(f.Topic, inbox.MaxID))
 	lastError := escape(inbox.Clean(f.Error, MaxErrorLength))
 	args := []any{f.Consumer, f.MessageID, topic, lastError, increment}
-	if _, err := s.db.Row(ctx, "fail", args, &attempts); err != nil {
+	if _, err := s.db.Row(ctx, stmtUpsertFailureCount, args, &attempts); err != nil {
 		return 0, err
 	}
 
@@ -183,7 +183,7 @@ func (s *Store) Forget(ctx context.Context, consumer, messageID string) error {
 
 // deleteCount deletes the failure count of a message.
 func (s *sqlFailures) deleteCount(ctx context.Context, consumer, messageID string) error {
-	_, err := s.db.OwnExec(ctx, "forget", consumer, messageID)
+	_, err := s.db.OwnExec(ctx, stmtDeleteFailureCount, consumer, messageID)
 	return wrap("reset failure count", err)
 }
 

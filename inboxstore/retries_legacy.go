@@ -131,7 +131,7 @@ func (s *copyingTransitions) giveUp(ctx context.Context, seq int64, escape escap
 	consumer = r.key.Consumer
 	id := r.key.MessageID
 	if r.queue == consumer { // an accepted message has an inbox row, which would make insertDead see a duplicate
-		if _, err := s.db.Exec(ctx, "unstage", consumer, id); err != nil {
+		if _, err := s.db.Exec(ctx, stmtDeleteInboxRow, consumer, id); err != nil {
 			return "", err
 		}
 	}
@@ -146,7 +146,7 @@ func (s *copyingTransitions) giveUp(ctx context.Context, seq int64, escape escap
 		return "", err
 	}
 
-	_, err = s.db.Exec(ctx, "forget", consumer, id)
+	_, err = s.db.Exec(ctx, stmtDeleteFailureCount, consumer, id)
 	return consumer, err
 }
 

@@ -96,7 +96,7 @@ func (q sqlRetryQueue) Complete(ctx context.Context, leases []outboxstore.Lease,
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), detachedTimeout)
 	defer cancel()
 
-	if _, err := q.db.OwnExec(ctx, "retried", leaseList(leases)); err != nil {
+	if _, err := q.db.OwnExec(ctx, stmtDeleteLeasedRetries, leaseList(leases)); err != nil {
 		return 0, wrap("complete", err)
 	}
 

@@ -128,10 +128,10 @@ func (s *storedRows) replayAccepted(ctx context.Context, seqs ...int64) (consume
 		return nil, nil
 	}
 
-	// replay_ledger inserts each message's inbox row, unless that conflicts with another row. For the messages that got
+	// Each message gets an inbox row, unless that conflicts with another row. For the messages that got
 	// one, replay_failures deletes the failure count, and replay moves the row to the end of its queue.
 	list := seqList(seqs...)
-	if _, err := s.db.Exec(ctx, "replay_ledger", list, lockTimeout(s.dedup.lockWait)); err != nil {
+	if _, err := s.db.Exec(ctx, stmtInsertReplayedInboxRows, list, lockTimeout(s.dedup.lockWait)); err != nil {
 		return nil, err
 	}
 

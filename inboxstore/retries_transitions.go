@@ -17,8 +17,7 @@ import (
 
 // This file changes the state of a stored message by locking its row, changing the record, and writing it back. The
 // parameter claim is the lease of the subscriber that has delivered the message, or nil if it came directly from a
-// broker. The statement forget deletes a failure count, unstage an
-// inbox row, and unpostpone a message's row in one queue.
+// broker.
 
 // transitions are the steps that depend on lifecycle.sql and retry.sql. newSQLRetries chooses the
 // implementation: [inPlaceTransitions], or [copyingTransitions] if the dialect lacks those files.
@@ -184,7 +183,7 @@ func (s *inPlaceTransitions) buryUndecodable(ctx context.Context, rejection outb
 			return err
 		}
 
-		if _, err := s.db.Exec(ctx, "forget", r.key.Consumer, r.key.MessageID); err != nil {
+		if _, err := s.db.Exec(ctx, stmtDeleteFailureCount, r.key.Consumer, r.key.MessageID); err != nil {
 			return err
 		}
 		return s.failures.recordDeath(ctx, r, escape)
@@ -208,7 +207,7 @@ func (s *inPlaceTransitions) giveUp(ctx context.Context, seq int64, escape escap
 		return "", err
 	}
 
-	_, err = s.db.Exec(ctx, "forget", r.key.Consumer, r.key.MessageID)
+	_, err = s.db.Exec(ctx, stmtDeleteFailureCount, r.key.Consumer, r.key.MessageID)
 	return r.key.Consumer, err
 }
 
@@ -230,14 +229,14 @@ func (s *inPlaceTransitions) markDead(ctx context.Context, r *record, escape esc
 		if err := s.rows.intakes.deleteInboxRow(ctx, r.origin.Intake); err != nil {
 			return err
 		}
-		if _, err := s.db.Exec(ctx, "unstage", r.key.Consumer, r.key.MessageID); err != nil {
+		if _, err := s.db.Exec(ctx, stmtDeleteInboxRow, r.key.Consumer, r.key.MessageID); err != nil {
 			return err
 		}
 	}
 
 	// The same message ID can have a row in both the consumer's main queue and its retry queue.
 	// Keep only the row that is being marked as dead.
-	if _, err := s.db.Exec(ctx, "unpostpone", otherQueue, r.key.MessageID); err != nil {
+	if _, err := s.db.Exec(ctx, stmtDeleteStoredRow, otherQueue, r.key.MessageID); err != nil {
 		return err
 	}
 
@@ -331,7 +330,7 @@ func (s *inPlaceTransitions) replayFromBroker(ctx context.Context, r *record) (r
 		return false, nil
 	}
 
-	_, err = s.db.Exec(ctx, "forget", r.key.Consumer, r.key.MessageID)
+	_, err = s.db.Exec(ctx, stmtDeleteFailureCount, r.key.Consumer, r.key.MessageID)
 	return true, err
 }
 

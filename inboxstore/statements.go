@@ -22,6 +22,21 @@ var sqlFiles = []string{
 	"lifecycle.sql", "bulk.sql", "poll.sql", "backlog.sql",
 }
 
+// Statements whose names in the SQL files do not say what they do. Custom dialects depend on those names.
+const (
+	stmtDeleteInboxRow          = "unstage"
+	stmtDeleteFailureCount      = "forget"
+	stmtDeleteStoredRow         = "unpostpone" // deletes a message's row from one queue
+	stmtReadInboxState          = "exists"
+	stmtSetInboxProcessed       = "record"
+	stmtUpsertFailureCount      = "fail"
+	stmtInsertBlocked           = "behind"
+	stmtReadKeyHead             = "postponed"
+	stmtDeleteLeasedRetries     = "retried"
+	stmtListQueues              = "consumers"
+	stmtInsertReplayedInboxRows = "replay_ledger"
+)
+
 // updatesInPlace reports whether the dialect has lifecycle.sql and retry.sql; see [transitions].
 func updatesInPlace(db *sqlrun.Runner) bool { return db.Has("lock_record", "postpone") }
 
