@@ -74,9 +74,9 @@ func (s *Store) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Lea
 	}
 
 	// A message that Accept stored has no lease in its inbox row. The Subscriber owns its lease, and ends it after the
-	// nack. settle(false) only notes in memory that this attempt has stored no result.
+	// nack.
 	if c := acceptedClaim(s.work, key); c != nil {
-		c.settle(false)
+		c.noteRolledBack()
 		return nil
 	}
 	return s.dedup.changeLease(ctx, "release_lease", key, lease)

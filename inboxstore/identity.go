@@ -4,13 +4,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// identity is one of the two values by which a consumer recognizes a duplicate: a message ID (kind "id") or an
-// idempotency key (kind "key"). Only an idempotency key is scoped to a tenant. It serves as a map key wherever
-// messages are deduplicated in memory.
+// identity is one of the two values by which a consumer recognizes a duplicate: a message ID or an idempotency key.
+// Only an idempotency key is scoped to a tenant. It serves as a map key wherever messages are deduplicated in memory.
 type identity struct{ consumer, kind, tenant, value string }
 
+// The kinds of identity.
+const (
+	byMessageID      = "id"
+	byIdempotencyKey = "key"
+)
+
 func messageIdentity(consumer, id string) identity {
-	return identity{consumer: consumer, kind: "id", tenant: "", value: id}
+	return identity{consumer: consumer, kind: byMessageID, tenant: "", value: id}
 }
 
 // messageIdentityOf returns the identity of the key's message ID.
@@ -20,7 +25,7 @@ func messageIdentityOf(key inbox.Key) identity { return messageIdentity(key.Cons
 func identities(key inbox.Key) []identity {
 	ids := []identity{messageIdentity(key.Consumer, key.MessageID)}
 	if key.IdempotencyKey != "" {
-		ids = append(ids, identity{consumer: key.Consumer, kind: "key", tenant: key.Tenant, value: key.IdempotencyKey})
+		ids = append(ids, identity{consumer: key.Consumer, kind: byIdempotencyKey, tenant: key.Tenant, value: key.IdempotencyKey})
 	}
 	return ids
 }

@@ -96,9 +96,9 @@ func (m *Memory) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Le
 	}
 
 	// A message that Accept stored has no lease in its inbox row. The Subscriber owns its lease, and ends it after the
-	// nack. settle(false) only notes that this attempt has stored no result.
+	// nack.
 	if c := acceptedClaim(m.shared.storeID, key); c != nil {
-		c.settle(false)
+		c.noteRolledBack()
 		return nil
 	}
 	return m.dedup.changeLease(ctx, key, lease, m.dedup.remove)

@@ -256,7 +256,7 @@ func (o *memoryOperator) eraseCallersMessage(
 }
 
 // planErasure returns the consumer's rows of a message, and the changes that e requires for them. It changes
-// nothing. The nil arguments stand for the renames and the attempt history, which a Memory lacks. The caller holds
+// nothing. The caller holds
 // the mutex.
 func (o *memoryOperator) planErasure(ctx context.Context, e inbox.Erasure, id identity) (*messageRows, erasePlan, error) {
 	rows, err := o.factsLocked(ctx, id.value)
@@ -264,8 +264,12 @@ func (o *memoryOperator) planErasure(ctx context.Context, e inbox.Erasure, id id
 		return nil, erasePlan{}, err
 	}
 
-	c := rows.rowsOfConsumer(id.consumer, id.value, nil)
-	return c, planErasure(e, c, nil), nil
+	// A Memory records neither renames nor attempts.
+	var noRenames renameTimes
+	var noAttempts map[string]int
+
+	c := rows.rowsOfConsumer(id.consumer, id.value, noRenames)
+	return c, planErasure(e, c, noAttempts), nil
 }
 
 // eraseMessage erases one message. It returns errLockWait if a transaction locks the message.
@@ -365,8 +369,7 @@ func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 			original.erased = true
 		case f.state == storedDead:
 			delete(o.records.dead, id)
-		// The row is in the consumer's retry queue.
-		case f.queue != id.consumer:
+		case f.queue != id.consumer: // the row is in the consumer's retry queue
 			delete(o.records.retrying, id)
 		case row != nil && row.accepted != nil:
 			row.accepted.erase()

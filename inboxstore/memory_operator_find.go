@@ -124,7 +124,7 @@ func (o *memoryOperator) factsLocked(ctx context.Context, messageID string) (row
 	for id, row := range o.dedup.rows {
 		// The map has a second entry for a row with an idempotency key. Taking only the entries by ID lists each row
 		// once.
-		if id.kind != "id" || id.value != messageID || row.lockedBy != nil {
+		if id.kind != byMessageID || id.value != messageID || row.lockedBy != nil {
 			continue
 		}
 

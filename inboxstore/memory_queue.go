@@ -46,6 +46,9 @@ type memoryAccepted struct {
 	startedToken string            // the token of the latest lease whose delivery has started
 }
 
+// validationQueue names a queue that stores nothing, and only checks new messages against the default size limit.
+const validationQueue = ""
+
 // largestPayload is the highest value that [MaxPayload] allows.
 const largestPayload = 256 << 20
 
@@ -57,10 +60,8 @@ func (q *memoryQueue) forConsumer(consumer string) *outboxstore.Memory {
 	if q.byConsumer[consumer] == nil {
 		opts := []outboxstore.Option{outboxstore.LockWait(q.dedup.lockWait)}
 
-		// The queue without a name stores nothing. validateEnvelopes uses it to validate new messages against the
-		// default size limit. The real queues allow the maximum, because a replayed dead message never had to pass that
-		// check.
-		if consumer != "" {
+		// A replayed dead message never had to pass the default size limit, so the real queues allow the maximum.
+		if consumer != validationQueue {
 			opts = append(opts, outboxstore.MaxPayload(largestPayload))
 		}
 		q.byConsumer[consumer] = outboxstore.NewMemory(q.work, opts...)

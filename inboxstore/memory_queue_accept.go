@@ -48,10 +48,9 @@ func (m *Memory) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results 
 	return results, nil
 }
 
-// validateEnvelopes validates envelopes before any is written. It uses the queue with the empty name, which exists only
-// for this check and has the default size limit. The consumers' queues allow larger payloads, for replays.
+// validateEnvelopes validates envelopes before any is written.
 func (q *memoryQueue) validateEnvelopes(envelopes []outboxstore.Envelope) error {
-	return q.forConsumer("").CheckEnvelopes(envelopes...)
+	return q.forConsumer(validationQueue).CheckEnvelopes(envelopes...)
 }
 
 // appendStored inserts an inbox row for each new message, and appends it to the consumer's queue, in the transaction

@@ -20,6 +20,9 @@ import (
 //
 // "The lock" is the mutex that all components of a Memory share.
 
+// discardFinished is the argument with which a queue's Complete retains no finished rows.
+const discardFinished = false
+
 // memoryQueueSource delivers a consumer's accepted messages. Completing a message also updates its
 // inbox row.
 type memoryQueueSource struct {
@@ -99,7 +102,7 @@ func (s memoryQueueSource) claim(ctx context.Context, request outboxstore.ClaimR
 // Complete marks acked messages as processed, except those whose leases are lost. It ignores the request to keep
 // finished rows in the queue, because the inbox row holds a copy of the message.
 func (s memoryQueueSource) Complete(ctx context.Context, leases []outboxstore.Lease, _ bool) (int, error) {
-	n, err := s.Memory.Complete(ctx, leases, false) // the inbox row keeps a copy of the message
+	n, err := s.Memory.Complete(ctx, leases, discardFinished)
 	s.queue.mu.Lock()
 	defer s.queue.mu.Unlock()
 
@@ -215,7 +218,7 @@ func (q *memoryQueue) fence(ctx context.Context, key inbox.Key, c *rowClaim) (in
 	c.beginFence()
 	fenced, err := q.lockAccepted(ctx, c)
 	if err != nil {
-		c.endFence(false)
+		c.endFence(withoutOutcome)
 		return inbox.InFlight, err
 	}
 
@@ -224,11 +227,11 @@ func (q *memoryQueue) fence(ctx context.Context, key inbox.Key, c *rowClaim) (in
 		defer q.mu.Unlock()
 
 		if row := q.dedup.rowOf(key); row != nil && row.isProcessed() {
-			c.endFence(true)
+			c.endFence(withOutcome)
 			return inbox.Duplicate, nil
 		}
 
-		c.endFence(false)
+		c.endFence(withoutOutcome)
 		return inbox.InFlight, nil
 	}
 
@@ -302,11 +305,11 @@ func (q *memoryQueue) removeAccepted(ctx context.Context, claim *rowClaim, then 
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	if n, err := queue.Complete(ctx, []outboxstore.Lease{claim.lease}, false); n == 0 {
+	if n, err := queue.Complete(ctx, []outboxstore.Lease{claim.lease}, discardFinished); n == 0 {
 		return errors.Join(inbox.ErrInFlight, err)
 	}
 
-	claim.settle(true)
+	claim.noteNothingToWrite()
 	row := q.dedup.rowOf(claim.key)
 	q.dedup.remove(row)
 	then(row.accepted.envelope)

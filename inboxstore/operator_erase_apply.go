@@ -22,7 +22,13 @@ func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, 
 		// The upsert creates or locks the failure count before it is deleted. Deleting alone would lock
 		// nothing if there is no count. A handler that fails now must wait for this transaction, then sees the
 		// erasure, and does not store an error text that may contain the erased data.
-		if _, err := r.operator.db.Row(ctx, stmtUpsertFailureCount, []any{c.consumer, c.id, "", "", 0}, new(int)); err != nil {
+		const (
+			noTopic     = ""
+			noError     = ""
+			noIncrement = 0
+		)
+		args := []any{c.consumer, c.id, noTopic, noError, noIncrement}
+		if _, err := r.operator.db.Row(ctx, stmtUpsertFailureCount, args, new(int)); err != nil {
 			return err
 		}
 		if _, err := r.operator.db.Exec(ctx, stmtDeleteFailureCount, c.consumer, c.id); err != nil {

@@ -208,8 +208,8 @@ func (s *Subscriber) subscribe(
 
 		settings := cfg.forwarderConfig()
 
-		// The queue of accepted messages has the consumer's name, so this is the retry queue.
-		if name != consumer {
+		isRetryQueue := name != consumer // the queue of accepted messages has the consumer's name
+		if isRetryQueue {
 			settings = cfg.retryForwarderConfig()
 		}
 

@@ -137,6 +137,12 @@ func (c *rowClaim) beginFence() {
 	c.totalFences++
 }
 
+// Values for the argument of endFence.
+const (
+	withOutcome    = true
+	withoutOutcome = false
+)
+
 // endFence records the end of that transaction.
 func (c *rowClaim) endFence(outcomeStored bool) {
 	c.mu.Lock()
@@ -187,12 +193,18 @@ func (c *rowClaim) rolledBack() bool {
 	return c.totalFences > 0 && c.openFences == 0 && c.progress == claimNeedsWrite
 }
 
-// settle records whether a write outside the handler's transaction has stored the message's result.
-// If it has, the subscriber does not update the row. If not, the write counts as a rolled-back
-// transaction.
-func (c *rowClaim) settle(settled bool) {
+// noteNothingToWrite records that the subscriber must not update the row, because a write outside the handler's
+// transaction has stored the outcome, or the row no longer belongs to this delivery.
+func (c *rowClaim) noteNothingToWrite() {
 	c.beginFence()
-	c.endFence(settled)
+	c.endFence(withOutcome)
+}
+
+// noteRolledBack records that a handler in leased mode has stored no outcome, which counts as a rolled-back
+// transaction.
+func (c *rowClaim) noteRolledBack() {
+	c.beginFence()
+	c.endFence(withoutOutcome)
 }
 
 // detachedTimeout limits the statements that run regardless of a canceled context, such as those that store the

@@ -248,7 +248,8 @@ func (s *trackedQueue) buryUndecodable(
 ) (left []outboxstore.Rejection) {
 	retries, _ := s.store.retries.(*sqlRetries) // Memory does not encode its messages
 	for _, r := range rejections {
-		if r.Allowed == 1 {
+		isUndecodable := r.Allowed == 1
+		if isUndecodable {
 			err := errors.ErrUnsupported
 			if retries != nil {
 				err = retries.transitions.buryUndecodable(ctx, r)

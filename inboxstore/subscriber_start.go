@@ -68,7 +68,7 @@ func (d *deliverer) recordStart(ctx context.Context, claim *rowClaim) error {
 	}
 	if !current {
 		// The row no longer belongs to this delivery, so the subscriber must write nothing for it.
-		claim.settle(true)
+		claim.noteNothingToWrite()
 		return errLostBeforeStart
 	}
 
@@ -122,9 +122,9 @@ func (c *rowClaim) Start(ctx context.Context) (inbox.Outcome, error) {
 		return inbox.Fresh, nil
 	}
 
-	// Another delivery has processed the message, or it was canceled. The subscriber has nothing left to write.
+	// Another delivery has processed the message, or it was canceled.
 	if hasState(inbox.StateHandled) || hasState(inbox.StateCanceled) {
-		c.settle(true)
+		c.noteNothingToWrite()
 		return inbox.Duplicate, nil
 	}
 
