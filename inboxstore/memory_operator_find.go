@@ -121,77 +121,7 @@ func (o *memoryOperator) facts(ctx context.Context, messageID string) (facts, er
 func (o *memoryOperator) factsLocked(ctx context.Context, messageID string) (rows facts, err error) {
 	now := time.Now()
 
-	for id, row := range o.dedup.rows {
-		// The map has a second entry for a row with an idempotency key. Taking only the entries by ID lists each row
-		// once.
-		if id.kind != byMessageID || id.value != messageID || row.lockedBy != nil {
-			continue
-		}
-
-		f := fact{table: tableInbox, queue: id.consumer, state: inboxProcessed, at: row.recordedAt}
-		f.Tenant = row.key.Tenant
-		f.IdempotencyKey = row.key.IdempotencyKey
-
-		switch {
-		case row.lease != nil:
-			f.state = inboxLeased
-			f.Until = row.lease.until
-		case row.isAccepted():
-			f.state = inboxAccepted
-		}
-
-		// The consumer's queue no longer reports an accepted message that is finished or that a handler's transaction
-		// has locked. The other accepted messages are added from the queues below.
-		if row.accepted != nil && (row.accepted.finished || row.accepted.fencedBy != nil) {
-			rows = append(rows, row.storedFact())
-		}
-
-		rows = append(rows, f)
-	}
-
-	for id, d := range o.records.dead {
-		if id.value == messageID {
-			f := d.fact(id.consumer, storedDead)
-			f.Topic = d.envelopeFields.Topic
-			f.finishedAt = d.diedAt
-			rows = append(rows, f)
-		}
-	}
-
-	for id, r := range o.records.retrying {
-		if id.value == messageID {
-			f := r.fact(r.queue, storedPending)
-			f.at = r.due
-
-			if r.leaseToken != "" {
-				f.state = storedLeased
-				f.Until = r.leaseUntil
-			}
-
-			rows = append(rows, f)
-		}
-	}
-
-	// A SQL store keeps the original of an edited message as a processed row, with a suffix on the consumer's name
-	// and the editor in the first line of the error. rows.parseQueueNames recognizes it by that format.
-	for _, row := range o.originals {
-		if row.Envelope.Message.UUID == messageID {
-			f := fact{
-				table: tableStored,
-				queue: row.Consumer + rowformat.OriginalSuffix(1),
-				state: storedProcessed,
-				at:    row.DiedAt,
-			}
-			f.Seq = row.Seq
-			f.Topic = row.Envelope.Topic
-			f.Attempts = row.Attempts
-			f.LastError = rowformat.EditorLine(row.By) + row.LastError
-			f.Tenant = row.Envelope.Tenant
-			f.IdempotencyKey = row.Envelope.IdempotencyKey
-			f.Erased = row.erased
-			rows = append(rows, f)
-		}
-	}
+	rows = slices.Concat(o.inboxFacts(messageID), o.deadAndRetryFacts(messageID), o.originalFacts(messageID))
 
 	for id, failed := range o.records.failures {
 		if id.value == messageID {
@@ -222,6 +152,94 @@ func (o *memoryOperator) factsLocked(ctx context.Context, messageID string) (row
 	slices.SortFunc(rows, func(a, b fact) int { return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.Seq, b.Seq)) })
 	rows.parseQueueNames()
 	return rows, nil
+}
+
+// inboxFacts returns the committed inbox rows with the ID, and the accepted messages that their queues do not report.
+// The caller holds the lock.
+func (o *memoryOperator) inboxFacts(messageID string) (rows facts) {
+	for id, row := range o.dedup.rows {
+		// The map has a second entry for a row with an idempotency key. Taking only the entries by ID lists each row
+		// once.
+		if id.kind != byMessageID || id.value != messageID || row.lockedBy != nil {
+			continue
+		}
+
+		f := fact{table: tableInbox, queue: id.consumer, state: inboxProcessed, at: row.recordedAt}
+		f.Tenant = row.key.Tenant
+		f.IdempotencyKey = row.key.IdempotencyKey
+
+		switch {
+		case row.lease != nil:
+			f.state = inboxLeased
+			f.Until = row.lease.until
+		case row.isAccepted():
+			f.state = inboxAccepted
+		}
+
+		// The consumer's queue no longer reports an accepted message that is finished or that a handler's transaction
+		// has locked. The other accepted messages come from the queues, in factsLocked.
+		if row.accepted != nil && (row.accepted.finished || row.accepted.fencedBy != nil) {
+			rows = append(rows, row.storedFact())
+		}
+
+		rows = append(rows, f)
+	}
+
+	return rows
+}
+
+// deadAndRetryFacts returns the dead messages and retries with the ID. The caller holds the lock.
+func (o *memoryOperator) deadAndRetryFacts(messageID string) (rows facts) {
+	for id, d := range o.records.dead {
+		if id.value == messageID {
+			f := d.fact(id.consumer, storedDead)
+			f.Topic = d.envelopeFields.Topic
+			f.finishedAt = d.diedAt
+			rows = append(rows, f)
+		}
+	}
+
+	for id, r := range o.records.retrying {
+		if id.value == messageID {
+			f := r.fact(r.queue, storedPending)
+			f.at = r.due
+
+			if r.leaseToken != "" {
+				f.state = storedLeased
+				f.Until = r.leaseUntil
+			}
+
+			rows = append(rows, f)
+		}
+	}
+
+	return rows
+}
+
+// originalFacts returns the originals that EditDead has saved for the ID. The caller holds the lock.
+func (o *memoryOperator) originalFacts(messageID string) (rows facts) {
+	// A SQL store keeps the original of an edited message as a processed row, with a suffix on the consumer's name
+	// and the editor in the first line of the error. rows.parseQueueNames recognizes it by that format.
+	for _, row := range o.originals {
+		if row.Envelope.Message.UUID == messageID {
+			f := fact{
+				table: tableStored,
+				queue: row.Consumer + rowformat.OriginalSuffix(1),
+				state: storedProcessed,
+				at:    row.DiedAt,
+			}
+			f.Seq = row.Seq
+			f.Topic = row.Envelope.Topic
+			f.Attempts = row.Attempts
+			f.LastError = rowformat.EditorLine(row.By) + row.LastError
+			f.Tenant = row.Envelope.Tenant
+			f.IdempotencyKey = row.Envelope.IdempotencyKey
+			f.Erased = row.erased
+			rows = append(rows, f)
+		}
+	}
+
+	return rows
 }
 
 // storedFact returns the inbox_stored row of an accepted message that its queue does not report,

@@ -197,10 +197,14 @@ func (o *memoryOrdering) isBlocked(f inbox.Finding) bool {
 			return true
 		}
 
-		// The key's first retry blocks this accepted message in three cases: the retry was stored first, the retry
-		// is running, or this message has never run and is scheduled for a time after the retry is due.
-		r := retries[key]
-		return r != nil && (r.lastAcceptedSeq < seq || r.leaseToken != "" || o.queue.isScheduledAfter(f.Consumer, seq, r.due))
+		firstRetry := retries[key]
+		if firstRetry == nil {
+			return false
+		}
+
+		retryStoredFirst := firstRetry.lastAcceptedSeq < seq
+		retryRunning := firstRetry.leaseToken != ""
+		return retryStoredFirst || retryRunning || o.queue.isScheduledAfter(f.Consumer, seq, firstRetry.due)
 	}
 
 	r := o.records.retrying[id]
@@ -257,27 +261,8 @@ func (*memoryOrdering) Summarize(context.Context, string) delivery.Summary { ret
 // mergeKeys can change p.OrderingKey and the keys of stored retries. It reports whether p now has the key of its
 // whole topic or partition because of such a mix. The caller holds the lock.
 func (o *memoryOrdering) mergeKeys(p *inbox.Postponed, details delivery.Details) (merge bool) {
-	// TopicKey is the one key that all messages of a topic get if they are handled one at a time. If it is in use
-	// beside the application's keys, p and all of the topic's retries with a key get TopicKey.
-	var keyed []*memoryRetry
 	if details.TopicKey != "" {
-		for _, r := range o.records.retriesOf(p.Key.Consumer) {
-			if r.orderingKey != "" && r.topic == storedTopic(p.Topic) {
-				keyed = append(keyed, r)
-
-				// The keys are merged if one message has the topic's key and the other does not.
-				if (r.orderingKey == details.TopicKey) != (p.OrderingKey == details.TopicKey) {
-					merge = true
-				}
-			}
-		}
-	}
-
-	if merge {
-		p.OrderingKey = details.TopicKey
-		for _, r := range keyed {
-			r.orderingKey = details.TopicKey
-		}
+		merge = o.mergeUnderTopicKey(p, details.TopicKey)
 	}
 
 	// A record of a partitioned topic can be ordered by its own key or by its partition. p takes the key under
@@ -292,6 +277,29 @@ func (o *memoryOrdering) mergeKeys(p *inbox.Postponed, details delivery.Details)
 	}
 
 	return merge
+}
+
+// mergeUnderTopicKey gives topicKey to p and to the topic's retries that have a key, if topicKey is in use beside the
+// application's keys. It reports whether that is so. topicKey is the one key that all messages of a topic get if they
+// are handled one at a time. The caller holds the lock.
+func (o *memoryOrdering) mergeUnderTopicKey(p *inbox.Postponed, topicKey string) (merged bool) {
+	var keyed []*memoryRetry
+	for _, r := range o.records.retriesOf(p.Key.Consumer) {
+		if r.orderingKey != "" && r.topic == storedTopic(p.Topic) {
+			keyed = append(keyed, r)
+		}
+	}
+
+	hasOtherKindOfKey := func(r *memoryRetry) bool { return (r.orderingKey == topicKey) != (p.OrderingKey == topicKey) }
+	if !slices.ContainsFunc(keyed, hasOtherKindOfKey) {
+		return false
+	}
+
+	p.OrderingKey = topicKey
+	for _, r := range keyed {
+		r.orderingKey = topicKey
+	}
+	return true
 }
 
 // hasRetry reports whether the retry queue has a message of p's topic with the ordering key. The

@@ -65,34 +65,7 @@ func (q *memoryQueue) appendStored(
 		return nil, err
 	}
 
-	// An envelope repeats an earlier one of this call if it has the same ID or idempotency key. distinct gets the
-	// indexes of the envelopes that repeat none.
-	keys := make([]inbox.Key, len(envelopes))
-	firstOccurrence := make([]int, len(envelopes)) // for each envelope, the index of its first occurrence
-	var distinct []int
-	seen := map[identity]int{}
-	for i, e := range envelopes {
-		keys[i] = inbox.Key{
-			Consumer:       consumer,
-			MessageID:      e.Message.UUID,
-			Tenant:         e.Tenant,
-			IdempotencyKey: e.IdempotencyKey,
-		}
-		firstOccurrence[i] = i
-		for _, id := range identities(keys[i]) {
-			if first, repeats := seen[id]; repeats {
-				firstOccurrence[i] = first
-				break
-			}
-		}
-
-		if firstOccurrence[i] == i {
-			distinct = append(distinct, i)
-			for _, id := range identities(keys[i]) {
-				seen[id] = i
-			}
-		}
-	}
+	keys, firstOccurrence, distinct := findRepeats(consumer, envelopes)
 
 	// Insert or find the inbox row of each distinct envelope. An inserted row stays locked until the commit, so all
 	// calls insert in the same order, or two of them could deadlock. fresh gets the indexes of the new messages.
@@ -132,6 +105,38 @@ func (q *memoryQueue) appendStored(
 	}
 
 	return results, nil
+}
+
+// findRepeats finds the envelopes that have the ID or idempotency key of an earlier one. For each envelope, it returns
+// its key and the index of its first occurrence. distinct holds the indexes of the envelopes that repeat none.
+func findRepeats(consumer string, envelopes []outboxstore.Envelope) (keys []inbox.Key, firstOccurrence, distinct []int) {
+	keys = make([]inbox.Key, len(envelopes))
+	firstOccurrence = make([]int, len(envelopes))
+	seen := map[identity]int{}
+	for i, e := range envelopes {
+		keys[i] = inbox.Key{
+			Consumer:       consumer,
+			MessageID:      e.Message.UUID,
+			Tenant:         e.Tenant,
+			IdempotencyKey: e.IdempotencyKey,
+		}
+		firstOccurrence[i] = i
+		for _, id := range identities(keys[i]) {
+			if first, repeats := seen[id]; repeats {
+				firstOccurrence[i] = first
+				break
+			}
+		}
+
+		if firstOccurrence[i] == i {
+			distinct = append(distinct, i)
+			for _, id := range identities(keys[i]) {
+				seen[id] = i
+			}
+		}
+	}
+
+	return keys, firstOccurrence, distinct
 }
 
 // substituteRowOfRetry lets Accept treat a message in the retry queue as a duplicate. Such a message has no

@@ -54,38 +54,8 @@ func (s memoryRetrySource) Claim(
 	}
 
 	now := time.Now()
-	heads := s.retries.queue.acceptedHeads(s.consumer)
+	claimable := s.claimableRetries(now)
 	size := int64(0)
-
-	// Find the retries that are due, not leased, and first in their ordering key. heads holds the first
-	// accepted message of each key, and 0 once the loop has passed a retry with that key.
-	var claimable []*memoryRetry
-	for _, r := range s.retries.records.retriesOf(s.consumer) {
-		head, blocked := heads[r.orderingKey]
-
-		// head is the row number of an accepted message with this ordering key. It blocks the retry only if it was
-		// accepted before the retry was stored, and is not scheduled for a later time. A retry that already has a
-		// lease has had its turn, and is not blocked.
-		if blocked && head > 0 {
-			blocked = head <= r.lastAcceptedSeq && r.leaseToken == "" && !s.retries.queue.isScheduledAfter(s.consumer, head, r.due)
-		}
-		if r.orderingKey != "" {
-			heads[r.orderingKey] = 0 // blocks later messages with this ordering key
-		}
-
-		// If another delivery has processed or accepted the message, its retry only holds up its ordering key. Such
-		// a retry is claimed before it is due, so that it is skipped as a duplicate and deleted. More claims than
-		// failures mean that a claim has already ended without removing it, and it then waits for its due time.
-		earlyDuplicate := r.orderingKey != "" && r.claims <= r.attempts &&
-			s.retries.dedup.rows[messageIdentityOf(r.key)].isProcessedOrAccepted()
-		due := !r.due.After(now) || earlyDuplicate
-		leased := r.leaseToken != "" && r.leaseUntil.After(now)
-		if blocked || !due || leased || !matchesTopic(s.topic, r.topic) {
-			continue
-		}
-
-		claimable = append(claimable, r)
-	}
 
 	// Lease the retries that have been due longest, until the request's limit of messages or bytes is reached.
 	slices.SortStableFunc(claimable, func(a, b *memoryRetry) int { return a.due.Compare(b.due) })
@@ -115,6 +85,41 @@ func (s memoryRetrySource) Claim(
 	}
 
 	return claimed, nil
+}
+
+// claimableRetries returns the subscription's retries that are due, not leased, and first in their ordering key. The
+// caller holds s.retries.mu.
+func (s memoryRetrySource) claimableRetries(now time.Time) (claimable []*memoryRetry) {
+	// heads holds the first accepted message of each key, and 0 once the loop has passed a retry with that key.
+	heads := s.retries.queue.acceptedHeads(s.consumer)
+	for _, r := range s.retries.records.retriesOf(s.consumer) {
+		head, blocked := heads[r.orderingKey]
+
+		// head is the row number of an accepted message with this ordering key. It blocks the retry only if it was
+		// accepted before the retry was stored, and is not scheduled for a later time. A retry that already has a
+		// lease has had its turn, and is not blocked.
+		if blocked && head > 0 {
+			blocked = head <= r.lastAcceptedSeq && r.leaseToken == "" && !s.retries.queue.isScheduledAfter(s.consumer, head, r.due)
+		}
+		if r.orderingKey != "" {
+			heads[r.orderingKey] = 0 // blocks later messages with this ordering key
+		}
+
+		// If another delivery has processed or accepted the message, its retry only holds up its ordering key. Such
+		// a retry is claimed before it is due, so that it is skipped as a duplicate and deleted. More claims than
+		// failures mean that a claim has already ended without removing it, and it then waits for its due time.
+		earlyDuplicate := r.orderingKey != "" && r.claims <= r.attempts &&
+			s.retries.dedup.rows[messageIdentityOf(r.key)].isProcessedOrAccepted()
+		due := !r.due.After(now) || earlyDuplicate
+		leased := r.leaseToken != "" && r.leaseUntil.After(now)
+		if blocked || !due || leased || !matchesTopic(s.topic, r.topic) {
+			continue
+		}
+
+		claimable = append(claimable, r)
+	}
+
+	return claimable
 }
 
 // updateIfLeased calls fn on the retry that lease refers to. It returns the number of retries changed: 1,

@@ -308,15 +308,7 @@ func (r *eraser) eraseCopies(ctx context.Context) error {
 			return err
 		}
 
-		// The statement returns each value of inbox_stored's consumer column. That includes the names of retry queues
-		// and of edited messages' originals, so their suffixes are removed to get the consumers.
-		for i, queue := range queues {
-			queues[i], _ = rowformat.OriginalOwner(rowformat.Consumer(queue))
-		}
-
-		slices.Sort(queues)
-
-		for _, consumer := range slices.Compact(queues) {
+		for _, consumer := range consumersOf(queues) {
 			ids, err := r.operator.facts.copyIDs(ctx, consumer, r.erasure.MessageID)
 			if err != nil {
 				return err

@@ -112,30 +112,8 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *messageRows, t
 				key.IdempotencyKey = ""
 			}
 
-			state, _, err := r.operator.dedup.insertInboxRow(ctx, key)
-			if err != nil {
+			if err := r.reserveErasedKey(ctx, tx, c, key); err != nil {
 				return 0, err
-			}
-
-			if state != inboxInserted && key.IdempotencyKey != "" { // another message has the key
-				key.IdempotencyKey = ""
-				state, _, err = r.operator.dedup.insertInboxRow(ctx, key)
-				if err != nil {
-					return 0, err
-				}
-			}
-
-			if state != inboxInserted && key.MessageID == c.id { // the inbox row was inserted since c was read
-				return 0, errRowsChanged
-			}
-
-			// The update dates the new inbox row, so that it also counts after a rename; see inboxRowTime.
-			// markCanceled does the same for the row with the message's own ID.
-			if state == inboxInserted && key.MessageID != c.id {
-				_, err := tx.cancel.Exec(ctx, stmtSetInboxProcessed, c.consumer, key.MessageID, inboxProcessed, c.inboxRowTime().UnixMicro())
-				if err != nil {
-					return 0, err
-				}
 			}
 		}
 	}
@@ -149,6 +127,38 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *messageRows, t
 	}
 
 	return seq, r.operator.markCanceled(ctx, tx.cancel, c, seq)
+}
+
+// reserveErasedKey inserts an inbox row for key, one of the keys of the message in c. If another message has the
+// idempotency key, the row gets only the ID. It returns errRowsChanged if the message's own ID already has a row.
+func (r *eraser) reserveErasedKey(ctx context.Context, tx eraseTx, c *messageRows, key inbox.Key) error {
+	state, _, err := r.operator.dedup.insertInboxRow(ctx, key)
+	if err != nil {
+		return err
+	}
+
+	if state != inboxInserted && key.IdempotencyKey != "" { // another message has the key
+		key.IdempotencyKey = ""
+		state, _, err = r.operator.dedup.insertInboxRow(ctx, key)
+		if err != nil {
+			return err
+		}
+	}
+
+	if state != inboxInserted && key.MessageID == c.id { // the inbox row was inserted since c was read
+		return errRowsChanged
+	}
+
+	// The update dates the new inbox row, so that it also counts after a rename; see inboxRowTime.
+	// markCanceled does the same for the row with the message's own ID.
+	if state == inboxInserted && key.MessageID != c.id {
+		_, err := tx.cancel.Exec(ctx, stmtSetInboxProcessed, c.consumer, key.MessageID, inboxProcessed, c.inboxRowTime().UnixMicro())
+		if err != nil {
+			return err
+		}
+	}
+
+	return nil
 }
 
 // insertEmpty stores a dead row without content for the message, and returns its number.

@@ -350,24 +350,31 @@ func (s *sqlOrdering) findRecordLane(
 	p *inbox.Postponed,
 	keys delivery.RecordKeys,
 ) (head string, err error) {
-	// use gives p the key, and reports whether the retry queue has the other key.
-	use := func(key, other string) (hasOther bool) {
+	// useKey gives p the key, and sets head to that key's head. It also reports whether the retry queue has the other
+	// key.
+	useKey := func(key, other string) (hasOther bool, err error) {
 		p.OrderingKey = key
 		args := []any{rowformat.RetryQueue(p.Key.Consumer), key, storedTopic(p.Topic), other}
 		err = peekRow(ctx, s.db, "topic_head", args, &head, &hasOther)
-		return hasOther && err == nil
+		return hasOther, err
 	}
 
 	if p.OrderingKey == keys.Record {
-		hasPartitionKey := use(keys.Record, keys.Partition)
-		if !hasPartitionKey {
+		hasPartitionKey, err := useKey(keys.Record, keys.Partition)
+		if err != nil {
 			return head, err
+		}
+		if !hasPartitionKey {
+			return head, nil
 		}
 	}
 
-	hasRecordKey := use(keys.Partition, keys.Record)
+	hasRecordKey, err := useKey(keys.Partition, keys.Record)
+	if err != nil {
+		return head, err
+	}
 	if hasRecordKey {
-		use(keys.Record, keys.Partition)
+		_, err = useKey(keys.Record, keys.Partition)
 	}
 
 	return head, err

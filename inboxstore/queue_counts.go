@@ -84,21 +84,24 @@ func (s *Store) StoredConsumers(ctx context.Context) (names []string, err error)
 }
 
 // storedConsumers lists the queues that have rows, and reduces their names to those of their consumers.
-//
-// The consumer column also holds the names of retry queues and of the originals of edited messages, which have
-// suffixes.
 func (s *sqlQueue) storedConsumers(ctx context.Context) (names []string, err error) {
 	names, err = sqlrun.OwnAll(ctx, s.db, stmtListQueues, nil, sqlrun.Column[string], uow.ReadOnly())
 	if err != nil {
 		return nil, wrap("list consumers", err)
 	}
 
-	for i, name := range names {
-		names[i], _ = rowformat.OriginalOwner(rowformat.Consumer(name))
+	return consumersOf(names), nil
+}
+
+// consumersOf returns the sorted, distinct consumers for values of inbox_stored's consumer column. That column also
+// holds the names of retry queues and of the originals of edited messages, which have suffixes. It overwrites queues.
+func consumersOf(queues []string) []string {
+	for i, queue := range queues {
+		queues[i], _ = rowformat.OriginalOwner(rowformat.Consumer(queue))
 	}
 
-	slices.Sort(names)
-	return slices.Compact(names), nil
+	slices.Sort(queues)
+	return slices.Compact(queues)
 }
 
 // stats returns the statistics of one queue. Pass a consumer's name for its accepted and dead

@@ -144,46 +144,9 @@ func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (cons
 		return nil, err
 	}
 
-	// Choose the rows to replay. Accepted messages also need new inbox rows.
-	var (
-		chosen               []*record
-		accepted, duplicates []int64 // a duplicate's ID or idempotency key is taken by an earlier row, or in its intake
-		usedIdentities       = identitySet{}
-	)
-
-	for _, r := range records {
-		// The message stays dead if a processed or accepted message has its ID or key. A leased inbox row stops only
-		// an accepted message, which needs an inbox row now. A broker's message is deduplicated on delivery.
-		state := states[r.seq]
-		if isProcessedOrAccepted(state) || (state == inboxLeased && !r.origin.Broker) {
-			continue
-		}
-
-		ids := identities(r.confirmedKey())
-		if usedIdentities.hasAny(ids...) {
-			duplicates = append(duplicates, r.seq)
-			continue
-		}
-
-		if r.origin.Broker { // it gets no inbox row, so its key stays free
-			usedIdentities.add(ids[0])
-			chosen = append(chosen, r)
-			continue
-		}
-
-		// A message that came through an intake needs its inbox row there again too.
-		reserved, err := s.rows.intakes.restoreInboxRow(ctx, r.origin.Intake)
-		if err != nil {
-			return nil, err
-		}
-		if !reserved {
-			duplicates = append(duplicates, r.seq)
-			continue
-		}
-
-		usedIdentities.add(ids...)
-		chosen = append(chosen, r)
-		accepted = append(accepted, r.seq)
+	chosen, accepted, duplicates, err := s.chooseReplays(ctx, records, states)
+	if err != nil {
+		return nil, err
 	}
 
 	if len(accepted) > 0 {
@@ -224,6 +187,53 @@ func (s *inPlaceTransitions) replayMany(ctx context.Context, seqs []int64) (cons
 	// Some rows have stayed dead, for example after a race, so their duplicates can be replayed instead.
 	more, err := s.replayEach(ctx, duplicates)
 	return append(consumers, more...), err
+}
+
+// chooseReplays returns the dead records that can be replayed, and restores their inbox rows in their intakes. states
+// is the result of findInboxStates. accepted holds the numbers of the chosen rows that need new inbox rows. duplicates
+// holds those of the rows whose ID or idempotency key is taken by an earlier row, or in their intake.
+func (s *inPlaceTransitions) chooseReplays(
+	ctx context.Context,
+	records []*record,
+	states map[int64]string,
+) (chosen []*record, accepted, duplicates []int64, err error) {
+	usedIdentities := identitySet{}
+	for _, r := range records {
+		// The message stays dead if a processed or accepted message has its ID or key. A leased inbox row stops only
+		// an accepted message, which needs an inbox row now. A broker's message is deduplicated on delivery.
+		state := states[r.seq]
+		if isProcessedOrAccepted(state) || (state == inboxLeased && !r.origin.Broker) {
+			continue
+		}
+
+		ids := identities(r.confirmedKey())
+		if usedIdentities.hasAny(ids...) {
+			duplicates = append(duplicates, r.seq)
+			continue
+		}
+
+		if r.origin.Broker { // it gets no inbox row, so its key stays free
+			usedIdentities.add(ids[0])
+			chosen = append(chosen, r)
+			continue
+		}
+
+		// A message that came through an intake needs its inbox row there again too.
+		reserved, err := s.rows.intakes.restoreInboxRow(ctx, r.origin.Intake)
+		if err != nil {
+			return nil, nil, nil, err
+		}
+		if !reserved {
+			duplicates = append(duplicates, r.seq)
+			continue
+		}
+
+		usedIdentities.add(ids...)
+		chosen = append(chosen, r)
+		accepted = append(accepted, r.seq)
+	}
+
+	return chosen, accepted, duplicates, nil
 }
 
 // giveUpMany marks the retrying and blocked messages among seqs as dead. Unlike giveUp, it uses a fixed number of
