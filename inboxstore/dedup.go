@@ -429,7 +429,11 @@ func (c *rowClaim) isAcked() bool {
 // undoInsertIfStale reports whether key belongs to a stale retry. If so, it also deletes
 // the inbox row that the caller has just inserted. Call it after that insert: an earlier check
 // could miss a Purge that runs just before the insert.
-func (s *sqlDedup) undoInsertIfStale(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (stale bool, err error) {
+func (s *sqlDedup) undoInsertIfStale(
+	ctx context.Context,
+	key inbox.Key,
+	opts delivery.BeginOptions,
+) (stale bool, err error) {
 	claim := retryClaim(ctx, s.db.Work(), key, opts)
 	if claim == nil || s.sql.retryLeased == sqlrun.Skip {
 		return false, nil

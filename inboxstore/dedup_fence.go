@@ -146,7 +146,10 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 // current. It returns the row numbers of the messages that it marked.
 //
 // Like the insert of an inbox row, it also keeps the library's tables reachable if the handler changes search_path.
-func (s *sqlDedup) markProcessedIfLeased(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
+func (s *sqlDedup) markProcessedIfLeased(
+	ctx context.Context,
+	leases []outboxstore.Lease,
+) (seqs map[int64]bool, err error) {
 	statement, args := s.fenceStatement(leases)
 	seqs = make(map[int64]bool, len(leases))
 	var row fencedRow

@@ -90,7 +90,12 @@ func (q intakeQueue) supersedes(msg *message.Message, known *record) bool {
 
 // moveToReusedID gives the dead row of known a "reused-" ID and the error cause. It returns the row as it was before,
 // or nil if it has not moved the row.
-func (q intakeQueue) moveToReusedID(ctx context.Context, known *record, cause error, escape escapeFunc) (*record, error) {
+func (q intakeQueue) moveToReusedID(
+	ctx context.Context,
+	known *record,
+	cause error,
+	escape escapeFunc,
+) (*record, error) {
 	original, err := q.intakes.lockUnleased(ctx, known.seq)
 	if err != nil {
 		return nil, err

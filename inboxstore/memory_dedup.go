@@ -134,7 +134,11 @@ var errLockWait = errors.New("inboxstore: timed out waiting for another transact
 
 // insertOrWait inserts the inbox row for key, or returns the existing row that conflicts with it. If
 // another transaction locks that row, it waits up to lockWait for it to end.
-func (d *memoryDedup) insertOrWait(ctx context.Context, conn uow.Conn, key inbox.Key) (*memoryRow, inbox.Outcome, error) {
+func (d *memoryDedup) insertOrWait(
+	ctx context.Context,
+	conn uow.Conn,
+	key inbox.Key,
+) (*memoryRow, inbox.Outcome, error) {
 	timeout := time.NewTimer(d.lockWait)
 	defer timeout.Stop()
 

@@ -58,7 +58,10 @@ func (m *Memory) Cancel(ctx context.Context, consumer, messageID string) (inbox.
 // cancelOrReschedule implements Cancel and Reschedule. It locks the message and checks its state. To cancel a message
 // in the retry queue, it also inserts inbox rows; see reserveRetryKeys. The change itself follows the commit, in
 // [memoryOperator.applyChanges].
-func (o *memoryOperator) cancelOrReschedule(ctx context.Context, r changeRequest) (result inbox.ChangeResult, err error) {
+func (o *memoryOperator) cancelOrReschedule(
+	ctx context.Context,
+	r changeRequest,
+) (result inbox.ChangeResult, err error) {
 	if err := r.validate(); err != nil {
 		return result, err
 	}

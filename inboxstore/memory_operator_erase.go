@@ -258,7 +258,11 @@ func (o *memoryOperator) eraseCallersMessage(
 // planErasure returns the consumer's rows of a message, and the changes that e requires for them. It changes
 // nothing. The caller holds
 // the mutex.
-func (o *memoryOperator) planErasure(ctx context.Context, e inbox.Erasure, id identity) (*messageRows, erasePlan, error) {
+func (o *memoryOperator) planErasure(
+	ctx context.Context,
+	e inbox.Erasure,
+	id identity,
+) (*messageRows, erasePlan, error) {
 	rows, err := o.factsLocked(ctx, id.value)
 	if err := errors.Join(err, ctx.Err()); err != nil {
 		return nil, erasePlan{}, err

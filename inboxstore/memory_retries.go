@@ -253,7 +253,13 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
 // bury runs the dead hook in a new transaction, and marks the message as dead after its commit. If the hook fails,
 // the message does not become dead. A reservation keeps other deliveries from processing the message in between: a
 // longer lease for an accepted message, and a temporary inbox row for any other.
-func (rs *memoryRetries) bury(ctx context.Context, claim *rowClaim, d inbox.Dead, failed *record, opts callOptions) error {
+func (rs *memoryRetries) bury(
+	ctx context.Context,
+	claim *rowClaim,
+	d inbox.Dead,
+	failed *record,
+	opts callOptions,
+) error {
 	hook := newDeadHook(opts.DeadHook(ctx), d, failed, opts)
 	reserve := rs.reserveUnaccepted
 	bury := rs.buryUnaccepted

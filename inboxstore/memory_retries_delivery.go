@@ -99,7 +99,8 @@ func (s memoryRetrySource) claimableRetries(now time.Time) (claimable []*memoryR
 		// accepted before the retry was stored, and is not scheduled for a later time. A retry that already has a
 		// lease has had its turn, and is not blocked.
 		if blocked && head > 0 {
-			blocked = head <= r.lastAcceptedSeq && r.leaseToken == "" && !s.retries.queue.isScheduledAfter(s.consumer, head, r.due)
+			acceptedFirst := head <= r.lastAcceptedSeq
+			blocked = acceptedFirst && r.leaseToken == "" && !s.retries.queue.isScheduledAfter(s.consumer, head, r.due)
 		}
 		if r.orderingKey != "" {
 			heads[r.orderingKey] = 0 // blocks later messages with this ordering key

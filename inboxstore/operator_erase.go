@@ -556,7 +556,12 @@ func (r *eraser) sourceOf(id string) *erasure.Source {
 //     of it, unless the source's ID is shared with other messages. Otherwise it is reported as unverified.
 //   - With another tenant, it is never erased. It is reported as unverified if it has the source's payload, or if
 //     the source is already erased, and so cannot be compared, and its ID is not shared.
-func (r *eraser) planWithSources(ctx context.Context, tx eraseTx, c *messageRows, attempts map[string]int) (erasePlan, error) {
+func (r *eraser) planWithSources(
+	ctx context.Context,
+	tx eraseTx,
+	c *messageRows,
+	attempts map[string]int,
+) (erasePlan, error) {
 	plan := planErasure(r.erasure, c, attempts)
 	source := r.sourceOf(c.id)
 	if source == nil || plan.tenant != "" { // the tenant is set if the message's own rows select it

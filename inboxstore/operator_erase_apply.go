@@ -152,7 +152,8 @@ func (r *eraser) reserveErasedKey(ctx context.Context, tx eraseTx, c *messageRow
 	// The update dates the new inbox row, so that it also counts after a rename; see inboxRowTime.
 	// markCanceled does the same for the row with the message's own ID.
 	if state == inboxInserted && key.MessageID != c.id {
-		_, err := tx.cancel.Exec(ctx, stmtSetInboxProcessed, c.consumer, key.MessageID, inboxProcessed, c.inboxRowTime().UnixMicro())
+		at := c.inboxRowTime().UnixMicro()
+		_, err := tx.cancel.Exec(ctx, stmtSetInboxProcessed, c.consumer, key.MessageID, inboxProcessed, at)
 		if err != nil {
 			return err
 		}

@@ -49,7 +49,11 @@ func (s *Store) Backlog(ctx context.Context) (all []Backlog, err error) {
 // backlogOf returns one entry for each topic of the consumer's messages from a broker. If other messages remain, such
 // as those that Accept stored, a last entry without a topic counts them. counts supplies the totals of the consumer's
 // two queues.
-func (s *sqlQueue) backlogOf(ctx context.Context, counts prefetchedCounter, consumer string) (byTopic []Backlog, err error) {
+func (s *sqlQueue) backlogOf(
+	ctx context.Context,
+	counts prefetchedCounter,
+	consumer string,
+) (byTopic []Backlog, err error) {
 	// rest starts as the total of both queues. The counts by topic are subtracted from it below.
 	rest := Backlog{Consumer: consumer}
 	leased := false

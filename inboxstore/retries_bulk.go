@@ -102,7 +102,10 @@ func (s *inPlaceTransitions) lockPage(
 // findInboxStates returns, by row number, the state of the inbox row that has each record's ID or confirmed idempotency
 // key, or "" if there is none. If both have a row, the key's row decides, unless the ID's row is processed or
 // accepted. [sqlDedup.find] does the same for one message.
-func (s *inPlaceTransitions) findInboxStates(ctx context.Context, records []*record) (states map[int64]string, err error) {
+func (s *inPlaceTransitions) findInboxStates(
+	ctx context.Context,
+	records []*record,
+) (states map[int64]string, err error) {
 	states = make(map[int64]string, len(records))
 	err = s.eachRecord(ctx, "find_records", recordsJSON(records), func(scan sqlrun.Scan) error {
 		var seq int64

@@ -17,7 +17,11 @@ import (
 // [record.compare]. It also lets r inherit that row's keys; see [record.inheritKey].
 //
 // If no row has the ID, it usually inserts r into the retry queue, in the transaction of ctx.
-func (s *inPlaceTransitions) compareOrInsert(ctx context.Context, r *record, escape escapeFunc) (*record, ident.Verdict, error) {
+func (s *inPlaceTransitions) compareOrInsert(
+	ctx context.Context,
+	r *record,
+	escape escapeFunc,
+) (*record, ident.Verdict, error) {
 	// An application that calls the store itself cannot choose another ID, so its message always replaces the row.
 	if r.calledDirectly {
 		return nil, ident.Replace, nil

@@ -77,7 +77,13 @@ func (*copyingTransitions) buryUndecodable(context.Context, outboxstore.Rejectio
 
 // enqueue runs a statement that adds a broker's message to the retry queue. It does not replace the content of an
 // earlier copy, or delete a dead one.
-func (s *copyingTransitions) enqueue(ctx context.Context, r *record, escape escapeFunc, statement string, args ...any) error {
+func (s *copyingTransitions) enqueue(
+	ctx context.Context,
+	r *record,
+	escape escapeFunc,
+	statement string,
+	args ...any,
+) error {
 	_, err := s.db.Exec(ctx, statement, slices.Concat(r.contentArgs(escape), args)...)
 	return err
 }

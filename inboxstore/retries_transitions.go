@@ -67,7 +67,13 @@ type inPlaceTransitions struct {
 //   - A copy in the retry queue keeps its position but gets the new content, unless an operator has
 //     edited it.
 //   - A dead copy is deleted.
-func (s *inPlaceTransitions) enqueue(ctx context.Context, r *record, escape escapeFunc, statement string, args ...any) error {
+func (s *inPlaceTransitions) enqueue(
+	ctx context.Context,
+	r *record,
+	escape escapeFunc,
+	statement string,
+	args ...any,
+) error {
 	content := r.contentArgs(escape)
 	_, state, err := s.rows.findRecord(ctx, r.queue, r.key.MessageID)
 	if err != nil {
@@ -134,7 +140,12 @@ func (s *inPlaceTransitions) reschedule(
 }
 
 // buryFromBroker marks a broker's message as dead. claim is nil unless the retry queue has delivered it.
-func (s *inPlaceTransitions) buryFromBroker(ctx context.Context, claim *rowClaim, failed *record, escape escapeFunc) error {
+func (s *inPlaceTransitions) buryFromBroker(
+	ctx context.Context,
+	claim *rowClaim,
+	failed *record,
+	escape escapeFunc,
+) error {
 	if claim != nil {
 		r, err := s.lockWithFailure(ctx, claim, failed)
 		if err != nil {

@@ -191,7 +191,12 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 //
 // After an ack, it can mark the message as dead or delete its failure count; see handleAck. After a shutdown, it notes
 // whether the handler was interrupted, so that the release moves the message behind the others.
-func (d *deliverer) finishDelivery(ctx context.Context, claim *rowClaim, row outboxstore.Claimed, acked, started bool) error {
+func (d *deliverer) finishDelivery(
+	ctx context.Context,
+	claim *rowClaim,
+	row outboxstore.Claimed,
+	acked, started bool,
+) error {
 	state := claim.state
 
 	// A stored failure precedes the ack, because handleAck would report the failed message as completed.
