@@ -18,14 +18,16 @@ const maxDatabaseBackoff = 5 * time.Second
 // that is about twice a minute.
 type failureStreak int
 
-// recordFailure counts a failure, logs line if this failure is among those that [failureStreak] logs, and returns the
-// delay before the retry.
-//
-// The delay starts at about a second and doubles with each failure. ForwarderConfig.MaxPause can lower both its start
-// and its limit.
-func (t *failureStreak) recordFailure(f *Forwarder, line logline.Error, err error) (backoff time.Duration) {
-	high := min(maxDatabaseBackoff, f.cfg.MaxPause)
-	backoff = outage.Backoff(min(time.Second, high), high, int(*t))
+// nextBackoff returns the delay to wait after one more failure. It starts at about a second and doubles with each
+// failure. maxPause, which is ForwarderConfig.MaxPause, can lower both its start and its limit.
+func (t *failureStreak) nextBackoff(maxPause time.Duration) time.Duration {
+	high := min(maxDatabaseBackoff, maxPause)
+	return outage.Backoff(min(time.Second, high), high, int(*t))
+}
+
+// recordFailure counts a failure, and logs line if this failure is among those that [failureStreak] logs. retryDelay is
+// how long the caller will wait before it retries.
+func (t *failureStreak) recordFailure(f *Forwarder, line logline.Error, err error, retryDelay time.Duration) {
 	*t++
 
 	const (
@@ -33,10 +35,8 @@ func (t *failureStreak) recordFailure(f *Forwarder, line logline.Error, err erro
 		thenLogEvery = 6
 	)
 	if *t <= logFirst || *t%thenLogEvery == 0 {
-		f.logError(line, truncateError(err), watermill.LogFields{"failures": int(*t), "pause": backoff.String()})
+		f.logError(line, truncateError(err), watermill.LogFields{"failures": int(*t), "pause": retryDelay.String()})
 	}
-
-	return backoff
 }
 
 // recordSuccess ends the streak after a success, and logs line if there were failures.

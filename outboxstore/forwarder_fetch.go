@@ -53,7 +53,8 @@ func (r *forwarderRun) fetch(ctx context.Context) {
 		speculative = false
 		if err != nil {
 			if ctx.Err() == nil {
-				backoff := failures.recordFailure(r.f, logClaimFailed, err)
+				backoff := failures.nextBackoff(cfg.MaxPause)
+				failures.recordFailure(r.f, logClaimFailed, err, backoff)
 				timeutil.Sleep(ctx, backoff)
 			}
 			continue

@@ -31,9 +31,8 @@ func (r *forwarderRun) renewLeases(ctx context.Context) {
 		r.resolveOverdueSuspects()
 
 		if err := r.renew(ctx); err != nil {
-			// The streak only limits logging here. Its backoff is not used, because it could outlast the leases.
-			failures.recordFailure(r.f, logLeaseRenewalFailed, err)
-			wait = cfg.Lease / 8
+			wait = cfg.Lease / 8 // an exponential backoff could outlast the leases
+			failures.recordFailure(r.f, logLeaseRenewalFailed, err, wait)
 		} else {
 			failures.recordSuccess(r.f, logLeaseRenewalRecovered)
 			wait = cfg.Lease / 4

@@ -46,7 +46,8 @@ func (r *forwarderRun) writeOutcomes(ctx context.Context) {
 
 		for r.hasUnwritten() && ctx.Err() == nil {
 			if err := r.flush(ctx); err != nil {
-				backoff := failures.recordFailure(r.f, logOutcomeWriteFailed, err)
+				backoff := failures.nextBackoff(r.f.cfg.MaxPause)
+				failures.recordFailure(r.f, logOutcomeWriteFailed, err, backoff)
 				timeutil.Sleep(ctx, backoff)
 				continue
 			}

@@ -1,0 +1,56 @@
+package outboxstore_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// failingRenewals is a Source whose Renew fails, and reports the time of each call.
+type failingRenewals struct {
+	*outboxstore.Memory
+	calledAt chan time.Time
+}
+
+func (s failingRenewals) Renew(context.Context, []outboxstore.Lease, time.Duration) (int, error) {
+	s.calledAt <- time.Now()
+	return 0, errors.New("connection refused")
+}
+
+func TestFailedRenewalLogsItsRetryDelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		source := failingRenewals{Memory: outboxstore.NewMemory(uow.NewMemory()), calledAt: make(chan time.Time, 10)}
+		_, err := source.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("slow", nil)})
+		require.NoError(t, err)
+
+		ctx, stop := context.WithCancel(t.Context())
+		blockedPublisher := fake.PublisherFunc(func(string, ...*message.Message) error {
+			<-ctx.Done()
+			return nil
+		})
+		logger := watermill.NewCaptureLogger()
+		forwarder, err := outboxstore.NewForwarder(source, blockedPublisher, outboxstore.ForwarderConfig{Logger: logger})
+		require.NoError(t, err)
+
+		done := make(chan error)
+		go func() { done <- forwarder.Run(ctx) }()
+		failedAt := <-source.calledAt
+		retriedAt := <-source.calledAt
+		stop()
+		require.NoError(t, <-done)
+
+		logged := logger.Captured()[watermill.ErrorLogLevel][0].Fields
+		require.Equal(t, "outbox_lease_renewal_failed", logged["event"])
+		require.Equal(t, retriedAt.Sub(failedAt).String(), logged["pause"])
+	})
+}
