@@ -14,7 +14,7 @@ import (
 func (m *Memory) List(ctx context.Context, filter Filter) ([]Row, error) {
 	// m.list imitates the SQL statement. listMatching adds the filters that a database cannot evaluate: the error
 	// group, and the difference between published rows and the originals of edited messages.
-	rows, err := listMatching(ctx, filter, m.list)
+	rows, err := listMatching(ctx, filter, time.Now(), m.list)
 	if err != nil {
 		return nil, fmt.Errorf("outboxstore: list: %w", err)
 	}

@@ -34,6 +34,7 @@ type sqlOperator struct {
 	// lack them.
 	canFind, canGroup, canRetryNow, canEdit, canRepublish bool
 
+	canReadClock    bool   // List can read the database's time
 	findLatest      string // the statement that finds a row despite an outdated snapshot, if the dialect can
 	eraseLocks      bool   // an erasure must lock its rows before it reads them
 	canReadPayloads bool   // an erasure can compare payloads with their copies in the inbox
@@ -52,6 +53,7 @@ func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables
 		canGroup:      db.Has("refused"), // reads the errors of dead and retrying rows
 		canRetryNow:   db.Has("hasten"),  // makes scheduled and retrying rows due now
 		canEdit:       db.Has("edit_staged"),
+		canReadClock:  db.Has("clock"),
 	}
 
 	// An inbox queue needs none of the rest, because the inbox store has its own operator commands. That store may create

@@ -119,7 +119,12 @@ func (s *Store) List(ctx context.Context, filter Filter) ([]Row, error) {
 
 // list reads one page of matching rows without their payloads, and then sets their Canceled and Erased fields.
 func (o *sqlOperator) list(ctx context.Context, filter Filter) ([]Row, error) {
-	rows, err := listMatching(ctx, filter, func(ctx context.Context, f Filter) ([]Row, error) {
+	now, err := o.clockFor(ctx, filter)
+	if err != nil {
+		return nil, wrap("list", err)
+	}
+
+	rows, err := listMatching(ctx, filter, now, func(ctx context.Context, f Filter) ([]Row, error) {
 		return o.page(ctx, f, withoutPayloads)
 	})
 	if err != nil {
@@ -131,6 +136,22 @@ func (o *sqlOperator) list(ctx context.Context, filter Filter) ([]Row, error) {
 	}
 
 	return rows, nil
+}
+
+// clockFor returns the time from which [Filter.matches] measures the age of edited rows. It queries the database's
+// clock only if filter needs it, and only if the dialect can. Otherwise it returns the process's time.
+func (o *sqlOperator) clockFor(ctx context.Context, filter Filter) (time.Time, error) {
+	comparesAgeInGo := filter.State == Edited && filter.Age > 0
+	if !comparesAgeInGo || !o.canReadClock {
+		return time.Now(), nil
+	}
+
+	var nowMicros int64
+	if _, err := o.db.ReadRow(ctx, "clock", nil, &nowMicros); err != nil {
+		return time.Time{}, err
+	}
+
+	return time.UnixMicro(nowMicros), nil
 }
 
 // Read returns the row with sequence number seq, including its payload. It returns [ErrNoRow] if
@@ -285,7 +306,11 @@ func (f *Filter) prepare() error {
 //     pattern.
 //   - For the states [Forwarded] and [Edited], the query returns both kinds of row, because the
 //     saved original of an edited message is stored as a published row.
-func listMatching(ctx context.Context, f Filter, list func(context.Context, Filter) ([]Row, error)) (found []Row, err error) {
+//
+// now is the current time on the store's clock.
+func listMatching(
+	ctx context.Context, f Filter, now time.Time, list func(context.Context, Filter) ([]Row, error),
+) (found []Row, err error) {
 	if err := f.prepare(); err != nil {
 		return nil, err
 	}
@@ -318,7 +343,7 @@ func listMatching(ctx context.Context, f Filter, list func(context.Context, Filt
 
 		for _, row := range rows {
 			wider.After = row.Seq
-			if !f.matches(row) {
+			if !f.matches(row, now) {
 				continue
 			}
 
@@ -335,7 +360,7 @@ func listMatching(ctx context.Context, f Filter, list func(context.Context, Filt
 }
 
 // matches reports whether row matches the parts of the filter that the database cannot evaluate.
-func (f Filter) matches(row Row) bool {
+func (f Filter) matches(row Row, now time.Time) bool {
 	if f.State != "" && f.State != row.State {
 		return false
 	}
@@ -344,7 +369,7 @@ func (f Filter) matches(row Row) bool {
 		if f.Topic != "" && f.Topic != row.Envelope.Topic {
 			return false
 		}
-		if time.Since(row.FinishedAt) < f.Age {
+		if f.Age > 0 && now.Sub(row.FinishedAt) < f.Age {
 			return false
 		}
 	}
