@@ -42,7 +42,7 @@ func Connection(err error) bool {
 		errors.Is(err, io.EOF) ||
 		errors.Is(err, io.ErrUnexpectedEOF) ||
 		errors.Is(err, net.ErrClosed) ||
-		mysqlConnection(err)
+		isMySQLConnectionFailure(err)
 }
 
 // isNetworkFailure reports whether err wraps a [net.Error]. It excludes an expired context and SQLite's
@@ -95,7 +95,7 @@ func DiskFailure(err error) bool {
 	}
 
 	if code.MySQL != 0 {
-		return code.MySQL == mysqlDiskFull || (code.MySQL == mysqlTableFull && !temporaryTable(err))
+		return code.MySQL == mysqlDiskFull || (code.MySQL == mysqlTableFull && !namesTemporaryTable(err))
 	}
 
 	hasDiskCode := code.SQLite == sqliteFull || code.SQLite == sqliteIOError

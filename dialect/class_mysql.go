@@ -43,7 +43,7 @@ func classifyMySQL(err error) Class {
 	case mysqlTableFull:
 		// A full temporary table is the fault of one query. Any other full table means that the server is out of
 		// space.
-		if temporaryTable(err) {
+		if namesTemporaryTable(err) {
 			return Other
 		}
 		return Infrastructure
@@ -80,10 +80,10 @@ func ReadOnlyServer(err error) bool {
 	return false
 }
 
-// temporaryTable reports whether a "table is full" error refers to an internal temporary table,
+// namesTemporaryTable reports whether a "table is full" error refers to an internal temporary table,
 // which a single large query can fill. It matches the table name, which does not depend on the
 // server's language.
-func temporaryTable(err error) bool {
+func namesTemporaryTable(err error) bool {
 	return strings.Contains(err.Error(), "#sql") || strings.Contains(err.Error(), "(temporary)")
 }
 
@@ -98,8 +98,8 @@ func MySQLNumber(err error) (number uint64) {
 	return introspect.CodeOf(err).MySQL
 }
 
-// mysqlConnection reports whether err wraps the MySQL driver's ErrInvalidConn, which means that the connection has
-// failed. The library imports no driver, so it compares the text of each wrapped error.
-func mysqlConnection(err error) bool {
+// isMySQLConnectionFailure reports whether err wraps the MySQL driver's ErrInvalidConn, which means that the connection
+// has failed. The library imports no driver, so it compares the text of each wrapped error.
+func isMySQLConnectionFailure(err error) bool {
 	return introspect.Within(err, func(err error) bool { return err.Error() == "invalid connection" })
 }

@@ -51,9 +51,9 @@ func (d Dialect) Validate() error {
 	}
 	err := d.Names().validate()
 
-	// Both problems are reported together. clip shortens a long name for the message.
+	// Both problems are reported together.
 	if d.Name == SQLite.Name && d.names.Schema != "" {
-		err = errors.Join(err, fmt.Errorf("dialect: Names.Schema is %q, but SQLite has no schemas; leave it empty", clip(d.names.Schema)))
+		err = errors.Join(err, fmt.Errorf("dialect: Names.Schema is %q, but SQLite has no schemas; leave it empty", truncateForError(d.names.Schema)))
 	}
 	return err
 }

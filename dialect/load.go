@@ -31,7 +31,7 @@ func (d Dialect) Load(file string) (Queries, error) {
 	// The statements of purge.sql replace older ones in other files. Remove those whose older statement the
 	// dialect has customized, so that the stores keep running the custom SQL.
 	if file == purgeFile {
-		d.keepCustomPurges(queries)
+		d.dropReplacementsOfCustomPurges(queries)
 	}
 
 	// A required statement may be absent if purge.sql has its replacement.

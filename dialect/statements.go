@@ -133,7 +133,7 @@ var knownFiles = map[string]fileContents{
 	// The first two statements change planner settings (Postgres). has_indexes enables the statements
 	// that need the indexes of migration 5.
 	"planner.sql": {fileOptional: true, optional: []string{"use_indexes", "restore_settings", "has_indexes"}},
-	// Without these statements, the stores use those that they replace; see replacements. All of them
+	// Without these statements, the stores use those that they replace; see purgeReplacements. All of them
 	// need clock.
 	"purge.sql": {fileOptional: true, required: "clock", optional: []string{
 		"delete_inbox", "delete_related", "delete_retries", "copies", "lock_stored", "delete_stored", "delete_failures",
@@ -164,12 +164,12 @@ var knownFiles = map[string]fileContents{
 			"claim_marked_one",      // a cheaper variant for a single row (Postgres)
 			// These complete a few rows without a transaction (Postgres).
 			"complete_small", "complete_large", "remove_small", "remove_large",
-		}, optionalQueue...),
+		}, optionalQueueStatements...),
 	},
 	"stored.sql": {
 		required: "append_binary|append find claim_bounded|claim_marked|claim release renew reject stats",
 		// These are a cheaper claim_keyless for a single row, and its planner settings (Postgres).
-		optional: append([]string{"claim_keyless_one", "before_claim_one"}, optionalQueue...),
+		optional: append([]string{"claim_keyless_one", "before_claim_one"}, optionalQueueStatements...),
 	},
 	// Without poll.sql, each queue polls with its own claim. before_poll is like before_claim.
 	"poll.sql": {fileOptional: true, required: "poll", optional: []string{"before_poll"}},
@@ -192,8 +192,8 @@ var knownFiles = map[string]fileContents{
 	},
 	// The following files need the tables of migration 3. For "available", see package optional.
 	"pause.sql":         {fileOptional: true, required: "pause resume pauses", optional: []string{"available"}},
-	"inbox_cancel.sql":  {fileOptional: true, required: "marks lock reschedule finish mark_canceled record sweep purge", optional: optionalInboxCancel},
-	"inbox_erase.sql":   {fileOptional: true, required: "scan_messages|scan_stored scan_failures scan_attempts count_attempts delete_attempts delete_tenant_attempts erase mark_erased", optional: optionalInboxErase},
+	"inbox_cancel.sql":  {fileOptional: true, required: "marks lock reschedule finish mark_canceled record sweep purge", optional: optionalInboxCancelStatements},
+	"inbox_erase.sql":   {fileOptional: true, required: "scan_messages|scan_stored scan_failures scan_attempts count_attempts delete_attempts delete_tenant_attempts erase mark_erased", optional: optionalInboxEraseStatements},
 	"inbox_forget.sql":  {fileOptional: true, required: "page delete_stored delete_inbox", optional: []string{"writers", "lock_stored"}},
 	"outbox_cancel.sql": {fileOptional: true, required: "find cancel mark reschedule marks sweep purge", optional: []string{"available", "find_latest", "lock_published", "unpublish"}},
 	"outbox_erase.sql":  {fileOptional: true, required: "chunk_end of_tenant read erase cancel mark attempts_topic attempts_chunk count_attempts erase_attempts", optional: []string{"available", "lock", "payloads"}},
@@ -242,24 +242,24 @@ var knownFiles = map[string]fileContents{
 	},
 }
 
-// optionalInboxErase lists the optional statements for inbox_erase.sql.
-var optionalInboxErase = []string{
+// optionalInboxEraseStatements lists the optional statements for inbox_erase.sql.
+var optionalInboxEraseStatements = []string{
 	"available", "payload",
 	// Without the following statements, a processed message that has no stored row gets no mark.
 	"scan_processed", "insert_stripped", "mark_stripped",
 }
 
-// optionalInboxCancel lists the optional statements for inbox_cancel.sql.
-var optionalInboxCancel = []string{
+// optionalInboxCancelStatements lists the optional statements for inbox_cancel.sql.
+var optionalInboxCancelStatements = []string{
 	"available", "lock_wait",
 	// Custom dialects written for earlier releases lack the following statements. Without unclaim, a
 	// claimed message counts as running. Without the others, a mark ends after Retention.Stored.
 	"unclaim", "expired", "strip", "delete_expired", "purge_stripped",
 }
 
-// optionalQueue lists the optional statements for outbox.sql and stored.sql. Both files implement a
+// optionalQueueStatements lists the optional statements for outbox.sql and stored.sql. Both files implement a
 // message queue with the same operations.
-var optionalQueue = []string{
+var optionalQueueStatements = []string{
 	// reserve allocates sequence numbers in advance when one Append call needs several insert
 	// statements, so that the numbers follow the caller's order. Only databases with concurrent
 	// writers need it.

@@ -44,11 +44,11 @@ type Step struct {
 func (d Dialect) Stepwise() bool { return d.stepwise }
 
 var (
-	placeholder  = regexp.MustCompile(`\$([0-9]+)`)
-	onDuplicate  = regexp.MustCompile(`\s+ON DUPLICATE (STOP|REPEAT)$`)
-	returning    = regexp.MustCompile(`\s+RETURNING ('[a-z]*'(?:, '[a-z]*')*)$`)
-	queryStart   = regexp.MustCompile(`^(/\*.*?\*/\s*)*\(?(SELECT|WITH|SHOW)\b`)
-	intoVariable = regexp.MustCompile(`\bINTO\s+@`)
+	placeholder       = regexp.MustCompile(`\$([0-9]+)`)
+	onDuplicateClause = regexp.MustCompile(`\s+ON DUPLICATE (STOP|REPEAT)$`)
+	returningClause   = regexp.MustCompile(`\s+RETURNING ('[a-z]*'(?:, '[a-z]*')*)$`)
+	queryStart        = regexp.MustCompile(`^(/\*.*?\*/\s*)*\(?(SELECT|WITH|SHOW)\b`)
+	intoVariable      = regexp.MustCompile(`\bINTO\s+@`)
 )
 
 // matchFinalClause returns the submatches of clause, which must start with keyword and end the text, or nil if there
@@ -64,14 +64,14 @@ func matchFinalClause(text, keyword string, clause *regexp.Regexp) []string {
 	return clause.FindStringSubmatch(text[len(before):])
 }
 
-// changesRows matches the start of an UPDATE or DELETE step.
-var changesRows = regexp.MustCompile(`(^|;\n)(UPDATE|DELETE)\b`)
+// updateOrDeleteStart matches the start of an UPDATE or DELETE step.
+var updateOrDeleteStart = regexp.MustCompile(`(^|;\n)(UPDATE|DELETE)\b`)
 
 // withoutSafeUpdates exempts each UPDATE and DELETE step from sql_safe_updates on MariaDB. There, the setting rejects
 // a join with a JSON_TABLE even if each changed row is found by its key. The exemption is a /*M! */ comment, which
 // only MariaDB executes. MySQL ignores it, and accepts such joins anyway.
 func withoutSafeUpdates(query string) string {
-	return changesRows.ReplaceAllString(query, "$1/*M! SET STATEMENT sql_safe_updates = 0 FOR */ $2")
+	return updateOrDeleteStart.ReplaceAllString(query, "$1/*M! SET STATEMENT sql_safe_updates = 0 FOR */ $2")
 }
 
 // Steps splits a statement from [Queries] into its steps.
@@ -118,14 +118,14 @@ func parseStep(text string) (Step, error) {
 	}
 
 	// Each clause is recognized only at the end of the text, so a step with both must have RETURNING last.
-	if m := matchFinalClause(text, "RETURNING ", returning); m != nil {
+	if m := matchFinalClause(text, "RETURNING ", returningClause); m != nil {
 		text = strings.TrimSuffix(text, m[0])
 		for _, constant := range strings.Split(m[1], ", ") {
 			s.Row = append(s.Row, strings.Trim(constant, "'"))
 		}
 	}
 
-	if m := matchFinalClause(text, "ON DUPLICATE ", onDuplicate); m != nil {
+	if m := matchFinalClause(text, "ON DUPLICATE ", onDuplicateClause); m != nil {
 		text = strings.TrimSuffix(text, m[0])
 		s.Stops = m[1] == "STOP"
 		s.Repeats = m[1] == "REPEAT"

@@ -65,7 +65,7 @@ func (n Names) validate() error {
 	var errs []error
 	check := func(field, value string) {
 		if !identifier.MatchString(value) {
-			errs = append(errs, fmt.Errorf("dialect: Names.%s is %q; use lower-case letters, digits and underscores, not starting with a digit, at most 40 bytes", field, clip(value)))
+			errs = append(errs, fmt.Errorf("dialect: Names.%s is %q; use lower-case letters, digits and underscores, not starting with a digit, at most 40 bytes", field, truncateForError(value)))
 		}
 	}
 
@@ -73,13 +73,13 @@ func (n Names) validate() error {
 		check("Schema", n.Schema)
 	}
 
-	taken := map[string]string{}
+	fieldByName := map[string]string{}
 	for _, table := range n.tables() {
 		check(table.field, *table.value)
-		if other, twice := taken[*table.value]; twice {
-			errs = append(errs, fmt.Errorf("dialect: Names.%s and Names.%s are both %q; they must differ", other, table.field, clip(*table.value)))
+		if other, twice := fieldByName[*table.value]; twice {
+			errs = append(errs, fmt.Errorf("dialect: Names.%s and Names.%s are both %q; they must differ", other, table.field, truncateForError(*table.value)))
 		}
-		taken[*table.value] = table.field
+		fieldByName[*table.value] = table.field
 	}
 
 	return errors.Join(errs...)
@@ -90,9 +90,9 @@ func isWordByte(c byte) bool {
 	return c == '_' || ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9')
 }
 
-// isSuffix reports whether s is empty, or is an underscore followed by lower-case letters and
+// isTableNameSuffix reports whether s is empty, or is an underscore followed by lower-case letters and
 // underscores. Index, constraint and auxiliary table names add such a suffix to a table name.
-func isSuffix(s string) bool {
+func isTableNameSuffix(s string) bool {
 	if s == "" {
 		return true
 	}
@@ -154,7 +154,7 @@ func (n Names) rewrite(sql string, quote func(string) string) string {
 		// unchanged, together with the text before the next replacement.
 		for _, table := range tables {
 			suffix, found := strings.CutPrefix(sql[start:end], table.defaultName)
-			if !found || !isSuffix(suffix) {
+			if !found || !isTableNameSuffix(suffix) {
 				continue
 			}
 
@@ -176,11 +176,11 @@ func (n Names) rewrite(sql string, quote func(string) string) string {
 // quote returns name as a double-quoted SQL identifier.
 func quote(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
 
-// clip truncates user-supplied text for use in an error message.
-func clip(s string) string {
-	const bound = 64
-	if len(s) > bound {
-		return strings.ToValidUTF8(s[:bound], "") + "…"
+// truncateForError truncates user-supplied text for use in an error message.
+func truncateForError(s string) string {
+	const maxBytes = 64
+	if len(s) > maxBytes {
+		return strings.ToValidUTF8(s[:maxBytes], "") + "…"
 	}
 	return s
 }

@@ -28,8 +28,8 @@ func BackTo(ctx context.Context, db *sql.DB, d dialect.Dialect, version int64) e
 		return err
 	}
 
-	// checkReady also creates goose's history table on MySQL, so it must precede GetDBVersion.
-	if err := checkReady(ctx, db, d); err != nil {
+	// prepareToMigrate also creates goose's history table on MySQL, so it must precede GetDBVersion.
+	if err := prepareToMigrate(ctx, db, d); err != nil {
 		return wrapError("back", err)
 	}
 
@@ -46,8 +46,8 @@ func BackTo(ctx context.Context, db *sql.DB, d dialect.Dialect, version int64) e
 		return wrapError("back", explainNewerRelease(goose.ErrVersionNotFound))
 	}
 
-	// goose records the migrations that only add indexes (see indexFiles), but runs none of their SQL, so DownTo would
-	// not drop those indexes. costIndexVersion is the newest such migration.
+	// goose records the migrations that only add indexes (see indexMigrationFiles), but runs none of their SQL, so
+	// DownTo would not drop those indexes. costIndexVersion is the newest such migration.
 	if version < costIndexVersion {
 		if err := dropIndexes(ctx, db, d, version); err != nil {
 			return wrapError("back", err)

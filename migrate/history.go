@@ -47,10 +47,10 @@ func appliedVersion(ctx context.Context, db *sql.DB, d dialect.Dialect) (version
 	return version, err
 }
 
-// checkReady checks the preconditions of a migration and returns a clear error if one fails. Without
+// prepareToMigrate checks the preconditions of a migration and returns a clear error if one fails. Without
 // these checks, goose would retry for minutes or silently do nothing. On MySQL, it also creates
 // goose's history table, so call it before goose reads that table.
-func checkReady(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
+func prepareToMigrate(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if d.Name == dialect.Postgres.Name {
 		if err := checkPostgresPrivileges(ctx, db, d); err != nil {
 			return err
@@ -62,7 +62,7 @@ func checkReady(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	}
 
 	if d.Stepwise() { // MySQL
-		return ensureHistory(ctx, db, d)
+		return createMySQLHistoryIfMissing(ctx, db, d)
 	}
 
 	return nil
@@ -154,7 +154,7 @@ func newestKnownVersion(d dialect.Dialect) (version int64) {
 // locateTable looks for the table with the given unqualified name, and returns its quoted name
 // and whether it exists. It searches only the schema being migrated, not the rest of search_path.
 // For a custom dialect of another database, it reports no table and leaves the checks to goose.
-func locateTable(ctx context.Context, db session, d dialect.Dialect, name string) (table string, exists bool, err error) {
+func locateTable(ctx context.Context, db querier, d dialect.Dialect, name string) (table string, exists bool, err error) {
 	names := d.Names()
 	switch d.Name {
 	case dialect.SQLite.Name:
@@ -174,7 +174,7 @@ func locateTable(ctx context.Context, db session, d dialect.Dialect, name string
 
 // locatePostgres implements locateTable for PostgreSQL. An empty schema means the session's current schema. It finds
 // only ordinary and partitioned tables (relkind r and p).
-func locatePostgres(ctx context.Context, db session, schema, name string) (table string, exists bool, err error) {
+func locatePostgres(ctx context.Context, db querier, schema, name string) (table string, exists bool, err error) {
 	err = db.QueryRowContext(ctx, fmt.Sprintf(`
 		SELECT format('%%I.%%I', n.nspname, c.relname) FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
 		WHERE c.relname = '%s' AND c.relkind IN ('r', 'p') AND n.nspname = coalesce(nullif('%s', ''), current_schema())`, name, schema)).Scan(&table)

@@ -19,15 +19,15 @@ import (
 )
 
 // Indexes are built outside goose, because a build on a large table can take long and block writes. [Up] builds
-// only those that are quick (buildSmall), and [BuildIndexes] builds the rest while services run (buildMissing).
-// Both ask the system catalog what is missing, so they can resume after an interruption, and tolerate another
-// process that builds the same indexes.
+// only those that are quick (buildIndexesOfSmallTables), and [BuildIndexes] builds the rest while services run
+// (buildMissingIndexes). Both ask the system catalog what is missing, so they can resume after an interruption, and
+// tolerate another process that builds the same indexes.
 
-// indexFiles are the migrations that only add indexes, by version. Services work without these
+// indexMigrationFiles are the migrations that only add indexes, by version. Services work without these
 // indexes, and building them must not delay their startup. [Up] therefore always records the
 // migrations as applied, but builds an index only if its table is small and not being written to.
 // Only the system catalog shows whether an index exists.
-var indexFiles = map[int64]string{
+var indexMigrationFiles = map[int64]string{
 	ageIndexVersion:  "00002_handled_messages_by_age.sql",
 	costIndexVersion: "00005_cost_indexes.sql",
 }
@@ -51,9 +51,9 @@ func MissingIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) (stateme
 		return nil, nil
 	}
 
-	missing, err := missingIndexes(ctx, db, d)
+	missing, err := pendingIndexSteps(ctx, db, d)
 	for _, m := range missing {
-		if !m.building {
+		if !m.builtByOtherSession {
 			statements = append(statements, m.statement)
 		}
 	}
@@ -91,11 +91,11 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		return nil
 	}
 
-	table, err := buildMissing(ctx, db, d)
+	table, err := buildMissingIndexes(ctx, db, d)
 
 	// On PostgreSQL, a failed build leaves an invalid index, which slows down writes.
 	if err != nil && table != "" && d.Name == dialect.Postgres.Name {
-		remains := dropInvalid(ctx, db, d, table)
+		remains := dropInvalidIndexes(ctx, db, d, table)
 		if remains {
 			err = fmt.Errorf("%w; an invalid index on %s could not be dropped, so build the indexes again to replace it", err, table)
 		}
@@ -104,27 +104,27 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	return wrapError("build indexes", engine.Explain(ctx, d, engine.Pool(db), err))
 }
 
-// buildMissing builds the missing indexes. Each round asks the catalog what is missing, and runs one statement.
+// buildMissingIndexes builds the missing indexes. Each round asks the catalog what is missing, and runs one statement.
 // table is the table of the last statement that it ran, so that the caller can clean up after a failure.
 //
-// tries counts the rounds whose statement has conflicted with another build or has returned no error. timeouts counts
-// those that the session's timeout has ended. Both start again whenever the number of missing statements reaches a new
-// low, because that shows progress. Rounds that wait for another session's lock do not count, so only ctx limits that
-// wait.
-func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table string, lastErr error) {
+// roundsWithoutProgress counts the rounds whose statement has conflicted with another build or has returned no error.
+// timeouts counts those that the session's timeout has ended. Both start again whenever the number of missing
+// statements reaches a new low, because that shows progress. Rounds that wait for another session's lock do not count,
+// so only ctx limits that wait.
+func buildMissingIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) (table string, lastErr error) {
 	const (
-		maxTries    = 10
-		maxTimeouts = 3
-		maxBackoff  = 30 * time.Second
+		maxRoundsWithoutProgress = 10
+		maxTimeouts              = 3
+		maxBackoff               = 30 * time.Second
 	)
 
 	fewestMissing := math.MaxInt
 	backoff := time.Second
-	tries := 0
+	roundsWithoutProgress := 0
 	timeouts := 0
 
-	for tries < maxTries {
-		missing, err := missingIndexes(ctx, db, d)
+	for roundsWithoutProgress < maxRoundsWithoutProgress {
+		missing, err := pendingIndexSteps(ctx, db, d)
 		if err != nil {
 			return table, err
 		}
@@ -134,7 +134,7 @@ func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table str
 
 		if len(missing) < fewestMissing {
 			fewestMissing = len(missing)
-			tries = 0
+			roundsWithoutProgress = 0
 			backoff = time.Second
 			timeouts = 0
 		}
@@ -149,23 +149,23 @@ func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table str
 			// CREATE INDEX IF NOT EXISTS builds nothing if an interrupted build left an invalid index.
 			next := missing[0]
 			table = next.table
-			lastErr = alterIndex(ctx, db, d, next.statement, buildStatements)
+			lastErr = alterIndex(ctx, db, d, next.statement, pendingBuildStatements)
 			if lastErr == nil {
 				// A statement can succeed without building its index, so only the next round's catalog query proves
-				// progress. This error is returned if maxTries rounds show none.
+				// progress. This error is returned if too many rounds show none.
 				lastErr = errors.New("an index is still missing; this statement had no effect: " + next.statement)
-				tries++
+				roundsWithoutProgress++
 				continue
 			}
 
 			switch {
-			case dialect.MySQLNumber(lastErr) == lockWaitTimeout:
+			case dialect.MySQLNumber(lastErr) == mysqlLockWaitTimeout:
 				// Writers queue behind every attempt, so back off while a long transaction is open.
 				delay = backoff
 				backoff = min(2*backoff, maxBackoff)
 
 			case d.Classify(lastErr) == dialect.Retryable || isConcurrentIndexChange(lastErr):
-				tries++ // two builds that start together can deadlock, and the server aborts one
+				roundsWithoutProgress++ // two builds that start together can deadlock, and the server aborts one
 
 			case errors.As(lastErr, new(timeoutError)) && timeouts < maxTimeouts:
 				// The session's timeout could not be disabled. Wait outside the statement for the open
@@ -205,20 +205,20 @@ func isConcurrentIndexChange(err error) bool {
 	code := introspect.CodeOf(err)
 	onPostgres := code.SQLState == "XX000" && strings.Contains(err.Error(), "concurrently")
 
-	return code.MySQL == duplicateIndex || onPostgres
+	return code.MySQL == mysqlDuplicateIndex || onPostgres
 }
 
-// buildSmall builds the missing indexes of the tables that are small and idle. Writes that arrive during a build may
-// wait for it. A failure on one table does not stop the others. Its callers ignore the error, because [BuildIndexes]
-// builds whatever is still missing.
-func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
-	if len(indexMigrations(d)) == 0 || migratedByNewerRelease(ctx, db, d) {
+// buildIndexesOfSmallTables builds the missing indexes of the tables that are small and idle. Writes that arrive during
+// a build may wait for it. A failure on one table does not stop the others. Its callers ignore the error, because
+// [BuildIndexes] builds whatever is still missing.
+func buildIndexesOfSmallTables(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
+	if len(skipIndexMigrationOptions(d)) == 0 || migratedByNewerRelease(ctx, db, d) {
 		return nil
 	}
 
 	var missing []indexStep
-	err := withLockTimeout(ctx, db, d, func(s session) (err error) {
-		missing, err = missingIndexes(ctx, s, d)
+	err := withLockTimeout(ctx, db, d, func(s querier) (err error) {
+		missing, err = pendingIndexSteps(ctx, s, d)
 		return err
 	})
 
@@ -236,7 +236,7 @@ func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 			continue // leave an interrupted build to BuildIndexes
 		}
 
-		buildErr := withLockTimeout(ctx, db, d, func(s session) error {
+		buildErr := withLockTimeout(ctx, db, d, func(s querier) error {
 			return buildIfSmall(ctx, db, s, d, table, statements)
 		})
 		err = errors.Join(err, buildErr)
@@ -247,7 +247,7 @@ func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 
 // buildIfSmall runs statements in the session s, unless table is too large. On PostgreSQL, the size of
 // a partition is that of its whole partitioned table.
-func buildIfSmall(ctx context.Context, db *sql.DB, s session, d dialect.Dialect, table string, statements []string) error {
+func buildIfSmall(ctx context.Context, db *sql.DB, s querier, d dialect.Dialect, table string, statements []string) error {
 	// The LIMIT keeps the count cheap on a large table. PostgreSQL can report the size instead.
 	query := fmt.Sprintf(`SELECT count(*) <= %d FROM (SELECT 1 FROM %s LIMIT %d) AS t`, smallTableRows, table, smallTableRows+1)
 	var args []any
@@ -269,7 +269,7 @@ func buildIfSmall(ctx context.Context, db *sql.DB, s session, d dialect.Dialect,
 	}
 
 	for _, statement := range statements {
-		err := execOnOneNode(ctx, db, s, d, statement, buildStatements)
+		err := execOnOneNode(ctx, db, s, d, statement, pendingBuildStatements)
 
 		// A concurrent change means that another process is building the same index, which is not a failure.
 		if err != nil && !isConcurrentIndexChange(err) {
@@ -282,8 +282,8 @@ func buildIfSmall(ctx context.Context, db *sql.DB, s session, d dialect.Dialect,
 
 // dropIndexes drops the indexes of the migrations after version. Services can keep running.
 func dropIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect, version int64) error {
-	pending := func(ctx context.Context, s session, d dialect.Dialect) ([]string, error) {
-		return dropStatements(ctx, s, d, version)
+	pending := func(ctx context.Context, s querier, d dialect.Dialect) ([]string, error) {
+		return pendingDropStatements(ctx, s, d, version)
 	}
 
 	// An error does not stop the remaining statements.
@@ -299,8 +299,8 @@ func dropIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect, version int
 // On a multi-primary MySQL cluster, [execOnOneNode] calls pending to list the statements that have yet to run, and
 // skips one that another node has run. On MySQL, writers queue behind a statement that waits for its table lock, so
 // that wait is limited.
-func alterIndex(ctx context.Context, db *sql.DB, d dialect.Dialect, statement string, pending pendingStatements) error {
-	run := func(s session) error { return execOnOneNode(ctx, db, s, d, statement, pending) }
+func alterIndex(ctx context.Context, db *sql.DB, d dialect.Dialect, statement string, pending pendingStatementsFunc) error {
+	run := func(s querier) error { return execOnOneNode(ctx, db, s, d, statement, pending) }
 	switch {
 	case d.Name == dialect.Postgres.Name:
 		return execWithoutTimeouts(ctx, db, statement) // writers do not queue behind a concurrent build
@@ -310,10 +310,10 @@ func alterIndex(ctx context.Context, db *sql.DB, d dialect.Dialect, statement st
 	return withLockTimeout(ctx, db, d, run)
 }
 
-// indexMigrations returns options that make goose record the dialect's [indexFiles] without running
+// skipIndexMigrationOptions returns options that make goose record the dialect's [indexMigrationFiles] without running
 // their SQL. [Up] and [BackTo] build and drop those indexes themselves.
-func indexMigrations(d dialect.Dialect) (opts []goose.ProviderOption) {
-	for version, file := range indexFiles {
+func skipIndexMigrationOptions(d dialect.Dialect) (opts []goose.ProviderOption) {
+	for version, file := range indexMigrationFiles {
 		if _, err := fs.Stat(d.Migrations, file); err != nil {
 			continue // the dialect has no such migration
 		}

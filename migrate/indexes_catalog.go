@@ -18,56 +18,57 @@ import (
 // indexStep describes one step toward building a missing index: a statement that creates the index, or
 // that drops an invalid index left by an interrupted build.
 type indexStep struct {
-	building bool // another session is building this index
+	builtByOtherSession bool // another session is building this index
 	// tableLocked is true if another session holds the kind of table lock that an index build takes.
 	// Starting a second build could then deadlock.
 	tableLocked      bool
 	table, statement string
 }
 
-// missingIndexes returns the steps that build the missing indexes, in the order in which they must run. It includes
+// pendingIndexSteps returns the steps that build the missing indexes, in the order in which they must run. It includes
 // the indexes for throttling if the database has opted in. It changes nothing.
-func missingIndexes(ctx context.Context, db session, d dialect.Dialect) (missing []indexStep, err error) {
+func pendingIndexSteps(ctx context.Context, db querier, d dialect.Dialect) (missing []indexStep, err error) {
 	if err := d.Validate(); err != nil {
 		return nil, err
 	}
 
 	// Two migrations add indexes: 2 (ageIndexVersion) and 5 (costIndexVersion). Only the file of migration 5 is read
 	// here. Migration 2 applies only to PostgreSQL, whose database.sql already contains the definition of its index.
-	wanted := indexRows(d, indexFiles[costIndexVersion])
+	wanted := wantedIndexesSQL(d, indexMigrationFiles[costIndexVersion])
 	enabled, err := throttleEnabled(ctx, db, d)
 	if err != nil {
 		return nil, err
 	}
 	if enabled {
-		wanted += indexRows(d, throttleFile)
+		wanted += wantedIndexesSQL(d, throttleFile)
 	}
 
 	err = queryCatalog(ctx, db, d, "missing_indexes", wanted, func(scan func(...any) error) error {
 		var m indexStep
-		err := scan(&m.building, &m.tableLocked, &m.table, &m.statement)
+		err := scan(&m.builtByOtherSession, &m.tableLocked, &m.table, &m.statement)
 		missing = append(missing, m)
 		return err
 	})
 	return missing, err
 }
 
-// pendingStatements is a function that lists the index statements that have yet to run. On a MySQL cluster,
+// pendingStatementsFunc is a function that lists the index statements that have yet to run. On a MySQL cluster,
 // [execOnOneNode] calls it after taking the lock, to skip a statement that another node has run in the meantime.
-type pendingStatements func(context.Context, session, dialect.Dialect) ([]string, error)
+type pendingStatementsFunc func(context.Context, querier, dialect.Dialect) ([]string, error)
 
-// buildStatements returns the SQL of the steps that [missingIndexes] finds. It is the [pendingStatements] of a build.
-func buildStatements(ctx context.Context, s session, d dialect.Dialect) (statements []string, err error) {
-	missing, err := missingIndexes(ctx, s, d)
+// pendingBuildStatements returns the SQL of the steps that [pendingIndexSteps] finds. It is the [pendingStatementsFunc]
+// of a build.
+func pendingBuildStatements(ctx context.Context, s querier, d dialect.Dialect) (statements []string, err error) {
+	missing, err := pendingIndexSteps(ctx, s, d)
 	for _, m := range missing {
 		statements = append(statements, m.statement)
 	}
 	return statements, err
 }
 
-// dropStatements returns the statements that drop the existing indexes of the migrations after version.
-func dropStatements(ctx context.Context, db session, d dialect.Dialect, version int64) (statements []string, err error) {
-	indexes := indexRows(d, indexFiles[costIndexVersion])
+// pendingDropStatements returns the statements that drop the existing indexes of the migrations after version.
+func pendingDropStatements(ctx context.Context, db querier, d dialect.Dialect, version int64) (statements []string, err error) {
+	indexes := wantedIndexesSQL(d, indexMigrationFiles[costIndexVersion])
 	err = queryCatalog(ctx, db, d, "drop_indexes", indexes, func(scan func(...any) error) error {
 		var s string
 
@@ -92,9 +93,9 @@ func dropStatements(ctx context.Context, db session, d dialect.Dialect, version 
 
 // queryCatalog runs a named statement from the dialect's file database.sql and calls each for every row. It
 // does nothing if the dialect lacks the file or the statement, because such a dialect has no
-// indexes for [BuildIndexes] to build. indexes comes from [indexRows].
+// indexes for [BuildIndexes] to build. indexes comes from [wantedIndexesSQL].
 func queryCatalog(
-	ctx context.Context, db session, d dialect.Dialect, statement, indexes string,
+	ctx context.Context, db querier, d dialect.Dialect, statement, indexes string,
 	each func(scan func(...any) error) error,
 ) error {
 	queries, err := d.Queries("database.sql")
@@ -120,20 +121,20 @@ func queryCatalog(
 }
 
 var (
-	// createIndex captures the name, the table and the rest of the definition of a CREATE INDEX statement.
-	createIndex = regexp.MustCompile(`(?m)^CREATE INDEX (?:IF NOT EXISTS )?(\S+)\s+ON\s+([^\s(]+)\s*([^;]+);`)
+	// createIndexPattern captures the name, the table and the rest of the definition of a CREATE INDEX statement.
+	createIndexPattern = regexp.MustCompile(`(?m)^CREATE INDEX (?:IF NOT EXISTS )?(\S+)\s+ON\s+([^\s(]+)\s*([^;]+);`)
 
 	// lineBreak matches line breaks with their indentation and any comment lines, to put a definition on one line.
 	lineBreak = regexp.MustCompile(`(\s*\n\s*(--.*)?)+`)
 )
 
-// indexRows returns the indexes that a migration file defines, as SQL that appends a row for each to a
+// wantedIndexesSQL returns the indexes that a migration file defines, as SQL that appends a row for each to a
 // query. The columns are the quoted table, the unquoted index name and the rest of the definition.
-func indexRows(d dialect.Dialect, file string) string {
+func wantedIndexesSQL(d dialect.Dialect, file string) string {
 	text, _ := fs.ReadFile(d.Migrations, file) // a custom dialect may lack the file
 
 	var list strings.Builder
-	for _, m := range createIndex.FindAllStringSubmatch(d.Rewrite(string(text)), -1) {
+	for _, m := range createIndexPattern.FindAllStringSubmatch(d.Rewrite(string(text)), -1) {
 		name := strings.Trim(m[1], "\"`")
 		table := m[2]
 		definition := strings.ReplaceAll(lineBreak.ReplaceAllString(m[3], " "), "'", "''")

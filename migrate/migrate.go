@@ -38,21 +38,21 @@ func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	}
 
 	up := func() error {
-		// On MySQL, checkReady also creates goose's history table, which must exist before goose reads it.
-		if err := checkReady(ctx, db, d); err != nil {
+		// On MySQL, prepareToMigrate also creates goose's history table, which must exist before goose reads it.
+		if err := prepareToMigrate(ctx, db, d); err != nil {
 			return err
 		}
 
 		// On MySQL, goose takes the migration lock itself; see [mysqlProvider].
 		return withPostgresLock(ctx, db, d, func() error {
 			// A role that may not create the optional tables is not an error, because services run without them.
-			if _, err := p.Up(ctx); err != nil && !deniedOptionalMigration(err) {
+			if _, err := p.Up(ctx); err != nil && !isDeniedOptionalMigration(err) {
 				return err
 			}
 
 			// goose has recorded the index migrations without running them. Build the indexes of small and idle tables
 			// now. A failure is ignored, because services run without the indexes, and BuildIndexes builds them later.
-			_ = buildSmall(ctx, db, d)
+			_ = buildIndexesOfSmallTables(ctx, db, d)
 			return nil
 		})
 	}
@@ -107,7 +107,7 @@ func Down(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		return err
 	}
 
-	if err := checkReady(ctx, db, d); err != nil {
+	if err := prepareToMigrate(ctx, db, d); err != nil {
 		return wrapError("down", err)
 	}
 
@@ -118,7 +118,7 @@ func Down(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 
 		// The throttle tables are not a numbered migration, so goose has left them. On MySQL, goose has released the
 		// migration lock by now, so take it again.
-		return withMySQLLock(ctx, db, d, func(s session) error { return dropThrottleTables(ctx, s, d) })
+		return withMySQLLock(ctx, db, d, func(s querier) error { return dropThrottleTables(ctx, s, d) })
 	})
 	return wrapError("down", err)
 }
@@ -203,9 +203,9 @@ func newProvider(db *sql.DB, d dialect.Dialect) (*goose.Provider, error) {
 
 	// goose's global registry holds the application's own Go migrations, which must not run as a part of these.
 	//
-	// indexMigrations makes goose record the migrations that add indexes without running their SQL, because a build on
-	// a large table would block running services.
-	opts := append(indexMigrations(d), goose.WithDisableGlobalRegistry(true))
+	// skipIndexMigrationOptions makes goose record the migrations that add indexes without running their SQL, because a
+	// build on a large table would block running services.
+	opts := append(skipIndexMigrationOptions(d), goose.WithDisableGlobalRegistry(true))
 
 	// Stepwise is true only for the built-in MySQL dialect and its copies, so it serves as the test for MySQL.
 	if d.Stepwise() {

@@ -32,7 +32,7 @@ func mysqlProvider(db *sql.DB, d dialect.Dialect, tree fs.FS, opts []goose.Provi
 
 	opts = append(opts,
 		goose.WithStore(mysqlHistory{StoreExtender: history}),
-		goose.WithSessionLocker(&sessionLock{Names: d.Names(), db: db}),
+		goose.WithSessionLocker(&mysqlMigrationLock{Names: d.Names(), db: db}),
 	)
 	return goose.NewProvider(goose.DialectCustom, db, tree, opts...)
 }
@@ -51,13 +51,13 @@ func (h mysqlHistory) Delete(ctx context.Context, db database.DBTxConn, version 
 // Server error numbers. See
 // https://dev.mysql.com/doc/mysql-errors/8.4/en/server-error-reference.html
 const (
-	databaseDenied  = 1044
-	noDatabaseNamed = 1046
-	noSuchDatabase  = 1049
-	duplicateIndex  = 1061
-	tableDenied     = 1142
-	noSuchTable     = 1146
-	lockWaitTimeout = 1205
+	mysqlDatabaseDenied  = 1044
+	mysqlNoDatabaseNamed = 1046
+	mysqlNoSuchDatabase  = 1049
+	mysqlDuplicateIndex  = 1061
+	mysqlTableDenied     = 1142
+	mysqlNoSuchTable     = 1146
+	mysqlLockWaitTimeout = 1205
 )
 
 // withMetadataLockTimeout implements withLockTimeout for MySQL and MariaDB. It runs fn on a connection that waits
@@ -66,7 +66,7 @@ const (
 // It also disables MariaDB's statement timeout, which would end a long index build. That part is in /*M!
 // comments, which only MariaDB executes. MySQL's timeout applies only to queries, so it can stay. The previous
 // values are saved in user variables, and restored afterward.
-func withMetadataLockTimeout(ctx context.Context, db *sql.DB, fn func(session) error) error {
+func withMetadataLockTimeout(ctx context.Context, db *sql.DB, fn func(querier) error) error {
 	conn, err := db.Conn(ctx)
 	if err != nil {
 		return err
@@ -113,7 +113,7 @@ func awaitLostBuild(ctx context.Context, db *sql.DB, d dialect.Dialect, build in
 		}
 	}
 
-	missing, err := missingIndexes(ctx, db, d)
+	missing, err := pendingIndexSteps(ctx, db, d)
 	if err != nil {
 		return false
 	}
@@ -121,12 +121,12 @@ func awaitLostBuild(ctx context.Context, db *sql.DB, d dialect.Dialect, build in
 	return !slices.Contains(missing, build)
 }
 
-// ensureHistory creates goose's history table and its first row, if either is missing, while holding the MySQL
-// migration lock.
+// createMySQLHistoryIfMissing creates goose's history table and its first row, if either is missing, while holding the
+// MySQL migration lock.
 //
 // goose would do that itself, but before it takes the lock, and in two commits: first the table, then the row. A
 // concurrent process, or a rerun after a crash between those commits, would find an empty table, which goose rejects.
-func ensureHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) (err error) {
+func createMySQLHistoryIfMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (err error) {
 	history, err := database.NewStore(database.DialectMySQL, gooseTable(d, "_history"))
 	if err != nil {
 		return err
@@ -143,7 +143,7 @@ func ensureHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) (err erro
 		return nil
 	}
 
-	l := sessionLock{Names: d.Names(), db: db}
+	l := mysqlMigrationLock{Names: d.Names(), db: db}
 	if err := l.SessionLock(ctx, conn); err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func ensureHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) (err erro
 	switch {
 	case err == nil:
 		return nil
-	case dialect.MySQLNumber(err) == noSuchTable:
+	case dialect.MySQLNumber(err) == mysqlNoSuchTable:
 		if err := history.CreateVersionTable(ctx, conn); err != nil {
 			return err
 		}
@@ -170,11 +170,11 @@ func ensureHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) (err erro
 // withMySQLRemedy adds a remedy to common MySQL and MariaDB errors.
 func withMySQLRemedy(err error) error {
 	switch dialect.MySQLNumber(err) {
-	case databaseDenied, tableDenied:
+	case mysqlDatabaseDenied, mysqlTableDenied:
 		return fmt.Errorf("%w; migrate as a user with the required privileges", err)
-	case noDatabaseNamed:
+	case mysqlNoDatabaseNamed:
 		return fmt.Errorf("%w; add the database name after the slash in the connection string, or set dialect.Names.Schema", err)
-	case noSuchDatabase:
+	case mysqlNoSuchDatabase:
 		return fmt.Errorf("%w; create the database first, or correct its name", err)
 	}
 
@@ -183,7 +183,7 @@ func withMySQLRemedy(err error) error {
 
 // locateMySQL implements [locateTable] for MySQL and MariaDB. It returns the quoted and qualified name of the table,
 // if that exists. An empty schema stands for the connection's default database.
-func locateMySQL(ctx context.Context, db session, schema, name string) (table string, exists bool, err error) {
+func locateMySQL(ctx context.Context, db querier, schema, name string) (table string, exists bool, err error) {
 	err = db.QueryRowContext(ctx, "SELECT CONCAT('`', table_schema, '`.`', table_name, '`') FROM information_schema.tables "+
 		`WHERE table_schema = COALESCE(NULLIF(?, ''), DATABASE()) AND table_name = ?`, schema, name).Scan(&table)
 	if errors.Is(err, sql.ErrNoRows) {

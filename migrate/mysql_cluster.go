@@ -18,9 +18,9 @@ import (
 
 const (
 	// The lock's row expires leaseSeconds after its last renewal.
-	leaseSeconds  = 30
-	leaseRenewal  = 5 * time.Second
-	unlockTimeout = 10 * time.Second
+	leaseSeconds         = 30
+	leaseRenewalInterval = 5 * time.Second
+	unlockTimeout        = 10 * time.Second
 )
 
 // clusterLock excludes migrations on the other nodes of a cluster with several writers, where a
@@ -34,9 +34,9 @@ type clusterLock struct {
 	stopRenewal  func() // does nothing until lock has succeeded
 }
 
-// clusterLockOf returns the migration lock for a cluster in which several nodes accept writes. It
+// detectClusterLock returns the migration lock for a cluster in which several nodes accept writes. It
 // returns nil for any other server, or if the server's settings cannot be read.
-func clusterLockOf(ctx context.Context, db *sql.DB, conn *sql.Conn, names dialect.Names) *clusterLock {
+func detectClusterLock(ctx context.Context, db *sql.DB, conn *sql.Conn, names dialect.Names) *clusterLock {
 	// Ignore the error, because a proxy may reject SHOW VARIABLES.
 	settings, _ := mysqlserver.Read(conn.QueryContext(ctx, mysqlserver.Query)) //nolint:rowserrcheck // Read checks and closes the rows
 	if !settings.Cluster().MultiWriter() {
@@ -64,14 +64,14 @@ func clusterLockOf(ctx context.Context, db *sql.DB, conn *sql.Conn, names dialec
 // statement if another node has already run it. Galera needs no lock here, because it runs DDL in the same order on
 // all nodes.
 func execOnOneNode(
-	ctx context.Context, db *sql.DB, s session, d dialect.Dialect, statement string, pending pendingStatements,
+	ctx context.Context, db *sql.DB, s querier, d dialect.Dialect, statement string, pending pendingStatementsFunc,
 ) error {
 	// The cluster lock must be taken on the connection that runs the statement (see [clusterLock.lock]), so it applies
 	// only if s is a single connection.
 	var l *clusterLock
 	conn, isConn := s.(*sql.Conn)
 	if isConn && d.Name == dialect.MySQL.Name {
-		l = clusterLockOf(ctx, db, conn, d.Names())
+		l = detectClusterLock(ctx, db, conn, d.Names())
 	}
 
 	if l != nil && l.cluster == mysqlserver.MultiPrimary {
@@ -102,18 +102,18 @@ func execOnOneNode(
 // It creates the lock's table if necessary. On success, it starts a goroutine that renews the row until unlock is
 // called.
 func (l *clusterLock) lock(ctx context.Context, conn *sql.Conn) error {
-	err := poll(ctx, func() (bool, error) {
+	err := pollUntilDone(ctx, func() (bool, error) {
 		err := l.insertRow(ctx, conn)
 		switch {
 		case err == nil:
 			return true, nil
 		case dialect.Duplicate(err): // another process has the lock
 			return false, nil
-		case dialect.MySQLNumber(err) == noSuchTable: // create it for the retry
+		case dialect.MySQLNumber(err) == mysqlNoSuchTable: // create it for the retry
 			_, err = conn.ExecContext(ctx, `CREATE TABLE IF NOT EXISTS `+l.table+` (id INT NOT NULL PRIMARY KEY, owner VARBINARY(64) NOT NULL, expires_at BIGINT NOT NULL) ENGINE=InnoDB`)
 		}
 
-		return false, unlessConflict(err)
+		return false, ignoreConflict(err)
 	})
 	if err != nil {
 		return err
@@ -128,7 +128,7 @@ func (l *clusterLock) lock(ctx context.Context, conn *sql.Conn) error {
 
 	go func() {
 		defer close(stopped)
-		l.renew(renewing)
+		l.renewUntilCanceled(renewing)
 	}()
 
 	return nil
@@ -144,17 +144,17 @@ func (l *clusterLock) insertRow(ctx context.Context, conn *sql.Conn) error {
 	return execAndCommit(ctx, conn, insert, l.owner, leaseSeconds)
 }
 
-// renew postpones the expiry of the lock's row until ctx is canceled. It uses a connection from the pool, because the
-// lock's own connection is busy with the migration.
+// renewUntilCanceled postpones the expiry of the lock's row until ctx is canceled. It uses a connection from the pool,
+// because the lock's own connection is busy with the migration.
 //
 // Errors are ignored, because the next renewal may succeed. If the row does expire, another process can start the same
 // migration, whose statements are all safe to repeat.
-func (l *clusterLock) renew(ctx context.Context) {
+func (l *clusterLock) renewUntilCanceled(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(leaseRenewal):
+		case <-time.After(leaseRenewalInterval):
 			update := `UPDATE ` + l.table + ` SET expires_at = UNIX_TIMESTAMP() + ? WHERE id = 1 AND owner = ?`
 			_ = execAndCommit(ctx, l.db, update, leaseSeconds, l.owner)
 		}
@@ -169,11 +169,11 @@ func (l *clusterLock) unlock(ctx context.Context, conn *sql.Conn) {
 	ctx, cancel := context.WithTimeout(ctx, unlockTimeout)
 	defer cancel()
 
-	for _, db := range []beginner{conn, l.db} {
-		err := poll(ctx, func() (bool, error) {
+	for _, db := range []txBeginner{conn, l.db} {
+		err := pollUntilDone(ctx, func() (bool, error) {
 			err := execAndCommit(ctx, db, `DELETE FROM `+l.table+` WHERE id = 1 AND owner = ?`, l.owner)
 			if err != nil {
-				return false, unlessConflict(err)
+				return false, ignoreConflict(err)
 			}
 			return true, nil
 		})
@@ -183,13 +183,13 @@ func (l *clusterLock) unlock(ctx context.Context, conn *sql.Conn) {
 	}
 }
 
-// beginner is a connection or a pool.
-type beginner interface {
+// txBeginner is a connection or a pool.
+type txBeginner interface {
 	BeginTx(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, error)
 }
 
 // execAndCommit runs a statement in a transaction, so that it also commits if autocommit is off.
-func execAndCommit(ctx context.Context, db beginner, statement string, args ...any) error {
+func execAndCommit(ctx context.Context, db txBeginner, statement string, args ...any) error {
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
@@ -203,11 +203,11 @@ func execAndCommit(ctx context.Context, db beginner, statement string, args ...a
 	return tx.Commit()
 }
 
-// unlessConflict returns nil if err is a conflict with another transaction, such as a deadlock or a
+// ignoreConflict returns nil if err is a conflict with another transaction, such as a deadlock or a
 // lock timeout. Otherwise it returns err.
 //
-// Conflicts are expected when several nodes write the lock's row, and a nil error makes poll try again.
-func unlessConflict(err error) error {
+// Conflicts are expected when several nodes write the lock's row, and a nil error makes pollUntilDone try again.
+func ignoreConflict(err error) error {
 	if class := dialect.MySQL.Classify(err); class == dialect.Retryable || class == dialect.LockTimeout {
 		return nil
 	}

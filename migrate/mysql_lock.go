@@ -16,10 +16,10 @@ import (
 // closes. A named lock covers only one server. If several nodes accept writes, a [clusterLock], which is a row in
 // a table, is taken as well.
 
-// sessionLock is the migration lock. SessionLock and SessionUnlock are exported because they implement goose's
+// mysqlMigrationLock is the migration lock. SessionLock and SessionUnlock are exported because they implement goose's
 // lock.SessionLocker: goose calls them around its migrations, with the connection that runs those. This package
 // also calls them for the changes that it makes outside goose.
-type sessionLock struct {
+type mysqlMigrationLock struct {
 	dialect.Names
 	db      *sql.DB
 	cluster *clusterLock // nil unless several nodes accept writes
@@ -30,15 +30,15 @@ const (
 	// separate sets of tables have separate locks. An empty schema stands for the connection's default database.
 	// The name is hashed to fit MySQL's limit of 64 characters.
 	lockNameSQL      = `SHA2(CONCAT('watermill-inbox ', COALESCE(NULLIF(?, ''), DATABASE(), ''), ' ', ?), 224)`
-	lockWait         = 5 * time.Minute // services that start together wait for each other
+	maxLockWait      = 5 * time.Minute // services that start together wait for each other
 	lockPollInterval = 100 * time.Millisecond
 )
 
-var errLockWait = fmt.Errorf("timed out after %s waiting for another process that is migrating these tables", lockWait)
+var errLockWait = fmt.Errorf("timed out after %s waiting for another process that is migrating these tables", maxLockWait)
 
-// poll calls try until it reports success or fails, for at most lockWait.
-func poll(ctx context.Context, try func() (done bool, err error)) error {
-	deadline := time.Now().Add(lockWait)
+// pollUntilDone calls try until it reports success or fails, for at most maxLockWait.
+func pollUntilDone(ctx context.Context, try func() (done bool, err error)) error {
+	deadline := time.Now().Add(maxLockWait)
 	for time.Now().Before(deadline) {
 		done, err := try()
 		if err != nil {
@@ -63,12 +63,12 @@ func poll(ctx context.Context, try func() (done bool, err error)) error {
 
 // SessionLock takes the named lock and, if several nodes accept writes, the [clusterLock]. It polls
 // instead of blocking in GET_LOCK, which could exceed the driver's read timeout.
-func (l *sessionLock) SessionLock(ctx context.Context, conn *sql.Conn) error {
-	l.cluster = clusterLockOf(ctx, l.db, conn, l.Names)
-	err := poll(ctx, func() (bool, error) {
+func (l *mysqlMigrationLock) SessionLock(ctx context.Context, conn *sql.Conn) error {
+	l.cluster = detectClusterLock(ctx, l.db, conn, l.Names)
+	err := pollUntilDone(ctx, func() (bool, error) {
 		// With a timeout of 0, GET_LOCK returns 1 if it took the lock, and 0 if another connection holds it. It
 		// returns NULL after an error, such as a deadlock with another lock of this connection. NULL scans as
-		// false, so poll tries again, as it does for 0.
+		// false, so pollUntilDone tries again, as it does for 0.
 		var acquired sql.NullBool
 		err := conn.QueryRowContext(ctx, `SELECT GET_LOCK(`+lockNameSQL+`, 0)`, l.Schema, l.Version).Scan(&acquired)
 		return acquired.Bool, err
@@ -97,7 +97,7 @@ func (l *sessionLock) SessionLock(ctx context.Context, conn *sql.Conn) error {
 
 // SessionUnlock releases the named lock and, if there is one, the [clusterLock]. It releases the cluster lock even if
 // conn is broken, because the server does not delete that row when a connection closes.
-func (l *sessionLock) SessionUnlock(ctx context.Context, conn *sql.Conn) error {
+func (l *mysqlMigrationLock) SessionUnlock(ctx context.Context, conn *sql.Conn) error {
 	_, err := conn.ExecContext(ctx, `DO RELEASE_LOCK(`+lockNameSQL+`)`, l.Schema, l.Version)
 	if l.cluster != nil {
 		l.cluster.unlock(ctx, conn)
@@ -110,7 +110,7 @@ func (l *sessionLock) SessionUnlock(ctx context.Context, conn *sql.Conn) error {
 
 // withMySQLLock runs fn on a connection that holds the MySQL migration lock. It is for the changes that goose
 // does not run, such as creating the throttle tables. On other databases it only calls fn, with the pool.
-func withMySQLLock(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func(session) error) (err error) {
+func withMySQLLock(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func(querier) error) (err error) {
 	// Stepwise is true only for the built-in MySQL dialect and its copies, so it serves as the test for MySQL.
 	// The name would also match a custom dialect for another server, which may lack named locks.
 	if !d.Stepwise() {
@@ -123,7 +123,7 @@ func withMySQLLock(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func(s
 	}
 	defer func() { _ = conn.Close() }()
 
-	l := sessionLock{Names: d.Names(), db: db}
+	l := mysqlMigrationLock{Names: d.Names(), db: db}
 	if err := l.SessionLock(ctx, conn); err != nil {
 		return err
 	}

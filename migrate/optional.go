@@ -21,12 +21,12 @@ var optionalMigrations = []string{
 	"00009_overruns.sql",
 }
 
-// deniedOptionalMigration reports whether err means that the role lacks the privileges to apply one of
+// isDeniedOptionalMigration reports whether err means that the role lacks the privileges to apply one of
 // [optionalMigrations]. [Up] ignores that error.
 //
 // A service may call Up at startup with a role that cannot create tables, which works as long as there is nothing
 // to migrate. After an upgrade of the library, a new optional migration must not keep that service from starting.
-func deniedOptionalMigration(err error) bool {
+func isDeniedOptionalMigration(err error) bool {
 	var partial *goose.PartialError
 	if !errors.As(err, &partial) {
 		return false

@@ -49,9 +49,9 @@ func execWithoutTimeouts(ctx context.Context, db *sql.DB, statement string) (err
 		return err
 	}
 
-	if timeouts.direct {
+	if timeouts.isDirectConnection {
 		defer func() {
-			restoreErr := restoreSession(ctx, conn, timeouts.undo...)
+			restoreErr := restoreSession(ctx, conn, timeouts.restoreStatements...)
 			if err == nil {
 				err = restoreErr
 			}
@@ -70,8 +70,8 @@ func execWithoutTimeouts(ctx context.Context, db *sql.DB, statement string) (err
 	sessionEnded := slices.Contains(timeouts.names, "transaction_timeout") && dialect.Connection(err)
 
 	// A canceled ctx causes the same SQLSTATE as statement_timeout, and must not be reported as a timeout.
-	stillInEffect := len(timeouts.names) > 0 && !timeouts.direct
-	if stillInEffect && ctx.Err() == nil && (timedOut(err) || sessionEnded) {
+	stillInEffect := len(timeouts.names) > 0 && !timeouts.isDirectConnection
+	if stillInEffect && ctx.Err() == nil && (isPostgresTimeout(err) || sessionEnded) {
 		return timeoutError{error: err, settings: timeouts.names}
 	}
 
@@ -80,9 +80,9 @@ func execWithoutTimeouts(ctx context.Context, db *sql.DB, statement string) (err
 
 // sessionTimeouts describes the timeouts that are in effect on a PostgreSQL connection.
 type sessionTimeouts struct {
-	names  []string // the settings that are not 0
-	undo   []string // the statements that give these settings their current values again
-	direct bool     // no pooler is in between; always false if names is empty
+	names              []string // the settings that are not 0
+	restoreStatements  []string // the statements that give these settings their current values again
+	isDirectConnection bool     // no pooler is in between; always false if names is empty
 }
 
 // readTimeouts returns the timeouts that are set on conn, and whether it is safe to change them. If the session has
@@ -106,19 +106,19 @@ func readTimeouts(ctx context.Context, conn *sql.Conn) (timeouts sessionTimeouts
 
 	err = sqlrows.Each(found, func(scan func(...any) error) error {
 		var name, value string
-		if err := scan(&name, &value, &timeouts.direct); err != nil {
+		if err := scan(&name, &value, &timeouts.isDirectConnection); err != nil {
 			return err
 		}
 
 		timeouts.names = append(timeouts.names, name)
-		timeouts.undo = append(timeouts.undo, "SET "+name+" = "+value)
+		timeouts.restoreStatements = append(timeouts.restoreStatements, "SET "+name+" = "+value)
 		return nil
 	})
 	return timeouts, err
 }
 
-// timedOut reports whether err has the SQLSTATE of lock_timeout, statement_timeout or transaction_timeout.
-func timedOut(err error) bool {
+// isPostgresTimeout reports whether err has the SQLSTATE of lock_timeout, statement_timeout or transaction_timeout.
+func isPostgresTimeout(err error) bool {
 	state := introspect.CodeOf(err).SQLState
 	return state == "55P03" || state == "57014" || state == "25P04"
 }
@@ -136,58 +136,58 @@ func awaitTransactions(ctx context.Context, db *sql.DB, table string) {
 		WHERE a.datname = current_database() AND a.pid <> pg_backend_pid() AND a.pid NOT IN (SELECT pid FROM pg_catalog.pg_stat_progress_vacuum)
 		  AND (a.backend_xmin IS NOT NULL OR l.relation = to_regclass('` + strings.ReplaceAll(table, "'", "''") + `'))`
 
-	var open string // the IDs of the transactions, as a list of SQL literals
-	if err := db.QueryRowContext(ctx, query).Scan(&open); err != nil {
+	var transactionIDs string // the IDs of the transactions, as a list of SQL literals
+	if err := db.QueryRowContext(ctx, query).Scan(&transactionIDs); err != nil {
 		return
 	}
 
-	for open != "" {
+	for transactionIDs != "" {
 		if !timeutil.Sleep(ctx, time.Second) {
 			return
 		}
 
 		// Ask only about the same transactions, so that new ones do not extend the wait.
-		if err := db.QueryRowContext(ctx, query+` AND l.virtualtransaction IN (`+open+`)`).Scan(&open); err != nil {
+		if err := db.QueryRowContext(ctx, query+` AND l.virtualtransaction IN (`+transactionIDs+`)`).Scan(&transactionIDs); err != nil {
 			return
 		}
 	}
 }
 
-// dropInvalid drops the invalid indexes that a failed build has left on table, because they slow down writes. It tries
-// for up to [cleanupTimeout], even if ctx is canceled. It reports whether an invalid index is known to remain, which
-// happens while a long transaction uses the table.
-func dropInvalid(ctx context.Context, db *sql.DB, d dialect.Dialect, table string) (remains bool) {
+// dropInvalidIndexes drops the invalid indexes that a failed build has left on table, because they slow down writes. It
+// tries for up to [cleanupTimeout], even if ctx is canceled. It reports whether an invalid index is known to remain,
+// which happens while a long transaction uses the table.
+func dropInvalidIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect, table string) (invalidIndexRemains bool) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 
 	for {
-		missing, err := missingIndexes(ctx, db, d)
+		missing, err := pendingIndexSteps(ctx, db, d)
 		if err != nil {
-			return remains // the result of the previous round, or false in the first
+			return invalidIndexRemains // the result of the previous round, or false in the first
 		}
 
-		// missingIndexes lists a DROP for each invalid index, ahead of all CREATE statements. The table therefore has
-		// an invalid index exactly if its first step is a DROP.
+		// pendingIndexSteps lists a DROP for each invalid index, ahead of all CREATE statements. The table therefore
+		// has an invalid index exactly if its first step is a DROP.
 		first := slices.IndexFunc(missing, func(m indexStep) bool { return m.table == table })
 		if first < 0 {
 			return false
 		}
 
 		step := missing[first]
-		remains = strings.HasPrefix(step.statement, "DROP")
+		invalidIndexRemains = strings.HasPrefix(step.statement, "DROP")
 
 		// While another session holds a build's lock on the table, the server is still canceling the failed build, or
 		// is running another. Wait for that to end before dropping anything or concluding that nothing remains.
 		if !step.tableLocked {
-			if !remains {
+			if !invalidIndexRemains {
 				return false
 			}
 
 			err := execWithoutTimeouts(ctx, db, step.statement)
-			if err != nil && !timedOut(err) {
+			if err != nil && !isPostgresTimeout(err) {
 				return true
 			}
-			remains = err != nil // after a timeout, the next round tries again
+			invalidIndexRemains = err != nil // after a timeout, the next round tries again
 		}
 
 		// Once ctx has expired, the next query fails and ends the loop.

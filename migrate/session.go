@@ -9,8 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// session is a pool, a connection or a transaction.
-type session interface {
+// querier is a pool, a connection or a transaction.
+type querier interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
@@ -21,7 +21,7 @@ type session interface {
 //
 // On PostgreSQL and unknown dialects, fn runs in a transaction, to which SET LOCAL confines the limit. On SQLite,
 // nothing is set, and the connection's busy timeout applies instead.
-func withLockTimeout(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func(session) error) error {
+func withLockTimeout(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func(querier) error) error {
 	switch d.Name {
 	case dialect.SQLite.Name:
 		return fn(db)

@@ -16,10 +16,10 @@ import (
 // them. The existence of inbox_stored_throttles is the only sign that a database has opted in.
 
 // throttleFile may contain only CREATE TABLE and CREATE INDEX statements. It is never run as a whole:
-// createThrottleTables extracts the tables, indexRows extracts the indexes, and anything else would be ignored.
+// createThrottleTables extracts the tables, wantedIndexesSQL extracts the indexes, and anything else would be ignored.
 const throttleFile = "optional/throttle.sql"
 
-var createTable = regexp.MustCompile(`(?m)^CREATE TABLE [^;]+`)
+var createTablePattern = regexp.MustCompile(`(?m)^CREATE TABLE [^;]+`)
 
 // Throttle creates the tables and indexes that package router/throttle needs. Call it after [Up]. It
 // is safe to run repeatedly and from several processes concurrently.
@@ -68,7 +68,7 @@ func enableThrottle(ctx context.Context, db *sql.DB, d dialect.Dialect, script s
 		return fmt.Errorf("the table %s does not exist; first call migrate.Up or run watermill-inbox migrate up", d.Names().Stored)
 	}
 
-	if err := checkReady(ctx, db, d); err != nil {
+	if err := prepareToMigrate(ctx, db, d); err != nil {
 		return err
 	}
 
@@ -89,25 +89,25 @@ func enableThrottle(ctx context.Context, db *sql.DB, d dialect.Dialect, script s
 	// Take the migration lock. withPostgresLock locks only on PostgreSQL, and withMySQLLock only on MySQL. On SQLite,
 	// the caller retries after a lost race instead.
 	return withPostgresLock(ctx, db, d, func() error {
-		err := withMySQLLock(ctx, db, d, func(s session) error { return createThrottleTables(ctx, s, d, script) })
+		err := withMySQLLock(ctx, db, d, func(s querier) error { return createThrottleTables(ctx, s, d, script) })
 		if err != nil {
 			return err
 		}
 
-		_ = buildSmall(ctx, db, d) // on failure, BuildIndexes builds the indexes
+		_ = buildIndexesOfSmallTables(ctx, db, d) // on failure, BuildIndexes builds the indexes
 		return nil
 	})
 }
 
 // throttleEnabled reports whether the database has opted in to throttling, which is the case if inbox_stored_throttles
 // exists. That table is created before inbox_stored_rates, and dropped after it.
-func throttleEnabled(ctx context.Context, s session, d dialect.Dialect) (bool, error) {
+func throttleEnabled(ctx context.Context, s querier, d dialect.Dialect) (bool, error) {
 	_, exists, err := locateTable(ctx, s, d, d.Names().Stored+"_throttles")
 	return exists, err
 }
 
 // createThrottleTables runs the CREATE TABLE statements of script, unless the tables exist.
-func createThrottleTables(ctx context.Context, s session, d dialect.Dialect, script string) error {
+func createThrottleTables(ctx context.Context, s querier, d dialect.Dialect, script string) error {
 	// The rates table is created last, so if it exists, the script has run completely.
 	rates, exists, err := locateTable(ctx, s, d, d.Names().Stored+"_rates")
 	if err != nil {
@@ -128,7 +128,7 @@ func createThrottleTables(ctx context.Context, s session, d dialect.Dialect, scr
 		return fmt.Errorf("another table has the name %s; rename that table", rates)
 	}
 
-	for _, statement := range createTable.FindAllString(d.Rewrite(script), -1) {
+	for _, statement := range createTablePattern.FindAllString(d.Rewrite(script), -1) {
 		if _, err := s.ExecContext(ctx, statement); err != nil {
 			return err
 		}
@@ -138,7 +138,7 @@ func createThrottleTables(ctx context.Context, s session, d dialect.Dialect, scr
 }
 
 // dropThrottleTables drops the tables of [Throttle], if the database has opted in.
-func dropThrottleTables(ctx context.Context, s session, d dialect.Dialect) error {
+func dropThrottleTables(ctx context.Context, s querier, d dialect.Dialect) error {
 	enabled, err := throttleEnabled(ctx, s, d)
 	if err != nil {
 		return err

@@ -26,7 +26,7 @@ type sqlDedup struct {
 	ordering *sqlOrdering      // tracks where claims resume, and wakes the forwarders
 	marks    *optional.Feature // the optional table of marks; nil in an inbox queue
 
-	tableChecks sync.Map // schema name to tableCheck; see [sqlDedup.unmodified]
+	tableChecks sync.Map // schema name to tableCheck; see [sqlDedup.isTableUnmodified]
 }
 
 func newSQLDedup(table *sqlTable, ordering *sqlOrdering, extra optionalTables) sqlDedup {
@@ -76,8 +76,8 @@ type Result struct {
 	// published. An erased payload is not compared.
 	Conflict bool
 
-	// mark says whether the stored row of a duplicate was canceled or erased. [stage] reads it, so that its
-	// ErrConflict can name a cancellation as the cause.
+	// mark says whether the stored row of a duplicate was canceled or erased. [appendFailingOnConflict] reads it, so
+	// that its ErrConflict can name a cancellation as the cause.
 	mark mark
 }
 
@@ -127,8 +127,8 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 
 	// Apply what the envelopes inherit from the context: a delay of Watermill's delay package, and the tenant of the
 	// incoming message. Both must be validated too.
-	envelopes = withTenants(ctx, withDelays(ctx, envelopes))
-	if err := d.check(envelopes); err != nil {
+	envelopes = withInheritedTenants(ctx, withDelays(ctx, envelopes))
+	if err := d.validateEnvelopes(envelopes); err != nil {
 		return nil, err
 	}
 	if len(envelopes) == 0 {
@@ -138,10 +138,10 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 	// Of several envelopes with the same ID or idempotency key, only the first is inserted. resolveRepeats gives the
 	// others their results after the loop.
 	b := newAppendBatch(envelopes, d.table.isOutbox())
-	remaining := b.firsts
+	remaining := b.uniqueSlots
 	for try := 0; len(remaining) > 0; try++ {
-		if try == appendTries {
-			return nil, d.explainConflicts(ctx)
+		if try == maxInsertAttempts {
+			return nil, d.repeatedCollisionError(ctx)
 		}
 
 		collided, err := d.insert(ctx, b, remaining)
@@ -149,12 +149,12 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 			return nil, fmt.Errorf("outboxstore: append: %w", d.table.explainSeqConflict(err))
 		}
 		if len(collided) > 0 {
-			b.collided = true
+			b.anyCollided = true
 		}
 
 		// Read the rows that the envelopes collided with, and record those envelopes as duplicates. If such a row has
 		// since been purged or rolled back, the next iteration inserts the envelope again.
-		remaining, err = d.findDuplicates(ctx, b, collided)
+		remaining, err = d.resolveCollisions(ctx, b, collided)
 		if err != nil {
 			return nil, wrap("append: read duplicate rows", err)
 		}
@@ -163,34 +163,34 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 
 	// The stored row of a duplicate may be canceled or erased, which changes whether it is a conflict. If no envelope
 	// collided with a stored row, all duplicates refer to rows of this call, and the query for marks is saved.
-	mayHaveMark := func(r *Result) (int64, bool) { return r.Seq, b.collided && r.Outcome == AlreadyEnqueued }
+	mayHaveMark := func(r *Result) (int64, bool) { return r.Seq, b.anyCollided && r.Outcome == AlreadyEnqueued }
 	if err := applyMarks(ctx, d.marks, b.results, mayHaveMark, (*Result).applyMark); err != nil {
 		return nil, wrap("append", err)
 	}
 
 	// Claims resume where the last one stopped, which may be past the new rows when they commit. Move those positions
 	// back after the commit, or the rows would wait for the next search of the whole table.
-	rewindKeys := d.ordering.rewindKeys(b.results)
-	if err := d.ordering.wakeAfterCommit(ctx, b.envelopes, b.due, rewindKeys); err != nil {
+	rewindKeys := d.ordering.keyRewindFunc(b.results)
+	if err := d.ordering.announceRowsAfterCommit(ctx, b.envelopes, b.insertedDueTimes, rewindKeys); err != nil {
 		return nil, err
 	}
 
 	return b.results, nil
 }
 
-// check validates envelopes against the table's limits.
+// validateEnvelopes validates envelopes against the table's limits.
 //
 // It skips a single inbox message that has a delivery header, the metadata entry in which the inbox records the
 // message's origin. ReservedEntry returns the key of that entry, if there is one. The inbox has validated such a
 // message before it added the header. A second validation would count the header toward the size limit, and could
 // reject a valid message.
-func (d *sqlDedup) check(envelopes []Envelope) error {
+func (d *sqlDedup) validateEnvelopes(envelopes []Envelope) error {
 	singleInboxMessage := !d.table.isOutbox() && len(envelopes) == 1 && envelopes[0].Message != nil
-	if singleInboxMessage && rowformat.ReservedEntry(*d.table.scope, envelopes[0].Message) != "" {
+	if singleInboxMessage && rowformat.ReservedEntry(*d.table.queueName, envelopes[0].Message) != "" {
 		return nil // it has a delivery header, so the inbox has validated it
 	}
 
-	return d.table.limits.check(envelopes)
+	return d.table.limits.validateEnvelopes(envelopes)
 }
 
 // AppendTx is like [Store.Append], but uses the caller's transaction tx, such as a *sql.Tx or
@@ -229,10 +229,10 @@ func (s *Store) AppendOwn(ctx context.Context, envelopes ...Envelope) (results [
 	return results, nil
 }
 
-// appendTries is the maximum number of insert attempts in one Append call. An insert is repeated if
+// maxInsertAttempts is the maximum number of insert attempts in one Append call. An insert is repeated if
 // it collided with a row that disappeared before Append could read that row.
-const appendTries = 5
+const maxInsertAttempts = 5
 
-// errVanishing is returned when, appendTries times in a row, an insert collided with a row that
+// errCollidingRowsDeleted is returned when, maxInsertAttempts times in a row, an insert collided with a row that
 // was gone when Append tried to read it.
-var errVanishing = errors.New("outboxstore: append: conflicting rows were repeatedly deleted before they could be read; retry the transaction")
+var errCollidingRowsDeleted = errors.New("outboxstore: append: conflicting rows were repeatedly deleted before they could be read; retry the transaction")

@@ -19,23 +19,23 @@ import (
 // Buffering must not change the result. Whenever it might have, Flush fails. The middleware then rolls back and runs
 // the handlers again without a buffer, so the errors below do not fail a message.
 
-// sharedOutput buffers the messages that the handlers of a shared transaction return, so that they are
+// sharedTxBuffer buffers the messages that the handlers of a shared transaction return, so that they are
 // inserted together. It implements [output.Buffer].
 //
 // The buffer is never flushed while a handler runs, because the handler could roll the rows back to a savepoint. A
 // later handler therefore works on a table that lacks the buffered messages. That matters if it inserts a message that
 // overtakes or duplicates a buffered one, or cancels or reschedules a buffered one. Flush detects these cases and
 // fails.
-type sharedOutput struct {
+type sharedTxBuffer struct {
 	dedup *sqlDedup
-	tx    context.Context // carries the shared transaction, and no other values
+	txCtx context.Context // carries the shared transaction, and no other values
 
-	bytes       int   // total size of the buffered payloads
-	reservedSeq int64 // a sequence number reserved before the first message with an ordering key, or 0
+	payloadBytes int   // total size of the buffered payloads
+	reservedSeq  int64 // a sequence number reserved before the first message with an ordering key, or 0
 
-	mu        sync.Mutex // other transactions call noteAmendment
+	mu        sync.Mutex // other transactions call invalidateBuffersContaining
 	envelopes []Envelope
-	err       error // if set, Flush fails
+	flushErr  error // if set, Flush fails
 }
 
 var (
@@ -44,30 +44,30 @@ var (
 	errOutputAmended   = errors.New("outboxstore: a returned message was canceled or rescheduled before it was inserted")
 )
 
-// sharedOutputs holds the *sharedOutput of every open transaction. It is global because a handler
+// openSharedTxBuffers holds the *sharedTxBuffer of every open transaction. It is global because a handler
 // can cancel a message through any Store and any context.
-var sharedOutputs sync.Map
+var openSharedTxBuffers sync.Map
 
-// noteAmendment is called before a message is canceled or rescheduled. A buffered message is not in the table yet, so
-// the amendment would miss it, and Flush would later insert it unchanged. noteAmendment therefore makes Flush fail for
-// every buffer that holds a message with the amendment's topic and ID.
-func noteAmendment(a amendment) {
-	isAmended := func(e Envelope) bool { return e.Topic == a.topic && e.Message.UUID == a.id }
+// invalidateBuffersContaining is called before a message is canceled or rescheduled. A buffered message is not in the
+// table yet, so the amendment would miss it, and Flush would later insert it unchanged. invalidateBuffersContaining
+// therefore makes Flush fail for every buffer that holds a message with the amendment's topic and ID.
+func invalidateBuffersContaining(a amendment) {
+	isAmended := func(e Envelope) bool { return e.Topic == a.topic && e.Message.UUID == a.messageID }
 
-	for key := range sharedOutputs.Range {
-		o := key.(*sharedOutput)
-		o.mu.Lock()
-		if slices.ContainsFunc(o.envelopes, isAmended) {
-			o.err = errOutputAmended
+	for key := range openSharedTxBuffers.Range {
+		buf := key.(*sharedTxBuffer)
+		buf.mu.Lock()
+		if slices.ContainsFunc(buf.envelopes, isAmended) {
+			buf.flushErr = errOutputAmended
 		}
-		o.mu.Unlock()
+		buf.mu.Unlock()
 	}
 }
 
 // openBuffer returns the buffer of the shared transaction in ctx. The first call creates the buffer, stores it in
-// ctx.Shared, and lists it in [sharedOutputs] until the transaction ends. The result is nil if buffering is
+// ctx.Shared, and lists it in [openSharedTxBuffers] until the transaction ends. The result is nil if buffering is
 // unsupported or unsafe, and the caller then inserts the messages immediately.
-func (d *sqlDedup) openBuffer(ctx *output.Context) *sharedOutput {
+func (d *sqlDedup) openBuffer(ctx *output.Context) *sharedTxBuffer {
 	if !d.sql.canBuffer {
 		return nil
 	}
@@ -81,56 +81,56 @@ func (d *sqlDedup) openBuffer(ctx *output.Context) *sharedOutput {
 		return nil
 	}
 
-	if o, ok := ctx.Shared.Buffer.(*sharedOutput); ok {
-		return o
+	if buf, ok := ctx.Shared.Buffer.(*sharedTxBuffer); ok {
+		return buf
 	}
 
 	// A failed check is not the fault of this handler's message, because an insert without the buffer needs no check.
 	// Store the error for Flush, whose failure makes the handlers run again without a buffer.
-	unmodified, checkErr := d.unmodified(ctx, schema)
+	unmodified, checkErr := d.isTableUnmodified(ctx, schema)
 	if checkErr == nil && !unmodified {
 		return nil
 	}
 
 	// Flush inserts the messages of all handlers, so its context gets the transaction, but none of the first message's
 	// values.
-	o := &sharedOutput{dedup: d, tx: uow.Attach(valuelessContext{Context: tx}, tx), err: checkErr}
+	buf := &sharedTxBuffer{dedup: d, txCtx: uow.Attach(valuelessContext{Context: tx}, tx), flushErr: checkErr}
 
-	// Without this hook, the buffer would stay in sharedOutputs indefinitely. If it cannot be registered, do not
+	// Without this hook, the buffer would stay in openSharedTxBuffers indefinitely. If it cannot be registered, do not
 	// buffer.
-	if err := d.db.Work().AfterEnd(tx, func(bool) { sharedOutputs.Delete(o) }); err != nil {
+	if err := d.db.Work().AfterEnd(tx, func(bool) { openSharedTxBuffers.Delete(buf) }); err != nil {
 		return nil
 	}
 
-	sharedOutputs.Store(o, nil)
-	ctx.Shared.Buffer = o
-	return o
+	openSharedTxBuffers.Store(buf, nil)
+	ctx.Shared.Buffer = buf
+	return buf
 }
 
-// tableCheck is a cached result of [sqlDedup.unmodified].
+// tableCheck is a cached result of [sqlDedup.isTableUnmodified].
 type tableCheck struct {
 	unmodified bool
-	until      time.Time
+	expiresAt  time.Time
 }
 
-// tableCheckValid is short, because a migration can modify the table while handlers run.
-const tableCheckValid = time.Second
+// tableCheckTTL is short, because a migration can modify the table while handlers run.
+const tableCheckTTL = time.Second
 
-// unmodified reports whether the outbox table in schema is as the migrations created it, and whether the role may use
-// its sequence. A trigger, a row-level security policy or an added column is a modification.
+// isTableUnmodified reports whether the outbox table in schema is as the migrations created it, and whether the role
+// may use its sequence. A trigger, a row-level security policy or an added column is a modification.
 //
 // An insert into a modified table may depend on transaction settings, such as those of SET LOCAL. A later handler can
 // change the settings before the flush, so such a table gets no buffer.
 //
 // The statement examines the table that ctx resolves to. schema is only the key under which the answer is cached, for
-// [tableCheckValid].
-func (d *sqlDedup) unmodified(ctx context.Context, schema string) (bool, error) {
+// [tableCheckTTL].
+func (d *sqlDedup) isTableUnmodified(ctx context.Context, schema string) (bool, error) {
 	cached, _ := d.tableChecks.Load(schema)
-	if check, ok := cached.(tableCheck); ok && time.Now().Before(check.until) {
+	if check, ok := cached.(tableCheck); ok && time.Now().Before(check.expiresAt) {
 		return check.unmodified, nil
 	}
 
-	check := tableCheck{until: time.Now().Add(tableCheckValid)}
+	check := tableCheck{expiresAt: time.Now().Add(tableCheckTTL)}
 	err := d.db.Each(ctx, "unmodified", nil, func(scan sqlrun.Scan) error { return scan(&check.unmodified) })
 	if err != nil {
 		return false, err
@@ -162,9 +162,9 @@ func (valuelessContext) Value(any) any { return nil }
 
 // add validates the envelopes of one handler, and buffers copies of them with their final metadata. It may overwrite
 // the elements of envelopes with those copies, and may draw a number from the outbox's sequence.
-func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
-	envelopes = withTenants(ctx, withDelays(ctx, envelopes))
-	if err := o.dedup.table.limits.check(envelopes); err != nil {
+func (buf *sharedTxBuffer) add(ctx context.Context, envelopes []Envelope) error {
+	envelopes = withInheritedTenants(ctx, withDelays(ctx, envelopes))
+	if err := buf.dedup.table.limits.validateEnvelopes(envelopes); err != nil {
 		return err
 	}
 
@@ -172,39 +172,39 @@ func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
 	// whether the transaction has inserted a message since, which might overtake the buffered one.
 	var reserveErr error
 	hasKey := func(e Envelope) bool { return e.OrderingKey != "" }
-	if o.reservedSeq == 0 && slices.ContainsFunc(envelopes, hasKey) {
-		reserveErr = o.dedup.db.Each(ctx, "reserve", []any{1}, func(scan sqlrun.Scan) error { return scan(&o.reservedSeq) })
+	if buf.reservedSeq == 0 && slices.ContainsFunc(envelopes, hasKey) {
+		reserveErr = buf.dedup.db.Each(ctx, "reserve", []any{1}, func(scan sqlrun.Scan) error { return scan(&buf.reservedSeq) })
 	}
 
 	for _, e := range envelopes {
-		o.bytes += len(e.Message.Payload)
+		buf.payloadBytes += len(e.Message.Payload)
 	}
 
 	for i, e := range envelopes {
 		// The next handler may reuse a payload's memory, so a buffered message needs its own copy. A full buffer is
 		// flushed before the next handler runs, which makes that copy unnecessary.
-		if o.bytes < chunkBytes {
-			e = e.copy()
+		if buf.payloadBytes < chunkBytes {
+			e = e.clone()
 		} else {
-			e = e.copySharingPayload()
+			e = e.cloneSharingPayload()
 		}
 
 		// Flush runs without this handler's context, so resolve now what depends on it.
-		e.DueAt = e.dueAt()
-		e.Message.Metadata = storedMetadata(ctx, e.Message)
+		e.DueAt = e.effectiveDueAt()
+		e.Message.Metadata = metadataToStore(ctx, e.Message)
 		e.Message.SetContext(context.Background())
 		envelopes[i] = e
 	}
 
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	buf.mu.Lock()
+	defer buf.mu.Unlock()
 
-	o.envelopes = append(o.envelopes, envelopes...)
+	buf.envelopes = append(buf.envelopes, envelopes...)
 
 	// A failed reservation is not the fault of this handler's message, because an insert without the buffer needs
 	// none. Leave the error for Flush.
-	if o.err == nil {
-		o.err = reserveErr
+	if buf.flushErr == nil {
+		buf.flushErr = reserveErr
 	}
 
 	return nil
@@ -212,23 +212,23 @@ func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
 
 // Full reports whether the middleware must flush before the next handler runs. That is the case when the buffer fills
 // one insert statement, or when Flush is certain to fail, so that further handlers would run in vain.
-func (o *sharedOutput) Full() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.err != nil || len(o.envelopes) >= chunkRows || o.bytes >= chunkBytes
+func (buf *sharedTxBuffer) Full() bool {
+	buf.mu.Lock()
+	defer buf.mu.Unlock()
+	return buf.flushErr != nil || len(buf.envelopes) >= chunkRows || buf.payloadBytes >= chunkBytes
 }
 
 // Flush inserts the buffered messages and empties the buffer. It fails if the result could differ from inserting each
 // message when its handler returned it. The caller must then roll back.
-func (o *sharedOutput) Flush() error {
-	o.mu.Lock()
-	envelopes := o.envelopes
-	reservedSeq := o.reservedSeq
-	err := o.err
-	o.envelopes = nil
-	o.bytes = 0
-	o.reservedSeq = 0
-	o.mu.Unlock()
+func (buf *sharedTxBuffer) Flush() error {
+	buf.mu.Lock()
+	envelopes := buf.envelopes
+	reservedSeq := buf.reservedSeq
+	err := buf.flushErr
+	buf.envelopes = nil
+	buf.payloadBytes = 0
+	buf.reservedSeq = 0
+	buf.mu.Unlock()
 
 	if err != nil {
 		return err
@@ -241,7 +241,7 @@ func (o *sharedOutput) Flush() error {
 	// The statement last_number returns the sequence number that this connection drew last.
 	if reservedSeq != 0 {
 		var last int64
-		err := o.dedup.db.Each(o.tx, "last_number", nil, func(scan sqlrun.Scan) error { return scan(&last) })
+		err := buf.dedup.db.Each(buf.txCtx, "last_number", nil, func(scan sqlrun.Scan) error { return scan(&last) })
 		if err != nil {
 			return wrap("append", err)
 		}
@@ -251,7 +251,7 @@ func (o *sharedOutput) Flush() error {
 		}
 	}
 
-	results, err := o.dedup.append(o.tx, envelopes)
+	results, err := buf.dedup.append(buf.txCtx, envelopes)
 	if err != nil {
 		return err
 	}

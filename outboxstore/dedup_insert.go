@@ -16,92 +16,93 @@ import (
 
 // appendBatch holds the state of one Append call. A slot is an envelope's index in the call's arguments.
 //
-// An identity is a key by which duplicates are detected: a message ID or an idempotency key. An envelope collides if
-// the insert skips it, because a stored row has one of its identities. A repeat is an envelope that has an identity of
-// an earlier envelope in the same call. The in-memory outbox uses appendBatch too.
+// An envelope collides if the insert skips it, because a stored row has its message ID or idempotency key. A repeat is
+// an envelope that has one of those keys in common with an earlier envelope in the same call. The in-memory outbox uses
+// appendBatch too.
 type appendBatch struct {
-	envelopes   []Envelope
-	byTopic     bool             // whether the topic is part of an identity: true in the outbox, false in the inbox
-	slots       map[identity]int // the first slot with each identity; see [appendBatch.slot]
-	firsts      []int            // slots that do not duplicate an earlier slot
-	duplicateOf map[int]int      // maps each duplicate slot to the slot that it duplicates
-	results     []Result         // indexed by slot; Outcome is zero until the result is known
-	due         []int64          // due times of the inserted rows, in microseconds
-	collided    bool             // whether an envelope collided with a stored row
+	envelopes        []Envelope
+	isOutbox         bool             // the topic is part of a message ID's [dedupKey], unlike in an inbox queue
+	slotByDedupKey   map[dedupKey]int // see [appendBatch.firstSlotWith]
+	uniqueSlots      []int            // slots that do not duplicate an earlier slot
+	repeatOf         map[int]int      // maps each duplicate slot to the slot that it duplicates
+	results          []Result         // indexed by slot; Outcome is zero until the result is known
+	insertedDueTimes []int64          // due times of the inserted rows, in microseconds
+	anyCollided      bool             // whether an envelope collided with a stored row
 }
 
 // newAppendBatch separates the envelopes to insert from those that duplicate an earlier envelope of the
 // same call.
-func newAppendBatch(envelopes []Envelope, byTopic bool) *appendBatch {
-	b := &appendBatch{envelopes: envelopes, byTopic: byTopic, results: make([]Result, len(envelopes))}
+func newAppendBatch(envelopes []Envelope, isOutbox bool) *appendBatch {
+	b := &appendBatch{envelopes: envelopes, isOutbox: isOutbox, results: make([]Result, len(envelopes))}
 	if len(envelopes) == 1 { // the common case, which needs no maps
-		b.firsts = []int{0}
+		b.uniqueSlots = []int{0}
 		return b
 	}
 
-	b.slots = make(map[identity]int, len(envelopes))
-	b.duplicateOf = map[int]int{}
+	b.slotByDedupKey = make(map[dedupKey]int, len(envelopes))
+	b.repeatOf = map[int]int{}
 
 slots:
 	for i := range envelopes {
-		ids := b.identities(i)
+		ids := b.dedupKeys(i)
 		for _, id := range ids {
-			if first, repeats := b.slots[id]; repeats {
-				b.duplicateOf[i] = first
+			if first, repeats := b.slotByDedupKey[id]; repeats {
+				b.repeatOf[i] = first
 				continue slots
 			}
 		}
 
 		for _, id := range ids {
-			b.slots[id] = i
+			b.slotByDedupKey[id] = i
 		}
 
-		b.firsts = append(b.firsts, i)
+		b.uniqueSlots = append(b.uniqueSlots, i)
 	}
 
 	return b
 }
 
-// slot returns the slot of the first envelope that has the identity id. A batch of one envelope has no map to look in.
-func (b *appendBatch) slot(id identity) (i int, ok bool) {
+// firstSlotWith returns the slot of the first envelope that has the key id. A batch of one envelope has no map to look
+// in.
+func (b *appendBatch) firstSlotWith(id dedupKey) (i int, ok bool) {
 	if len(b.envelopes) == 1 {
-		return 0, slices.Contains(b.identities(0), id)
+		return 0, slices.Contains(b.dedupKeys(0), id)
 	}
-	i, ok = b.slots[id]
+	i, ok = b.slotByDedupKey[id]
 	return i, ok
 }
 
-// identities returns the deduplication keys of envelope i: its message ID and, if it has one, its
+// dedupKeys returns the deduplication keys of envelope i: its message ID and, if it has one, its
 // idempotency key.
-func (b *appendBatch) identities(i int) []identity {
+func (b *appendBatch) dedupKeys(i int) []dedupKey {
 	e := &b.envelopes[i]
-	if b.byTopic {
-		return e.identities(e.Topic)
+	if b.isOutbox {
+		return e.dedupKeys(e.Topic)
 	}
-	return e.identities("")
+	return e.dedupKeys("")
 }
 
 // insert inserts the envelopes in slots, and records the results of the new rows in b. It returns the slots of the
 // envelopes that collided.
 //
-// On databases with concurrent writers, rows are inserted in the order of their identities. Two transactions that
-// inserted the same messages in opposite orders would deadlock. Sequence numbers must still follow the caller's order,
-// because they decide the order of publishing. One statement ensures that for its own rows, from each row's N. If the
-// rows need several statements, insert reserves all the numbers first.
+// On databases with concurrent writers, rows are inserted in the order of their deduplication keys. Two transactions
+// that inserted the same messages in opposite orders would deadlock. Sequence numbers must still follow the caller's
+// order, because they decide the order of publishing. One statement ensures that for its own rows, from each row's N.
+// If the rows need several statements, insert reserves all the numbers first.
 func (d *sqlDedup) insert(ctx context.Context, b *appendBatch, slots []int) (collided []int, err error) {
 	rows, err := b.encode(ctx, slots)
 	if err != nil {
 		return nil, err
 	}
 
-	if d.sql.concurrent {
+	if d.sql.hasConcurrentWriters {
 		slices.SortFunc(rows, func(x, y wireRow) int {
-			return compareInsertOrder(b.identities(slots[x.N]), b.identities(slots[y.N]))
+			return compareInsertOrder(b.dedupKeys(slots[x.N]), b.dedupKeys(slots[y.N]))
 		})
 	}
 
 	chunks := splitChunks(rows)
-	if d.sql.concurrent && len(chunks) > 1 {
+	if d.sql.hasConcurrentWriters && len(chunks) > 1 {
 		if err := d.reserveSeqs(ctx, rows); err != nil {
 			return nil, err
 		}
@@ -122,14 +123,14 @@ func (b *appendBatch) encode(ctx context.Context, slots []int) ([]wireRow, error
 	rows := make([]wireRow, len(slots))
 	for n, i := range slots {
 		e := &b.envelopes[i]
-		metadata, err := encodeMetadata(storedMetadata(ctx, e.Message))
+		metadata, err := encodeMetadata(metadataToStore(ctx, e.Message))
 		if err != nil {
 			return nil, err
 		}
 
-		// byTopic is true only in the outbox, which needs a suffix to tell a nil payload from an empty one. The inbox
+		// The outbox needs a suffix to tell a nil payload from an empty one. The inbox
 		// records that difference in its row header.
-		if b.byTopic {
+		if b.isOutbox {
 			metadata += payloadSuffix(e.Message.Payload)
 		}
 
@@ -188,22 +189,22 @@ func (d *sqlDedup) reserveSeqs(ctx context.Context, rows []wireRow) error {
 
 // insertChunk inserts rows with one statement and records the results of the new rows.
 func (d *sqlDedup) insertChunk(ctx context.Context, b *appendBatch, rows []wireRow) error {
-	encode := d.sql.insertMany
+	encode := d.sql.encodeMany
 
 	// The statement for a single row is cheaper, but has no argument for a reserved sequence number.
 	if len(rows) == 1 && rows[0].Seq == nil {
-		encode = d.sql.insertOne
+		encode = d.sql.encodeSingle
 	}
 
-	statement, args, payloads, err := encode(d.table, lockTimeout(d.table.limits.lockWait), rows)
+	statement, args, payloads, err := encode(d.table, formatLockTimeout(d.table.limits.lockWait), rows)
 	if err != nil {
 		return err
 	}
 
 	// A message that is added to the durable inbox also needs a deduplication record in
-	// inbox_messages. If the database cannot write both tables in one statement, the "ledger"
-	// statement inserts those records first.
-	if err := d.db.Run(ctx, d.sql.ledger, args...); err != nil {
+	// inbox_messages. If the database cannot write both tables in one statement, a separate statement inserts those
+	// records first.
+	if err := d.db.Run(ctx, d.sql.insertInboxRows, args...); err != nil {
 		return err
 	}
 
@@ -227,8 +228,8 @@ func (d *sqlDedup) insertChunk(ctx context.Context, b *appendBatch, rows []wireR
 	})
 }
 
-// lockTimeout formats d as the lock timeout argument of a statement.
-func lockTimeout(d time.Duration) string { return fmt.Sprintf("%dms", d.Milliseconds()) }
+// formatLockTimeout formats d as the lock timeout argument of a statement.
+func formatLockTimeout(d time.Duration) string { return fmt.Sprintf("%dms", d.Milliseconds()) }
 
 // recordInserted records the results and due times of newly inserted rows. inserted is a JSON array of [seq, topic,
 // id, due] arrays. The statement does not return slots, so each row is matched to its envelope by topic and ID.
@@ -239,13 +240,13 @@ func (b *appendBatch) recordInserted(inserted string) error {
 	}
 
 	for _, row := range rows {
-		i, ok := b.slot(identity{kind: "id", scope: row.topic, value: row.id})
+		i, ok := b.firstSlotWith(dedupKey{kind: "id", scope: row.topic, value: row.id})
 		if !ok {
 			return fmt.Errorf("the insert returned row %d, which matches no envelope", row.seq)
 		}
 
 		b.results[i] = Result{Outcome: Enqueued, Envelope: b.envelopes[i], Seq: row.seq}
-		b.due = append(b.due, row.due)
+		b.insertedDueTimes = append(b.insertedDueTimes, row.due)
 	}
 
 	return nil
@@ -253,24 +254,24 @@ func (b *appendBatch) recordInserted(inserted string) error {
 
 // withoutResult returns those of the given envelope indexes that have no result yet.
 func (b *appendBatch) withoutResult(slots []int) []int {
-	var open []int
+	var unresolved []int
 	for _, i := range slots {
 		if b.results[i].Outcome == 0 {
-			open = append(open, i)
+			unresolved = append(unresolved, i)
 		}
 	}
-	return open
+	return unresolved
 }
 
-// findDuplicates reads the stored rows that the envelopes in collided have collided with, and records those envelopes
-// as duplicates. It returns the slots for which no row was found, which the caller must insert again. In an inbox
-// queue, it can also delete inbox rows whose lease has expired.
-func (d *sqlDedup) findDuplicates(ctx context.Context, b *appendBatch, collided []int) (open []int, err error) {
+// resolveCollisions reads the stored rows that the envelopes in collided have collided with, and records those
+// envelopes as duplicates. It returns the slots for which no row was found, which the caller must insert again. In an
+// inbox queue, it can also delete inbox rows whose lease has expired.
+func (d *sqlDedup) resolveCollisions(ctx context.Context, b *appendBatch, collided []int) (toInsertAgain []int, err error) {
 	for part := range slices.Chunk(collided, chunkRows) {
-		wanted := make([]wireIdentity, len(part))
+		wanted := make([]wireDedupKeys, len(part))
 		for n, i := range part {
 			e := &b.envelopes[i]
-			wanted[n] = wireIdentity{
+			wanted[n] = wireDedupKeys{
 				N:      i,
 				Topic:  e.Topic,
 				ID:     e.Message.UUID,
@@ -284,11 +285,11 @@ func (d *sqlDedup) findDuplicates(ctx context.Context, b *appendBatch, collided 
 		// In an inbox queue, the collision may be with an inbox row that an unfinished delivery left, and whose lease
 		// has expired. This statement deletes such rows, so that find returns nothing and the next insert succeeds.
 		// Run does nothing if the dialect has no such statement.
-		if err := d.db.Run(ctx, d.sql.beforeFind, d.table.scoped(list)...); err != nil {
+		if err := d.db.Run(ctx, d.sql.deleteExpiredInboxRows, d.table.withQueueName(list)...); err != nil {
 			return nil, err
 		}
 
-		err = d.db.Each(ctx, "find", d.table.scoped(list), func(scan sqlrun.Scan) error {
+		err = d.db.Each(ctx, "find", d.table.withQueueName(list), func(scan sqlrun.Scan) error {
 			var i int
 			var r messageColumns
 			if err := scan(append([]any{&i}, r.dest()...)...); err != nil {
@@ -325,7 +326,7 @@ func (b *appendBatch) recordDuplicate(i int, e Envelope, seq int64) {
 //
 // It must run after the inserts, because a repeat refers to the row that the earlier envelope inserted or matched.
 func (b *appendBatch) resolveRepeats() {
-	for i, first := range b.duplicateOf {
+	for i, first := range b.repeatOf {
 		b.recordDuplicate(i, b.results[first].Envelope, b.results[first].Seq)
 
 		// If that row was canceled or erased, the same holds for the repeat. Only the in-memory outbox knows that at
@@ -334,24 +335,24 @@ func (b *appendBatch) resolveRepeats() {
 	}
 }
 
-// explainConflicts returns the error for an append that repeatedly collided with rows that it could not find.
+// repeatedCollisionError returns the error for an append that repeatedly collided with rows that it could not find.
 //
 // One cause is a sequence that has fallen behind the table, as after a move by logical replication. It issues numbers
 // that are in use, so an insert collides with the row of an unrelated message. The statement "behind" checks for that,
-// and table.sequenced is true if the dialect has that statement.
-func (d *sqlDedup) explainConflicts(ctx context.Context) error {
-	if !d.table.sequenced {
-		return errVanishing
+// and table.usesSequence is true if the dialect has that statement.
+func (d *sqlDedup) repeatedCollisionError(ctx context.Context) error {
+	if !d.table.usesSequence {
+		return errCollidingRowsDeleted
 	}
 
 	var behind *bool
 	if err := d.db.Each(ctx, "behind", nil, func(scan sqlrun.Scan) error { return scan(&behind) }); err != nil {
-		return fmt.Errorf("%w: %w", errVanishing, err)
+		return fmt.Errorf("%w: %w", errCollidingRowsDeleted, err)
 	}
 
 	if behind != nil && *behind {
-		return fmt.Errorf("outboxstore: append: %w", d.table.errStaleSequence())
+		return fmt.Errorf("outboxstore: append: %w", d.table.staleSequenceError())
 	}
 
-	return errVanishing
+	return errCollidingRowsDeleted
 }

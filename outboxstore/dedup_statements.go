@@ -8,16 +8,16 @@ import "github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 
 // dedupStatements describes how a dialect appends rows.
 type dedupStatements struct {
-	insertOne  insertEncoder // for one row without a reserved sequence number
-	insertMany insertEncoder
-	concurrent bool   // the database has concurrent writers, and can reserve sequence numbers
-	ledger     string // inserts an inbox queue's rows in inbox_messages, if they need a separate statement
+	encodeSingle         insertEncoder // for one row without a reserved sequence number
+	encodeMany           insertEncoder
+	hasConcurrentWriters bool   // the database has concurrent writers, and can reserve sequence numbers
+	insertInboxRows      string // inserts an inbox queue's rows in inbox_messages, if they need a separate statement
 
-	// beforeFind names the statement that runs before duplicates are looked up. In an inbox queue, it deletes the
-	// conflicting inbox rows whose lease has expired, so that the insert can succeed when it is repeated. Like ledger,
-	// it is [sqlrun.Skip] if the dialect has no such statement.
-	beforeFind string
-	canBuffer  bool // the messages of a shared transaction can be inserted together; see [sharedOutput]
+	// deleteExpiredInboxRows names the statement that runs before duplicates are looked up. In an inbox queue, it
+	// deletes the conflicting inbox rows whose lease has expired, so that the insert can succeed when it is repeated.
+	// Like insertInboxRows, it is [sqlrun.Skip] if the dialect has no such statement.
+	deleteExpiredInboxRows string
+	canBuffer              bool // the messages of a shared transaction can be inserted together; see [sharedTxBuffer]
 }
 
 // chooseDedupStatements selects the statements that the dialect of t has. A custom dialect may add its own append or
@@ -28,24 +28,24 @@ func chooseDedupStatements(t *sqlTable) dedupStatements {
 	// writers have it. A buffer also needs "last_number", which returns the number drawn last, and "unmodified", which
 	// checks that the table is as the migrations created it.
 	s := dedupStatements{
-		insertMany: insertBinary,
-		concurrent: t.db.Has("reserve"),
-		ledger:     t.db.Choose("ledger"),
-		beforeFind: t.db.Choose("before_find"),
-		canBuffer:  t.isOutbox() && t.db.Has("last_number", "reserve", "unmodified"),
+		encodeMany:             encodeBinaryInsert,
+		hasConcurrentWriters:   t.db.Has("reserve"),
+		insertInboxRows:        t.db.Choose("ledger"),
+		deleteExpiredInboxRows: t.db.Choose("before_find"),
+		canBuffer:              t.isOutbox() && t.db.Has("last_number", "reserve", "unmodified"),
 	}
 
 	if t.db.Has("append") {
-		s.insertMany = insertHex
+		s.encodeMany = encodeHexInsert
 	}
 
 	switch {
 	case t.db.Has("append_one"):
-		s.insertOne = insertOneHex
+		s.encodeSingle = encodeSingleHexInsert
 	case t.db.Has("append_one_binary"):
-		s.insertOne = insertOneBinary
+		s.encodeSingle = encodeSingleBinaryInsert
 	default:
-		s.insertOne = s.insertMany
+		s.encodeSingle = s.encodeMany
 	}
 
 	return s
@@ -53,40 +53,42 @@ func chooseDedupStatements(t *sqlTable) dedupStatements {
 
 // An insertEncoder returns the name and arguments of a statement that inserts rows. timeout limits the wait for
 // another transaction that has inserted the same message. For an inbox queue, args end with the queue's name, which
-// t.scoped appends.
+// t.withQueueName appends.
 //
 // The caller must pass payloads as an additional last argument. payloads is nil if args already contain them in
 // hexadecimal.
 type insertEncoder func(t *sqlTable, timeout string, rows []wireRow) (statement string, args []any, payloads []byte, err error)
 
-// insertBinary encodes any number of rows as a JSON list, with their payloads concatenated in a separate argument.
-func insertBinary(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
+// encodeBinaryInsert encodes any number of rows as a JSON list, with their payloads concatenated in a separate
+// argument.
+func encodeBinaryInsert(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	// joinPayloads sets the offsets that the JSON contains, so it must run first.
 	payloads := joinPayloads(rows)
-	return "append_binary", t.scoped(timeout, sqlrun.JSON(rows)), payloads, nil
+	return "append_binary", t.withQueueName(timeout, sqlrun.JSON(rows)), payloads, nil
 }
 
-// insertOneBinary encodes a single row as one argument per column, which saves the database from parsing JSON.
-func insertOneBinary(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
+// encodeSingleBinaryInsert encodes a single row as one argument per column, which saves the database from parsing JSON.
+func encodeSingleBinaryInsert(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	r := &rows[0]
 	args := make([]any, 0, 13) // with room for the queue name and the payload
 	args = append(args,
 		timeout, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering,
 		r.Metadata, r.Type, r.Source, r.Occurred, r.Due,
 	)
-	return "append_one_binary", t.scoped(args...), joinPayloads(rows), nil
+	return "append_one_binary", t.withQueueName(args...), joinPayloads(rows), nil
 }
 
-// insertHex is like insertBinary, but puts each payload into the JSON list, in hexadecimal.
-func insertHex(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
+// encodeHexInsert is like encodeBinaryInsert, but puts each payload into the JSON list, in hexadecimal.
+func encodeHexInsert(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	list, err := encodeHexList(rows)
-	return "append", t.scoped(timeout, list), nil, err
+	return "append", t.withQueueName(timeout, list), nil, err
 }
 
-// insertOneHex is like insertOneBinary, but passes the payload in hexadecimal, as the seventh argument.
-func insertOneHex(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
+// encodeSingleHexInsert is like encodeSingleBinaryInsert, but passes the payload in hexadecimal, as the seventh
+// argument.
+func encodeSingleHexInsert(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	r := &rows[0]
-	args := t.scoped(
+	args := t.withQueueName(
 		timeout, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, encodeHex(r.payload),
 		r.Metadata, r.Type, r.Source, r.Occurred, r.Due,
 	)

@@ -51,7 +51,7 @@ type Envelope struct {
 // NewEnvelope checks the default limits and returns all validation errors, joined. Each wraps
 // [ErrInvalid] or [inbox.ErrInvalidMessageID].
 func NewEnvelope(e Envelope) (Envelope, error) {
-	e = e.copy()
+	e = e.clone()
 	if e.Message != nil && e.Message.UUID == "" {
 		e.Message.UUID = watermill.NewULID()
 	}
@@ -59,7 +59,7 @@ func NewEnvelope(e Envelope) (Envelope, error) {
 		e.OccurredAt = time.Now().UTC().Truncate(time.Microsecond)
 	}
 
-	if err := defaultLimits.check([]Envelope{e}); err != nil {
+	if err := defaultLimits.validateEnvelopes([]Envelope{e}); err != nil {
 		return Envelope{}, err
 	}
 
@@ -71,19 +71,19 @@ func NewEnvelope(e Envelope) (Envelope, error) {
 // Deprecated: use [NewEnvelope].
 func NewMessage(e Envelope) (Envelope, error) { return NewEnvelope(e) }
 
-// copy returns e with a deep copy of its message. The copy keeps the message's context.
-func (e Envelope) copy() Envelope {
+// clone returns e with a deep copy of its message. The copy keeps the message's context.
+func (e Envelope) clone() Envelope {
 	if e.Message == nil {
 		return e
 	}
 
-	e = e.copySharingPayload()
+	e = e.cloneSharingPayload()
 	e.Message.Payload = slices.Clone(e.Message.Payload)
 	return e
 }
 
-// copySharingPayload is like copy, but does not copy the payload. e must have a message.
-func (e Envelope) copySharingPayload() Envelope {
+// cloneSharingPayload is like clone, but does not copy the payload. e must have a message.
+func (e Envelope) cloneSharingPayload() Envelope {
 	m := message.NewMessage(e.Message.UUID, e.Message.Payload)
 	m.SetContext(e.Message.Context())
 	m.Metadata = maps.Clone(e.Message.Metadata)
@@ -95,18 +95,18 @@ func (e Envelope) copySharingPayload() Envelope {
 	return e
 }
 
-// identity is a deduplication key: a message ID scoped by topic, or an idempotency key scoped by
+// dedupKey is a deduplication key: a message ID scoped by topic, or an idempotency key scoped by
 // tenant. Inbox queues ignore the topic, so their message IDs have an empty scope.
 //
 // kind is "id" or "key". scope is the topic or the tenant, and value is the message ID or the idempotency key.
-type identity struct{ kind, scope, value string }
+type dedupKey struct{ kind, scope, value string }
 
-// identities returns the deduplication keys of e: its message ID within topic, followed by its
+// dedupKeys returns the deduplication keys of e: its message ID within topic, followed by its
 // idempotency key if it has one.
-func (e *Envelope) identities(topic string) []identity {
-	ids := []identity{{kind: "id", scope: topic, value: e.Message.UUID}}
+func (e *Envelope) dedupKeys(topic string) []dedupKey {
+	ids := []dedupKey{{kind: "id", scope: topic, value: e.Message.UUID}}
 	if e.IdempotencyKey != "" {
-		ids = append(ids, identity{kind: "key", scope: e.Tenant, value: e.IdempotencyKey})
+		ids = append(ids, dedupKey{kind: "key", scope: e.Tenant, value: e.IdempotencyKey})
 	}
 	return ids
 }
@@ -114,8 +114,8 @@ func (e *Envelope) identities(topic string) []identity {
 // compareInsertOrder defines the order in which one Append call inserts its rows. A common order avoids
 // deadlocks between concurrent calls that append the same messages. A row with an idempotency key
 // is sorted by that key, because its duplicates usually have different IDs.
-func compareInsertOrder(a, b []identity) int {
-	// The last identity is the idempotency key if there is one, and otherwise the message ID.
+func compareInsertOrder(a, b []dedupKey) int {
+	// The last key is the idempotency key if there is one, and otherwise the message ID.
 	x := a[len(a)-1]
 	y := b[len(b)-1]
 	return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.scope, y.scope), cmp.Compare(x.value, y.value))
@@ -128,14 +128,14 @@ func compareInsertOrder(a, b []identity) int {
 // The fields survive msg.SetContext, and apply each time that msg is published. They are not part
 // of the message's metadata or context. A copy of msg does not have them, and neither does another
 // message with the same context.
-func SetDetails(msg *message.Message, e Envelope) { delivery.SetOptions(msg, e.options(false)) }
+func SetDetails(msg *message.Message, e Envelope) { delivery.SetOptions(msg, e.deliveryOptions(false)) }
 
 // SetOrderingKey attaches an ordering key to msg and keeps the other attached fields. See
 // [SetDetails].
 func SetOrderingKey(msg *message.Message, key string) {
 	e := FromMessage("", msg)
 	e.OrderingKey = key
-	delivery.SetOptions(msg, e.options(delivery.OptionsOf(msg).KeyInherited))
+	delivery.SetOptions(msg, e.deliveryOptions(delivery.OptionsOf(msg).KeyInherited))
 }
 
 // SetIdempotencyKey attaches a tenant and an idempotency key to msg and keeps the other attached
@@ -153,7 +153,7 @@ func SetIdempotencyKey(msg *message.Message, tenant, key string) {
 func SetDueAt(msg *message.Message, at time.Time) {
 	e := FromMessage("", msg)
 	e.DueAt = at
-	delivery.SetOptions(msg, e.options(delivery.OptionsOf(msg).KeyInherited))
+	delivery.SetOptions(msg, e.deliveryOptions(delivery.OptionsOf(msg).KeyInherited))
 }
 
 // FromMessage returns an envelope for msg and topic, with the fields that [SetDetails] attached to
@@ -170,13 +170,13 @@ func FromMessage(topic string, msg *message.Message) Envelope {
 	return e
 }
 
-// options returns the fields of e that can be attached to a message, which are all but Topic and Message.
+// deliveryOptions returns the fields of e that can be attached to a message, which are all but Topic and Message.
 //
 // keyInherited is true if the idempotency key was copied from the message's row in the inbox, rather than chosen by
 // the application. Such a key is unique only within one consumer, so the outbox's publisher drops it. SetOrderingKey
 // and SetDueAt leave the key as it is, and therefore pass on the message's current flag. SetDetails and
 // SetIdempotencyKey replace the key, and therefore pass false.
-func (e Envelope) options(keyInherited bool) delivery.Options {
+func (e Envelope) deliveryOptions(keyInherited bool) delivery.Options {
 	e.Topic = ""
 	e.Message = nil
 	return delivery.Options{Envelope: e, KeyInherited: keyInherited}

@@ -20,11 +20,11 @@ import (
 // Metadata keys of Watermill's delay package: the due time, with one-second precision, and the
 // duration of the delay.
 const (
-	delayedUntil = delay.DelayedUntilKey
-	delayedFor   = delay.DelayedForKey
+	delayedUntilKey = delay.DelayedUntilKey
+	delayedForKey   = delay.DelayedForKey
 )
 
-// withDelays returns the envelopes with each message's delay in its metadata, where dueAt reads it.
+// withDelays returns the envelopes with each message's delay in its metadata, where effectiveDueAt reads it.
 // ctx is the context that the application passed with them. withDelays does not modify its arguments.
 func withDelays(ctx context.Context, envelopes []Envelope) []Envelope {
 	cloned := false
@@ -68,8 +68,8 @@ func (e Envelope) withDelay(ctx context.Context) (_ Envelope, changed bool) {
 
 	// delay.Message writes the delay into the metadata. As in delay.NewPublisher, a delay that is already in the
 	// metadata takes precedence over the context.
-	if !d.IsZero() && e.Message.Metadata[delayedFor] == "" {
-		e = e.copySharingPayload()
+	if !d.IsZero() && e.Message.Metadata[delayedForKey] == "" {
+		e = e.cloneSharingPayload()
 		changed = true
 		delay.Message(e.Message, d)
 	}
@@ -97,11 +97,11 @@ func (e *Envelope) inheritsDueAt() bool {
 	return e.DueAt.Equal(row.DueAt)
 }
 
-// dueAt returns DueAt if it is set, and otherwise the due time set by Watermill's delay package.
+// effectiveDueAt returns DueAt if it is set, and otherwise the due time set by Watermill's delay package.
 //
 // The delay metadata is published with the message. By then its time has passed, so neither a
 // Pub/Sub that supports delays nor this outbox delays the message a second time.
-func (e *Envelope) dueAt() time.Time {
+func (e *Envelope) effectiveDueAt() time.Time {
 	if !e.DueAt.IsZero() || e.Message == nil {
 		return e.DueAt
 	}
@@ -112,7 +112,7 @@ func (e *Envelope) dueAt() time.Time {
 //
 // valid is false if the text is not an RFC 3339 time, or if its year is above 9999, the limit for all stored times.
 func parseDelay(msg *message.Message) (until time.Time, valid bool) {
-	text := strings.TrimSpace(msg.Metadata[delayedUntil])
+	text := strings.TrimSpace(msg.Metadata[delayedUntilKey])
 	if text == "" {
 		return time.Time{}, true
 	}
@@ -148,7 +148,7 @@ func delayedDueAt(msg *message.Message) time.Time {
 
 	// A delay that was set just now ends at about now plus its duration. If that time falls within the second after
 	// until, use it, so that the message is not published up to a second early.
-	duration, err := time.ParseDuration(msg.Metadata[delayedFor])
+	duration, err := time.ParseDuration(msg.Metadata[delayedForKey])
 	if err != nil {
 		return until
 	}
@@ -169,21 +169,21 @@ func delayMetadata(due time.Time) map[string]string {
 	}
 
 	return map[string]string{
-		delayedUntil: due.UTC().Format(time.RFC3339),
-		delayedFor:   due.Sub(now).String(),
+		delayedUntilKey: due.UTC().Format(time.RFC3339),
+		delayedForKey:   due.Sub(now).String(),
 	}
 }
 
-// redelayEncoded returns a rescheduled row's JSON metadata, with its delay changed to due. It returns "" if the
-// metadata has no delay or cannot be decoded, and the caller then leaves the stored metadata unchanged.
-func redelayEncoded(metadata string, due time.Time) string {
+// rescheduleEncodedMetadata returns a rescheduled row's JSON metadata, with its delay changed to due. It returns "" if
+// the metadata has no delay or cannot be decoded, and the caller then leaves the stored metadata unchanged.
+func rescheduleEncodedMetadata(metadata string, due time.Time) string {
 	// Keep the values as raw JSON. They may use escapes for characters that the database's encoding lacks, and
 	// decoding would replace those escapes with the characters.
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal([]byte(metadata), &fields); err != nil {
 		return ""
 	}
-	if fields[delayedUntil] == nil {
+	if fields[delayedUntilKey] == nil {
 		return ""
 	}
 

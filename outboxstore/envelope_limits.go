@@ -32,7 +32,7 @@ type Option func(*limits)
 
 // MaxPayload sets the maximum payload size in bytes. It must be between 1 byte and 256 MiB.
 // Defaults to [DefaultMaxPayload].
-func MaxPayload(bytes int) Option { return func(l *limits) { l.payload = bytes } }
+func MaxPayload(bytes int) Option { return func(l *limits) { l.maxPayload = bytes } }
 
 // LockWait sets how long Append waits for another open transaction that has appended the same
 // message. On SQLite, the connection's busy timeout applies instead. d must be at least 1
@@ -42,12 +42,12 @@ func LockWait(d time.Duration) Option { return func(l *limits) { l.lockWait = d 
 // limits holds the settings that an [Option] can change. Store and Memory validate envelopes against them before any
 // write, so that an invalid message leaves the caller's transaction usable.
 type limits struct {
-	owner    string // the package name used in error messages
-	payload  int
-	lockWait time.Duration
+	packageName string // the package name used in error messages
+	maxPayload  int
+	lockWait    time.Duration
 }
 
-var defaultLimits = limits{owner: "outboxstore", payload: DefaultMaxPayload, lockWait: DefaultLockWait}
+var defaultLimits = limits{packageName: "outboxstore", maxPayload: DefaultMaxPayload, lockWait: DefaultLockWait}
 
 // with returns a copy of l with the options applied.
 func (l limits) with(opts []Option) limits {
@@ -57,39 +57,39 @@ func (l limits) with(opts []Option) limits {
 	return l
 }
 
-// validate checks the settings themselves. [limits.check] checks envelopes against them.
-func (l limits) validate() error {
+// validateSettings checks the settings themselves. [limits.validateEnvelopes] checks envelopes against them.
+func (l limits) validateSettings() error {
 	var errs []error
-	if l.payload < 1 || l.payload > 256<<20 {
-		errs = append(errs, fmt.Errorf("%s: MaxPayload must be between 1 and 268435456 bytes (256 MiB), got %d", l.owner, l.payload))
+	if l.maxPayload < 1 || l.maxPayload > 256<<20 {
+		errs = append(errs, fmt.Errorf("%s: MaxPayload must be between 1 and 268435456 bytes (256 MiB), got %d", l.packageName, l.maxPayload))
 	}
 	if l.lockWait < time.Millisecond {
-		errs = append(errs, fmt.Errorf("%s: LockWait must be at least 1ms, got %s", l.owner, l.lockWait))
+		errs = append(errs, fmt.Errorf("%s: LockWait must be at least 1ms, got %s", l.packageName, l.lockWait))
 	}
 	return errors.Join(errs...)
 }
 
-// check validates envelopes and returns their errors, joined. Each error includes the envelope's index. It stops after
-// 20 errors, so that the text stays short however many envelopes are invalid.
-func (l limits) check(envelopes []Envelope) error {
+// validateEnvelopes validates envelopes and returns their errors, joined. Each error includes the envelope's index. It
+// stops after 20 errors, so that the text stays short however many envelopes are invalid.
+func (l limits) validateEnvelopes(envelopes []Envelope) error {
 	const shown = 20
 	var errs []error
 	for i := range envelopes {
-		for _, fault := range l.faults(&envelopes[i]) {
+		for _, err := range l.envelopeErrors(&envelopes[i]) {
 			if len(errs) == shown {
-				return errors.Join(append(errs, errors.New(l.owner+": further errors omitted"))...)
+				return errors.Join(append(errs, errors.New(l.packageName+": further errors omitted"))...)
 			}
-			errs = append(errs, fmt.Errorf("%s: envelope %d: %w", l.owner, i, fault))
+			errs = append(errs, fmt.Errorf("%s: envelope %d: %w", l.packageName, i, err))
 		}
 	}
 
 	return errors.Join(errs...)
 }
 
-// faults returns the validation errors of one envelope.
-func (l limits) faults(e *Envelope) (faults []error) {
+// envelopeErrors returns the validation errors of one envelope.
+func (l limits) envelopeErrors(e *Envelope) (errs []error) {
 	invalid := func(format string, args ...any) {
-		faults = append(faults, fmt.Errorf("%w: "+format, append([]any{ErrInvalid}, args...)...))
+		errs = append(errs, fmt.Errorf("%w: "+format, append([]any{ErrInvalid}, args...)...))
 	}
 
 	if e.Topic == "" {
@@ -118,13 +118,13 @@ func (l limits) faults(e *Envelope) (faults []error) {
 
 	if e.Message == nil {
 		invalid("Message is nil")
-		return faults
+		return errs
 	}
 
 	if e.Message.UUID == "" {
-		faults = append(faults, fmt.Errorf("%w; create it with message.NewMessage(watermill.NewULID(), payload)", inbox.ErrNoMessageID))
+		errs = append(errs, fmt.Errorf("%w; create it with message.NewMessage(watermill.NewULID(), payload)", inbox.ErrNoMessageID))
 	} else if fault := inbox.TextFault(e.Message.UUID, inbox.MaxID); fault != "" {
-		faults = append(faults, fmt.Errorf("%w: it %s", inbox.ErrInvalidMessageID, fault))
+		errs = append(errs, fmt.Errorf("%w: it %s", inbox.ErrInvalidMessageID, fault))
 	}
 
 	if fault := l.payloadFault(e.Message.Payload); fault != "" {
@@ -138,31 +138,31 @@ func (l limits) faults(e *Envelope) (faults []error) {
 	// DueAt takes precedence over a delay, so an invalid delay matters only without it.
 	if _, valid := parseDelay(e.Message); !valid && e.DueAt.IsZero() {
 		invalid("Message.Metadata at key %q must be an RFC 3339 time with a time zone and a year up to 9999, got %q; correct the delay, or remove the key",
-			delayedUntil, inbox.Clean(e.Message.Metadata[delayedUntil], 64))
+			delayedUntilKey, inbox.Clean(e.Message.Metadata[delayedUntilKey], 64))
 	}
 
-	return faults
+	return errs
 }
 
-// checkEdit validates the payload and metadata with which an operator replaces those of a stored message. The limits
+// validateEdit validates the payload and metadata with which an operator replaces those of a stored message. The limits
 // are the same as for a new message.
-func (l limits) checkEdit(m inbox.Edit) error {
+func (l limits) validateEdit(change inbox.Edit) error {
 	var errs []error
-	if fault := l.payloadFault(m.Payload); fault != "" {
-		errs = append(errs, fmt.Errorf("%s: %w: Edit.Payload %s", l.owner, ErrInvalid, fault))
+	if fault := l.payloadFault(change.Payload); fault != "" {
+		errs = append(errs, fmt.Errorf("%s: %w: Edit.Payload %s", l.packageName, ErrInvalid, fault))
 	}
-	if fault := metadataFault(m.Metadata); fault != "" {
-		errs = append(errs, fmt.Errorf("%s: %w: Edit.Metadata %s", l.owner, ErrInvalid, fault))
+	if fault := metadataFault(change.Metadata); fault != "" {
+		errs = append(errs, fmt.Errorf("%s: %w: Edit.Metadata %s", l.packageName, ErrInvalid, fault))
 	}
 	return errors.Join(errs...)
 }
 
 // payloadFault describes why payload is invalid, or returns "" if it is valid.
 func (l limits) payloadFault(payload []byte) string {
-	if len(payload) <= l.payload {
+	if len(payload) <= l.maxPayload {
 		return ""
 	}
-	return fmt.Sprintf("has %d bytes, at most %d are allowed; send a reference to the data instead, or raise %s.MaxPayload", len(payload), l.payload, l.owner)
+	return fmt.Sprintf("has %d bytes, at most %d are allowed; send a reference to the data instead, or raise %s.MaxPayload", len(payload), l.maxPayload, l.packageName)
 }
 
 // metadataFault describes why metadata is invalid, or returns "" if it is valid.

@@ -15,9 +15,9 @@ import (
 // This file adds tracing metadata to a message when it is stored. The forwarder publishes the message later, without
 // the producer's context, so whatever links the message to its cause must be saved in the row.
 
-// storedMetadata returns the metadata to store for msg: its own, the trace context, and the
+// metadataToStore returns the metadata to store for msg: its own, the trace context, and the
 // correlation ID of the message that is being handled. It does not modify msg.
-func storedMetadata(ctx context.Context, msg *message.Message) map[string]string {
+func metadataToStore(ctx context.Context, msg *message.Message) map[string]string {
 	metadata := withTraceContext(ctx, msg)
 
 	// Prefer the message's own context. If that does not come from a handler, use the context of the Append call.

@@ -7,12 +7,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// withTenants gives each envelope without a tenant the tenant of the incoming message that is being handled, so that
-// an erasure of that tenant also finds the handler's outgoing messages. It returns a copy if it changes anything.
+// withInheritedTenants gives each envelope without a tenant the tenant of the incoming message that is being handled,
+// so that an erasure of that tenant also finds the handler's outgoing messages. It returns a copy if it changes
+// anything.
 //
 // An envelope with an idempotency key inherits no tenant. Keys are unique per tenant, so adding one would change which
 // messages are its duplicates.
-func withTenants(ctx context.Context, envelopes []Envelope) []Envelope {
+func withInheritedTenants(ctx context.Context, envelopes []Envelope) []Envelope {
 	cloned := false
 	for i := range envelopes {
 		if envelopes[i].Tenant != "" || envelopes[i].IdempotencyKey != "" {

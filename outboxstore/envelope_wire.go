@@ -36,8 +36,8 @@ type wireRow struct {
 	payload []byte // see joinPayloads and encodeHexList
 }
 
-// wireIdentity is the JSON form of the keys used to look up an envelope's row.
-type wireIdentity struct {
+// wireDedupKeys is the JSON form of the keys used to look up an envelope's row.
+type wireDedupKeys struct {
 	N      int     `json:"n"`
 	Topic  string  `json:"topic"`
 	ID     string  `json:"id"`
@@ -58,8 +58,8 @@ func encodeRow(e *Envelope, metadata string) wireRow {
 		Metadata: metadata,
 		Type:     nilIfEmpty(e.ContentType),
 		Source:   nilIfEmpty(e.Source),
-		Occurred: micros(e.OccurredAt),
-		Due:      micros(e.dueAt()),
+		Occurred: nullableMicros(e.OccurredAt),
+		Due:      nullableMicros(e.effectiveDueAt()),
 	}
 }
 
@@ -94,18 +94,18 @@ func encodeMetadata(metadata map[string]string) (string, error) {
 
 // messageColumns holds the columns that the find, claim and list statements have in common.
 type messageColumns struct {
-	seq                                int64
-	topic, id, tenant                  string
-	key, ordering, contentType, source *string
-	payload                            []byte
-	metadata                           string
-	occurred, due                      storage.Time
+	seq                                              int64
+	topic, id, tenant                                string
+	idempotencyKey, orderingKey, contentType, source *string
+	payload                                          []byte
+	metadata                                         string
+	occurred, due                                    storage.Time
 }
 
 // dest returns the scan destinations, in the order of the columns.
 func (r *messageColumns) dest() []any {
 	return []any{
-		&r.seq, &r.topic, &r.id, &r.tenant, &r.key, &r.ordering,
+		&r.seq, &r.topic, &r.id, &r.tenant, &r.idempotencyKey, &r.orderingKey,
 		&r.payload, &r.metadata, &r.contentType, &r.source, &r.occurred, &r.due,
 	}
 }
@@ -118,8 +118,8 @@ func (r *messageColumns) envelope() (Envelope, error) {
 		Topic:          r.topic,
 		Message:        m,
 		Tenant:         r.tenant,
-		IdempotencyKey: emptyIfNil(r.key),
-		OrderingKey:    emptyIfNil(r.ordering),
+		IdempotencyKey: emptyIfNil(r.idempotencyKey),
+		OrderingKey:    emptyIfNil(r.orderingKey),
 		ContentType:    emptyIfNil(r.contentType),
 		Source:         emptyIfNil(r.source),
 		OccurredAt:     r.occurred.UTC(),
@@ -158,9 +158,9 @@ func emptyIfNil(text *string) string {
 	return *text
 }
 
-// micros returns t in microseconds since the Unix epoch, as the statements take times, or nil (NULL) for the zero
-// time.
-func micros(t time.Time) *int64 {
+// nullableMicros returns t in microseconds since the Unix epoch, as the statements take times, or nil (NULL) for the
+// zero time.
+func nullableMicros(t time.Time) *int64 {
 	if t.IsZero() {
 		return nil
 	}

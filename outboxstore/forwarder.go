@@ -21,7 +21,7 @@ import (
 )
 
 // This file creates a Forwarder, and contains RunOnce. Run is in forwarder_run.go. Both track their leased rows in a
-// [session]. The same type also delivers the inbox's queues, with a handler in place of the broker.
+// [forwarderSession]. The same type also delivers the inbox's queues, with a handler in place of the broker.
 
 // Source is the outbox interface that a [Forwarder] uses. [Store] and [Memory] implement it. See
 // [Store] for the documentation of each method.
@@ -58,28 +58,27 @@ type Forwarder struct {
 	eachPublisher EachPublisher // nil unless the publisher implements EachPublisher
 	cfg           ForwarderConfig
 
-	// subject holds the names for logs, metrics and spans, which differ between the outbox and an inbox queue.
-	subject subject
+	names   telemetryNames
 	metrics *telemetry.Queue
 	tracer  *telemetry.Tracer
 	running atomic.Bool
 
 	// failingSession is the session that last reported a broker outage. The router's health check reaches that
 	// session's outage detector through it; see [Forwarder.outageError].
-	failingSession atomic.Pointer[session]
+	failingSession atomic.Pointer[forwarderSession]
 
 	// breakers delays the rows of topics whose destination is busy. It outlasts a session, so that the backoff
 	// continues across calls of RunOnce.
-	breakers *outage.Breakers
-	paused   *pausedTopics // the topics that an operator has paused
-	errorLog *errorLog     // saves the publish errors that are not rejections; nil for an inbox queue
+	breakers    *outage.Breakers
+	topicPauses *pausedTopics      // the topics that an operator has paused
+	errorSaver  *publishErrorSaver // saves the publish errors that are not rejections; nil for an inbox queue
 
 	// gate applies the rate and concurrency limits of a throttled consumer, by deciding when and what to claim. It is
 	// nil for any other forwarder.
 	gate storage.Gate
 
 	refill          refillThresholds // when to claim more rows, and when to write results
-	sqlOutbox       bool             // the source is a SQL outbox, so each write of results costs a commit
+	isSQLOutbox     bool             // the source is a SQL outbox, so each write of results costs a commit
 	optionalWorkers int              // how many of cfg.Workers may run only while publish calls succeed quickly
 }
 
@@ -111,8 +110,8 @@ var ErrRunning = errors.New("outboxstore: the forwarder is already running")
 // The publisher must be safe for concurrent use. The caller closes it after Run has returned. For
 // how the publisher's errors are handled, see [ErrRejected], [ErrBusy] and [ErrUnavailable].
 func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfig) (*Forwarder, error) {
-	// chooseWorkers can set cfg.Workers. It must see whether that field is unset, so it runs before setDefaults.
-	optionalWorkers := cfg.chooseWorkers(publisher)
+	// setWorkerRange can set cfg.Workers. It must see whether that field is unset, so it runs before setDefaults.
+	optionalWorkers := cfg.setWorkerRange(publisher)
 	cfg.setDefaults()
 
 	err := cfg.validate()
@@ -149,23 +148,23 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 		warning.Log(cfg.Logger, watermill.LogFields{"publisher": "outbox"})
 	}
 
-	of := outboxSubject
-	of.system = transport.PublisherSystem(publisher)
+	names := outboxNames
+	names.messagingSystem = transport.PublisherSystem(publisher)
 
-	f := newForwarder(source, publish, cfg, of)
+	f := newForwarder(source, publish, cfg, names)
 	f.eachPublisher, _ = checked.(EachPublisher)
 	f.optionalWorkers = optionalWorkers
 
 	// work is the unit of work of the store behind source, or nil if there is none. Validate fails for nil.
 	work := activity.WorkOf(source)
-	f.sqlOutbox = work.Validate() == nil && work.Dialect().Name != "memory"
-	f.errorLog = newErrorLog(work, cfg.Logger)
-	f.countActivity() // makes the metric counters also feed the console's activity counts
+	f.isSQLOutbox = work.Validate() == nil && work.Dialect().Name != "memory"
+	f.errorSaver = newPublishErrorSaver(work, cfg.Logger)
+	f.mirrorCountersToActivity() // makes the metric counters also feed the console's activity counts
 
 	// Read the paused topics from source. If a wrapper hides its store's Pauses method, the store supplies that method
-	// during the first claim instead; see [pausedTopics.adopt].
+	// during the first claim instead; see [pausedTopics.setStoreAndReadFilter].
 	if store, ok := source.(pauses.Source); ok {
-		f.paused.use(store)
+		f.topicPauses.setStoreOnce(store)
 	}
 
 	return f, nil
@@ -181,30 +180,30 @@ func (f *Forwarder) validate() error {
 
 // newForwarder builds the part of a forwarder that the outbox and the inbox's queues share. cfg must already have its
 // defaults and be valid.
-func newForwarder(source Source, deliver Deliver, cfg ForwarderConfig, of subject) *Forwarder {
+func newForwarder(source Source, deliver Deliver, cfg ForwarderConfig, names telemetryNames) *Forwarder {
 	// An outage can cause the same log line for every message. This logger replaces the repeats with a summary.
 	cfg.Logger = logline.Summarizing(cfg.Logger)
 
 	f := &Forwarder{
-		source:   source,
-		deliver:  deliver,
-		cfg:      cfg,
-		subject:  of,
-		metrics:  telemetry.NewQueue(cfg.MeterProvider, of.metrics, of.label),
-		tracer:   telemetry.NewTracer(of.span, of.kind),
-		breakers: outage.NewBreakers(cfg.outage()),
-		paused:   newPausedTopics(cfg),
-		refill:   refillThresholdsFor(of, cfg.Batch),
+		source:      source,
+		deliver:     deliver,
+		cfg:         cfg,
+		names:       names,
+		metrics:     telemetry.NewQueue(cfg.MeterProvider, names.metricPrefix, names.labelKey),
+		tracer:      telemetry.NewTracer(names.spanOperation, names.spanKind),
+		breakers:    outage.NewBreakers(cfg.outageConfig()),
+		topicPauses: newPausedTopics(cfg),
+		refill:      refillThresholdsFor(names, cfg.Batch),
 	}
 	f.forwarderHandle = backend.New(forwarderAPI{forwarder: f})
 
 	// Export a consumer's counters as 0 before its first message.
-	f.metrics.Announce(of.consumer)
+	f.metrics.Announce(names.consumer)
 	return f
 }
 
 // servesInbox reports whether f delivers an inbox queue to a consumer, instead of publishing the outbox.
-func (f *Forwarder) servesInbox() bool { return f.subject.consumer != "" }
+func (f *Forwarder) servesInbox() bool { return f.names.consumer != "" }
 
 // RunOnce claims up to Batch rows, publishes them one by one in the calling goroutine, and returns
 // the number published. If ctx is canceled, it stops before the next message and releases the
@@ -229,7 +228,7 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 
 	// A speculative claim may stop after a cheap check for rows. RunOnce always runs the real claim.
 	const speculative = false
-	items, err := s.claim(ctx, f.cfg.Batch, f.cfg.Batch, speculative)
+	rows, err := s.claim(ctx, f.cfg.Batch, f.cfg.Batch, speculative)
 	if err != nil {
 		return 0, err
 	}
@@ -237,17 +236,17 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 	returned := false
 	defer func() {
 		if !returned { // the publisher panicked, or called runtime.Goexit
-			s.releaseAll()
+			s.releaseRemaining()
 			_ = s.flush(ctx) // the panic takes precedence; unreleased leases expire
 		}
 	}()
 
 	var renewErr error
-	for i, it := range items {
-		if ctx.Err() != nil || s.broker.Down() {
+	for i, row := range rows {
+		if ctx.Err() != nil || s.outageDetector.Down() {
 			break
 		}
-		if !it.isQueued() {
+		if !row.isQueued() {
 			continue // for example, an earlier row of its ordering key has failed
 		}
 
@@ -255,33 +254,33 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 
 		// A cancellation of ctx takes effect between messages, and does not interrupt a publish call. The result is
 		// not needed: after a failure, the later rows of the lane are no longer queued, so this loop skips them.
-		lane := laneOfFirst(items[i:])
+		lane := laneOfFirst(rows[i:])
 		s.publishFirst(context.WithoutCancel(ctx), lane)
 	}
 
 	// No further publish can show whether the message or the broker caused an unclassified error, so decide those
 	// failures now. Then release the rows that were not tried, and write all results.
-	s.resolveSuspects()
-	s.releaseAll()
+	s.resolveUndecided()
+	s.releaseRemaining()
 	flushErr := s.flush(ctx)
-	f.errorLog.save(ctx)
+	f.errorSaver.save(ctx)
 	returned = true
 
-	return int(s.published), errors.Join(s.brokerErr, s.pauseErr, renewErr, flushErr, ctx.Err())
+	return int(s.publishedCount), errors.Join(s.brokerErr, s.pauseErr, renewErr, flushErr, ctx.Err())
 }
 
-// laneOfFirst returns the first item, followed by the later items that have its ordering key. If the
-// first item fails, the later ones must not be published.
-func laneOfFirst(items []*leasedItem) []*leasedItem {
-	key := items[0].claimed.Envelope.OrderingKey
-	lane := items[:1:1]
+// laneOfFirst returns the first row, followed by the later rows that have its ordering key. If the first row fails, the
+// later ones must not be published.
+func laneOfFirst(rows []*leasedRow) []*leasedRow {
+	key := rows[0].claimed.Envelope.OrderingKey
+	lane := rows[:1:1]
 	if key == "" {
 		return lane
 	}
 
-	for _, it := range items[1:] {
-		if it.claimed.Envelope.OrderingKey == key {
-			lane = append(lane, it)
+	for _, row := range rows[1:] {
+		if row.claimed.Envelope.OrderingKey == key {
+			lane = append(lane, row)
 		}
 	}
 

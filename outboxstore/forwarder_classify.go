@@ -34,18 +34,18 @@ var (
 
 // Rejected wraps err so that it matches [ErrRejected], without changing its text. It returns nil if
 // err is nil.
-func Rejected(err error) error { return classify(err, ErrRejected) }
+func Rejected(err error) error { return withClass(err, ErrRejected) }
 
 // Unavailable wraps err so that it matches [ErrUnavailable], without changing its text. It returns
 // nil if err is nil.
-func Unavailable(err error) error { return classify(err, ErrUnavailable) }
+func Unavailable(err error) error { return withClass(err, ErrUnavailable) }
 
 // Busy wraps err so that it matches [ErrBusy], without changing its text. It returns nil if err is
 // nil.
-func Busy(err error) error { return classify(err, ErrBusy) }
+func Busy(err error) error { return withClass(err, ErrBusy) }
 
-// classify returns an error that has the text of err, and matches both err and class in errors.Is.
-func classify(err, class error) error {
+// withClass returns an error that has the text of err, and matches both err and class in errors.Is.
+func withClass(err, class error) error {
 	if err == nil {
 		return nil
 	}
@@ -84,7 +84,7 @@ func (f ClassifierFunc) Classify(err error) error {
 // classOf returns the class that err matches: [ErrRejected], [ErrBusy] or [ErrUnavailable]. It
 // returns nil if err is nil or unclassified.
 //
-// If err matches several classes, the first in this order wins, as in [session.recordResult].
+// If err matches several classes, the first in this order wins, as in [forwarderSession.recordResult].
 func classOf(err error) error {
 	for _, class := range []error{ErrRejected, ErrBusy, ErrUnavailable} {
 		if errors.Is(err, class) {
@@ -94,13 +94,13 @@ func classOf(err error) error {
 	return nil
 }
 
-// applyClassify wraps an unclassified publish error in the class that [ForwarderConfig.Classifier]
+// applyClassifier wraps an unclassified publish error in the class that [ForwarderConfig.Classifier]
 // selects. Only the class of the classifier's result is used, so the classifier cannot turn a
 // failure into a success.
 //
 // ctx is canceled when the graceful shutdown times out. The classifier is then skipped, because the
 // forwarder itself interrupted the publish call.
-func (f *Forwarder) applyClassify(ctx context.Context, c Claimed, err error) (result error) {
+func (f *Forwarder) applyClassifier(ctx context.Context, c Claimed, err error) (result error) {
 	if err == nil || f.cfg.Classifier == nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (f *Forwarder) applyClassify(ctx context.Context, c Claimed, err error) (re
 	}()
 
 	if class := classOf(f.cfg.Classifier.Classify(err)); class != nil {
-		return classify(err, class)
+		return withClass(err, class)
 	}
 
 	return err

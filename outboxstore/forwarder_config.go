@@ -131,37 +131,37 @@ func (c *ForwarderConfig) setDefaults() {
 // validate returns all errors in c, joined. It expects setDefaults to have run.
 func (c ForwarderConfig) validate() error {
 	var errs []error
-	fault := func(format string, args ...any) {
+	invalid := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("outboxstore: ForwarderConfig."+format, args...))
 	}
 
 	if text := inbox.TextFault(c.Owner, MaxText); text != "" {
-		fault("Owner %s", text)
+		invalid("Owner %s", text)
 	}
 
 	if topics := c.Topics.filter(); topics.Fault() != "" {
-		fault("Topics %s", topics.Fault())
+		invalid("Topics %s", topics.Fault())
 	} else if topics.None() {
-		fault(`Topics excludes every topic; remove "*" from the excluded topics`)
+		invalid(`Topics excludes every topic; remove "*" from the excluded topics`)
 	}
 
 	if c.BatchBytes < 1 {
-		fault("BatchBytes must not be negative, got %d; use 0 for the default", c.BatchBytes)
+		invalid("BatchBytes must not be negative, got %d; use 0 for the default", c.BatchBytes)
 	}
 
-	checkCount := func(field string, value, most int) {
-		if value < 1 || value > most {
-			fault("%s must be between 1 and %d, got %d", field, most, value)
+	checkCount := func(field string, value, maximum int) {
+		if value < 1 || value > maximum {
+			invalid("%s must be between 1 and %d, got %d", field, maximum, value)
 		}
 	}
 	checkCount("Batch", c.Batch, 10_000)
 	checkCount("Workers", c.Workers, 10_000)
 	checkCount("PerKey", c.PerKey, max(c.Batch, 1))
-	checkCount("MaxRejections", c.rejectedPolicy(0).limit, 1_000_000) // the policy applies the default
+	checkCount("MaxRejections", c.rejectedPolicy(0).maxRejections, 1_000_000) // the policy applies the default
 
-	checkDuration := func(field string, value, least time.Duration) {
-		if value < least {
-			fault("%s must be at least %s, got %s", field, least, value)
+	checkDuration := func(field string, value, minimum time.Duration) {
+		if value < minimum {
+			invalid("%s must be at least %s, got %s", field, minimum, value)
 		}
 	}
 	checkDuration("Poll", c.Poll, time.Millisecond)
@@ -184,24 +184,24 @@ const (
 
 // retryPolicy is the backoff and the limit for one class of publish errors.
 type retryPolicy struct {
-	low, high time.Duration // bounds of the backoff
-	limit     int           // the row's rejection count at which an error of this class makes it dead
+	minDelay, maxDelay time.Duration
+	maxRejections      int // the row's rejection count at which an error of this class makes it dead
 
-	exempt       int  // earlier rejections that do not advance the backoff; limit includes them
-	unclassified bool // the store also adds the rejection to the row's count of unclassified errors
+	exemptRejections int  // earlier rejections that do not advance the backoff; maxRejections includes them
+	unclassified     bool // the store also adds the rejection to the row's count of unclassified errors
 }
 
 // rejectedPolicy returns the policy for [ErrRejected] and for publisher panics. unclassified is the number of the
 // row's earlier rejections that were due to unclassified errors. They do not count toward the default limit, but do
 // count toward an explicit MaxRejections.
 func (c ForwarderConfig) rejectedPolicy(unclassified int) retryPolicy {
-	p := retryPolicy{low: c.MinRetry, high: c.MaxRetry, limit: c.MaxRejections}
+	p := retryPolicy{minDelay: c.MinRetry, maxDelay: c.MaxRetry, maxRejections: c.MaxRejections}
 
 	// A row's stored count includes its unclassified errors. Raise the limit by their number, or a long partial outage
 	// would use up the default limit, and the first real rejection would make the row dead.
-	if p.limit == 0 {
-		p.limit = defaultMaxRejections + unclassified
-		p.exempt = unclassified
+	if p.maxRejections == 0 {
+		p.maxRejections = defaultMaxRejections + unclassified
+		p.exemptRejections = unclassified
 	}
 	return p
 }
@@ -225,11 +225,11 @@ func (c ForwarderConfig) unclassifiedPolicy() retryPolicy {
 
 	// high is the longest delay between a row's retries during a partial outage. Most retries wait that long, so the
 	// window divided by high approximates their number.
-	high := c.outage().MaxPartialBackoff()
+	high := c.outageConfig().MaxPartialBackoff()
 	return retryPolicy{
-		low:          c.MinRetry,
-		high:         high,
-		limit:        max(minLimit, int(unclassifiedWindow/high)),
-		unclassified: true,
+		minDelay:      c.MinRetry,
+		maxDelay:      high,
+		maxRejections: max(minLimit, int(unclassifiedWindow/high)),
+		unclassified:  true,
 	}
 }

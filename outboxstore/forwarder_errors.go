@@ -18,41 +18,41 @@ import (
 )
 
 const (
-	// errorsLinger is how long errors are collected before they are saved.
-	errorsLinger = time.Second
-	// errorsTimeout limits a save. It is short, because Run and RunOnce wait for their last save.
-	errorsTimeout = 2 * time.Second
-	// errorsChunk is the number of errors per statement.
-	errorsChunk = 500
+	// errorSaveDelay is how long errors are collected before they are saved.
+	errorSaveDelay = time.Second
+	// errorSaveTimeout limits a save. It is short, because Run and RunOnce wait for their last save.
+	errorSaveTimeout = 2 * time.Second
+	// errorsPerStatement is the number of errors per statement.
+	errorsPerStatement = 500
 )
 
-// errorLog saves the publish errors that do not count as rejections, so that [Store.FailureGroups]
+// publishErrorSaver saves the publish errors that do not count as rejections, so that [Store.FailureGroups]
 // can report them. It uses separate transactions, which never delay or fail the release of a row.
 // An error that is not saved is dropped, because the row's next attempt repeats it.
 //
-// A nil errorLog saves nothing.
-type errorLog struct {
-	table  *activity.PublishErrors
-	logger watermill.LoggerAdapter
-	added  wakeSignal // signaled when there are errors to save
-	warn   sync.Once  // a failed save is logged only once
+// A nil publishErrorSaver saves nothing.
+type publishErrorSaver struct {
+	table       *activity.PublishErrors
+	logger      watermill.LoggerAdapter
+	errorsAdded wakeSignal // signaled when there are errors to save
+	warnOnce    sync.Once  // a failed save is logged only once
 
 	mu      sync.Mutex
 	unsaved map[int64]activity.PublishError // by Seq
 }
 
-// newErrorLog returns a log that saves to the database of work. It returns nil if work is nil or invalid, as it is for
-// a custom Source that does not wrap a store.
-func newErrorLog(work *uow.UnitOfWork, logger watermill.LoggerAdapter) *errorLog {
+// newPublishErrorSaver returns a log that saves to the database of work. It returns nil if work is nil or invalid, as
+// it is for a custom Source that does not wrap a store.
+func newPublishErrorSaver(work *uow.UnitOfWork, logger watermill.LoggerAdapter) *publishErrorSaver {
 	if work.Validate() != nil {
 		return nil
 	}
-	return &errorLog{table: activity.NewPublishErrors(work), logger: logger, added: newWakeSignal()}
+	return &publishErrorSaver{table: activity.NewPublishErrors(work), logger: logger, errorsAdded: newWakeSignal()}
 }
 
 // add buffers the publish error of row c, and wakes the goroutine that saves it. It skips a row that has been rejected
 // before, because FailureGroups already reports that row with the error of its rejection.
-func (l *errorLog) add(c Claimed, err error) {
+func (l *publishErrorSaver) add(c Claimed, err error) {
 	if l == nil || c.Rejections > 0 {
 		return
 	}
@@ -70,11 +70,11 @@ func (l *errorLog) add(c Claimed, err error) {
 		l.unsaved[c.Lease.Seq] = activity.PublishError{Seq: c.Lease.Seq, Attempt: c.Attempt, Error: text}
 	}
 
-	l.added.signal()
+	l.errorsAdded.signal()
 }
 
 // start saves errors in the background until stop is called. stop saves the remaining ones.
-func (l *errorLog) start(ctx context.Context) (stop func()) {
+func (l *publishErrorSaver) start(ctx context.Context) (stop func()) {
 	if l == nil {
 		return func() {}
 	}
@@ -86,8 +86,8 @@ func (l *errorLog) start(ctx context.Context) (stop func()) {
 	saving.Go(func() {
 		for ctx.Err() == nil {
 			select {
-			case <-l.added:
-				timeutil.Sleep(ctx, errorsLinger)
+			case <-l.errorsAdded:
+				timeutil.Sleep(ctx, errorSaveDelay)
 			case <-ctx.Done():
 			}
 			l.save(ctx)
@@ -106,13 +106,13 @@ func (l *errorLog) start(ctx context.Context) (stop func()) {
 		}()
 
 		// Limit the wait too, because some drivers ignore the timeout of the save.
-		timeutil.Sleep(context.WithoutCancel(ctx), errorsTimeout, done)
+		timeutil.Sleep(context.WithoutCancel(ctx), errorSaveTimeout, done)
 	}
 }
 
 // save empties the buffer and writes its errors to outbox_messages_errors, even if ctx is canceled. After a failed
 // write, it drops the rest.
-func (l *errorLog) save(ctx context.Context) {
+func (l *publishErrorSaver) save(ctx context.Context) {
 	if l == nil {
 		return
 	}
@@ -128,7 +128,7 @@ func (l *errorLog) save(ctx context.Context) {
 
 	// The caller of RunOnce may have a transaction in ctx. Detach keeps the save out of it, so that a failed save
 	// cannot abort that transaction.
-	ctx, cancel := context.WithTimeout(uow.Detach(context.WithoutCancel(ctx)), errorsTimeout)
+	ctx, cancel := context.WithTimeout(uow.Detach(context.WithoutCancel(ctx)), errorSaveTimeout)
 	defer cancel()
 
 	// Record requires sequence order, so that two forwarders that save errors of the same rows cannot deadlock.
@@ -136,13 +136,13 @@ func (l *errorLog) save(ctx context.Context) {
 		return cmp.Compare(a.Seq, b.Seq)
 	})
 
-	for chunk := range slices.Chunk(sorted, errorsChunk) {
+	for chunk := range slices.Chunk(sorted, errorsPerStatement) {
 		err := l.table.Record(ctx, chunk)
 		if errors.Is(err, errors.ErrUnsupported) { // the table is optional, so its absence deserves no warning
 			return
 		}
 		if err != nil {
-			l.warn.Do(func() { logErrorsNotSaved.Log(l.logger, err, nil) })
+			l.warnOnce.Do(func() { logErrorsNotSaved.Log(l.logger, err, nil) })
 			return
 		}
 	}

@@ -15,17 +15,17 @@ import (
 // workers, so that they do not wait for the database. It is limited by the number and size of the rows that are leased
 // and whose results are not yet written.
 
-// fetch claims rows and queues them for the workers until ctx is canceled.
-func (r *forwarderRun) fetch(ctx context.Context) {
+// claimLoop claims rows and queues them for the workers until ctx is canceled.
+func (r *forwarderRun) claimLoop(ctx context.Context) {
 	cfg := r.f.cfg
 	maxRows := cfg.Batch // lowered after a claim that has reached BatchBytes
 
 	idleClaims := 0 // waits since a claim last found rows; the more there are, the later the next poll
 
-	// The first few polls, quickPolls of them, normally follow each other at short intervals. An inbox queue skips
+	// The first few polls, quickPollCount of them, normally follow each other at short intervals. An inbox queue skips
 	// them at startup, because the inbox runs one shared poll for all of its queues, which wakes this loop.
 	if r.sourcePolls {
-		idleClaims = quickPolls
+		idleClaims = quickPollCount
 	}
 
 	// A claim is speculative if no commit or notification has announced rows. The store may then
@@ -35,7 +35,7 @@ func (r *forwarderRun) fetch(ctx context.Context) {
 	var failures failureStreak
 	var timeout timeutil.Timeout
 	for ctx.Err() == nil {
-		limit, perKey, wait := r.nextClaim()
+		limit, perKey, wait := r.planNextClaim()
 		if limit == 0 {
 			timeutil.Sleep(ctx, wait, r.roomFreed, r.claimNow)
 			continue
@@ -44,11 +44,11 @@ func (r *forwarderRun) fetch(ctx context.Context) {
 
 		claimCtx, endClaim := timeout.Start(ctx)
 
-		// r.unblocked is signaled when a written result has unblocked an ordering key, and ends the wait in awaitRows.
-		// The claim below sees all results written so far, so an older signal would only cause a needless second
-		// claim.
-		r.unblocked.clear()
-		items, err := r.claim(claimCtx, limit, perKey, speculative)
+		// r.rowsUnblocked is signaled when a written result has unblocked an ordering key, and ends the wait in
+		// awaitRows. The claim below sees all results written so far, so an older signal would only cause a needless
+		// second claim.
+		r.rowsUnblocked.clear()
+		rows, err := r.claim(claimCtx, limit, perKey, speculative)
 		endClaim()
 		speculative = false
 		if err != nil {
@@ -61,30 +61,30 @@ func (r *forwarderRun) fetch(ctx context.Context) {
 		}
 		failures.recordSuccess(r.f, logClaimRecovered)
 
-		reachedLimit := len(items) == limit
+		reachedLimit := len(rows) == limit
 		maxRows = cfg.Batch
-		if total, _ := totalAndLargestBytes(slices.Values(items)); total >= cfg.BatchBytes {
+		if total, _ := totalAndLargestBytes(slices.Values(rows)); total >= cfg.BatchBytes {
 			// The claim reached its byte limit, so ask for fewer rows next time. Requesting rows that do not fit is
 			// costly: the database locks each of them, and MySQL also reads its payload to measure it. Twice the
 			// number that did fit leaves room for smaller messages.
 			reachedLimit = true
-			maxRows = 2 * len(items)
+			maxRows = 2 * len(rows)
 		}
 
-		if len(items) > 0 {
+		if len(rows) > 0 {
 			idleClaims = 0
-			r.lastClaimKeys = distinctKeys(items)
+			r.keysInLastClaim = countOrderingKeys(rows)
 
 			// Most claims resume where the last one stopped, and can miss a backdated row. A notification therefore
-			// starts the timer r.recheck, which causes one extra claim when a search of all rows is due; see
+			// starts the timer r.recheckTimer, which causes one extra claim when a search of all rows is due; see
 			// [recheckAfter]. While claims find rows, such searches can be less frequent, so restart a running timer.
-			if wasPending := r.recheck.Stop(); wasPending {
-				r.recheck.Reset(recheckAfter)
+			if wasPending := r.recheckTimer.Stop(); wasPending {
+				r.recheckTimer.Reset(recheckAfter)
 			}
 		}
 
-		workersBusy := r.enqueue(ctx, items)
-		if len(items) > 0 {
+		workersBusy := r.enqueue(ctx, rows)
+		if len(rows) > 0 {
 			// The standby decides which replicas claim after a notification. Tell it that this one has found rows, and
 			// whether they must wait for a worker.
 			r.standby.Claimed(workersBusy)
@@ -102,7 +102,7 @@ func (r *forwarderRun) fetch(ctx context.Context) {
 
 		// Wait until new rows are committed, a row that blocked its ordering key is finished, or the
 		// next poll is due.
-		announced := r.awaitRows(ctx, r.pollAfter(idleClaims))
+		announced := r.awaitRows(ctx, r.pollInterval(idleClaims))
 		speculative = !announced
 		idleClaims++
 	}
@@ -110,9 +110,9 @@ func (r *forwarderRun) fetch(ctx context.Context) {
 
 // refillThresholds holds the thresholds that keep the workers supplied with rows.
 type refillThresholds struct {
-	maxHeld  int // the forwarder leases at most this many rows
-	minClaim int // a claim waits until it can lease this many rows
-	minWrite int // this many published rows are written without waiting for more
+	maxLeased    int // the forwarder leases at most this many rows
+	minClaimRows int // a claim waits until it can lease this many rows
+	minWriteRows int // this many published rows are written without waiting for more
 }
 
 // refillThresholdsFor returns the thresholds for the claim size batch. Every forwarder may hold two claims, so that it
@@ -122,73 +122,73 @@ type refillThresholds struct {
 // steps save statements. An inbox queue claims at half a batch and writes at an eighth, because its shared
 // transactions shrink when messages run short. Frequent writes cost it little: its handlers usually store the results
 // in their own transactions, so most writes need no statement.
-func refillThresholdsFor(of subject, batch int) refillThresholds {
-	if of.consumer == "" {
-		return refillThresholds{maxHeld: 2 * batch, minClaim: batch, minWrite: (batch + 1) / 2}
+func refillThresholdsFor(names telemetryNames, batch int) refillThresholds {
+	if names.consumer == "" {
+		return refillThresholds{maxLeased: 2 * batch, minClaimRows: batch, minWriteRows: (batch + 1) / 2}
 	}
-	return refillThresholds{maxHeld: 2 * batch, minClaim: (batch + 1) / 2, minWrite: (batch + 7) / 8}
+	return refillThresholds{maxLeased: 2 * batch, minClaimRows: (batch + 1) / 2, minWriteRows: (batch + 7) / 8}
 }
 
-// nextClaim returns the row limits for the next claim. A limit of 0 means that the caller must not claim
+// planNextClaim returns the row limits for the next claim. A limit of 0 means that the caller must not claim
 // yet, and should ask again after wait or when leased rows have been finished.
 //
-// limit is the total number of rows, and perKey the number for one ordering key. During a broker outage, nextClaim
+// limit is the total number of rows, and perKey the number for one ordering key. During a broker outage, planNextClaim
 // also advances the outage detector: it starts the backoff, and allows publishing again when that has passed.
-func (r *forwarderRun) nextClaim() (limit, perKey int, wait time.Duration) {
+func (r *forwarderRun) planNextClaim() (limit, perKey int, wait time.Duration) {
 	cfg := r.f.cfg
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if wait := r.broker.ClaimDelay(time.Now()); wait > 0 {
+	if wait := r.outageDetector.ClaimDelay(time.Now()); wait > 0 {
 		return 0, 0, wait
 	}
 
 	// During a broker outage, claim only a few rows, one per ordering key, to test whether it has ended. Trips counts
 	// how often the detector has stopped publishing since the broker last responded.
-	if inOutage := r.broker.Trips() > 0; inOutage {
+	if inOutage := r.outageDetector.Trips() > 0; inOutage {
 		if r.queuedEntries > 0 { // earlier rows are still waiting for a worker
 			return 0, 0, cfg.Poll
 		}
 		return min(outage.Probes, cfg.Batch), 1, 0
 	}
 
-	room := min(cfg.Batch, r.f.refill.maxHeld-len(r.held))
-	if room < r.f.refill.minClaim || r.atByteLimit() {
+	room := min(cfg.Batch, r.f.refill.maxLeased-len(r.leased))
+	if room < r.f.refill.minClaimRows || r.atByteLimit() {
 		return 0, 0, cfg.Poll
 	}
 
 	// With few ordering keys, give each key a larger share of the claim. Otherwise a key would
 	// spend more time waiting for claims than publishing.
-	return room, max(cfg.PerKey, cfg.Batch/max(1, r.lastClaimKeys)), 0
+	return room, max(cfg.PerKey, cfg.Batch/max(1, r.keysInLastClaim)), 0
 }
 
 // atByteLimit reports whether the rows that this forwarder has leased add up to BatchBytes, in
 // which case it must not claim more. The largest row is not counted, so that one slow, oversized
 // message does not stop all others. The caller must hold r.mu.
 func (r *forwarderRun) atByteLimit() bool {
-	total, largest := totalAndLargestBytes(maps.Values(r.held))
+	total, largest := totalAndLargestBytes(maps.Values(r.leased))
 	return total-largest >= r.f.cfg.BatchBytes
 }
 
-func totalAndLargestBytes(items iter.Seq[*leasedItem]) (total, largest int64) {
-	for it := range items {
-		total += it.bytes
-		largest = max(largest, it.bytes)
+func totalAndLargestBytes(rows iter.Seq[*leasedRow]) (total, largest int64) {
+	for row := range rows {
+		total += row.bytes
+		largest = max(largest, row.bytes)
 	}
 	return total, largest
 }
 
-// distinctKeys returns the number of distinct ordering keys in items, or len(items) if any item has
+// countOrderingKeys returns the number of distinct ordering keys in rows, or len(rows) if any row has
 // no ordering key.
 //
-// [forwarderRun.nextClaim] divides Batch by the result to give each key its share of the next claim. Rows without a
+// [forwarderRun.planNextClaim] divides Batch by the result to give each key its share of the next claim. Rows without a
 // key can fill a claim by themselves, so the keys then need no larger share.
-func distinctKeys(items []*leasedItem) int {
+func countOrderingKeys(rows []*leasedRow) int {
 	keys := map[string]bool{}
-	for _, it := range items {
-		key := it.claimed.Envelope.OrderingKey
+	for _, row := range rows {
+		key := row.claimed.Envelope.OrderingKey
 		if key == "" {
-			return len(items)
+			return len(rows)
 		}
 		keys[key] = true
 	}

@@ -37,7 +37,7 @@ var errDialectCannotFilter = errors.New("outboxstore: ForwarderConfig.Topics and
 	"claim_topics, claimable_keys and clock, but the custom SQL dialect lacks them; copy them and their parts from a built-in dialect")
 
 // checkFilterSupport returns an error if the SQL dialect of source cannot filter by topic. It
-// cannot tell whether a custom Source filters, so [session.excludes] checks every claimed row.
+// cannot tell whether a custom Source filters, so [forwarderSession.excludes] checks every claimed row.
 func checkFilterSupport(source Source) error {
 	s, ok := source.(interface{ UnitOfWork() *uow.UnitOfWork }) // also matches a wrapped store
 	if !ok {
@@ -62,14 +62,15 @@ func checkFilterSupport(source Source) error {
 	return nil
 }
 
-// usesFilter reports whether the forwarder claims with a topic filter. f.paused.last holds the latest such filter,
-// which combines ForwarderConfig.Topics with the paused topics.
-func (f *Forwarder) usesFilter() bool { return !f.paused.last.Load().filter.All() }
+// usesFilter reports whether the forwarder claims with a topic filter. f.topicPauses.latest holds the latest such
+// filter, which combines ForwarderConfig.Topics with the paused topics.
+func (f *Forwarder) usesFilter() bool { return !f.topicPauses.latest.Load().filter.All() }
 
-// endedKeys returns the ordering keys of the rows whose leases are about to end by a completion, rejection or release.
-// The caller passes the keys to the store, whose next claim then looks up their next rows directly. With a topic
-// filter, the search for such keys is slow. Without one, the store needs no help, and endedKeys returns nil.
-func (s *session) endedKeys(leases []Lease) []string {
+// orderingKeysIfFiltered returns the ordering keys of the rows whose leases are about to end by a completion, rejection
+// or release. The caller passes the keys to the store, whose next claim then looks up their next rows directly. With a
+// topic filter, the search for such keys is slow. Without one, the store needs no help, and orderingKeysIfFiltered
+// returns nil.
+func (s *forwarderSession) orderingKeysIfFiltered(leases []Lease) []string {
 	if !s.f.usesFilter() {
 		return nil
 	}
@@ -79,8 +80,8 @@ func (s *session) endedKeys(leases []Lease) []string {
 
 	var keys []string
 	for _, l := range leases {
-		if it := s.held[l.Seq]; it != nil && it.claimed.Envelope.OrderingKey != "" {
-			keys = append(keys, it.claimed.Envelope.OrderingKey)
+		if row := s.leased[l.Seq]; row != nil && row.claimed.Envelope.OrderingKey != "" {
+			keys = append(keys, row.claimed.Envelope.OrderingKey)
 		}
 	}
 
@@ -92,13 +93,13 @@ func (s *session) endedKeys(leases []Lease) []string {
 // the row, which would otherwise go to the wrong broker or be published during a pause.
 //
 // excludes logs a warning at most once a minute. The caller must hold s.mu.
-func (s *session) excludes(filter storage.TopicFilter, c Claimed) bool {
+func (s *forwarderSession) excludes(filter storage.TopicFilter, c Claimed) bool {
 	if filter.Selects(c.Envelope.Topic) {
 		return false
 	}
 
-	if time.Since(s.excludedLoggedAt) >= time.Minute {
-		s.excludedLoggedAt = time.Now()
+	if time.Since(s.ignoredFilterLoggedAt) >= time.Minute {
+		s.ignoredFilterLoggedAt = time.Now()
 		logFilterIgnored.Log(s.f.cfg.Logger, watermill.LogFields{"topic": c.Envelope.Topic})
 	}
 

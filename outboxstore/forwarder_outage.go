@@ -12,16 +12,17 @@ import (
 // This file reports publish results to the policy in package outage, and applies its decisions to the leased rows. The
 // aim is that an outage neither makes healthy messages dead nor delays the topics that still work. Three parts decide:
 //
-//   - The detector (s.broker) stops all publishing while the broker is unavailable. It trips each time that it begins
+//   - s.outageDetector stops all publishing while the broker is unavailable. It trips each time that it begins
 //     such a stop.
-//   - The breakers (s.f.breakers) delay a topic whose destination is busy. An open breaker lets no row through.
-//   - The throttle (s.throttle) delays rows that are likely to fail again while other rows succeed.
+//   - s.f.breakers delay a topic whose destination is busy. An open breaker lets no row through.
+//   - s.failureThrottle delays rows that are likely to fail again while other rows succeed.
 //
 // A lane is a list of rows that must be published in order, so a failure or delay of its first row also releases the
-// others. A release or rejection is only buffered here; [session.flush] writes it.
+// others. A release or rejection is only buffered here; [forwarderSession.flush] writes it.
 
-// outage returns the settings that package outage needs. They are copied, because that package cannot import this one.
-func (c ForwarderConfig) outage() outage.Config {
+// outageConfig returns the settings that package outage needs. They are copied, because that package cannot import this
+// one.
+func (c ForwarderConfig) outageConfig() outage.Config {
 	return outage.Config{
 		MinRetry:    c.MinRetry,
 		MaxRetry:    c.MaxRetry,
@@ -32,15 +33,15 @@ func (c ForwarderConfig) outage() outage.Config {
 }
 
 // outageRow returns the facts about the row on which package outage bases its decisions.
-func (it *leasedItem) outageRow() outage.Row {
-	c := &it.claimed
+func (row *leasedRow) outageRow() outage.Row {
+	c := &row.claimed
 	return outage.Row{Seq: c.Lease.Seq, Topic: c.Envelope.Topic, Attempt: c.Attempt, Rejections: c.Rejections}
 }
 
 // releaseIfDeferred releases a lane without publishing it, if the breaker of its first row's topic is open or the
 // throttle delays that row. The breaker or the throttle chooses the row's delay. It reports whether it released the
 // lane.
-func (s *session) releaseIfDeferred(lane []*leasedItem) bool {
+func (s *forwarderSession) releaseIfDeferred(lane []*leasedRow) bool {
 	topic := lane[0].claimed.Envelope.Topic
 	wasBusy := s.f.breakers.MayDefer(topic) // the breakers are shared between sessions, and do not need s.mu
 
@@ -49,24 +50,24 @@ func (s *session) releaseIfDeferred(lane []*leasedItem) bool {
 
 	// MayDefer and MayDelay are quick checks that rule out a healthy topic, and save reading the clock for each
 	// message. A row that is no longer queued already has an outcome, and must not be released again.
-	healthy := !wasBusy && !s.throttle.MayDelay(topic)
+	healthy := !wasBusy && !s.failureThrottle.MayDelay(topic)
 	if healthy || !lane[0].isQueued() {
 		return false
 	}
 
-	row := lane[0].outageRow()
+	first := lane[0].outageRow()
 	now := time.Now()
-	deferred := s.f.breakers.IsOpen(row.Topic, now)
+	deferred := s.f.breakers.IsOpen(first.Topic, now)
 	var delay time.Duration
 	if deferred {
 		const failed = false // the row was not tried
-		delay = s.f.breakers.Defer(row, failed, now)
+		delay = s.f.breakers.Defer(first, failed, now)
 	} else {
-		delay, deferred = s.throttle.Delay(row, s.workerLimit(), now)
+		delay, deferred = s.failureThrottle.Delay(first, s.workerLimit(), now)
 	}
 
 	if deferred {
-		s.release(lane, delay)
+		s.bufferRelease(lane, delay)
 		s.outcomesAdded.signal()
 	}
 
@@ -77,10 +78,10 @@ func (s *session) releaseIfDeferred(lane []*leasedItem) bool {
 // row's topic and releases all the rows. Only the first row gets a retry delay.
 //
 // The caller must hold s.mu, as for every method below that does not lock s.mu itself.
-func (s *session) handleBusy(lane []*leasedItem, err error, now time.Time) {
+func (s *forwarderSession) handleBusy(lane []*leasedRow, err error, now time.Time) {
 	c := lane[0].claimed
-	s.f.count(s.f.metrics.Unavailable, c)
-	s.f.errorLog.add(c, err)
+	s.f.increment(s.f.metrics.Unavailable, c)
+	s.f.errorSaver.add(c, err)
 
 	if shouldLog := s.f.breakers.Open(c.Envelope.Topic, now); shouldLog {
 		s.f.logError(logTopicBusy, truncateError(err), s.f.logFields(c))
@@ -88,186 +89,186 @@ func (s *session) handleBusy(lane []*leasedItem, err error, now time.Time) {
 
 	const failed = true
 	delay := s.f.breakers.Defer(lane[0].outageRow(), failed, now)
-	s.release(lane, delay)
+	s.bufferRelease(lane, delay)
 }
 
 // handlePartitionBusy handles a failure of the first of the given rows that affects only one partition of its topic.
-// Like [session.handleBusy], it releases the rows without counting a rejection. It leaves the topic's breaker closed,
-// so that the other partitions continue, and logs at most once a minute.
+// Like [forwarderSession.handleBusy], it releases the rows without counting a rejection. It leaves the topic's breaker
+// closed, so that the other partitions continue, and logs at most once a minute.
 //
 // Without a breaker, the throttle limits the calls for the rows that keep failing. started is when the publish call
 // began.
-func (s *session) handlePartitionBusy(lane []*leasedItem, err error, started, now time.Time) {
+func (s *forwarderSession) handlePartitionBusy(lane []*leasedRow, err error, started, now time.Time) {
 	c := lane[0].claimed
-	row := lane[0].outageRow()
-	s.f.count(s.f.metrics.Unavailable, c)
-	s.f.errorLog.add(c, err)
+	failed := lane[0].outageRow()
+	s.f.increment(s.f.metrics.Unavailable, c)
+	s.f.errorSaver.add(c, err)
 
 	if now.Sub(s.partitionLoggedAt) > time.Minute {
 		s.partitionLoggedAt = now
 		s.f.logError(logTopicBusy, truncateError(err), s.f.logFields(c))
 	}
 
-	s.throttle.Failed(row, started, now)
-	s.release(lane, s.f.cfg.outage().RetryDelay(row))
+	s.failureThrottle.Failed(failed, started, now)
+	s.bufferRelease(lane, s.f.cfg.outageConfig().RetryDelay(failed))
 }
 
 // handleUnavailable handles an [ErrUnavailable] failure of the first of the given rows.
 //
 // It releases all the rows without counting a rejection, stops publishing, and makes the health check report the
 // outage.
-func (s *session) handleUnavailable(lane []*leasedItem, err error, now time.Time) {
+func (s *forwarderSession) handleUnavailable(lane []*leasedRow, err error, now time.Time) {
 	c := lane[0].claimed
-	s.f.count(s.f.metrics.Unavailable, c)
-	s.f.errorLog.add(c, err)
+	s.f.increment(s.f.metrics.Unavailable, c)
+	s.f.errorSaver.add(c, err)
 
-	s.release(lane, 0) // keep the due time, so that the row's age reflects the outage
+	s.bufferRelease(lane, 0) // keep the due time, so that the row's age reflects the outage
 
 	s.f.failingSession.Store(s)
-	tripped := s.broker.Unavailable(c.Lease.Seq, err, now)
-	s.brokerDown(err, tripped)
+	tripped := s.outageDetector.Unavailable(c.Lease.Seq, err, now)
+	s.handleOutage(err, tripped)
 }
 
-// suspicion is an unclassified publisher error, which is one not marked as [ErrRejected], [ErrBusy]
-// or [ErrUnavailable]. The failed row, called a suspect, stays leased and blocks its ordering key
+// undecidedFailure is an unclassified publisher error, which is one not marked as [ErrRejected], [ErrBusy]
+// or [ErrUnavailable]. The failed row stays leased and blocks its ordering key
 // until the error is attributed to the message or the broker:
 //
-//   - If the forwarder has published another row since it claimed the suspect, the broker is
+//   - If the forwarder has published another row since it claimed the failed one, the broker is
 //     available, and the failure counts as a rejection.
 //   - If [outage.Detector] detects an outage, no rejection is counted.
-//   - If no other row is left to try, or the decision takes longer than PublishTimeout, the suspect
-//     is retried later, and no rejection is counted.
-type suspicion struct {
-	lane  []*leasedItem
-	err   error
-	since time.Time
+//   - If no other row is left to try, or the decision takes longer than PublishTimeout, the row is retried later, and
+//     no rejection is counted.
+type undecidedFailure struct {
+	lane     []*leasedRow
+	err      error
+	failedAt time.Time
 }
 
-// handleUnclassified handles an unclassified failure of the first of the given rows; see [suspicion].
-func (s *session) handleUnclassified(lane []*leasedItem, err error, started, now time.Time) {
-	s.f.count(s.f.metrics.Unclassified, lane[0].claimed)
+// handleUnclassified handles an unclassified failure of the first of the given rows; see [undecidedFailure].
+func (s *forwarderSession) handleUnclassified(lane []*leasedRow, err error, started, now time.Time) {
+	s.f.increment(s.f.metrics.Unclassified, lane[0].claimed)
 
 	// The rows stay leased, but no worker may publish them.
-	for _, it := range lane {
-		it.done = true
+	for _, row := range lane {
+		row.doNotPublish = true
 	}
-	s.suspects = append(s.suspects, suspicion{lane: lane, err: err, since: now})
+	s.undecided = append(s.undecided, undecidedFailure{lane: lane, err: err, failedAt: now})
 
-	row := lane[0].outageRow()
+	failed := lane[0].outageRow()
 
 	// The throttle records the failure, and says whether it was expected from earlier failures. The detector does not
 	// count an expected failure toward an outage.
-	failure := s.throttle.Failed(row, started, now)
+	failure := s.failureThrottle.Failed(failed, started, now)
 
-	// If this failure starts an outage, or an outage began during the call, the broker explains it. The suspects are
-	// then released without a rejection.
-	tripped := s.broker.Unclassified(row.Seq, err, failure, now)
+	// If this failure starts an outage, or an outage began during the call, the broker explains it. The rows with
+	// undecided failures are then released without a rejection.
+	tripped := s.outageDetector.Unclassified(failed.Seq, err, failure, now)
 	if tripped {
-		s.brokerDown(err, tripped)
-	} else if s.broker.Down() {
-		s.releaseSuspects()
+		s.handleOutage(err, tripped)
+	} else if s.outageDetector.Down() {
+		s.releaseUndecided()
 	}
 
 	// Readiness returns an error while the detector considers the broker unavailable. Let the health check find this
 	// session then; see [Forwarder.outageError].
-	if s.broker.Readiness(now) != nil {
+	if s.outageDetector.Readiness(now) != nil {
 		s.f.failingSession.Store(s)
 	}
 }
 
-// brokerResponded records that the broker responded, which ends an outage.
+// recordBrokerResponse records that the broker responded, which ends an outage.
 //
 // Even a rejection is a response. After an outage, it logs the recovery and wakes the claim loop from its backoff.
-func (s *session) brokerResponded() {
-	if recovered := s.broker.Responded(); recovered {
+func (s *forwarderSession) recordBrokerResponse() {
+	if recovered := s.outageDetector.Responded(); recovered {
 		logBrokerRecovered.Log(s.f.cfg.Logger, nil)
 		s.claimNow.signal()
 	}
 	s.brokerErr = nil
 }
 
-// brokerDown reacts to an outage that the detector has recorded. It sets the error that RunOnce returns, and releases
-// the suspects without counting a rejection, because the outage explains their failure.
+// handleOutage reacts to an outage that the detector has recorded. It sets the error that RunOnce returns, and releases
+// the rows with undecided failures without counting a rejection, because the outage explains those failures.
 //
-// tripped is true if this failure began the stop of publishing. Only then does brokerDown log the outage and wake the
+// tripped is true if this failure began the stop of publishing. Only then does handleOutage log the outage and wake the
 // claim loop, whose next check starts the backoff.
-func (s *session) brokerDown(err error, tripped bool) {
+func (s *forwarderSession) handleOutage(err error, tripped bool) {
 	s.brokerErr = fmt.Errorf("outboxstore: the broker is unavailable: %w", err)
 	if tripped {
-		logBrokerUnavailable.Log(s.f.cfg.Logger, truncateError(err), watermill.LogFields{"times": s.broker.Trips()})
+		logBrokerUnavailable.Log(s.f.cfg.Logger, truncateError(err), watermill.LogFields{"times": s.outageDetector.Trips()})
 		s.claimNow.signal()
 	}
-	s.releaseSuspects()
+	s.releaseUndecided()
 }
 
-// rejectSuspects counts a rejection for each row that failed for an unknown reason, if another row
+// rejectUndecidedIfBrokerWorks counts a rejection for each row that failed for an unknown reason, if another row
 // has been published since its claim, which shows that the broker was available. The other failed
 // rows stay undecided. During shutdown, all of them are released without a rejection instead.
-func (s *session) rejectSuspects() {
+func (s *forwarderSession) rejectUndecidedIfBrokerWorks() {
 	if s.runCtx.Err() != nil { // during shutdown, the error may only mean that the publisher was closed
-		s.releaseSuspects()
+		s.releaseUndecided()
 	}
 
-	undecided := s.suspects[:0]
-	for _, suspect := range s.suspects {
-		brokerWasAvailable := s.published > suspect.lane[0].publishedBefore
+	undecided := s.undecided[:0]
+	for _, failure := range s.undecided {
+		brokerWasAvailable := s.publishedCount > failure.lane[0].publishedCountAtClaim
 		if brokerWasAvailable {
-			s.reject(suspect.lane, suspect.err, s.f.cfg.unclassifiedPolicy())
+			s.bufferRejection(failure.lane, failure.err, s.f.cfg.unclassifiedPolicy())
 		} else {
-			undecided = append(undecided, suspect)
+			undecided = append(undecided, failure)
 		}
 	}
-	s.suspects = undecided
+	s.undecided = undecided
 }
 
-// releaseSuspects releases the rows that failed to publish for an unknown reason, without counting
+// releaseUndecided releases the rows that failed to publish for an unknown reason, without counting
 // a rejection. Each gets a backoff delay, so that other rows are tried first.
-func (s *session) releaseSuspects() {
-	for _, suspect := range s.suspects {
-		failed := suspect.lane[0]
-		s.f.errorLog.add(failed.claimed, suspect.err)
+func (s *forwarderSession) releaseUndecided() {
+	for _, failure := range s.undecided {
+		failed := failure.lane[0]
+		s.f.errorSaver.add(failed.claimed, failure.err)
 
-		delay := s.f.cfg.outage().RetryDelay(failed.outageRow())
-		s.release(suspect.lane, delay)
+		delay := s.f.cfg.outageConfig().RetryDelay(failed.outageRow())
+		s.bufferRelease(failure.lane, delay)
 	}
-	s.suspects = nil
+	s.undecided = nil
 }
 
-// resolveSuspects is called when publishing ends, and decides the rows that failed for an unknown reason.
-// [session.rejectSuspects] counts a rejection for those whose message was the cause. The rest are
-// released for a later retry, without a rejection.
-func (s *session) resolveSuspects() {
+// resolveUndecided is called when publishing ends, and decides the rows that failed for an unknown reason.
+// [forwarderSession.rejectUndecidedIfBrokerWorks] counts a rejection for those whose message was the cause. The rest
+// are released for a later retry, without a rejection.
+func (s *forwarderSession) resolveUndecided() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.resolveSuspectsLocked()
+	s.resolveUndecidedLocked()
 }
 
-// resolveSuspectsLocked implements [session.resolveSuspects] for a caller that holds s.mu. If a suspect remains
-// unexplained, it also sets s.brokerErr, so that RunOnce reports the failure.
-func (s *session) resolveSuspectsLocked() {
-	s.rejectSuspects()
+// resolveUndecidedLocked implements [forwarderSession.resolveUndecided] for a caller that holds s.mu. If a failure
+// remains unexplained, it also sets s.brokerErr, so that RunOnce reports the failure.
+func (s *forwarderSession) resolveUndecidedLocked() {
+	s.rejectUndecidedIfBrokerWorks()
 
-	for _, suspect := range s.suspects {
-		s.f.logRepeating(logFailureUnclassified, truncateError(suspect.err), s.f.logFields(suspect.lane[0].claimed))
-		s.brokerErr = fmt.Errorf("outboxstore: no message could be published: %w", suspect.err)
+	for _, failure := range s.undecided {
+		s.f.logRepeating(logFailureUnclassified, truncateError(failure.err), s.f.logFields(failure.lane[0].claimed))
+		s.brokerErr = fmt.Errorf("outboxstore: no message could be published: %w", failure.err)
 	}
 
-	if len(s.suspects) > 0 {
-		s.releaseSuspects()
+	if len(s.undecided) > 0 {
+		s.releaseUndecided()
 		s.outcomesAdded.signal()
 	}
 }
 
-// resolveOverdueSuspects rejects or releases all rows that failed for an unknown reason, once any of them has
+// resolveUndecidedIfOverdue rejects or releases all rows that failed for an unknown reason, once any of them has
 // been undecided for longer than PublishTimeout. Without this timeout, another row's stuck publish
 // call could postpone the decision indefinitely.
-func (s *session) resolveOverdueSuspects() {
+func (s *forwarderSession) resolveUndecidedIfOverdue() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, suspect := range s.suspects {
-		if time.Since(suspect.since) > s.f.cfg.PublishTimeout {
-			s.resolveSuspectsLocked()
+	for _, failure := range s.undecided {
+		if time.Since(failure.failedAt) > s.f.cfg.PublishTimeout {
+			s.resolveUndecidedLocked()
 			return
 		}
 	}
@@ -286,11 +287,11 @@ func (f *Forwarder) outageError() error {
 	// The detector assumes a recovery if no publish has failed by the time that a retry was due. A retry that hangs
 	// has not failed yet either. Pass the start of the oldest running call, so that the outage is still reported.
 	oldestCall := time.Now()
-	for _, it := range s.held {
-		if it.isPublishing() && it.startedAt.Before(oldestCall) {
-			oldestCall = it.startedAt
+	for _, row := range s.leased {
+		if row.isPublishing() && row.publishingSince.Before(oldestCall) {
+			oldestCall = row.publishingSince
 		}
 	}
 
-	return s.broker.Readiness(oldestCall)
+	return s.outageDetector.Readiness(oldestCall)
 }

@@ -31,15 +31,15 @@ const (
 // outgoingMessage builds the message to pass to the publisher. It returns a new copy on each call, because publishers
 // may modify the message. The message's context is ctx plus the envelope, for [FromMessage].
 func outgoingMessage(ctx context.Context, e Envelope) *message.Message {
-	m := messageOf(e)
+	m := messageWithEnvelopeMetadata(e)
 	m.SetContext(ctx)
-	delivery.SetRowOptions(m, e.options(false)) // false: the idempotency key is not inherited from an inbox row
+	delivery.SetRowOptions(m, e.deliveryOptions(false)) // false: the idempotency key is not inherited from an inbox row
 	return m
 }
 
-// messageOf returns a copy of the envelope's message, with the envelope's content type, source and event time added to
-// its metadata. It sets no context.
-func messageOf(e Envelope) *message.Message {
+// messageWithEnvelopeMetadata returns a copy of the envelope's message, with the envelope's content type, source and
+// event time added to its metadata. It sets no context.
+func messageWithEnvelopeMetadata(e Envelope) *message.Message {
 	m := message.NewMessage(e.Message.UUID, slices.Clone(e.Message.Payload))
 	m.Metadata = maps.Clone(e.Message.Metadata)
 
@@ -96,13 +96,13 @@ func (f *Forwarder) publish(ctx context.Context, c Claimed) (err error) {
 
 	var msg *message.Message
 	if toSubscriber {
-		msg = messageOf(c.Envelope)
+		msg = messageWithEnvelopeMetadata(c.Envelope)
 	} else {
 		msg = outgoingMessage(callCtx, c.Envelope)
 	}
 
 	publishErr := f.deliver(callCtx, msg, c)
-	err = f.applyClassify(ctx, c, publishErr)
+	err = f.applyClassifier(ctx, c, publishErr)
 	outcome = spanOutcome(err)
 
 	return err
@@ -124,12 +124,12 @@ type EachPublisher interface {
 	PublishEach(topic string, messages ...*message.Message) []error
 }
 
-// groupSize is the maximum number of rows in one call to an [EachPublisher].
-const groupSize = 64
+// maxGroupSize is the maximum number of rows in one call to an [EachPublisher].
+const maxGroupSize = 64
 
 // publishGroup publishes rows of one topic with a single PublishEach call, and buffers each row's
-// result. publishing is canceled only when the graceful shutdown times out.
-func (r *forwarderRun) publishGroup(publishing context.Context, group []*leasedItem) {
+// result. publishCtx is canceled only when the graceful shutdown times out.
+func (r *forwarderRun) publishGroup(publishCtx context.Context, group []*leasedRow) {
 	// A group is one entry of the workers' queue. These calls count it as being published. If it is the last entry,
 	// endEntry also rejects or releases the rows whose unclassified errors are still undecided.
 	r.beginEntry()
@@ -142,32 +142,32 @@ func (r *forwarderRun) publishGroup(publishing context.Context, group []*leasedI
 		return
 	}
 
-	group = slices.DeleteFunc(group, func(it *leasedItem) bool { return !r.startOrRelease(it) })
+	group = slices.DeleteFunc(group, func(row *leasedRow) bool { return !r.beginPublishOrRelease(row) })
 	if len(group) == 0 {
 		return
 	}
 
 	// An in-process broker may pass the messages' context to a handler, which can outlast the call. The context is
-	// therefore canceled only during the call: by PublishTimeout, or by the cancellation of publishing.
-	ctx, cancel := context.WithCancel(context.WithoutCancel(publishing))
+	// therefore canceled only during the call: by PublishTimeout, or by the cancellation of publishCtx.
+	ctx, cancel := context.WithCancel(context.WithoutCancel(publishCtx))
 	timer := time.AfterFunc(r.f.cfg.PublishTimeout, cancel)
 	defer timer.Stop()
-	stopFollowing := context.AfterFunc(publishing, cancel)
+	stopFollowing := context.AfterFunc(publishCtx, cancel)
 	defer stopFollowing()
 
 	messages := make([]*message.Message, len(group))
 	endSpans := make([]func(outcome string, err error), len(group))
-	for i, it := range group {
-		c := it.claimed
+	for i, row := range group {
+		c := row.claimed
 		spanCtx, endSpan := r.f.startSpan(ctx, c)
 		endSpans[i] = endSpan
 		messages[i] = outgoingMessage(spanCtx, c.Envelope)
 	}
 
 	// If the publisher panics, end the spans that are still open.
-	ended := 0
+	endedSpans := 0
 	defer func() {
-		for _, endSpan := range endSpans[ended:] {
+		for _, endSpan := range endSpans[endedSpans:] {
 			endSpan(outcomePanic, nil)
 		}
 	}()
@@ -179,26 +179,26 @@ func (r *forwarderRun) publishGroup(publishing context.Context, group []*leasedI
 		// error.
 		err := errNoResult
 		if i < len(errs) {
-			err = r.f.applyClassify(publishing, group[i].claimed, errs[i])
+			err = r.f.applyClassifier(publishCtx, group[i].claimed, errs[i])
 		}
 
 		endSpans[i](spanOutcome(err), err)
-		ended++
+		endedSpans++
 
 		// The rows of a group have no ordering key, so each is a lane of one row.
-		r.recordResult(publishing, group[i:i+1:i+1], err)
+		r.recordResult(publishCtx, group[i:i+1:i+1], err)
 	}
 }
 
-// startOrRelease marks a row of a group as being published. It releases the row instead, and returns
+// beginPublishOrRelease marks a row of a group as being published. It releases the row instead, and returns
 // false, if its topic is busy or throttled, or if its lease may have expired.
-func (r *forwarderRun) startOrRelease(it *leasedItem) (started bool) {
-	if r.releaseIfDeferred([]*leasedItem{it}) {
+func (r *forwarderRun) beginPublishOrRelease(row *leasedRow) (started bool) {
+	if r.releaseIfDeferred([]*leasedRow{row}) {
 		return false
 	}
 
-	if !r.markPublishing(it) {
-		r.releaseQueued([]*leasedItem{it})
+	if !r.tryBeginPublish(row) {
+		r.releaseQueued([]*leasedRow{row})
 		return false
 	}
 

@@ -28,7 +28,7 @@ func (r *forwarderRun) renewLeases(ctx context.Context) {
 
 		// A row that failed with an unclassified error stays leased until other results explain the failure. This loop
 		// would renew such a lease indefinitely, so it also enforces the time limit for that decision.
-		r.resolveOverdueSuspects()
+		r.resolveUndecidedIfOverdue()
 
 		if err := r.renew(ctx); err != nil {
 			wait = cfg.Lease / 8 // an exponential backoff could outlast the leases
@@ -47,7 +47,7 @@ func (r *forwarderRun) renewLeases(ctx context.Context) {
 // it.
 //
 // If any lease was lost, renew stops tracking the lost rows that are still queued, and returns a [*LeaseLostError].
-func (s *session) renew(ctx context.Context) error {
+func (s *forwarderSession) renew(ctx context.Context) error {
 	ctx = connpool.ForLease(ctx, s.f.cfg.Lease) // a full connection pool must not let the leases expire
 
 	// A renewal and a write of results lock the same rows in different orders, and could deadlock if they overlapped.
@@ -60,19 +60,19 @@ func (s *session) renew(ctx context.Context) error {
 
 	s.mu.Lock()
 	var leases []Lease
-	for _, it := range s.held {
-		timedOut := it.isPublishing() && start.Sub(it.startedAt) >= s.f.cfg.PublishTimeout
+	for _, row := range s.leased {
+		timedOut := row.isPublishing() && start.Sub(row.publishingSince) >= s.f.cfg.PublishTimeout
 		if timedOut {
-			s.releaseQueuedLocked(it.followers)
+			s.releaseQueuedLocked(row.restOfLane)
 			continue
 		}
-		leases = append(leases, it.claimed.Lease)
+		leases = append(leases, row.claimed.Lease)
 	}
 	s.mu.Unlock()
 
 	// The store's Renew ignores the cancellation of ctx. Abort ends it at the shutdown deadline, so that an
 	// unresponsive database cannot block the shutdown.
-	opts := storage.Options{Abort: s.abortWrites}
+	opts := storage.Options{Abort: s.writeDeadline}
 	_, err := s.f.source.Renew(storage.WithOptions(ctx, opts), leases, s.f.cfg.Lease)
 
 	// Lost leases are not a failure of the whole call: the other leases were renewed.
@@ -86,8 +86,8 @@ func (s *session) renew(ctx context.Context) error {
 
 	s.renewedAt = start
 	for _, l := range leases {
-		if it := s.heldUnder(l); it != nil {
-			it.leaseUntil = start.Add(s.f.cfg.Lease)
+		if row := s.leasedUnder(l); row != nil {
+			row.leaseUntil = start.Add(s.f.cfg.Lease)
 		}
 	}
 
@@ -98,9 +98,9 @@ func (s *session) renew(ctx context.Context) error {
 	// Another forwarder may have taken over these rows, so drop those that are still waiting for a worker. A row that
 	// is being published or has a result stays tracked until the write of that result finds the lease lost.
 	for _, l := range lost.Lost {
-		if it := s.heldUnder(l); it != nil && it.isQueued() {
-			it.done = true
-			delete(s.held, l.Seq)
+		if row := s.leasedUnder(l); row != nil && row.isQueued() {
+			row.doNotPublish = true
+			delete(s.leased, l.Seq)
 		}
 	}
 
@@ -110,7 +110,7 @@ func (s *session) renew(ctx context.Context) error {
 // renewIfDue writes the buffered publish results and renews the leases, if Lease/4 has passed
 // since the last claim or renewal. RunOnce has no background goroutines, so it calls renewIfDue
 // between messages.
-func (s *session) renewIfDue(ctx context.Context) error {
+func (s *forwarderSession) renewIfDue(ctx context.Context) error {
 	s.mu.Lock()
 	due := time.Since(s.renewedAt) >= s.f.cfg.Lease/4
 	s.mu.Unlock()

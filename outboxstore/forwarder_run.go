@@ -44,11 +44,11 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	defer logline.Flush(f.cfg.Logger) // writes the pending summaries of repeated log lines
 
 	// Save the numbers of published and failed messages to the database, where the console reads them.
-	stopActivity := f.recordActivity()
+	stopActivity := f.startSavingActivity()
 	defer stopActivity()
 
 	// The error log saves publish errors that do not count as rejections, so that operators can see them.
-	stopErrorLog := f.errorLog.start(ctx)
+	stopErrorLog := f.errorSaver.start(ctx)
 	defer stopErrorLog()
 
 	// The heartbeat lets the console show that the outbox has a forwarder.
@@ -59,9 +59,9 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 
 	// The queue has room for all rows that the forwarder may lease, even if each is a separate entry.
 	r := &forwarderRun{
-		session:     newSession(ctx, f),
-		queue:       make(chan queueEntry, 2*f.cfg.Batch),
-		workersIdle: newWakeSignal(),
+		forwarderSession: newSession(ctx, f),
+		queue:            make(chan queueEntry, 2*f.cfg.Batch),
+		workersIdle:      newWakeSignal(),
 	}
 
 	// The store signals a commit to only one of its forwarders, which then wakes the others, its peers.
@@ -70,41 +70,41 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 
 	// A shutdown ends the work in stages, so each stage has a context. Claims stop first: when ctx is
 	// canceled, or when the publisher panics.
-	fetching, stopFetching := context.WithCancel(ctx)
-	defer stopFetching()
+	claimCtx, stopClaiming := context.WithCancel(ctx)
+	defer stopClaiming()
 
 	// Publish calls in progress get DrainTimeout to finish.
-	publishing, abortPublishing := context.WithCancel(context.WithoutCancel(ctx))
+	publishCtx, abortPublishing := context.WithCancel(context.WithoutCancel(ctx))
 	defer abortPublishing()
 
 	// Writes ignore ordinary cancellation. This context ends them if the database does not respond.
 	writeDeadline, abortWrites := context.WithCancel(context.WithoutCancel(ctx))
 	defer abortWrites()
-	r.abortWrites = writeDeadline
+	r.writeDeadline = writeDeadline
 
 	// Results are written and leases are renewed for as long as the workers run.
 	uncanceled := context.WithoutCancel(ctx)
-	maintaining, stopMaintaining := context.WithCancel(uncanceled)
-	defer stopMaintaining()
+	maintenanceCtx, stopMaintenance := context.WithCancel(uncanceled)
+	defer stopMaintenance()
 
 	r.startWorker = func() {
-		r.workers.Go(func() { r.worker(publishing, stopFetching) })
+		r.workers.Go(func() { r.runWorker(publishCtx, stopClaiming) })
 	}
 
 	var background sync.WaitGroup
-	background.Go(func() { r.writeOutcomes(maintaining) })
-	background.Go(func() { r.renewLeases(maintaining) })
+	background.Go(func() { r.writeOutcomes(maintenanceCtx) })
+	background.Go(func() { r.renewLeases(maintenanceCtx) })
 	if !f.servesInbox() {
-		background.Go(func() { r.watchPauses(fetching) })
+		background.Go(func() { r.watchPauses(claimCtx) })
 	}
-	if standalone && f.sqlOutbox { // a router checks its own database
-		background.Go(func() { f.warnOfRowSecurity(fetching) })
+	if standalone && f.isSQLOutbox { // a router checks its own database
+		background.Go(func() { f.warnOfRowSecurity(claimCtx) })
 	}
 
-	// watch subscribes to the notifications of other processes' commits. It also sets r.standby, r.recheck and
-	// r.sourcePolls, which fetch reads.
-	stopWatching := r.watch(ctx)
-	r.fetch(fetching) // returns when the shutdown begins
+	// watchCommits subscribes to the notifications of other processes' commits. It also sets r.standby, r.recheckTimer
+	// and r.sourcePolls, which claimLoop reads.
+	stopWatching := r.watchCommits(ctx)
+	r.claimLoop(claimCtx) // returns when the shutdown begins
 
 	background.Go(stopWatching) // concurrently, so that it does not delay the drain
 	drainEnd := time.Now().Add(f.cfg.DrainTimeout)
@@ -112,17 +112,16 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	defer abortTimer.Stop()
 
 	r.stopQueue()
-	r.drain(drainEnd, abortPublishing)
+	r.awaitWorkers(drainEnd, abortPublishing)
 
-	// Buffer an outcome for each remaining row, and write all outcomes. Suspects are rows whose unclassified error has
-	// not yet been attributed to the message or the broker.
-	r.resolveSuspects()
-	r.releaseAll()
-	stopMaintaining()
+	// Buffer an outcome for each remaining row, and write all outcomes.
+	r.resolveUndecided()
+	r.releaseRemaining()
+	stopMaintenance()
 	background.Wait()
 
 	// The background writer has stopped, so this writes whatever it has left in the buffer.
-	err := r.lastFlush(uncanceled, drainEnd)
+	err := r.flushWithRetries(uncanceled, drainEnd)
 
 	// If the publisher has panicked, its worker recovered and began this shutdown. The outcomes are now written, so
 	// continue the panic in the caller's goroutine.
@@ -139,13 +138,13 @@ const finalWriteTimeout = 5 * time.Second
 
 // forwarderRun is the state of one Run call: its leased rows and its goroutines, which work concurrently:
 //
-//   - [forwarderRun.fetch] claims rows and queues them.
+//   - [forwarderRun.claimLoop] claims rows and queues them.
 //   - The workers publish the queued rows.
 //   - [forwarderRun.writeOutcomes] records the results in the table.
 //   - [forwarderRun.renewLeases] renews the leases.
 //   - [forwarderRun.watchPauses] applies pauses and resumes.
 type forwarderRun struct {
-	*session
+	*forwarderSession
 	queue       chan queueEntry // rows for the workers; claim limits keep it from filling unless leases are lost
 	workersIdle wakeSignal      // signaled when no worker is publishing
 
@@ -159,7 +158,7 @@ type forwarderRun struct {
 	// Guarded by the session's lock.
 	runningWorkers               int  // number of running workers
 	queuedEntries, activeEntries int  // number of entries in the queue, and being published
-	lastClaimKeys                int  // number of ordering keys in the last nonempty claim
+	keysInLastClaim              int  // number of ordering keys in the last nonempty claim
 	stopping                     bool // workers must start no further publish call
 	firstPanic                   any  // the value of the publisher's first panic
 }
@@ -177,9 +176,9 @@ func (r *forwarderRun) stopQueue() {
 	}
 }
 
-// drain waits during shutdown until the workers exit. If they are still running at the time end,
-// it cancels their publish calls and waits up to one more second.
-func (r *forwarderRun) drain(end time.Time, abort context.CancelFunc) {
+// awaitWorkers waits during shutdown until the workers exit. If they are still running at the deadline, it cancels
+// their publish calls and waits up to one more second.
+func (r *forwarderRun) awaitWorkers(deadline time.Time, abortPublishing context.CancelFunc) {
 	done := make(chan struct{})
 	go func() {
 		r.workers.Wait()
@@ -189,23 +188,23 @@ func (r *forwarderRun) drain(end time.Time, abort context.CancelFunc) {
 	// The first round waits for the calls to finish. The second gives canceled calls time to return, so that their
 	// rows can be released. A publisher may ignore the cancellation, so Run does not wait longer.
 	const waitAfterAbort = time.Second
-	for _, wait := range []time.Duration{time.Until(end), waitAfterAbort} {
+	for _, wait := range []time.Duration{time.Until(deadline), waitAfterAbort} {
 		timer := time.NewTimer(max(0, wait))
 		select {
 		case <-done:
 			timer.Stop()
 			return
 		case <-timer.C:
-			abort()
+			abortPublishing()
 		}
 	}
 
 	r.f.logError(logPublisherStuck, context.DeadlineExceeded, nil)
 }
 
-// lastFlush writes the remaining publish results to the table during shutdown. It always makes one
-// attempt, and retries a failed write until the time end.
-func (r *forwarderRun) lastFlush(ctx context.Context, end time.Time) error {
+// flushWithRetries writes the remaining publish results to the table during shutdown. It always makes one
+// attempt, and retries a failed write until the deadline.
+func (r *forwarderRun) flushWithRetries(ctx context.Context, deadline time.Time) error {
 	const retryDelay = 200 * time.Millisecond
 	for {
 		err := r.flush(ctx)
@@ -213,7 +212,7 @@ func (r *forwarderRun) lastFlush(ctx context.Context, end time.Time) error {
 			return nil
 		}
 
-		if time.Now().After(end) {
+		if time.Now().After(deadline) {
 			return err
 		}
 		timeutil.Sleep(ctx, retryDelay)

@@ -12,111 +12,110 @@ import (
 )
 
 // This file tracks the rows that a forwarder has leased, from the claim to the result. Its methods
-// only buffer a result in the session. [session.flush] writes it to the table later.
+// only buffer a result in the session. [forwarderSession.flush] writes it to the table later.
 //
 // A lane is a list of rows that must be published in order, usually because they share an ordering
 // key. If its first row fails, the others are released unpublished.
 
-// leasedItem is a row that this process has leased.
-type leasedItem struct {
+// leasedRow is a row that this process has leased.
+type leasedRow struct {
 	claimed    Claimed
 	bytes      int64     // size of payload and metadata when it was claimed
 	dueAt      time.Time // when the row became due, on the local clock
 	leaseUntil time.Time // the earliest time at which the lease can expire, on the local clock
 
-	// publishedBefore is the session's count of published rows when this row was claimed. If the count has grown when
-	// the row fails, the broker works, and the message is blamed; see [session.rejectSuspects].
-	publishedBefore int64
-	startedAt       time.Time // when publishing began; zero unless the row is being published
+	// publishedCountAtClaim is the session's count of published rows when this row was claimed. If the count has grown
+	// when the row fails, the broker works, and the message is blamed; see
+	// [forwarderSession.rejectUndecidedIfBrokerWorks].
+	publishedCountAtClaim int64
+	publishingSince       time.Time // when publishing began; zero unless the row is being published
 
-	// followers holds the later rows of the lane. If this row's publish call hangs, [session.renew] releases them, so
-	// that their leases are not renewed indefinitely.
-	followers []*leasedItem
-	tried     bool // publishing has begun under this lease
-	done      bool // published, failed, released, lost, or blocked by a failed row
+	// restOfLane holds the later rows of the lane. If this row's publish call hangs, [forwarderSession.renew] releases
+	// them, so that their leases are not renewed indefinitely.
+	restOfLane       []*leasedRow
+	publishAttempted bool // publishing has begun under this lease
+	doNotPublish     bool // published, failed, released, lost, or blocked by a failed row
 
-	// Unclaiming is a release that also undoes the attempt that the claim has counted.
-	unclaimed bool // released by [session.unclaim] because of a pause; it must not be released again
+	releasedForPause bool // by [forwarderSession.releaseForPause]; it must not be released again
 }
 
 // isQueued reports whether the row is still queued for publishing.
-func (it *leasedItem) isQueued() bool { return !it.done && it.startedAt.IsZero() }
+func (row *leasedRow) isQueued() bool { return !row.doNotPublish && row.publishingSince.IsZero() }
 
 // isPublishing reports whether a publish call for the row is in progress.
-func (it *leasedItem) isPublishing() bool { return !it.startedAt.IsZero() }
+func (row *leasedRow) isPublishing() bool { return !row.publishingSince.IsZero() }
 
-// session is the state of one Run or RunOnce call: the leased rows and their outcomes. It is shared
+// forwarderSession is the state of one Run or RunOnce call: the leased rows and their outcomes. It is shared
 // between goroutines and guarded by mu.
-type session struct {
+type forwarderSession struct {
 	f *Forwarder
 
 	// peers are the forwarders of the same store, which wake each other. It is nil in RunOnce and for an inbox queue.
 	peers *forwarderPeers
 
 	// standby decides whether this replica claims after a notification. It is nil in RunOnce.
-	standby     *notify.Standby
-	recheck     *time.Timer     // causes one extra claim after a notification (see [recheckAfter]); nil in RunOnce
-	abortWrites context.Context // canceled at the shutdown deadline, to end stuck writes; nil in RunOnce
+	standby       *notify.Standby
+	recheckTimer  *time.Timer     // causes one extra claim after a notification (see [recheckAfter]); nil in RunOnce
+	writeDeadline context.Context // canceled at the shutdown deadline, to end stuck writes; nil in RunOnce
 
-	mu        sync.Mutex
-	held      map[int64]*leasedItem // leased rows by Seq, kept until their outcome is written
-	unwritten outcomeBuffer         // outcomes not yet written
-	published int64                 // number of rows published so far
-	suspects  []suspicion           // failures that may be due to the message or to the broker
+	mu             sync.Mutex
+	leased         map[int64]*leasedRow // leased rows by Seq, kept until their outcome is written
+	unwritten      outcomeBuffer        // outcomes not yet written
+	publishedCount int64                // number of rows published so far
+	undecided      []undecidedFailure   // failures that may be due to the message or to the broker
 
-	// broker decides whether the whole broker is unavailable.
-	broker    *outage.Detector
-	brokerErr error // the error that stopped publishing; nil once the broker responds
+	outageDetector *outage.Detector
+	brokerErr      error // the error that stopped publishing; nil once the broker responds
 
-	// throttle delays the rows that are likely to fail during a partial outage.
-	throttle         *outage.Throttle
-	runCtx           context.Context // canceled when the drain begins, before publish calls are canceled
-	renewedAt        time.Time       // when the leases were last claimed or renewed
-	excludedLoggedAt time.Time       // when a row of an excluded topic was last logged
-	pauseErr         error           // why the pauses could not be read before a publish; for RunOnce
+	// failureThrottle delays the rows that are likely to fail during a partial outage.
+	failureThrottle       *outage.Throttle
+	runCtx                context.Context // canceled when the drain begins, before publish calls are canceled
+	renewedAt             time.Time       // when the leases were last claimed or renewed
+	ignoredFilterLoggedAt time.Time       // when a row of an excluded topic was last logged
+	pauseErr              error           // why the pauses could not be read before a publish; for RunOnce
 
-	// These fields adapt the number of workers; see [session.adjustWorkers]. addedWorkers is how many of the optional
-	// workers may run. quickSuccesses counts quick, successful publish calls toward adding another.
+	// These fields adapt the number of workers; see [forwarderSession.adjustWorkerLimit]. addedWorkers is how many of
+	// the optional workers may run. quickSuccesses counts quick, successful publish calls toward adding another.
 	addedWorkers, quickSuccesses int
-	backedOff                    bool // a publish call has failed or was slow
+	sawFailedOrSlowCall          bool // a publish call has failed or was slow
 
 	writeMu       sync.Mutex // serializes renewals and outcome writes, which lock rows in different orders
 	outcomesAdded wakeSignal // signaled when there are outcomes to write
 	roomFreed     wakeSignal // signaled when outcomes were written, so fewer rows are held
 	claimNow      wakeSignal // signaled to claim early, such as after a notification or when the broker recovers
-	unblocked     wakeSignal // signaled when the outcome of a row with an ordering key or a gate was written
+	rowsUnblocked wakeSignal // signaled when the outcome of a row with an ordering key or a gate was written
 
 	partitionLoggedAt time.Time // when an unavailable partition was last logged
 }
 
-func newSession(ctx context.Context, f *Forwarder) *session {
-	return &session{
-		f:             f,
-		runCtx:        ctx,
-		held:          map[int64]*leasedItem{},
-		broker:        outage.NewDetector(f.cfg.outage()),
-		throttle:      outage.NewThrottle(f.cfg.outage()),
-		outcomesAdded: newWakeSignal(),
-		roomFreed:     newWakeSignal(),
-		claimNow:      newWakeSignal(),
-		unblocked:     newWakeSignal(),
+func newSession(ctx context.Context, f *Forwarder) *forwarderSession {
+	return &forwarderSession{
+		f:               f,
+		runCtx:          ctx,
+		leased:          map[int64]*leasedRow{},
+		outageDetector:  outage.NewDetector(f.cfg.outageConfig()),
+		failureThrottle: outage.NewThrottle(f.cfg.outageConfig()),
+		outcomesAdded:   newWakeSignal(),
+		roomFreed:       newWakeSignal(),
+		claimNow:        newWakeSignal(),
+		rowsUnblocked:   newWakeSignal(),
 	}
 }
 
-// heldUnder returns the row that the session holds under lease l, or nil. It compares the lease token,
+// leasedUnder returns the row that the session holds under lease l, or nil. It compares the lease token,
 // because a released row may already have been claimed again. The caller must hold s.mu.
-func (s *session) heldUnder(l Lease) *leasedItem {
-	it := s.held[l.Seq]
-	if it == nil || it.claimed.Lease != l {
+func (s *forwarderSession) leasedUnder(l Lease) *leasedRow {
+	row := s.leased[l.Seq]
+	if row == nil || row.claimed.Lease != l {
 		return nil
 	}
-	return it
+	return row
 }
 
 // claim leases up to limit rows, and at most perKey of one ordering key. It adds those that can be published to the
 // session and returns them. It buffers a release for the others. speculative is true if nothing has announced rows,
 // which lets the store check for rows with a cheap read first.
-func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool) ([]*leasedItem, error) {
+func (s *forwarderSession) claim(ctx context.Context, limit, perKey int, speculative bool) ([]*leasedRow, error) {
 	request := ClaimRequest{
 		Owner:    s.f.cfg.Owner,
 		Limit:    limit,
@@ -131,39 +130,39 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 
 	// state describes the pauses under which the claim ran: the names of the paused topics, and the topic filter that
 	// excludes them.
-	claimed, state, err := s.f.claimRows(ctx, request, speculative)
+	claimed, state, err := s.f.claimUnpaused(ctx, request, speculative)
 	if err != nil {
 		return nil, err
 	}
-	s.f.metrics.Claim.Since(ctx, start, s.f.subject.consumer)
+	s.f.metrics.Claim.Since(ctx, start, s.f.names.consumer)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if len(s.held) == 0 { // no older lease is waiting for a renewal
+	if len(s.leased) == 0 { // no older lease is waiting for a renewal
 		s.renewedAt = start
 	}
 
-	items := make([]*leasedItem, 0, len(claimed))
+	rows := make([]*leasedRow, 0, len(claimed))
 
 	// blocked holds the ordering keys of the rows that this loop releases. The later rows of those keys must be
 	// released too. The empty key is never blocked, because rows without a key are independent.
 	blocked := map[string]bool{}
 	for _, c := range claimed {
 		key := c.Envelope.OrderingKey
-		if earlier := s.held[c.Lease.Seq]; earlier != nil && earlier.isPublishing() {
+		if earlier := s.leased[c.Lease.Seq]; earlier != nil && earlier.isPublishing() {
 			// A publish call for this row is still running from an earlier claim. The lease of that claim has expired,
 			// because the publisher is stuck or a renewal failed, and this claim has leased the row again. Publishing
 			// it again each time could eventually block every worker, so release it with a delay.
 			//
 			// The delay is the running call's duration so far, between writeAllowance and Lease/4. It must start
 			// short, because a row of an inbox queue can also be reclaimed just before its delivery returns.
-			delay := min(max(time.Since(earlier.startedAt), writeAllowance), s.f.cfg.Lease/4)
+			delay := min(max(time.Since(earlier.publishingSince), writeAllowance), s.f.cfg.Lease/4)
 
 			// Nothing else announces the row when its delay ends. Claim again then, allowing time for the release to
 			// be written.
 			time.AfterFunc(delay+2*writeAllowance, s.claimNow.signal)
-			s.unwritten.release = append(s.unwritten.release, Release{Lease: c.Lease, Delay: delay})
+			s.unwritten.releases = append(s.unwritten.releases, Release{Lease: c.Lease, Delay: delay})
 
 			blocked[key] = key != ""
 			s.outcomesAdded.signal()
@@ -175,10 +174,10 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 		if blocked[key] || s.excludes(state.filter, c) {
 			// The claim has counted an attempt, which a pause must not cost. While any topic is paused, it may be the
 			// reason for this release, so undo the attempt.
-			if anyPaused := len(state.names) > 0; anyPaused {
-				s.unwritten.unclaim = append(s.unwritten.unclaim, Release{Lease: c.Lease})
+			if anyPaused := len(state.pausedNames) > 0; anyPaused {
+				s.unwritten.uncountedReleases = append(s.unwritten.uncountedReleases, Release{Lease: c.Lease})
 			} else {
-				s.unwritten.release = append(s.unwritten.release, Release{Lease: c.Lease})
+				s.unwritten.releases = append(s.unwritten.releases, Release{Lease: c.Lease})
 			}
 
 			blocked[key] = key != ""
@@ -191,28 +190,28 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 		claimedAt := c.Until.Add(-s.f.cfg.Lease)
 		age := claimedAt.Sub(c.Envelope.DueAt)
 
-		it := &leasedItem{
-			claimed:         c,
-			bytes:           c.bytes(),
-			dueAt:           start.Add(-age),
-			leaseUntil:      start.Add(s.f.cfg.Lease),
-			publishedBefore: s.published,
+		row := &leasedRow{
+			claimed:               c,
+			bytes:                 c.bytes(),
+			dueAt:                 start.Add(-age),
+			leaseUntil:            start.Add(s.f.cfg.Lease),
+			publishedCountAtClaim: s.publishedCount,
 		}
-		items = append(items, it)
-		s.held[c.Lease.Seq] = it
+		rows = append(rows, row)
+		s.leased[c.Lease.Seq] = row
 	}
 
-	return items, nil
+	return rows, nil
 }
 
 // publishFirst publishes lane[0] and reports whether the caller can continue with the next row. lane holds
 // rows that must be published in order, so if lane[0] fails, the rest are not published. ctx is
 // canceled only when the graceful shutdown times out.
-func (s *session) publishFirst(ctx context.Context, lane []*leasedItem) bool {
-	it := lane[0]
-	it.followers = lane[1:]
+func (s *forwarderSession) publishFirst(ctx context.Context, lane []*leasedRow) bool {
+	row := lane[0]
+	row.restOfLane = lane[1:]
 
-	if s.releaseIfPaused(it) {
+	if s.releaseIfPaused(row) {
 		s.releaseQueued(lane)
 		return false
 	}
@@ -221,14 +220,14 @@ func (s *session) publishFirst(ctx context.Context, lane []*leasedItem) bool {
 		return false
 	}
 
-	if !s.markPublishing(it) {
+	if !s.tryBeginPublish(row) {
 		s.releaseQueued(lane)
 		return false
 	}
 
 	// No retry can repair metadata that cannot be decoded. A dead row does not block its key, so the lane continues.
-	if fault := it.claimed.Fault; fault != nil {
-		s.markDead(it, fault)
+	if fault := row.claimed.Fault; fault != nil {
+		s.rejectUndecodable(row, fault)
 		return true
 	}
 
@@ -239,24 +238,24 @@ func (s *session) publishFirst(ctx context.Context, lane []*leasedItem) bool {
 		}
 	}()
 
-	err := s.f.publish(ctx, it.claimed)
+	err := s.f.publish(ctx, row.claimed)
 	returned = true
 	return s.recordResult(ctx, lane, err)
 }
 
-// markPublishing marks the row as being published. It returns false if the row is no longer queued or its
+// tryBeginPublish marks the row as being published. It returns false if the row is no longer queued or its
 // lease may have expired. A process that was suspended for longer than the lease must not publish a
 // row that another process has taken over.
-func (s *session) markPublishing(it *leasedItem) bool {
+func (s *forwarderSession) tryBeginPublish(row *leasedRow) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if !it.isQueued() || time.Now().After(it.leaseUntil) {
+	if !row.isQueued() || time.Now().After(row.leaseUntil) {
 		return false
 	}
 
-	it.startedAt = time.Now()
-	it.tried = true
+	row.publishingSince = time.Now()
+	row.publishAttempted = true
 	return true
 }
 
@@ -264,61 +263,61 @@ func (s *session) markPublishing(it *leasedItem) bool {
 // published. After a failure, the later rows in lane are withheld to preserve their order.
 //
 // It buffers the row's completion, rejection or release, except after an unclassified error, which stays undecided;
-// see [suspicion]. It also updates the metrics, the worker limit and the outage state. ctx is that of
-// [session.publishFirst].
-func (s *session) recordResult(ctx context.Context, lane []*leasedItem, err error) (goOn bool) {
-	it := lane[0]
+// see [undecidedFailure]. It also updates the metrics, the worker limit and the outage state. ctx is that of
+// [forwarderSession.publishFirst].
+func (s *forwarderSession) recordResult(ctx context.Context, lane []*leasedRow, err error) (wasPublished bool) {
+	row := lane[0]
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer s.outcomesAdded.signal()
 
-	s.f.measure(it, err)
-	started := it.startedAt
+	s.f.recordDurations(row, err)
+	started := row.publishingSince
 	now := time.Now()
-	s.adjustWorkers(now.Sub(started), err)
-	it.startedAt = time.Time{}
+	s.adjustWorkerLimit(now.Sub(started), err)
+	row.publishingSince = time.Time{}
 
 	switch {
 	case err == nil:
-		s.f.count(s.f.metrics.Published, it.claimed)
-		s.published++
+		s.f.increment(s.f.metrics.Published, row.claimed)
+		s.publishedCount++
 
 		// The success outdates what the outage policy remembers of earlier failures of this row and its topic.
-		row := it.outageRow()
-		s.broker.Forget(row.Seq)
-		s.f.breakers.Published(row)
-		s.throttle.Published(row, now)
+		published := row.outageRow()
+		s.outageDetector.Forget(published.Seq)
+		s.f.breakers.Published(published)
+		s.failureThrottle.Published(published, now)
 
-		it.done = true
-		s.unwritten.complete = append(s.unwritten.complete, it.claimed.Lease)
+		row.doNotPublish = true
+		s.unwritten.completions = append(s.unwritten.completions, row.claimed.Lease)
 
 		// The broker is available, so earlier unexplained failures were due to their messages.
-		s.brokerResponded()
-		s.rejectSuspects()
+		s.recordBrokerResponse()
+		s.rejectUndecidedIfBrokerWorks()
 		return true
 
 	case errors.Is(err, ErrRejected):
-		s.brokerResponded()
-		s.reject(lane, err, s.f.cfg.rejectedPolicy(it.claimed.unclassified))
+		s.recordBrokerResponse()
+		s.bufferRejection(lane, err, s.f.cfg.rejectedPolicy(row.claimed.unclassifiedRejections))
 
 	// This error is a narrower form of ErrBusy, so it must be tested first.
 	case errors.Is(err, delivery.ErrPartitionUnavailable):
-		s.brokerResponded()
+		s.recordBrokerResponse()
 		s.handlePartitionBusy(lane, err, started, now)
 
 	case errors.Is(err, ErrBusy):
-		s.brokerResponded()
+		s.recordBrokerResponse()
 		s.handleBusy(lane, err, now)
 
 	case errors.Is(err, ErrUnavailable):
 		s.handleUnavailable(lane, err, now)
 
 	case errors.Is(err, context.Canceled) && s.f.servesInbox():
-		s.release(lane, 0) // an interrupted delivery is not a rejection; see [Deliver]
+		s.bufferRelease(lane, 0) // an interrupted delivery is not a rejection; see [Deliver]
 
 	case ctx.Err() != nil:
 		// The shutdown has interrupted the call, which the publisher may report with any error.
-		s.release(lane, 0)
+		s.bufferRelease(lane, 0)
 
 	default:
 		s.handleUnclassified(lane, err, started, now)
@@ -332,131 +331,131 @@ func (s *session) recordResult(ctx context.Context, lane []*leasedItem, err erro
 // immediately crash another process too.
 //
 // It does not wake the writer, because a panic ends Run or RunOnce, which then write all outcomes.
-func (s *session) handlePanic(lane []*leasedItem) {
-	it := lane[0]
-	s.f.count(s.f.metrics.Panics, it.claimed)
-	s.f.logError(logPublisherPanicked, errPanic, s.f.logFields(it.claimed))
+func (s *forwarderSession) handlePanic(lane []*leasedRow) {
+	row := lane[0]
+	s.f.increment(s.f.metrics.Panics, row.claimed)
+	s.f.logError(logPublisherPanicked, errPanic, s.f.logFields(row.claimed))
 
-	limit := s.f.cfg.rejectedPolicy(it.claimed.unclassified).limit
-	if it.claimed.Rejections+1 >= limit {
-		s.f.count(s.f.metrics.Dead, it.claimed)
+	limit := s.f.cfg.rejectedPolicy(row.claimed.unclassifiedRejections).maxRejections
+	if row.claimed.Rejections+1 >= limit {
+		s.f.increment(s.f.metrics.Dead, row.claimed)
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	it.startedAt = time.Time{}
-	it.done = true
-	s.unwritten.reject = append(s.unwritten.reject, Rejection{
-		Lease:   it.claimed.Lease,
+	row.publishingSince = time.Time{}
+	row.doNotPublish = true
+	s.unwritten.rejections = append(s.unwritten.rejections, Rejection{
+		Lease:   row.claimed.Lease,
 		Error:   errPanic.Error(),
 		Allowed: limit,
 		Hold:    true,
 	})
-	s.release(lane[1:], 0)
+	s.bufferRelease(lane[1:], 0)
 }
 
 var errPanic = errors.New("outboxstore: the publisher panicked")
 
-// markDead marks a row that cannot be decoded as dead, so that it does not block other rows.
-func (s *session) markDead(it *leasedItem, fault error) {
+// rejectUndecodable marks a row that cannot be decoded as dead, so that it does not block other rows.
+func (s *forwarderSession) rejectUndecodable(row *leasedRow, decodeErr error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer s.outcomesAdded.signal()
 
-	it.startedAt = time.Time{}
-	it.done = true
+	row.publishingSince = time.Time{}
+	row.doNotPublish = true
 
-	s.f.count(s.f.metrics.Dead, it.claimed)
-	s.f.logError(logMessageUndecodable, fault, s.f.logFields(it.claimed))
+	s.f.increment(s.f.metrics.Dead, row.claimed)
+	s.f.logError(logMessageUndecodable, decodeErr, s.f.logFields(row.claimed))
 
 	// With a limit of one rejection, this one makes the row dead.
-	s.unwritten.reject = append(s.unwritten.reject, Rejection{Lease: it.claimed.Lease, Error: fault.Error(), Allowed: 1})
+	s.unwritten.rejections = append(s.unwritten.rejections, Rejection{Lease: row.claimed.Lease, Error: decodeErr.Error(), Allowed: 1})
 }
 
-// releaseQueued releases the leases of the items that are still queued for publishing, so that they can
-// be claimed again. It skips items that are being published or already have a result.
-func (s *session) releaseQueued(items []*leasedItem) {
+// releaseQueued releases the leases of the rows that are still queued for publishing, so that they can
+// be claimed again. It skips rows that are being published or already have a result.
+func (s *forwarderSession) releaseQueued(rows []*leasedRow) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.releaseQueuedLocked(items)
+	s.releaseQueuedLocked(rows)
 }
 
-// releaseAll releases the leases of all rows that are still queued for publishing. It also
+// releaseRemaining releases the leases of all rows that are still queued for publishing. It also
 // releases the failed rows whose error has not yet been attributed to the message or the broker.
-func (s *session) releaseAll() {
+func (s *forwarderSession) releaseRemaining() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.releaseSuspects()
+	s.releaseUndecided()
 
-	for _, it := range s.held {
-		if it.isQueued() {
-			s.release([]*leasedItem{it}, 0)
+	for _, row := range s.leased {
+		if row.isQueued() {
+			s.bufferRelease([]*leasedRow{row}, 0)
 		}
 	}
 }
 
-// releaseQueuedLocked implements [session.releaseQueued], and wakes the goroutine that writes outcomes. The caller
-// must hold s.mu, as for release and reject below.
-func (s *session) releaseQueuedLocked(items []*leasedItem) {
-	for _, it := range items {
-		if it.isQueued() {
-			s.release([]*leasedItem{it}, 0)
+// releaseQueuedLocked implements [forwarderSession.releaseQueued], and wakes the goroutine that writes outcomes. The
+// caller must hold s.mu, as for bufferRelease and bufferRejection below.
+func (s *forwarderSession) releaseQueuedLocked(rows []*leasedRow) {
+	for _, row := range rows {
+		if row.isQueued() {
+			s.bufferRelease([]*leasedRow{row}, 0)
 		}
 	}
 	s.outcomesAdded.signal()
 }
 
-// release buffers a lease release for each of the rows; the next flush writes them to the table.
+// bufferRelease buffers a lease release for each of the rows; the next flush writes them to the table.
 // The first row becomes due again after delay. The others keep their due times.
-func (s *session) release(lane []*leasedItem, delay time.Duration) {
-	for i, it := range lane {
-		if it.unclaimed {
+func (s *forwarderSession) bufferRelease(lane []*leasedRow, delay time.Duration) {
+	for i, row := range lane {
+		if row.releasedForPause {
 			continue
 		}
 		if i > 0 {
 			delay = 0
 		}
 
-		it.done = true
-		release := Release{Lease: it.claimed.Lease, Delay: delay}
+		row.doNotPublish = true
+		release := Release{Lease: row.claimed.Lease, Delay: delay}
 
 		// [Store.Cancel] requires an outbox row without attempts, but every claim counts one. If this claim was the
 		// row's first and did not pass it to the publisher, undo the attempt, so that the message stays cancelable.
-		neverTried := !it.tried && it.claimed.Attempt == 1
+		neverTried := !row.publishAttempted && row.claimed.Attempt == 1
 		if neverTried && !s.f.servesInbox() {
-			s.unwritten.unclaim = append(s.unwritten.unclaim, release)
+			s.unwritten.uncountedReleases = append(s.unwritten.uncountedReleases, release)
 		} else {
-			s.unwritten.release = append(s.unwritten.release, release)
+			s.unwritten.releases = append(s.unwritten.releases, release)
 		}
 	}
 }
 
-// reject buffers a rejection of the first of the given rows, which failed with err, and logs it. The row becomes dead
-// if it reaches the policy's limit, and is otherwise retried after the policy's backoff. The other rows were queued
-// behind it and are released unpublished.
-func (s *session) reject(lane []*leasedItem, err error, policy retryPolicy) {
+// bufferRejection buffers a rejection of the first of the given rows, which failed with err, and logs it. The row
+// becomes dead if it reaches the policy's limit, and is otherwise retried after the policy's backoff. The other rows
+// were queued behind it and are released unpublished.
+func (s *forwarderSession) bufferRejection(lane []*leasedRow, err error, policy retryPolicy) {
 	c := lane[0].claimed
-	s.f.count(s.f.metrics.Rejected, c)
+	s.f.increment(s.f.metrics.Rejected, c)
 
 	fields := s.f.logFields(c)
 	fields["rejections"] = c.Rejections + 1 // include this rejection, to match the stored count
-	if c.Rejections+1 >= policy.limit {
-		s.f.count(s.f.metrics.Dead, c)
+	if c.Rejections+1 >= policy.maxRejections {
+		s.f.increment(s.f.metrics.Dead, c)
 		s.f.logError(logRejectionsExhausted, truncateError(err), fields)
 	} else {
 		s.f.logRepeating(logMessageRejected, truncateError(err), fields)
 	}
 
-	lane[0].done = true
-	s.unwritten.reject = append(s.unwritten.reject, Rejection{
+	lane[0].doNotPublish = true
+	s.unwritten.rejections = append(s.unwritten.rejections, Rejection{
 		Lease:        c.Lease,
 		Error:        err.Error(),
-		Allowed:      policy.limit,
-		Delay:        outage.Backoff(policy.low, policy.high, c.Rejections-policy.exempt),
+		Allowed:      policy.maxRejections,
+		Delay:        outage.Backoff(policy.minDelay, policy.maxDelay, c.Rejections-policy.exemptRejections),
 		unclassified: policy.unclassified,
 	})
 
-	s.release(lane[1:], 0)
+	s.bufferRelease(lane[1:], 0)
 }

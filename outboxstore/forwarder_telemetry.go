@@ -14,67 +14,67 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 )
 
-// subject holds the names that a forwarder uses in logs, metrics and spans. They differ between the
+// telemetryNames holds the names that a forwarder uses in logs, metrics and spans. They differ between the
 // outbox and an inbox queue.
-type subject struct {
-	noun     string // first word of log messages: "Outbox" or "Inbox"
-	metrics  string // prefix of metric names
-	label    string // metric attribute and log field: "topic" or "consumer"
-	consumer string // value of label; if empty, the row's topic is used
-	system   string // value of OpenTelemetry's messaging.system attribute; the outbox derives it from its publisher
-	span     string // operation name; a span is named after the operation and the topic
-	kind     trace.SpanKind
+type telemetryNames struct {
+	logPrefix       string // first word of log messages: "Outbox" or "Inbox"
+	metricPrefix    string // prefix of metric names
+	labelKey        string // metric attribute and log field: "topic" or "consumer"
+	consumer        string // value of labelKey; if empty, the row's topic is used
+	messagingSystem string // value of OpenTelemetry's messaging.system attribute; the outbox derives it from its publisher
+	spanOperation   string // operation name; a span is named after the operation and the topic
+	spanKind        trace.SpanKind
 }
 
-var outboxSubject = subject{
-	noun:    "Outbox",
-	metrics: telemetry.Outbox,
-	label:   "topic",
-	span:    "publish",
-	kind:    trace.SpanKindProducer,
+var outboxNames = telemetryNames{
+	logPrefix:     "Outbox",
+	metricPrefix:  telemetry.Outbox,
+	labelKey:      "topic",
+	spanOperation: "publish",
+	spanKind:      trace.SpanKindProducer,
 }
 
-// consumerSubject returns the names for the logs, metrics and spans of a forwarder that delivers inbox messages to the
+// consumerNames returns the names for the logs, metrics and spans of a forwarder that delivers inbox messages to the
 // named consumer.
-func consumerSubject(name string) subject {
-	return subject{
-		noun:     "Inbox",
-		metrics:  telemetry.Stored,
-		label:    "consumer",
-		consumer: name,
-		system:   "watermill_inbox",
-		span:     "deliver",
-		kind:     trace.SpanKindConsumer,
+func consumerNames(name string) telemetryNames {
+	return telemetryNames{
+		logPrefix:       "Inbox",
+		metricPrefix:    telemetry.Stored,
+		labelKey:        "consumer",
+		consumer:        name,
+		messagingSystem: "watermill_inbox",
+		spanOperation:   "deliver",
+		spanKind:        trace.SpanKindConsumer,
 	}
 }
 
 // labelValue returns the value that labels a row in metrics and logs: the consumer name for an inbox queue,
 // or the row's topic for the outbox.
-func (s subject) labelValue(c Claimed) string {
+func (s telemetryNames) labelValue(c Claimed) string {
 	if s.consumer != "" {
 		return s.consumer
 	}
 	return c.Envelope.Topic
 }
 
-// fields returns the given log fields with the consumer added, if there is one.
-func (s subject) fields(fields watermill.LogFields) watermill.LogFields {
+// withConsumerField returns the given log fields with the consumer added, if there is one.
+func (s telemetryNames) withConsumerField(fields watermill.LogFields) watermill.LogFields {
 	if s.consumer == "" {
 		return fields
 	}
-	return watermill.LogFields{s.label: s.consumer}.Add(fields)
+	return watermill.LogFields{s.labelKey: s.consumer}.Add(fields)
 }
 
-// attributes returns the span attributes of a row.
-func (s subject) attributes(c Claimed) []attribute.KeyValue {
+// spanAttributes returns the span attributes of a row.
+func (s telemetryNames) spanAttributes(c Claimed) []attribute.KeyValue {
 	operation := "send"
-	if s.kind == trace.SpanKindConsumer {
+	if s.spanKind == trace.SpanKindConsumer {
 		operation = "process"
 	}
 
 	attributes := []attribute.KeyValue{
-		attribute.String("messaging.system", s.system),
-		attribute.String("messaging.operation.name", s.span),
+		attribute.String("messaging.system", s.messagingSystem),
+		attribute.String("messaging.operation.name", s.spanOperation),
 		attribute.String("messaging.operation.type", operation),
 		attribute.String("messaging.destination.name", c.Envelope.Topic),
 		attribute.String("messaging.message.id", c.Envelope.Message.UUID),
@@ -96,50 +96,50 @@ func (s subject) attributes(c Claimed) []attribute.KeyValue {
 // logFields returns the log fields of a row. Never add the payload or the lease token to them.
 func (f *Forwarder) logFields(c Claimed) watermill.LogFields {
 	return watermill.LogFields{
-		"topic":         c.Envelope.Topic,
-		f.subject.label: f.subject.labelValue(c),
-		"message_uuid":  c.Envelope.Message.UUID,
-		"source":        c.Envelope.Source,
-		"seq":           c.Lease.Seq,
-		"attempt":       c.Attempt,
-		"rejections":    c.Rejections,
+		"topic":          c.Envelope.Topic,
+		f.names.labelKey: f.names.labelValue(c),
+		"message_uuid":   c.Envelope.Message.UUID,
+		"source":         c.Envelope.Source,
+		"seq":            c.Lease.Seq,
+		"attempt":        c.Attempt,
+		"rejections":     c.Rejections,
 	}
 }
 
-// count increments counter for the row's topic or consumer.
-func (f *Forwarder) count(counter telemetry.Counter, c Claimed) {
-	counter.Add(context.Background(), 1, f.subject.labelValue(c))
+// increment increments counter for the row's topic or consumer.
+func (f *Forwarder) increment(counter telemetry.Counter, c Claimed) {
+	counter.Add(context.Background(), 1, f.names.labelValue(c))
 }
 
-// measure records the duration of a publish call that has just returned err. After a successful call, it also
+// recordDurations records the duration of a publish call that has just returned err. After a successful call, it also
 // records the lag since the message became due.
-func (f *Forwarder) measure(it *leasedItem, err error) {
+func (f *Forwarder) recordDurations(row *leasedRow, err error) {
 	ctx := context.Background()
-	of := f.subject.labelValue(it.claimed)
+	label := f.names.labelValue(row.claimed)
 
 	// Save reading the clock for each message if no histogram is recorded.
 	if !f.metrics.Timed(ctx) {
 		return
 	}
 
-	f.metrics.Publish.Since(ctx, it.startedAt, of)
+	f.metrics.Publish.Since(ctx, row.publishingSince, label)
 	if err == nil {
-		f.metrics.Lag.Since(ctx, it.dueAt, of)
+		f.metrics.Lag.Since(ctx, row.dueAt, label)
 	}
 }
 
 // truncateError truncates an external error to 512 bytes for logging.
 func truncateError(err error) error {
-	const bound = 512
-	if text := err.Error(); len(text) > bound {
-		return fmt.Errorf("%s", inbox.Clean(text, bound))
+	const maxBytes = 512
+	if text := err.Error(); len(text) > maxBytes {
+		return fmt.Errorf("%s", inbox.Clean(text, maxBytes))
 	}
 	return err
 }
 
-// countActivity makes the metric counters of an outbox forwarder also update the activity counts that
+// mirrorCountersToActivity makes the metric counters of an outbox forwarder also update the activity counts that
 // the console shows. The console has one count for the whole outbox, so the listeners ignore the topic.
-func (f *Forwarder) countActivity() {
+func (f *Forwarder) mirrorCountersToActivity() {
 	work := activity.WorkOf(f.source)
 	count := func(kind activity.Kind) telemetry.Listener {
 		return func(n int64, _ string) { activity.Count(work, "", kind, n) } // the empty name means the outbox
@@ -151,9 +151,10 @@ func (f *Forwarder) countActivity() {
 	f.metrics.Dead.Listen(count(activity.Dead))
 }
 
-// recordActivity starts saving the counts of [Forwarder.countActivity] to the database, where the console reads them,
-// until stop is called. It does nothing for an inbox queue, whose forwarder does not count activity.
-func (f *Forwarder) recordActivity() (stop func()) {
+// startSavingActivity starts saving the counts of [Forwarder.mirrorCountersToActivity] to the database, where the
+// console reads them, until stop is called. It does nothing for an inbox queue, whose forwarder does not count
+// activity.
+func (f *Forwarder) startSavingActivity() (stop func()) {
 	if f.servesInbox() {
 		return func() {}
 	}
@@ -187,7 +188,7 @@ func errorType(err error) string {
 // ends it.
 func (f *Forwarder) startSpan(ctx context.Context, c Claimed) (context.Context, func(outcome string, err error)) {
 	ctx, span := f.tracer.Start(ctx, c.Envelope.Message.Metadata, func() (string, []attribute.KeyValue) {
-		return c.Envelope.Topic, f.subject.attributes(c)
+		return c.Envelope.Topic, f.names.spanAttributes(c)
 	})
 
 	// Without tracing, or if the span is not sampled, skip building the attributes of its outcome.

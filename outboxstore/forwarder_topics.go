@@ -18,40 +18,42 @@ import (
 // This file applies paused topics to a forwarder. An operator stores a pause in the database, and each forwarder reads
 // the pauses through a cache that expires after a few seconds. Claims exclude the paused topics.
 //
-// Rows that were claimed before the pause are unclaimed: released in a way that also undoes the attempt that their
+// Rows that were claimed before the pause are released in a way that also undoes the attempt that their
 // claim has counted. A message that was never passed to a publisher then stays cancelable.
 
 // pausedTopics tracks the pauses that apply to one forwarder; see [Store.Pause]. It reports no
-// pauses until [pausedTopics.use] gives it a store. The forwarder of an inbox queue never gets one.
+// pauses until [pausedTopics.setStoreOnce] gives it a store. The forwarder of an inbox queue never gets one.
 type pausedTopics struct {
-	topics      storage.TopicFilter // ForwarderConfig.Topics
-	logger      watermill.LoggerAdapter
-	cache       atomic.Pointer[pauses.Cache] // nil until there is a store
-	mu          sync.Mutex                   // serializes updates of last, so that each change is logged once
-	last        atomic.Pointer[pauseState]   // the newest state
-	atLastClaim atomic.Pointer[pauseState]   // the state that the last claim used
+	configuredTopics storage.TopicFilter // ForwarderConfig.Topics
+	logger           watermill.LoggerAdapter
+	cache            atomic.Pointer[pauses.Cache] // nil until there is a store
+	mu               sync.Mutex                   // serializes updates of latest, so that each change is logged once
+	latest           atomic.Pointer[pauseState]   // the newest state
+	atLastClaim      atomic.Pointer[pauseState]   // the state that the last claim used
 }
 
 // pauseState is a snapshot of the cache, applied to the forwarder's topics. It is immutable.
 type pauseState struct {
-	names    []string            // the pauses that match a topic of the forwarder
-	filter   storage.TopicFilter // the forwarder's topics, without the paused ones
-	snapshot *pauses.Snapshot    // nil before the first read
+	pausedNames []string            // the pauses that match a topic of the forwarder
+	filter      storage.TopicFilter // the forwarder's topics, without the paused ones
+	snapshot    *pauses.Snapshot    // nil before the first read
 }
 
 func newPausedTopics(cfg ForwarderConfig) *pausedTopics {
-	p := &pausedTopics{topics: cfg.Topics.filter(), logger: cfg.Logger}
-	p.last.Store(&pauseState{filter: p.topics})
-	p.atLastClaim.Store(p.last.Load())
+	p := &pausedTopics{configuredTopics: cfg.Topics.filter(), logger: cfg.Logger}
+	p.latest.Store(&pauseState{filter: p.configuredTopics})
+	p.atLastClaim.Store(p.latest.Load())
 	return p
 }
 
-// use makes p read the pauses of store, unless p already has a store.
-func (p *pausedTopics) use(store pauses.Source) { p.cache.CompareAndSwap(nil, pauses.NewCache(store)) }
+// setStoreOnce makes p read the pauses of store, unless p already has a store.
+func (p *pausedTopics) setStoreOnce(store pauses.Source) {
+	p.cache.CompareAndSwap(nil, pauses.NewCache(store))
+}
 
 // cached returns the last state, and whether it can be used without a query.
 func (p *pausedTopics) cached() (state *pauseState, usable bool) {
-	state = p.last.Load()
+	state = p.latest.Load()
 	if state.snapshot == nil {
 		hasNoStore := p.cache.Load() == nil // then there are no pauses to read
 		return state, hasNoStore
@@ -59,9 +61,9 @@ func (p *pausedTopics) cached() (state *pauseState, usable bool) {
 	return state, state.snapshot.Usable()
 }
 
-// current returns the pauses. If the last state has expired, it reads them from the store, logs each pause and resume
-// since that state, and stores the new state in p.last.
-func (p *pausedTopics) current(ctx context.Context) (*pauseState, error) {
+// refreshIfExpired returns the pauses. If the last state has expired, it reads them from the store, logs each pause and
+// resume since that state, and stores the new state in p.latest.
+func (p *pausedTopics) refreshIfExpired(ctx context.Context) (*pauseState, error) {
 	if state, usable := p.cached(); usable {
 		return state, nil
 	}
@@ -79,7 +81,7 @@ func (p *pausedTopics) current(ctx context.Context) (*pauseState, error) {
 
 	// Several goroutines can refresh the cache concurrently. Each takes the cache's newest snapshot under the lock,
 	// instead of its own query's result, so that a slow goroutine cannot replace a newer state with an older one.
-	before := p.last.Load()
+	before := p.latest.Load()
 	snapshot := cache.Last()
 	if snapshot == before.snapshot {
 		return before, nil
@@ -88,15 +90,15 @@ func (p *pausedTopics) current(ctx context.Context) (*pauseState, error) {
 	state := &pauseState{snapshot: snapshot}
 	for _, name := range snapshot.Names {
 		// This also skips an invalid name, which only another program can have stored.
-		affectsForwarder := !p.topics.And(storage.OnlyTopics(name)).None()
+		affectsForwarder := !p.configuredTopics.And(storage.OnlyTopics(name)).None()
 		if affectsForwarder {
-			state.names = append(state.names, name)
+			state.pausedNames = append(state.pausedNames, name)
 		}
 	}
-	state.filter = p.topics.And(storage.ExceptTopics(state.names...))
+	state.filter = p.configuredTopics.And(storage.ExceptTopics(state.pausedNames...))
 
 	p.logChanges(before, state)
-	p.last.Store(state)
+	p.latest.Store(state)
 	return state, nil
 }
 
@@ -108,41 +110,42 @@ func (p *pausedTopics) logChanges(before, after *pauseState) {
 		logPausesUnreadable.Log(p.logger, watermill.LogFields{"cause": err.Error()})
 	}
 
-	for _, name := range after.names {
-		if !slices.Contains(before.names, name) {
+	for _, name := range after.pausedNames {
+		if !slices.Contains(before.pausedNames, name) {
 			logTopicPaused.Log(p.logger, watermill.LogFields{"topic": name})
 		}
 	}
 
-	for _, name := range before.names {
-		if !slices.Contains(after.names, name) {
+	for _, name := range before.pausedNames {
+		if !slices.Contains(after.pausedNames, name) {
 			logTopicResumed.Log(p.logger, watermill.LogFields{"topic": name})
 		}
 	}
 }
 
 // isPaused reports whether the row's topic is paused.
-func (s *pauseState) isPaused(it *leasedItem) bool {
-	return len(s.names) > 0 && !s.filter.Selects(it.claimed.Envelope.Topic)
+func (s *pauseState) isPaused(row *leasedRow) bool {
+	return len(s.pausedNames) > 0 && !s.filter.Selects(row.claimed.Envelope.Topic)
 }
 
-// claimRows calls the source's Claim method for the topics that are not paused. It also returns the
+// claimUnpaused calls the source's Claim method for the topics that are not paused. It also returns the
 // pauses that applied to the claim.
 //
 // It records those pauses in atLastClaim, from which the next claim and [forwarderRun.watchPauses] detect a change.
 // speculative tells the store that no commit or notification has announced rows, so it can begin with a cheap read.
-func (f *Forwarder) claimRows(ctx context.Context, request ClaimRequest, speculative bool) ([]Claimed, *pauseState, error) {
-	p := f.paused
-	state, err := p.current(ctx)
+func (f *Forwarder) claimUnpaused(ctx context.Context, request ClaimRequest, speculative bool) ([]Claimed, *pauseState, error) {
+	p := f.topicPauses
+	state, err := p.refreshIfExpired(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 
 	opts := storage.Options{Filter: state.filter, Speculative: speculative, Gate: f.gate}
 
-	// A wrapper may hide the store's Pauses method. The wrapped store then calls adopt with itself, from Claim.
+	// A wrapper may hide the store's Pauses method. The wrapped store then calls setStoreAndReadFilter with itself,
+	// from Claim.
 	if !f.servesInbox() && p.cache.Load() == nil {
-		opts.Unpaused = p.adopt
+		opts.Unpaused = p.setStoreAndReadFilter
 	}
 
 	// The store remembers for each filter where its claims stopped. After a pause or resume, a position from earlier
@@ -157,18 +160,18 @@ func (f *Forwarder) claimRows(ctx context.Context, request ClaimRequest, specula
 	}
 
 	if state.snapshot == nil {
-		state = p.last.Load() // the store may have called adopt
+		state = p.latest.Load() // the store may have called setStoreAndReadFilter
 	}
 
 	p.atLastClaim.Store(state)
 	return claimed, state, nil
 }
 
-// adopt makes p read the pauses of store, and returns the topics that are not paused. If a wrapper
-// hides the store's Pauses method, the store calls adopt during the forwarder's first claim.
-func (p *pausedTopics) adopt(ctx context.Context, store pauses.Source) (storage.TopicFilter, error) {
-	p.use(store)
-	state, err := p.current(ctx)
+// setStoreAndReadFilter makes p read the pauses of store, and returns the topics that are not paused. If a wrapper
+// hides the store's Pauses method, the store calls it during the forwarder's first claim.
+func (p *pausedTopics) setStoreAndReadFilter(ctx context.Context, store pauses.Source) (storage.TopicFilter, error) {
+	p.setStoreOnce(store)
+	state, err := p.refreshIfExpired(ctx)
 	if err != nil {
 		return storage.TopicFilter{}, err
 	}
@@ -177,11 +180,11 @@ func (p *pausedTopics) adopt(ctx context.Context, store pauses.Source) (storage.
 
 // releaseIfPaused reports whether the row must not be published because its topic is paused, or because the
 // pauses have expired and cannot be read. It then releases the affected rows.
-func (s *session) releaseIfPaused(it *leasedItem) bool {
-	state, usable := s.f.paused.cached()
+func (s *forwarderSession) releaseIfPaused(row *leasedRow) bool {
+	state, usable := s.f.topicPauses.cached()
 	if !usable {
 		s.mu.Lock()
-		queued := it.isQueued()
+		queued := row.isQueued()
 		s.mu.Unlock()
 
 		// If the query below failed for an earlier row, all queued rows were released. The workers still take those
@@ -191,58 +194,58 @@ func (s *session) releaseIfPaused(it *leasedItem) bool {
 		}
 
 		var err error
-		state, err = s.f.paused.current(s.runCtx)
+		state, err = s.f.topicPauses.refreshIfExpired(s.runCtx)
 		if err != nil {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 
 			// Any topic may be paused, so release all queued rows. RunOnce returns pauseErr to its caller.
 			s.pauseErr = err
-			s.unclaim(func(*leasedItem) bool { return true })
+			s.releaseForPause(func(*leasedRow) bool { return true })
 			return true
 		}
 	}
 
-	if !state.isPaused(it) {
+	if !state.isPaused(row) {
 		return false
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if it.isQueued() {
-		s.unclaim(state.isPaused)
+	if row.isQueued() {
+		s.releaseForPause(state.isPaused)
 	}
 
 	return true
 }
 
-// unclaim buffers a release for the queued rows that match, and for the later rows of their ordering keys. It marks
-// them as done, so that the workers skip them, and wakes the goroutine that writes the buffer. That write undoes the
-// attempts that their claims have counted. The caller must hold s.mu.
-func (s *session) unclaim(match func(*leasedItem) bool) {
+// releaseForPause buffers a release for the queued rows that match, and for the later rows of their ordering keys. It
+// marks them as done, so that the workers skip them, and wakes the goroutine that writes the buffer. That write undoes
+// the attempts that their claims have counted. The caller must hold s.mu.
+func (s *forwarderSession) releaseForPause(match func(*leasedRow) bool) {
 	// A later row of a key may have a topic that is not paused, but must not overtake the paused row. The first loop
 	// therefore finds the lowest matching Seq of each key, and the second also releases the rows after it.
 	firstMatches := map[string]int64{}
-	firstMatchOfKey := func(it *leasedItem) int64 {
-		if seq, found := firstMatches[it.claimed.Envelope.OrderingKey]; found {
+	firstMatchOfKey := func(row *leasedRow) int64 {
+		if seq, found := firstMatches[row.claimed.Envelope.OrderingKey]; found {
 			return seq
 		}
 		return math.MaxInt64
 	}
 
-	for seq, it := range s.held {
-		if key := it.claimed.Envelope.OrderingKey; key != "" && it.isQueued() && match(it) {
-			firstMatches[key] = min(firstMatchOfKey(it), seq)
+	for seq, row := range s.leased {
+		if key := row.claimed.Envelope.OrderingKey; key != "" && row.isQueued() && match(row) {
+			firstMatches[key] = min(firstMatchOfKey(row), seq)
 		}
 	}
 
-	for seq, it := range s.held {
-		followsMatch := seq > firstMatchOfKey(it)
-		if it.isQueued() && (match(it) || followsMatch) {
-			it.done = true
-			it.unclaimed = true
-			s.unwritten.unclaim = append(s.unwritten.unclaim, Release{Lease: it.claimed.Lease})
+	for seq, row := range s.leased {
+		followsMatch := seq > firstMatchOfKey(row)
+		if row.isQueued() && (match(row) || followsMatch) {
+			row.doNotPublish = true
+			row.releasedForPause = true
+			s.unwritten.uncountedReleases = append(s.unwritten.uncountedReleases, Release{Lease: row.claimed.Lease})
 			s.outcomesAdded.signal()
 		}
 	}
@@ -251,30 +254,30 @@ func (s *session) unclaim(match func(*leasedItem) bool) {
 // watchPauses applies pauses and resumes while the forwarder is not claiming, until ctx is canceled.
 // It queries the database only while a topic is paused or rows are leased.
 //
-// It unclaims the queued rows of paused topics, and wakes the claim loop if the pauses differ from those of the last
+// It releases the queued rows of paused topics, and wakes the claim loop if the pauses differ from those of the last
 // claim. It checks twice per lifetime of the cache, so it notices a change at most 1.5 lifetimes later, plus the time
 // of the query.
 func (r *forwarderRun) watchPauses(ctx context.Context) {
-	p := r.f.paused
+	p := r.f.topicPauses
 	for timeutil.Sleep(ctx, pauses.MaxAge/2) {
 		r.mu.Lock()
-		idle := len(r.held) == 0
+		idle := len(r.leased) == 0
 		r.mu.Unlock()
 
-		// Also check the last claim's pauses. Another goroutine may have read a resume into p.last, but the claim loop
-		// must still be woken for the resumed topic.
-		if idle && len(p.atLastClaim.Load().names) == 0 && len(p.last.Load().names) == 0 {
+		// Also check the last claim's pauses. Another goroutine may have read a resume into p.latest, but the claim
+		// loop must still be woken for the resumed topic.
+		if idle && len(p.atLastClaim.Load().pausedNames) == 0 && len(p.latest.Load().pausedNames) == 0 {
 			continue
 		}
 
-		state, err := p.current(ctx)
+		state, err := p.refreshIfExpired(ctx)
 		if err != nil {
 			continue // the next claim logs the error
 		}
 
-		if len(state.names) > 0 {
+		if len(state.pausedNames) > 0 {
 			r.mu.Lock()
-			r.unclaim(state.isPaused)
+			r.releaseForPause(state.isPaused)
 			r.mu.Unlock()
 		}
 

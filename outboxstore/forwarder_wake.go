@@ -36,33 +36,33 @@ type watchedQueue interface {
 // A claim that finds rows postpones the extra claim, because a busy queue can search all due times less often.
 const recheckAfter = cursor.FullEvery * 5 / 4
 
-// watch makes the commits of other processes wake the forwarder, until stop is called. It sets r.standby, and
-// r.recheck, the timer of the extra claim that [recheckAfter] describes.
-func (r *forwarderRun) watch(ctx context.Context) (stop func()) {
-	r.recheck = time.AfterFunc(math.MaxInt64, r.claimNow.signal) // does not fire until a notification resets it
+// watchCommits makes the commits of other processes wake the forwarder, until stop is called. It sets r.standby, and
+// r.recheckTimer, the timer of the extra claim that [recheckAfter] describes.
+func (r *forwarderRun) watchCommits(ctx context.Context) (stop func()) {
+	r.recheckTimer = time.AfterFunc(math.MaxInt64, r.claimNow.signal) // does not fire until a notification resets it
 
 	// The standby decides whether this replica claims after a notification, or leaves that to others. It may rely
 	// only on replicas that can claim the same rows, so the printed topic filter names its group of replicas.
 	r.standby = notify.NewStandby(fmt.Sprintf("%#v", r.f.cfg.Topics.filter()))
 
-	unsubscribe := r.subscribe(ctx, func() {
+	unsubscribe := r.subscribeToNotifications(ctx, func() {
 		if r.standby.Notified() { // also records the notification
 			r.claimNow.signal()
 		}
-		r.recheck.Reset(recheckAfter)
+		r.recheckTimer.Reset(recheckAfter)
 	})
 
 	return func() {
 		unsubscribe()
-		r.recheck.Stop()
+		r.recheckTimer.Stop()
 	}
 }
 
-// subscribe calls notified for each notification about the forwarder's queue, until stop is called.
+// subscribeToNotifications calls notified for each notification about the forwarder's queue, until stop is called.
 //
 // It sets r.sourcePolls if the inbox polls for this queue. A custom Source without a unit of work gets no
 // notifications.
-func (r *forwarderRun) subscribe(ctx context.Context, notified func()) (stop func()) {
+func (r *forwarderRun) subscribeToNotifications(ctx context.Context, notified func()) (stop func()) {
 	if queue, ok := r.f.source.(watchedQueue); ok && r.f.servesInbox() {
 		stop, r.sourcePolls = queue.Watch(ctx, r.standby, notified, r.claimNow.signal)
 		return stop
@@ -91,25 +91,25 @@ func (r *forwarderRun) subscribe(ctx context.Context, notified func()) (stop fun
 	return backend.Of(store.UnitOfWork()).Notifier().Watch(uow.Detach(ctx), w)
 }
 
-// quickPolls is the number of polls that follow a claim that found rows. Their interval doubles
+// quickPollCount is the number of polls that follow a claim that found rows. Their interval doubles
 // from Poll/16.
-const quickPolls = 4
+const quickPollCount = 4
 
-// pollAfter returns the time until the next poll, after empty consecutive claims have found no rows.
-func (r *forwarderRun) pollAfter(empty int) time.Duration {
-	if r.sourcePolls && empty >= quickPolls {
+// pollInterval returns the time until the next poll, after idleClaims consecutive claims have found no rows.
+func (r *forwarderRun) pollInterval(idleClaims int) time.Duration {
+	if r.sourcePolls && idleClaims >= quickPollCount {
 		return math.MaxInt64 // the inbox's shared poll wakes the forwarder
 	}
 
-	shortest := max(r.f.cfg.Poll>>quickPolls, time.Millisecond)
-	return outage.Backoff(shortest, r.f.cfg.Poll, empty)
+	shortest := max(r.f.cfg.Poll>>quickPollCount, time.Millisecond)
+	return outage.Backoff(shortest, r.f.cfg.Poll, idleClaims)
 }
 
 // forwarderPeers are the outbox forwarders that are running on the same store. The store's wake channel
 // delivers each signal to only one of them, which passes it on to the others.
 type forwarderPeers struct {
-	mu    sync.Mutex
-	wakes []wakeSignal
+	mu           sync.Mutex
+	claimSignals []wakeSignal
 }
 
 // peersByStore holds the peers of each store that has a running forwarder. A store is identified by
@@ -120,7 +120,7 @@ var peersByStore = struct {
 }{m: map[<-chan struct{}]*forwarderPeers{}}
 
 // joinPeers adds the session to the peers of its store until leave is called.
-func (s *session) joinPeers() (leave func()) {
+func (s *forwarderSession) joinPeers() (leave func()) {
 	if s.f.servesInbox() { // an inbox queue has its own wake channel
 		return func() {}
 	}
@@ -142,7 +142,7 @@ func (s *session) joinPeers() (leave func()) {
 	defer p.mu.Unlock()
 
 	s.peers = p
-	p.wakes = append(p.wakes, s.claimNow)
+	p.claimSignals = append(p.claimSignals, s.claimNow)
 
 	return func() {
 		peersByStore.Lock()
@@ -150,15 +150,15 @@ func (s *session) joinPeers() (leave func()) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 
-		p.wakes = slices.DeleteFunc(p.wakes, func(w wakeSignal) bool { return w == s.claimNow })
-		if len(p.wakes) == 0 {
+		p.claimSignals = slices.DeleteFunc(p.claimSignals, func(w wakeSignal) bool { return w == s.claimNow })
+		if len(p.claimSignals) == 0 {
 			delete(peersByStore.m, store)
 		}
 	}
 }
 
 // wakePeers makes the other forwarders of the store claim without waiting for their next poll.
-func (s *session) wakePeers() {
+func (s *forwarderSession) wakePeers() {
 	if s.peers == nil {
 		return
 	}
@@ -166,7 +166,7 @@ func (s *session) wakePeers() {
 	s.peers.mu.Lock()
 	defer s.peers.mu.Unlock()
 
-	for _, w := range s.peers.wakes {
+	for _, w := range s.peers.claimSignals {
 		if w != s.claimNow {
 			w.signal()
 		}
@@ -178,14 +178,14 @@ func (s *session) wakePeers() {
 //
 // announced is true if the store's signal or s.claimNow has ended the wait. It is false if d has passed, an ordering
 // key was unblocked, or ctx was canceled. There may then be no row, so the next claim can begin with a cheap check.
-func (s *session) awaitRows(ctx context.Context, d time.Duration) (announced bool) {
+func (s *forwarderSession) awaitRows(ctx context.Context, d time.Duration) (announced bool) {
 	select {
 	case <-s.f.source.Wake():
 		s.wakePeers()
 		return true
 	case <-s.claimNow:
 		return true
-	case <-s.unblocked:
+	case <-s.rowsUnblocked:
 	case <-time.After(d):
 	case <-ctx.Done():
 	}

@@ -14,7 +14,7 @@ import (
 
 // queueEntry is a list of rows that one worker publishes.
 type queueEntry struct {
-	rows []*leasedItem
+	rows []*leasedRow
 
 	// isGroup is true if the rows can share a PublishEach call: they have one topic and no ordering key,
 	// and [forwarderRun.canGroup] has accepted each of them. Otherwise they are published one at a time.
@@ -25,13 +25,13 @@ type queueEntry struct {
 // the hundreds and the garbage collector scans every goroutine's stack. It reports whether
 // rows must wait for a worker. The cancellation of ctx begins the shutdown. From then on, enqueue may release rows
 // instead of queuing them.
-func (r *forwarderRun) enqueue(ctx context.Context, items []*leasedItem) (busy bool) {
-	entries := r.splitIntoEntries(items)
+func (r *forwarderRun) enqueue(ctx context.Context, rows []*leasedRow) (allWorkersBusy bool) {
+	entries := r.splitIntoEntries(rows)
 
 	r.mu.Lock()
 	r.queuedEntries += len(entries)
 	r.startWorkers()
-	busy = r.queuedEntries+r.activeEntries > r.runningWorkers
+	allWorkersBusy = r.queuedEntries+r.activeEntries > r.runningWorkers
 	r.mu.Unlock()
 
 	for _, entry := range entries {
@@ -41,20 +41,20 @@ func (r *forwarderRun) enqueue(ctx context.Context, items []*leasedItem) (busy b
 			// The send can block. While all workers are stuck, the leases of queued rows can expire. The forwarder then
 			// claims more rows, but the old entries still occupy the channel.
 			//
-			// The entry stays counted in r.queuedEntries, so endEntry will not resolve the suspects. Run resolves them
-			// at the end of the shutdown.
+			// The entry stays counted in r.queuedEntries, so endEntry will not resolve the undecided failures. Run
+			// resolves them at the end of the shutdown.
 			r.releaseQueued(entry.rows)
 		}
 	}
 
-	return busy
+	return allWorkersBusy
 }
 
-// worker publishes queued entries until the queue is closed, or until the worker limit falls below the number of
-// workers. If the publisher panics, worker logs the panic, saves it in r.firstPanic and stops Run.
+// runWorker publishes queued entries until the queue is closed, or until the worker limit falls below the number of
+// workers. If the publisher panics, runWorker logs the panic, saves it in r.firstPanic and stops Run.
 //
-// publishing is canceled when the graceful shutdown times out. stop ends the claim loop, which begins that shutdown.
-func (r *forwarderRun) worker(publishing context.Context, stop context.CancelFunc) {
+// publishCtx is canceled when the graceful shutdown times out. stopClaiming begins that shutdown.
+func (r *forwarderRun) runWorker(publishCtx context.Context, stopClaiming context.CancelFunc) {
 	// recover returns nil after runtime.Goexit, so only this flag tells that from a normal return.
 	returned := false
 	defer func() {
@@ -77,15 +77,15 @@ func (r *forwarderRun) worker(publishing context.Context, stop context.CancelFun
 		r.stopping = true
 		r.mu.Unlock()
 
-		stop()
+		stopClaiming()
 	}()
 
 	// publishGroup and publishLane each count their entry with beginEntry and endEntry.
 	for entry := range r.queue {
 		if entry.isGroup {
-			r.publishGroup(publishing, entry.rows)
+			r.publishGroup(publishCtx, entry.rows)
 		} else {
-			r.publishLane(publishing, entry.rows)
+			r.publishLane(publishCtx, entry.rows)
 		}
 
 		if !r.applyWorkerLimit() {
@@ -97,11 +97,11 @@ func (r *forwarderRun) worker(publishing context.Context, stop context.CancelFun
 }
 
 // publishLane publishes rows one at a time, in order, and stops at the first failure. The rows are a
-// lane, a single row without an ordering key, or the entries that [forwarderRun.deprioritize] has merged.
+// lane, a single row without an ordering key, or the entries that [forwarderRun.moveOutageCausesLast] has merged.
 //
 // During a shutdown or a broker outage, it releases the remaining rows. If a row fails, publishFirst withholds the
 // rows behind it, so publishLane only returns.
-func (r *forwarderRun) publishLane(publishing context.Context, lane []*leasedItem) {
+func (r *forwarderRun) publishLane(publishCtx context.Context, lane []*leasedRow) {
 	r.beginEntry()
 	defer r.endEntry()
 
@@ -111,7 +111,7 @@ func (r *forwarderRun) publishLane(publishing context.Context, lane []*leasedIte
 			return
 		}
 
-		if !r.publishFirst(publishing, lane) {
+		if !r.publishFirst(publishCtx, lane) {
 			return
 		}
 
@@ -130,9 +130,9 @@ func (r *forwarderRun) beginEntry() {
 
 // endEntry records that a worker is done with its entry. The last active worker signals r.workersIdle.
 //
-// A suspect is a row that failed with an unclassified error. It waits for the results of other rows, which show
+// A row that failed with an unclassified error waits for the results of other rows, which show
 // whether its message or the broker is the cause. If no row is left to publish, no such result can follow, so endEntry
-// rejects or releases the suspects now.
+// rejects or releases those rows now.
 func (r *forwarderRun) endEntry() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -141,7 +141,7 @@ func (r *forwarderRun) endEntry() {
 	if r.activeEntries == 0 {
 		r.workersIdle.signal()
 		if r.queuedEntries == 0 {
-			r.resolveSuspectsLocked()
+			r.resolveUndecidedLocked()
 		}
 	}
 }
@@ -150,29 +150,29 @@ func (r *forwarderRun) endEntry() {
 func (r *forwarderRun) mustStop() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.stopping || r.broker.Down()
+	return r.stopping || r.outageDetector.Down()
 }
 
 // splitIntoEntries splits claimed rows into entries for the worker queue. An entry contains the rows of one
 // ordering key, a group of rows for an [EachPublisher], or a single row.
-func (r *forwarderRun) splitIntoEntries(items []*leasedItem) (entries []queueEntry) {
+func (r *forwarderRun) splitIntoEntries(rows []*leasedRow) (entries []queueEntry) {
 	// Rows can share an entry if they have the same ordering key, or no key and the same topic.
 	type entryKey struct{ orderingKey, topic string }
 	filling := map[entryKey]int{} // index of the entry that is currently being filled
 
-	for _, it := range items {
-		key := entryKey{orderingKey: it.claimed.Envelope.OrderingKey}
-		maxRows := len(items)
+	for _, row := range rows {
+		key := entryKey{orderingKey: row.claimed.Envelope.OrderingKey}
+		maxRows := len(rows)
 		if key.orderingKey == "" {
-			key.topic = it.claimed.Envelope.Topic
+			key.topic = row.claimed.Envelope.Topic
 			maxRows = 1
-			if r.canGroup(it) {
-				maxRows = groupSize
+			if r.canGroup(row) {
+				maxRows = maxGroupSize
 			}
 		}
 
 		if at, found := filling[key]; found && len(entries[at].rows) < maxRows {
-			entries[at].rows = append(entries[at].rows, it)
+			entries[at].rows = append(entries[at].rows, row)
 
 			// An entry becomes a group only with its second row. A single row is published with an ordinary Publish
 			// call.
@@ -183,24 +183,24 @@ func (r *forwarderRun) splitIntoEntries(items []*leasedItem) (entries []queueEnt
 		if maxRows > 1 {
 			filling[key] = len(entries)
 		}
-		entries = append(entries, queueEntry{rows: []*leasedItem{it}})
+		entries = append(entries, queueEntry{rows: []*leasedRow{row}})
 	}
 
-	return r.deprioritize(entries)
+	return r.moveOutageCausesLast(entries)
 }
 
-// deprioritize moves rows that may be causing a broker outage to the end of the worker queue, so that
+// moveOutageCausesLast moves rows that may be causing a broker outage to the end of the worker queue, so that
 // other rows are published first. It selects the entries whose first row has failed
 // with [ErrUnavailable] at least twice. It merges them into one final entry, ordered from fewest to
 // most failures.
 //
 // A message can itself cause ErrUnavailable, and each such error stops all publishing. If its row were tried first after
 // every backoff, no other row would be published. Merging the entries makes one worker try these rows in turn.
-func (r *forwarderRun) deprioritize(entries []queueEntry) []queueEntry {
+func (r *forwarderRun) moveOutageCausesLast(entries []queueEntry) []queueEntry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	penalty := func(entry queueEntry) int { return r.broker.Penalty(entry.rows[0].claimed.Lease.Seq) }
+	penalty := func(entry queueEntry) int { return r.outageDetector.Penalty(entry.rows[0].claimed.Lease.Seq) }
 	var last []queueEntry
 	entries = slices.DeleteFunc(entries, func(entry queueEntry) bool {
 		if penalty(entry) == 0 {
@@ -217,7 +217,7 @@ func (r *forwarderRun) deprioritize(entries []queueEntry) []queueEntry {
 	slices.SortStableFunc(last, func(a, b queueEntry) int { return penalty(a) - penalty(b) })
 
 	// The merged rows can have different topics and ordering keys, so they are never a group.
-	var merged []*leasedItem
+	var merged []*leasedRow
 	for _, entry := range last {
 		merged = append(merged, entry.rows...)
 	}
@@ -230,6 +230,6 @@ func (r *forwarderRun) deprioritize(entries []queueEntry) []queueEntry {
 // a panic in a shared call cannot be attributed to one row.
 //
 // A row with a Fault cannot either: its metadata could not be decoded, so it is never passed to the publisher.
-func (r *forwarderRun) canGroup(it *leasedItem) bool {
-	return r.f.eachPublisher != nil && it.claimed.Fault == nil && r.f.breakers.OnlyDeferred(it.outageRow())
+func (r *forwarderRun) canGroup(row *leasedRow) bool {
+	return r.f.eachPublisher != nil && row.claimed.Fault == nil && r.f.breakers.OnlyDeferred(row.outageRow())
 }

@@ -26,12 +26,12 @@ const slowCallDivisor = 30
 // whenever the forwarder exceeds that limit, and each such failure can count as a rejection of the message.
 const successesPerWorker = 64
 
-// chooseWorkers returns the number of optional workers: those above minDefaultWorkers, which run only while publish
+// setWorkerRange returns the number of optional workers: those above minDefaultWorkers, which run only while publish
 // calls succeed quickly. There are none if the application has set Workers. There are also none for a publisher that
-// writes to a database, for which chooseWorkers sets c.Workers to the minimum.
+// writes to a database, for which setWorkerRange sets c.Workers to the minimum.
 //
 // Call it before setDefaults, after which an unset Workers can no longer be recognized.
-func (c *ForwarderConfig) chooseWorkers(publisher message.Publisher) (optional int) {
+func (c *ForwarderConfig) setWorkerRange(publisher message.Publisher) (optional int) {
 	if c.Workers != 0 {
 		return 0
 	}
@@ -45,24 +45,24 @@ func (c *ForwarderConfig) chooseWorkers(publisher message.Publisher) (optional i
 // workerLimit returns the current maximum number of workers. The caller must hold s.mu.
 //
 // cfg.Workers includes all optional workers. Only s.addedWorkers of those may run at present.
-func (s *session) workerLimit() int {
+func (s *forwarderSession) workerLimit() int {
 	return s.f.cfg.Workers - s.f.optionalWorkers + s.addedWorkers
 }
 
-// adjustWorkers updates the worker limit with the result of a publish call. At first, each quick
+// adjustWorkerLimit updates the worker limit with the result of a publish call. At first, each quick
 // success adds a worker, so the limit doubles with each round trip. Any other result halves the
 // number of added workers, and slows all later growth. The caller must hold s.mu.
-func (s *session) adjustWorkers(took time.Duration, err error) {
+func (s *forwarderSession) adjustWorkerLimit(took time.Duration, err error) {
 	slow := took > s.f.cfg.PublishTimeout/slowCallDivisor
 	if err != nil || slow {
 		s.addedWorkers /= 2
-		s.backedOff = true
+		s.sawFailedOrSlowCall = true
 		s.quickSuccesses = 0
 		return
 	}
 
 	s.quickSuccesses++
-	if !s.backedOff || s.quickSuccesses == successesPerWorker {
+	if !s.sawFailedOrSlowCall || s.quickSuccesses == successesPerWorker {
 		s.addedWorkers = min(s.addedWorkers+1, s.f.optionalWorkers)
 		s.quickSuccesses = 0
 	}

@@ -61,7 +61,7 @@ func (r *forwarderRun) shouldLinger() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	enoughResults := len(r.unwritten.complete) >= r.f.refill.minWrite
+	enoughResults := len(r.unwritten.completions) >= r.f.refill.minWriteRows
 	if r.stopping || enoughResults {
 		return false
 	}
@@ -71,24 +71,24 @@ func (r *forwarderRun) shouldLinger() bool {
 	}
 
 	// In a SQL outbox, each write costs a commit, so results also wait while they delay no other message.
-	return r.f.sqlOutbox && r.delaysNothing()
+	return r.f.isSQLOutbox && r.writeCanWait()
 }
 
-// delaysNothing reports whether postponing the write of the buffered results holds up no other message. The caller
+// writeCanWait reports whether postponing the write of the buffered results holds up no other message. The caller
 // must hold r.mu. There are three conditions:
 //
 //   - All leased rows are published. A rejected or released row cannot be retried until the write.
 //   - No leased row has an ordering key. The key would stay blocked in every process until the write.
 //   - The leased rows are below the byte limit. Otherwise the next claim would wait for the write.
-func (r *forwarderRun) delaysNothing() bool {
-	published := len(r.unwritten.complete)
-	allPublished := len(r.held) == published && r.unwritten.count() == published
-	if len(r.held) == 0 || !allPublished {
+func (r *forwarderRun) writeCanWait() bool {
+	published := len(r.unwritten.completions)
+	allPublished := len(r.leased) == published && r.unwritten.count() == published
+	if len(r.leased) == 0 || !allPublished {
 		return false
 	}
 
-	for _, it := range r.held {
-		if it.claimed.Envelope.OrderingKey != "" {
+	for _, row := range r.leased {
+		if row.claimed.Envelope.OrderingKey != "" {
 			return false
 		}
 	}
@@ -99,18 +99,18 @@ func (r *forwarderRun) delaysNothing() bool {
 // outcomeBuffer buffers the row updates that the forwarder has not written to the table yet: rows to
 // mark as published, rejections to count, and leases to release.
 type outcomeBuffer struct {
-	complete []Lease
-	reject   []Rejection
-	release  []Release
+	completions []Lease
+	rejections  []Rejection
+	releases    []Release
 
-	// unclaim holds releases that also undo the attempt that the claim has counted. They are for rows that were not
-	// passed to the publisher, for example because of a pause.
-	unclaim []Release
+	// uncountedReleases holds releases that also undo the attempt that the claim has counted. They are for rows that
+	// were not passed to the publisher, for example because of a pause.
+	uncountedReleases []Release
 }
 
 // count returns the number of buffered row updates of all kinds.
 func (o *outcomeBuffer) count() int {
-	return len(o.complete) + len(o.reject) + len(o.release) + len(o.unclaim)
+	return len(o.completions) + len(o.rejections) + len(o.releases) + len(o.uncountedReleases)
 }
 
 // flush writes the buffered completions, rejections and lease releases to the table. Those that
@@ -119,7 +119,7 @@ func (o *outcomeBuffer) count() int {
 //
 // The kinds are written separately. This cannot reorder the messages of an ordering key,
 // because a row that is still leased blocks the later rows of its key.
-func (s *session) flush(ctx context.Context) error {
+func (s *forwarderSession) flush(ctx context.Context) error {
 	// A lease renewal also needs writeMu. If these writes held that lock while they waited for a full connection pool,
 	// the leases could expire. ForLease limits the wait, after which a write uses a connection outside the pool.
 	ctx = connpool.ForLease(ctx, s.f.cfg.Lease)
@@ -128,79 +128,79 @@ func (s *session) flush(ctx context.Context) error {
 	defer s.writeMu.Unlock()
 
 	s.mu.Lock()
-	todo := s.unwritten
+	outcomes := s.unwritten
 	s.unwritten = outcomeBuffer{}
 	s.mu.Unlock()
 
 	// Filter tells the store whose claim positions a release must rewind. Abort ends the writes at the shutdown deadline.
-	opts := storage.Options{Filter: s.f.cfg.Topics.filter(), Abort: s.abortWrites}
+	opts := storage.Options{Filter: s.f.cfg.Topics.filter(), Abort: s.writeDeadline}
 	unclaimOpts := opts
 	unclaimOpts.Unclaim = true
 
-	completeErr := s.writeCompletions(ctx, opts, todo.complete)
-	rejectErr := s.writeRejections(ctx, opts, todo.reject)
-	releaseErr := s.writeReleases(ctx, opts, todo.release, &s.unwritten.release)
-	unclaimErr := s.writeReleases(ctx, unclaimOpts, todo.unclaim, &s.unwritten.unclaim)
+	completeErr := s.writeCompletions(ctx, opts, outcomes.completions)
+	rejectErr := s.writeRejections(ctx, opts, outcomes.rejections)
+	releaseErr := s.writeReleases(ctx, opts, outcomes.releases, &s.unwritten.releases)
+	unclaimErr := s.writeReleases(ctx, unclaimOpts, outcomes.uncountedReleases, &s.unwritten.uncountedReleases)
 
 	return errors.Join(completeErr, rejectErr, releaseErr, unclaimErr)
 }
 
 // writeCompletions marks rows as published, or deletes them if DeleteForwarded is set, and stops tracking them. If the
 // write fails, it buffers them again.
-func (s *session) writeCompletions(ctx context.Context, opts storage.Options, leases []Lease) error {
+func (s *forwarderSession) writeCompletions(ctx context.Context, opts storage.Options, leases []Lease) error {
 	if len(leases) == 0 {
 		return nil
 	}
 
-	opts.EndedKeys = s.endedKeys(leases)
+	opts.EndedKeys = s.orderingKeysIfFiltered(leases)
 
 	_, err := s.f.source.Complete(storage.WithOptions(ctx, opts), leases, !s.f.cfg.DeleteForwarded)
 	lost, failure := splitLeaseLost(err)
 	if failure != nil {
 		s.mu.Lock()
-		s.unwritten.complete = append(leases, s.unwritten.complete...)
+		s.unwritten.completions = append(leases, s.unwritten.completions...)
 		s.mu.Unlock()
 		return failure
 	}
 
-	s.forgetWritten("complete", leases, lost)
+	s.untrackWritten("complete", leases, lost)
 	return nil
 }
 
 // writeRejections counts a rejection for each row, and stops tracking the rows. If the write fails, it buffers the
 // rejections again.
-func (s *session) writeRejections(ctx context.Context, opts storage.Options, rejections []Rejection) error {
+func (s *forwarderSession) writeRejections(ctx context.Context, opts storage.Options, rejections []Rejection) error {
 	if len(rejections) == 0 {
 		return nil
 	}
 
 	leases := leasesOf(rejections, func(r Rejection) Lease { return r.Lease })
-	opts.EndedKeys = s.endedKeys(leases)
+	opts.EndedKeys = s.orderingKeysIfFiltered(leases)
 	opts.FirstDue, opts.FirstSeq = s.lowestDueAndSeq(leases)
 
 	_, err := s.f.source.Reject(storage.WithOptions(ctx, opts), rejections)
 	lost, failure := splitLeaseLost(err)
 	if failure != nil {
 		s.mu.Lock()
-		s.unwritten.reject = append(rejections, s.unwritten.reject...)
+		s.unwritten.rejections = append(rejections, s.unwritten.rejections...)
 		s.mu.Unlock()
 		return failure
 	}
 
-	s.forgetWritten("reject", leases, lost)
+	s.untrackWritten("reject", leases, lost)
 	return nil
 }
 
 // writeReleases ends leases without a result, and stops tracking their rows. If the write fails, it puts the releases
 // back at the front of *buffer, for the next flush. buffer points to the list in s.unwritten from which they came:
-// release or unclaim.
-func (s *session) writeReleases(ctx context.Context, opts storage.Options, releases []Release, buffer *[]Release) error {
+// releases or uncountedReleases.
+func (s *forwarderSession) writeReleases(ctx context.Context, opts storage.Options, releases []Release, buffer *[]Release) error {
 	if len(releases) == 0 {
 		return nil
 	}
 
 	leases := leasesOf(releases, func(r Release) Lease { return r.Lease })
-	opts.EndedKeys = s.endedKeys(leases)
+	opts.EndedKeys = s.orderingKeysIfFiltered(leases)
 	opts.FirstDue, opts.FirstSeq = s.lowestDueAndSeq(leases)
 
 	_, err := s.f.source.Release(storage.WithOptions(ctx, opts), releases)
@@ -212,7 +212,7 @@ func (s *session) writeReleases(ctx context.Context, opts storage.Options, relea
 		return failure
 	}
 
-	s.forgetWritten("release", leases, lost)
+	s.untrackWritten("release", leases, lost)
 	return nil
 }
 
@@ -229,36 +229,36 @@ func splitLeaseLost(err error) (*LeaseLostError, error) {
 // lowestDueAndSeq returns the lowest due time, in microseconds, and the lowest sequence number of the leased
 // rows. A claim resumes where the last one stopped, so the store must rewind that far to find released
 // rows again. If a row is no longer tracked, both results are 0, and the next claim searches all rows.
-func (s *session) lowestDueAndSeq(leases []Lease) (due, seq int64) {
+func (s *forwarderSession) lowestDueAndSeq(leases []Lease) (due, seq int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	due = math.MaxInt64
 	seq = math.MaxInt64
 	for _, l := range leases {
-		it := s.held[l.Seq]
-		if it == nil {
+		row := s.leased[l.Seq]
+		if row == nil {
 			return 0, 0
 		}
-		due = min(due, max(0, it.claimed.Envelope.DueAt.UnixMicro()))
+		due = min(due, max(0, row.claimed.Envelope.DueAt.UnixMicro()))
 		seq = min(seq, l.Seq)
 	}
 
 	return due, seq
 }
 
-// forgetWritten stops tracking rows after their result was written to the table or their lease was lost.
+// untrackWritten stops tracking rows after their result was written to the table or their lease was lost.
 // It then wakes the claim loop, which may be waiting for room or for an ordering key.
 //
 // It logs and counts the leases in lost, which may be nil. op names the write in that log line.
-func (s *session) forgetWritten(op string, leases []Lease, lost *LeaseLostError) {
+func (s *forwarderSession) untrackWritten(op string, leases []Lease, lost *LeaseLostError) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if lost != nil {
 		for _, l := range lost.Lost {
-			if it := s.held[l.Seq]; it != nil {
-				s.f.count(s.f.metrics.LeaseLost, it.claimed)
+			if row := s.leased[l.Seq]; row != nil {
+				s.f.increment(s.f.metrics.LeaseLost, row.claimed)
 			}
 		}
 		s.f.logError(logLeasesLost, lost, watermill.LogFields{"operation": op, "rows": len(lost.Lost)})
@@ -267,23 +267,23 @@ func (s *session) forgetWritten(op string, leases []Lease, lost *LeaseLostError)
 	unblocked := false
 	for _, l := range leases {
 		// Skip a row that is no longer tracked under this lease, for example because it was claimed again.
-		it := s.heldUnder(l)
-		if it == nil {
+		row := s.leasedUnder(l)
+		if row == nil {
 			continue
 		}
-		delete(s.held, l.Seq)
+		delete(s.leased, l.Seq)
 
 		// Until now, the row blocked its ordering key. With a gate, it counted toward a throttled consumer's limit.
-		if it.claimed.Envelope.OrderingKey != "" || s.f.gate != nil {
+		if row.claimed.Envelope.OrderingKey != "" || s.f.gate != nil {
 			unblocked = true
 		}
-		if it.unclaimed { // its topic may have been resumed before the release was written
+		if row.releasedForPause { // its topic may have been resumed before the release was written
 			s.claimNow.signal()
 		}
 	}
 
 	if unblocked {
-		s.unblocked.signal()
+		s.rowsUnblocked.signal()
 		if s.f.usesFilter() { // the key's next row may belong to another forwarder
 			s.wakePeers()
 		}
@@ -293,7 +293,7 @@ func (s *session) forgetWritten(op string, leases []Lease, lost *LeaseLostError)
 }
 
 // hasUnwritten reports whether any outcomes are buffered.
-func (s *session) hasUnwritten() bool {
+func (s *forwarderSession) hasUnwritten() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.unwritten.count() > 0

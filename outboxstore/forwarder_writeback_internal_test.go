@@ -19,7 +19,7 @@ func TestC4_CompletionWaitsOnlyIfItDelaysNothing(t *testing.T) {
 		store := NewMemory(uow.NewMemory())
 		f, err := NewForwarder(store, &fake.Publisher{}, ForwarderConfig{BatchBytes: 1000})
 		require.NoError(t, err)
-		f.sqlOutbox = true
+		f.isSQLOutbox = true
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan error)
 		go func() { done <- f.Run(ctx) }()

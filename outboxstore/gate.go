@@ -18,10 +18,10 @@ import (
 //
 // It also stops the forwarder from claiming ahead of its workers. The gate counts every leased row as running, so a
 // row that waited for a worker would use up the concurrency limit. For the same reason, each result is written
-// without waiting for others (minWrite), and one free worker is enough for a claim (minClaim).
+// without waiting for others (minWriteRows), and one free worker is enough for a claim (minClaimRows).
 func (a forwarderAPI) SetGate(gate storage.Gate) {
 	a.forwarder.gate = gate
-	a.forwarder.refill = refillThresholds{maxHeld: a.forwarder.cfg.Workers, minClaim: 1, minWrite: 1}
+	a.forwarder.refill = refillThresholds{maxLeased: a.forwarder.cfg.Workers, minClaimRows: 1, minWriteRows: 1}
 }
 
 // awaitGate waits until the next claim is due. The gate sets an earliest and a latest time, between
@@ -29,18 +29,18 @@ func (a forwarderAPI) SetGate(gate storage.Gate) {
 func (r *forwarderRun) awaitGate(ctx context.Context) {
 	pace := r.f.gate.Pace()
 
-	// With OnFinish, a finished delivery allows a claim even before the earliest time. r.unblocked is signaled when
+	// With OnFinish, a finished delivery allows a claim even before the earliest time. r.rowsUnblocked is signaled when
 	// the result of a delivery has been written.
 	var deliveryFinished wakeSignal // if nil, it never ends the sleep
 	if pace.OnFinish {
-		deliveryFinished = r.unblocked
+		deliveryFinished = r.rowsUnblocked
 	}
 	if elapsed := timeutil.Sleep(ctx, time.Until(pace.Earliest), deliveryFinished); !elapsed {
 		return
 	}
 
 	// Without a latest time, wait as long as an idle forwarder does.
-	wait := r.pollAfter(quickPolls)
+	wait := r.pollInterval(quickPollCount)
 	if !pace.Latest.IsZero() {
 		wait = time.Until(pace.Latest)
 	}
@@ -50,14 +50,14 @@ func (r *forwarderRun) awaitGate(ctx context.Context) {
 // claimAtGate is [Store.Claim] for a throttled consumer. The gate runs the statements. This function
 // tells it where the last search stopped, and decodes the rows that it leases.
 //
-// marks holds the queue's mark: the due time from which the next search looks for new rows. Each search advances it
-// to the database's current time. A full search ignores the mark, and finds the rows that committed late.
-func claimAtGate(ctx context.Context, request ClaimRequest, marks *cursor.Scan, opts storage.Options) ([]Claimed, error) {
-	receipt := rand.Text() // the lease token of all rows of this claim
+// scanCursor holds the queue's mark: the due time from which the next search looks for new rows. Each search advances
+// it to the database's current time. A full search ignores the mark, and finds the rows that committed late.
+func claimAtGate(ctx context.Context, request ClaimRequest, scanCursor *cursor.Scan, opts storage.Options) ([]Claimed, error) {
+	leaseToken := rand.Text()
 
 	// The gate calls Read for each row that it leases, even in a transaction that is then rolled back. Only the rows
 	// in its final result, seqs, are returned.
-	read := map[int64]Claimed{}
+	claimedBySeq := map[int64]Claimed{}
 
 	// Mark sets these before each search, so they describe the gate's last search.
 	var pos cursor.Position
@@ -65,22 +65,22 @@ func claimAtGate(ctx context.Context, request ClaimRequest, marks *cursor.Scan, 
 
 	seqs, err := opts.Gate.Claim(ctx, storage.GateClaim{
 		Owner:   request.Owner,
-		Receipt: receipt,
+		Receipt: leaseToken,
 		Lease:   request.Lease,
 		Workers: request.Limit, // after SetGate, the forwarder requests one row per free worker
 		Expired: opts.Expired,
 		Mark: func(now int64) (int64, bool) {
 			began = time.Now()
-			pos = marks.NextAt(began, now)
+			pos = scanCursor.NextAt(began, now)
 			return pos.From, pos.Full
 		},
 		Read: func(scan func(...any) error) (int64, error) {
-			var row claimedRow
+			var row claimColumns
 			if err := scan(row.dest()...); err != nil {
 				return 0, err
 			}
 
-			read[*row.seq] = row.claimed(receipt)
+			claimedBySeq[*row.seq] = row.toClaimed(leaseToken)
 			return *row.seq, nil
 		},
 	})
@@ -91,11 +91,11 @@ func claimAtGate(ctx context.Context, request ClaimRequest, marks *cursor.Scan, 
 	foundRows := len(seqs) > 0
 
 	// Report the duration, so that slow searches of all rows run less often.
-	marks.Finish(pos, time.Since(began), foundRows, time.Now())
+	scanCursor.Finish(pos, time.Since(began), foundRows, time.Now())
 
 	rows := make([]Claimed, len(seqs))
 	for i, seq := range seqs {
-		rows[i] = read[seq]
+		rows[i] = claimedBySeq[seq]
 	}
 
 	return rows, nil

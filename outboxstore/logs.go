@@ -162,35 +162,35 @@ var logFilterIgnored = logline.Info{
 	Remedy:  "If the Source wraps a store, pass the context of Claim to that store. Otherwise use a separate outbox for each publisher.",
 }
 
-// variant returns the event and message of an outbox log line as s logs them.
+// adaptLogLine returns the event and message of an outbox log line as s logs them.
 //
 // # Deliveries from the inbox table
 //
 // The events of outboxstore are also logged for messages stored with Accept, delayed retries and
 // replays. The text then starts with "Inbox" instead of "Outbox", and the event with "inbox", as in
 // inbox_claim_failed. The exceptions are marked "Outbox only".
-func (s subject) variant(event, message string) (string, string) {
-	event = strings.ToLower(s.noun) + strings.TrimPrefix(event, "outbox")
-	message = s.noun + strings.TrimPrefix(message, "Outbox")
+func (s telemetryNames) adaptLogLine(event, message string) (string, string) {
+	event = strings.ToLower(s.logPrefix) + strings.TrimPrefix(event, "outbox")
+	message = s.logPrefix + strings.TrimPrefix(message, "Outbox")
 	return event, message
 }
 
 // logError logs an error line. If f delivers inbox messages, the prefix "Outbox" becomes "Inbox".
 func (f *Forwarder) logError(line logline.Error, err error, fields watermill.LogFields) {
-	line.Event, line.Message = f.subject.variant(line.Event, line.Message)
-	line.Log(f.cfg.Logger, err, f.subject.fields(fields))
+	line.Event, line.Message = f.names.adaptLogLine(line.Event, line.Message)
+	line.Log(f.cfg.Logger, err, f.names.withConsumerField(fields))
 }
 
 // logRepeating is like logError, for a line that can occur for every message; see [logline.Error.LogRepeating].
 func (f *Forwarder) logRepeating(line logline.Error, err error, fields watermill.LogFields) {
-	line.Event, line.Message = f.subject.variant(line.Event, line.Message)
-	line.LogRepeating(f.cfg.Logger, err, f.subject.fields(fields))
+	line.Event, line.Message = f.names.adaptLogLine(line.Event, line.Message)
+	line.LogRepeating(f.cfg.Logger, err, f.names.withConsumerField(fields))
 }
 
 // logInfo logs an info line. If f delivers inbox messages, the prefix "Outbox" becomes "Inbox".
 func (f *Forwarder) logInfo(line logline.Info, fields watermill.LogFields) {
-	line.Event, line.Message = f.subject.variant(line.Event, line.Message)
-	line.Log(f.cfg.Logger, f.subject.fields(fields))
+	line.Event, line.Message = f.names.adaptLogLine(line.Event, line.Message)
+	line.Log(f.cfg.Logger, f.names.withConsumerField(fields))
 }
 
 var logErrorsNotSaved = logline.Error{

@@ -10,15 +10,15 @@ import (
 
 func TestLogLinesNameTheirQueue(t *testing.T) {
 	for _, c := range []struct {
-		of          subject
+		of          telemetryNames
 		noun, event string
 		consumer    any
 	}{
-		{outboxSubject, "Outbox", "outbox", nil},
-		{consumerSubject("billing"), "Inbox", "inbox", "billing"},
+		{outboxNames, "Outbox", "outbox", nil},
+		{consumerNames("billing"), "Inbox", "inbox", "billing"},
 	} {
 		logger := watermill.NewCaptureLogger()
-		f := &Forwarder{cfg: ForwarderConfig{Logger: logger}, subject: c.of}
+		f := &Forwarder{cfg: ForwarderConfig{Logger: logger}, names: c.of}
 		f.logError(logClaimFailed, errors.New("connection refused"), nil)
 		f.logInfo(logClaimRecovered, nil)
 

@@ -28,9 +28,9 @@ type Memory struct {
 	pauses    pauses.Memory
 
 	mu         sync.Mutex
-	seq        int64                   // the last sequence number issued
+	lastSeq    int64                   // the last sequence number issued
 	rows       map[int64]*memoryRow    // by sequence number
-	byIdentity map[identity]*memoryRow // the unique indexes on message IDs and idempotency keys
+	byDedupKey map[dedupKey]*memoryRow // the unique indexes on message IDs and idempotency keys
 
 	// firstAppends holds the first Append call of each open transaction. Each call registers a hook that makes its
 	// rows visible, and a commit runs those hooks in reverse order. A claim between two hooks could lease a later row
@@ -41,45 +41,45 @@ type Memory struct {
 // memoryRow is a row of the outbox table, together with the state that a database keeps in its
 // transactions and locks.
 type memoryRow struct {
-	seq                 int64
-	envelope            Envelope
-	due                 time.Time
-	state               State
-	attempt, rejections int    // the numbers of claims and of counted failures
-	unclassified        int    // how many of the rejections were unclassified errors
-	owner, receipt      string // the holder of the lease, and its token
-	lastError           string
-	leaseUntil          time.Time // when the lease expires
-	finished            time.Time // when the row was published or became dead
+	seq                    int64
+	envelope               Envelope
+	due                    time.Time
+	state                  State
+	attempt, rejections    int    // the numbers of claims and of counted failures
+	unclassifiedRejections int    // how many of the rejections were unclassified errors
+	owner, leaseToken      string // the holder of the lease, and its token
+	lastError              string
+	leaseUntil             time.Time // when the lease expires
+	finishedAt             time.Time // when the row was published or became dead
 
 	mark // whether the message was canceled or erased
 
-	// original is true for the copy that Edit saves of a message before it changes it.
-	original bool
+	// isEditOriginal is true for the copy that Edit saves of a message before it changes it.
+	isEditOriginal bool
 
 	// errorErased is true if an erasure has cleared a nonempty lastError. The error showed that the message had
-	// reached a publisher, so Cancel must still report that it is too late; see [memoryRow.untried].
-	errorErased bool
-	lock        *memoryLock // set while a Cancel or Reschedule of the row is uncommitted; independent of openTx
+	// reached a publisher, so Cancel must still report that it is too late; see [memoryRow.neverReachedPublisher].
+	errorErased   bool
+	amendmentLock *memoryLock // set while a Cancel or Reschedule of the row is uncommitted; independent of openTx
 
 	awaitsFirstAppend bool          // the row cannot be claimed yet; see Memory.firstAppends
 	openTx            uow.Conn      // the open transaction that inserted the row or called CompleteIn for it, or nil
-	ended             chan struct{} // closed when that transaction ends
+	txEnded           chan struct{} // closed when that transaction ends
 }
 
 // isUnfinished reports whether the row has yet to be published, and therefore blocks its ordering key.
 func (r *memoryRow) isUnfinished() bool { return r.state == Pending || r.state == Leased }
 
 // inOtherTransaction reports whether an open transaction other than conn has inserted the row or is
-// completing it. It ignores r.lock.
+// completing it. It ignores r.amendmentLock.
 func (r *memoryRow) inOtherTransaction(conn uow.Conn) bool {
 	return r.openTx != nil && r.openTx != conn
 }
 
-// leasedWith reports whether receipt is the row's current lease token, and no open transaction is completing the
+// leasedWith reports whether token is the row's current lease token, and no open transaction is completing the
 // row; see [Memory.CompleteIn].
-func (r *memoryRow) leasedWith(receipt string) bool {
-	return r.openTx == nil && r.state == Leased && r.receipt == receipt
+func (r *memoryRow) leasedWith(token string) bool {
+	return r.openTx == nil && r.state == Leased && r.leaseToken == token
 }
 
 // NewMemory returns an empty in-memory outbox.
@@ -89,10 +89,10 @@ func NewMemory(work *uow.UnitOfWork, opts ...Option) *Memory {
 		limits:       defaultLimits.with(opts),
 		wake:         newWakeSignal(),
 		rows:         map[int64]*memoryRow{},
-		byIdentity:   map[identity]*memoryRow{},
+		byDedupKey:   map[dedupKey]*memoryRow{},
 		firstAppends: map[uow.Conn]*memoryAppend{},
 	}
-	m.configErr = errors.Join(work.Validate(), m.limits.validate())
+	m.configErr = errors.Join(work.Validate(), m.limits.validateSettings())
 	return m
 }
 
@@ -140,7 +140,7 @@ func (m *Memory) Publisher(cfg ...PublisherConfig) message.Publisher { return ne
 
 // Stage inserts messages in the unit of work of ctx. See [Store.Stage].
 func (m *Memory) Stage(ctx context.Context, topic string, messages ...*message.Message) error {
-	return stage(ctx, m, envelopesOf(topic, messages, nil))
+	return appendFailingOnConflict(ctx, m, envelopesOf(topic, messages, nil))
 }
 
 // Collect returns a context in which published messages are buffered. See [Store.Collect].
@@ -150,16 +150,16 @@ func (m *Memory) Collect(ctx context.Context) (collecting context.Context, stage
 
 // Observe exports the outbox's statistics as gauges until stop is called. See [Store.Observe].
 func (m *Memory) Observe(provider metric.MeterProvider) (stop func()) {
-	return observe(provider, m.Stats, m)
+	return registerGauges(provider, m.Stats, m)
 }
 
 // remove deletes a row and frees its message ID and idempotency key for reuse. If another row holds one of those in
-// m.byIdentity, that entry stays. The caller must hold m.mu.
+// m.byDedupKey, that entry stays. The caller must hold m.mu.
 func (m *Memory) remove(row *memoryRow) {
 	delete(m.rows, row.seq)
-	for _, id := range row.envelope.identities(row.envelope.Topic) {
-		if m.byIdentity[id] == row {
-			delete(m.byIdentity, id)
+	for _, id := range row.envelope.dedupKeys(row.envelope.Topic) {
+		if m.byDedupKey[id] == row {
+			delete(m.byDedupKey, id)
 		}
 	}
 }

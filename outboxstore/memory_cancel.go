@@ -17,21 +17,21 @@ import (
 
 // Cancel withdraws a pending or scheduled message. See [Store.Cancel].
 func (m *Memory) Cancel(ctx context.Context, topic, messageID string) (inbox.ChangeResult, error) {
-	return amend(ctx, m, m.Validate(), amendment{topic: topic, id: messageID, cancel: true})
+	return amend(ctx, m, m.Validate(), amendment{topic: topic, messageID: messageID, cancel: true})
 }
 
 // Reschedule sets the due time of a pending or scheduled message. See [Store.Reschedule].
 func (m *Memory) Reschedule(ctx context.Context, topic, messageID string, due time.Time) (inbox.ChangeResult, error) {
-	return amend(ctx, m, m.Validate(), amendment{topic: topic, id: messageID, due: due})
+	return amend(ctx, m, m.Validate(), amendment{topic: topic, messageID: messageID, due: due})
 }
 
 // memoryLock holds a transaction's uncommitted amendments of one row. Other transactions see the
 // row unchanged, and claims skip it.
 type memoryLock struct {
-	conn       uow.Conn
-	amendments []*amendment
-	open       int           // the number of amendments that are neither committed nor rolled back
-	released   chan struct{} // closed when the transaction has ended
+	conn            uow.Conn
+	amendments      []*amendment
+	unresolvedCount int           // the number of amendments that are neither committed nor rolled back
+	released        chan struct{} // closed when the transaction has ended
 }
 
 var errRowLocked = errors.New("timed out waiting for another transaction that is changing the same message")
@@ -85,16 +85,16 @@ func (m *Memory) tryAmend(ctx context.Context, a *amendment) (result inbox.Chang
 	}
 
 	// As in a database, the uncommitted row of another transaction is not found.
-	row := m.byIdentity[identity{kind: "id", scope: a.topic, value: a.id}]
+	row := m.byDedupKey[dedupKey{kind: "id", scope: a.topic, value: a.messageID}]
 	if row == nil || row.inOtherTransaction(conn) {
 		return result, nil, nil
 	}
 
-	if row.lock != nil && row.lock.conn != conn {
-		return result, row.lock, nil
+	if row.amendmentLock != nil && row.amendmentLock.conn != conn {
+		return result, row.amendmentLock, nil
 	}
 
-	if result, settled := a.resultIfUnchangeable(row.state, row.untried(), row.markFor(conn).canceled); settled {
+	if result, unchangeable := a.resultIfUnchangeable(row.state, row.neverReachedPublisher(), row.markSeenBy(conn).canceled); unchangeable {
 		return result, nil, nil
 	}
 
@@ -102,13 +102,13 @@ func (m *Memory) tryAmend(ctx context.Context, a *amendment) (result inbox.Chang
 		return result, nil, fmt.Errorf("the memory outbox requires a transaction started by UnitOfWork.Do: %w", err)
 	}
 
-	if row.lock == nil {
-		row.lock = &memoryLock{conn: conn, released: make(chan struct{})}
+	if row.amendmentLock == nil {
+		row.amendmentLock = &memoryLock{conn: conn, released: make(chan struct{})}
 	}
 
-	row.lock.amendments = append(row.lock.amendments, a)
-	row.lock.open++
-	return a.applied(), nil, nil
+	row.amendmentLock.amendments = append(row.amendmentLock.amendments, a)
+	row.amendmentLock.unresolvedCount++
+	return a.inTimeResult(), nil, nil
 }
 
 // endAmendment is the hook that runs when the transaction or savepoint of amendment a ends. It drops an amendment that
@@ -120,15 +120,15 @@ func (m *Memory) endAmendment(row *memoryRow, a *amendment, committed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	lock := row.lock
+	lock := row.amendmentLock
 	now := time.Now()
 
 	if !committed {
 		lock.amendments = slices.DeleteFunc(lock.amendments, func(other *amendment) bool { return other == a })
 	}
 
-	lock.open--
-	if lock.open > 0 {
+	lock.unresolvedCount--
+	if lock.unresolvedCount > 0 {
 		return
 	}
 
@@ -144,27 +144,29 @@ func (m *Memory) endAmendment(row *memoryRow, a *amendment, committed bool) {
 		row.envelope.DueAt = row.due
 
 		// A message from Watermill's delay package repeats its due time in its metadata, so update that too.
-		if _, delayed := row.envelope.Message.Metadata[delayedUntil]; delayed {
+		if _, delayed := row.envelope.Message.Metadata[delayedUntilKey]; delayed {
 			maps.Copy(row.envelope.Message.Metadata, delayMetadata(a.due))
 		}
 	}
 
-	row.lock = nil
+	row.amendmentLock = nil
 	close(lock.released)
 	m.wake.signal()
 }
 
-// untried reports whether the row was never passed to a publisher.
+// neverReachedPublisher reports whether the row was never passed to a publisher.
 //
 // Only such a row can be amended. Requeue resets the attempts but keeps the error, so the error is checked too.
-func (r *memoryRow) untried() bool { return r.attempt == 0 && r.lastError == "" && !r.errorErased }
+func (r *memoryRow) neverReachedPublisher() bool {
+	return r.attempt == 0 && r.lastError == "" && !r.errorErased
+}
 
-// markFor returns the row's canceled and erased flags, as the transaction conn sees it. A transaction sees its own
+// markSeenBy returns the row's canceled and erased flags, as the transaction conn sees it. A transaction sees its own
 // uncommitted cancellation, and other transactions do not.
-func (r *memoryRow) markFor(conn uow.Conn) mark {
+func (r *memoryRow) markSeenBy(conn uow.Conn) mark {
 	m := r.mark
-	if r.lock != nil && r.lock.conn == conn {
-		m.canceled = slices.ContainsFunc(r.lock.amendments, func(a *amendment) bool { return a.cancel })
+	if r.amendmentLock != nil && r.amendmentLock.conn == conn {
+		m.canceled = slices.ContainsFunc(r.amendmentLock.amendments, func(a *amendment) bool { return a.cancel })
 	}
 	return m
 }

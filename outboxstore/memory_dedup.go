@@ -46,23 +46,23 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 		return nil, err
 	}
 
-	envelopes = withTenants(ctx, withDelays(ctx, envelopes))
-	if err := m.limits.check(envelopes); err != nil {
+	envelopes = withInheritedTenants(ctx, withDelays(ctx, envelopes))
+	if err := m.limits.validateEnvelopes(envelopes); err != nil {
 		return nil, err
 	}
 	if len(envelopes) == 0 {
 		return nil, nil
 	}
 
-	call := &memoryAppend{conn: conn, at: time.Now(), ended: make(chan struct{})}
+	call := &memoryAppend{conn: conn, startedAt: time.Now(), txEnded: make(chan struct{})}
 	if err := m.work.AfterEnd(ctx, func(committed bool) { m.endAppend(call, committed) }); err != nil {
 		return nil, fmt.Errorf("outboxstore: the memory outbox requires a transaction started by UnitOfWork.Do: %w", err)
 	}
 
-	// In an outbox, a message ID is unique per topic. b.firsts lists the envelopes that repeat no earlier envelope of
-	// this call. Only those are inserted, and resolveRepeats then sets the results of the rest.
-	const byTopic = true
-	b := newAppendBatch(envelopes, byTopic)
+	// In an outbox, a message ID is unique per topic. b.uniqueSlots lists the envelopes that repeat no earlier envelope
+	// of this call. Only those are inserted, and resolveRepeats then sets the results of the rest.
+	const isOutbox = true
+	b := newAppendBatch(envelopes, isOutbox)
 	seqs := map[int]int64{} // by the index of the envelope
 
 	m.mu.Lock()
@@ -71,26 +71,26 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 	// lease a later message before an earlier one is visible. The first call's hook runs last, and reveals all rows
 	// together. This is skipped for a custom Conn that would panic as a map key.
 	if introspect.Comparable(conn) {
-		call.first = cmp.Or(m.firstAppends[conn], call)
-		m.firstAppends[conn] = call.first
+		call.firstOfTx = cmp.Or(m.firstAppends[conn], call)
+		m.firstAppends[conn] = call.firstOfTx
 	}
-	for _, i := range b.firsts {
-		m.seq++
-		seqs[i] = m.seq
+	for _, i := range b.uniqueSlots {
+		m.lastSeq++
+		seqs[i] = m.lastSeq
 	}
 	m.mu.Unlock()
 
 	// As in the SQL store, sequence numbers follow the caller's order, but rows are inserted in the
 	// order of their keys, so that concurrent calls with the same messages cannot deadlock.
-	order := slices.Clone(b.firsts)
-	slices.SortFunc(order, func(i, j int) int { return compareInsertOrder(b.identities(i), b.identities(j)) })
+	order := slices.Clone(b.uniqueSlots)
+	slices.SortFunc(order, func(i, j int) int { return compareInsertOrder(b.dedupKeys(i), b.dedupKeys(j)) })
 
 	// All rows of this call share one limit for waiting on other transactions.
 	lockWait := time.NewTimer(m.limits.lockWait)
 	defer lockWait.Stop()
 
 	for _, i := range order {
-		if err := m.put(ctx, b, i, seqs[i], call, lockWait.C); err != nil {
+		if err := m.insertWaitingForLocks(ctx, b, i, seqs[i], call, lockWait.C); err != nil {
 			return nil, err
 		}
 	}
@@ -101,22 +101,22 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 
 // memoryAppend holds the rows inserted by one Append call.
 type memoryAppend struct {
-	conn  uow.Conn
-	at    time.Time // when the call began; the default due time of its rows
-	rows  []*memoryRow
-	first *memoryAppend // the transaction's first call; nil if conn cannot be a map key
-	held  []*memoryRow  // set only in the first call: the rows of all calls, which its hook lets claims see
-	ended chan struct{} // closed when the transaction ends
+	conn       uow.Conn
+	startedAt  time.Time // when the call began; the default due time of its rows
+	rows       []*memoryRow
+	firstOfTx  *memoryAppend // the transaction's first call; nil if conn cannot be a map key
+	hiddenRows []*memoryRow  // set only in the first call: the rows of all calls, which its hook lets claims see
+	txEnded    chan struct{} // closed when the transaction ends
 }
 
-// errLockWait is the in-memory equivalent of a database's lock timeout error.
-var errLockWait = errors.New("outboxstore: timed out waiting for another transaction that appended the same message")
+// errDuplicateWaitTimeout is the in-memory equivalent of a database's lock timeout error.
+var errDuplicateWaitTimeout = errors.New("outboxstore: timed out waiting for another transaction that appended the same message")
 
-// put inserts envelope i of b, or records it as a duplicate. If another open transaction has
-// inserted the conflicting row, put first waits for that transaction to end.
-func (m *Memory) put(ctx context.Context, b *appendBatch, i int, seq int64, call *memoryAppend, timeout <-chan time.Time) error {
+// insertWaitingForLocks inserts envelope i of b, or records it as a duplicate. If another open transaction has
+// inserted the conflicting row, it first waits for that transaction to end.
+func (m *Memory) insertWaitingForLocks(ctx context.Context, b *appendBatch, i int, seq int64, call *memoryAppend, timeout <-chan time.Time) error {
 	for {
-		blocker := m.tryPut(ctx, b, i, seq, call)
+		blocker := m.tryInsert(ctx, b, i, seq, call)
 		if blocker == nil {
 			return nil
 		}
@@ -124,69 +124,69 @@ func (m *Memory) put(ctx context.Context, b *appendBatch, i int, seq int64, call
 		select {
 		case <-blocker:
 		case <-timeout:
-			return errLockWait
+			return errDuplicateWaitTimeout
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-// tryPut inserts envelope i of b, or records it as a duplicate. If the conflicting row belongs to another
+// tryInsert inserts envelope i of b, or records it as a duplicate. If the conflicting row belongs to another
 // open transaction, it does neither, and returns a channel that is closed when that transaction ends.
-func (m *Memory) tryPut(ctx context.Context, b *appendBatch, i int, seq int64, call *memoryAppend) (blocker <-chan struct{}) {
+func (m *Memory) tryInsert(ctx context.Context, b *appendBatch, i int, seq int64, call *memoryAppend) (blocker <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	for _, id := range b.identities(i) {
-		row, taken := m.byIdentity[id]
-		if !taken {
+	for _, id := range b.dedupKeys(i) {
+		row, exists := m.byDedupKey[id]
+		if !exists {
 			continue
 		}
 		if row.inOtherTransaction(call.conn) {
-			return row.ended
+			return row.txEnded
 		}
 
-		b.recordDuplicate(i, row.envelope.copy(), row.seq)
-		b.results[i].applyMark(row.markFor(call.conn)) // a duplicate of a canceled message is a conflict
+		b.recordDuplicate(i, row.envelope.clone(), row.seq)
+		b.results[i].applyMark(row.markSeenBy(call.conn)) // a duplicate of a canceled message is a conflict
 		return nil
 	}
 
 	e := b.envelopes[i]
 	row := &memoryRow{
 		seq:      seq,
-		envelope: e.copy(),
+		envelope: e.clone(),
 		state:    Pending,
-		due:      e.dueAt(),
+		due:      e.effectiveDueAt(),
 		openTx:   call.conn,
-		ended:    call.ended,
+		txEnded:  call.txEnded,
 	}
 
 	// A stored message has its trace and correlation ID in its metadata, and no context.
-	for key, text := range storedMetadata(ctx, e.Message) {
+	for key, text := range metadataToStore(ctx, e.Message) {
 		row.envelope.Message.Metadata[key] = text
 	}
 	row.envelope.Message.SetContext(context.Background())
 
 	// A message that is not scheduled is due now, or since its event occurred.
 	if row.due.IsZero() {
-		row.due = call.at
-		if at := e.OccurredAt; !at.IsZero() && at.Before(call.at) {
+		row.due = call.startedAt
+		if at := e.OccurredAt; !at.IsZero() && at.Before(call.startedAt) {
 			row.due = at
 		}
 	}
 	row.envelope.DueAt = row.due
 
-	for _, id := range b.identities(i) {
-		m.byIdentity[id] = row
+	for _, id := range b.dedupKeys(i) {
+		m.byDedupKey[id] = row
 	}
 	m.rows[seq] = row
 	call.rows = append(call.rows, row)
 
 	// Hide the row from claims until the hook of the transaction's first Append call has run. If that call has left
 	// m.firstAppends, its hook has already run, and would never reveal this row.
-	if first := call.first; first != nil && m.firstAppends[call.conn] == first {
+	if first := call.firstOfTx; first != nil && m.firstAppends[call.conn] == first {
 		row.awaitsFirstAppend = true
-		first.held = append(first.held, row)
+		first.hiddenRows = append(first.hiddenRows, row)
 	}
 
 	b.results[i] = Result{Outcome: Enqueued, Envelope: e, Seq: seq}
@@ -207,20 +207,20 @@ func (m *Memory) endAppend(call *memoryAppend, committed bool) {
 		}
 	}
 
-	for _, row := range call.held {
+	for _, row := range call.hiddenRows {
 		row.awaitsFirstAppend = false
 	}
 
-	if call.first == call {
+	if call.firstOfTx == call {
 		delete(m.firstAppends, call.conn)
 	}
 	m.mu.Unlock()
 
-	close(call.ended)
+	close(call.txEnded)
 
-	// call.held includes this call's own rows, so any further entry is a row of a later call.
+	// call.hiddenRows includes this call's own rows, so any further entry is a row of a later call.
 	committedRows := committed && len(call.rows) > 0
-	releasedLaterCalls := len(call.held) > len(call.rows)
+	releasedLaterCalls := len(call.hiddenRows) > len(call.rows)
 	if committedRows || releasedLaterCalls {
 		m.wake.signal()
 	}

@@ -26,12 +26,12 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.Erase
 	err = m.retryWhileLocked(ctx, func() (*memoryLock, error) {
 		for _, row := range m.rows {
 			r := erasableRow{
-				topic:    row.envelope.Topic,
-				id:       row.envelope.Message.UUID,
-				tenant:   row.envelope.Tenant,
-				state:    string(row.state),
-				original: row.original,
-				mark:     row.mark,
+				topic:          row.envelope.Topic,
+				id:             row.envelope.Message.UUID,
+				tenant:         row.envelope.Tenant,
+				state:          string(row.state),
+				isEditOriginal: row.isEditOriginal,
+				mark:           row.mark,
 			}
 
 			// Skip a row that an open transaction has inserted or is completing.
@@ -41,8 +41,8 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.Erase
 
 			if !e.DryRun {
 				// Another call has an uncommitted Cancel or Reschedule of the row. Wait for it, as a database would.
-				if row.lock != nil {
-					return row.lock, nil
+				if row.amendmentLock != nil {
+					return row.amendmentLock, nil
 				}
 				row.erase()
 			}
@@ -79,7 +79,7 @@ func (r *memoryRow) erase() {
 	r.erased = true
 	r.errorErased = r.lastError != ""
 	r.lastError = ""
-	if r.original {
+	if r.isEditOriginal {
 		r.lastError = rowformat.EditorLine(editor)
 	}
 

@@ -49,7 +49,7 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 			Until:          row.leaseUntil,
 			Now:            time.Now(),
 		}
-		f.State, f.At = findingState(row.state, row.due, row.finished)
+		f.State, f.At = findingState(row.state, row.due, row.finishedAt)
 		found = append(found, f)
 	}
 
@@ -61,8 +61,8 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 	// Give them their real states.
 	for i, f := range found {
 		row := m.rows[f.Seq]
-		found[i] = asEdited(f, row.due)
-		markFinding(&found[i], row.mark)
+		found[i] = decodeIfEditOriginal(f, row.due)
+		applyMarkToFinding(&found[i], row.mark)
 	}
 
 	// Add why each unfinished message is waiting, such as a paused topic or an earlier row of its ordering key.
@@ -90,7 +90,7 @@ func (m *Memory) isBlocked(f inbox.Finding) bool {
 
 // FailureGroups groups dead and retrying messages by topic and error. See [Store.FailureGroups].
 func (m *Memory) FailureGroups(ctx context.Context, filter Filter) (inbox.Failures, error) {
-	if err := filter.prepare(); err != nil {
+	if err := filter.setDefaultsAndValidate(); err != nil {
 		return inbox.Failures{}, err
 	}
 
@@ -107,7 +107,7 @@ func (m *Memory) FailureGroups(ctx context.Context, filter Filter) (inbox.Failur
 
 		for _, row := range rows {
 			filter.After = row.Seq
-			if !row.failed() {
+			if !row.isDeadOrRetrying() {
 				continue
 			}
 

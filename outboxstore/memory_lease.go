@@ -12,11 +12,11 @@ import (
 )
 
 // This file implements claims and lease operations for Memory. It repeats the rules of the SQL statements in Go, and
-// shares their argument type, [wireLease]. A receipt is a lease token.
+// shares their argument type, [wireLease].
 
 // Claim leases the oldest due rows. See [Store.Claim].
 func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, error) {
-	if err := request.validate(); err != nil {
+	if err := request.setDefaultsAndValidate(); err != nil {
 		return nil, err
 	}
 
@@ -35,7 +35,7 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 	defer m.mu.Unlock()
 
 	now := time.Now()
-	receipt := rand.Text()
+	leaseToken := rand.Text()
 
 	due := m.claimableRows(now, request.PerKey, opts.Limits, filter)
 	due = due[:min(request.Limit, len(due))]
@@ -45,17 +45,17 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 	for i, row := range due {
 		row.state = Leased
 		row.owner = request.Owner
-		row.receipt = receipt
+		row.leaseToken = leaseToken
 		row.leaseUntil = now.Add(request.Lease)
 		row.attempt++
 
 		claimed[i] = Claimed{
-			Lease:        Lease{Seq: row.seq, Receipt: receipt},
-			Envelope:     row.envelope.copy(),
-			Attempt:      row.attempt,
-			Rejections:   row.rejections,
-			Until:        row.leaseUntil,
-			unclassified: row.unclassified,
+			Lease:                  Lease{Seq: row.seq, Receipt: leaseToken},
+			Envelope:               row.envelope.clone(),
+			Attempt:                row.attempt,
+			Rejections:             row.rejections,
+			Until:                  row.leaseUntil,
+			unclassifiedRejections: row.unclassifiedRejections,
 		}
 
 		// Record the size now, because a Source that wraps this one may change the message. The row that reaches
@@ -76,7 +76,7 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 // [memoryRow.withinLimit].
 func (m *Memory) claimableRows(now time.Time, perKey int, limits map[string]storage.ClaimLimit, filter storage.TopicFilter) []*memoryRow {
 	claimable := func(row *memoryRow) bool {
-		return row.isFree(now) && row.withinLimit(limits) && filter.Selects(row.envelope.Topic)
+		return row.isAvailable(now) && row.withinLimit(limits) && filter.Selects(row.envelope.Topic)
 	}
 
 	type candidate struct {
@@ -104,34 +104,34 @@ func (m *Memory) claimableRows(now time.Time, perKey int, limits map[string]stor
 	// Take each key's rows in sequence order, up to the first that cannot be claimed.
 	slices.SortFunc(keyed, func(a, b *memoryRow) int { return cmp.Compare(a.seq, b.seq) })
 
-	// A lane is the run of rows that this claim takes from one ordering key.
-	type lane struct {
-		rows   int
-		closed bool      // a row of this key cannot be claimed, so later rows cannot be either
-		since  time.Time // the latest due time so far
+	// keyProgress describes the rows that this claim has taken from one ordering key.
+	type keyProgress struct {
+		rows    int
+		blocked bool      // a row of this key cannot be claimed, so later rows cannot be either
+		since   time.Time // the latest due time so far
 	}
 
-	lanes := map[string]*lane{}
+	progressByKey := map[string]*keyProgress{}
 	for _, row := range keyed {
 		key := row.envelope.OrderingKey
-		l := lanes[key]
-		if l == nil {
-			l = &lane{}
-			lanes[key] = l
+		progress := progressByKey[key]
+		if progress == nil {
+			progress = &keyProgress{}
+			progressByKey[key] = progress
 		}
 
-		if l.closed || l.rows == perKey || !claimable(row) {
-			l.closed = true
+		if progress.blocked || progress.rows == perKey || !claimable(row) {
+			progress.blocked = true
 			continue
 		}
 
 		// A row counts as due no earlier than the rows before it, so the sort below keeps their order.
-		if row.due.After(l.since) {
-			l.since = row.due
+		if row.due.After(progress.since) {
+			progress.since = row.due
 		}
 
-		l.rows++
-		candidates = append(candidates, candidate{row: row, since: l.since})
+		progress.rows++
+		candidates = append(candidates, candidate{row: row, since: progress.since})
 	}
 
 	slices.SortFunc(candidates, func(a, b candidate) int {
@@ -146,9 +146,9 @@ func (m *Memory) claimableRows(now time.Time, perKey int, limits map[string]stor
 	return due
 }
 
-// isFree reports whether the row is due or its lease has expired, and no open transaction affects it.
-func (r *memoryRow) isFree(now time.Time) bool {
-	if r.openTx != nil || r.awaitsFirstAppend || r.lock != nil {
+// isAvailable reports whether the row is due or its lease has expired, and no open transaction affects it.
+func (r *memoryRow) isAvailable(now time.Time) bool {
+	if r.openTx != nil || r.awaitsFirstAppend || r.amendmentLock != nil {
 		return false
 	}
 
@@ -174,7 +174,7 @@ func (r *memoryRow) withinLimit(limits map[string]storage.ClaimLimit) bool {
 
 // Complete marks leased rows as published, or deletes them if keep is false. See [Store.Complete].
 func (m *Memory) Complete(_ context.Context, leases []Lease, keep bool) (int, error) {
-	return m.change("complete", wireLeases(leases), func(row *memoryRow, _ wireLease, now time.Time) {
+	return m.updateLeasedRows("complete", wireLeases(leases), func(row *memoryRow, _ wireLease, now time.Time) {
 		if !keep {
 			m.remove(row)
 		}
@@ -190,9 +190,9 @@ func (m *Memory) Release(ctx context.Context, releases []Release) (int, error) {
 		list[i] = wireLease{Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: r.Delay.Microseconds()}
 	}
 
-	return m.change("release", list, func(row *memoryRow, l wireLease, now time.Time) {
+	return m.updateLeasedRows("release", list, func(row *memoryRow, l wireLease, now time.Time) {
 		// The forwarder can ask to undo the claim's attempt, for a row that it never passed to the publisher.
-		row.attempt -= unusedClaims(opts)
+		row.attempt -= attemptsToUndo(opts)
 		row.endLease(l, now)
 	})
 }
@@ -203,17 +203,17 @@ func (m *Memory) Renew(_ context.Context, leases []Lease, lease time.Duration) (
 		return 0, fmt.Errorf("outboxstore: renew: the lease must be at least 1ms, got %s", lease)
 	}
 
-	return m.change("renew", wireLeases(leases), func(row *memoryRow, _ wireLease, now time.Time) {
+	return m.updateLeasedRows("renew", wireLeases(leases), func(row *memoryRow, _ wireLease, now time.Time) {
 		row.leaseUntil = now.Add(lease)
 	})
 }
 
 // Reject records a rejection for each row. See [Store.Reject].
 func (m *Memory) Reject(_ context.Context, rejections []Rejection) (int, error) {
-	return m.change("reject", wireRejections(rejections), func(row *memoryRow, l wireLease, now time.Time) {
+	return m.updateLeasedRows("reject", wireRejections(rejections), func(row *memoryRow, l wireLease, now time.Time) {
 		row.rejections++
 		if l.unclassified {
-			row.unclassified++
+			row.unclassifiedRejections++
 		}
 
 		row.lastError = l.Error
@@ -229,10 +229,10 @@ func (m *Memory) Reject(_ context.Context, rejections []Rejection) (int, error) 
 	})
 }
 
-// change applies fn to each row in list whose lease token is still current.
+// updateLeasedRows applies fn to each row in list whose lease token is still current.
 //
 // It returns the number of rows changed, and a [*LeaseLostError] for the others, in which op names the operation.
-func (m *Memory) change(op string, list []wireLease, fn func(row *memoryRow, l wireLease, now time.Time)) (int, error) {
+func (m *Memory) updateLeasedRows(op string, list []wireLease, fn func(row *memoryRow, l wireLease, now time.Time)) (int, error) {
 	if err := m.Validate(); err != nil {
 		return 0, err
 	}
@@ -261,7 +261,7 @@ func (m *Memory) change(op string, list []wireLease, fn func(row *memoryRow, l w
 func (r *memoryRow) endLease(l wireLease, now time.Time) {
 	r.state = Pending
 	r.owner = ""
-	r.receipt = ""
+	r.leaseToken = ""
 	r.leaseUntil = time.Time{}
 
 	at := now.Add(time.Duration(l.Delay) * time.Microsecond)
@@ -275,7 +275,7 @@ func (r *memoryRow) endLease(l wireLease, now time.Time) {
 func (r *memoryRow) finish(state State, now time.Time) {
 	r.state = state
 	r.owner = ""
-	r.receipt = ""
+	r.leaseToken = ""
 	r.leaseUntil = time.Time{}
-	r.finished = now
+	r.finishedAt = now
 }

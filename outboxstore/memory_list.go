@@ -12,9 +12,9 @@ import (
 // List returns one page of the rows that match filter. It does not return payloads; use
 // [Memory.Read] for those. See [Store.List].
 func (m *Memory) List(ctx context.Context, filter Filter) ([]Row, error) {
-	// m.list imitates the SQL statement. listMatching adds the filters that a database cannot evaluate: the error
+	// m.page imitates the SQL statement. listMatching adds the filters that a database cannot evaluate: the error
 	// group, and the difference between published rows and the originals of edited messages.
-	rows, err := listMatching(ctx, filter, time.Now(), m.list)
+	rows, err := listMatching(ctx, filter, time.Now(), m.page)
 	if err != nil {
 		return nil, fmt.Errorf("outboxstore: list: %w", err)
 	}
@@ -28,7 +28,7 @@ func (m *Memory) List(ctx context.Context, filter Filter) ([]Row, error) {
 // Read returns one row, including its payload. See [Store.Read].
 func (m *Memory) Read(ctx context.Context, seq int64) (Row, error) {
 	// Read the first row from seq on. If row seq is missing, that is a later row, which the check below rejects.
-	rows, err := m.list(ctx, Filter{After: seq - 1, Limit: 1})
+	rows, err := m.page(ctx, Filter{After: seq - 1, Limit: 1})
 	if err != nil {
 		return Row{}, err
 	}
@@ -40,10 +40,10 @@ func (m *Memory) Read(ctx context.Context, seq int64) (Row, error) {
 	return rows[0], nil
 }
 
-// list returns the committed rows that the SQL store's list statement would select, with their payloads.
+// page returns the committed rows that the SQL store's list statement would select, with their payloads.
 // They are in sequence order, start after f.After, and number at most f.Limit.
-func (m *Memory) list(ctx context.Context, f Filter) ([]Row, error) {
-	if err := f.prepare(); err != nil {
+func (m *Memory) page(ctx context.Context, f Filter) ([]Row, error) {
+	if err := f.setDefaultsAndValidate(); err != nil {
 		return nil, err
 	}
 
@@ -67,30 +67,30 @@ func (m *Memory) list(ctx context.Context, f Filter) ([]Row, error) {
 
 	rows := make([]Row, len(found))
 	for i, row := range found {
-		rows[i] = row.row()
+		rows[i] = row.toRow()
 	}
 
 	return rows, nil
 }
 
-// row returns a copy of r in its exported form.
+// toRow returns a copy of r in its exported form.
 //
 // If r is the saved original of an edited message, the result has the state [Edited] and the message's real topic.
-func (r *memoryRow) row() Row {
+func (r *memoryRow) toRow() Row {
 	row := Row{
 		Seq:        r.seq,
 		State:      r.state,
-		Envelope:   r.envelope.copy(),
+		Envelope:   r.envelope.clone(),
 		Attempt:    r.attempt,
 		Rejections: r.rejections,
 		LastError:  r.lastError,
 		Owner:      r.owner,
 		LeaseUntil: r.leaseUntil.UTC(),
-		FinishedAt: r.finished.UTC(),
+		FinishedAt: r.finishedAt.UTC(),
 		Canceled:   r.canceled,
 		Erased:     r.erased,
 	}
-	return row.asEdited()
+	return row.decodeIfEditOriginal()
 }
 
 // matches applies the fields of f that a database evaluates, except After and Limit.
@@ -104,7 +104,7 @@ func (r *memoryRow) matches(f Filter, now time.Time) bool {
 	}
 
 	// The age of a published or dead row is measured from its finish time, and that of any other row from its due time.
-	since := r.finished
+	since := r.finishedAt
 	if since.IsZero() {
 		since = r.due
 	}

@@ -26,8 +26,8 @@ func (m *Memory) Purge(_ context.Context, policy PurgePolicy) (int64, error) {
 
 		deleted := 0
 		for _, row := range m.rows {
-			expired := row.state == kind.state && time.Since(row.finished) > kind.age
-			if expired && deleted < policy.chunk() {
+			expired := row.state == kind.state && time.Since(row.finishedAt) > kind.age
+			if expired && deleted < policy.chunkSize() {
 				m.remove(row)
 				deleted++
 			}
@@ -67,7 +67,7 @@ func (m *Memory) Stats(context.Context) (Stats, error) {
 
 // Pause stops the forwarders from publishing the topics that p names. See [Store.Pause].
 func (m *Memory) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
-	if err := checkPause(m.Validate(), p.Name); err != nil {
+	if err := validatePauseName(m.Validate(), p.Name); err != nil {
 		return false, err
 	}
 	return m.pauses.Pause(ctx, p)
@@ -75,7 +75,7 @@ func (m *Memory) Pause(ctx context.Context, p inbox.Pause) (changed bool, err er
 
 // Resume removes the pause with the given name. See [Store.Resume].
 func (m *Memory) Resume(ctx context.Context, topic string) (changed bool, err error) {
-	if err := checkPause(m.Validate(), topic); err != nil {
+	if err := validatePauseName(m.Validate(), topic); err != nil {
 		return false, err
 	}
 	return m.pauses.Resume(ctx, topic)

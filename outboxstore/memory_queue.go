@@ -37,14 +37,14 @@ func (m *Memory) CompleteIn(ctx context.Context, lease Lease) (bool, error) {
 
 	// Imitate a row lock. While openTx is set, no claim can take the row over, even if its lease expires.
 	row.openTx = conn
-	row.ended = make(chan struct{})
+	row.txEnded = make(chan struct{})
 
 	err = m.work.AfterEnd(ctx, func(committed bool) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 
 		row.openTx = nil
-		close(row.ended)
+		close(row.txEnded)
 		if committed {
 			m.remove(row)
 		}
@@ -76,7 +76,7 @@ func (m *Memory) Take(fit func(Row) bool) []Row {
 			continue
 		}
 
-		if r := row.row(); fit(r) {
+		if r := row.toRow(); fit(r) {
 			m.remove(row)
 			taken = append(taken, r)
 		}
@@ -104,16 +104,16 @@ func (m *Memory) Replace(e Envelope) bool {
 			continue
 		}
 
-		for _, id := range row.envelope.identities(row.envelope.Topic) {
+		for _, id := range row.envelope.dedupKeys(row.envelope.Topic) {
 			// e may have another topic or idempotency key, so the row is indexed again below.
-			delete(m.byIdentity, id)
+			delete(m.byDedupKey, id)
 		}
 
-		row.envelope = e.copy()
+		row.envelope = e.clone()
 		row.due = e.DueAt
 
-		for _, id := range row.envelope.identities(row.envelope.Topic) {
-			m.byIdentity[id] = row
+		for _, id := range row.envelope.dedupKeys(row.envelope.Topic) {
+			m.byDedupKey[id] = row
 		}
 
 		return true
@@ -141,5 +141,5 @@ func (m *Memory) CheckEnvelopes(envelopes ...Envelope) error {
 	}
 
 	// Append adds each message's delay to its metadata before it checks the limits, so do the same here.
-	return m.limits.check(withDelays(context.Background(), envelopes))
+	return m.limits.validateEnvelopes(withDelays(context.Background(), envelopes))
 }

@@ -16,19 +16,19 @@ func (m *Memory) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
 	changed, err := m.changeDeadRows(ctx, seqs, func(row *memoryRow) {
 		// A new sequence number moves the row behind the others of its ordering key.
 		delete(m.rows, row.seq)
-		m.seq++
-		row.seq = m.seq
+		m.lastSeq++
+		row.seq = m.lastSeq
 
 		row.state = Pending
 		row.due = time.Now()
-		row.finished = time.Time{}
+		row.finishedAt = time.Time{}
 		row.envelope.DueAt = row.due
 
 		// The row gets its full number of retries again. lastError stays, so Cancel can still tell that the message
 		// may have reached the broker.
 		row.attempt = 0
 		row.rejections = 0
-		row.unclassified = 0
+		row.unclassifiedRejections = 0
 
 		m.rows[row.seq] = row
 	})
@@ -59,7 +59,7 @@ func (m *Memory) DiscardAll(ctx context.Context, filter Filter) (Changed, error)
 //
 // fn runs with m.mu held. The rows are visited in sequence order, so requeued rows keep their relative order.
 func (m *Memory) changeDeadRows(ctx context.Context, seqs []int64, fn func(row *memoryRow)) (Changed, error) {
-	seqs = distinct(seqs)
+	seqs = sortedDistinct(seqs)
 	changed := Changed{Asked: len(seqs)}
 	if err := m.checkUsable(ctx); err != nil {
 		return changed, err
@@ -84,7 +84,7 @@ func (m *Memory) RetryNow(_ context.Context, seqs ...int64) (Changed, error) {
 		return Changed{}, err
 	}
 
-	seqs = distinct(seqs)
+	seqs = sortedDistinct(seqs)
 	changed := Changed{Asked: len(seqs)}
 	now := time.Now()
 
@@ -113,7 +113,7 @@ func (m *Memory) Edit(ctx context.Context, seq int64, change inbox.Edit) (Change
 		return Changed{}, err
 	}
 
-	if err := errors.Join(change.Validate(), m.limits.checkEdit(change)); err != nil {
+	if err := errors.Join(change.Validate(), m.limits.validateEdit(change)); err != nil {
 		return Changed{}, err
 	}
 
@@ -128,7 +128,7 @@ func (m *Memory) Edit(ctx context.Context, seq int64, change inbox.Edit) (Change
 	// Save the unedited version first, so that operators can still read it.
 	m.saveOriginal(row, change.By)
 
-	row.envelope = row.envelope.copy()
+	row.envelope = row.envelope.clone()
 	if change.Payload != nil {
 		row.envelope.Message.Payload = slices.Clone(change.Payload)
 	}
@@ -145,15 +145,15 @@ func (m *Memory) Edit(ctx context.Context, seq int64, change inbox.Edit) (Change
 // row. The caller must hold m.mu.
 func (m *Memory) saveOriginal(row *memoryRow, by string) {
 	copied := *row
-	copied.envelope = row.envelope.copy()
+	copied.envelope = row.envelope.clone()
 	copied.envelope.IdempotencyKey = "" // keys are unique in the outbox
-	copied.original = true
+	copied.isEditOriginal = true
 
-	var id identity
+	var id dedupKey
 	for n := 1; ; n++ {
 		copied.envelope.Topic = row.envelope.Topic + rowformat.OriginalSuffix(n)
-		id = copied.envelope.identities(copied.envelope.Topic)[0] // the topic and message ID
-		if m.byIdentity[id] == nil {
+		id = copied.envelope.dedupKeys(copied.envelope.Topic)[0] // the topic and message ID
+		if m.byDedupKey[id] == nil {
 			break
 		}
 	}
@@ -161,16 +161,16 @@ func (m *Memory) saveOriginal(row *memoryRow, by string) {
 	// The copy is stored as published, so that it is never claimed. Its due time is the time of the
 	// edit, and a finish time in the future extends its retention, because Purge measures a row's age from that time.
 	// The editor's name, by, is stored as the first line of the error text, where List and Find read it.
-	m.seq++
-	copied.seq = m.seq
+	m.lastSeq++
+	copied.seq = m.lastSeq
 	copied.state = Forwarded
 	copied.due = time.Now()
-	copied.finished = time.Now().Add(originalRetention)
+	copied.finishedAt = time.Now().Add(originalRetention)
 	copied.envelope.DueAt = copied.due
 	copied.lastError = rowformat.EditorLine(by) + row.lastError
 
 	m.rows[copied.seq] = &copied
-	m.byIdentity[id] = &copied
+	m.byDedupKey[id] = &copied
 }
 
 // originalRetention is the minimum retention of the original version of an edited message.

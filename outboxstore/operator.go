@@ -32,28 +32,28 @@ type sqlOperator struct {
 
 	// Whether the dialect has the statements of Find, FailureGroups, RetryNow, Edit and Republish. A custom dialect may
 	// lack them.
-	canFind, canGroup, canRetryNow, canEdit, canRepublish bool
+	canFind, canGroupFailures, canRetryNow, canEdit, canRepublish bool
 
-	canReadClock    bool   // List can read the database's time
-	findLatest      string // the statement that finds a row despite an outdated snapshot, if the dialect can
-	eraseLocks      bool   // an erasure must lock its rows before it reads them
-	canReadPayloads bool   // an erasure can compare payloads with their copies in the inbox
+	canReadClock     bool   // List can read the database's time
+	findLatest       string // the statement that finds a row despite an outdated snapshot, if the dialect can
+	mustLockForErase bool   // an erasure must lock its rows before it reads them
+	canReadPayloads  bool   // an erasure can compare payloads with their copies in the inbox
 }
 
 // newSQLOperator checks once which statements the dialect has. "staged" in a statement's name means an outbox row.
 func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables) sqlOperator {
 	db := table.db
 	o := sqlOperator{
-		db:            db,
-		table:         table,
-		ordering:      ordering,
-		marks:         extra.marks,
-		publishErrors: extra.publishErrors,
-		canFind:       db.Has("find_staged"),
-		canGroup:      db.Has("refused"), // reads the errors of dead and retrying rows
-		canRetryNow:   db.Has("hasten"),  // makes scheduled and retrying rows due now
-		canEdit:       db.Has("edit_staged"),
-		canReadClock:  db.Has("clock"),
+		db:               db,
+		table:            table,
+		ordering:         ordering,
+		marks:            extra.marks,
+		publishErrors:    extra.publishErrors,
+		canFind:          db.Has("find_staged"),
+		canGroupFailures: db.Has("refused"), // reads the errors of dead and retrying rows
+		canRetryNow:      db.Has("hasten"),  // makes scheduled and retrying rows due now
+		canEdit:          db.Has("edit_staged"),
+		canReadClock:     db.Has("clock"),
 	}
 
 	// An inbox queue needs none of the rest, because the inbox store has its own operator commands. That store may create
@@ -66,7 +66,7 @@ func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables
 	o.pauses = pauses.NewTable(db.Work(), optional.Outbox)
 
 	o.erasures = optional.New(db.Work(), "outbox_erase.sql")
-	o.eraseLocks = o.erasures.Has("lock")
+	o.mustLockForErase = o.erasures.Has("lock")
 	o.canReadPayloads = o.erasures.Has("payloads")
 
 	// lock_published locks published rows, and unpublish makes them pending again.
@@ -79,8 +79,8 @@ func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables
 	return o
 }
 
-// errNoFile returns the error for a command whose statements the dialect lacks.
-func (o *sqlOperator) errNoFile(command, file string) error {
+// missingFileError returns the error for a command whose statements the dialect lacks.
+func (o *sqlOperator) missingFileError(command, file string) error {
 	return fmt.Errorf("outboxstore: %s requires the file %s, which dialect %s does not have: %w",
 		command, file, o.db.Work().Dialect().Name, errors.ErrUnsupported)
 }

@@ -44,7 +44,7 @@ import (
 // privileges on its tables. The transaction then remains usable. A producer that cannot read
 // outbox_messages_marks skips a duplicate of a canceled message without ErrConflict.
 func (s *Store) Cancel(ctx context.Context, topic, messageID string) (inbox.ChangeResult, error) {
-	return amend(ctx, s, s.validateOutbox(), amendment{topic: topic, id: messageID, cancel: true})
+	return amend(ctx, s, s.validateOutbox(), amendment{topic: topic, messageID: messageID, cancel: true})
 }
 
 // Reschedule sets the due time of a pending or scheduled message. A time in the past means now. The
@@ -55,14 +55,14 @@ func (s *Store) Cancel(ctx context.Context, topic, messageID string) (inbox.Chan
 // It uses the transaction of ctx in the same way. The due time must not be zero, and must be in the
 // years 1 to 9999.
 func (s *Store) Reschedule(ctx context.Context, topic, messageID string, due time.Time) (inbox.ChangeResult, error) {
-	return amend(ctx, s, s.validateOutbox(), amendment{topic: topic, id: messageID, due: due})
+	return amend(ctx, s, s.validateOutbox(), amendment{topic: topic, messageID: messageID, due: due})
 }
 
 // amendment is a request to cancel or reschedule a message.
 type amendment struct {
-	topic, id string
-	cancel    bool
-	due       time.Time // used unless cancel is set
+	topic, messageID string
+	cancel           bool
+	due              time.Time // used unless cancel is set
 }
 
 // op returns the name of the operation and of its SQL statement.
@@ -83,7 +83,7 @@ func (a amendment) validate() error {
 		}
 	}
 	checkText("topic", a.topic)
-	checkText("message ID", a.id)
+	checkText("message ID", a.messageID)
 
 	if !a.cancel {
 		year := a.due.UTC().Year()
@@ -98,8 +98,8 @@ func (a amendment) validate() error {
 	return errors.Join(errs...)
 }
 
-// applied returns the result of a successful amendment.
-func (a amendment) applied() inbox.ChangeResult {
+// inTimeResult returns the result of a successful amendment.
+func (a amendment) inTimeResult() inbox.ChangeResult {
 	if a.cancel {
 		return inbox.ChangeResult{InTime: true, State: inbox.StateCanceled}
 	}
@@ -131,8 +131,9 @@ func amend(ctx context.Context, store appender, storeErr error, a amendment) (re
 	}
 
 	// A shared transaction buffers its handlers' messages and inserts them later. If this message is in such a buffer,
-	// the amendment misses it. noteAmendment makes that insert fail, so that the message is not stored unchanged.
-	noteAmendment(a)
+	// the amendment misses it. invalidateBuffersContaining makes that insert fail, so that the message is not stored
+	// unchanged.
+	invalidateBuffersContaining(a)
 
 	result, err = store.amendRow(ctx, a)
 	if err != nil {
@@ -211,7 +212,7 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 			statement = o.findLatest
 		}
 
-		found, err := tx.Row(ctx, statement, []any{a.topic, a.id},
+		found, err := tx.Row(ctx, statement, []any{a.topic, a.messageID},
 			&seq, &state, &untried, &key, &metadata, &mark.canceled, &mark.erased)
 		if err != nil {
 			return inbox.ChangeResult{}, err
@@ -220,14 +221,14 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 			return inbox.ChangeResult{}, nil
 		}
 
-		if result, settled := a.resultIfUnchangeable(State(state), untried, mark.canceled); settled {
+		if result, unchangeable := a.resultIfUnchangeable(State(state), untried, mark.canceled); unchangeable {
 			return result, nil
 		}
 
-		args := []any{lockTimeout(o.table.limits.lockWait), seq}
+		args := []any{formatLockTimeout(o.table.limits.lockWait), seq}
 		if !a.cancel {
 			// A message from Watermill's delay package repeats its due time in its metadata, so update that too.
-			newMetadata := nilIfEmpty(redelayEncoded(emptyIfNil(metadata), a.due)) // NULL keeps the old metadata
+			newMetadata := nilIfEmpty(rescheduleEncodedMetadata(emptyIfNil(metadata), a.due)) // NULL keeps the old metadata
 			args = append(args, timeutil.DueMicros(a.due), newMetadata)
 		}
 
@@ -240,20 +241,20 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 		}
 
 		if changedSeq != nil {
-			return a.applied(), o.afterAmendment(ctx, tx, a, seq, key)
+			return a.inTimeResult(), o.completeAmendment(ctx, tx, a, seq, key)
 		}
 	}
 
 	return inbox.ChangeResult{State: inbox.StatePublishing}, nil // forwarders keep claiming the row
 }
 
-// afterAmendment completes a successful change of row seq, whose ordering key is key, or nil. A canceled row has the
+// completeAmendment completes a successful change of row seq, whose ordering key is key, or nil. A canceled row has the
 // state of a published one, so it gets a mark that tells the two apart. If the change can make a row claimable, this
 // store's forwarders are woken after the commit.
-func (o *sqlOperator) afterAmendment(ctx context.Context, tx optional.Tx, a amendment, seq int64, key *string) error {
+func (o *sqlOperator) completeAmendment(ctx context.Context, tx optional.Tx, a amendment, seq int64, key *string) error {
 	if !a.cancel {
 		rescheduled := []Envelope{{Topic: a.topic, OrderingKey: emptyIfNil(key)}}
-		return o.ordering.wakeAfterCommit(ctx, rescheduled, []int64{timeutil.DueMicros(a.due)})
+		return o.ordering.announceRowsAfterCommit(ctx, rescheduled, []int64{timeutil.DueMicros(a.due)})
 	}
 
 	if _, err := tx.Exec(ctx, "mark", seq); err != nil {
@@ -264,5 +265,5 @@ func (o *sqlOperator) afterAmendment(ctx context.Context, tx optional.Tx, a amen
 	}
 
 	// The canceled row no longer blocks its ordering key, so make the filtered claims examine that key.
-	return o.ordering.afterCommit(ctx, func() { o.ordering.cursors.Enqueue([]string{*key}) })
+	return o.ordering.rewindAndWakeAfterCommit(ctx, func() { o.ordering.cursors.Enqueue([]string{*key}) })
 }

@@ -24,28 +24,28 @@ type Edit = inbox.Edit
 //
 // The original version and the editor's name are retained for at least 30 days, in an [Edited] row.
 // Use [Store.Find] to get that row's sequence number and [Store.Read] to read it.
-func (s *Store) Edit(ctx context.Context, seq int64, m Edit) (Changed, error) {
+func (s *Store) Edit(ctx context.Context, seq int64, change Edit) (Changed, error) {
 	if err := s.Validate(); err != nil {
 		return Changed{}, err
 	}
-	if err := errors.Join(m.Validate(), s.table.limits.checkEdit(m)); err != nil {
+	if err := errors.Join(change.Validate(), s.table.limits.validateEdit(change)); err != nil {
 		return Changed{}, err
 	}
-	return s.operator.edit(ctx, seq, m)
+	return s.operator.edit(ctx, seq, change)
 }
 
 // edit runs [sqlOperator.editAndRequeue] in a new transaction, even if ctx carries one. After the commit, it wakes the
 // forwarders of all processes.
-func (o *sqlOperator) edit(ctx context.Context, seq int64, m Edit) (Changed, error) {
+func (o *sqlOperator) edit(ctx context.Context, seq int64, change Edit) (Changed, error) {
 	if !o.canEdit {
-		return Changed{}, o.errNoFile("Edit", "edit.sql")
+		return Changed{}, o.missingFileError("Edit", "edit.sql")
 	}
 
 	// If the database's encoding cannot represent the new text, the edit is repeated with escapes.
 	changed := Changed{Asked: 1}
 	err := storage.RetryEscaped(func(escape func(string) string) error {
 		return o.db.Own(ctx, func(ctx context.Context) (err error) {
-			changed.Changed, err = o.editAndRequeue(ctx, seq, m, escape)
+			changed.Changed, err = o.editAndRequeue(ctx, seq, change, escape)
 			return err
 		}, uow.At(sql.LevelReadCommitted))
 	})
@@ -56,17 +56,17 @@ func (o *sqlOperator) edit(ctx context.Context, seq int64, m Edit) (Changed, err
 	}
 
 	if changed.Changed > 0 {
-		o.ordering.wakeEverywhere(ctx)
+		o.ordering.resetCursorsAndNotify(ctx)
 	}
 
 	return changed, nil
 }
 
-// editAndRequeue locks row seq, saves its original, applies m and requeues the row, in the transaction
+// editAndRequeue locks row seq, saves its original, applies change and requeues the row, in the transaction
 // of ctx. It returns the number of rows requeued, which is 0 if the row is not dead.
 //
 // escape converts text for a database whose encoding cannot represent it; see [storage.RetryEscaped].
-func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, m Edit, escape func(string) string) (int, error) {
+func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, change Edit, escape func(string) string) (int, error) {
 	// The statement locks the row with an update that changes nothing. It affects no row unless the message is dead.
 	locked, err := o.db.Exec(ctx, "hold_dead_staged", seq)
 	if err != nil {
@@ -79,7 +79,7 @@ func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, m Edit, esc
 	// Trailing whitespace in the metadata, the suffix, records whether a payload without bytes is nil or empty. Apply
 	// writes new metadata without a suffix. The suffixed text is therefore computed now, while the old suffix can still
 	// be read, and written in a second update after Apply.
-	suffixed, err := o.suffixedMetadata(ctx, seq, m)
+	suffixed, err := o.suffixedMetadata(ctx, seq, change)
 	if err != nil {
 		return 0, err
 	}
@@ -93,7 +93,7 @@ func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, m Edit, esc
 			return o.db.Exec(ctx, statement, args...)
 		},
 	}
-	if err := statements.Apply(seq, m, escape); err != nil {
+	if err := statements.Apply(seq, change, escape); err != nil {
 		return 0, err
 	}
 
@@ -109,11 +109,11 @@ func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, m Edit, esc
 	return len(requeued), err
 }
 
-// suffixedMetadata returns the metadata that the locked dead row seq must have after edit m, or "" if the
+// suffixedMetadata returns the metadata that the locked dead row seq must have after change, or "" if the
 // row needs no suffix. The suffix tells a nil payload from an empty one; see [payloadSuffix].
-func (o *sqlOperator) suffixedMetadata(ctx context.Context, seq int64, m Edit) (string, error) {
+func (o *sqlOperator) suffixedMetadata(ctx context.Context, seq int64, change Edit) (string, error) {
 	// A payload with bytes needs no suffix.
-	if len(m.Payload) > 0 {
+	if len(change.Payload) > 0 {
 		return "", nil
 	}
 
@@ -133,15 +133,15 @@ func (o *sqlOperator) suffixedMetadata(ctx context.Context, seq int64, m Edit) (
 	}
 
 	object, suffix := cutPayloadSuffix(r.metadata)
-	if m.Payload != nil { // the edit empties the payload
+	if change.Payload != nil { // the edit empties the payload
 		suffix = emptyPayloadSuffix
 	}
 	if suffix == "" {
 		return "", nil
 	}
 
-	if m.Metadata != nil {
-		object, err = encodeMetadata(m.Metadata)
+	if change.Metadata != nil {
+		object, err = encodeMetadata(change.Metadata)
 		if err != nil {
 			return "", err
 		}

@@ -72,24 +72,24 @@ func (s *Store) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, 
 
 // erase runs an [eraser], and wakes the forwarders if it has canceled messages.
 func (o *sqlOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
-	x := &eraser{operator: o, Erasure: e, caller: ctx}
+	x := &eraser{operator: o, Erasure: e, callerCtx: ctx}
 
 	// Use short, separate transactions, unless they would wait for the caller's, as on SQLite.
 	err := x.run(optional.Apart(ctx, o.db.Work()))
 
 	// Canceled rows may have unblocked ordering keys, even if the erasure then failed.
 	if x.result.Canceled > 0 && !e.DryRun {
-		o.ordering.wakeEverywhere(ctx)
+		o.ordering.resetCursorsAndNotify(ctx)
 	}
 
 	return x.result, wrap("erase", err)
 }
 
 const (
-	// eraseChunk is the number of rows that one query of an erasure scans.
-	eraseChunk = 5000
-	// eraseBatch is the number of messages that one transaction erases.
-	eraseBatch = 200
+	// eraseScanRows is the number of rows that one query of an erasure scans.
+	eraseScanRows = 5000
+	// eraseBatchRows is the number of messages that one transaction erases.
+	eraseBatchRows = 200
 )
 
 // eraser is the state of one Erase call.
@@ -98,17 +98,17 @@ type eraser struct {
 	operator *sqlOperator
 	result   inbox.EraseResult
 
-	// caller is the context that was passed to Erase. Its transaction, if any, is used for rows that it has locked.
-	caller context.Context
+	// callerCtx is the context that was passed to Erase. Its transaction, if any, is used for rows that it has locked.
+	callerCtx context.Context
 }
 
-// erasableRow holds the fields by which an erasure selects a row. A candidate has only seq and id, and [eraser.read]
-// supplies the rest.
+// erasableRow holds the fields by which an erasure selects a row. A candidate has only seq and id, and
+// [eraser.readCandidates] supplies the rest.
 type erasableRow struct {
 	seq               int64
 	topic, id, tenant string
 	state             string
-	original          bool // the row is the original of an edited message
+	isEditOriginal    bool // the row is the original of an edited message
 	mark
 }
 
@@ -124,7 +124,7 @@ func (r erasableRow) matchesTopic(topic string) bool {
 	if topic == "" || topic == r.topic {
 		return true
 	}
-	if !r.original {
+	if !r.isEditOriginal {
 		return false
 	}
 
@@ -182,12 +182,12 @@ func (x *eraser) run(ctx context.Context) error {
 // number, so the lookup is repeated until no row has moved.
 func (x *eraser) eraseByID(ctx context.Context, id string) error {
 	for {
-		rows, err := x.idRows(ctx, id)
+		rows, err := x.candidatesByID(ctx, id)
 		if err != nil {
 			return err
 		}
 
-		moved, err := x.erase(ctx, rows)
+		moved, err := x.eraseCandidates(ctx, rows)
 		if err != nil {
 			return err
 		}
@@ -197,9 +197,9 @@ func (x *eraser) eraseByID(ctx context.Context, id string) error {
 	}
 }
 
-// idRows returns a candidate for each row with the message ID id. There can be several: one for each topic, and the
-// originals of edited messages.
-func (x *eraser) idRows(ctx context.Context, id string) ([]erasableRow, error) {
+// candidatesByID returns a candidate for each row with the message ID id. There can be several: one for each topic, and
+// the originals of edited messages.
+func (x *eraser) candidatesByID(ctx context.Context, id string) ([]erasableRow, error) {
 	found, err := x.operator.findRows(ctx, inbox.Lookup{MessageID: id})
 	if err != nil {
 		return nil, err
@@ -217,7 +217,7 @@ func (x *eraser) idRows(ctx context.Context, id string) ([]erasableRow, error) {
 // only raises a row's number, so the scan sees every row under its old or its new number. If a row moves after the scan
 // has seen it, eraseByID finds the row again.
 func (x *eraser) eraseByTenant(ctx context.Context) error {
-	candidates, err := x.tenantRows(ctx)
+	candidates, err := x.candidatesByTenant(ctx)
 	if err != nil {
 		return err
 	}
@@ -225,7 +225,7 @@ func (x *eraser) eraseByTenant(ctx context.Context) error {
 	// Erase the newest rows first. Canceling a row unblocks the next row of its ordering key, which a forwarder could
 	// otherwise publish before the erasure reaches it.
 	slices.Reverse(candidates)
-	moved, err := x.erase(ctx, candidates)
+	moved, err := x.eraseCandidates(ctx, candidates)
 	if err != nil {
 		return err
 	}
@@ -239,11 +239,11 @@ func (x *eraser) eraseByTenant(ctx context.Context) error {
 	return nil
 }
 
-// tenantRows returns the sequence numbers and message IDs of the tenant's rows, in sequence order.
+// candidatesByTenant returns the sequence numbers and message IDs of the tenant's rows, in sequence order.
 //
 // It reads the whole table in chunks, to keep each query short. For each chunk, chunk_end finds the number of the last
 // row, and of_tenant returns the tenant's rows up to that number.
-func (x *eraser) tenantRows(ctx context.Context) ([]erasableRow, error) {
+func (x *eraser) candidatesByTenant(ctx context.Context) ([]erasableRow, error) {
 	scanCandidate := func(scan sqlrun.Scan) (r erasableRow, err error) {
 		err = scan(&r.seq, &r.id)
 		return r, err
@@ -258,7 +258,7 @@ func (x *eraser) tenantRows(ctx context.Context) ([]erasableRow, error) {
 		end := int64(math.MaxInt64) // stays unchanged if the table ends within this chunk
 
 		// The second argument is an OFFSET, so the chunk's last row is at its size minus 1.
-		if err := x.queryRow(ctx, "chunk_end", []any{after, eraseChunk - 1}, &end); err != nil {
+		if err := x.queryRow(ctx, "chunk_end", []any{after, eraseScanRows - 1}, &end); err != nil {
 			return nil, err
 		}
 
@@ -274,15 +274,15 @@ func (x *eraser) tenantRows(ctx context.Context) ([]erasableRow, error) {
 	return candidates, nil
 }
 
-// erase erases the selected rows among the candidates, in one write transaction per batch, and counts them in x.result.
-// It returns the candidates that are gone, so that the caller can look for them under new numbers. A dry run only
-// counts the rows, and returns no candidates.
-func (x *eraser) erase(ctx context.Context, candidates []erasableRow) (moved []erasableRow, err error) {
-	for batch := range slices.Chunk(candidates, eraseBatch) {
+// eraseCandidates erases the selected rows among the candidates, in one write transaction per batch, and counts them in
+// x.result. It returns the candidates that are gone, so that the caller can look for them under new numbers. A dry run
+// only counts the rows, and returns no candidates.
+func (x *eraser) eraseCandidates(ctx context.Context, candidates []erasableRow) (moved []erasableRow, err error) {
+	for batch := range slices.Chunk(candidates, eraseBatchRows) {
 		// Read without locks first, so that only the selected rows are locked.
 		var rows, gone []erasableRow
 		err := x.operator.erasures.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
-			rows, gone, err = x.read(ctx, tx, batch)
+			rows, gone, err = x.readCandidates(ctx, tx, batch)
 			return err
 		}, uow.ReadOnly())
 		if err != nil {
@@ -311,8 +311,8 @@ func (x *eraser) erase(ctx context.Context, candidates []erasableRow) (moved []e
 		// lock until Erase has returned, so the separate transaction above times out. Only the caller's transaction can
 		// erase such a row, so repeat the write there.
 		work := x.operator.db.Work()
-		if work.Class(err) == dialect.LockTimeout && optional.InTransaction(x.caller, work) {
-			err = x.operator.erasures.Do(x.caller, write)
+		if work.Class(err) == dialect.LockTimeout && optional.InTransaction(x.callerCtx, work) {
+			err = x.operator.erasures.Do(x.callerCtx, write)
 
 			// Report no rows as moved. The caller's changes are uncommitted, so a lookup outside its transaction would
 			// find the same rows again, and eraseByID would never end.
@@ -329,13 +329,13 @@ func (x *eraser) erase(ctx context.Context, candidates []erasableRow) (moved []e
 	return moved, nil
 }
 
-// read returns the current versions of the selected candidates, and the candidates that are gone.
-func (x *eraser) read(ctx context.Context, tx optional.Tx, candidates []erasableRow) (selected, gone []erasableRow, err error) {
+// readCandidates returns the current versions of the selected candidates, and the candidates that are gone.
+func (x *eraser) readCandidates(ctx context.Context, tx optional.Tx, candidates []erasableRow) (selected, gone []erasableRow, err error) {
 	list := sqlrun.JSON(seqsOf(candidates))
 	present := map[int64]bool{}
 	err = tx.Each(ctx, "read", []any{list}, func(scan sqlrun.Scan) error {
 		var r erasableRow
-		if err := scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.original, &r.canceled, &r.erased); err != nil {
+		if err := scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.isEditOriginal, &r.canceled, &r.erased); err != nil {
 			return err
 		}
 
@@ -359,14 +359,14 @@ func (x *eraser) read(ctx context.Context, tx optional.Tx, candidates []erasable
 // the saved publish errors. It returns those rows with their earlier state, and the candidates that are gone.
 func (x *eraser) lockAndErase(ctx context.Context, tx optional.Tx, candidates []erasableRow) (erased, gone []erasableRow, err error) {
 	// SQLite has no lock statement, because it allows only one writer at a time.
-	if x.operator.eraseLocks {
-		timeout := lockTimeout(x.operator.table.limits.lockWait)
+	if x.operator.mustLockForErase {
+		timeout := formatLockTimeout(x.operator.table.limits.lockWait)
 		if _, err := tx.Exec(ctx, "lock", timeout, sqlrun.JSON(seqsOf(candidates))); err != nil {
 			return nil, nil, err
 		}
 	}
 
-	erased, gone, err = x.read(ctx, tx, candidates)
+	erased, gone, err = x.readCandidates(ctx, tx, candidates)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -384,18 +384,18 @@ func (x *eraser) lockAndErase(ctx context.Context, tx optional.Tx, candidates []
 
 	// "erase" empties the columns with data. "cancel" gives the unpublished rows the state Forwarded, so that no claim
 	// takes them, and ends their leases.
-	if err := execList(ctx, tx, "erase", seqsOf(erased)); err != nil {
+	if err := execForSeqs(ctx, tx, "erase", seqsOf(erased)); err != nil {
 		return nil, nil, err
 	}
-	if err := execList(ctx, tx, "cancel", canceled); err != nil {
+	if err := execForSeqs(ctx, tx, "cancel", canceled); err != nil {
 		return nil, nil, err
 	}
 
 	// Mark all rows as erased. The last argument is whether they are also canceled.
-	if err := execList(ctx, tx, "mark", canceled, true); err != nil {
+	if err := execForSeqs(ctx, tx, "mark", canceled, true); err != nil {
 		return nil, nil, err
 	}
-	if err := execList(ctx, tx, "mark", published, false); err != nil {
+	if err := execForSeqs(ctx, tx, "mark", published, false); err != nil {
 		return nil, nil, err
 	}
 
@@ -421,5 +421,5 @@ func seqsOf(rows []erasableRow) []int64 {
 	for i, r := range rows {
 		seqs[i] = r.seq
 	}
-	return distinct(seqs)
+	return sortedDistinct(seqs)
 }

@@ -50,10 +50,10 @@ func (x *eraser) eraseAttemptsOfTopic(ctx context.Context, topic string) error {
 
 	after := ""
 	for {
-		// attempts_chunk returns the lowest and highest message ID of the next eraseChunk attempts, of any tenant. Both
-		// are NULL if no attempt is left.
+		// attempts_chunk returns the lowest and highest message ID of the next eraseScanRows attempts, of any tenant.
+		// Both are NULL if no attempt is left.
 		var first, last *string
-		if err := x.queryRow(ctx, "attempts_chunk", []any{topic, after, eraseChunk}, &first, &last); err != nil {
+		if err := x.queryRow(ctx, "attempts_chunk", []any{topic, after, eraseScanRows}, &first, &last); err != nil {
 			return err
 		}
 		if emptyIfNil(last) <= after { // there is no further chunk

@@ -38,7 +38,7 @@ func (x *eraser) readSources(ctx context.Context, sources erasure.Sources) error
 		return err
 	}
 
-	rows, err := x.sourceRows(ctx)
+	rows, err := x.candidates(ctx)
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (x *eraser) readSources(ctx context.Context, sources erasure.Sources) error
 	alreadyRead := func(r erasableRow) bool { return sources[r.id] != nil }
 	rows = slices.DeleteFunc(rows, alreadyRead)
 
-	for batch := range slices.Chunk(rows, eraseBatch) {
+	for batch := range slices.Chunk(rows, eraseBatchRows) {
 		err := x.operator.erasures.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 			return x.addSources(ctx, tx, sources, batch)
 		}, uow.ReadOnly())
@@ -58,12 +58,12 @@ func (x *eraser) readSources(ctx context.Context, sources erasure.Sources) error
 	return nil
 }
 
-// sourceRows returns the candidates: the rows with the erasure's message ID or, without one, those of its tenant.
-func (x *eraser) sourceRows(ctx context.Context) ([]erasableRow, error) {
+// candidates returns the candidates: the rows with the erasure's message ID or, without one, those of its tenant.
+func (x *eraser) candidates(ctx context.Context) ([]erasableRow, error) {
 	if x.MessageID != "" {
-		return x.idRows(ctx, x.MessageID)
+		return x.candidatesByID(ctx, x.MessageID)
 	}
-	return x.tenantRows(ctx)
+	return x.candidatesByTenant(ctx)
 }
 
 // addSources adds the selected candidates to sources. It runs two statements: "read" shows which candidates are
@@ -79,7 +79,7 @@ func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure
 		// Leave r.erased false, because selectedBy skips erased rows. A row that an earlier call has erased can still
 		// have copies in the inbox, so it must become a source too.
 		var erased bool
-		err := scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.original, &r.canceled, &erased)
+		err := scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.isEditOriginal, &r.canceled, &erased)
 		if err != nil {
 			return err
 		}
@@ -90,7 +90,7 @@ func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure
 		if sources[r.id] == nil {
 			sources[r.id] = x.newSource(r.id)
 		}
-		if r.original { // the saved original of an edited message has a suffix on its topic
+		if r.isEditOriginal { // the saved original of an edited message has a suffix on its topic
 			r.topic, _ = rowformat.OriginalOwner(r.topic)
 		}
 

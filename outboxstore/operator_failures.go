@@ -38,7 +38,7 @@ const (
 // To list, requeue or discard the other messages of a group, set [Filter.Topic] to the group's Topic
 // and [Filter.Group] to its Error.
 func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.Failures, err error) {
-	if err := errors.Join(filter.prepare(), s.Validate()); err != nil {
+	if err := errors.Join(filter.setDefaultsAndValidate(), s.Validate()); err != nil {
 		return found, err
 	}
 	return s.operator.failureGroups(ctx, filter)
@@ -49,8 +49,8 @@ func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.F
 //
 // filter.Group is a group's pattern: its error text with placeholders for the variable parts.
 func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found inbox.Failures, err error) {
-	if !o.canGroup {
-		return found, o.errNoFile("FailureGroups", "failures.sql")
+	if !o.canGroupFailures {
+		return found, o.missingFileError("FailureGroups", "failures.sql")
 	}
 
 	// The database can search only for one substring. Without filter.Error, give it a fixed part of the pattern, and
@@ -64,7 +64,7 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 		maxRows = FailuresSearched
 	}
 
-	attempted := false // some unfinished row has been claimed, so its publication may have failed
+	anyRowClaimed := false // some unfinished row has been claimed, so its publication may have failed
 	err = o.db.Read(ctx, func(ctx context.Context) error {
 		// The transaction may be retried, so discard the results of an earlier try.
 		found = inbox.Failures{}
@@ -87,10 +87,10 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 			//   - A row with the sequence number 1 means that some unfinished row has been claimed.
 			//   - A dead row means that the statement has examined maxRows dead rows, so there may be more.
 			//   - Any other row means the same for the unfinished rows.
-			const attemptedSeq = 1
+			const anyRowClaimedSeq = 1
 			switch {
-			case text == nil && f.Seq == attemptedSeq:
-				attempted = true
+			case text == nil && f.Seq == anyRowClaimedSeq:
+				anyRowClaimed = true
 			case text == nil && f.Dead:
 				found.MoreDead = true
 			case text == nil:
@@ -113,7 +113,7 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 	// Only a row that has been claimed can have an uncounted error, so skip that query if there is no such row. With
 	// MoreFailing, such a row may be among those that were not examined. An inbox queue has no table of uncounted
 	// errors.
-	mayHaveUncounted := attempted || found.MoreFailing
+	mayHaveUncounted := anyRowClaimed || found.MoreFailing
 	if !o.table.isOutbox() || !mayHaveUncounted {
 		return found, nil
 	}

@@ -41,10 +41,10 @@ func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding
 	}
 
 	// Only rows that are stored as published can have a mark. The originals of edited messages are stored that way too.
-	finished := func(f *inbox.Finding) (int64, bool) {
+	mayHaveMark := func(f *inbox.Finding) (int64, bool) {
 		return f.Seq, f.State == inbox.StatePublished || f.State == inbox.StateEdited
 	}
-	if err := applyMarks(ctx, o.marks, found, finished, markFinding); err != nil {
+	if err := applyMarks(ctx, o.marks, found, mayHaveMark, applyMarkToFinding); err != nil {
 		return nil, wrap("find", err)
 	}
 
@@ -56,9 +56,9 @@ func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding
 	return found, nil
 }
 
-// markFinding applies a row's mark to f. A canceled row is stored as published, so Find would otherwise report that
-// its message was sent.
-func markFinding(f *inbox.Finding, m mark) {
+// applyMarkToFinding applies a row's mark to f. A canceled row is stored as published, so Find would otherwise report
+// that its message was sent.
+func applyMarkToFinding(f *inbox.Finding, m mark) {
 	f.Erased = m.erased
 	if m.canceled {
 		f.State = inbox.StateCanceled
@@ -69,7 +69,7 @@ func markFinding(f *inbox.Finding, m mark) {
 // find, it uses the transaction of ctx if there is one. Erase also calls it, to look up rows by message ID.
 func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
 	if !o.canFind {
-		return nil, o.errNoFile("Find", "find.sql")
+		return nil, o.missingFileError("Find", "find.sql")
 	}
 
 	// In these names, "staged" means an outbox row in any state.
@@ -113,15 +113,15 @@ func scanFinding(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	f.State, f.At = findingState(State(state), due.UTC(), finished.UTC())
 	f.Until = until.UTC()
 	f.Now = now.UTC()
-	return asEdited(f, due.UTC()), err
+	return decodeIfEditOriginal(f, due.UTC()), err
 }
 
-// asEdited converts f to an edited finding if f describes the original of an edited message. Otherwise it returns f
-// unchanged.
+// decodeIfEditOriginal converts f to an edited finding if f describes the original of an edited message. Otherwise it
+// returns f unchanged.
 //
 // Edit stores the original as a published row. That row has a suffix on its topic, the editor's name before its last
-// error, and the time of the edit as its due time. asEdited moves those values to their proper fields.
-func asEdited(f inbox.Finding, due time.Time) inbox.Finding {
+// error, and the time of the edit as its due time. decodeIfEditOriginal moves those values to their proper fields.
+func decodeIfEditOriginal(f inbox.Finding, due time.Time) inbox.Finding {
 	topic, by, text, isOriginal := rowformat.ParseOriginal(f.Topic, f.LastError)
 	if !isOriginal || f.State != inbox.StatePublished {
 		return f

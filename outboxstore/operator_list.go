@@ -73,11 +73,11 @@ type Row struct {
 	Erased bool
 }
 
-// asEdited converts r to an [Edited] row if it is the original version of an edited message.
+// decodeIfEditOriginal converts r to an [Edited] row if it is the original version of an edited message.
 //
 // Edit stores the original as a published row. That row has a suffix on its topic, the editor's name before its last
-// error, and the time of the edit as its due time. asEdited moves those values to their proper fields.
-func (r Row) asEdited() Row {
+// error, and the time of the edit as its due time. decodeIfEditOriginal moves those values to their proper fields.
+func (r Row) decodeIfEditOriginal() Row {
 	topic, by, text, isOriginal := rowformat.ParseOriginal(r.Envelope.Topic, r.LastError)
 	if !isOriginal || r.State != Forwarded {
 		return r
@@ -91,8 +91,8 @@ func (r Row) asEdited() Row {
 	return r
 }
 
-// failed reports whether the row is dead, or has been rejected and is still being retried.
-func (r Row) failed() bool {
+// isDeadOrRetrying reports whether the row is dead, or has been rejected and is still being retried.
+func (r Row) isDeadOrRetrying() bool {
 	unfinished := r.State == Pending || r.State == Leased
 	return r.State == Dead || (unfinished && r.Rejections > 0)
 }
@@ -107,7 +107,7 @@ var ErrNoRow = errors.New("outboxstore: row not found")
 // If filter.State is [Pending], [Leased] or [Dead], the cost of List does not depend on the number
 // of published rows.
 func (s *Store) List(ctx context.Context, filter Filter) ([]Row, error) {
-	if err := filter.prepare(); err != nil {
+	if err := filter.setDefaultsAndValidate(); err != nil {
 		return nil, wrap("list", err)
 	}
 	if err := s.Validate(); err != nil {
@@ -187,9 +187,9 @@ func (o *sqlOperator) read(ctx context.Context, seq int64) (Row, error) {
 //
 // Like page, it ignores the transaction of ctx, so the marks do not come from an older snapshot than the rows.
 func (o *sqlOperator) loadMarks(ctx context.Context, rows []Row) error {
-	finished := func(r *Row) (int64, bool) { return r.Seq, r.State == Forwarded || r.State == Edited }
+	mayHaveMark := func(r *Row) (int64, bool) { return r.Seq, r.State == Forwarded || r.State == Edited }
 
-	return applyMarks(uow.Detach(ctx), o.marks, rows, finished, func(r *Row, m mark) {
+	return applyMarks(uow.Detach(ctx), o.marks, rows, mayHaveMark, func(r *Row, m mark) {
 		r.Canceled = m.canceled
 		r.Erased = m.erased
 	})
@@ -202,10 +202,10 @@ const (
 )
 
 // page runs the statement "list" in a separate transaction, and returns up to f.Limit rows in sequence order. It
-// ignores f.Group, and does not set Canceled and Erased. payload says whether to read the payloads. f.Limit must be
-// set; see [Filter.prepare].
-func (o *sqlOperator) page(ctx context.Context, f Filter, payload bool) (found []Row, err error) {
-	return sqlrun.OwnAll(ctx, o.db, "list", f.listArgs(payload), scanRow, uow.At(sql.LevelReadCommitted), uow.ReadOnly())
+// ignores f.Group, and does not set Canceled and Erased. f.Limit must be
+// set; see [Filter.setDefaultsAndValidate].
+func (o *sqlOperator) page(ctx context.Context, f Filter, readPayloads bool) (found []Row, err error) {
+	return sqlrun.OwnAll(ctx, o.db, "list", f.listArgs(readPayloads), scanRow, uow.At(sql.LevelReadCommitted), uow.ReadOnly())
 }
 
 // scanRow reads a row of the list statement: the [messageColumns], followed by seven columns about the row's state.
@@ -229,12 +229,12 @@ func scanRow(scan sqlrun.Scan) (Row, error) {
 	row.FinishedAt = finished.UTC()
 	row.Envelope, row.Fault = r.envelope()
 
-	return row.asEdited(), nil
+	return row.decodeIfEditOriginal(), nil
 }
 
 // listArgs returns the arguments of the list statement.
-func (f Filter) listArgs(payload bool) []any {
-	return []any{string(f.State), f.After, f.Topic, f.Tenant, f.OrderingKey, f.Error, f.Age.Microseconds(), f.Limit, payload}
+func (f Filter) listArgs(readPayloads bool) []any {
+	return []any{string(f.State), f.After, f.Topic, f.Tenant, f.OrderingKey, f.Error, f.Age.Microseconds(), f.Limit, readPayloads}
 }
 
 // Filter selects the rows that match all of its nonzero fields. The zero value matches all rows.
@@ -262,25 +262,25 @@ type Filter struct {
 // MaxPage is the maximum page size for List, RequeueAll and DiscardAll.
 const MaxPage = 1000
 
-// prepare applies the default limit to f, and returns its validation errors, joined.
-func (f *Filter) prepare() error {
+// setDefaultsAndValidate applies the default limit to f, and returns its validation errors, joined.
+func (f *Filter) setDefaultsAndValidate() error {
 	if f.Limit == 0 {
 		f.Limit = 100
 	}
 
 	var errs []error
-	fault := func(format string, args ...any) {
+	invalid := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("outboxstore: Filter."+format, args...))
 	}
 
 	if !slices.Contains([]State{"", Pending, Leased, Forwarded, Dead, Edited}, f.State) {
-		fault("State must be pending, leased, forwarded, dead, edited or an empty string, got %q", inbox.Clean(string(f.State), 64))
+		invalid("State must be pending, leased, forwarded, dead, edited or an empty string, got %q", inbox.Clean(string(f.State), 64))
 	}
 
 	checkText := func(field, text string) {
 		// TextFault describes what is wrong with a text, such as its length, or returns "".
-		if found := inbox.TextFault(text, MaxErrorLength); found != "" {
-			fault("%s %s", field, found)
+		if fault := inbox.TextFault(text, MaxErrorLength); fault != "" {
+			invalid("%s %s", field, fault)
 		}
 	}
 	checkText("Topic", f.Topic)
@@ -290,10 +290,10 @@ func (f *Filter) prepare() error {
 	checkText("Group", f.Group)
 
 	if f.Age < 0 {
-		fault("Age must not be negative, got %s", f.Age)
+		invalid("Age must not be negative, got %s", f.Age)
 	}
 	if f.Limit < 1 || f.Limit > MaxPage {
-		fault("Limit must be between 1 and %d, got %d; use 0 for the default of 100", MaxPage, f.Limit)
+		invalid("Limit must be between 1 and %d, got %d; use 0 for the default of 100", MaxPage, f.Limit)
 	}
 
 	return errors.Join(errs...)
@@ -311,7 +311,7 @@ func (f *Filter) prepare() error {
 func listMatching(
 	ctx context.Context, f Filter, now time.Time, list func(context.Context, Filter) ([]Row, error),
 ) (found []Row, err error) {
-	if err := f.prepare(); err != nil {
+	if err := f.setDefaultsAndValidate(); err != nil {
 		return nil, err
 	}
 
@@ -376,7 +376,7 @@ func (f Filter) matches(row Row, now time.Time) bool {
 
 	if f.Group != "" {
 		// A row retains its last error after it is requeued or published, but then belongs to no failure group.
-		return row.failed() && fingerprint.Matches(f.Group, row.LastError)
+		return row.isDeadOrRetrying() && fingerprint.Matches(f.Group, row.LastError)
 	}
 
 	return true

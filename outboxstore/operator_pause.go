@@ -24,7 +24,7 @@ type Pause = inbox.Pause
 // A publish call that has started finishes. A working forwarder reads the pauses about every 2
 // seconds, and publishes nothing while the database does not answer.
 func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
-	if err := checkPause(s.validatePauses(), p.Name); err != nil {
+	if err := validatePauseName(s.validatePauseSupport(), p.Name); err != nil {
 		return false, err
 	}
 	changed, err = s.operator.pauses.Pause(ctx, p)
@@ -34,7 +34,7 @@ func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err err
 // Resume ends the pause with exactly this name, and reports whether there was one. The topic stays
 // paused if the prefix of another pause matches it. See [Store.Pause].
 func (s *Store) Resume(ctx context.Context, topic string) (changed bool, err error) {
-	if err := checkPause(s.validateOutbox(), topic); err != nil {
+	if err := validatePauseName(s.validateOutbox(), topic); err != nil {
 		return false, err
 	}
 	changed, err = s.operator.pauses.Resume(ctx, topic)
@@ -43,18 +43,18 @@ func (s *Store) Resume(ctx context.Context, topic string) (changed bool, err err
 
 // Pauses returns the paused topics, sorted by name. See [Store.Pause].
 func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
-	if err := s.validatePauses(); err != nil {
+	if err := s.validatePauseSupport(); err != nil {
 		return nil, err
 	}
 	list, err := s.operator.pauses.Pauses(ctx)
 	return list, wrap("read pauses", err)
 }
 
-// validatePauses is like [Store.validateOutbox], but also fails if the dialect cannot exclude topics from a claim.
-// Forwarders could not obey a pause with such a dialect.
+// validatePauseSupport is like [Store.validateOutbox], but also fails if the dialect cannot exclude topics from a
+// claim. Forwarders could not obey a pause with such a dialect.
 //
 // Resume calls only validateOutbox, so that a stored pause can always be removed.
-func (s *Store) validatePauses() error {
+func (s *Store) validatePauseSupport() error {
 	if err := s.validateOutbox(); err != nil {
 		return err
 	}
@@ -67,9 +67,9 @@ func (s *Store) validatePauses() error {
 	return nil
 }
 
-// checkPause returns storeErr, the result of the caller's validation of the store, if that is not nil. Otherwise it
-// checks that topic is a valid name for a pause.
-func checkPause(storeErr error, topic string) error {
+// validatePauseName returns storeErr, the result of the caller's validation of the store, if that is not nil. Otherwise
+// it checks that topic is a valid name for a pause.
+func validatePauseName(storeErr error, topic string) error {
 	if storeErr != nil {
 		return storeErr
 	}

@@ -30,10 +30,10 @@ func (s *Store) Republish(ctx context.Context, seqs ...int64) (Changed, error) {
 // rows. After an error, the result counts the pages that have committed.
 //
 // It ignores the transaction of ctx, because each page must have committed before the forwarders are woken. It uses
-// Read Committed, so that [lockPublished] sees the marks that were committed while it waited for a lock.
+// Read Committed, so that [lockRepublishable] sees the marks that were committed while it waited for a lock.
 func (o *sqlOperator) republish(ctx context.Context, seqs []int64) (Changed, error) {
 	ctx = uow.Detach(ctx)
-	seqs = distinct(seqs)
+	seqs = sortedDistinct(seqs)
 
 	total := Changed{Asked: len(seqs)}
 	for page := range slices.Chunk(seqs, MaxPage) {
@@ -50,7 +50,7 @@ func (o *sqlOperator) republish(ctx context.Context, seqs []int64) (Changed, err
 
 		total.Changed += changed
 		if changed > 0 {
-			o.ordering.wakeEverywhere(ctx)
+			o.ordering.resetCursorsAndNotify(ctx)
 		}
 	}
 
@@ -70,7 +70,7 @@ func (o *sqlOperator) republishPage(ctx context.Context, tx optional.Tx, seqs []
 		return 0, err
 	}
 
-	published, err := lockPublished(ctx, tx, seqs)
+	published, err := lockRepublishable(ctx, tx, seqs)
 	if err != nil {
 		return 0, err
 	}
@@ -79,10 +79,10 @@ func (o *sqlOperator) republishPage(ctx context.Context, tx optional.Tx, seqs []
 	}
 
 	// "unpublish" makes the rows pending and due now, and resets their attempts and rejections.
-	return len(published), execList(ctx, tx, "unpublish", published)
+	return len(published), execForSeqs(ctx, tx, "unpublish", published)
 }
 
-// lockPublished locks the published rows among seqs, and returns those that can be republished. The statement
+// lockRepublishable locks the published rows among seqs, and returns those that can be republished. The statement
 // lock_published already omits the originals of edited messages.
 //
 // Canceled and erased rows have the same state as published ones, and differ only by a mark in a separate table.
@@ -90,7 +90,7 @@ func (o *sqlOperator) republishPage(ctx context.Context, tx optional.Tx, seqs []
 //
 // The marks are read after the locks are taken. A concurrent erasure locks a row, marks it, and commits. A read before
 // the lock could miss that mark, and the empty message would be published.
-func lockPublished(ctx context.Context, tx optional.Tx, seqs []int64) (published []int64, err error) {
+func lockRepublishable(ctx context.Context, tx optional.Tx, seqs []int64) (published []int64, err error) {
 	list := sqlrun.JSON(seqs)
 	published, err = sqlrun.All(ctx, tx.Runner, "lock_published", []any{list}, sqlrun.Column[int64])
 	if err != nil {

@@ -34,12 +34,12 @@ func (s *Store) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
 	return s.operator.makeDue(ctx, "requeue", seqs)
 }
 
-// makeDue runs "requeue" or "hasten", which both make rows due, with [sqlOperator.operate]. If rows have changed, it
+// makeDue runs "requeue" or "hasten", which both make rows due, with [sqlOperator.runInPages]. If rows have changed, it
 // wakes the forwarders. It does so even after an error, because the earlier pages have committed.
 func (o *sqlOperator) makeDue(ctx context.Context, statement string, seqs []int64) (Changed, error) {
-	changed, err := o.operate(ctx, statement, seqs)
+	changed, err := o.runInPages(ctx, statement, seqs)
 	if changed.Changed > 0 {
-		o.ordering.wakeEverywhere(ctx)
+		o.ordering.resetCursorsAndNotify(ctx)
 	}
 	return changed, err
 }
@@ -56,7 +56,7 @@ func (s *Store) Discard(ctx context.Context, seqs ...int64) (Changed, error) {
 	if err := s.Validate(); err != nil {
 		return Changed{}, err
 	}
-	return s.operator.operate(ctx, "discard", seqs)
+	return s.operator.runInPages(ctx, "discard", seqs)
 }
 
 // DiscardAll deletes one page of the dead rows that match filter. To delete all of them, call it
@@ -78,19 +78,19 @@ func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 // retryNow runs "hasten", which sets the due time to now for the pending rows among seqs that are due later.
 func (o *sqlOperator) retryNow(ctx context.Context, seqs []int64) (Changed, error) {
 	if !o.canRetryNow {
-		return Changed{}, o.errNoFile("RetryNow", "hasten.sql")
+		return Changed{}, o.missingFileError("RetryNow", "hasten.sql")
 	}
 	return o.makeDue(ctx, "hasten", seqs)
 }
 
-// operate runs a statement on the given rows, in one separate transaction per page of [MaxPage] rows. It ignores a
+// runInPages runs a statement on the given rows, in one separate transaction per page of [MaxPage] rows. It ignores a
 // transaction in ctx. After an error, the result counts the pages that have committed.
 //
 // The statement takes a JSON array of sequence numbers, skips the rows in the wrong state, and returns one number for
 // each row that it changed. At Read Committed, a statement that has waited for a row's lock checks the row's new state,
 // where a stricter level could fail.
-func (o *sqlOperator) operate(ctx context.Context, statement string, seqs []int64) (Changed, error) {
-	seqs = distinct(seqs)
+func (o *sqlOperator) runInPages(ctx context.Context, statement string, seqs []int64) (Changed, error) {
+	seqs = sortedDistinct(seqs)
 	total := Changed{Asked: len(seqs)}
 
 	for page := range slices.Chunk(seqs, MaxPage) {
@@ -132,6 +132,6 @@ func applyToDeadPage(
 	return operation(ctx, seqs...)
 }
 
-// distinct returns a sorted copy of seqs without duplicates. Sorting makes concurrent operations lock rows in the same
-// order, so that they do not deadlock.
-func distinct(seqs []int64) []int64 { return slices.Compact(slices.Sorted(slices.Values(seqs))) }
+// sortedDistinct returns a sorted copy of seqs without duplicates. Sorting makes concurrent operations lock rows in the
+// same order, so that they do not deadlock.
+func sortedDistinct(seqs []int64) []int64 { return slices.Compact(slices.Sorted(slices.Values(seqs))) }

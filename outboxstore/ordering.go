@@ -29,26 +29,27 @@ import (
 // sqlOrdering records where claims resume. When rows or ordering keys become claimable, it rewinds
 // those cursors and wakes the forwarders. The claim statements enforce the order within a key.
 type sqlOrdering struct {
-	work    *uow.UnitOfWork
-	name    string // identifies the outbox or the inbox queue in database notifications
-	wake    wakeSignal
-	cursors cursor.Set
+	work       *uow.UnitOfWork
+	notifyName string // identifies the outbox or the inbox queue in database notifications
+	wake       wakeSignal
+	cursors    cursor.Set
 }
 
 func newSQLOrdering(table *sqlTable) sqlOrdering {
 	name := notify.Outbox
 	if !table.isOutbox() {
-		name = *table.scope
+		name = *table.queueName
 	}
-	return sqlOrdering{work: table.db.Work(), name: name, wake: newWakeSignal()}
+	return sqlOrdering{work: table.db.Work(), notifyName: name, wake: newWakeSignal()}
 }
 
-// afterCommit registers a hook that calls rewind and wakes the forwarders after the transaction of ctx commits.
+// rewindAndWakeAfterCommit registers a hook that calls rewind and wakes the forwarders after the transaction of ctx
+// commits.
 //
 // A joined transaction, which the application has begun and commits itself, has no such hook, so rewind is never
 // called. The time of its commit is unknown. AnnounceUncommitted therefore repeats a notification for a short time, and
 // after that the forwarders find the rows by polling.
-func (o *sqlOrdering) afterCommit(ctx context.Context, rewind func()) error {
+func (o *sqlOrdering) rewindAndWakeAfterCommit(ctx context.Context, rewind func()) error {
 	err := o.work.AfterEnd(ctx, func(committed bool) {
 		if !committed {
 			return
@@ -56,44 +57,45 @@ func (o *sqlOrdering) afterCommit(ctx context.Context, rewind func()) error {
 
 		rewind()
 		o.wake.signal()
-		backend.Of(o.work).Notifier().AnnounceUnlessLocal(ctx, o.name, o.wake)
+		backend.Of(o.work).Notifier().AnnounceUnlessLocal(ctx, o.notifyName, o.wake)
 	})
 	if errors.Is(err, uow.ErrJoined) {
-		backend.Of(o.work).Notifier().AnnounceUncommitted(ctx, o.name)
+		backend.Of(o.work).Notifier().AnnounceUncommitted(ctx, o.notifyName)
 		return nil
 	}
 
 	return err
 }
 
-// restart wakes this store's forwarders, and makes their next claim search all due times.
-func (o *sqlOrdering) restart() {
+// resetCursorsAndWake wakes this store's forwarders, and makes their next claim search all due times.
+func (o *sqlOrdering) resetCursorsAndWake() {
 	o.cursors.Restart()
 	o.wake.signal()
 }
 
-// wakeEverywhere calls restart, and also notifies other processes. Call it after an operator's change has committed.
-func (o *sqlOrdering) wakeEverywhere(ctx context.Context) {
-	o.restart()
-	backend.Of(o.work).Notifier().AnnounceUnlessLocal(ctx, o.name, o.wake)
+// resetCursorsAndNotify calls resetCursorsAndWake, and also notifies other processes. Call it after an operator's
+// change has committed.
+func (o *sqlOrdering) resetCursorsAndNotify(ctx context.Context) {
+	o.resetCursorsAndWake()
+	backend.Of(o.work).Notifier().AnnounceUnlessLocal(ctx, o.notifyName, o.wake)
 }
 
-// wakeAfterCommit arranges that the forwarders find appended rows as soon as the transaction of ctx commits. After the
-// commit, it rewinds the cursors to the earliest due time, so that the next claim does not skip a backdated row. It
-// then calls updates, and wakes the forwarders.
+// announceRowsAfterCommit arranges that the forwarders find appended rows as soon as the transaction of ctx commits.
+// After the commit, it rewinds the cursors to the earliest due time, so that the next claim does not skip a backdated
+// row. It then calls updates, and wakes the forwarders.
 //
 // due holds the due times of the new rows, in microseconds. If it is empty, no row was added, and nothing happens. The
 // topics and ordering keys of envelopes decide which topic filters' cursors change. updates are the caller's further
 // changes to the cursors, such as the result of rewindKeys.
-func (o *sqlOrdering) wakeAfterCommit(ctx context.Context, envelopes []Envelope, due []int64, updates ...func()) error {
+func (o *sqlOrdering) announceRowsAfterCommit(ctx context.Context, envelopes []Envelope, due []int64, updates ...func()) error {
 	if len(due) == 0 {
 		return nil
 	}
 
 	earliest := slices.Min(due)
-	updates = append(o.rewindFiltered(envelopes, earliest), updates...)
+	updates = append(o.filterRewindFuncs(envelopes, earliest), updates...)
 
-	return o.afterCommit(ctx, func() {
+	return o.rewindAndWakeAfterCommit(ctx, func() {
 		o.cursors.Rewind(earliest)
 		for _, update := range updates {
 			update()
@@ -101,9 +103,10 @@ func (o *sqlOrdering) wakeAfterCommit(ctx context.Context, envelopes []Envelope,
 	})
 }
 
-// rewindKeys changes nothing, but returns a function that the caller must run after the commit. That function moves the
-// cursor for ordering keys back to the first new row with a key, so that the next claims find all such rows in results.
-func (o *sqlOrdering) rewindKeys(results []Result) func() {
+// keyRewindFunc changes nothing, but returns a function that the caller must run after the commit. That function moves
+// the cursor for ordering keys back to the first new row with a key, so that the next claims find all such rows in
+// results.
+func (o *sqlOrdering) keyRewindFunc(results []Result) func() {
 	isNew := func(r Result) bool { return r.Outcome == Enqueued && r.Envelope.OrderingKey != "" }
 	first := slices.IndexFunc(results, isNew) // sequence numbers follow the order of the envelopes
 	if first < 0 {
@@ -114,12 +117,12 @@ func (o *sqlOrdering) rewindKeys(results []Result) func() {
 	return func() { o.cursors.RewindKeys(seq) }
 }
 
-// rewindFiltered changes nothing, but returns functions that the caller must run after the commit. They make the claims
-// with a topic filter find the appended envelopes, whose earliest due time is earliest.
+// filterRewindFuncs changes nothing, but returns functions that the caller must run after the commit. They make the
+// claims with a topic filter find the appended envelopes, whose earliest due time is earliest.
 //
 // A filter's cursor changes only for the topics that the filter selects. A row without an ordering key rewinds the
 // cursor. For a row with a key, the key is queued instead, so that the claim need not search for it.
-func (o *sqlOrdering) rewindFiltered(envelopes []Envelope, earliest int64) (updates []func()) {
+func (o *sqlOrdering) filterRewindFuncs(envelopes []Envelope, earliest int64) (updates []func()) {
 	for _, scan := range o.cursors.Filtered() {
 		var keys []string
 		unkeyed := false

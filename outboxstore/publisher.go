@@ -71,7 +71,7 @@ func (s *Store) Publisher(cfg ...PublisherConfig) message.Publisher {
 // Stage inserts messages into the outbox in the unit of work of ctx, ignoring any unit of work in
 // the messages' contexts. It treats duplicates as [Store.Publisher] does.
 func (s *Store) Stage(ctx context.Context, topic string, messages ...*message.Message) error {
-	all := envelopesOf(topic, messages, nil)
+	envelopes := envelopesOf(topic, messages, nil)
 
 	// In a shared transaction, the handlers of several messages run in one transaction, and the library passes an
 	// [output.Context]. If that context names this outbox, buffer the messages, so that those of all handlers are
@@ -80,11 +80,11 @@ func (s *Store) Stage(ctx context.Context, topic string, messages ...*message.Me
 	sharedCtx, isShared := ctx.(*output.Context)
 	if isShared && sharedCtx.Shared.Outbox == any(s) && s.Validate() == nil {
 		if buffer := s.dedup.openBuffer(sharedCtx); buffer != nil {
-			return buffer.add(ctx, all)
+			return buffer.add(ctx, envelopes)
 		}
 	}
 
-	return stage(ctx, s, all)
+	return appendFailingOnConflict(ctx, s, envelopes)
 }
 
 // appender is the subset of the methods of Store and Memory that a publisher and a [collector] use. amendRow cancels or
@@ -138,32 +138,32 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 
 	// Copy each message's delay into its metadata now, because the message may be inserted later, with another context.
 	// Publish has no context that could supply a delay for all messages, so pass an empty one.
-	all := withDelays(context.Background(), envelopesOf(topic, messages, p.describe))
-	if err := p.store.CheckEnvelopes(all...); err != nil {
+	envelopes := withDelays(context.Background(), envelopesOf(topic, messages, p.describe))
+	if err := p.store.CheckEnvelopes(envelopes...); err != nil {
 		return err
 	}
 
-	if p.autoCommit && len(all) > 0 && !slices.ContainsFunc(all, p.inTransaction) {
-		return p.commitUnlessContextLost(topic, all)
+	if p.autoCommit && len(envelopes) > 0 && !slices.ContainsFunc(envelopes, p.hasTransactionOrCollector) {
+		return p.commitUnlessContextLost(topic, envelopes)
 	}
 
-	to, err := p.destinations(topic, all)
+	to, err := p.destinations(topic, envelopes)
 	if err != nil {
 		return err
 	}
 
-	if p.separateInDryRun && len(all) > 0 && backend.Of(p.store.UnitOfWork()).InDryRun() {
-		return p.commitSeparately(all)
+	if p.separateInDryRun && len(envelopes) > 0 && backend.Of(p.store.UnitOfWork()).InDryRun() {
+		return p.commitForDryRun(envelopes)
 	}
 
 	// Write each sequence of consecutive messages with the same destination in one call, which preserves their order.
-	for from := 0; from < len(all); {
+	for from := 0; from < len(envelopes); {
 		end := from + 1
-		for end < len(all) && to[end] == to[from] {
+		for end < len(envelopes) && to[end] == to[from] {
 			end++
 		}
 
-		if err := p.write(to[from], all[from:end]); err != nil {
+		if err := p.write(to[from], envelopes[from:end]); err != nil {
 			return err
 		}
 
@@ -176,17 +176,17 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 // destination is the transaction or the buffer of a message. The zero value stands for the separate
 // transaction of a dry run.
 type destination struct {
-	conn   uow.Conn
-	buffer *collector
+	conn      uow.Conn
+	collector *collector
 }
 
 // destinations returns the destination of each message. If a message has none, destinations fails, and logs
 // context_lost if the cause is a lost context. In a dry run, a lost context is logged but is no error, and the message
 // gets the zero destination. Only the first such message is logged.
-func (p publisher) destinations(topic string, all []Envelope) ([]destination, error) {
-	to := make([]destination, len(all))
+func (p publisher) destinations(topic string, envelopes []Envelope) ([]destination, error) {
+	to := make([]destination, len(envelopes))
 	dryRun := false // a lost context has been logged, and a dry run tolerates it
-	for i, e := range all {
+	for i, e := range envelopes {
 		ctx := e.Message.Context()
 
 		var err error
@@ -203,7 +203,7 @@ func (p publisher) destinations(topic string, all []Envelope) ([]destination, er
 		// lostcontext.Report checks the call stack first. Both calls log context_lost, and return true only if they
 		// have done so in a dry run.
 		err = fmt.Errorf("outboxstore: publish to %q: %w", topic, err)
-		if slices.ContainsFunc(all, p.inTransaction) {
+		if slices.ContainsFunc(envelopes, p.hasTransactionOrCollector) {
 			dryRun = backend.Of(p.store.UnitOfWork()).ReportLostPublish(ctx, err)
 		} else {
 			dryRun = lostcontext.Report(ctx, p.store.UnitOfWork(), err)
@@ -233,7 +233,7 @@ func (p publisher) destinationOf(ctx context.Context) (destination, error) {
 		return destination{}, err
 	}
 
-	return destination{buffer: buffer}, nil
+	return destination{collector: buffer}, nil
 }
 
 // write inserts or buffers messages that have the same destination. For the zero destination, it commits them in a
@@ -242,15 +242,15 @@ func (p publisher) write(to destination, group []Envelope) error {
 	ctx := group[0].Message.Context()
 	var err error
 	switch {
-	case to.buffer != nil:
+	case to.collector != nil:
 		// Buffering does not use the database, so report it to the middleware that tracks whether the handler has had
 		// any effect.
 		txmark.NoteEffect(ctx)
-		err = to.buffer.add(group)
+		err = to.collector.add(group)
 	case to.conn != nil:
-		err = stage(groupContext(group[0]), p.store, group)
+		err = appendFailingOnConflict(groupContext(group[0]), p.store, group)
 	default:
-		return p.commitSeparately(group)
+		return p.commitForDryRun(group)
 	}
 	if err == nil {
 		return nil
@@ -260,7 +260,7 @@ func (p publisher) write(to destination, group []Envelope) error {
 	// transaction or buffer ends, and the write above fails. Report logs that as a lost context, and ignores unrelated
 	// errors. A dry run then commits the messages separately.
 	if dryRun := lostcontext.Report(ctx, p.store.UnitOfWork(), err); dryRun {
-		return p.commitSeparately(group)
+		return p.commitForDryRun(group)
 	}
 
 	return err
@@ -279,37 +279,37 @@ func (publisher) Close() error { return nil }
 // envelopesOf returns an envelope for each message, with the message's attached fields and the changes
 // of the describe functions.
 func envelopesOf(topic string, messages []*message.Message, describe []func(*Envelope)) []Envelope {
-	all := make([]Envelope, len(messages))
+	envelopes := make([]Envelope, len(messages))
 	for i, msg := range messages {
 		if msg == nil {
-			all[i] = Envelope{Topic: topic} // validation reports the nil message
+			envelopes[i] = Envelope{Topic: topic} // validation reports the nil message
 			continue
 		}
 
-		all[i] = FromMessage(topic, msg)
+		envelopes[i] = FromMessage(topic, msg)
 
 		// If a handler publishes the message that it has received, the message can still carry its idempotency key from
 		// the inbox. That key is unique only within one consumer. In the outbox, it could make an unrelated message
 		// look like a duplicate.
 		if delivery.OptionsOf(msg).KeyInherited {
-			all[i].IdempotencyKey = ""
+			envelopes[i].IdempotencyKey = ""
 		}
 
 		for _, fn := range describe {
-			fn(&all[i])
+			fn(&envelopes[i])
 		}
 
-		all[i].Message = msg // a describe function cannot replace the message
+		envelopes[i].Message = msg // a describe function cannot replace the message
 	}
 
-	return all
+	return envelopes
 }
 
-// stage appends envelopes in the transaction of ctx. Append skips duplicates and reports them only in its results,
-// which a Watermill publisher cannot return. stage therefore returns [ErrConflict] if skipping would lose a message: if
-// the existing row was canceled, or holds a different message.
-func stage(ctx context.Context, store appender, all []Envelope) error {
-	results, err := store.Append(ctx, all...)
+// appendFailingOnConflict appends envelopes in the transaction of ctx. Append skips duplicates and reports them only in
+// its results, which a Watermill publisher cannot return. This function therefore returns [ErrConflict] if skipping
+// would lose a message: if the existing row was canceled, or holds a different message.
+func appendFailingOnConflict(ctx context.Context, store appender, envelopes []Envelope) error {
+	results, err := store.Append(ctx, envelopes...)
 	if err != nil {
 		return err
 	}
@@ -317,7 +317,7 @@ func stage(ctx context.Context, store appender, all []Envelope) error {
 	for i, r := range results {
 		if r.mark.canceled {
 			return fmt.Errorf("%w: topic %q, ID %q: the message in row %d was canceled; use a new ID and, if it has one, a new idempotency key",
-				ErrConflict, all[i].Topic, all[i].Message.UUID, r.Seq)
+				ErrConflict, envelopes[i].Topic, envelopes[i].Message.UUID, r.Seq)
 		}
 
 		// For a duplicate, r.Envelope is the existing row, and r.Conflict means that the payloads differ. Two cases are
@@ -328,55 +328,56 @@ func stage(ctx context.Context, store appender, all []Envelope) error {
 		//
 		// With the same key and topic but another ID, a different payload is an ordinary duplicate. A new row passes
 		// both checks, because its result holds the caller's own envelope.
-		sameTopic := r.Envelope.Topic == all[i].Topic
-		sameID := sameTopic && r.Envelope.Message.UUID == all[i].Message.UUID
+		sameTopic := r.Envelope.Topic == envelopes[i].Topic
+		sameID := sameTopic && r.Envelope.Message.UUID == envelopes[i].Message.UUID
 		if (r.Conflict && sameID) || !sameTopic {
-			return fmt.Errorf("%w: topic %q, ID %q, existing row %d", ErrConflict, all[i].Topic, all[i].Message.UUID, r.Seq)
+			return fmt.Errorf("%w: topic %q, ID %q, existing row %d", ErrConflict, envelopes[i].Topic, envelopes[i].Message.UUID, r.Seq)
 		}
 	}
 
 	return nil
 }
 
-// inTransaction reports whether the message's context has a buffer from [Store.Collect] or a
+// hasTransactionOrCollector reports whether the message's context has a buffer from [Store.Collect] or a
 // transaction, even one that has ended or belongs to another unit of work.
-func (p publisher) inTransaction(e Envelope) bool {
+func (p publisher) hasTransactionOrCollector(e Envelope) bool {
 	ctx := e.Message.Context()
 	return backend.Of(p.store.UnitOfWork()).HasAnyTransaction(ctx) || collectorOf(ctx, p.store.UnitOfWork()) != nil
 }
 
 // commitUnlessContextLost inserts messages whose contexts have no transaction, in one new transaction. It fails if the
 // caller runs in a handler or a Do callback and has only lost its context, except in a dry run.
-func (p publisher) commitUnlessContextLost(topic string, all []Envelope) error {
+func (p publisher) commitUnlessContextLost(topic string, envelopes []Envelope) error {
 	// A context without a transaction looks the same whether it was lost or comes from outside any handler.
 	// InUnitOfWork tells the two apart by the call stack. A context from uow.Detach is deliberate, and does not count
 	// as lost.
 	mayBeLost := func(e Envelope) bool { return lostcontext.Possible(e.Message.Context()) }
-	contextLost := slices.ContainsFunc(all, mayBeLost) && lostcontext.InUnitOfWork()
+	contextLost := slices.ContainsFunc(envelopes, mayBeLost) && lostcontext.InUnitOfWork()
 	if !contextLost {
-		return p.commitIn(groupContext(all[0]), all)
+		return p.commitInNewTransaction(groupContext(envelopes[0]), envelopes)
 	}
 
 	err := fmt.Errorf("outboxstore: publish to %q: Publish was called in a handler or a Do callback, but the message does not have its context; "+
 		"set that context on the message, or uow.Detach of it to commit the message separately: %w", topic, uow.ErrNoTransaction)
-	if dryRun := backend.Of(p.store.UnitOfWork()).ReportLostPublish(all[0].Message.Context(), err); dryRun {
-		return p.commitSeparately(all)
+	if dryRun := backend.Of(p.store.UnitOfWork()).ReportLostPublish(envelopes[0].Message.Context(), err); dryRun {
+		return p.commitForDryRun(envelopes)
 	}
 
 	return err
 }
 
-// commitSeparately commits messages in a new transaction during a dry run, whichever transaction their contexts carry.
+// commitForDryRun commits messages in a new transaction during a dry run, whichever transaction their contexts carry.
 // It ignores the cancellation of those contexts, because the handler may already have returned.
-func (p publisher) commitSeparately(all []Envelope) error {
-	ctx, cancel := lostcontext.Separate(groupContext(all[0]))
+func (p publisher) commitForDryRun(envelopes []Envelope) error {
+	ctx, cancel := lostcontext.Separate(groupContext(envelopes[0]))
 	defer cancel()
-	return p.commitIn(ctx, all)
+	return p.commitInNewTransaction(ctx, envelopes)
 }
 
-// commitIn inserts the messages in one transaction, which it begins with ctx and retries after a transient conflict.
-func (p publisher) commitIn(ctx context.Context, all []Envelope) error {
+// commitInNewTransaction inserts the messages in one transaction, which it begins with ctx and retries after a
+// transient conflict.
+func (p publisher) commitInNewTransaction(ctx context.Context, envelopes []Envelope) error {
 	return p.store.UnitOfWork().Do(ctx, func(ctx context.Context) error {
-		return stage(ctx, p.store, all)
+		return appendFailingOnConflict(ctx, p.store, envelopes)
 	}, uow.Retry(sqlrun.Retries))
 }

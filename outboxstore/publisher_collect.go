@@ -17,13 +17,13 @@ type collector struct {
 	work *uow.UnitOfWork
 
 	mu     sync.Mutex
-	buffer []bufferedEntry
-	closed bool // end was called, so the buffer no longer changes
+	buffer []collectedEntry
+	closed bool // the buffer no longer changes
 }
 
-// bufferedEntry is a message or, if amendment is set, a call of Cancel or Reschedule for an earlier message in the
+// collectedEntry is a message or, if amendment is set, a call of Cancel or Reschedule for an earlier message in the
 // buffer.
-type bufferedEntry struct {
+type collectedEntry struct {
 	envelope  Envelope
 	amendment *amendment
 }
@@ -53,7 +53,7 @@ func collect(ctx context.Context, store appender) (context.Context, func(ctx con
 	stageAll := func(ctx context.Context) error {
 		// Publish has already copied each message's delay into its metadata. Hide any delay in ctx, which would
 		// otherwise apply to the other messages.
-		return stageBuffered(output.WithoutDelay(ctx), store, c.end())
+		return insertCollected(output.WithoutDelay(ctx), store, c.closeAndList())
 	}
 	return context.WithValue(ctx, collectorKey{}, c), stageAll
 }
@@ -89,15 +89,15 @@ func (c *collector) add(envelopes []Envelope) error {
 	}
 
 	for _, e := range envelopes {
-		c.buffer = append(c.buffer, bufferedEntry{envelope: e.copy()})
+		c.buffer = append(c.buffer, collectedEntry{envelope: e.clone()})
 	}
 
 	return nil
 }
 
-// end stops the buffering, and returns the buffer. It does not empty the buffer, so that the caller can insert the same
-// entries again after a rollback.
-func (c *collector) end() []bufferedEntry {
+// closeAndList stops the buffering, and returns the buffer. It does not empty the buffer, so that the caller can insert
+// the same entries again after a rollback.
+func (c *collector) closeAndList() []collectedEntry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.closed = true
@@ -105,38 +105,38 @@ func (c *collector) end() []bufferedEntry {
 }
 
 // amend applies a cancellation or rescheduling to the buffered messages, and returns the result for the handler. The
-// caller has already tried the same request on the outbox table, with the result stored. An empty stored.State means
-// that the table has no such message.
+// caller has already tried the same request on the outbox table, with the result tableResult. An empty
+// tableResult.State means that the table has no such message.
 //
 // If the table has the message, its result counts, because a buffered message with the same ID is only a duplicate. If
-// only the buffer has the message, amend appends a to the buffer, and [stageBuffered] applies it after inserting the
+// only the buffer has the message, amend appends a to the buffer, and [insertCollected] applies it after inserting the
 // message. A canceled message thus gets a canceled row, as it would without the buffer.
-func (c *collector) amend(ctx context.Context, a amendment, stored inbox.ChangeResult) inbox.ChangeResult {
+func (c *collector) amend(ctx context.Context, a amendment, tableResult inbox.ChangeResult) inbox.ChangeResult {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	if c.closed {
-		return stored
+		return tableResult
 	}
 
-	isMessage := func(b bufferedEntry) bool {
-		return b.amendment == nil && b.envelope.Topic == a.topic && b.envelope.Message.UUID == a.id
+	isMessage := func(b collectedEntry) bool {
+		return b.amendment == nil && b.envelope.Topic == a.topic && b.envelope.Message.UUID == a.messageID
 	}
-	isCancellation := func(b bufferedEntry) bool {
-		return b.amendment != nil && *b.amendment == amendment{topic: a.topic, id: a.id, cancel: true}
+	isCancellation := func(b collectedEntry) bool {
+		return b.amendment != nil && *b.amendment == amendment{topic: a.topic, messageID: a.messageID, cancel: true}
 	}
 
-	if inTable := stored.State != ""; inTable {
+	if inTable := tableResult.State != ""; inTable {
 		// InTime means that the row is now canceled. Inserting a duplicate of a canceled row fails with ErrConflict, so
 		// drop any such duplicate from the buffer.
-		if a.cancel && stored.InTime {
+		if a.cancel && tableResult.InTime {
 			c.buffer = slices.DeleteFunc(c.buffer, isMessage)
 		}
-		return stored
+		return tableResult
 	}
 
 	if !slices.ContainsFunc(c.buffer, isMessage) {
-		return stored
+		return tableResult
 	}
 
 	// The message is already canceled. Canceling it again succeeds, but it is too late to reschedule it.
@@ -144,7 +144,7 @@ func (c *collector) amend(ctx context.Context, a amendment, stored inbox.ChangeR
 		return inbox.ChangeResult{InTime: a.cancel, State: inbox.StateCanceled}
 	}
 
-	c.buffer = append(c.buffer, bufferedEntry{amendment: &a})
+	c.buffer = append(c.buffer, collectedEntry{amendment: &a})
 
 	// The handler may have made this call in a transaction that it has begun itself. A rollback would undo a change to
 	// the table, so it must remove the buffered amendment too. AfterEnd fails if ctx has no transaction whose end it
@@ -154,28 +154,28 @@ func (c *collector) amend(ctx context.Context, a amendment, stored inbox.ChangeR
 		defer c.mu.Unlock()
 
 		if !committed && !c.closed {
-			c.buffer = slices.DeleteFunc(c.buffer, func(b bufferedEntry) bool { return b.amendment == &a })
+			c.buffer = slices.DeleteFunc(c.buffer, func(b collectedEntry) bool { return b.amendment == &a })
 		}
 	})
 
-	return a.applied()
+	return a.inTimeResult()
 }
 
-// stageBuffered inserts the buffered messages and applies the buffered amendments, in their original order, in the
+// insertCollected inserts the buffered messages and applies the buffered amendments, in their original order, in the
 // transaction of ctx.
-func stageBuffered(ctx context.Context, store appender, buffer []bufferedEntry) error {
-	var run []Envelope // the messages since the last amendment, which are inserted together
+func insertCollected(ctx context.Context, store appender, buffer []collectedEntry) error {
+	var messages []Envelope // the messages since the last amendment, which are inserted together
 	for _, b := range buffer {
 		a := b.amendment
 		if a == nil {
-			run = append(run, b.envelope)
+			messages = append(messages, b.envelope)
 			continue
 		}
 
-		if err := stage(ctx, store, run); err != nil {
+		if err := appendFailingOnConflict(ctx, store, messages); err != nil {
 			return err
 		}
-		run = nil
+		messages = nil
 
 		result, err := store.amendRow(ctx, *a)
 		if err != nil {
@@ -189,13 +189,13 @@ func stageBuffered(ctx context.Context, store appender, buffer []bufferedEntry) 
 		// An empty state means that there is no such row, which is harmless: the insert has skipped the message,
 		// because its idempotency key is a duplicate.
 		if !result.InTime && result.State != "" {
-			return fmt.Errorf("outboxstore: %s: another transaction has added the buffered message %q of topic %q, and its state is already %s", a.op(), a.id, a.topic, result.State)
+			return fmt.Errorf("outboxstore: %s: another transaction has added the buffered message %q of topic %q, and its state is already %s", a.op(), a.messageID, a.topic, result.State)
 		}
 	}
 
-	if len(run) == 0 {
+	if len(messages) == 0 {
 		return nil
 	}
 
-	return stage(ctx, store, run)
+	return appendFailingOnConflict(ctx, store, messages)
 }

@@ -14,36 +14,36 @@ type sqlQueue struct {
 	table   *sqlTable
 	cursors *cursor.Set // owned by [sqlOrdering]
 
-	completion completion
+	autocommit autocommitChooser
 }
 
 // queueStatements describes how a dialect claims and completes rows. A custom dialect can lack newer
 // statements, so the store chooses among them once.
 type queueStatements struct {
-	// The statements of a [claim], which all take the same arguments. Each leases the due rows without an ordering key,
-	// and they differ in how they find the other rows:
+	// The statements of a [unfilteredClaim], which all take the same arguments. Each leases the due rows without an
+	// ordering key, and they differ in how they find the other rows:
 	//
-	//   - nextKeys scans the ordering keys in sorted order. It is the only one that every dialect has.
-	//   - dueKeys finds the keys by due time, for a queue in which most keys are not due.
+	//   - claimNextKeys scans the ordering keys in sorted order. It is the only one that every dialect has.
+	//   - claimDueKeys finds the keys by due time, for a queue in which most keys are not due.
 	//   - keyless does not handle keys, and is cheaper for a queue that has none.
-	nextKeys, dueKeys, keyless claimStatement
+	claimNextKeys, claimDueKeys, claimKeyless claimStatement
 
-	// bounded is true if the claim statements take ClaimRequest.MaxBytes and, in an inbox queue, a topic.
-	bounded bool
+	// takesMaxBytes is true if the claim statements take ClaimRequest.MaxBytes and, in an inbox queue, a topic.
+	takesMaxBytes bool
 
-	// marked is true if the claim statements take a key mark: a sequence number below which their search for ordering
-	// keys ignores rows. They then return an extra column, from which the next mark is computed.
-	marked bool
+	// takesKeyMark is true if the claim statements take a key mark: a sequence number below which their search for
+	// ordering keys ignores rows. They then return an extra column, from which the next mark is computed.
+	takesKeyMark bool
 
-	// beforeClaim is true if the statement before_claim, which makes the planner use indexes, must precede a claim.
-	beforeClaim bool
-	beforeOne   bool // before_claim_one does that for the single-row statements, and only on a small table
+	// hasBeforeClaim is true if the statement before_claim, which makes the planner use indexes, must precede a claim.
+	hasBeforeClaim    bool
+	hasBeforeClaimOne bool // before_claim_one does that for the single-row statements, and only on a small table
 
-	// claimable is true if the dialect has the statement of that name: a cheap read that can spare a poll its
+	// hasClaimable is true if the dialect has the statement of that name: a cheap read that can spare a poll its
 	// transaction.
-	claimable    bool
-	canFilter    bool // a claim can have a topic filter
-	markedSearch bool // a filtered claim can use a key mark too, through claimable_keys_marked
+	hasClaimable           bool
+	canFilter              bool // a claim can have a topic filter
+	hasClaimableKeysMarked bool // a filtered claim can use a key mark too, through claimable_keys_marked
 
 	complete, remove completeStatement // remove deletes the published rows instead of retaining them
 }
@@ -55,12 +55,12 @@ type claimStatement struct {
 	singleRow      string // a cheaper variant that works if at most one row is claimable, or [sqlrun.Skip]
 }
 
-// completeStatement names the statements that record rows as published. name runs in a transaction. small and large
-// complete a few rows without one, on a small and a large table.
+// completeStatement names the statements that record rows as published. name runs in a transaction. forSmallTable and
+// forLargeTable complete a few rows without one.
 type completeStatement struct {
-	name         string
-	byClaim      bool   // it takes rows grouped by lease token; in older dialects, it takes a token per row
-	small, large string // see [completion]; [sqlrun.Skip] if the dialect lacks them
+	name                         string
+	groupsByLeaseToken           bool   // it takes rows grouped by lease token; in older dialects, it takes a token per row
+	forSmallTable, forLargeTable string // see [autocommitChooser]; [sqlrun.Skip] if the dialect lacks them
 }
 
 // chooseQueueStatements selects the newest form of each statement that the dialect of t has. Variants are found by a
@@ -85,29 +85,29 @@ func chooseQueueStatements(t *sqlTable) *queueStatements {
 		}
 
 		return completeStatement{
-			name:    grouped,
-			byClaim: true,
-			small:   t.db.Choose(older + "_small"),
-			large:   t.db.Choose(older + "_large"),
+			name:               grouped,
+			groupsByLeaseToken: true,
+			forSmallTable:      t.db.Choose(older + "_small"),
+			forLargeTable:      t.db.Choose(older + "_large"),
 		}
 	}
 
 	s := &queueStatements{
-		nextKeys:     claim("claim_marked", "claim_bounded", "claim"), // the last is from an earlier release
-		dueKeys:      claim("claim_due_keys"),
-		bounded:      t.db.Has("claim_marked") || t.db.Has("claim_bounded"),
-		marked:       t.db.Has("claim_marked"),
-		beforeClaim:  t.db.Has("before_claim"),
-		beforeOne:    t.db.Has("before_claim_one"),
-		claimable:    t.db.Has("claimable"),
-		canFilter:    canFilter(t.db),
-		markedSearch: t.db.Has("claimable_keys_marked"),
-		complete:     complete("complete_claims", "complete"),
-		remove:       complete("remove_claims", "remove"),
+		claimNextKeys:          claim("claim_marked", "claim_bounded", "claim"), // the last is from an earlier release
+		claimDueKeys:           claim("claim_due_keys"),
+		takesMaxBytes:          t.db.Has("claim_marked") || t.db.Has("claim_bounded"),
+		takesKeyMark:           t.db.Has("claim_marked"),
+		hasBeforeClaim:         t.db.Has("before_claim"),
+		hasBeforeClaimOne:      t.db.Has("before_claim_one"),
+		hasClaimable:           t.db.Has("claimable"),
+		canFilter:              canFilter(t.db),
+		hasClaimableKeysMarked: t.db.Has("claimable_keys_marked"),
+		complete:               complete("complete_claims", "complete"),
+		remove:                 complete("remove_claims", "remove"),
 	}
 
-	if s.marked { // claim_keyless takes the arguments of claim_marked
-		s.keyless = claim("claim_keyless")
+	if s.takesKeyMark { // claim_keyless takes the arguments of claim_marked
+		s.claimKeyless = claim("claim_keyless")
 	}
 
 	return s

@@ -33,8 +33,8 @@ type ClaimRequest struct {
 	MaxBytes int64
 }
 
-// validate applies the defaults to r, and returns its validation errors, joined.
-func (r *ClaimRequest) validate() error {
+// setDefaultsAndValidate applies the defaults to r, and returns its validation errors, joined.
+func (r *ClaimRequest) setDefaultsAndValidate() error {
 	if r.PerKey == 0 {
 		r.PerKey = r.Limit
 	}
@@ -73,9 +73,9 @@ type Claimed struct {
 	// another program can write such a row.
 	Fault error
 
-	storedBytes  int64 // the size that the store counted against MaxBytes
-	unclassified int   // how many of the Rejections were errors that the publisher did not blame on the message
-	leaseExpired int16 // the column lease_expired of stored.sql; see the constants below
+	storedBytes            int64 // the size that the store counted against MaxBytes
+	unclassifiedRejections int   // how many of the Rejections were errors that the publisher did not blame on the message
+	leaseExpired           int16 // the column lease_expired of stored.sql; see the constants below
 }
 
 // Values of Claimed.leaseExpired if the claim has taken over an expired lease in an inbox queue. For any other row, the
@@ -95,7 +95,7 @@ const (
 // An empty result means that this claim found no due rows. To limit its cost, a claim may scan only
 // part of the table. A later claim finds the rows that it skipped.
 func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, error) {
-	if err := request.validate(); err != nil {
+	if err := request.setDefaultsAndValidate(); err != nil {
 		return nil, err
 	}
 
@@ -117,8 +117,8 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 		return nil, err
 	}
 
-	// Set the field unclassified of rows. The forwarder needs it to decide when a row becomes dead.
-	s.retries.readUnclassified(ctx, rows)
+	// The forwarder needs these counts to decide when a row becomes dead.
+	s.retries.loadUnclassifiedCounts(ctx, rows)
 	return rows, nil
 }
 
@@ -126,8 +126,8 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 //
 //   - A throttled consumer supplies a gate, which runs its own statements to enforce the consumer's limits. It uses the
 //     cursor for all topics, OfTopic("").
-//   - A forwarder with a topic filter uses claimTopics.
-//   - Any other caller uses the plain scan of type [claim].
+//   - A forwarder with a topic filter uses claimFiltered.
+//   - Any other caller uses the plain scan of type [unfilteredClaim].
 func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter storage.TopicFilter, opts storage.Options) ([]Claimed, error) {
 	if opts.Gate != nil {
 		return claimAtGate(ctx, request, q.cursors.OfTopic(""), opts)
@@ -139,20 +139,20 @@ func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter stora
 		q.cursors.Forget(*opts.FormerFilter, filter)
 	}
 	if !filter.All() {
-		return q.claimTopics(ctx, request, filter)
+		return q.claimFiltered(ctx, request, filter)
 	}
 
 	scan := q.cursors.OfTopic(opts.Topic)
-	c := &claim{queue: q, remaining: request, topic: opts.Topic, scan: scan, pos: scan.Next(time.Now())}
+	c := &unfilteredClaim{queue: q, remaining: request, topic: opts.Topic, scan: scan, pos: scan.Next(time.Now())}
 
 	// A speculative claim is a poll that nothing has prompted, so it usually finds no row. A cheap read can show that
 	// without a transaction.
-	if opts.Speculative && c.findsNothing(ctx) {
+	if opts.Speculative && c.quickReadFindsNothing(ctx) {
 		return nil, nil
 	}
 
 	err := c.run(ctx)
-	c.finish()
+	c.reportToCursor()
 	if err != nil {
 		q.cursors.Rewind(0) // the scan position is unreliable, so make the next claim a full one
 		if len(c.rows) == 0 {
@@ -176,54 +176,53 @@ func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter stora
 	return c.rows, nil
 }
 
-// claimedRow is a result row of a claim statement. Its fields are nullable because a statement that leases nothing can
-// still return one row, in which only stopped has a value.
-type claimedRow struct {
-	stopped                            *string // see [claimResult]
-	seq                                *int64
-	topic, id, tenant                  *string
-	key, ordering, contentType, source *string // key is the idempotency key, and ordering the ordering key
-	payload                            []byte
-	metadata                           *string
-	occurred, due                      storage.Time
-	attempt, rejections                *int
-	until                              *int64        // when the lease expires, in microseconds since the Unix epoch
-	expired                            sql.NullInt16 // see Claimed.leaseExpired; only some statements return it
+// claimColumns is a result row of a claim statement. Its fields are nullable because a statement that leases nothing
+// can still return one row, in which only stoppedAtKey has a value.
+type claimColumns struct {
+	stoppedAtKey                                     *string // see [claimResult]
+	seq                                              *int64
+	topic, id, tenant                                *string
+	idempotencyKey, orderingKey, contentType, source *string
+	payload                                          []byte
+	metadata                                         *string
+	occurred, due                                    storage.Time
+	attempt, rejections                              *int
+	leaseUntilMicros                                 *int64        // when the lease expires, in microseconds since the Unix epoch
+	leaseExpired                                     sql.NullInt16 // see Claimed.leaseExpired; only some statements return it
 }
 
 // dest returns the scan destinations of the columns that every claim statement has.
-func (r *claimedRow) dest() []any {
+func (r *claimColumns) dest() []any {
 	return []any{
-		&r.stopped, &r.seq, &r.topic, &r.id, &r.tenant, &r.key, &r.ordering, &r.payload, &r.metadata,
-		&r.contentType, &r.source, &r.occurred, &r.due, &r.attempt, &r.rejections, &r.until,
+		&r.stoppedAtKey, &r.seq, &r.topic, &r.id, &r.tenant, &r.idempotencyKey, &r.orderingKey, &r.payload, &r.metadata,
+		&r.contentType, &r.source, &r.occurred, &r.due, &r.attempt, &r.rejections, &r.leaseUntilMicros,
 	}
 }
 
-// claimed converts a result row that holds a leased message, so r.seq must not be nil. receipt is the claim's lease
-// token.
-func (r *claimedRow) claimed(receipt string) Claimed {
+// toClaimed converts a result row that holds a leased message, so r.seq must not be nil.
+func (r *claimColumns) toClaimed(leaseToken string) Claimed {
 	columns := messageColumns{
-		seq:         *r.seq,
-		topic:       *r.topic,
-		id:          *r.id,
-		tenant:      *r.tenant,
-		key:         r.key,
-		ordering:    r.ordering,
-		contentType: r.contentType,
-		source:      r.source,
-		payload:     r.payload,
-		metadata:    *r.metadata,
-		occurred:    r.occurred,
-		due:         r.due,
+		seq:            *r.seq,
+		topic:          *r.topic,
+		id:             *r.id,
+		tenant:         *r.tenant,
+		idempotencyKey: r.idempotencyKey,
+		orderingKey:    r.orderingKey,
+		contentType:    r.contentType,
+		source:         r.source,
+		payload:        r.payload,
+		metadata:       *r.metadata,
+		occurred:       r.occurred,
+		due:            r.due,
 	}
 
 	c := Claimed{
-		Lease:        Lease{Seq: columns.seq, Receipt: receipt},
+		Lease:        Lease{Seq: columns.seq, Receipt: leaseToken},
 		Attempt:      *r.attempt,
 		Rejections:   *r.rejections,
-		Until:        time.UnixMicro(*r.until).UTC(),
+		Until:        time.UnixMicro(*r.leaseUntilMicros).UTC(),
 		storedBytes:  int64(len(columns.payload) + len(columns.metadata)),
-		leaseExpired: r.expired.Int16,
+		leaseExpired: r.leaseExpired.Int16,
 	}
 	c.Envelope, c.Fault = columns.envelope()
 
@@ -298,11 +297,11 @@ func (r *ClaimRequest) filledBy(rows []Claimed) bool {
 	return len(rows) >= r.Limit || totalBytes(rows) >= r.MaxBytes
 }
 
-// prepareClaim makes the planner use indexes in the claim's transaction, if the dialect needs that. With outdated
-// statistics, PostgreSQL could otherwise scan the whole table. Call prepareClaim before the statements that search for
-// rows.
-func (q *sqlQueue) prepareClaim(ctx context.Context) error {
-	if !q.sql.beforeClaim {
+// applyPlannerSettings makes the planner use indexes in the claim's transaction, if the dialect needs that. With
+// outdated statistics, PostgreSQL could otherwise scan the whole table. Call applyPlannerSettings before the statements
+// that search for rows.
+func (q *sqlQueue) applyPlannerSettings(ctx context.Context) error {
+	if !q.sql.hasBeforeClaim {
 		return nil
 	}
 	return q.db.Setup(ctx, "before_claim")

@@ -22,11 +22,11 @@ import (
 //     uses a mark cannot see the rows below it, so only a scan without a mark can establish the next one.
 //   - Shortcuts are cheaper statements for a queue without a backlog. If one is not enough, the general statement runs.
 
-// claim is one call of [Store.Claim] without a topic filter. It may run several statements.
+// unfilteredClaim is one call of [Store.Claim] without a topic filter. It may run several statements.
 //
 // It finds ordering keys by scanning them in sorted order, which passes any number of blocked rows
 // cheaply. If most keys are not due, it finds them by due time instead.
-type claim struct {
+type unfilteredClaim struct {
 	queue     *sqlQueue
 	remaining ClaimRequest    // the request, with its limits reduced by the rows leased so far
 	topic     string          // limits an inbox queue to one topic; see [storage.Options]
@@ -35,26 +35,26 @@ type claim struct {
 	rows      []Claimed       // the rows leased so far
 	took      time.Duration   // total duration of the claim statements
 
-	canFindByDueTime bool // the database can find ordering keys by due time
-	prepared         bool // the current transaction has the planner settings
+	canFindByDueTime   bool // the database can find ordering keys by due time
+	hasPlannerSettings bool // the current transaction has the planner settings
 }
 
 // stoppedIncomplete replaces an ordering key in a statement's first column if the statement may have
 // missed rows, so that the general statement must run too.
 const stoppedIncomplete = "+"
 
-// filled reports whether the rows leased so far reach the row limit or the byte limit of the request.
-func (c *claim) filled() bool { return c.remaining.Limit <= 0 || c.remaining.MaxBytes <= 0 }
+// isFilled reports whether the rows leased so far reach the row limit or the byte limit of the request.
+func (c *unfilteredClaim) isFilled() bool { return c.remaining.Limit <= 0 || c.remaining.MaxBytes <= 0 }
 
-// hasShortcuts reports whether the claim may use the statements for a queue without a backlog, which
+// mayUseShortcuts reports whether the claim may use the statements for a queue without a backlog, which
 // cannot filter by topic.
-func (c *claim) hasShortcuts() bool { return c.pos.Shortcuts && c.topic == "" }
+func (c *unfilteredClaim) mayUseShortcuts() bool { return c.pos.Shortcuts && c.topic == "" }
 
-// findsNothing reports whether a read without a transaction shows that no row can be claimed. It skips
+// quickReadFindsNothing reports whether a read without a transaction shows that no row can be claimed. It skips
 // that read if the previous claim may have left rows behind.
-func (c *claim) findsNothing(ctx context.Context) bool {
+func (c *unfilteredClaim) quickReadFindsNothing(ctx context.Context) bool {
 	q := c.queue
-	if !q.sql.claimable || !c.hasShortcuts() {
+	if !q.sql.hasClaimable || !c.mayUseShortcuts() {
 		return false
 	}
 
@@ -66,7 +66,7 @@ func (c *claim) findsNothing(ctx context.Context) bool {
 
 	// LookRow reads outside any transaction. If it returns no row, assume that there is something to claim.
 	claimable := true
-	_, err := q.db.LookRow(ctx, "claimable", q.table.scoped(c.pos.From, c.pos.KeysFrom), &claimable)
+	_, err := q.db.LookRow(ctx, "claimable", q.table.withQueueName(c.pos.From, c.pos.KeysFrom), &claimable)
 	if err != nil {
 		return false // the claim runs, and reports its own error
 	}
@@ -76,12 +76,12 @@ func (c *claim) findsNothing(ctx context.Context) bool {
 
 // run leases rows into c.rows. It tries the cheaper statements first, if earlier claims suggest that
 // they are enough, and then scans the ordering keys.
-func (c *claim) run(ctx context.Context) error {
+func (c *unfilteredClaim) run(ctx context.Context) error {
 	// Use the cheaper keyless statement if claims have found rows, and none had an ordering key. Before the first row,
 	// nothing is known about keys. Polls then run the general statement, so that it is already prepared if that row
 	// has a key.
 	onlyKeylessSoFar := c.pos.Expected > 0 && !c.pos.Keyed
-	if onlyKeylessSoFar && c.queue.sql.keyless.name != sqlrun.Skip {
+	if onlyKeylessSoFar && c.queue.sql.claimKeyless.name != sqlrun.Skip {
 		searchedAll, err := c.claimKeyless(ctx)
 		if err != nil {
 			return err
@@ -96,7 +96,7 @@ func (c *claim) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if searchedAll || c.filled() {
+		if searchedAll || c.isFilled() {
 			return nil
 		}
 	}
@@ -107,26 +107,26 @@ func (c *claim) run(ctx context.Context) error {
 // scanKeys leases rows by scanning the ordering keys in segments of [cursor.MaxKeys], starting where the last claim
 // stopped. It advances c.pos.AfterKey, and ends when it has leased rows or has passed all keys. To limit the cost of
 // one call, it also ends after [cursor.MaxSegments] segments, and the next claim continues there.
-func (c *claim) scanKeys(ctx context.Context) error {
+func (c *unfilteredClaim) scanKeys(ctx context.Context) error {
 	triedDueKeys := c.pos.Sparse // run has then called claimDueKeys already
 	for range cursor.MaxSegments {
-		stopped, err := c.claimNextKeys(ctx)
+		stoppedAtKey, err := c.claimNextKeys(ctx)
 		if err != nil {
 			return err
 		}
-		if c.filled() {
+		if c.isFilled() {
 			return nil
 		}
 
 		// A whole segment has not filled the claim, so most keys may not be due. Finding keys by due
 		// time keeps scheduled messages from delaying the others.
-		reachedLastKey := stopped == ""
+		reachedLastKey := stoppedAtKey == ""
 		if !reachedLastKey && c.canFindByDueTime && !triedDueKeys {
 			searchedAll, err := c.claimDueKeys(ctx)
 			if err != nil {
 				return err
 			}
-			if searchedAll || c.filled() {
+			if searchedAll || c.isFilled() {
 				return nil
 			}
 			triedDueKeys = true
@@ -144,17 +144,17 @@ func (c *claim) scanKeys(ctx context.Context) error {
 		}
 
 		// Both are "" if this statement has scanned from the first key to the last.
-		if scannedAllKeys := c.pos.AfterKey == stopped; scannedAllKeys {
+		if scannedAllKeys := c.pos.AfterKey == stoppedAtKey; scannedAllKeys {
 			return nil
 		}
-		c.pos.AfterKey = stopped // continue with the next keys, or wrap around to the first key
+		c.pos.AfterKey = stoppedAtKey // continue with the next keys, or wrap around to the first key
 	}
 
 	return nil
 }
 
-// finish tells the scan where the next claim resumes, and how long this claim took.
-func (c *claim) finish() {
+// reportToCursor tells the scan where the next claim resumes, and how long this claim took.
+func (c *unfilteredClaim) reportToCursor() {
 	took := c.took
 	if c.pos.Full && c.remaining.Limit <= 0 {
 		// This full claim has reached its row limit, so more rows may follow its last one, behind the position where
@@ -176,16 +176,16 @@ func (c *claim) finish() {
 }
 
 // claimKeyless leases rows with a statement that is cheaper because it does not handle ordering keys, and records the
-// result in c.scan. If any unfinished row has a key, the statement leases nothing and sets stopped. claimKeyless then
-// returns false, and later claims no longer use the statement.
-func (c *claim) claimKeyless(ctx context.Context) (searchedAll bool, err error) {
-	found, err := c.lease(ctx, c.queue.sql.keyless, c.pos)
+// result in c.scan. If any unfinished row has a key, the statement leases nothing and sets stoppedAtKey. claimKeyless
+// then returns false, and later claims no longer use the statement.
+func (c *unfilteredClaim) claimKeyless(ctx context.Context) (searchedAll bool, err error) {
+	found, err := c.leaseInTransaction(ctx, c.queue.sql.claimKeyless, c.pos)
 	if err != nil {
 		return false, err
 	}
 
 	rows := cursorRows(found.rows)
-	keyed := found.stopped != ""
+	keyed := found.stoppedAtKey != ""
 
 	// No unfinished row has a key. Report that as a scan from the first key ("") to the last ("") that has found no row
 	// (0), so that the cursor can set the next key mark.
@@ -199,32 +199,32 @@ func (c *claim) claimKeyless(ctx context.Context) (searchedAll bool, err error) 
 
 // claimNextKeys leases rows without an ordering key, and those of the next segment of keys after c.pos.AfterKey. It
 // records the result in c.scan. It returns the key at which the scan stopped, or "" if the scan reached the last key.
-func (c *claim) claimNextKeys(ctx context.Context) (stopped string, err error) {
-	found, err := c.lease(ctx, c.queue.sql.nextKeys, c.pos)
+func (c *unfilteredClaim) claimNextKeys(ctx context.Context) (stoppedAtKey string, err error) {
+	found, err := c.leaseInTransaction(ctx, c.queue.sql.claimNextKeys, c.pos)
 	if err != nil {
 		return "", err
 	}
 
 	// SQLite's statement has no limit on the keys that it scans, and returns its last claimable key even if it has
 	// reached the end. Only a filled claim has really stopped there.
-	stopped = found.stopped
-	if c.queue.db.Work().Dialect().Name == dialect.SQLite.Name && !c.filled() {
-		stopped = ""
+	stoppedAtKey = found.stoppedAtKey
+	if c.queue.db.Work().Dialect().Name == dialect.SQLite.Name && !c.isFilled() {
+		stoppedAtKey = ""
 	}
 
 	rows := cursorRows(found.rows)
 	if c.pos.KeysFrom == cursor.NoKeyMark {
-		c.scan.ScannedKeys(rows, c.pos.AfterKey, stopped, found.oldest.Int64, time.Now())
+		c.scan.ScannedKeys(rows, c.pos.AfterKey, stoppedAtKey, found.oldestKeyedSeq.Int64, time.Now())
 	}
 
-	c.scan.Seen(rows, stopped)
-	return stopped, nil
+	c.scan.Seen(rows, stoppedAtKey)
+	return stoppedAtKey, nil
 }
 
 // claimDueKeys leases rows without an ordering key, and those of the keys that have a due row. The statement examines a
 // limited number of due rows, and searchedAll reports whether those were all. claimDueKeys records that in c.scan,
 // which decides whether the next claims start with this statement.
-func (c *claim) claimDueKeys(ctx context.Context) (searchedAll bool, err error) {
+func (c *unfilteredClaim) claimDueKeys(ctx context.Context) (searchedAll bool, err error) {
 	pos := c.pos
 
 	// This statement finds keys by due time, and does not use the key mark.
@@ -232,13 +232,13 @@ func (c *claim) claimDueKeys(ctx context.Context) (searchedAll bool, err error) 
 
 	// The statement needs an index that a down migration can drop. That is not an error, because the caller can scan
 	// the keys instead. Dropped recognizes the failure, and also caches that the index is missing.
-	found, err := c.lease(ctx, c.queue.sql.dueKeys, pos)
+	found, err := c.leaseInTransaction(ctx, c.queue.sql.claimDueKeys, pos)
 	indexDropped := c.queue.db.Dropped(err)
 	if err != nil && !indexDropped {
 		return false, err
 	}
 
-	searchedAll = !indexDropped && found.stopped == ""
+	searchedAll = !indexDropped && found.stoppedAtKey == ""
 	c.scan.SeenByDueTime(cursorRows(found.rows), searchedAll, time.Now())
 	return searchedAll, nil
 }
@@ -246,31 +246,31 @@ func (c *claim) claimDueKeys(ctx context.Context) (searchedAll bool, err error) 
 // claimResult is the result of one claim statement.
 type claimResult struct {
 	rows []Claimed
-	// stopped is the statement's first column: the ordering key at which its scan stopped early, or
+	// stoppedAtKey is the statement's first column: the ordering key at which its scan stopped early, or
 	// stoppedIncomplete. It is empty if the statement has examined everything.
-	stopped string
-	// oldest is the last column: the lowest sequence number among the first unfinished rows of the
+	stoppedAtKey string
+	// oldestKeyedSeq is the last column: the lowest sequence number among the first unfinished rows of the
 	// scanned keys. Later scans can skip the rows below it.
-	oldest sql.NullInt64
+	oldestKeyedSeq sql.NullInt64
 }
 
-// lease runs a claim statement in a separate transaction. It adds the leased rows to c.rows, and subtracts them from
-// the limits in c.remaining. If the previous claim found a single row, lease first tries the statement's cheaper
+// leaseInTransaction runs a claim statement in a separate transaction. It adds the leased rows to c.rows, and subtracts
+// them from the limits in c.remaining. If the previous claim found a single row, it first tries the statement's cheaper
 // variant for that case.
 //
 // The transaction uses Read Committed, so that a row which a concurrent claim has changed is checked again instead of
 // causing a serialization failure. OwnPlain applies no planner settings, because leaseOne and leaseMany choose theirs.
-func (c *claim) lease(ctx context.Context, statement claimStatement, pos cursor.Position) (found claimResult, err error) {
+func (c *unfilteredClaim) leaseInTransaction(ctx context.Context, statement claimStatement, pos cursor.Position) (found claimResult, err error) {
 	err = c.queue.db.OwnPlain(ctx, func(ctx context.Context) (err error) {
-		c.prepared = false // this is a new transaction
+		c.hasPlannerSettings = false // this is a new transaction
 
-		tryOne := c.hasShortcuts() && pos.Expected == 1 && statement.singleRow != sqlrun.Skip
+		tryOne := c.mayUseShortcuts() && pos.Expected == 1 && statement.singleRow != sqlrun.Skip
 		if tryOne {
 			found, err = c.leaseOne(ctx, statement)
 			if err != nil {
 				return err
 			}
-			if found.stopped == "" {
+			if found.stoppedAtKey == "" {
 				return nil
 			}
 		}
@@ -307,67 +307,67 @@ func (c *claim) lease(ctx context.Context, statement claimStatement, pos cursor.
 
 // leaseMany runs the general form of a claim statement in the transaction of ctx, with a new lease token. It also
 // updates c.canFindByDueTime, which scanKeys reads afterward.
-func (c *claim) leaseMany(ctx context.Context, statement claimStatement, pos cursor.Position) (found claimResult, err error) {
+func (c *unfilteredClaim) leaseMany(ctx context.Context, statement claimStatement, pos cursor.Position) (found claimResult, err error) {
 	q := c.queue
-	receipt := rand.Text()
+	leaseToken := rand.Text()
 
-	if err := c.prepareOnce(ctx); err != nil {
+	if err := c.applyPlannerSettingsOnce(ctx); err != nil {
 		return found, err
 	}
 
 	// Finding keys by due time requires the indexes of migration 5.
-	if q.sql.dueKeys.name != sqlrun.Skip {
+	if q.sql.claimDueKeys.name != sqlrun.Skip {
 		c.canFindByDueTime, err = q.db.Indexed(ctx)
 		if err != nil {
 			return found, err
 		}
 	}
-	if statement == q.sql.dueKeys && !c.canFindByDueTime { // the indexes were dropped
-		return claimResult{stopped: stoppedIncomplete}, nil
+	if statement == q.sql.claimDueKeys && !c.canFindByDueTime { // the indexes were dropped
+		return claimResult{stoppedAtKey: stoppedIncomplete}, nil
 	}
 
-	return c.query(ctx, statement, c.args(pos, receipt), receipt)
+	return c.query(ctx, statement, c.args(pos, leaseToken), leaseToken)
 }
 
 // leaseOne runs the statement's variant for a single row. If several rows are claimable, or the variant cannot tell, it
-// leases nothing and sets stopped to stoppedIncomplete.
-func (c *claim) leaseOne(ctx context.Context, statement claimStatement) (claimResult, error) {
+// leases nothing and sets stoppedAtKey to stoppedIncomplete.
+func (c *unfilteredClaim) leaseOne(ctx context.Context, statement claimStatement) (claimResult, error) {
 	q := c.queue
-	receipt := rand.Text()
+	leaseToken := rand.Text()
 
 	// The variant needs the planner settings only on a small table, so it may save their round trip.
-	if q.sql.beforeOne {
+	if q.sql.hasBeforeClaimOne {
 		if _, err := q.db.UseIndexesIfSmall(ctx, "before_claim_one"); err != nil {
 			return claimResult{}, err
 		}
-	} else if err := c.prepareOnce(ctx); err != nil {
+	} else if err := c.applyPlannerSettingsOnce(ctx); err != nil {
 		return claimResult{}, err
 	}
 
-	args := q.table.scoped(c.remaining.Owner, receipt, c.remaining.Lease.Microseconds(), c.pos.From, c.pos.KeysFrom)
-	return c.query(ctx, claimStatement{name: statement.singleRow}, args, receipt)
+	args := q.table.withQueueName(c.remaining.Owner, leaseToken, c.remaining.Lease.Microseconds(), c.pos.From, c.pos.KeysFrom)
+	return c.query(ctx, claimStatement{name: statement.singleRow}, args, leaseToken)
 }
 
-// prepareOnce applies the planner settings, unless the current transaction already has them.
-func (c *claim) prepareOnce(ctx context.Context) error {
-	if c.prepared {
+// applyPlannerSettingsOnce applies the planner settings, unless the current transaction already has them.
+func (c *unfilteredClaim) applyPlannerSettingsOnce(ctx context.Context) error {
+	if c.hasPlannerSettings {
 		return nil
 	}
-	c.prepared = true
-	return c.queue.prepareClaim(ctx)
+	c.hasPlannerSettings = true
+	return c.queue.applyPlannerSettings(ctx)
 }
 
 // query runs a claim statement and reads its result.
 //
-// It adds the statement's duration to c.took. receipt is the lease token that args contain.
-func (c *claim) query(ctx context.Context, statement claimStatement, args []any, receipt string) (found claimResult, err error) {
-	var row claimedRow
+// It adds the statement's duration to c.took. leaseToken must be the one in args.
+func (c *unfilteredClaim) query(ctx context.Context, statement claimStatement, args []any, leaseToken string) (found claimResult, err error) {
+	var row claimColumns
 	dest := row.dest()
 	if statement.returnsExpired {
-		dest = append(dest, &row.expired)
+		dest = append(dest, &row.leaseExpired)
 	}
-	if c.queue.sql.marked {
-		dest = append(dest, &found.oldest)
+	if c.queue.sql.takesKeyMark {
+		dest = append(dest, &found.oldestKeyedSeq)
 	}
 
 	began := time.Now()
@@ -377,13 +377,13 @@ func (c *claim) query(ctx context.Context, statement claimStatement, args []any,
 		}
 
 		// max retains a nonempty value, whichever result row carries it, because "" sorts before any other string.
-		found.stopped = max(found.stopped, emptyIfNil(row.stopped))
+		found.stoppedAtKey = max(found.stoppedAtKey, emptyIfNil(row.stoppedAtKey))
 
 		if row.seq != nil { // a statement that leases nothing returns one row of NULLs
 			if found.rows == nil {
 				found.rows = make([]Claimed, 0, min(max(1, c.pos.Expected), c.remaining.Limit))
 			}
-			found.rows = append(found.rows, row.claimed(receipt))
+			found.rows = append(found.rows, row.toClaimed(leaseToken))
 		}
 
 		return nil
@@ -394,28 +394,28 @@ func (c *claim) query(ctx context.Context, statement claimStatement, args []any,
 }
 
 // args returns the arguments of the claim statement, which claim_due_keys and claim_keyless share.
-func (c *claim) args(pos cursor.Position, receipt string) []any {
+func (c *unfilteredClaim) args(pos cursor.Position, leaseToken string) []any {
 	q := c.queue
 	request := c.remaining
 
 	// The order is that of $1 to $9 in the statement claim_marked. The oldest statement, claim, takes only these,
 	// followed by the name of an inbox queue.
 	args := []any{
-		request.Owner, receipt, request.Lease.Microseconds(),
+		request.Owner, leaseToken, request.Lease.Microseconds(),
 		request.Limit, request.PerKey,
 		pos.AfterKey, cursor.MaxKeys, pos.From, pos.Full,
 	}
 
 	// Newer statements continue with the byte limit, then the name and topic of an inbox queue, and then the key mark.
-	if !q.sql.bounded {
-		return q.table.scoped(args...)
+	if !q.sql.takesMaxBytes {
+		return q.table.withQueueName(args...)
 	}
 
 	args = append(args, request.MaxBytes)
 	if !q.table.isOutbox() {
-		args = append(args, *q.table.scope, c.topic)
+		args = append(args, *q.table.queueName, c.topic)
 	}
-	if q.sql.marked {
+	if q.sql.takesKeyMark {
 		args = append(args, pos.KeysFrom)
 	}
 

@@ -15,7 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// claimTopics is [Store.Claim] for a forwarder with a topic filter. It leases rows, and moves the filter's cursor.
+// claimFiltered is [Store.Claim] for a forwarder with a topic filter. It leases rows, and moves the filter's cursor.
 //
 // The excluded topics can have a large backlog, which a claim should not read every time. [cursor.FilterScan] therefore
 // decides for each claim whether it includes two expensive steps:
@@ -29,7 +29,7 @@ import (
 //
 // With the indexes of migration 5, both steps skip the backlog of the excluded topics. A search still reads excluded
 // rows with an ordering key while at least 1,000 selected ones are due. On SQLite, a search holds the write lock.
-func (q *sqlQueue) claimTopics(ctx context.Context, request ClaimRequest, filter storage.TopicFilter) ([]Claimed, error) {
+func (q *sqlQueue) claimFiltered(ctx context.Context, request ClaimRequest, filter storage.TopicFilter) ([]Claimed, error) {
 	if !q.sql.canFilter {
 		return nil, errDialectCannotFilter
 	}
@@ -40,10 +40,11 @@ func (q *sqlQueue) claimTopics(ctx context.Context, request ClaimRequest, filter
 	// with those, so that the forwarder does not wait for its next poll. The limit on rounds caps the cost of one
 	// call.
 	for range cursor.MaxSegments {
-		// Encoded calls encodeFilter only once, and caches the result. The transaction is like that of [claim.lease].
-		c := &topicClaim{filter: scan.Encoded(encodeFilter), pos: scan.Next(time.Now())}
+		// Encoded calls encodeFilter only once, and caches the result. The transaction is like that of
+		// [unfilteredClaim.leaseInTransaction].
+		c := &filteredClaim{filterJSON: scan.Encoded(encodeFilter), pos: scan.Next(time.Now())}
 		err := q.db.OwnPlain(ctx, func(ctx context.Context) error {
-			return q.runTopicClaim(ctx, request, c)
+			return q.runFilteredClaim(ctx, request, c)
 		}, uow.At(sql.LevelReadCommitted))
 		if err != nil {
 			scan.Restart() // Next has removed keys from the queue, and only a search finds them again
@@ -63,21 +64,21 @@ func (q *sqlQueue) claimTopics(ctx context.Context, request ClaimRequest, filter
 	return nil, nil
 }
 
-// topicClaim is one transaction of a claim with a topic filter.
-type topicClaim struct {
-	filter  string // see [encodeFilter]
-	pos     cursor.FilterPosition
-	result  cursor.FilterResult
-	claimed []Claimed
+// filteredClaim is one transaction of a claim with a topic filter.
+type filteredClaim struct {
+	filterJSON string // see [encodeFilter]
+	pos        cursor.FilterPosition
+	result     cursor.FilterResult
+	claimed    []Claimed
 }
 
-// runTopicClaim runs the statements of c in the transaction of ctx, and stores their results in c.
-func (q *sqlQueue) runTopicClaim(ctx context.Context, request ClaimRequest, c *topicClaim) error {
+// runFilteredClaim runs the statements of c in the transaction of ctx, and stores their results in c.
+func (q *sqlQueue) runFilteredClaim(ctx context.Context, request ClaimRequest, c *filteredClaim) error {
 	// The transaction may be retried, so discard the results of an earlier try.
 	c.result.Found = nil
 	c.claimed = nil
 
-	if err := q.prepareClaim(ctx); err != nil {
+	if err := q.applyPlannerSettings(ctx); err != nil {
 		return err
 	}
 
@@ -96,21 +97,21 @@ func (q *sqlQueue) runTopicClaim(ctx context.Context, request ClaimRequest, c *t
 		}
 	}
 
-	return q.leaseTopicRows(ctx, request, c)
+	return q.leaseFilteredRows(ctx, request, c)
 }
 
 // searchKeys finds up to [cursor.MaxKeys] ordering keys whose oldest unfinished row is claimable and has a selected
 // topic. It stores them in c.result, with the search's duration, which decides how soon the next search runs.
-func (q *sqlQueue) searchKeys(ctx context.Context, c *topicClaim) error {
+func (q *sqlQueue) searchKeys(ctx context.Context, c *filteredClaim) error {
 	var key *string
 	var oldest sql.NullInt64
 	statement := "claimable_keys"
-	args := []any{c.filter, c.pos.AfterKey, cursor.MaxKeys}
+	args := []any{c.filterJSON, c.pos.AfterKey, cursor.MaxKeys}
 	dest := []any{&key}
 
 	// The marked variant skips the rows below the key mark, a sequence number, so that it does not fetch old finished
 	// rows. It also returns the lowest number of an unfinished row, from which the cursor computes the next mark.
-	c.result.CanMark = q.sql.markedSearch
+	c.result.CanMark = q.sql.hasClaimableKeysMarked
 	if c.result.CanMark {
 		statement = "claimable_keys_marked"
 		args = append(args, c.pos.KeysFrom)
@@ -138,9 +139,9 @@ func (q *sqlQueue) searchKeys(ctx context.Context, c *topicClaim) error {
 	return nil
 }
 
-// leaseTopicRows leases due rows of the selected topics: those without an ordering key, and those of
+// leaseFilteredRows leases due rows of the selected topics: those without an ordering key, and those of
 // the keys that were queued or that the search has found. It stores them in c.claimed.
-func (q *sqlQueue) leaseTopicRows(ctx context.Context, request ClaimRequest, c *topicClaim) error {
+func (q *sqlQueue) leaseFilteredRows(ctx context.Context, request ClaimRequest, c *filteredClaim) error {
 	// Keys are hex-encoded, because a row written by another program may contain bytes that JSON cannot represent. keys
 	// must not be nil, which would encode as null instead of an array.
 	keys := []string{}
@@ -151,14 +152,14 @@ func (q *sqlQueue) leaseTopicRows(ctx context.Context, request ClaimRequest, c *
 
 	// The arguments follow those of an unfiltered claim. The seventh is the maximum number of keys to scan, which
 	// claim_topics requires to be greater than the length of the list.
-	receipt := rand.Text()
+	leaseToken := rand.Text()
 	start := time.Now()
 	args := []any{
-		request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey,
-		list, len(keys) + 1, c.pos.From, c.pos.Full, request.MaxBytes, c.filter,
+		request.Owner, leaseToken, request.Lease.Microseconds(), request.Limit, request.PerKey,
+		list, len(keys) + 1, c.pos.From, c.pos.Full, request.MaxBytes, c.filterJSON,
 	}
 
-	var row claimedRow
+	var row claimColumns
 	dest := row.dest()
 	err := q.db.Each(ctx, "claim_topics", args, func(scan sqlrun.Scan) error {
 		if err := scan(dest...); err != nil {
@@ -166,7 +167,7 @@ func (q *sqlQueue) leaseTopicRows(ctx context.Context, request ClaimRequest, c *
 		}
 
 		if row.seq != nil { // a statement that leases nothing returns one row of NULLs
-			c.claimed = append(c.claimed, row.claimed(receipt))
+			c.claimed = append(c.claimed, row.toClaimed(leaseToken))
 		}
 		return nil
 	})

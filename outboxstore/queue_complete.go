@@ -11,11 +11,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
-// maxAutocommit is the highest number of rows that are completed without an explicit transaction. The
+// maxAutocommitRows is the highest number of rows that are completed without an explicit transaction. The
 // statements for that cost more per row.
-const maxAutocommit = 8
+const maxAutocommitRows = 8
 
-// completion selects the statement that completes a few rows in one round trip, without a transaction.
+// autocommitChooser selects the statement that completes a few rows in one round trip, without a transaction.
 //
 // Without a transaction, the library cannot apply its planner settings. PostgreSQL may then cache a table scan while
 // the table is small, and keep using it when the table is large. There are therefore two statements, one for small
@@ -29,42 +29,42 @@ const maxAutocommit = 8
 //
 // Each label costs a prepared statement. The store therefore waits before it uses a new label, and the wait doubles
 // with each miss of the statement for large tables. Transactions complete the rows meanwhile.
-type completion struct {
+type autocommitChooser struct {
 	mu        sync.Mutex
-	label     string        // empty while the statement for small tables is in use
+	planLabel string        // empty while the statement for small tables is in use
 	backoff   time.Duration // the next wait for a label: 0, then 1 second, and then doubling
 	notBefore time.Time     // when the label may be used
 }
 
-// next returns the variant of the given statement to run without a transaction, and its label. It returns
+// choose returns the variant of the given statement to run without a transaction, and its label. It returns
 // [sqlrun.Skip] if the caller must use a transaction.
-func (c *completion) next(of completeStatement, now time.Time) (name, label string) {
+func (c *autocommitChooser) choose(statement completeStatement, now time.Time) (name, label string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	switch {
-	case c.label == "":
-		return of.small, ""
+	case c.planLabel == "":
+		return statement.forSmallTable, ""
 	case now.Before(c.notBefore):
 		return sqlrun.Skip, ""
 	}
 
-	return of.large, c.label
+	return statement.forLargeTable, c.planLabel
 }
 
-// missed switches to the other statement, because the one with the given label has not completed all of its rows. An
-// empty label stands for the statement for small tables. An error or a lost lease also counts as a miss, because the
+// recordMiss switches to the other statement, because the one with the given label has not completed all of its rows.
+// An empty label stands for the statement for small tables. An error or a lost lease also counts as a miss, because the
 // caller cannot tell whether the table's size was the cause.
-func (c *completion) missed(label string, now time.Time) {
+func (c *autocommitChooser) recordMiss(label string, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	switch {
-	case label != c.label: // a concurrent call has changed the statement
+	case label != c.planLabel: // a concurrent call has changed the statement
 	case label == "": // the table may have grown
-		c.label = rand.Text()
+		c.planLabel = rand.Text()
 	default: // return to the statement for small tables, and delay the next label
-		c.label = ""
+		c.planLabel = ""
 		c.notBefore = now.Add(c.backoff)
 		c.backoff = max(time.Second, 2*c.backoff)
 	}
@@ -81,14 +81,14 @@ func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []
 	change := leaseChange{op: "complete", statement: statement.name}
 	list := wireLeases(leases)
 	inTransaction := func(ctx context.Context) ([]int64, error) {
-		if statement.byClaim {
-			return q.write(ctx, change, list, []any{sqlrun.JSON(groupByClaim(leases))})
+		if statement.groupsByLeaseToken {
+			return q.updateInTransaction(ctx, change, list, []any{sqlrun.JSON(groupByLeaseToken(leases))})
 		}
-		return q.write(ctx, change, list, []any{sqlrun.JSON(list)})
+		return q.updateInTransaction(ctx, change, list, []any{sqlrun.JSON(list)})
 	}
 
-	name, label := q.completion.next(statement, time.Now())
-	if name == sqlrun.Skip || len(list) > maxAutocommit {
+	name, label := q.autocommit.choose(statement, time.Now())
+	if name == sqlrun.Skip || len(list) > maxAutocommitRows {
 		return q.writeUncanceled(ctx, opts, change.op, list, inTransaction)
 	}
 
@@ -105,7 +105,7 @@ func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []
 
 		// The statement has failed or missed rows. A transaction completes the rest, and also handles retries and
 		// failovers. It gets all leases again, which is safe because a completed row's lease token no longer matches.
-		q.completion.missed(label, time.Now())
+		q.autocommit.recordMiss(label, time.Now())
 		rest, err := inTransaction(ctx)
 		if err != nil {
 			return rest, err
@@ -132,8 +132,8 @@ type wireClaim struct {
 	Seqs    []int64 `json:"seqs"`
 }
 
-// groupByClaim groups leases by their token, in the order in which the tokens first appear.
-func groupByClaim(leases []Lease) (claims []wireClaim) {
+// groupByLeaseToken groups leases by their token, in the order in which the tokens first appear.
+func groupByLeaseToken(leases []Lease) (claims []wireClaim) {
 	at := map[string]int{}
 	for _, l := range leases {
 		i, known := at[l.Receipt]

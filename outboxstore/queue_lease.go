@@ -89,11 +89,11 @@ func (q *sqlQueue) release(ctx context.Context, opts storage.Options, releases [
 			Seq:     r.Lease.Seq,
 			Receipt: r.Lease.Receipt,
 			Delay:   max(0, r.Delay.Microseconds()),
-			Unused:  unusedClaims(opts),
+			Unused:  attemptsToUndo(opts),
 		}
 	}
 
-	n, err := q.change(ctx, opts, leaseChange{op: "release", statement: "release"}, list)
+	n, err := q.updateLeasedRows(ctx, opts, leaseChange{op: "release", statement: "release"}, list)
 
 	// Released rows may be due before the position at which claims resume. The forwarder passes their lowest due time
 	// and sequence number in opts, and without those the next claim searches all rows. Rewind after an error too,
@@ -103,11 +103,11 @@ func (q *sqlQueue) release(ctx context.Context, opts storage.Options, releases [
 	return n, err
 }
 
-// unusedClaims returns the number that a release subtracts from a row's attempts.
+// attemptsToUndo returns the number that a release subtracts from a row's attempts.
 //
 // Every claim counts an attempt, and [Store.Cancel] accepts only a row without attempts. The forwarder sets Unclaim for
 // rows that it never passed to the publisher, so that those messages can still be canceled.
-func unusedClaims(opts storage.Options) int {
+func attemptsToUndo(opts storage.Options) int {
 	if opts.Unclaim {
 		return 1
 	}
@@ -132,7 +132,7 @@ func (s *Store) Renew(ctx context.Context, leases []Lease, lease time.Duration) 
 
 // renew sets the leases to expire after the duration lease, and returns the number of rows changed; see [Store.Renew].
 func (q *sqlQueue) renew(ctx context.Context, opts storage.Options, leases []Lease, lease time.Duration) (int, error) {
-	return q.change(ctx, opts, leaseChange{op: "renew", statement: "renew"}, wireLeases(leases), lease.Microseconds())
+	return q.updateLeasedRows(ctx, opts, leaseChange{op: "renew", statement: "renew"}, wireLeases(leases), lease.Microseconds())
 }
 
 // leaseChange is an operation on leased rows.
@@ -141,24 +141,24 @@ type leaseChange struct {
 	statement string
 	// after, if not nil, runs after the statement, in its transaction. It gets the requested leases, and the sequence
 	// numbers of the rows that changed. Reject uses it to record the errors.
-	after func(ctx context.Context, list []wireLease, changed []int64) error
+	afterUpdate func(ctx context.Context, list []wireLease, changed []int64) error
 }
 
-// change runs a statement that releases, renews or rejects the leased rows in list, and returns the
+// updateLeasedRows runs a statement that releases, renews or rejects the leased rows in list, and returns the
 // number of rows changed. The statement's arguments are list, as JSON, followed by more.
-func (q *sqlQueue) change(ctx context.Context, opts storage.Options, c leaseChange, list []wireLease, more ...any) (int, error) {
+func (q *sqlQueue) updateLeasedRows(ctx context.Context, opts storage.Options, c leaseChange, list []wireLease, more ...any) (int, error) {
 	return q.writeUncanceled(ctx, opts, c.op, list, func(ctx context.Context) ([]int64, error) {
 		args := append([]any{sqlrun.JSON(list)}, more...)
-		return q.write(ctx, c, list, args)
+		return q.updateInTransaction(ctx, c, list, args)
 	})
 }
 
-// write runs the statement of c with args in a new transaction, and then c.after, which is the only user of the leases
-// in list. It returns the sequence numbers of the changed rows.
+// updateInTransaction runs the statement of c with args in a new transaction, and then c.afterUpdate, which is the only
+// user of the leases in list. It returns the sequence numbers of the changed rows.
 //
 // The transaction uses Read Committed. If another claim takes over a row concurrently, the statement then sees the new
 // lease token and skips the row, where a stricter level could fail.
-func (q *sqlQueue) write(ctx context.Context, c leaseChange, list []wireLease, args []any) (changed []int64, err error) {
+func (q *sqlQueue) updateInTransaction(ctx context.Context, c leaseChange, list []wireLease, args []any) (changed []int64, err error) {
 	err = q.db.Own(ctx, func(ctx context.Context) error {
 		// The transaction may be retried, so start each try with an empty result.
 		changed = make([]int64, 0, len(list))
@@ -166,10 +166,10 @@ func (q *sqlQueue) write(ctx context.Context, c leaseChange, list []wireLease, a
 			return err
 		}
 
-		if c.after == nil {
+		if c.afterUpdate == nil {
 			return nil
 		}
-		return c.after(ctx, list, changed)
+		return c.afterUpdate(ctx, list, changed)
 	}, uow.At(sql.LevelReadCommitted))
 	return changed, err
 }
@@ -235,14 +235,14 @@ func lostLeasesError(op string, list []wireLease, changed []int64) error {
 		return nil
 	}
 
-	known := make(map[int64]bool, len(changed))
+	wasChanged := make(map[int64]bool, len(changed))
 	for _, seq := range changed {
-		known[seq] = true
+		wasChanged[seq] = true
 	}
 
 	e := &LeaseLostError{Op: op, Asked: len(list)}
 	for _, l := range list {
-		if !known[l.Seq] {
+		if !wasChanged[l.Seq] {
 			e.Lost = append(e.Lost, Lease{Seq: l.Seq, Receipt: l.Receipt})
 		}
 	}

@@ -34,18 +34,18 @@ func TestReleaseUsesTheFilterOfAClaimsContext(t *testing.T) {
 }
 
 func TestCompletionNeedsFewLabels(t *testing.T) {
-	var c completion
+	var c autocommitChooser
 	start := time.Now()
 	labels := map[string]bool{}
 	for now := start; now.Before(start.AddDate(0, 1, 0)); now = now.Add(time.Minute) {
-		name, label := c.next(completeStatement{small: "small", large: "large"}, now)
+		name, label := c.choose(completeStatement{forSmallTable: "small", forLargeTable: "large"}, now)
 		if name == "large" {
 			require.NotContains(t, labels, label, "a label that has missed")
 			labels[label] = true
 		}
 
 		if name != sqlrun.Skip {
-			c.missed(label, now)
+			c.recordMiss(label, now)
 		}
 	}
 

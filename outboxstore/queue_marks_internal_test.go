@@ -15,8 +15,8 @@ func TestC8_ExpiredLeasesDoNotWaitForCooldowns(t *testing.T) {
 		now := time.Now()
 		for range 2 {
 			scan.RepeatFull()
-			c := claim{scan: &scan, pos: scan.Next(now.Add(-time.Hour)), took: time.Hour, rows: []Claimed{{Attempt: attempt, Envelope: Envelope{DueAt: now}}}}
-			c.finish()
+			c := unfilteredClaim{scan: &scan, pos: scan.Next(now.Add(-time.Hour)), took: time.Hour, rows: []Claimed{{Attempt: attempt, Envelope: Envelope{DueAt: now}}}}
+			c.reportToCursor()
 		}
 
 		scan.Finish(cursor.Position{}, 0, true, now.Add(time.Hour)) // the queue stays busy
@@ -30,10 +30,10 @@ func TestC8_ExpiredLeasesDoNotWaitForCooldowns(t *testing.T) {
 }
 
 func TestC8_ReleaseRewindsToItsFirstRow(t *testing.T) {
-	dueAt := func(due int64) *leasedItem {
-		return &leasedItem{claimed: Claimed{Envelope: Envelope{DueAt: time.UnixMicro(due)}}}
+	dueAt := func(due int64) *leasedRow {
+		return &leasedRow{claimed: Claimed{Envelope: Envelope{DueAt: time.UnixMicro(due)}}}
 	}
-	s := &session{held: map[int64]*leasedItem{1: dueAt(10), 2: dueAt(30), 3: dueAt(20)}}
+	s := &forwarderSession{leased: map[int64]*leasedRow{1: dueAt(10), 2: dueAt(30), 3: dueAt(20)}}
 	due, seq := s.lowestDueAndSeq([]Lease{{Seq: 2}, {Seq: 3}})
 	require.Equal(t, []int64{20, 2}, []int64{due, seq})
 	due, seq = s.lowestDueAndSeq([]Lease{{Seq: 2}, {Seq: 4}})

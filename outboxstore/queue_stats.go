@@ -42,7 +42,7 @@ func (s *Store) Stats(ctx context.Context) (Stats, error) {
 func (q *sqlQueue) stats(ctx context.Context) (Stats, error) {
 	var stats Stats
 	var age sql.NullInt64
-	_, err := q.db.ReadRow(ctx, "stats", q.table.scoped(StatsLimit), &stats.Pending, &stats.Leased, &stats.Dead, &age)
+	_, err := q.db.ReadRow(ctx, "stats", q.table.withQueueName(StatsLimit), &stats.Pending, &stats.Leased, &stats.Dead, &age)
 	if err != nil {
 		return Stats{}, wrap("stats", err)
 	}
@@ -66,12 +66,12 @@ func (s *Store) Observe(provider metric.MeterProvider) (stop func()) {
 	// The return statement first sets stop to the function that unregisters the gauges. The deferred Accompany then
 	// starts saving the activity counts, and replaces stop with a function that ends both.
 	defer activity.Accompany(s.UnitOfWork(), &stop)
-	return observe(provider, s.Stats, s)
+	return registerGauges(provider, s.Stats, s)
 }
 
-// observe registers the gauges of Observe for Store and Memory: the backlog from stats, and the paused topics of
+// registerGauges registers the gauges of Observe for Store and Memory: the backlog from stats, and the paused topics of
 // store.
-func observe(provider metric.MeterProvider, stats func(context.Context) (Stats, error), store pauses.Source) (stop func()) {
+func registerGauges(provider metric.MeterProvider, stats func(context.Context) (Stats, error), store pauses.Source) (stop func()) {
 	stopDepth := telemetry.Observe(provider, telemetry.Outbox, func(ctx context.Context) ([]telemetry.Depth, error) {
 		current, err := stats(ctx)
 		depth := telemetry.Depth{

@@ -16,10 +16,10 @@ import (
 
 // sqlRetention deletes expired rows, and the records that refer to them.
 type sqlRetention struct {
-	db       *sqlrun.Runner
-	purgeSQL *sqlrun.Runner // runs delete_outbox and oldest_outbox, which are in purge.sql
-	extra    optionalTables
-	resumes  bool // the dialect has delete_outbox, which can continue where the last chunk ended
+	db             *sqlrun.Runner
+	purgeSQL       *sqlrun.Runner // runs delete_outbox and oldest_outbox, which are in purge.sql
+	optionalTables optionalTables
+	canResume      bool // the dialect has delete_outbox, which can continue where the last chunk ended
 
 	// MySQL issues sequence numbers by inserting rows into a separate table, which grows with every append.
 	// purgeNumbers names the statement that deletes those rows. It is [sqlrun.Skip] on other databases.
@@ -40,11 +40,11 @@ func newSQLRetention(table *sqlTable, extra optionalTables) sqlRetention {
 	}
 
 	return sqlRetention{
-		db:           table.db,
-		purgeSQL:     purgeSQL,
-		extra:        extra,
-		resumes:      purgeSQL.Has("delete_outbox"),
-		purgeNumbers: table.db.Choose("purge_numbers"),
+		db:             table.db,
+		purgeSQL:       purgeSQL,
+		optionalTables: extra,
+		canResume:      purgeSQL.Has("delete_outbox"),
+		purgeNumbers:   table.db.Choose("purge_numbers"),
 	}
 }
 
@@ -71,8 +71,8 @@ func (p PurgePolicy) kinds() []purgeKind {
 	}
 }
 
-// chunk returns the maximum number of rows of one state that a call of Purge deletes: p.Chunk, or its default.
-func (p PurgePolicy) chunk() int {
+// chunkSize returns the maximum number of rows of one state that a call of Purge deletes: p.Chunk, or its default.
+func (p PurgePolicy) chunkSize() int {
 	if p.Chunk <= 0 {
 		return 1000
 	}
@@ -108,21 +108,21 @@ func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 // purge deletes all of MySQL's used sequence numbers, one chunk of published rows, and one chunk of dead rows. It then
 // cleans up the optional tables. The result counts only the published and dead rows.
 func (r *sqlRetention) purge(ctx context.Context, policy PurgePolicy) (int64, error) {
-	if err := purge.Numbers(ctx, r.db, r.purgeNumbers, policy.chunk()); err != nil {
+	if err := purge.Numbers(ctx, r.db, r.purgeNumbers, policy.chunkSize()); err != nil {
 		return 0, wrap("purge sequence numbers", err)
 	}
 
-	total, err := r.series.Purge(ctx, r.purgeKinds(policy), policy.chunk())
+	total, err := r.series.Purge(ctx, r.purgeKinds(policy), policy.chunkSize())
 	if err != nil {
 		return total, fmt.Errorf("outboxstore: %w", err)
 	}
 
-	if r.extra == (optionalTables{}) { // an inbox queue
+	if r.optionalTables == (optionalTables{}) { // an inbox queue
 		return total, nil
 	}
 
-	last := total < int64(policy.chunk()) // callers repeat Purge until it deletes less than a chunk
-	return total, r.purgeOptional(ctx, policy, last)
+	isLastCall := total < int64(policy.chunkSize()) // callers repeat Purge until it deletes less than a chunk
+	return total, r.purgeOptional(ctx, policy, isLastCall)
 }
 
 // purgeOptional cleans up the tables that a database may lack. Three of them describe outbox rows, and it deletes the
@@ -132,27 +132,27 @@ func (r *sqlRetention) purge(ctx context.Context, policy PurgePolicy) (int64, er
 //   - the counts of a row's rejections that the publisher did not blame on the message (unclassified errors)
 //   - the saved publish errors that did not count as rejections
 //
-// last is true for the last call of a series. A sweep that has reached the end of its table waits for that call, so
+// A sweep that has reached the end of its table waits for the last call of a series, so
 // that a long series does not read the table repeatedly. The history, which holds the activity counts and the errors of
 // attempts, expires by age, and is purged only in that call.
-func (r *sqlRetention) purgeOptional(ctx context.Context, policy PurgePolicy, last bool) error {
-	if err := r.marksSweeper.Sweep(ctx, r.extra.marks, policy.chunk(), last); err != nil {
+func (r *sqlRetention) purgeOptional(ctx context.Context, policy PurgePolicy, isLastCall bool) error {
+	if err := r.marksSweeper.Sweep(ctx, r.optionalTables.marks, policy.chunkSize(), isLastCall); err != nil {
 		return wrap("purge marks", err)
 	}
 
-	if err := r.unclassifiedSweeper.Sweep(ctx, r.extra.unclassified, policy.chunk(), last); err != nil {
+	if err := r.unclassifiedSweeper.Sweep(ctx, r.optionalTables.unclassifiedCounts, policy.chunkSize(), isLastCall); err != nil {
 		return wrap("purge counts of unclassified errors", err)
 	}
 
-	if err := r.extra.publishErrors.Purge(ctx, policy.chunk(), last); err != nil {
+	if err := r.optionalTables.publishErrors.Purge(ctx, policy.chunkSize(), isLastCall); err != nil {
 		return wrap("purge publish errors", err)
 	}
 
-	if !last {
+	if !isLastCall {
 		return nil
 	}
 
-	err := r.extra.history.Purge(ctx, policy.Dead, policy.chunk())
+	err := r.optionalTables.history.Purge(ctx, policy.Dead, policy.chunkSize())
 	return wrap("purge history", err)
 }
 
@@ -180,7 +180,7 @@ func (r *sqlRetention) purgeKinds(policy PurgePolicy) (kinds []purge.Kind) {
 // ends. A dialect without that statement uses the older statement "purge", which takes no position.
 func (r *sqlRetention) purgeChunk(ctx context.Context, c *purge.Chunk, state string) (deleted int64, err error) {
 	err = r.db.Own(ctx, func(ctx context.Context) (err error) {
-		if r.resumes {
+		if r.canResume {
 			deleted, err = c.Delete(ctx, r.purgeSQL, "delete_outbox", c.From.Seq, state)
 		} else {
 			deleted, err = r.db.Exec(ctx, "purge", state, c.Age.Microseconds(), c.Limit)

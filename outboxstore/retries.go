@@ -14,10 +14,11 @@ import (
 type sqlRetries struct {
 	queue *sqlQueue
 
-	// unclassified is the table that counts each row's unclassified rejections; see [Rejection]. history stores the
-	// error texts for [Store.Attempts]. Both are nil in an inbox queue, because the inbox store records its failures.
-	unclassified *optional.Feature
-	history      *activity.History
+	// unclassifiedCounts is the table that counts each row's unclassified rejections; see [Rejection]. history stores
+	// the error texts for [Store.Attempts]. Both are nil in an inbox queue, because the inbox store records its
+	// failures.
+	unclassifiedCounts *optional.Feature
+	history            *activity.History
 }
 
 // MaxErrorLength is the length, in bytes, at which a row's stored error text is truncated.
@@ -57,7 +58,8 @@ func (s *Store) Reject(ctx context.Context, rejections []Rejection) (changed int
 }
 
 // reject runs the statement "reject", which counts a rejection for each row that still has its lease, stores the error,
-// and schedules the retry or makes the row dead. record updates the optional tables in the same transaction.
+// and schedules the retry or makes the row dead. recordInOptionalTables updates the optional tables in the same
+// transaction.
 func (r *sqlRetries) reject(ctx context.Context, opts storage.Options, rejections []Rejection) (changed int, err error) {
 	list := wireRejections(rejections)
 
@@ -68,8 +70,8 @@ func (r *sqlRetries) reject(ctx context.Context, opts storage.Options, rejection
 			list[i].Error = escape(list[i].Error)
 		}
 
-		change := leaseChange{op: "reject", statement: "reject", after: r.record}
-		changed, err = r.queue.change(ctx, opts, change, list)
+		change := leaseChange{op: "reject", statement: "reject", afterUpdate: r.recordInOptionalTables}
+		changed, err = r.queue.updateLeasedRows(ctx, opts, change, list)
 		return err
 	})
 
@@ -98,15 +100,16 @@ func wireRejections(rejections []Rejection) []wireLease {
 	return list
 }
 
-// record runs in the transaction of the reject statement. list holds all requested rejections, and rejected the
-// sequence numbers of those whose lease was still valid. For those rows, record updates the count of unclassified
-// errors, and adds the error to the history that [Store.Attempts] returns. It does nothing in an inbox queue.
-func (r *sqlRetries) record(ctx context.Context, list []wireLease, rejected []int64) error {
+// recordInOptionalTables runs in the transaction of the reject statement. list holds all requested rejections, and
+// rejected the sequence numbers of those whose lease was still valid. For those rows, it updates the count of
+// unclassified errors, and adds the error to the history that [Store.Attempts] returns. It does nothing in an inbox
+// queue.
+func (r *sqlRetries) recordInOptionalTables(ctx context.Context, list []wireLease, rejected []int64) error {
 	if r.history == nil || len(rejected) == 0 {
 		return nil
 	}
 
-	if err := r.countUnclassified(ctx, list, rejected); err != nil {
+	if err := r.incrementUnclassifiedCounts(ctx, list, rejected); err != nil {
 		return err
 	}
 

@@ -24,11 +24,11 @@ const maxAssumedUnclassified = 1000
 // unclassifiedTimeout limits how long claimed rows wait for their counts, because their leases are already running.
 const unclassifiedTimeout = 2 * time.Second
 
-// readUnclassified sets the field unclassified in the elements of claimed. It runs no query in an inbox queue, which
-// has no such counts, or if no row has been rejected before. It returns no error, because the rows are already leased
-// and the forwarder must receive them.
-func (r *sqlRetries) readUnclassified(ctx context.Context, claimed []Claimed) {
-	if r.unclassified == nil {
+// loadUnclassifiedCounts sets unclassifiedRejections in the elements of claimed. It runs no query in an inbox queue,
+// which has no such counts, or if no row has been rejected before. It returns no error, because the rows are already
+// leased and the forwarder must receive them.
+func (r *sqlRetries) loadUnclassifiedCounts(ctx context.Context, claimed []Claimed) {
+	if r.unclassifiedCounts == nil {
 		return
 	}
 
@@ -49,7 +49,7 @@ func (r *sqlRetries) readUnclassified(ctx context.Context, claimed []Claimed) {
 
 	list := sqlrun.JSON(failed)
 	counts := map[int64]int{}
-	_, err := optional.Query(ctx, r.unclassified, "read", []any{list}, func(scan sqlrun.Scan) (seq int64, err error) {
+	_, err := optional.Query(ctx, r.unclassifiedCounts, "read", []any{list}, func(scan sqlrun.Scan) (seq int64, err error) {
 		var n int
 		err = scan(&seq, &n)
 		counts[seq] = n
@@ -60,7 +60,7 @@ func (r *sqlRetries) readUnclassified(ctx context.Context, claimed []Claimed) {
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		// Assume that all rejections are exempt, so that a failed read does not make a row dead early.
 		for i := range claimed {
-			claimed[i].unclassified = min(claimed[i].Rejections, maxAssumedUnclassified)
+			claimed[i].unclassifiedRejections = min(claimed[i].Rejections, maxAssumedUnclassified)
 		}
 		return
 	}
@@ -71,15 +71,15 @@ func (r *sqlRetries) readUnclassified(ctx context.Context, claimed []Claimed) {
 		// A valid count cannot exceed the row's rejections. A higher one is left from before the row's rejections were
 		// reset, for example by Republish, and is ignored.
 		if n <= claimed[i].Rejections {
-			claimed[i].unclassified = n
+			claimed[i].unclassifiedRejections = n
 		}
 	}
 }
 
-// countUnclassified adds 1 to the count of each rejected row whose rejection is unclassified. list holds all requested
-// rejections, and rejected the sequence numbers of those that the transaction of ctx has recorded. countUnclassified
-// fails only if the database has rolled back that transaction.
-func (r *sqlRetries) countUnclassified(ctx context.Context, list []wireLease, rejected []int64) error {
+// incrementUnclassifiedCounts adds 1 to the count of each rejected row whose rejection is unclassified. list holds all
+// requested rejections, and rejected the sequence numbers of those that the transaction of ctx has recorded.
+// incrementUnclassifiedCounts fails only if the database has rolled back that transaction.
+func (r *sqlRetries) incrementUnclassifiedCounts(ctx context.Context, list []wireLease, rejected []int64) error {
 	unclassified := make(map[int64]bool, len(list))
 	for _, l := range list {
 		unclassified[l.Seq] = l.unclassified
@@ -93,15 +93,15 @@ func (r *sqlRetries) countUnclassified(ctx context.Context, list []wireLease, re
 	}
 
 	// Do uses a savepoint, so that a failure here normally leaves the transaction usable.
-	err := r.unclassified.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+	err := r.unclassifiedCounts.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		// A republished row, or one with a reused number, may still have an obsolete count. The row's rejections
 		// already include the current one, and its count does not, so a valid count is lower. "reset" deletes the
 		// counts that are not lower. It runs for every rejected row, because later rejections would make an obsolete
 		// count look valid.
-		if err := execList(ctx, tx, "reset", rejected); err != nil {
+		if err := execForSeqs(ctx, tx, "reset", rejected); err != nil {
 			return err
 		}
-		return execList(ctx, tx, "add", seqs)
+		return execForSeqs(ctx, tx, "add", seqs)
 	})
 
 	// The counts are optional, so a missing table or another failure must not prevent the rejection. But if the whole

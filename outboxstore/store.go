@@ -23,7 +23,7 @@ import (
 // Release, Renew and Reject.
 type Store struct {
 	table     sqlTable
-	configErr error // the configuration errors, which Validate returns
+	configErr error // returned by Validate
 
 	dedup     sqlDedup
 	queue     sqlQueue
@@ -57,17 +57,17 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 }
 
 // newStore connects the components of an outbox or an inbox queue. Each component uses only those that are built before
-// it. fault is the configuration error that Validate will return, or nil. extra is empty for an inbox queue.
+// it. Validate will return configErr. extra is empty for an inbox queue.
 //
 // [Store.Scope] builds a Store for one inbox queue, and the inbox may call it for every message. To keep that cheap,
 // the components are values instead of pointers, their constructors skip what only the outbox needs, and the caller
 // passes queueSQL, the claim and completion statements that it has chosen once for all queues.
-func newStore(table sqlTable, queueSQL *queueStatements, extra optionalTables, fault error) *Store {
-	s := &Store{table: table, configErr: fault}
+func newStore(table sqlTable, queueSQL *queueStatements, extra optionalTables, configErr error) *Store {
+	s := &Store{table: table, configErr: configErr}
 	s.ordering = newSQLOrdering(&s.table)
 	s.dedup = newSQLDedup(&s.table, &s.ordering, extra)
 	s.queue = sqlQueue{db: table.db, sql: queueSQL, table: &s.table, cursors: &s.ordering.cursors}
-	s.retries = sqlRetries{queue: &s.queue, unclassified: extra.unclassified, history: extra.history}
+	s.retries = sqlRetries{queue: &s.queue, unclassifiedCounts: extra.unclassifiedCounts, history: extra.history}
 	s.operator = newSQLOperator(&s.table, &s.ordering, extra)
 	s.retention = newSQLRetention(&s.table, extra)
 	return s

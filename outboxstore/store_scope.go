@@ -45,7 +45,7 @@ type QueueConfig struct {
 // Deprecated: NewQueue is internal plumbing. It keeps working, but applications should not use it.
 func NewQueue(work *uow.UnitOfWork, cfg QueueConfig, opts ...Option) *Store {
 	limits := defaultLimits
-	limits.owner = cfg.Package // the package that validation errors name
+	limits.packageName = cfg.Package // the package that validation errors name
 
 	table := newSQLTable(sqlrun.New(work, cfg.Statements), limits.with(opts), &cfg.Scope)
 	return newStore(table, chooseQueueStatements(&table), optionalTables{}, table.validate())
@@ -59,20 +59,20 @@ func NewQueue(work *uow.UnitOfWork, cfg QueueConfig, opts ...Option) *Store {
 //
 // Deprecated: Scope is internal plumbing. It keeps working, but applications should not use it.
 func (s *Store) Scope(name string) *Store {
-	// Scope cannot return an error, so the new store reports fault from Validate. Validate accepts a nil receiver.
-	fault := s.Validate()
+	// Scope cannot return an error, so the new store reports configErr from Validate. Validate accepts a nil receiver.
+	configErr := s.Validate()
 	if s == nil || s.table.db == nil {
-		// s is nil or a zero value, and has no runner to copy. Substitute one whose every statement returns fault.
-		s = &Store{table: sqlTable{db: sqlrun.Failed(fault)}}
-	} else if fault == nil && s.table.isOutbox() {
-		fault = errNoQueues
+		// s is nil or a zero value, and has no runner to copy. Substitute one whose every statement returns configErr.
+		s = &Store{table: sqlTable{db: sqlrun.Failed(configErr)}}
+	} else if configErr == nil && s.table.isOutbox() {
+		configErr = errNoQueues
 	}
 
 	// The new store shares the runner, limits and statements of s, but gets separate cursors and a separate wake
 	// channel.
 	table := s.table
-	table.scope = &name
-	queue := newStore(table, s.queue.sql, optionalTables{}, fault)
+	table.queueName = &name
+	queue := newStore(table, s.queue.sql, optionalTables{}, configErr)
 
 	// [Store.Wake] only allows receiving. Expose the channel to the inbox store for sending too, so that it can wake
 	// the queue's forwarder without WakeUp, which would make the next claim search all due times.
@@ -89,7 +89,7 @@ var errNoQueues = errors.New("outboxstore: Scope is not supported on an outbox; 
 // Deprecated: WakeUp is internal plumbing. It keeps working, but applications should not use it.
 func (s *Store) WakeUp() {
 	if s != nil {
-		s.ordering.restart()
+		s.ordering.resetCursorsAndWake()
 	}
 }
 
@@ -121,7 +121,7 @@ func NewConsumer(source Source, consumer string, deliver Deliver, cfg ForwarderC
 		return nil, err
 	}
 
-	return newForwarder(source, deliver, cfg, consumerSubject(consumer)), nil
+	return newForwarder(source, deliver, cfg, consumerNames(consumer)), nil
 }
 
 // CheckEnvelopes validates envelopes as Append does, without writing them, and returns the errors
@@ -136,5 +136,5 @@ func (s *Store) CheckEnvelopes(envelopes ...Envelope) error {
 
 	// Append validates the envelopes after it has copied their delays into the metadata, so do the same. There is no
 	// caller's context here, so only the messages' own delays apply.
-	return s.table.limits.check(withDelays(context.Background(), envelopes))
+	return s.table.limits.validateEnvelopes(withDelays(context.Background(), envelopes))
 }

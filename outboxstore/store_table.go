@@ -16,16 +16,16 @@ import (
 // sqlTable describes the rows on which the components of a [Store] work: the outbox, or one queue of
 // the inbox.
 type sqlTable struct {
-	db        *sqlrun.Runner
-	limits    limits
-	scope     *string // the name of the inbox queue within its table; nil for the outbox
-	sequenced bool    // a PostgreSQL sequence numbers the rows; see [sqlTable.errStaleSequence]
+	db           *sqlrun.Runner
+	limits       limits
+	queueName    *string // the name of the inbox queue within its table; nil for the outbox
+	usesSequence bool    // a PostgreSQL sequence numbers the rows; see [sqlTable.staleSequenceError]
 }
 
 // newSQLTable describes the outbox if scope is nil, and otherwise the inbox queue with that name. Only a dialect with a
 // sequence has the statement "behind", which reports whether the sequence is behind the table's rows.
 func newSQLTable(db *sqlrun.Runner, limits limits, scope *string) sqlTable {
-	return sqlTable{db: db, limits: limits, scope: scope, sequenced: db.Has("behind")}
+	return sqlTable{db: db, limits: limits, queueName: scope, usesSequence: db.Has("behind")}
 }
 
 // validate returns the table's configuration errors. An invalid unit of work is reported alone, because it has no
@@ -42,26 +42,26 @@ func (t *sqlTable) validate() error {
 		err = fmt.Errorf("%w; use outboxstore.NewMemory with an in-memory unit of work", err)
 	}
 
-	return errors.Join(t.limits.validate(), err)
+	return errors.Join(t.limits.validateSettings(), err)
 }
 
 // isOutbox reports whether t describes the outbox, rather than a queue of the inbox.
-func (t *sqlTable) isOutbox() bool { return t.scope == nil }
+func (t *sqlTable) isOutbox() bool { return t.queueName == nil }
 
-// name returns the default name of the table, for error messages. The dialect's Names can rewrite it.
-func (t *sqlTable) name() string {
-	if t.scope != nil {
+// defaultName returns the default name of the table, for error messages. The dialect's Names can rewrite it.
+func (t *sqlTable) defaultName() string {
+	if t.queueName != nil {
 		return "inbox_stored"
 	}
 	return "outbox_messages"
 }
 
-// scoped returns a statement's arguments, with the queue name appended if t is an inbox queue.
-func (t *sqlTable) scoped(args ...any) []any {
-	if t.scope == nil {
+// withQueueName returns a statement's arguments, with the queue name appended if t is an inbox queue.
+func (t *sqlTable) withQueueName(args ...any) []any {
+	if t.queueName == nil {
 		return args
 	}
-	return append(args, *t.scope)
+	return append(args, *t.queueName)
 }
 
 // explainSeqConflict adds a remedy to err if it is a primary key violation from an append or a requeue, and returns any
@@ -69,48 +69,48 @@ func (t *sqlTable) scoped(args ...any) []any {
 // duplicate message cannot be the cause, because the insert skips duplicates without an error.
 func (t *sqlTable) explainSeqConflict(err error) error {
 	const uniqueViolation = "23505"
-	if !t.sequenced || introspect.CodeOf(err).SQLState != uniqueViolation {
+	if !t.usesSequence || introspect.CodeOf(err).SQLState != uniqueViolation {
 		return err
 	}
 
 	// Check the constraint name too, because the violation could come from another table that a
 	// trigger writes to.
-	primaryKey := t.db.Work().Dialect().Names().Rewrite(t.name() + "_pkey")
+	primaryKey := t.db.Work().Dialect().Names().Rewrite(t.defaultName() + "_pkey")
 	if !strings.Contains(err.Error(), primaryKey) {
 		return err
 	}
 
-	return fmt.Errorf("%w; %w", t.errStaleSequence(), err)
+	return fmt.Errorf("%w; %w", t.staleSequenceError(), err)
 }
 
-// errStaleSequence returns the error for a PostgreSQL sequence that issues numbers already in use, with the command
+// staleSequenceError returns the error for a PostgreSQL sequence that issues numbers already in use, with the command
 // that repairs it. Logical replication copies rows but does not advance the sequence.
-func (t *sqlTable) errStaleSequence() error {
-	table := t.db.Work().Dialect().Names().Rewrite(t.name())
+func (t *sqlTable) staleSequenceError() error {
+	table := t.db.Work().Dialect().Names().Rewrite(t.defaultName())
 	return fmt.Errorf("the sequence of %[1]s is behind the table's rows, which can happen after logical replication; as the table's owner, run: SELECT setval(pg_get_serial_sequence('%[1]s', 'seq'), (SELECT max(seq) FROM %[1]s))", table)
 }
 
 // optionalTables holds the tables of migrations 3, 7 and 8 that several components use. A database may
 // lack them. The fields are nil in an inbox queue.
 type optionalTables struct {
-	marks         *optional.Feature       // which rows were canceled or erased; see [mark]
-	unclassified  *optional.Feature       // how many of a row's rejections were not blamed on the message
-	history       *activity.History       // the errors of earlier attempts
-	publishErrors *activity.PublishErrors // the errors that did not count as rejections
+	marks              *optional.Feature       // which rows were canceled or erased; see [mark]
+	unclassifiedCounts *optional.Feature       // how many of a row's rejections were not blamed on the message
+	history            *activity.History       // the errors of earlier attempts
+	publishErrors      *activity.PublishErrors // the errors that did not count as rejections
 }
 
 func newOptionalTables(work *uow.UnitOfWork) optionalTables {
 	return optionalTables{
-		marks:         optional.New(work, "outbox_cancel.sql"),
-		unclassified:  optional.New(work, "outbox_unclassified.sql"),
-		history:       activity.NewHistory(work, optional.Outbox),
-		publishErrors: activity.NewPublishErrors(work),
+		marks:              optional.New(work, "outbox_cancel.sql"),
+		unclassifiedCounts: optional.New(work, "outbox_unclassified.sql"),
+		history:            activity.NewHistory(work, optional.Outbox),
+		publishErrors:      activity.NewPublishErrors(work),
 	}
 }
 
-// execList runs a statement with seqs as a JSON array in its first argument, followed by more. If seqs is empty, it
+// execForSeqs runs a statement with seqs as a JSON array in its first argument, followed by more. If seqs is empty, it
 // saves the round trip and does nothing.
-func execList(ctx context.Context, tx optional.Tx, statement string, seqs []int64, more ...any) error {
+func execForSeqs(ctx context.Context, tx optional.Tx, statement string, seqs []int64, more ...any) error {
 	if len(seqs) == 0 {
 		return nil
 	}

@@ -29,30 +29,32 @@ const (
 	// rows. Each statement scans the next range of up to [MaxKeys] ordering keys.
 	MaxSegments = 5
 	// FullEvery is the interval between full claims, which search all due times and expired leases.
-	// Other claims search rows without an ordering key only from 1 second (markLag) before the
+	// Other claims search rows without an ordering key only from 1 second (dueMarkLag) before the
 	// latest due time claimed so far. This skips the index entries of published rows, which
 	// accumulate while a long transaction prevents their removal. Slow full claims run less often; see [Scan.Finish].
 	FullEvery = time.Second
-	// markLag is how far before the mark a claim resumes. The overlap finds rows that committed shortly after rows
+	// dueMarkLag is how far before the mark a claim resumes. The overlap finds rows that committed shortly after rows
 	// with a later due time were claimed.
-	markLag = time.Second
-	// searchCooldown is the cooldown after a search of the whole backlog, as a multiple of the search's
+	dueMarkLag = time.Second
+	// searchCooldownFactor is the cooldown after a search of the whole backlog, as a multiple of the search's
 	// duration. It limits such searches to 5% of one connection's time.
-	searchCooldown = 20
+	searchCooldownFactor = 20
 	// SlowClaim is the duration of a full claim whose cooldown equals [FullEvery].
-	SlowClaim = FullEvery / searchCooldown
+	SlowClaim = FullEvery / searchCooldownFactor
 	// maxSearchCooldown caps that cooldown, because a search can also be slow for unrelated reasons.
 	maxSearchCooldown = 10 * time.Second
-	// sparseFor is how long claims find ordering keys by due time, after a scan of the keys has found
+	// sparseModeDuration is how long claims find ordering keys by due time, after a scan of the keys has found
 	// that most are not due.
-	sparseFor = 10 * time.Second
+	sparseModeDuration = 10 * time.Second
 	// beforeAnyDue is a time, in microseconds, that is earlier than any valid due time and that
 	// every dialect accepts.
 	beforeAnyDue = -1 << 56
 )
 
 // cooldown returns the wait before the next search of the whole backlog, after one that lasted took.
-func cooldown(took time.Duration) time.Duration { return min(searchCooldown*took, maxSearchCooldown) }
+func cooldown(took time.Duration) time.Duration {
+	return min(searchCooldownFactor*took, maxSearchCooldown)
+}
 
 // Row describes a claimed row.
 type Row struct {
@@ -100,7 +102,7 @@ func (s *Set) OfFilter(filter storage.TopicFilter) *FilterScan {
 		}
 	}
 
-	scan := &FilterScan{filter: filter, queued: map[string]bool{}}
+	scan := &FilterScan{filter: filter, isQueued: map[string]bool{}}
 	s.filtered = append(s.filtered, scan)
 	return scan
 }
@@ -141,7 +143,7 @@ func (s *Set) RewindKeys(seq int64) {
 	defer s.mu.Unlock()
 	for _, scan := range s.byTopic {
 		scan.mu.Lock()
-		scan.keys.rewind(seq)
+		scan.keyMark.rewind(seq)
 		scan.mu.Unlock()
 	}
 }

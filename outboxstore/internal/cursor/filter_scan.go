@@ -17,8 +17,8 @@ import (
 //   - A search finds the ordering keys that have a claimable row. A cooldown is the wait after a slow search.
 
 const (
-	// cheapSearch is the duration below which a search for ordering keys needs no cooldown.
-	cheapSearch = 10 * time.Millisecond
+	// cheapSearchLimit is the duration below which a search for ordering keys needs no cooldown.
+	cheapSearchLimit = 10 * time.Millisecond
 	// maxQueuedKeys limits the memory for queued keys. A search finds the keys that were dropped.
 	maxQueuedKeys = MaxSegments * MaxKeys
 )
@@ -38,18 +38,18 @@ type FilterScan struct {
 	encodeOnce sync.Once
 	encoded    string // see [FilterScan.Encoded]
 
-	mu              sync.Mutex
-	mark            int64           // due time at which the next claim resumes, in microseconds; 0 forces a full claim
-	rewound         int64           // the earliest due time passed to Rewind since the last claim began
-	nextFullAt      time.Time       // when the next claim searches all due times and expired leases
-	crowded         bool            // keyed rows filled the last full claim, so it may have left rows without a key
-	searchAt        time.Time       // the time of the last search for ordering keys, unless cooling is set
-	cooling         bool            // searchAt is the end of a cooldown, before which no claim searches
-	afterKey        string          // the next search resumes after this key, or at the first key if it is ""
-	queue           []string        // ordering keys that the next claims examine without a search
-	queued          map[string]bool // the keys in queue
-	keys            keyMark         // lets a search skip old rows; independent of mark
-	searchesAreSlow bool            // searches for ordering keys are slow, even with a mark
+	mu                     sync.Mutex
+	dueMark                int64           // due time at which the next claim resumes, in microseconds; 0 forces a full claim
+	rewoundTo              int64           // the earliest due time passed to Rewind since the last claim began
+	nextFullAt             time.Time       // when the next claim searches all due times and expired leases
+	mayHaveLeftKeylessRows bool            // keyed rows filled the last full claim, so it may have left rows without a key
+	searchAt               time.Time       // the time of the last search for ordering keys, unless inCooldown is set
+	inCooldown             bool            // searchAt is the end of a cooldown, before which no claim searches
+	afterKey               string          // the next search resumes after this key, or at the first key if it is ""
+	keyQueue               []string        // ordering keys that the next claims examine without a search
+	isQueued               map[string]bool // the keys in keyQueue
+	keyMark                keyMark         // lets a search skip old rows; independent of dueMark
+	searchesAreSlow        bool            // searches for ordering keys are slow, even with a mark
 }
 
 // FilterPosition holds the parameters of one claim with a topic filter.
@@ -103,32 +103,32 @@ func (s *FilterScan) Next(now time.Time) FilterPosition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	p := FilterPosition{From: s.mark - markLag.Microseconds(), AfterKey: s.afterKey}
-	p.Full = s.mark == 0 || !now.Before(s.nextFullAt)
+	p := FilterPosition{From: s.dueMark - dueMarkLag.Microseconds(), AfterKey: s.afterKey}
+	p.Full = s.dueMark == 0 || !now.Before(s.nextFullAt)
 	if p.Full {
 		p.From = beforeAnyDue
 	}
 
-	s.rewound = math.MaxInt64 // Finish applies the rewinds that happen during this claim
+	s.rewoundTo = math.MaxInt64 // Finish applies the rewinds that happen during this claim
 
 	// Outside a cooldown, searchAt is the time of the last search. A concurrent Finish may have set it after the
 	// caller read now, so compare the times only during a cooldown.
-	allowed := !s.cooling || !now.Before(s.searchAt)
+	allowed := !s.inCooldown || !now.Before(s.searchAt)
 
 	// While the queue has enough work, search only often enough that no key is starved.
-	queueIsShort := len(s.queue) < MaxKeys/2
+	queueIsShort := len(s.keyQueue) < MaxKeys/2
 	overdue := now.Sub(s.searchAt) >= FullEvery
 	p.Search = allowed && (queueIsShort || overdue)
 	if p.Search {
-		p.KeysFrom = s.keys.beginSearch(now)
+		p.KeysFrom = s.keyMark.beginSearch(now)
 	}
 
-	n := min(len(s.queue), MaxKeys)
-	p.Queued = s.queue[:n:n]
-	s.queue = s.queue[n:]
+	n := min(len(s.keyQueue), MaxKeys)
+	p.Queued = s.keyQueue[:n:n]
+	s.keyQueue = s.keyQueue[n:]
 
 	for _, key := range p.Queued {
-		delete(s.queued, key)
+		delete(s.isQueued, key)
 	}
 
 	return p
@@ -158,26 +158,26 @@ func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (mo
 
 	needsFullClaim := false
 	switch {
-	case !p.Full && !r.Filled && s.crowded: // there is now room for the rows that the last full claim left
-		s.mark = 0
+	case !p.Full && !r.Filled && s.mayHaveLeftKeylessRows: // there is now room for the rows that the last full claim left
+		s.dueMark = 0
 		needsFullClaim = true
 
 	case !p.Full: // continue after the newest row claimed
-		s.mark = max(s.mark, newest)
+		s.dueMark = max(s.dueMark, newest)
 
 	case r.Filled && newest != math.MinInt64: // resume within the backlog of selected rows
-		s.mark = newest
+		s.dueMark = newest
 		s.nextFullAt = now.Add(FullEvery)
-		s.crowded = false
+		s.mayHaveLeftKeylessRows = false
 
 	default: // the full claim had room left, or leased only keyed rows, so resume at its start time
 		s.nextFullAt = now.Add(max(FullEvery, cooldown(r.ClaimTook)))
-		s.mark = r.Clock
-		s.crowded = r.Filled
+		s.dueMark = r.Clock
+		s.mayHaveLeftKeylessRows = r.Filled
 	}
 
-	s.mark = min(s.mark, s.rewound) // rows may have been added or released while the claim ran
-	s.keys.seen(r.Rows)
+	s.dueMark = min(s.dueMark, s.rewoundTo) // rows may have been added or released while the claim ran
+	s.keyMark.recordHighestClaimed(r.Rows)
 
 	searchWasPartial := false
 	if p.Search {
@@ -185,14 +185,14 @@ func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (mo
 		searchWasPartial = p.AfterKey != "" || s.afterKey != ""
 	}
 
-	return needsFullClaim || len(s.queue) > 0 || searchWasPartial
+	return needsFullClaim || len(s.keyQueue) > 0 || searchWasPartial
 }
 
 // finishSearch records where and when the next search for ordering keys begins. The caller must hold s.mu.
 func (s *FilterScan) finishSearch(p FilterPosition, r FilterResult, now time.Time) {
 	s.afterKey = ""
 	s.searchAt = now
-	s.cooling = false
+	s.inCooldown = false
 
 	if len(r.Found) == MaxKeys { // more keys may follow
 		s.afterKey = r.Found[MaxKeys-1]
@@ -206,18 +206,18 @@ func (s *FilterScan) finishSearch(p FilterPosition, r FilterResult, now time.Tim
 
 	setsMark := r.CanMark && p.KeysFrom == NoKeyMark
 	if setsMark {
-		s.keys.set(r.Oldest, now.Add(max(FullEvery, cooldown(r.SearchTook))))
+		s.keyMark.set(r.Oldest, now.Add(max(FullEvery, cooldown(r.SearchTook))))
 	}
 
 	// A slow search normally starts a cooldown. If this search has just set a key mark, the next one can skip the rows
 	// below the mark and may be cheap, so it gets one chance. If searches were already slow with a mark, cool down
 	// anyway.
-	tookLong := r.SearchTook >= cheapSearch
-	markMayHelp := setsMark && s.keys.seq > 0 && !s.searchesAreSlow
+	tookLong := r.SearchTook >= cheapSearchLimit
+	markMayHelp := setsMark && s.keyMark.seq > 0 && !s.searchesAreSlow
 	s.searchesAreSlow = tookLong && !markMayHelp
 	if s.searchesAreSlow {
 		s.searchAt = now.Add(cooldown(r.SearchTook))
-		s.cooling = true
+		s.inCooldown = true
 	}
 }
 
@@ -226,9 +226,9 @@ func (s *FilterScan) Enqueue(keys []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, key := range keys {
-		if !s.queued[key] && len(s.queue) < maxQueuedKeys {
-			s.queue = append(s.queue, key)
-			s.queued[key] = true
+		if !s.isQueued[key] && len(s.keyQueue) < maxQueuedKeys {
+			s.keyQueue = append(s.keyQueue, key)
+			s.isQueued[key] = true
 		}
 	}
 }
@@ -238,10 +238,10 @@ func (s *FilterScan) Enqueue(keys []string) {
 func (s *FilterScan) Rewind(due int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mark = min(s.mark, due)
-	s.rewound = min(s.rewound, due)
+	s.dueMark = min(s.dueMark, due)
+	s.rewoundTo = min(s.rewoundTo, due)
 	if due == 0 {
-		s.keys.rewind(0)
+		s.keyMark.rewind(0)
 	}
 }
 
@@ -250,16 +250,16 @@ func (s *FilterScan) Rewind(due int64) {
 func (s *FilterScan) rewindKeys(seq int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.keys.rewind(seq)
+	s.keyMark.rewind(seq)
 }
 
-// Restart makes the next claim search all rows. It drops both marks and ends any cooldown. Setting rewound keeps a
+// Restart makes the next claim search all rows. It drops both marks and ends any cooldown. Setting rewoundTo keeps a
 // running claim from restoring the mark in Finish.
 func (s *FilterScan) Restart() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mark = 0
-	s.rewound = 0
+	s.dueMark = 0
+	s.rewoundTo = 0
 	s.searchAt = time.Time{}
-	s.keys.rewind(0)
+	s.keyMark.rewind(0)
 }

@@ -24,32 +24,32 @@ const (
 // The lock of the owning scan guards a keyMark.
 type keyMark struct {
 	seq            int64     // the mark; there is none unless it is positive
-	expires        time.Time // from then on, searches ignore seq, and so find any row below it
-	rewound        int64     // the lowest argument of rewind since the last search without a mark began
+	expiresAt      time.Time // from then on, searches ignore seq, and so find any row below it
+	rewoundTo      int64     // the lowest argument of rewind since the last search without a mark began
 	highestClaimed int64     // the highest sequence number in the last nonempty claim
-	stoppedAt      string    // the key at which an unfinished search without a mark has stopped, or ""
+	stoppedAtKey   string    // the key at which an unfinished search without a mark has stopped, or ""
 }
 
 // beginSearch returns the mark for a search that is about to begin. If the mark has expired, it drops the mark and
 // returns NoKeyMark. That search reads all sequence numbers, and its result sets the next mark.
 func (m *keyMark) beginSearch(now time.Time) int64 {
-	if m.seq > 0 && now.Before(m.expires) {
+	if m.seq > 0 && now.Before(m.expiresAt) {
 		return m.seq
 	}
 
 	// A search without a mark will set the next one. If it starts at the first key, it sees the rows of all earlier
-	// rewinds, so those can be forgotten. If it continues an earlier search, rewound must stay: it also holds the
+	// rewinds, so those can be forgotten. If it continues an earlier search, rewoundTo must stay: it also holds the
 	// oldest row of the keys that were already searched.
 	m.seq = 0
-	if m.stoppedAt == "" {
-		m.rewound = math.MaxInt64
+	if m.stoppedAtKey == "" {
+		m.rewoundTo = math.MaxInt64
 	}
 	return NoKeyMark
 }
 
-// seen records the highest sequence number among the rows of a claim. [keyMark.set] places the mark near it if no
-// unfinished row has an ordering key. An empty claim changes nothing.
-func (m *keyMark) seen(rows []Row) {
+// recordHighestClaimed records the highest sequence number among the rows of a claim. [keyMark.set] places the mark
+// near it if no unfinished row has an ordering key. An empty claim changes nothing.
+func (m *keyMark) recordHighestClaimed(rows []Row) {
 	for i := range rows {
 		if seq := rows[i].Seq; i == 0 || seq > m.highestClaimed {
 			m.highestClaimed = seq
@@ -65,35 +65,35 @@ func (m *keyMark) set(oldest int64, expires time.Time) {
 	}
 
 	// The search may have missed the rows of a rewind that happened while it ran.
-	m.seq = min(max(oldest, 0)-keyMarkLag, m.rewound)
-	m.expires = expires
+	m.seq = min(max(oldest, 0)-keyMarkLag, m.rewoundTo)
+	m.expiresAt = expires
 }
 
-// searched records a search without a mark. The search began behind the key in the parameter after, or at the first
-// key if that is "". It ended at the key stopped, or at the last key if that is "". oldest is the lowest sequence
+// recordUnmarkedSearch records a search without a mark. The search began behind afterKey, or at the first
+// key if that is "". It ended at stoppedAtKey, or at the last key if that is "". oldest is the lowest sequence
 // number of the unfinished rows that it found, or 0.
 //
 // A mark is valid only when all keys have been searched, but a claim stops early while the queue has a backlog.
 // Consecutive searches therefore count together, and the one that reaches the last key sets the mark.
-func (m *keyMark) searched(after, stopped string, oldest int64, expires time.Time) {
-	consecutive := after == "" || after == m.stoppedAt
-	m.stoppedAt = ""
+func (m *keyMark) recordUnmarkedSearch(afterKey, stoppedAtKey string, oldest int64, expires time.Time) {
+	consecutive := afterKey == "" || afterKey == m.stoppedAtKey
+	m.stoppedAtKey = ""
 	if !consecutive { // keys were skipped, so their oldest row is unknown
 		return
 	}
 
-	if reachedLastKey := stopped == ""; reachedLastKey {
+	if reachedLastKey := stoppedAtKey == ""; reachedLastKey {
 		m.set(oldest, expires)
-		m.rewound = math.MaxInt64 // the same claim may begin the next search
+		m.rewoundTo = math.MaxInt64 // the same claim may begin the next search
 		return
 	}
 
-	// Save the oldest row so far in m.rewound, so that the search that reaches the last key sets no mark above it.
+	// Save the oldest row so far in m.rewoundTo, so that the search that reaches the last key sets no mark above it.
 	// Skip that if a mark exists. The claim has then reached the last key, set the mark, and started again at the first
 	// key to fill up.
 	if m.seq <= 0 {
 		m.rewind(max(oldest, 0) - keyMarkLag)
-		m.stoppedAt = stopped
+		m.stoppedAtKey = stoppedAtKey
 	}
 }
 
@@ -102,5 +102,5 @@ func (m *keyMark) searched(after, stopped string, oldest int64, expires time.Tim
 // It also remembers seq, so that a search that is already running cannot set a mark above it.
 func (m *keyMark) rewind(seq int64) {
 	m.seq = min(m.seq, seq)
-	m.rewound = min(m.rewound, seq)
+	m.rewoundTo = min(m.rewoundTo, seq)
 }

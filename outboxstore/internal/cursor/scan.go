@@ -17,21 +17,21 @@ import (
 // another process. A periodic full claim, which searches all due times, finds them; see
 // [FullEvery].
 type Scan struct {
-	mu         sync.Mutex
-	afterKey   string    // the next claim resumes after this ordering key
-	mark       int64     // due time near which the next claim resumes, in microseconds; 0 forces a full claim
-	rewound    int64     // a due time to which [Scan.next] must rewind the mark again, or 0; see [Scan.Rewind]
-	lastFullAt time.Time // time of the last periodic full claim; if zero, the next claim is one
-	lastFound  int       // number of rows in the last nonempty claim
-	keys       keyMark
-	sawKeys    bool // a claim has found a row with an ordering key
+	mu           sync.Mutex
+	afterKey     string    // the next claim resumes after this ordering key
+	dueMark      int64     // due time near which the next claim resumes, in microseconds; 0 forces a full claim
+	rewoundTo    int64     // a due time to which [Scan.nextLocked] must rewind the mark again, or 0; see [Scan.Rewind]
+	lastFullAt   time.Time // time of the last periodic full claim; if zero, the next claim is one
+	lastRowCount int       // number of rows in the last nonempty claim
+	keyMark      keyMark
+	sawKeys      bool // a claim has found a row with an ordering key
 
-	noShortcuts bool      // set by [Scan.SuspendShortcuts] until the next periodic full claim
-	sparseUntil time.Time // until then, claims find ordering keys by due time
+	shortcutsSuspended bool      // set by [Scan.SuspendShortcuts] until the next periodic full claim
+	sparseUntil        time.Time // until then, claims find ordering keys by due time
 
-	// Slow full claims are postponed until coolUntil, but not beyond busyUntil; see [Scan.Finish].
-	fullTook             time.Duration // duration of the last periodic full claim
-	coolUntil, busyUntil time.Time
+	// Slow full claims are postponed until cooldownEnd, but not beyond findingRowsUntil; see [Scan.Finish].
+	lastFullDuration              time.Duration // duration of the last periodic full claim
+	cooldownEnd, findingRowsUntil time.Time
 }
 
 // Position holds the parameters of one claim without a topic filter.
@@ -48,7 +48,7 @@ type Position struct {
 	// They also require a recent scan that has covered all ordering keys.
 	Shortcuts bool
 
-	periodic bool // the claim is full because [FullEvery] has passed, or because lastFullAt was zero
+	isPeriodic bool // the claim is full because [FullEvery] has passed, or because lastFullAt was zero
 }
 
 // Next returns the position of a claim that is about to begin.
@@ -58,7 +58,7 @@ type Position struct {
 func (s *Scan) Next(now time.Time) Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.next(now)
+	return s.nextLocked(now)
 }
 
 // NextAt is [Scan.Next] for the claim of a throttled consumer. Such a claim leaves due rows behind and tracks them
@@ -68,49 +68,49 @@ func (s *Scan) NextAt(now time.Time, clock int64) Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if clock < s.mark { // the clock has gone back, so search all due times
-		s.mark = 0
+	if clock < s.dueMark { // the clock has gone back, so search all due times
+		s.dueMark = 0
 	}
 
-	p := s.next(now)
-	s.mark = clock
+	p := s.nextLocked(now)
+	s.dueMark = clock
 	return p
 }
 
-// next implements Next. The caller must hold s.mu.
-func (s *Scan) next(now time.Time) Position {
+// nextLocked implements Next. The caller must hold s.mu.
+func (s *Scan) nextLocked(now time.Time) Position {
 	// Apply a rewind again, because a claim that was running at the time may have advanced the mark.
-	if s.rewound != 0 {
-		s.mark = min(s.mark, s.rewound)
-		s.rewound = 0
+	if s.rewoundTo != 0 {
+		s.dueMark = min(s.dueMark, s.rewoundTo)
+		s.rewoundTo = 0
 	}
 
-	cooling := now.Before(s.coolUntil) && now.Before(s.busyUntil)
+	inCooldown := now.Before(s.cooldownEnd) && now.Before(s.findingRowsUntil)
 	intervalPassed := now.Sub(s.lastFullAt) >= FullEvery
-	periodic := s.lastFullAt.IsZero() || (intervalPassed && !cooling)
+	periodic := s.lastFullAt.IsZero() || (intervalPassed && !inCooldown)
 	if periodic {
 		s.lastFullAt = now
-		s.noShortcuts = false
-		s.keys.expires = now // this claim searches the ordering keys without a mark too
+		s.shortcutsSuspended = false
+		s.keyMark.expiresAt = now // this claim searches the ordering keys without a mark too
 	}
 
 	p := Position{
-		AfterKey: s.afterKey,
-		From:     s.mark - markLag.Microseconds(),
-		Full:     s.mark == 0 || periodic,
-		periodic: periodic,
-		KeysFrom: s.keys.beginSearch(now),
-		Expected: s.lastFound,
-		Keyed:    s.sawKeys,
-		Sparse:   now.Before(s.sparseUntil),
+		AfterKey:   s.afterKey,
+		From:       s.dueMark - dueMarkLag.Microseconds(),
+		Full:       s.dueMark == 0 || periodic,
+		isPeriodic: periodic,
+		KeysFrom:   s.keyMark.beginSearch(now),
+		Expected:   s.lastRowCount,
+		Keyed:      s.sawKeys,
+		Sparse:     now.Before(s.sparseUntil),
 	}
 	if p.Full {
 		p.From = beforeAnyDue
 	}
 
-	// keys.expires is in the future only if a scan has reached the last key since the last periodic full claim.
-	coveredAllKeys := now.Before(s.keys.expires) && p.AfterKey == "" && !p.Sparse
-	p.Shortcuts = !periodic && !s.noShortcuts && s.lastFound > 0 && coveredAllKeys
+	// keyMark.expiresAt is in the future only if a scan has reached the last key since the last periodic full claim.
+	coveredAllKeys := now.Before(s.keyMark.expiresAt) && p.AfterKey == "" && !p.Sparse
+	p.Shortcuts = !periodic && !s.shortcutsSuspended && s.lastRowCount > 0 && coveredAllKeys
 
 	return p
 }
@@ -125,13 +125,13 @@ func (s *Scan) Finish(p Position, took time.Duration, found bool, now time.Time)
 	defer s.mu.Unlock()
 
 	if found {
-		s.busyUntil = now.Add(FullEvery)
+		s.findingRowsUntil = now.Add(FullEvery)
 	}
 
-	if p.periodic {
+	if p.isPeriodic {
 		// The shorter of the last two durations counts, so a single slow claim causes no long cooldown.
-		s.coolUntil = now.Add(cooldown(min(took, s.fullTook)))
-		s.fullTook = took
+		s.cooldownEnd = now.Add(cooldown(min(took, s.lastFullDuration)))
+		s.lastFullDuration = took
 	}
 }
 
@@ -142,18 +142,18 @@ func (s *Scan) Finish(p Position, took time.Duration, found bool, now time.Time)
 func (s *Scan) SuspendShortcuts() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.noShortcuts = true
+	s.shortcutsSuspended = true
 }
 
-// Seen records the result of a scan of the ordering keys. stopped is the last key scanned, or "" if
+// Seen records the result of a scan of the ordering keys. stoppedAtKey is the last key scanned, or "" if
 // the scan reached the end.
 //
 // The next claim resumes after that key, so that every key gets its turn. Seen also advances the mark past rows.
-func (s *Scan) Seen(rows []Row, stopped string) {
+func (s *Scan) Seen(rows []Row, stoppedAtKey string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.afterKey = stopped
-	s.advance(rows)
+	s.afterKey = stoppedAtKey
+	s.recordClaimedRows(rows)
 }
 
 // SeenKeyless records the result of claim_keyless, the statement for a queue without ordering keys.
@@ -164,12 +164,12 @@ func (s *Scan) SeenKeyless(rows []Row, keyed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sawKeys = s.sawKeys || keyed
-	s.advance(rows)
+	s.recordClaimedRows(rows)
 }
 
 // SeenByDueTime records the result of claim_due_keys, the statement that finds ordering keys by due time. complete is
-// true if that statement has seen all due rows, and claims then keep starting with it for [sparseFor]. Otherwise the
-// next claim starts with the scan of the keys, so that no key is starved.
+// true if that statement has seen all due rows, and claims then keep starting with it for [sparseModeDuration].
+// Otherwise the next claim starts with the scan of the keys, so that no key is starved.
 func (s *Scan) SeenByDueTime(rows []Row, complete bool, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -177,20 +177,20 @@ func (s *Scan) SeenByDueTime(rows []Row, complete bool, now time.Time) {
 	if !complete {
 		s.sparseUntil = time.Time{}
 	} else if now.After(s.sparseUntil) {
-		s.sparseUntil = now.Add(sparseFor)
+		s.sparseUntil = now.Add(sparseModeDuration)
 	}
 
-	s.advance(rows)
+	s.recordClaimedRows(rows)
 }
 
-// ScannedKeys records the result of a statement that scanned ordering keys without a mark; see [keyMark.searched].
-// The resulting key mark lasts until the next periodic full claim, which expires it in [Scan.next]. The expiry set
-// here is only an upper limit, which allows for the longest cooldown.
-func (s *Scan) ScannedKeys(rows []Row, after, stopped string, oldest int64, now time.Time) {
+// ScannedKeys records the result of a statement that scanned ordering keys without a mark; see
+// [keyMark.recordUnmarkedSearch]. The resulting key mark lasts until the next periodic full claim, which expires it in
+// [Scan.nextLocked]. The expiry set here is only an upper limit, which allows for the longest cooldown.
+func (s *Scan) ScannedKeys(rows []Row, afterKey, stoppedAtKey string, oldest int64, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.keys.seen(rows)
-	s.keys.searched(after, stopped, oldest, now.Add(FullEvery+maxSearchCooldown))
+	s.keyMark.recordHighestClaimed(rows)
+	s.keyMark.recordUnmarkedSearch(afterKey, stoppedAtKey, oldest, now.Add(FullEvery+maxSearchCooldown))
 }
 
 // ResumeAfter makes the next claim continue after the rows of a full claim that has reached its row limit.
@@ -208,8 +208,8 @@ func (s *Scan) ResumeAfter(rows []Row) {
 	}
 
 	// Move the mark back to any of these rows, and then forward to the newest of them.
-	s.mark = rows[keyless].Due
-	s.advance(rows)
+	s.dueMark = rows[keyless].Due
+	s.recordClaimedRows(rows)
 }
 
 // RepeatFull makes the next claim search all due rows and expired leases instead of resuming where
@@ -228,30 +228,31 @@ func (s *Scan) Rewind(due int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.mark = min(s.mark, due)
+	s.dueMark = min(s.dueMark, due)
 
-	// A running claim may advance the mark again when it ends. Remember the rewind, so that [Scan.next] repeats it.
-	if s.rewound == 0 || due < s.rewound {
-		s.rewound = due
+	// A running claim may advance the mark again when it ends. Remember the rewind, so that [Scan.nextLocked] repeats
+	// it.
+	if s.rewoundTo == 0 || due < s.rewoundTo {
+		s.rewoundTo = due
 	}
 
 	if due == 0 {
-		s.lastFullAt = time.Time{} // rewound cannot record 0, so force a full claim this way
-		s.keys.rewind(0)
+		s.lastFullAt = time.Time{} // rewoundTo cannot record 0, so force a full claim this way
+		s.keyMark.rewind(0)
 	}
 }
 
-// advance records the rows of a claim, and moves the mark to the newest of those without an ordering
+// recordClaimedRows records the rows of a claim, and moves the mark to the newest of those without an ordering
 // key. The caller must hold s.mu.
-func (s *Scan) advance(rows []Row) {
+func (s *Scan) recordClaimedRows(rows []Row) {
 	if len(rows) > 0 {
-		s.lastFound = len(rows)
+		s.lastRowCount = len(rows)
 	}
-	s.keys.seen(rows)
+	s.keyMark.recordHighestClaimed(rows)
 
 	for _, c := range rows {
 		if c.Key == "" {
-			s.mark = max(s.mark, c.Due)
+			s.dueMark = max(s.dueMark, c.Due)
 		} else {
 			s.sawKeys = true
 		}

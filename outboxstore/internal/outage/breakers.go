@@ -17,10 +17,10 @@ import (
 // Breakers is safe for concurrent use.
 type Breakers struct {
 	cfg Config
-	// yield is an extra delay that moves a row that has failed behind its topic's untried rows. It is
+	// failedRowDelay is an extra delay that moves a row that has failed behind its topic's untried rows. It is
 	// at least two poll intervals, if MaxRetry allows, because rows that become due within one
 	// interval are claimed together.
-	yield time.Duration
+	failedRowDelay time.Duration
 
 	mu               sync.Mutex
 	topics           map[string]*breaker
@@ -29,12 +29,12 @@ type Breakers struct {
 
 // breaker is the circuit breaker of one topic.
 type breaker struct {
-	trips           int        // how often the breaker has opened since the last successful publish
-	until           time.Time  // the breaker is open until this time
-	deferred        int        // rows deferred since until was set
+	trips           int // how often the breaker has opened since the last successful publish
+	openUntil       time.Time
+	deferredCount   int        // rows deferred since openUntil was set
 	deferredSeveral bool       // whether more than one row was deferred in the previous open period
 	loggedAt        time.Time  // when the busy topic was last logged
-	rows            roundRobin // which rows have failed, so that the others probe first
+	probeOrder      roundRobin // which rows have failed, so that the others probe first
 }
 
 // stalledAfter is the number of consecutive trips above which a topic counts as stalled.
@@ -46,7 +46,7 @@ const stalledAfter = 3
 func NewBreakers(cfg Config) *Breakers {
 	return &Breakers{
 		cfg:              cfg,
-		yield:            min(max(cfg.MinRetry, 2*cfg.Poll), cfg.MaxRetry),
+		failedRowDelay:   min(max(cfg.MinRetry, 2*cfg.Poll), cfg.MaxRetry),
 		topics:           map[string]*breaker{},
 		deferredAttempts: map[int64]int{},
 	}
@@ -57,7 +57,7 @@ func NewBreakers(cfg Config) *Breakers {
 //
 // After each backoff, about one publish call per worker probes the topic. With an EachPublisher,
 // each call can have several messages.
-func (b *Breakers) Open(topic string, now time.Time) (log bool) {
+func (b *Breakers) Open(topic string, now time.Time) (shouldLog bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -68,25 +68,25 @@ func (b *Breakers) Open(topic string, now time.Time) (log bool) {
 		b.topics[topic] = t
 	}
 
-	if now.After(t.until) { // while open, results of in-flight calls do not extend the backoff
+	if now.After(t.openUntil) { // while open, results of in-flight calls do not extend the backoff
 		// The topic's deferred rows are claimed again after each backoff, in groups. For a very large
 		// backlog, raise the maximum backoff to the time that all groups take, so that these claims
 		// do not delay other topics.
-		limit := min(max(b.cfg.MaxPartialBackoff(), t.spread()), b.cfg.MaxRetry)
-		t.until = now.Add(Backoff(b.cfg.MinRetry, limit, t.trips))
+		limit := min(max(b.cfg.MaxPartialBackoff(), t.staggerDelay()), b.cfg.MaxRetry)
+		t.openUntil = now.Add(Backoff(b.cfg.MinRetry, limit, t.trips))
 		t.trips++
 
-		t.deferredSeveral = t.deferred > 1
-		t.deferred = 0
-		t.rows.probed(now)
+		t.deferredSeveral = t.deferredCount > 1
+		t.deferredCount = 0
+		t.probeOrder.startNewPassIfDue(now)
 	}
 
-	log = now.Sub(t.loggedAt) > time.Minute
-	if log {
+	shouldLog = now.Sub(t.loggedAt) > time.Minute
+	if shouldLog {
 		t.loggedAt = now
 	}
 
-	return log
+	return shouldLog
 }
 
 // MayDefer reports whether the topic has been busy since its last successful publish. If not,
@@ -105,7 +105,7 @@ func (b *Breakers) IsOpen(topic string, now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	t, found := b.topics[topic]
-	return found && now.Before(t.until)
+	return found && now.Before(t.openUntil)
 }
 
 // Defer records that a row of a busy topic is released, and returns its delay. failed is true if the
@@ -127,10 +127,10 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 	}
 
 	// The row waits until the breaker closes, and longer the more rows were deferred before it.
-	wait := min(max(t.until.Sub(now), 0)+t.spread(), b.cfg.MaxRetry)
-	t.deferred++
+	wait := min(max(t.openUntil.Sub(now), 0)+t.staggerDelay(), b.cfg.MaxRetry)
+	t.deferredCount++
 
-	tried := t.rows.record(row.Seq, failed, now.Add(wait+b.yield))
+	failedInPass := t.probeOrder.record(row.Seq, failed, now.Add(wait+b.failedRowDelay))
 
 	// The delays decide which rows probe the topic next. If one row always came first and its own queue stayed full,
 	// the topic's other rows would never be tried. A stalled topic therefore varies the order. If only one row was
@@ -140,8 +140,8 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 	loneRowStalled := !t.deferredSeveral && row.Attempt > stalledAfter
 
 	switch {
-	case backlogStalled && tried: // let the untried rows go first
-		wait += b.yield
+	case backlogStalled && failedInPass: // let the untried rows go first
+		wait += b.failedRowDelay
 	case backlogStalled || loneRowStalled:
 		// Add jitter to vary which row is tried first after the backoff. Each forwarder knows only
 		// its own failed attempts, so with a fixed order, some row might never be tried. The jitter also
@@ -163,7 +163,7 @@ func (b *Breakers) Published(row Row) {
 	delete(b.deferredAttempts, row.Seq)
 	if t, found := b.topics[row.Topic]; found {
 		t.trips = 0
-		t.until = time.Time{}
+		t.openUntil = time.Time{}
 	}
 }
 
@@ -183,9 +183,11 @@ func (b *Breakers) onlyDeferred(row Row) bool {
 	return row.Attempt == 1 || b.deferredAttempts[row.Seq] == row.Attempt-1
 }
 
-// spread returns the time over which the deferred rows become due. It is 1 s per 1,000 rows, which limits the load
-// of a large backlog on the database. The callers cap it at MaxRetry.
-func (t *breaker) spread() time.Duration { return time.Duration(t.deferred/groupSize) * groupInterval }
+// staggerDelay returns the time over which the deferred rows become due. It is 1 s per 1,000 rows, which limits the
+// load of a large backlog on the database. The callers cap it at MaxRetry.
+func (t *breaker) staggerDelay() time.Duration {
+	return time.Duration(t.deferredCount/staggerGroupSize) * staggerInterval
+}
 
 // roundRobin tracks which rows of a busy topic have failed, so that the other rows can be tried
 // first. A topic can feed several broker queues. If only the rows for a full queue were retried, the
@@ -194,34 +196,34 @@ func (t *breaker) spread() time.Duration { return time.Duration(t.deferred/group
 // The rows are tried in passes. A pass covers only the rows that were already deferred when it
 // began, so it ends even if new rows keep arriving.
 type roundRobin struct {
-	newest int64          // the highest Seq seen
-	last   int64          // the highest Seq in this pass
-	failed map[int64]bool // rows that failed during this pass
-	end    time.Time      // when every untried row of this pass will have been claimed again
+	highestSeq       int64
+	highestSeqInPass int64
+	failedInPass     map[int64]bool // by Seq
+	passEnd          time.Time      // when every untried row of this pass will have been claimed again
 }
 
-// probed is called when the breaker opens. If every row of the current pass has had time to be
+// startNewPassIfDue is called when the breaker opens. If every row of the current pass has had time to be
 // tried, or too many failed rows are tracked, it starts a new pass.
-func (r *roundRobin) probed(now time.Time) {
-	if now.After(r.end) || len(r.failed) >= maxRows {
-		r.last = r.newest
-		r.failed = map[int64]bool{}
+func (r *roundRobin) startNewPassIfDue(now time.Time) {
+	if now.After(r.passEnd) || len(r.failedInPass) >= maxRows {
+		r.highestSeqInPass = r.highestSeq
+		r.failedInPass = map[int64]bool{}
 	}
 }
 
 // record notes that row seq will be due again by dueBy, and whether it has just failed. It reports
 // whether the row has failed during the current pass.
-func (r *roundRobin) record(seq int64, failed bool, dueBy time.Time) (tried bool) {
-	r.newest = max(r.newest, seq)
+func (r *roundRobin) record(seq int64, failed bool, dueBy time.Time) (hasFailed bool) {
+	r.highestSeq = max(r.highestSeq, seq)
 	if failed {
-		r.failed[seq] = true
+		r.failedInPass[seq] = true
 	}
 
 	// The pass lasts until each of its untried rows has been due again.
-	untriedInPass := seq <= r.last && !r.failed[seq]
-	if untriedInPass && dueBy.After(r.end) {
-		r.end = dueBy
+	untriedInPass := seq <= r.highestSeqInPass && !r.failedInPass[seq]
+	if untriedInPass && dueBy.After(r.passEnd) {
+		r.passEnd = dueBy
 	}
 
-	return r.failed[seq]
+	return r.failedInPass[seq]
 }

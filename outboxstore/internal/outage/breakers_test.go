@@ -20,7 +20,7 @@ func TestBreakers(t *testing.T) {
 		"a very large backlog raises the limit":     {repeat(6, busy, expires), repeat(60_000, defers(2, untried)), busy, openFor(60)},
 		"a busy topic is logged once a minute":      {logs(true), after(time.Minute), logs(false), after(time.Second), logs(true)},
 
-		"rows become due in groups after the backoff": {busy, repeat(250, dueLater(2, untried, 0)), dueLater(2, untried, groupInterval)},
+		"rows become due in groups after the backoff": {busy, repeat(250, dueLater(2, untried, 0)), dueLater(2, untried, staggerInterval)},
 		"the row that has just failed goes last": {
 			busy, defers(1, failed), defers(2, untried), expires,
 			busy, dueLater(1, failed, 5*time.Second), dueLater(2, untried, 0),
@@ -52,7 +52,7 @@ func busy(s *scenario) { s.breakers.Open("orders", s.now) }
 
 func (s *scenario) breakerBackoff() time.Duration {
 	t := s.breakers.topics["orders"]
-	return t.until.Sub(s.now)
+	return t.openUntil.Sub(s.now)
 }
 
 func expires(s *scenario) { s.now = s.now.Add(s.breakerBackoff() + 1) }
@@ -80,7 +80,7 @@ func defers(seq int64, failed bool) step {
 // dueLater defers a row, and expects it to be due this long after the backoff.
 func dueLater(seq int64, failed bool, want time.Duration) step {
 	return func(s *scenario) {
-		s.Equal(want, (s.breakers.Defer(order(seq, 1), failed, s.now) - s.breakerBackoff()).Truncate(groupInterval))
+		s.Equal(want, (s.breakers.Defer(order(seq, 1), failed, s.now) - s.breakerBackoff()).Truncate(staggerInterval))
 	}
 }
 

@@ -12,35 +12,35 @@ import "time"
 //
 // A Detector is not safe for concurrent use.
 type Detector struct {
-	cfg         Config
-	backoffEnd  time.Time     // zero unless a backoff has begun
-	interrupted map[int64]int // by Seq, how often an unpublished row found the broker unavailable
-	evidence
+	cfg               Config
+	backoffEnd        time.Time     // zero unless a backoff has begun
+	unavailableCounts map[int64]int // by Seq, how often an unpublished row found the broker unavailable
+	outageState
 }
 
-// evidence is the state that a response of the broker resets.
-type evidence struct {
-	failures      int  // unclassified failures since the last backoff ended
-	down          bool // publishing is stopped until the backoff ends
-	trips         int  // how often the detector went down
-	firstFailure  bool // the last unclassified failure was that row's first
-	shortBackoffs int  // the trips that got the shortest backoff, because firstFailure was set; see ClaimDelay
+// outageState is the state that a response of the broker resets.
+type outageState struct {
+	failures                int  // unclassified failures since the last backoff ended
+	down                    bool // publishing is stopped until the backoff ends
+	trips                   int  // how often the detector went down
+	lastFailureWasRowsFirst bool
+	shortBackoffs           int // the trips that got the shortest backoff, because lastFailureWasRowsFirst was set; see ClaimDelay
 
 	// These fields serve [Detector.Readiness].
-	cause       error     // the last publish error of the outage
-	retryBy     time.Time // the latest time at which the next probe begins; cause expires then
-	lastSeq     int64     // the row of the last unclassified failure, or 0
-	severalRows bool      // more than one row has had an unclassified failure
+	readinessErr      error     // the last publish error of the outage
+	retryBy           time.Time // the latest time at which the next probe begins; readinessErr expires then
+	lastFailedSeq     int64     // the row of the last unclassified failure, or 0
+	severalRowsFailed bool      // more than one row has had an unclassified failure
 }
 
-// maxInterrupted limits Detector.interrupted. An entry is not removed when another forwarder
+// maxUnavailableCounts limits Detector.unavailableCounts. An entry is not removed when another forwarder
 // publishes its row, so the map would otherwise keep growing. The limit applies only when the
 // broker responds, because the penalties are needed during an outage.
-const maxInterrupted = 10_000
+const maxUnavailableCounts = 10_000
 
 // NewDetector returns a detector that considers the broker available.
 func NewDetector(cfg Config) *Detector {
-	return &Detector{cfg: cfg, interrupted: map[int64]int{}}
+	return &Detector{cfg: cfg, unavailableCounts: map[int64]int{}}
 }
 
 // Responded records that the broker accepted or rejected a message, or reported a busy destination.
@@ -48,23 +48,23 @@ func NewDetector(cfg Config) *Detector {
 //
 // It resets the failure count, the backoff and the readiness error. The penalties of individual rows remain.
 func (d *Detector) Responded() (recovered bool) {
-	if len(d.interrupted) > maxInterrupted {
-		clear(d.interrupted)
+	if len(d.unavailableCounts) > maxUnavailableCounts {
+		clear(d.unavailableCounts)
 	}
 	recovered = d.trips > 0
-	d.evidence = evidence{}
+	d.outageState = outageState{}
 	return recovered
 }
 
 // Forget drops the failure count of a row that was published, because its [Detector.Penalty] is no longer needed.
-func (d *Detector) Forget(seq int64) { delete(d.interrupted, seq) }
+func (d *Detector) Forget(seq int64) { delete(d.unavailableCounts, seq) }
 
 // Unavailable records that the publisher reported an outage. It reports whether the detector went
 // down as a result.
 //
 // It also counts the failure toward the [Detector.Penalty] of row seq, and makes [Detector.Readiness] return err.
 func (d *Detector) Unavailable(seq int64, err error, now time.Time) (tripped bool) {
-	d.interrupted[seq]++
+	d.unavailableCounts[seq]++
 	d.failReadiness(err, now)
 	return d.trip()
 }
@@ -77,7 +77,7 @@ func (d *Detector) Unavailable(seq int64, err error, now time.Time) (tripped boo
 // failed.
 func (d *Detector) Unclassified(seq int64, err error, failure Failure, now time.Time) (tripped bool) {
 	if !failure.Expected {
-		d.firstFailure = failure.First
+		d.lastFailureWasRowsFirst = failure.First
 		d.failures++
 	}
 
@@ -87,12 +87,12 @@ func (d *Detector) Unclassified(seq int64, err error, failure Failure, now time.
 
 	// A single failing row must not fail readiness. An unready service may get no more traffic, so
 	// no other row would ever show that the broker is available.
-	if d.lastSeq != 0 && d.lastSeq != seq {
-		d.severalRows = true
+	if d.lastFailedSeq != 0 && d.lastFailedSeq != seq {
+		d.severalRowsFailed = true
 	}
-	d.lastSeq = seq
+	d.lastFailedSeq = seq
 
-	if d.trips > 0 && d.severalRows {
+	if d.trips > 0 && d.severalRowsFailed {
 		d.failReadiness(err, now)
 	}
 
@@ -121,9 +121,9 @@ func (d *Detector) ClaimDelay(now time.Time) time.Duration {
 			// If the most recent failure was that row's first, the apparent outage may be just a
 			// series of bad messages. Use the shortest backoff, to reach the rows behind them
 			// quickly.
-			if d.firstFailure {
+			if d.lastFailureWasRowsFirst {
 				steps = 0
-				d.firstFailure = false
+				d.lastFailureWasRowsFirst = false
 				d.shortBackoffs++
 			}
 
@@ -145,7 +145,7 @@ func (d *Detector) ClaimDelay(now time.Time) time.Duration {
 // Penalty is positive for a row that may itself be causing outages, because it has found the broker
 // unavailable at least twice. Rows with a lower penalty should be published first.
 func (d *Detector) Penalty(seq int64) int {
-	return max(d.interrupted[seq]-1, 0)
+	return max(d.unavailableCounts[seq]-1, 0)
 }
 
 // Readiness returns the last publish error during an outage, and otherwise nil. oldestCall is the
@@ -159,7 +159,7 @@ func (d *Detector) Penalty(seq int64) int {
 // The router's health check reports the result.
 func (d *Detector) Readiness(oldestCall time.Time) error {
 	if oldestCall.Before(d.retryBy) {
-		return d.cause
+		return d.readinessErr
 	}
 	return nil
 }
@@ -176,7 +176,7 @@ func (d *Detector) trip() bool {
 
 // failReadiness makes [Detector.Readiness] return err until the next retry is overdue.
 func (d *Detector) failReadiness(err error, now time.Time) {
-	d.cause = err
+	d.readinessErr = err
 
 	// No backoff exceeds MaxBackoff. The rest allows for the next poll and the claim.
 	d.retryBy = now.Add(d.cfg.MaxBackoff + d.cfg.Poll + time.Second)

@@ -33,9 +33,9 @@ func TestDetector(t *testing.T) {
 		"readiness fails only during an outage":   {fails(1, retry), fails(2, retry), ready(true)},
 		"readiness recovers if no retry fails":    {unavailable, after(31 * time.Second), ready(false), after(time.Second), ready(true)},
 
-		"penalties survive an outage with any number of rows": {repeat(2, unavailableFor(maxInterrupted+1)), penalty(1)},
+		"penalties survive an outage with any number of rows": {repeat(2, unavailableFor(maxUnavailableCounts+1)), penalty(1)},
 		"a response drops the penalties only above the limit": {
-			repeat(2, unavailableFor(maxInterrupted)), recovers, penalty(1), unavailableFor(maxInterrupted + 1), recovers, penalty(0),
+			repeat(2, unavailableFor(maxUnavailableCounts)), recovers, penalty(1), unavailableFor(maxUnavailableCounts + 1), recovers, penalty(0),
 		},
 		"a row that meets two outages goes last until it is published": {
 			unavailable, penalty(0), recovers, unavailable, penalty(1), func(s *scenario) { s.detector.Forget(1) }, penalty(0),

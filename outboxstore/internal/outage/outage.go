@@ -43,8 +43,8 @@ const (
 
 	// Delayed rows become due in groups of 250 rows, 250 ms apart. If they all became due together,
 	// claims, which take the oldest due rows first, would reach the rows of other topics only after all of them.
-	groupSize     = 250
-	groupInterval = 250 * time.Millisecond
+	staggerGroupSize = 250
+	staggerInterval  = 250 * time.Millisecond
 )
 
 // RetryDelay returns the backoff of a row that is retried without counting a rejection.

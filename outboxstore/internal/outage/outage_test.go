@@ -84,7 +84,7 @@ func TestStateIsLimited(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	b := NewBreakers(testConfig)
 	th := NewThrottle(testConfig)
-	th.topics["orders"] = &topicThrottle{untriedGate: failureGate{until: now.Add(time.Second)}}
+	th.topics["orders"] = &topicThrottle{untriedBreaker: failureBreaker{openUntil: now.Add(time.Second)}}
 
 	for seq := range int64(maxRows + 1) {
 		th.Delay(order(maxRows+1+seq, 1), testWorkers, now)
@@ -98,5 +98,5 @@ func TestStateIsLimited(t *testing.T) {
 	}
 
 	require.LessOrEqual(t, max(len(b.topics), len(th.topics)), maxTopics)
-	require.LessOrEqual(t, max(len(b.deferredAttempts), len(th.successesAtFailure), len(th.untried)), maxRows)
+	require.LessOrEqual(t, max(len(b.deferredAttempts), len(th.successesAtFailure), len(th.delayedUntried)), maxRows)
 }

@@ -7,18 +7,17 @@ import "time"
 //   - An untried row has no recorded failure.
 //   - A known row has failed, and other rows were published afterward, which suggests that the broker is not the
 //     cause.
-//   - An expected failure is one that a partial outage explains. Only those count toward closing a gate.
-//   - A gate delays rows while it is closed. This is the opposite of [Breakers], which delay rows while they are open.
+//   - An expected failure is one that a partial outage explains. Only those count toward opening a [failureBreaker].
 
 // Throttle limits the publish calls for rows that are likely to fail with an unclassified error.
 // Such rows accumulate during a partial outage, in which only some topics or messages fail. If each
 // were tried whenever it became due, they would occupy the workers and look like an outage of the
 // whole broker.
 //
-// Each topic has two circuit breakers (see [failureGate]), which delay rows after a series of failures:
+// Each topic has two circuit breakers (see [failureBreaker]), which delay rows after a series of failures:
 //
-//   - topicThrottle.retryGate delays rows that have failed before, for as long as they keep failing.
-//   - topicThrottle.untriedGate spreads out a burst of rows that were never tried, so that other topics
+//   - topicThrottle.retryBreaker delays rows that have failed before, for as long as they keep failing.
+//   - topicThrottle.untriedBreaker spreads out a burst of rows that were never tried, so that other topics
 //     are not queued behind them. Such a row may be publishable, so it is given a later time (its
 //     reservation) at which it is tried regardless of the breakers.
 //
@@ -26,21 +25,21 @@ import "time"
 type Throttle struct {
 	cfg                Config
 	successes          int64                // number of published rows
-	healthy            map[string]time.Time // last success of each topic that has had no new failure since
+	healthyTopics      map[string]time.Time // last success of each topic that has had no new failure since
 	successesAtFailure map[int64]int64      // by Seq, the value of successes when a row failed; -1 once it is known
-	untried            map[int64]bool       // by Seq, the rows that an untriedGate delayed; true if the row has a reservation
+	delayedUntried     map[int64]bool       // by Seq, the rows that an untriedBreaker delayed; true if the row has a reservation
 	topics             map[string]*topicThrottle
 	lastDueSlot        time.Time // the last of the 1 ms slots that [Throttle.Delay] gives to delayed rows
 }
 
 // topicThrottle is the state of a topic whose rows have failed.
 type topicThrottle struct {
-	failures               int           // since a row that had failed was last published
-	lastFailure            time.Time     // when the last failed publish call ended
-	lastCallTook           time.Duration // the duration of that call
-	reservation            time.Time     // the last reservation given to an untried row
-	lastMixedSuccess       time.Time     // the topic's last success after more than [Probes] failures
-	retryGate, untriedGate failureGate
+	failures                     int           // since a row that had failed was last published
+	lastFailure                  time.Time     // when the last failed publish call ended
+	lastCallTook                 time.Duration // the duration of that call
+	lastReservation              time.Time     // the last reservation given to an untried row
+	lastMixedSuccess             time.Time     // the topic's last success after more than [Probes] failures
+	retryBreaker, untriedBreaker failureBreaker
 }
 
 // healthyFor is how long a successful publish counts as evidence that only some topics or messages
@@ -61,10 +60,10 @@ type Failure struct {
 func NewThrottle(cfg Config) *Throttle {
 	return &Throttle{
 		cfg:                cfg,
-		healthy:            map[string]time.Time{},
+		healthyTopics:      map[string]time.Time{},
 		topics:             map[string]*topicThrottle{},
 		successesAtFailure: map[int64]int64{},
-		untried:            map[int64]bool{},
+		delayedUntried:     map[int64]bool{},
 	}
 }
 
@@ -73,27 +72,27 @@ func NewThrottle(cfg Config) *Throttle {
 //
 // The success also makes the topic healthy, and makes every row that has failed so far a known row.
 func (th *Throttle) Published(row Row, now time.Time) {
-	if failed, _ := th.history(row); failed {
+	if failed, _ := th.failureHistory(row); failed {
 		delete(th.topics, row.Topic)
 	} else if t, found := th.topics[row.Topic]; found {
 		// An untried row has succeeded, so stop delaying those. The rows that have failed stay delayed.
-		t.untriedGate = failureGate{}
+		t.untriedBreaker = failureBreaker{}
 		if t.failures > Probes {
 			t.lastMixedSuccess = now
 		}
 	}
 
 	delete(th.successesAtFailure, row.Seq)
-	delete(th.untried, row.Seq)
+	delete(th.delayedUntried, row.Seq)
 
 	th.successes++
-	clearIfFull(th.healthy, maxTopics)
-	th.healthy[row.Topic] = now
+	clearIfFull(th.healthyTopics, maxTopics)
+	th.healthyTopics[row.Topic] = now
 }
 
 // Failed records an unclassified error of a publish call that began at started.
 //
-// It may close one of the topic's gates, and it ends the row's reservation. The caller passes the result to
+// It may open one of the topic's breakers, and it ends the row's reservation. The caller passes the result to
 // [Detector.Unclassified].
 func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 	clearIfFull(th.successesAtFailure, maxRows)
@@ -113,32 +112,32 @@ func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 	t.lastCallTook = now.Sub(started)
 
 	_, recorded := th.successesAtFailure[row.Seq]
-	failedBefore, known := th.history(row)
+	failedBefore, known := th.failureHistory(row)
 
 	// If the row is not known, the broker may be the cause, so the topic's last success no longer shows that the broker
 	// works. The failure of a known row says nothing new.
 	if !known {
-		delete(th.healthy, row.Topic)
+		delete(th.healthyTopics, row.Topic)
 	}
 
 	// The failure is no sign of a broker outage if the row is known to fail while others succeed. The
 	// same holds for a topic that keeps failing while its other rows, or other topics, succeed.
 	expected := known
 	if !known && t.failures > Probes {
-		expected = now.Sub(t.lastMixedSuccess) < healthyFor || th.anyHealthy(now)
+		expected = now.Sub(t.lastMixedSuccess) < healthyFor || th.anyTopicHealthy(now)
 	}
 
 	switch {
 	case expected && failedBefore:
-		t.retryGate.recordFailure(started, now, th.successes, maxBackoff)
+		t.retryBreaker.recordFailure(started, now, th.successes, maxBackoff)
 
-	// A row with a reservation has already been spaced out, so its failure does not count toward closing the gate.
-	case expected && !th.reserved(row):
-		// An untried row may be publishable, so this gate closes for at most a second.
-		t.untriedGate.recordFailure(started, now, th.successes, min(time.Second, maxBackoff))
+	// A row with a reservation has already been spaced out, so its failure does not count toward opening the breaker.
+	case expected && !th.hasReservation(row):
+		// An untried row may be publishable, so this breaker opens for at most a second.
+		t.untriedBreaker.recordFailure(started, now, th.successes, min(time.Second, maxBackoff))
 	}
 
-	delete(th.untried, row.Seq)
+	delete(th.delayedUntried, row.Seq)
 	if known {
 		th.successesAtFailure[row.Seq] = -1 // below any count of successes, so the row stays known
 	} else {
@@ -168,24 +167,24 @@ func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Durat
 		return 0, false
 	}
 
-	failed, _ := th.history(row)
+	failed, _ := th.failureHistory(row)
 	switch {
-	case failed && t.retryGate.isDelaying(now):
+	case failed && t.retryBreaker.isOpen(now):
 		delay = th.cfg.RetryDelay(row)
 
-	case !failed && t.untriedGate.isDelaying(now) && !th.reserved(row):
-		clearIfFull(th.untried, maxRows)
+	case !failed && t.untriedBreaker.isOpen(now) && !th.hasReservation(row):
+		clearIfFull(th.delayedUntried, maxRows)
 
 		// Schedule the untried rows one after another, spaced so that their publish calls occupy
 		// half of the workers. The schedule reaches at most MaxBackoff ahead, so that publishing
 		// resumes soon after the outage. A row that does not fit is delayed by MaxBackoff, and may
 		// then be delayed again.
-		delay = max(t.reservation.Sub(now), 0) + 2*t.lastCallTook/time.Duration(workers)
+		delay = max(t.lastReservation.Sub(now), 0) + 2*t.lastCallTook/time.Duration(workers)
 		fits := delay < th.cfg.MaxBackoff
 
-		th.untried[row.Seq] = fits
+		th.delayedUntried[row.Seq] = fits
 		if fits {
-			t.reservation = now.Add(delay)
+			t.lastReservation = now.Add(delay)
 		} else {
 			delay = th.cfg.MaxBackoff
 		}
@@ -196,17 +195,17 @@ func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Durat
 
 	// Space the due times of delayed rows 1 ms apart, up to MaxRetry ahead. A large backlog that
 	// became due all together would delay other topics.
-	queued := min(max(th.lastDueSlot.Sub(now), 0)+groupInterval/groupSize, th.cfg.MaxRetry)
+	queued := min(max(th.lastDueSlot.Sub(now), 0)+staggerInterval/staggerGroupSize, th.cfg.MaxRetry)
 	th.lastDueSlot = now.Add(queued)
 	return max(delay, queued), true
 }
 
-// history reports whether the row has failed before. known reports whether another row was
+// failureHistory reports whether the row has failed before. known reports whether another row was
 // published after such a failure, which suggests that the broker as a whole is not the cause. A row
 // with a counted rejection is always known. So is a row that the throttle has no record of but that
 // has had more than [stalledAfter] attempts, for example before a restart. While its topic keeps
 // failing, a known row can wait minutes for its retry.
-func (th *Throttle) history(row Row) (failed, known bool) {
+func (th *Throttle) failureHistory(row Row) (failed, known bool) {
 	if row.Rejections > 0 {
 		return true, true
 	}
@@ -215,76 +214,76 @@ func (th *Throttle) history(row Row) (failed, known bool) {
 		return true, successesThen < th.successes
 	}
 
-	// The attempts of a row that a gate has delayed are no sign of failures.
-	_, delayedUntried := th.untried[row.Seq]
+	// The attempts of a row that a breaker has delayed are no sign of failures.
+	_, delayedUntried := th.delayedUntried[row.Seq]
 	known = !delayedUntried && row.Attempt > stalledAfter
 	return known, known
 }
 
-// reserved reports whether the row was given a time at which it is tried regardless of the gates.
-func (th *Throttle) reserved(row Row) bool { return th.untried[row.Seq] }
+// hasReservation reports whether the row was given a time at which it is tried regardless of the breakers.
+func (th *Throttle) hasReservation(row Row) bool { return th.delayedUntried[row.Seq] }
 
-// anyHealthy reports whether some topic has succeeded within [healthyFor] and has not failed since. It
+// anyTopicHealthy reports whether some topic has succeeded within [healthyFor] and has not failed since. It
 // drops the older entries that it passes.
-func (th *Throttle) anyHealthy(now time.Time) bool {
-	for topic, last := range th.healthy {
+func (th *Throttle) anyTopicHealthy(now time.Time) bool {
+	for topic, last := range th.healthyTopics {
 		if now.Sub(last) < healthyFor {
 			return true
 		}
-		delete(th.healthy, topic)
+		delete(th.healthyTopics, topic)
 	}
 	return false
 }
 
-// failureGate is a circuit breaker for some of a topic's rows. It closes for a short time after 10
-// ([Probes]) back-to-back failures. While the gate is closed, those rows are not published: their
+// failureBreaker is a circuit breaker for some of a topic's rows. It opens for a short time after 10
+// ([Probes]) back-to-back failures. While it is open, those rows are not published: their
 // leases are released, and they become due again after a delay.
-type failureGate struct {
-	failures  int           // back-to-back failures since the gate last closed
-	spent     time.Duration // total duration of those publish calls
-	last      time.Time     // when the last of them ended
-	until     time.Time     // the gate is closed until this time
-	closings  int           // consecutive closings between which no row of any topic was published
-	published int64         // the number of published rows when the gate last closed
+type failureBreaker struct {
+	failures            int           // back-to-back failures since the breaker last opened
+	timeInFailedCalls   time.Duration // total duration of those publish calls
+	lastFailure         time.Time     // when the last of them ended
+	openUntil           time.Time
+	trips               int   // consecutive openings between which no row of any topic was published
+	publishedAtLastTrip int64 // the number of rows published until then, on any topic
 }
 
 // recordFailure records a failed publish call that began at started. published is the number of
-// rows published so far, on any topic. After [Probes] back-to-back failures, it closes the gate for at most maxBackoff.
-func (g *failureGate) recordFailure(started, now time.Time, published int64, maxBackoff time.Duration) {
+// rows published so far, on any topic. After [Probes] back-to-back failures, it opens the breaker for at most
+// maxBackoff.
+func (b *failureBreaker) recordFailure(started, now time.Time, published int64, maxBackoff time.Duration) {
 	minBackoff := min(time.Second, maxBackoff)
 
-	// Calls that were already running when the gate closed must not extend the delay.
-	if g.isDelaying(now) {
+	// Calls that were already running when the breaker opened must not extend the delay.
+	if b.isOpen(now) {
 		return
 	}
 
-	if started.Sub(g.last) > minBackoff { // occasional failures need no throttling
-		g.failures = 0
-		g.spent = 0
+	if started.Sub(b.lastFailure) > minBackoff { // occasional failures need no throttling
+		b.failures = 0
+		b.timeInFailedCalls = 0
 	}
 
-	g.failures++
-	g.spent += now.Sub(started)
-	g.last = now
+	b.failures++
+	b.timeInFailedCalls += now.Sub(started)
+	b.lastFailure = now
 
-	if g.failures < Probes {
+	if b.failures < Probes {
 		return
 	}
 
-	if published > g.published { // some row has succeeded since the last closing, so reset the backoff
-		g.closings = 0
+	if published > b.publishedAtLastTrip { // some row has succeeded since the last trip, so reset the backoff
+		b.trips = 0
 	}
 
 	// Delay the rows for at least as long as the failed calls took, up to maxBackoff. Slow failures
 	// then leave the workers time for other rows.
-	backoff := Backoff(minBackoff, maxBackoff, g.closings)
-	g.until = now.Add(max(backoff, min(g.spent, maxBackoff)))
+	backoff := Backoff(minBackoff, maxBackoff, b.trips)
+	b.openUntil = now.Add(max(backoff, min(b.timeInFailedCalls, maxBackoff)))
 
-	g.failures = 0
-	g.spent = 0
-	g.closings++
-	g.published = published
+	b.failures = 0
+	b.timeInFailedCalls = 0
+	b.trips++
+	b.publishedAtLastTrip = published
 }
 
-// isDelaying reports whether the gate is closed.
-func (g *failureGate) isDelaying(now time.Time) bool { return now.Before(g.until) }
+func (b *failureBreaker) isOpen(now time.Time) bool { return now.Before(b.openUntil) }

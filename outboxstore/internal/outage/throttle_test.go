@@ -30,13 +30,13 @@ func TestThrottle(t *testing.T) {
 		},
 		"a healthy topic needs no clock":    {mayDelay(false), callFails(rejected, quick), mayDelay(true), succeeds(rejected), mayDelay(false)},
 		"occasional failures delay nothing": {repeat(20, callFails(rejected, quick), passes(rejected), after(2*time.Second))},
-		"slow failures close the gate for as long as they took": {
+		"slow failures open the breaker for as long as they took": {
 			repeat(10, callFails(rejected, time.Second)), after(9 * time.Second), delayed(rejected, 2*time.Second), after(time.Second), passes(rejected),
 		},
-		"the gate's backoff doubles while no row is published": {
+		"the breaker's backoff doubles while no row is published": {
 			repeat(2, repeat(10, callFails(rejected, quick)), after(1500*time.Millisecond)), delayed(rejected, 2*time.Second),
 		},
-		"a success in any topic resets the gate's backoff": {
+		"a success in any topic resets the breaker's backoff": {
 			repeat(2, succeeds(mail), repeat(10, callFails(rejected, quick)), after(1500*time.Millisecond)), passes(rejected),
 		},
 		"a successful retry ends the throttling": {repeat(10, callFails(rejected, quick)), succeeds(order(1, 4)), passes(rejected)},
