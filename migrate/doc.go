@@ -39,5 +39,4 @@ package migrate
 //   - history.go reads goose's history, and checks the preconditions of a migration.
 //   - indexes.go builds indexes outside goose, so that services can keep running. indexes_catalog.go
 //     finds the missing ones.
-//   - postgres.go and the mysql files have what is specific to those databases. In this package,
-//     Dialect.Stepwise identifies the built-in MySQL dialect and its copies.
+//   - postgres.go and the mysql files have what is specific to those databases.

@@ -13,9 +13,8 @@ import (
 )
 
 // The migration tool goose records each applied migration in a history table. This file reads that table without
-// goose, which would create it, and checks that a migration can start. In this package, Dialect.Stepwise
-// identifies the built-in MySQL dialect and its copies. The queries embed table and schema names, which is safe
-// because Dialect.Validate allows only letters, digits and underscores.
+// goose, which would create it, and checks that a migration can start. The queries embed table and schema names, which
+// is safe because Dialect.Validate allows only letters, digits and underscores.
 
 // errNoHistory is returned when the tables exist but goose's migration history has no record of them.
 var errNoHistory = errors.New("the tables exist but have no readable migration history, so nothing was changed; if another tool created them, migrate with that tool; otherwise use a user that can read the history table")
@@ -61,7 +60,7 @@ func prepareToMigrate(ctx context.Context, db *sql.DB, d dialect.Dialect) error 
 		return err
 	}
 
-	if d.Stepwise() { // MySQL
+	if isBuiltInMySQL(d) {
 		return createMySQLHistoryIfMissing(ctx, db, d)
 	}
 
@@ -88,7 +87,7 @@ func requireHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		return nil
 	}
 
-	if d.Stepwise() {
+	if isBuiltInMySQL(d) {
 		// DDL is not transactional on MySQL, so a crash can leave the tables without goose's record of them. The
 		// history table then shows that goose was at work, and the first migration is safe to rerun.
 		_, hasHistory, err := locateTable(ctx, db, d, d.Names().Version+"_history")
@@ -161,7 +160,7 @@ func locateTable(ctx context.Context, db querier, d dialect.Dialect, name string
 		err = db.QueryRowContext(ctx, `SELECT count(*) > 0 FROM sqlite_master WHERE name = '`+name+`'`).Scan(&exists)
 		return `"` + name + `"`, exists, err
 	case dialect.MySQL.Name:
-		if !d.Stepwise() { // a custom dialect
+		if !isBuiltInMySQL(d) {
 			return "", false, nil
 		}
 		return locateMySQL(ctx, db, names.Schema, name)

@@ -94,9 +94,10 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	table, err := buildMissingIndexes(ctx, db, d)
 
 	// On PostgreSQL, a failed build leaves an invalid index, which slows down writes.
-	if err != nil && table != "" && d.Name == dialect.Postgres.Name {
-		remains := dropInvalidIndexes(ctx, db, d, table)
-		if remains {
+	failedAfterBuildStarted := err != nil && table != ""
+	if failedAfterBuildStarted && d.Name == dialect.Postgres.Name {
+		invalidIndexRemains := dropInvalidIndexes(ctx, db, d, table)
+		if invalidIndexRemains {
 			err = fmt.Errorf("%w; an invalid index on %s could not be dropped, so build the indexes again to replace it", err, table)
 		}
 	}

@@ -207,8 +207,7 @@ func newProvider(db *sql.DB, d dialect.Dialect) (*goose.Provider, error) {
 	// build on a large table would block running services.
 	opts := append(skipIndexMigrationOptions(d), goose.WithDisableGlobalRegistry(true))
 
-	// Stepwise is true only for the built-in MySQL dialect and its copies, so it serves as the test for MySQL.
-	if d.Stepwise() {
+	if isBuiltInMySQL(d) {
 		p, err := mysqlProvider(db, d, tree, opts)
 		return p, wrapError("prepare", err)
 	}

@@ -111,9 +111,7 @@ func (l *mysqlMigrationLock) SessionUnlock(ctx context.Context, conn *sql.Conn) 
 // withMySQLLock runs fn on a connection that holds the MySQL migration lock. It is for the changes that goose
 // does not run, such as creating the throttle tables. On other databases it only calls fn, with the pool.
 func withMySQLLock(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func(querier) error) (err error) {
-	// Stepwise is true only for the built-in MySQL dialect and its copies, so it serves as the test for MySQL.
-	// The name would also match a custom dialect for another server, which may lack named locks.
-	if !d.Stepwise() {
+	if !isBuiltInMySQL(d) {
 		return fn(db)
 	}
 

@@ -117,10 +117,15 @@ func readTimeouts(ctx context.Context, conn *sql.Conn) (timeouts sessionTimeouts
 	return timeouts, err
 }
 
-// isPostgresTimeout reports whether err has the SQLSTATE of lock_timeout, statement_timeout or transaction_timeout.
 func isPostgresTimeout(err error) bool {
+	const (
+		lockNotAvailable   = "55P03" // lock_timeout
+		queryCanceled      = "57014" // statement_timeout
+		transactionTimeout = "25P04"
+	)
+
 	state := introspect.CodeOf(err).SQLState
-	return state == "55P03" || state == "57014" || state == "25P04"
+	return state == lockNotAvailable || state == queryCanceled || state == transactionTimeout
 }
 
 // awaitTransactions waits for the currently open transactions that a concurrent build on table would wait for: those

@@ -46,6 +46,11 @@ func withLockTimeout(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func
 	return tx.Commit()
 }
 
+// isBuiltInMySQL reports whether d is [dialect.MySQL] or a copy of it, which are the only stepwise dialects. Unlike a
+// comparison with dialect.MySQL.Name, it is false for a dialect that was built from scratch, whose server may lack
+// MySQL's named locks and system catalog.
+func isBuiltInMySQL(d dialect.Dialect) bool { return d.Stepwise() }
+
 // treatedAsPostgres reports whether this package uses PostgreSQL's SQL to build the dialect's indexes. Unlike a
 // comparison with dialect.Postgres.Name, it is also true for a custom dialect with an unknown name, such as that
 // of a compatible server.

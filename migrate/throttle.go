@@ -39,8 +39,8 @@ func Throttle(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	}
 
 	// Throttle looks for its tables with locateTable, which can read only the catalogs of PostgreSQL, SQLite and
-	// MySQL. Stepwise is true only for the built-in MySQL dialect and its copies.
-	supported := d.Name == dialect.Postgres.Name || d.Name == dialect.SQLite.Name || d.Stepwise()
+	// MySQL.
+	supported := d.Name == dialect.Postgres.Name || d.Name == dialect.SQLite.Name || isBuiltInMySQL(d)
 	if !supported {
 		return fmt.Errorf("migrate: throttle: the custom dialect %s is not supported; apply migrations/%s with another tool", d.Name, throttleFile)
 	}
