@@ -37,7 +37,7 @@ var errDialectCannotFilter = errors.New("outboxstore: ForwarderConfig.Topics and
 	"claim_topics, claimable_keys and clock, but the custom SQL dialect lacks them; copy them and their parts from a built-in dialect")
 
 // checkFilterSupport returns an error if the SQL dialect of source cannot filter by topic. It
-// cannot tell whether a custom Source filters, so [forwarderSession.excludes] checks every claimed row.
+// cannot tell whether a custom Source filters, so [forwarderSession.claim] checks every claimed row.
 func checkFilterSupport(source Source) error {
 	s, ok := source.(interface{ UnitOfWork() *uow.UnitOfWork }) // also matches a wrapped store
 	if !ok {
@@ -88,20 +88,11 @@ func (s *forwarderSession) orderingKeysIfFiltered(leases []Lease) []string {
 	return keys
 }
 
-// excludes reports whether the claim that returned row c should have excluded its topic. That happens if a custom
-// Source ignores the filter, or if a wrapper does not pass on the context that carries it. The caller then releases
-// the row, which would otherwise go to the wrong broker or be published during a pause.
-//
-// excludes logs a warning at most once a minute. The caller must hold s.mu.
-func (s *forwarderSession) excludes(filter storage.TopicFilter, c Claimed) bool {
-	if filter.Selects(c.Envelope.Topic) {
-		return false
-	}
-
+// warnOfIgnoredFilter logs, at most once a minute, that the source has returned a row of an excluded topic. The caller
+// must hold s.mu.
+func (s *forwarderSession) warnOfIgnoredFilter(topic string) {
 	if time.Since(s.ignoredFilterLoggedAt) >= time.Minute {
 		s.ignoredFilterLoggedAt = time.Now()
-		logFilterIgnored.Log(s.f.cfg.Logger, watermill.LogFields{"topic": c.Envelope.Topic})
+		logFilterIgnored.Log(s.f.cfg.Logger, watermill.LogFields{"topic": topic})
 	}
-
-	return true
 }

@@ -122,7 +122,7 @@ func (s *forwarderSession) handleUnavailable(lane []*leasedRow, err error, now t
 	s.f.increment(s.f.metrics.Unavailable, c)
 	s.f.errorSaver.add(c, err)
 
-	s.bufferRelease(lane, 0) // keep the due time, so that the row's age reflects the outage
+	s.bufferRelease(lane, noDelay) // keep the due time, so that the row's age reflects the outage
 
 	s.f.failingSession.Store(s)
 	tripped := s.outageDetector.Unavailable(c.Lease.Seq, err, now)

@@ -17,6 +17,9 @@ import (
 // A lane is a list of rows that must be published in order, usually because they share an ordering
 // key. If its first row fails, the others are released unpublished.
 
+// noDelay releases a row without changing its due time, so that it keeps its place in the claim order.
+const noDelay time.Duration = 0
+
 // leasedRow is a row that this process has leased.
 type leasedRow struct {
 	claimed    Claimed
@@ -151,27 +154,20 @@ func (s *forwarderSession) claim(ctx context.Context, limit, perKey int, specula
 	for _, c := range claimed {
 		key := c.Envelope.OrderingKey
 		if earlier := s.leased[c.Lease.Seq]; earlier != nil && earlier.isPublishing() {
-			// A publish call for this row is still running from an earlier claim. The lease of that claim has expired,
-			// because the publisher is stuck or a renewal failed, and this claim has leased the row again. Publishing
-			// it again each time could eventually block every worker, so release it with a delay.
-			//
-			// The delay is the running call's duration so far, between writeAllowance and Lease/4. It must start
-			// short, because a row of an inbox queue can also be reclaimed just before its delivery returns.
-			delay := min(max(time.Since(earlier.publishingSince), writeAllowance), s.f.cfg.Lease/4)
-
-			// Nothing else announces the row when its delay ends. Claim again then, allowing time for the release to
-			// be written.
-			time.AfterFunc(delay+2*writeAllowance, s.claimNow.signal)
-			s.unwritten.releases = append(s.unwritten.releases, Release{Lease: c.Lease, Delay: delay})
-
+			s.postponeReclaimedRow(c.Lease, earlier.publishingSince)
 			blocked[key] = key != ""
 			s.outcomesAdded.signal()
 			continue
 		}
 
-		// A row must not overtake the earlier row of its key. Nor may it be published if the source
-		// has returned it despite the topic filter or a pause.
-		if blocked[key] || s.excludes(state.filter, c) {
+		// A custom Source may ignore the filter, and a wrapper may not pass on the context that carries it. The row
+		// would then go to the wrong broker, or be published during a pause.
+		topicExcluded := !state.filter.Selects(c.Envelope.Topic)
+		if topicExcluded && !blocked[key] {
+			s.warnOfIgnoredFilter(c.Envelope.Topic)
+		}
+
+		if topicExcluded || blocked[key] {
 			// The claim has counted an attempt, which a pause must not cost. While any topic is paused, it may be the
 			// reason for this release, so undo the attempt.
 			if anyPaused := len(state.pausedNames) > 0; anyPaused {
@@ -185,23 +181,43 @@ func (s *forwarderSession) claim(ctx context.Context, limit, perKey int, specula
 			continue
 		}
 
-		// Until and DueAt come from the database's clock, which may differ from the local one. Their difference gives
-		// the row's age, from which dueAt is calculated on the local clock.
-		claimedAt := c.Until.Add(-s.f.cfg.Lease)
-		age := claimedAt.Sub(c.Envelope.DueAt)
-
-		row := &leasedRow{
-			claimed:               c,
-			bytes:                 c.bytes(),
-			dueAt:                 start.Add(-age),
-			leaseUntil:            start.Add(s.f.cfg.Lease),
-			publishedCountAtClaim: s.publishedCount,
-		}
+		row := s.newLeasedRow(c, start)
 		rows = append(rows, row)
 		s.leased[c.Lease.Seq] = row
 	}
 
 	return rows, nil
+}
+
+// newLeasedRow returns the state of a row whose claim began at claimStart, on the local clock. The caller must hold
+// s.mu.
+func (s *forwarderSession) newLeasedRow(c Claimed, claimStart time.Time) *leasedRow {
+	// Until and DueAt come from the database's clock, which may differ from the local one. Their difference gives the
+	// row's age, from which dueAt is calculated on the local clock.
+	claimedAt := c.Until.Add(-s.f.cfg.Lease)
+	age := claimedAt.Sub(c.Envelope.DueAt)
+
+	return &leasedRow{
+		claimed:               c,
+		bytes:                 c.bytes(),
+		dueAt:                 claimStart.Add(-age),
+		leaseUntil:            claimStart.Add(s.f.cfg.Lease),
+		publishedCountAtClaim: s.publishedCount,
+	}
+}
+
+// postponeReclaimedRow buffers a delayed release of a row whose publish call is still running from an earlier claim.
+// The lease of that claim has expired, because the publisher is stuck or a renewal failed. Publishing the row again
+// after each expiry could eventually block every worker. The caller must hold s.mu.
+func (s *forwarderSession) postponeReclaimedRow(newLease Lease, publishingSince time.Time) {
+	// The delay must start short, because a row of an inbox queue can also be reclaimed just before its delivery
+	// returns.
+	delay := min(max(time.Since(publishingSince), writeAllowance), s.f.cfg.Lease/4)
+
+	// Nothing else announces the row when its delay ends. Claim again then, allowing time for the release to be
+	// written.
+	time.AfterFunc(delay+2*writeAllowance, s.claimNow.signal)
+	s.unwritten.releases = append(s.unwritten.releases, Release{Lease: newLease, Delay: delay})
 }
 
 // publishFirst publishes lane[0] and reports whether the caller can continue with the next row. lane holds
@@ -279,21 +295,7 @@ func (s *forwarderSession) recordResult(ctx context.Context, lane []*leasedRow, 
 
 	switch {
 	case err == nil:
-		s.f.increment(s.f.metrics.Published, row.claimed)
-		s.publishedCount++
-
-		// The success outdates what the outage policy remembers of earlier failures of this row and its topic.
-		published := row.outageRow()
-		s.outageDetector.Forget(published.Seq)
-		s.f.breakers.Published(published)
-		s.failureThrottle.Published(published, now)
-
-		row.doNotPublish = true
-		s.unwritten.completions = append(s.unwritten.completions, row.claimed.Lease)
-
-		// The broker is available, so earlier unexplained failures were due to their messages.
-		s.recordBrokerResponse()
-		s.rejectUndecidedIfBrokerWorks()
+		s.handlePublished(row, now)
 		return true
 
 	case errors.Is(err, ErrRejected):
@@ -313,17 +315,36 @@ func (s *forwarderSession) recordResult(ctx context.Context, lane []*leasedRow, 
 		s.handleUnavailable(lane, err, now)
 
 	case errors.Is(err, context.Canceled) && s.f.servesInbox():
-		s.bufferRelease(lane, 0) // an interrupted delivery is not a rejection; see [Deliver]
+		s.bufferRelease(lane, noDelay) // an interrupted delivery is not a rejection; see [Deliver]
 
 	case ctx.Err() != nil:
 		// The shutdown has interrupted the call, which the publisher may report with any error.
-		s.bufferRelease(lane, 0)
+		s.bufferRelease(lane, noDelay)
 
 	default:
 		s.handleUnclassified(lane, err, started, now)
 	}
 
 	return false
+}
+
+// handlePublished buffers the completion of a published row, and ends any outage. The caller must hold s.mu.
+func (s *forwarderSession) handlePublished(row *leasedRow, now time.Time) {
+	s.f.increment(s.f.metrics.Published, row.claimed)
+	s.publishedCount++
+
+	// The success outdates what the outage policy remembers of earlier failures of this row and its topic.
+	published := row.outageRow()
+	s.outageDetector.Forget(published.Seq)
+	s.f.breakers.Published(published)
+	s.failureThrottle.Published(published, now)
+
+	row.doNotPublish = true
+	s.unwritten.completions = append(s.unwritten.completions, row.claimed.Lease)
+
+	// The broker is available, so earlier unexplained failures were due to their messages.
+	s.recordBrokerResponse()
+	s.rejectUndecidedIfBrokerWorks()
 }
 
 // handlePanic handles a publisher panic on lane[0]. It buffers a rejection of that row and releases the later rows.
@@ -352,7 +373,7 @@ func (s *forwarderSession) handlePanic(lane []*leasedRow) {
 		Allowed: limit,
 		Hold:    true,
 	})
-	s.bufferRelease(lane[1:], 0)
+	s.bufferRelease(lane[1:], noDelay)
 }
 
 var errPanic = errors.New("outboxstore: the publisher panicked")
@@ -391,7 +412,7 @@ func (s *forwarderSession) releaseRemaining() {
 
 	for _, row := range s.leased {
 		if row.isQueued() {
-			s.bufferRelease([]*leasedRow{row}, 0)
+			s.bufferRelease([]*leasedRow{row}, noDelay)
 		}
 	}
 }
@@ -401,7 +422,7 @@ func (s *forwarderSession) releaseRemaining() {
 func (s *forwarderSession) releaseQueuedLocked(rows []*leasedRow) {
 	for _, row := range rows {
 		if row.isQueued() {
-			s.bufferRelease([]*leasedRow{row}, 0)
+			s.bufferRelease([]*leasedRow{row}, noDelay)
 		}
 	}
 	s.outcomesAdded.signal()
@@ -415,7 +436,7 @@ func (s *forwarderSession) bufferRelease(lane []*leasedRow, delay time.Duration)
 			continue
 		}
 		if i > 0 {
-			delay = 0
+			delay = noDelay
 		}
 
 		row.doNotPublish = true
@@ -457,5 +478,5 @@ func (s *forwarderSession) bufferRejection(lane []*leasedRow, err error, policy 
 		unclassified: policy.unclassified,
 	})
 
-	s.bufferRelease(lane[1:], 0)
+	s.bufferRelease(lane[1:], noDelay)
 }
