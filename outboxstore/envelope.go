@@ -128,7 +128,10 @@ func compareInsertOrder(a, b []dedupKey) int {
 // The fields survive msg.SetContext, and apply each time that msg is published. They are not part
 // of the message's metadata or context. A copy of msg does not have them, and neither does another
 // message with the same context.
-func SetDetails(msg *message.Message, e Envelope) { delivery.SetOptions(msg, e.deliveryOptions(false)) }
+func SetDetails(msg *message.Message, e Envelope) {
+	const keyInherited = false
+	delivery.SetOptions(msg, e.deliveryOptions(keyInherited))
+}
 
 // SetOrderingKey attaches an ordering key to msg and keeps the other attached fields. See
 // [SetDetails].

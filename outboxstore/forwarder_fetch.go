@@ -118,12 +118,12 @@ type refillThresholds struct {
 // refillThresholdsFor returns the thresholds for the claim size batch. Every forwarder may hold two claims, so that it
 // can claim one while it publishes the other.
 //
-// The outbox, which has no consumer, waits for room for a whole batch and for half a batch of results. Those large
+// The outbox waits for room for a whole batch and for half a batch of results. Those large
 // steps save statements. An inbox queue claims at half a batch and writes at an eighth, because its shared
 // transactions shrink when messages run short. Frequent writes cost it little: its handlers usually store the results
 // in their own transactions, so most writes need no statement.
 func refillThresholdsFor(names telemetryNames, batch int) refillThresholds {
-	if names.consumer == "" {
+	if isOutbox := names.consumer == ""; isOutbox {
 		return refillThresholds{maxLeased: 2 * batch, minClaimRows: batch, minWriteRows: (batch + 1) / 2}
 	}
 	return refillThresholds{maxLeased: 2 * batch, minClaimRows: (batch + 1) / 2, minWriteRows: (batch + 7) / 8}

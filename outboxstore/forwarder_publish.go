@@ -33,7 +33,9 @@ const (
 func outgoingMessage(ctx context.Context, e Envelope) *message.Message {
 	m := messageWithEnvelopeMetadata(e)
 	m.SetContext(ctx)
-	delivery.SetRowOptions(m, e.deliveryOptions(false)) // false: the idempotency key is not inherited from an inbox row
+
+	const keyInherited = false // the idempotency key does not come from an inbox row
+	delivery.SetRowOptions(m, e.deliveryOptions(keyInherited))
 	return m
 }
 

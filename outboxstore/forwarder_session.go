@@ -391,7 +391,8 @@ func (s *forwarderSession) rejectUndecodable(row *leasedRow, decodeErr error) {
 	s.f.logError(logMessageUndecodable, decodeErr, s.f.logFields(row.claimed))
 
 	// With a limit of one rejection, this one makes the row dead.
-	s.unwritten.rejections = append(s.unwritten.rejections, Rejection{Lease: row.claimed.Lease, Error: decodeErr.Error(), Allowed: 1})
+	rejection := Rejection{Lease: row.claimed.Lease, Error: decodeErr.Error(), Allowed: 1}
+	s.unwritten.rejections = append(s.unwritten.rejections, rejection)
 }
 
 // releaseQueued releases the leases of the rows that are still queued for publishing, so that they can

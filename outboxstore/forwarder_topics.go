@@ -266,7 +266,8 @@ func (r *forwarderRun) watchPauses(ctx context.Context) {
 
 		// Also check the last claim's pauses. Another goroutine may have read a resume into p.latest, but the claim
 		// loop must still be woken for the resumed topic.
-		if idle && len(p.atLastClaim.Load().pausedNames) == 0 && len(p.latest.Load().pausedNames) == 0 {
+		anyPaused := len(p.atLastClaim.Load().pausedNames) > 0 || len(p.latest.Load().pausedNames) > 0
+		if idle && !anyPaused {
 			continue
 		}
 

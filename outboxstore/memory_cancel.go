@@ -94,7 +94,8 @@ func (m *Memory) tryAmend(ctx context.Context, a *amendment) (result inbox.Chang
 		return result, row.amendmentLock, nil
 	}
 
-	if result, unchangeable := a.resultIfUnchangeable(row.state, row.neverReachedPublisher(), row.markSeenBy(conn).canceled); unchangeable {
+	canceled := row.markSeenBy(conn).canceled
+	if result, unchangeable := a.resultIfUnchangeable(row.state, row.neverReachedPublisher(), canceled); unchangeable {
 		return result, nil, nil
 	}
 

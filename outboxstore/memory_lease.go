@@ -96,7 +96,8 @@ func (m *Memory) claimableRows(now time.Time, perKey int, limits map[string]stor
 
 		// Include leased rows even while a handler's open transaction has locked them. They cannot
 		// be claimed, but they still block the later rows of their ordering key.
-		if (row.openTx == nil && row.state == Pending) || row.state == Leased {
+		isCommittedAndPending := row.openTx == nil && row.state == Pending
+		if isCommittedAndPending || row.state == Leased {
 			keyed = append(keyed, row)
 		}
 	}

@@ -391,11 +391,14 @@ func (x *eraser) lockAndErase(ctx context.Context, tx optional.Tx, candidates []
 		return nil, nil, err
 	}
 
-	// Mark all rows as erased. The last argument is whether they are also canceled.
-	if err := execForSeqs(ctx, tx, "mark", canceled, true); err != nil {
+	const (
+		erasedAndCanceled = true
+		erasedOnly        = false
+	)
+	if err := execForSeqs(ctx, tx, "mark", canceled, erasedAndCanceled); err != nil {
 		return nil, nil, err
 	}
-	if err := execForSeqs(ctx, tx, "mark", published, false); err != nil {
+	if err := execForSeqs(ctx, tx, "mark", published, erasedOnly); err != nil {
 		return nil, nil, err
 	}
 

@@ -78,7 +78,8 @@ func (s *Store) Stage(ctx context.Context, topic string, messages ...*message.Me
 	// inserted together before the commit. openBuffer creates the buffer on first use, and returns nil if buffering is
 	// not possible. An invalid store skips the buffer, so that Append reports its error.
 	sharedCtx, isShared := ctx.(*output.Context)
-	if isShared && sharedCtx.Shared.Outbox == any(s) && s.Validate() == nil {
+	namesThisOutbox := isShared && sharedCtx.Shared.Outbox == any(s)
+	if namesThisOutbox && s.Validate() == nil {
 		if buffer := s.dedup.openBuffer(sharedCtx); buffer != nil {
 			return buffer.add(ctx, envelopes)
 		}
@@ -320,17 +321,14 @@ func appendFailingOnConflict(ctx context.Context, store appender, envelopes []En
 				ErrConflict, envelopes[i].Topic, envelopes[i].Message.UUID, r.Seq)
 		}
 
-		// For a duplicate, r.Envelope is the existing row, and r.Conflict means that the payloads differ. Two cases are
-		// errors:
-		//
-		//   - The topic and ID are the same, but the payload differs.
-		//   - The topic differs, which means that the existing row has matched by its idempotency key.
-		//
+		// For a duplicate, r.Envelope is the existing row. If its topic differs, it has matched by its idempotency key.
 		// With the same key and topic but another ID, a different payload is an ordinary duplicate. A new row passes
 		// both checks, because its result holds the caller's own envelope.
 		sameTopic := r.Envelope.Topic == envelopes[i].Topic
 		sameID := sameTopic && r.Envelope.Message.UUID == envelopes[i].Message.UUID
-		if (r.Conflict && sameID) || !sameTopic {
+		sameIDOtherPayload := sameID && r.Conflict
+		sameKeyOtherTopic := !sameTopic
+		if sameIDOtherPayload || sameKeyOtherTopic {
 			return fmt.Errorf("%w: topic %q, ID %q, existing row %d", ErrConflict, envelopes[i].Topic, envelopes[i].Message.UUID, r.Seq)
 		}
 	}

@@ -124,13 +124,13 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 
 // claim leases rows in one of three ways, and moves the cursors at which the next claim resumes:
 //
-//   - A throttled consumer supplies a gate, which runs its own statements to enforce the consumer's limits. It uses the
-//     cursor for all topics, OfTopic("").
+//   - A throttled consumer supplies a gate, which runs its own statements to enforce the consumer's limits.
 //   - A forwarder with a topic filter uses claimFiltered.
 //   - Any other caller uses the plain scan of type [unfilteredClaim].
 func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter storage.TopicFilter, opts storage.Options) ([]Claimed, error) {
 	if opts.Gate != nil {
-		return claimAtGate(ctx, request, q.cursors.OfTopic(""), opts)
+		const allTopics = ""
+		return claimAtGate(ctx, request, q.cursors.OfTopic(allTopics), opts)
 	}
 
 	// FormerFilter is set if a pause or resume has changed the filter. Each filter has a separate cursor, and one for
@@ -154,7 +154,8 @@ func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter stora
 	err := c.run(ctx)
 	c.reportToCursor()
 	if err != nil {
-		q.cursors.Rewind(0) // the scan position is unreliable, so make the next claim a full one
+		const forceFullClaim = 0
+		q.cursors.Rewind(forceFullClaim) // the scan position is unreliable
 		if len(c.rows) == 0 {
 			return nil, wrap("claim", err)
 		}

@@ -187,10 +187,15 @@ func (c *unfilteredClaim) claimKeyless(ctx context.Context) (searchedAll bool, e
 	rows := cursorRows(found.rows)
 	keyed := found.stoppedAtKey != ""
 
-	// No unfinished row has a key. Report that as a scan from the first key ("") to the last ("") that has found no row
-	// (0), so that the cursor can set the next key mark.
+	// No unfinished row has a key. Report that as a scan of all keys that has found no row, so that the cursor can set
+	// the next key mark.
 	if c.pos.KeysFrom == cursor.NoKeyMark && !keyed {
-		c.scan.ScannedKeys(rows, "", "", 0, time.Now())
+		const (
+			fromFirstKey = ""
+			toLastKey    = ""
+			noOldestSeq  = 0
+		)
+		c.scan.ScannedKeys(rows, fromFirstKey, toLastKey, noOldestSeq, time.Now())
 	}
 
 	c.scan.SeenKeyless(rows, keyed)

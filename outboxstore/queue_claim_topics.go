@@ -210,8 +210,12 @@ func encodeFilter(filter storage.TopicFilter) string {
 	}
 
 	only, except := filter.Patterns()
-	excluded := add(except, false)
-	selected := add(only, true)
+	const (
+		excludes = false
+		selects  = true
+	)
+	excluded := add(except, excludes)
+	selected := add(only, selects)
 
 	// A topic is selected if it matches no excluded pattern and at least one selected pattern.
 	regexp := "^(?!" + excluded + ")(?:" + selected + ")"

@@ -51,6 +51,10 @@ const (
 	beforeAnyDue = -1 << 56
 )
 
+// beforeAllRows is a due time or sequence number before every row. A rewind to it drops the mark, so that the next
+// claim searches all rows.
+const beforeAllRows = 0
+
 // cooldown returns the wait before the next search of the whole backlog, after one that lasted took.
 func cooldown(took time.Duration) time.Duration {
 	return min(searchCooldownFactor*took, maxSearchCooldown)
@@ -116,7 +120,7 @@ func (s *Set) Filtered() []*FilterScan {
 
 // Restart makes the next claim of every scan search all rows.
 func (s *Set) Restart() {
-	s.Rewind(0)
+	s.Rewind(beforeAllRows)
 	for _, scan := range s.Filtered() {
 		scan.Restart()
 	}
@@ -185,7 +189,7 @@ func (s *Set) Released(filter storage.TopicFilter, due, seq int64) {
 // The store calls it when a pause or resume changes a forwarder's filter. The unfiltered scans are rewound too,
 // because the forwarder may return to one whose position is from before the pause.
 func (s *Set) Forget(filters ...storage.TopicFilter) {
-	s.Rewind(0)
+	s.Rewind(beforeAllRows)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -104,7 +104,7 @@ func (s *FilterScan) Next(now time.Time) FilterPosition {
 	defer s.mu.Unlock()
 
 	p := FilterPosition{From: s.dueMark - dueMarkLag.Microseconds(), AfterKey: s.afterKey}
-	p.Full = s.dueMark == 0 || !now.Before(s.nextFullAt)
+	p.Full = s.dueMark == beforeAllRows || !now.Before(s.nextFullAt)
 	if p.Full {
 		p.From = beforeAnyDue
 	}
@@ -156,16 +156,17 @@ func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (mo
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	foundKeylessRows := newest != math.MinInt64
 	needsFullClaim := false
 	switch {
 	case !p.Full && !r.Filled && s.mayHaveLeftKeylessRows: // there is now room for the rows that the last full claim left
-		s.dueMark = 0
+		s.dueMark = beforeAllRows
 		needsFullClaim = true
 
 	case !p.Full: // continue after the newest row claimed
 		s.dueMark = max(s.dueMark, newest)
 
-	case r.Filled && newest != math.MinInt64: // resume within the backlog of selected rows
+	case r.Filled && foundKeylessRows: // resume within the backlog of selected rows
 		s.dueMark = newest
 		s.nextFullAt = now.Add(FullEvery)
 		s.mayHaveLeftKeylessRows = false
@@ -240,8 +241,8 @@ func (s *FilterScan) Rewind(due int64) {
 	defer s.mu.Unlock()
 	s.dueMark = min(s.dueMark, due)
 	s.rewoundTo = min(s.rewoundTo, due)
-	if due == 0 {
-		s.keyMark.rewind(0)
+	if due == beforeAllRows {
+		s.keyMark.rewind(beforeAllRows)
 	}
 }
 
@@ -258,8 +259,8 @@ func (s *FilterScan) rewindKeys(seq int64) {
 func (s *FilterScan) Restart() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.dueMark = 0
-	s.rewoundTo = 0
+	s.dueMark = beforeAllRows
+	s.rewoundTo = beforeAllRows
 	s.searchAt = time.Time{}
-	s.keyMark.rewind(0)
+	s.keyMark.rewind(beforeAllRows)
 }

@@ -69,7 +69,7 @@ func (s *Scan) NextAt(now time.Time, clock int64) Position {
 	defer s.mu.Unlock()
 
 	if clock < s.dueMark { // the clock has gone back, so search all due times
-		s.dueMark = 0
+		s.dueMark = beforeAllRows
 	}
 
 	p := s.nextLocked(now)
@@ -97,7 +97,7 @@ func (s *Scan) nextLocked(now time.Time) Position {
 	p := Position{
 		AfterKey:   s.afterKey,
 		From:       s.dueMark - dueMarkLag.Microseconds(),
-		Full:       s.dueMark == 0 || periodic,
+		Full:       s.dueMark == beforeAllRows || periodic,
 		isPeriodic: periodic,
 		KeysFrom:   s.keyMark.beginSearch(now),
 		Expected:   s.lastRowCount,
@@ -236,9 +236,9 @@ func (s *Scan) Rewind(due int64) {
 		s.rewoundTo = due
 	}
 
-	if due == 0 {
+	if due == beforeAllRows {
 		s.lastFullAt = time.Time{} // rewoundTo cannot record 0, so force a full claim this way
-		s.keyMark.rewind(0)
+		s.keyMark.rewind(beforeAllRows)
 	}
 }
 

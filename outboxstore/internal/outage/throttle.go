@@ -26,11 +26,14 @@ type Throttle struct {
 	cfg                Config
 	successes          int64                // number of published rows
 	healthyTopics      map[string]time.Time // last success of each topic that has had no new failure since
-	successesAtFailure map[int64]int64      // by Seq, the value of successes when a row failed; -1 once it is known
+	successesAtFailure map[int64]int64      // by Seq, the value of successes when a row failed, or staysKnown
 	delayedUntried     map[int64]bool       // by Seq, the rows that an untriedBreaker delayed; true if the row has a reservation
 	topics             map[string]*topicThrottle
 	lastDueSlot        time.Time // the last of the 1 ms slots that [Throttle.Delay] gives to delayed rows
 }
+
+// staysKnown is below any count of successes, so a row with this entry in successesAtFailure remains a known row.
+const staysKnown = -1
 
 // topicThrottle is the state of a topic whose rows have failed.
 type topicThrottle struct {
@@ -139,7 +142,7 @@ func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 
 	delete(th.delayedUntried, row.Seq)
 	if known {
-		th.successesAtFailure[row.Seq] = -1 // below any count of successes, so the row stays known
+		th.successesAtFailure[row.Seq] = staysKnown
 	} else {
 		th.successesAtFailure[row.Seq] = th.successes
 	}
