@@ -225,27 +225,38 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 			return result, nil
 		}
 
-		args := []any{formatLockTimeout(o.table.limits.lockWait), seq}
-		if !a.cancel {
-			// A message from Watermill's delay package repeats its due time in its metadata, so update that too.
-			newMetadata := nilIfEmpty(rescheduleEncodedMetadata(emptyIfNil(metadata), a.due)) // NULL keeps the old metadata
-			args = append(args, timeutil.DueMicros(a.due), newMetadata)
-		}
-
-		// This statement is the write. It changes the row only if it is still pending and untried. Otherwise it returns
-		// NULL or no row, and changedSeq stays nil.
-		var changedSeq *int64
-		var ignored string
-		if _, err := tx.Row(ctx, a.op(), args, &changedSeq, &ignored); err != nil {
+		changed, err := o.updateIfUntried(ctx, tx, a, seq, emptyIfNil(metadata))
+		if err != nil {
 			return inbox.ChangeResult{}, err
 		}
-
-		if changedSeq != nil {
+		if changed {
 			return a.inTimeResult(), o.completeAmendment(ctx, tx, a, seq, key)
 		}
 	}
 
 	return inbox.ChangeResult{State: inbox.StatePublishing}, nil // forwarders keep claiming the row
+}
+
+// updateIfUntried cancels or reschedules row seq, unless a forwarder has claimed it since it was read. metadata is the
+// row's stored metadata if that may contain a delay, and otherwise "".
+func (o *sqlOperator) updateIfUntried(
+	ctx context.Context, tx optional.Tx, a amendment, seq int64, metadata string,
+) (changed bool, err error) {
+	args := []any{formatLockTimeout(o.table.limits.lockWait), seq}
+	if !a.cancel {
+		// A message from Watermill's delay package repeats its due time in its metadata, so update that too.
+		newMetadata := nilIfEmpty(rescheduleEncodedMetadata(metadata, a.due)) // NULL keeps the old metadata
+		args = append(args, timeutil.DueMicros(a.due), newMetadata)
+	}
+
+	// If the statement changes nothing, it returns NULL or no row.
+	var changedSeq *int64
+	var ignored string
+	if _, err := tx.Row(ctx, a.op(), args, &changedSeq, &ignored); err != nil {
+		return false, err
+	}
+
+	return changedSeq != nil, nil
 }
 
 // completeAmendment completes a successful change of row seq, whose ordering key is key, or nil. A canceled row has the
