@@ -242,14 +242,12 @@ var knownFiles = map[string]fileContents{
 	},
 }
 
-// optionalInboxEraseStatements lists the optional statements for inbox_erase.sql.
 var optionalInboxEraseStatements = []string{
 	"available", "payload",
 	// Without the following statements, a processed message that has no stored row gets no mark.
 	"scan_processed", "insert_stripped", "mark_stripped",
 }
 
-// optionalInboxCancelStatements lists the optional statements for inbox_cancel.sql.
 var optionalInboxCancelStatements = []string{
 	"available", "lock_wait",
 	// Custom dialects written for earlier releases lack the following statements. Without unclaim, a

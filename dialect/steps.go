@@ -64,7 +64,6 @@ func matchFinalClause(text, keyword string, clause *regexp.Regexp) []string {
 	return clause.FindStringSubmatch(text[len(before):])
 }
 
-// updateOrDeleteStart matches the start of an UPDATE or DELETE step.
 var updateOrDeleteStart = regexp.MustCompile(`(^|;\n)(UPDATE|DELETE)\b`)
 
 // withoutSafeUpdates exempts each UPDATE and DELETE step from sql_safe_updates on MariaDB. There, the setting rejects

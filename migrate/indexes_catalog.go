@@ -18,7 +18,7 @@ import (
 // indexStep describes one step toward building a missing index: a statement that creates the index, or
 // that drops an invalid index left by an interrupted build.
 type indexStep struct {
-	builtByOtherSession bool // another session is building this index
+	builtByOtherSession bool
 	// tableLocked is true if another session holds the kind of table lock that an index build takes.
 	// Starting a second build could then deadlock.
 	tableLocked      bool

@@ -30,12 +30,12 @@ type sharedTxBuffer struct {
 	dedup *sqlDedup
 	txCtx context.Context // carries the shared transaction, and no other values
 
-	payloadBytes int   // total size of the buffered payloads
+	payloadBytes int
 	reservedSeq  int64 // a sequence number reserved before the first message with an ordering key, or 0
 
 	mu        sync.Mutex // other transactions call invalidateBuffersContaining
 	envelopes []Envelope
-	flushErr  error // if set, Flush fails
+	flushErr  error
 }
 
 var (

@@ -23,11 +23,11 @@ type appendBatch struct {
 	envelopes        []Envelope
 	isOutbox         bool             // the topic is part of a message ID's [dedupKey], unlike in an inbox queue
 	slotByDedupKey   map[dedupKey]int // see [appendBatch.firstSlotWith]
-	uniqueSlots      []int            // slots that do not duplicate an earlier slot
-	repeatOf         map[int]int      // maps each duplicate slot to the slot that it duplicates
+	uniqueSlots      []int            // the slots that are not repeats
+	repeatOf         map[int]int      // maps the slot of each repeat to the earlier slot
 	results          []Result         // indexed by slot; Outcome is zero until the result is known
-	insertedDueTimes []int64          // due times of the inserted rows, in microseconds
-	anyCollided      bool             // whether an envelope collided with a stored row
+	insertedDueTimes []int64          // in microseconds
+	anyCollided      bool
 }
 
 // newAppendBatch separates the envelopes to insert from those that duplicate an earlier envelope of the
@@ -228,7 +228,6 @@ func (d *sqlDedup) insertChunk(ctx context.Context, b *appendBatch, rows []wireR
 	})
 }
 
-// formatLockTimeout formats d as the lock timeout argument of a statement.
 func formatLockTimeout(d time.Duration) string { return fmt.Sprintf("%dms", d.Milliseconds()) }
 
 // recordInserted records the results and due times of newly inserted rows. inserted is a JSON array of [seq, topic,

@@ -10,7 +10,7 @@ import "github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 type dedupStatements struct {
 	encodeSingle         insertEncoder // for one row without a reserved sequence number
 	encodeMany           insertEncoder
-	hasConcurrentWriters bool   // the database has concurrent writers, and can reserve sequence numbers
+	hasConcurrentWriters bool   // such a database can also reserve sequence numbers
 	insertInboxRows      string // inserts an inbox queue's rows in inbox_messages, if they need a separate statement
 
 	// deleteExpiredInboxRows names the statement that runs before duplicates are looked up. In an inbox queue, it

@@ -42,7 +42,7 @@ func LockWait(d time.Duration) Option { return func(l *limits) { l.lockWait = d 
 // limits holds the settings that an [Option] can change. Store and Memory validate envelopes against them before any
 // write, so that an invalid message leaves the caller's transaction usable.
 type limits struct {
-	packageName string // the package name used in error messages
+	packageName string // for error messages
 	maxPayload  int
 	lockWait    time.Duration
 }
@@ -57,7 +57,6 @@ func (l limits) with(opts []Option) limits {
 	return l
 }
 
-// validateSettings checks the settings themselves. [limits.validateEnvelopes] checks envelopes against them.
 func (l limits) validateSettings() error {
 	var errs []error
 	if l.maxPayload < 1 || l.maxPayload > 256<<20 {
@@ -86,7 +85,6 @@ func (l limits) validateEnvelopes(envelopes []Envelope) error {
 	return errors.Join(errs...)
 }
 
-// envelopeErrors returns the validation errors of one envelope.
 func (l limits) envelopeErrors(e *Envelope) (errs []error) {
 	invalid := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("%w: "+format, append([]any{ErrInvalid}, args...)...))

@@ -70,15 +70,15 @@ type Forwarder struct {
 	// breakers delays the rows of topics whose destination is busy. It outlasts a session, so that the backoff
 	// continues across calls of RunOnce.
 	breakers    *outage.Breakers
-	topicPauses *pausedTopics      // the topics that an operator has paused
-	errorSaver  *publishErrorSaver // saves the publish errors that are not rejections; nil for an inbox queue
+	topicPauses *pausedTopics
+	errorSaver  *publishErrorSaver // nil for an inbox queue
 
 	// gate applies the rate and concurrency limits of a throttled consumer, by deciding when and what to claim. It is
 	// nil for any other forwarder.
 	gate storage.Gate
 
 	refill          refillThresholds // when to claim more rows, and when to write results
-	isSQLOutbox     bool             // the source is a SQL outbox, so each write of results costs a commit
+	isSQLOutbox     bool             // each write of results then costs a commit
 	optionalWorkers int              // how many of cfg.Workers may run only while publish calls succeed quickly
 }
 
@@ -159,7 +159,7 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	work := activity.WorkOf(source)
 	f.isSQLOutbox = work.Validate() == nil && work.Dialect().Name != "memory"
 	f.errorSaver = newPublishErrorSaver(work, cfg.Logger)
-	f.mirrorCountersToActivity() // makes the metric counters also feed the console's activity counts
+	f.mirrorCountersToActivity()
 
 	// Read the paused topics from source. If a wrapper hides its store's Pauses method, the store supplies that method
 	// during the first claim instead; see [pausedTopics.setStoreAndReadFilter].

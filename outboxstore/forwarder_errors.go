@@ -21,8 +21,7 @@ const (
 	// errorSaveDelay is how long errors are collected before they are saved.
 	errorSaveDelay = time.Second
 	// errorSaveTimeout limits a save. It is short, because Run and RunOnce wait for their last save.
-	errorSaveTimeout = 2 * time.Second
-	// errorsPerStatement is the number of errors per statement.
+	errorSaveTimeout   = 2 * time.Second
 	errorsPerStatement = 500
 )
 
@@ -34,8 +33,8 @@ const (
 type publishErrorSaver struct {
 	table       *activity.PublishErrors
 	logger      watermill.LoggerAdapter
-	errorsAdded wakeSignal // signaled when there are errors to save
-	warnOnce    sync.Once  // a failed save is logged only once
+	errorsAdded wakeSignal
+	warnOnce    sync.Once // a failed save is logged only once
 
 	mu      sync.Mutex
 	unsaved map[int64]activity.PublishError // by Seq

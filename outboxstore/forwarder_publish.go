@@ -126,7 +126,7 @@ type EachPublisher interface {
 	PublishEach(topic string, messages ...*message.Message) []error
 }
 
-// maxGroupSize is the maximum number of rows in one call to an [EachPublisher].
+// maxGroupSize limits the rows in one call to an [EachPublisher].
 const maxGroupSize = 64
 
 // publishGroup publishes rows of one topic with a single PublishEach call, and buffers each row's

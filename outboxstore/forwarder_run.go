@@ -47,7 +47,7 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	stopActivity := f.startSavingActivity()
 	defer stopActivity()
 
-	// The error log saves publish errors that do not count as rejections, so that operators can see them.
+	// Save the publish errors that do not count as rejections, so that operators can see them.
 	stopErrorLog := f.errorSaver.start(ctx)
 	defer stopErrorLog()
 
@@ -156,9 +156,9 @@ type forwarderRun struct {
 	sourcePolls bool // the source polls on behalf of this run; see [watchedQueue]
 
 	// Guarded by the session's lock.
-	runningWorkers               int  // number of running workers
+	runningWorkers               int
 	queuedEntries, activeEntries int  // number of entries in the queue, and being published
-	keysInLastClaim              int  // number of ordering keys in the last nonempty claim
+	keysInLastClaim              int  // ignores claims without rows
 	stopping                     bool // workers must start no further publish call
 	firstPanic                   any  // the value of the publisher's first panic
 }

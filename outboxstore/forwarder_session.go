@@ -36,7 +36,7 @@ type leasedRow struct {
 	// restOfLane holds the later rows of the lane. If this row's publish call hangs, [forwarderSession.renew] releases
 	// them, so that their leases are not renewed indefinitely.
 	restOfLane       []*leasedRow
-	publishAttempted bool // publishing has begun under this lease
+	publishAttempted bool // under this lease
 	doNotPublish     bool // published, failed, released, lost, or blocked by a failed row
 
 	releasedForPause bool // by [forwarderSession.releaseForPause]; it must not be released again
@@ -63,9 +63,9 @@ type forwarderSession struct {
 
 	mu             sync.Mutex
 	leased         map[int64]*leasedRow // leased rows by Seq, kept until their outcome is written
-	unwritten      outcomeBuffer        // outcomes not yet written
-	publishedCount int64                // number of rows published so far
-	undecided      []undecidedFailure   // failures that may be due to the message or to the broker
+	unwritten      outcomeBuffer
+	publishedCount int64
+	undecided      []undecidedFailure // failures that may be due to the message or to the broker
 
 	outageDetector *outage.Detector
 	brokerErr      error // the error that stopped publishing; nil once the broker responds
@@ -74,16 +74,16 @@ type forwarderSession struct {
 	failureThrottle       *outage.Throttle
 	runCtx                context.Context // canceled when the drain begins, before publish calls are canceled
 	renewedAt             time.Time       // when the leases were last claimed or renewed
-	ignoredFilterLoggedAt time.Time       // when a row of an excluded topic was last logged
-	pauseErr              error           // why the pauses could not be read before a publish; for RunOnce
+	ignoredFilterLoggedAt time.Time
+	pauseErr              error // why the pauses could not be read before a publish; for RunOnce
 
 	// These fields adapt the number of workers; see [forwarderSession.adjustWorkerLimit]. addedWorkers is how many of
 	// the optional workers may run. quickSuccesses counts quick, successful publish calls toward adding another.
 	addedWorkers, quickSuccesses int
-	sawFailedOrSlowCall          bool // a publish call has failed or was slow
+	sawFailedOrSlowCall          bool
 
 	writeMu       sync.Mutex // serializes renewals and outcome writes, which lock rows in different orders
-	outcomesAdded wakeSignal // signaled when there are outcomes to write
+	outcomesAdded wakeSignal
 	roomFreed     wakeSignal // signaled when outcomes were written, so fewer rows are held
 	claimNow      wakeSignal // signaled to claim early, such as after a notification or when the broker recovers
 	rowsUnblocked wakeSignal // signaled when the outcome of a row with an ordering key or a gate was written

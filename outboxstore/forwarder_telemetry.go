@@ -18,7 +18,7 @@ import (
 // outbox and an inbox queue.
 type telemetryNames struct {
 	logPrefix       string // first word of log messages: "Outbox" or "Inbox"
-	metricPrefix    string // prefix of metric names
+	metricPrefix    string
 	labelKey        string // metric attribute and log field: "topic" or "consumer"
 	consumer        string // value of labelKey; if empty, the row's topic is used
 	messagingSystem string // value of OpenTelemetry's messaging.system attribute; the outbox derives it from its publisher

@@ -28,8 +28,8 @@ type pausedTopics struct {
 	logger           watermill.LoggerAdapter
 	cache            atomic.Pointer[pauses.Cache] // nil until there is a store
 	mu               sync.Mutex                   // serializes updates of latest, so that each change is logged once
-	latest           atomic.Pointer[pauseState]   // the newest state
-	atLastClaim      atomic.Pointer[pauseState]   // the state that the last claim used
+	latest           atomic.Pointer[pauseState]
+	atLastClaim      atomic.Pointer[pauseState]
 }
 
 // pauseState is a snapshot of the cache, applied to the forwarder's topics. It is immutable.

@@ -28,7 +28,7 @@ type Memory struct {
 	pauses    pauses.Memory
 
 	mu         sync.Mutex
-	lastSeq    int64                   // the last sequence number issued
+	lastSeq    int64
 	rows       map[int64]*memoryRow    // by sequence number
 	byDedupKey map[dedupKey]*memoryRow // the unique indexes on message IDs and idempotency keys
 
@@ -45,11 +45,11 @@ type memoryRow struct {
 	envelope               Envelope
 	due                    time.Time
 	state                  State
-	attempt, rejections    int    // the numbers of claims and of counted failures
-	unclassifiedRejections int    // how many of the rejections were unclassified errors
-	owner, leaseToken      string // the holder of the lease, and its token
+	attempt, rejections    int // the numbers of claims and of counted failures
+	unclassifiedRejections int
+	owner, leaseToken      string
 	lastError              string
-	leaseUntil             time.Time // when the lease expires
+	leaseUntil             time.Time
 	finishedAt             time.Time // when the row was published or became dead
 
 	mark // whether the message was canceled or erased

@@ -106,7 +106,7 @@ type memoryAppend struct {
 	rows       []*memoryRow
 	firstOfTx  *memoryAppend // the transaction's first call; nil if conn cannot be a map key
 	hiddenRows []*memoryRow  // set only in the first call: the rows of all calls, which its hook lets claims see
-	txEnded    chan struct{} // closed when the transaction ends
+	txEnded    chan struct{}
 }
 
 // errDuplicateWaitTimeout is the in-memory equivalent of a database's lock timeout error.

@@ -36,7 +36,7 @@ type sqlOperator struct {
 
 	canReadClock     bool   // List can read the database's time
 	findLatest       string // the statement that finds a row despite an outdated snapshot, if the dialect can
-	mustLockForErase bool   // an erasure must lock its rows before it reads them
+	mustLockForErase bool   // false on SQLite, which has only one writer
 	canReadPayloads  bool   // an erasure can compare payloads with their copies in the inbox
 }
 

@@ -108,7 +108,7 @@ type erasableRow struct {
 	seq               int64
 	topic, id, tenant string
 	state             string
-	isEditOriginal    bool // the row is the original of an edited message
+	isEditOriginal    bool
 	mark
 }
 

@@ -28,7 +28,7 @@ type queueStatements struct {
 	//   - keyless does not handle keys, and is cheaper for a queue that has none.
 	claimNextKeys, claimDueKeys, claimKeyless claimStatement
 
-	// takesMaxBytes is true if the claim statements take ClaimRequest.MaxBytes and, in an inbox queue, a topic.
+	// The statements that take ClaimRequest.MaxBytes also take a topic in an inbox queue.
 	takesMaxBytes bool
 
 	// takesKeyMark is true if the claim statements take a key mark: a sequence number below which their search for
@@ -59,7 +59,7 @@ type claimStatement struct {
 // forLargeTable complete a few rows without one.
 type completeStatement struct {
 	name                         string
-	groupsByLeaseToken           bool   // it takes rows grouped by lease token; in older dialects, it takes a token per row
+	groupsByLeaseToken           bool   // in older dialects, the statement takes a token per row
 	forSmallTable, forLargeTable string // see [autocommitChooser]; [sqlrun.Skip] if the dialect lacks them
 }
 

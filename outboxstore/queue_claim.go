@@ -74,7 +74,7 @@ type Claimed struct {
 	Fault error
 
 	storedBytes            int64 // the size that the store counted against MaxBytes
-	unclassifiedRejections int   // how many of the Rejections were errors that the publisher did not blame on the message
+	unclassifiedRejections int   // the Rejections that the publisher did not blame on the message
 	leaseExpired           int16 // the column lease_expired of stored.sql; see the constants below
 }
 
@@ -188,7 +188,7 @@ type claimColumns struct {
 	metadata                                         *string
 	occurred, due                                    storage.Time
 	attempt, rejections                              *int
-	leaseUntilMicros                                 *int64        // when the lease expires, in microseconds since the Unix epoch
+	leaseUntilMicros                                 *int64        // since the Unix epoch
 	leaseExpired                                     sql.NullInt16 // see Claimed.leaseExpired; only some statements return it
 }
 

@@ -35,8 +35,8 @@ type unfilteredClaim struct {
 	rows      []Claimed       // the rows leased so far
 	took      time.Duration   // total duration of the claim statements
 
-	canFindByDueTime   bool // the database can find ordering keys by due time
-	hasPlannerSettings bool // the current transaction has the planner settings
+	canFindByDueTime   bool
+	hasPlannerSettings bool // in the current transaction
 }
 
 // stoppedIncomplete replaces an ordering key in a statement's first column if the statement may have

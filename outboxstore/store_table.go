@@ -18,8 +18,8 @@ import (
 type sqlTable struct {
 	db           *sqlrun.Runner
 	limits       limits
-	queueName    *string // the name of the inbox queue within its table; nil for the outbox
-	usesSequence bool    // a PostgreSQL sequence numbers the rows; see [sqlTable.staleSequenceError]
+	queueName    *string // of an inbox queue; nil for the outbox
+	usesSequence bool    // on PostgreSQL; see [sqlTable.staleSequenceError]
 }
 
 // newSQLTable describes the outbox if scope is nil, and otherwise the inbox queue with that name. Only a dialect with a

@@ -39,7 +39,7 @@ type FilterScan struct {
 	encoded    string // see [FilterScan.Encoded]
 
 	mu                     sync.Mutex
-	dueMark                int64           // due time at which the next claim resumes, in microseconds; 0 forces a full claim
+	dueMark                int64           // where the next claim resumes, in microseconds; 0 forces a full claim
 	rewoundTo              int64           // the earliest due time passed to Rewind since the last claim began
 	nextFullAt             time.Time       // when the next claim searches all due times and expired leases
 	mayHaveLeftKeylessRows bool            // keyed rows filled the last full claim, so it may have left rows without a key

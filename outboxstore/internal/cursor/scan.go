@@ -22,7 +22,7 @@ type Scan struct {
 	dueMark      int64     // due time near which the next claim resumes, in microseconds; 0 forces a full claim
 	rewoundTo    int64     // a due time to which [Scan.nextLocked] must rewind the mark again, or 0; see [Scan.Rewind]
 	lastFullAt   time.Time // time of the last periodic full claim; if zero, the next claim is one
-	lastRowCount int       // number of rows in the last nonempty claim
+	lastRowCount int       // of the last nonempty claim
 	keyMark      keyMark
 	sawKeys      bool // a claim has found a row with an ordering key
 
@@ -30,7 +30,7 @@ type Scan struct {
 	sparseUntil        time.Time // until then, claims find ordering keys by due time
 
 	// Slow full claims are postponed until cooldownEnd, but not beyond findingRowsUntil; see [Scan.Finish].
-	lastFullDuration              time.Duration // duration of the last periodic full claim
+	lastFullDuration              time.Duration // of the last periodic full claim
 	cooldownEnd, findingRowsUntil time.Time
 }
 

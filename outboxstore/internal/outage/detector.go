@@ -24,13 +24,13 @@ type outageState struct {
 	down                    bool // publishing is stopped until the backoff ends
 	trips                   int  // how often the detector went down
 	lastFailureWasRowsFirst bool
-	shortBackoffs           int // the trips that got the shortest backoff, because lastFailureWasRowsFirst was set; see ClaimDelay
+	shortBackoffs           int // the trips that got the shortest backoff; see [Detector.ClaimDelay]
 
 	// These fields serve [Detector.Readiness].
 	readinessErr      error     // the last publish error of the outage
 	retryBy           time.Time // the latest time at which the next probe begins; readinessErr expires then
 	lastFailedSeq     int64     // the row of the last unclassified failure, or 0
-	severalRowsFailed bool      // more than one row has had an unclassified failure
+	severalRowsFailed bool      // with unclassified errors
 }
 
 // maxUnavailableCounts limits Detector.unavailableCounts. An entry is not removed when another forwarder

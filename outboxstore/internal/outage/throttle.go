@@ -27,7 +27,7 @@ type Throttle struct {
 	successes          int64                // number of published rows
 	healthyTopics      map[string]time.Time // last success of each topic that has had no new failure since
 	successesAtFailure map[int64]int64      // by Seq, the value of successes when a row failed, or staysKnown
-	delayedUntried     map[int64]bool       // by Seq, the rows that an untriedBreaker delayed; true if the row has a reservation
+	delayedUntried     map[int64]bool       // by Seq; true if the row has a reservation
 	topics             map[string]*topicThrottle
 	lastDueSlot        time.Time // the last of the 1 ms slots that [Throttle.Delay] gives to delayed rows
 }
@@ -242,9 +242,9 @@ func (th *Throttle) anyTopicHealthy(now time.Time) bool {
 // ([Probes]) back-to-back failures. While it is open, those rows are not published: their
 // leases are released, and they become due again after a delay.
 type failureBreaker struct {
-	failures            int           // back-to-back failures since the breaker last opened
-	timeInFailedCalls   time.Duration // total duration of those publish calls
-	lastFailure         time.Time     // when the last of them ended
+	failures            int // back-to-back failures since the breaker last opened
+	timeInFailedCalls   time.Duration
+	lastFailure         time.Time // when the last failed call ended
 	openUntil           time.Time
 	trips               int   // consecutive openings between which no row of any topic was published
 	publishedAtLastTrip int64 // the number of rows published until then, on any topic
