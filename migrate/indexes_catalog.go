@@ -67,7 +67,9 @@ func pendingBuildStatements(ctx context.Context, s querier, d dialect.Dialect) (
 }
 
 // pendingDropStatements returns the statements that drop the existing indexes of the migrations after version.
-func pendingDropStatements(ctx context.Context, db querier, d dialect.Dialect, version int64) (statements []string, err error) {
+func pendingDropStatements(
+	ctx context.Context, db querier, d dialect.Dialect, version int64,
+) (statements []string, err error) {
 	indexes := wantedIndexesSQL(d, indexMigrationFiles[costIndexVersion])
 	err = queryCatalog(ctx, db, d, "drop_indexes", indexes, func(scan func(...any) error) error {
 		var s string

@@ -133,7 +133,9 @@ func (s *pauseState) isPaused(row *leasedRow) bool {
 //
 // It records those pauses in atLastClaim, from which the next claim and [forwarderRun.watchPauses] detect a change.
 // speculative tells the store that no commit or notification has announced rows, so it can begin with a cheap read.
-func (f *Forwarder) claimUnpaused(ctx context.Context, request ClaimRequest, speculative bool) ([]Claimed, *pauseState, error) {
+func (f *Forwarder) claimUnpaused(
+	ctx context.Context, request ClaimRequest, speculative bool,
+) ([]Claimed, *pauseState, error) {
 	p := f.topicPauses
 	state, err := p.refreshIfExpired(ctx)
 	if err != nil {

@@ -194,7 +194,9 @@ func (s *forwarderSession) writeRejections(ctx context.Context, opts storage.Opt
 // writeReleases ends leases without a result, and stops tracking their rows. If the write fails, it puts the releases
 // back at the front of *buffer, for the next flush. buffer points to the list in s.unwritten from which they came:
 // releases or uncountedReleases.
-func (s *forwarderSession) writeReleases(ctx context.Context, opts storage.Options, releases []Release, buffer *[]Release) error {
+func (s *forwarderSession) writeReleases(
+	ctx context.Context, opts storage.Options, releases []Release, buffer *[]Release,
+) error {
 	if len(releases) == 0 {
 		return nil
 	}

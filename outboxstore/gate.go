@@ -52,7 +52,9 @@ func (r *forwarderRun) awaitGate(ctx context.Context) {
 //
 // scanCursor holds the queue's mark: the due time from which the next search looks for new rows. Each search advances
 // it to the database's current time. A full search ignores the mark, and finds the rows that committed late.
-func claimAtGate(ctx context.Context, request ClaimRequest, scanCursor *cursor.Scan, opts storage.Options) ([]Claimed, error) {
+func claimAtGate(
+	ctx context.Context, request ClaimRequest, scanCursor *cursor.Scan, opts storage.Options,
+) ([]Claimed, error) {
 	leaseToken := rand.Text()
 
 	// The gate calls Read for each row that it leases, even in a transaction that is then rolled back. Only the rows

@@ -114,7 +114,9 @@ var errDuplicateWaitTimeout = errors.New("outboxstore: timed out waiting for ano
 
 // insertWaitingForLocks inserts envelope i of b, or records it as a duplicate. If another open transaction has
 // inserted the conflicting row, it first waits for that transaction to end.
-func (m *Memory) insertWaitingForLocks(ctx context.Context, b *appendBatch, i int, seq int64, call *memoryAppend, timeout <-chan time.Time) error {
+func (m *Memory) insertWaitingForLocks(
+	ctx context.Context, b *appendBatch, i int, seq int64, call *memoryAppend, timeout <-chan time.Time,
+) error {
 	for {
 		blocker := m.tryInsert(ctx, b, i, seq, call)
 		if blocker == nil {
@@ -133,7 +135,9 @@ func (m *Memory) insertWaitingForLocks(ctx context.Context, b *appendBatch, i in
 
 // tryInsert inserts envelope i of b, or records it as a duplicate. If the conflicting row belongs to another
 // open transaction, it does neither, and returns a channel that is closed when that transaction ends.
-func (m *Memory) tryInsert(ctx context.Context, b *appendBatch, i int, seq int64, call *memoryAppend) (blocker <-chan struct{}) {
+func (m *Memory) tryInsert(
+	ctx context.Context, b *appendBatch, i int, seq int64, call *memoryAppend,
+) (blocker <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 

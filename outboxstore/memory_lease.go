@@ -233,7 +233,9 @@ func (m *Memory) Reject(_ context.Context, rejections []Rejection) (int, error) 
 // updateLeasedRows applies fn to each row in list whose lease token is still current.
 //
 // It returns the number of rows changed, and a [*LeaseLostError] for the others, in which op names the operation.
-func (m *Memory) updateLeasedRows(op string, list []wireLease, fn func(row *memoryRow, l wireLease, now time.Time)) (int, error) {
+func (m *Memory) updateLeasedRows(
+	op string, list []wireLease, fn func(row *memoryRow, l wireLease, now time.Time),
+) (int, error) {
 	if err := m.Validate(); err != nil {
 		return 0, err
 	}

@@ -330,7 +330,9 @@ func (x *eraser) eraseCandidates(ctx context.Context, candidates []erasableRow) 
 }
 
 // readCandidates returns the current versions of the selected candidates, and the candidates that are gone.
-func (x *eraser) readCandidates(ctx context.Context, tx optional.Tx, candidates []erasableRow) (selected, gone []erasableRow, err error) {
+func (x *eraser) readCandidates(
+	ctx context.Context, tx optional.Tx, candidates []erasableRow,
+) (selected, gone []erasableRow, err error) {
 	list := sqlrun.JSON(seqsOf(candidates))
 	present := map[int64]bool{}
 	err = tx.Each(ctx, "read", []any{list}, func(scan sqlrun.Scan) error {

@@ -87,7 +87,9 @@ func (o *sqlOrdering) resetCursorsAndNotify(ctx context.Context) {
 // due holds the due times of the new rows, in microseconds. If it is empty, no row was added, and nothing happens. The
 // topics and ordering keys of envelopes decide which topic filters' cursors change. updates are the caller's further
 // changes to the cursors, such as the result of rewindKeys.
-func (o *sqlOrdering) announceRowsAfterCommit(ctx context.Context, envelopes []Envelope, due []int64, updates ...func()) error {
+func (o *sqlOrdering) announceRowsAfterCommit(
+	ctx context.Context, envelopes []Envelope, due []int64, updates ...func(),
+) error {
 	if len(due) == 0 {
 		return nil
 	}

@@ -265,7 +265,9 @@ type claimResult struct {
 //
 // The transaction uses Read Committed, so that a row which a concurrent claim has changed is checked again instead of
 // causing a serialization failure. OwnPlain applies no planner settings, because leaseOne and leaseMany choose theirs.
-func (c *unfilteredClaim) leaseInTransaction(ctx context.Context, statement claimStatement, pos cursor.Position) (found claimResult, err error) {
+func (c *unfilteredClaim) leaseInTransaction(
+	ctx context.Context, statement claimStatement, pos cursor.Position,
+) (found claimResult, err error) {
 	err = c.queue.db.OwnPlain(ctx, func(ctx context.Context) (err error) {
 		c.hasPlannerSettings = false // this is a new transaction
 
@@ -312,7 +314,9 @@ func (c *unfilteredClaim) leaseInTransaction(ctx context.Context, statement clai
 
 // leaseMany runs the general form of a claim statement in the transaction of ctx, with a new lease token. It also
 // updates c.canFindByDueTime, which scanKeys reads afterward.
-func (c *unfilteredClaim) leaseMany(ctx context.Context, statement claimStatement, pos cursor.Position) (found claimResult, err error) {
+func (c *unfilteredClaim) leaseMany(
+	ctx context.Context, statement claimStatement, pos cursor.Position,
+) (found claimResult, err error) {
 	q := c.queue
 	leaseToken := rand.Text()
 
@@ -365,7 +369,9 @@ func (c *unfilteredClaim) applyPlannerSettingsOnce(ctx context.Context) error {
 // query runs a claim statement and reads its result.
 //
 // It adds the statement's duration to c.took. leaseToken must be the one in args.
-func (c *unfilteredClaim) query(ctx context.Context, statement claimStatement, args []any, leaseToken string) (found claimResult, err error) {
+func (c *unfilteredClaim) query(
+	ctx context.Context, statement claimStatement, args []any, leaseToken string,
+) (found claimResult, err error) {
 	var row claimColumns
 	dest := row.dest()
 	if statement.returnsExpired {

@@ -146,7 +146,9 @@ type leaseChange struct {
 
 // updateLeasedRows runs a statement that releases, renews or rejects the leased rows in list, and returns the
 // number of rows changed. The statement's arguments are list, as JSON, followed by more.
-func (q *sqlQueue) updateLeasedRows(ctx context.Context, opts storage.Options, c leaseChange, list []wireLease, more ...any) (int, error) {
+func (q *sqlQueue) updateLeasedRows(
+	ctx context.Context, opts storage.Options, c leaseChange, list []wireLease, more ...any,
+) (int, error) {
 	return q.writeUncanceled(ctx, opts, c.op, list, func(ctx context.Context) ([]int64, error) {
 		args := append([]any{sqlrun.JSON(list)}, more...)
 		return q.updateInTransaction(ctx, c, list, args)
@@ -158,7 +160,9 @@ func (q *sqlQueue) updateLeasedRows(ctx context.Context, opts storage.Options, c
 //
 // The transaction uses Read Committed. If another claim takes over a row concurrently, the statement then sees the new
 // lease token and skips the row, where a stricter level could fail.
-func (q *sqlQueue) updateInTransaction(ctx context.Context, c leaseChange, list []wireLease, args []any) (changed []int64, err error) {
+func (q *sqlQueue) updateInTransaction(
+	ctx context.Context, c leaseChange, list []wireLease, args []any,
+) (changed []int64, err error) {
 	err = q.db.Own(ctx, func(ctx context.Context) error {
 		// The transaction may be retried, so start each try with an empty result.
 		changed = make([]int64, 0, len(list))

@@ -71,7 +71,9 @@ func (s *Store) Observe(provider metric.MeterProvider) (stop func()) {
 
 // registerGauges registers the gauges of Observe for Store and Memory: the backlog from stats, and the paused topics of
 // store.
-func registerGauges(provider metric.MeterProvider, stats func(context.Context) (Stats, error), store pauses.Source) (stop func()) {
+func registerGauges(
+	provider metric.MeterProvider, stats func(context.Context) (Stats, error), store pauses.Source,
+) (stop func()) {
 	stopDepth := telemetry.Observe(provider, telemetry.Outbox, func(ctx context.Context) ([]telemetry.Depth, error) {
 		current, err := stats(ctx)
 		depth := telemetry.Depth{
