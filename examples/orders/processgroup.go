@@ -89,9 +89,11 @@ func (g *processGroup) check() error {
 			continue // member.err is valid only after the exit
 		}
 
-		placedAllOrders := member.role == producerRole && member.err == nil
-		if !placedAllOrders {
+		if member.err != nil {
 			return fmt.Errorf("the %s process exited unexpectedly: %w\n%s", member.role, member.err, member.log)
+		}
+		if member.role != producerRole {
+			return fmt.Errorf("the %s process exited unexpectedly: exit status 0\n%s", member.role, member.log)
 		}
 	}
 	return nil

@@ -120,7 +120,11 @@ func (s *service) run(ctx context.Context, shop shop) (r result, err error) {
 		return r, err
 	}
 
-	if err := shop.place(ctx, soldOut); !errors.Is(err, errSoldOut) {
+	err = shop.place(ctx, soldOut)
+	if err == nil {
+		return r, fmt.Errorf("%s: want %w, got no error", soldOut, errSoldOut)
+	}
+	if !errors.Is(err, errSoldOut) {
 		return r, fmt.Errorf("%s: want %w, got %w", soldOut, errSoldOut, err)
 	}
 
