@@ -7,8 +7,8 @@ import "context"
 // identifies the row.
 type Claim interface{ String() string }
 
-// keyContext is the context key of a deliveredKey.
-type keyContext struct{}
+// deliveredKeyContextKey is the context key of a deliveredKey.
+type deliveredKeyContextKey struct{}
 
 // deliveredKey is the context value that holds the key and the UUID of the message being delivered.
 type deliveredKey struct {
@@ -26,14 +26,14 @@ func WithKey(ctx context.Context, key Key) context.Context {
 // WithKeyOf is like [WithKey], but for a message whose UUID differs from key.MessageID, for example because a
 // MessageID function has derived the ID. uuid is the UUID of the delivered message, which [KeyFrom] compares.
 func WithKeyOf(ctx context.Context, uuid string, key Key) context.Context {
-	return context.WithValue(ctx, keyContext{}, deliveredKey{uuid: uuid, key: key})
+	return context.WithValue(ctx, deliveredKeyContextKey{}, deliveredKey{uuid: uuid, key: key})
 }
 
 // KeyFrom returns the key that [WithKey] or [WithKeyOf] stored in ctx, and reports whether it was
 // found. The key is returned only if both consumer and uuid match, because an in-process broker can
 // pass the context of one message along with a different message.
 func KeyFrom(ctx context.Context, consumer, uuid string) (Key, bool) {
-	d, found := ctx.Value(keyContext{}).(deliveredKey)
+	d, found := ctx.Value(deliveredKeyContextKey{}).(deliveredKey)
 	if !found || d.key.Consumer != consumer || d.uuid != uuid {
 		return Key{}, false
 	}
@@ -44,6 +44,6 @@ func KeyFrom(ctx context.Context, consumer, uuid string) (Key, bool) {
 // if there is no key. Unlike [KeyFrom], it does not check the message's UUID, so the caller must
 // know that ctx belongs to the current delivery.
 func ConsumerFrom(ctx context.Context) string {
-	d, _ := ctx.Value(keyContext{}).(deliveredKey)
+	d, _ := ctx.Value(deliveredKeyContextKey{}).(deliveredKey)
 	return d.key.Consumer
 }

@@ -9,12 +9,12 @@ import (
 // String describes the finding in one sentence, with times in UTC. The sentence starts with
 // [Finding.StateName]. Row numbers are written as #17.
 func (f Finding) String() string {
-	text := f.describe()
+	text := f.describeState()
 	if f.Erased {
 		text += "; its data was erased"
 	}
 
-	if f.Consumer != "" && reusedID.MatchString(f.MessageID) {
+	if f.Consumer != "" && reusedIDPattern.MatchString(f.MessageID) {
 		text += "; this is " + f.MessageID + ", a separate payload that arrived with the ID of another message"
 		if f.State == StateDead {
 			text += ", so a replay may repeat that message's effect"
@@ -24,14 +24,14 @@ func (f Finding) String() string {
 	return text
 }
 
-// reusedID matches the ID of a "reused-" row. If a second payload arrives with the ID of another message, the
+// reusedIDPattern matches the ID of a "reused-" row. If a second payload arrives with the ID of another message, the
 // inbox can store it as a dead message under such a generated ID. The pattern repeats that of package rowformat,
 // because this package imports only the standard library.
-var reusedID = regexp.MustCompile(`^reused-[0-9A-V]{26}$`)
+var reusedIDPattern = regexp.MustCompile(`^reused-[0-9A-V]{26}$`)
 
-// describe returns the part of the sentence that depends on the state. An empty Consumer means that
+// describeState returns the part of the sentence that depends on the state. An empty Consumer means that
 // the message is in the outbox.
-func (f Finding) describe() string {
+func (f Finding) describeState() string {
 	switch f.State {
 	case StateCanceled:
 		if f.Consumer == "" {
@@ -59,7 +59,7 @@ func (f Finding) describe() string {
 				f.Consumer, formatTime(f.Until))
 		}
 		if f.Attempts > 0 {
-			text += fmt.Sprintf("; failed %s: %s", formatAttempts(f.Attempts), f.reason())
+			text += fmt.Sprintf("; failed %s: %s", formatAttempts(f.Attempts), f.describeLastError())
 		}
 
 		return text
@@ -69,24 +69,24 @@ func (f Finding) describe() string {
 			return f.describeWaiting("for consumer " + f.Consumer)
 		}
 		return fmt.Sprintf("retrying in consumer %s (#%d), next attempt %s; failed %s: %s",
-			f.Consumer, f.Seq, f.due(), formatAttempts(f.Attempts), f.reason())
+			f.Consumer, f.Seq, f.describeDueTime(), formatAttempts(f.Attempts), f.describeLastError())
 
 	case StateFailing:
 		return fmt.Sprintf("retrying in consumer %s through broker redelivery, last attempt at %s; failed %s: %s",
-			f.Consumer, formatTime(f.At), formatAttempts(f.Attempts), f.reason())
+			f.Consumer, formatTime(f.At), formatAttempts(f.Attempts), f.describeLastError())
 
 	case StateDead:
 		if f.Consumer == "" {
 			return fmt.Sprintf("dead in the outbox for topic %s (#%d) since %s; rejected %s: %s",
-				f.Topic, f.Seq, formatTime(f.At), formatAttempts(f.Attempts), f.reason())
+				f.Topic, f.Seq, formatTime(f.At), formatAttempts(f.Attempts), f.describeLastError())
 		}
 		return fmt.Sprintf("dead in consumer %s (#%d) since %s; failed %s: %s",
-			f.Consumer, f.Seq, formatTime(f.At), formatAttempts(f.Attempts), f.reason())
+			f.Consumer, f.Seq, formatTime(f.At), formatAttempts(f.Attempts), f.describeLastError())
 
 	case StateStaged:
 		if f.Attempts > 0 {
 			return fmt.Sprintf("retrying in the outbox for topic %s (#%d), next attempt %s; rejected %s: %s",
-				f.Topic, f.Seq, f.due(), formatAttempts(f.Attempts), f.reason())
+				f.Topic, f.Seq, f.describeDueTime(), formatAttempts(f.Attempts), f.describeLastError())
 		}
 		return f.describeWaiting("in the outbox for topic " + f.Topic)
 
@@ -114,7 +114,7 @@ func (f Finding) describe() string {
 
 // describeWaiting describes an unclaimed message that has no failed attempts. where names its consumer or topic.
 func (f Finding) describeWaiting(where string) string {
-	text := fmt.Sprintf("%s %s (#%d), %s", f.StateName(), where, f.Seq, f.due())
+	text := fmt.Sprintf("%s %s (#%d), %s", f.StateName(), where, f.Seq, f.describeDueTime())
 
 	// Paused takes precedence over Blocked, as in StateName, so the sentence of a paused message does not mention the
 	// ordering key.
@@ -124,16 +124,16 @@ func (f Finding) describeWaiting(where string) string {
 	return text
 }
 
-// due describes the due time, which can be in the past or in the future.
-func (f Finding) due() string {
+// describeDueTime describes the due time, which can be in the past or in the future.
+func (f Finding) describeDueTime() string {
 	if f.At.After(f.Now) {
 		return "due at " + formatTime(f.At)
 	}
 	return "due since " + formatTime(f.At)
 }
 
-// reason returns the last error, truncated to fit in a sentence.
-func (f Finding) reason() string {
+// describeLastError returns the last error, truncated to fit in a sentence.
+func (f Finding) describeLastError() string {
 	const bound = 300
 	switch f.LastError {
 	case "":

@@ -77,9 +77,9 @@ type AttemptsConfig struct {
 // DefaultAttempts is the default number of failed deliveries after which a message is dead.
 const DefaultAttempts = 5
 
-// countTimeout limits a write that records a failure. Such a write continues after the delivery's
+// failureWriteTimeout limits a write that records a failure. Such a write continues after the delivery's
 // context is canceled. The timeout allows for waiting on a busy connection pool.
-const countTimeout = 30 * time.Second
+const failureWriteTimeout = 30 * time.Second
 
 // Attempts returns a middleware that counts a message's failed deliveries in the store, so that the
 // count survives restarts. After [AttemptsConfig.Max] failed deliveries, or after a [Permanent]
@@ -121,34 +121,34 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 	cfg.Max = cmp.Or(cfg.Max, DefaultAttempts)
 
 	a := &attemptsStage{
-		store:       store,
-		cfg:         cfg,
-		metrics:     telemetry.NewInbox(cfg.MeterProvider),
-		rescueSlots: make(chan struct{}, maxRescues),
+		store:            store,
+		cfg:              cfg,
+		metrics:          telemetry.NewInbox(cfg.MeterProvider),
+		forcedStoreSlots: make(chan struct{}, maxForcedStores),
 	}
-	a.ids.Functions = cfg.functions()
-	a.consumers = newConsumers(store, cfg)
+	a.ids.Functions = cfg.identityFunctions()
+	a.rewritingState = newRewritingConsumers(store, cfg)
 	a.backoffs.ends.Limit = maxBackoffs
 
 	// These four maps have a limited size, and evict a random entry when they are full. A broker redelivers failed
 	// messages in the same order, so evicting the oldest entry would always forget the message that arrives next.
 	a.backoffs.ends.EvictRandom = true
-	a.nacks.counts.EvictRandom = true
-	a.unackedFailures.counts.EvictRandom = true
-	a.lostLeases.counts.EvictRandom = true
+	a.nackCounts.counts.EvictRandom = true
+	a.unackedAttempts.counts.EvictRandom = true
+	a.lostLeaseCounts.counts.EvictRandom = true
 
 	// A custom store can lack any of these operations, which leaves the field nil.
 	a.retryQueue, _ = unwrap.As[Postponer](store)
 	a.inbox, _ = unwrap.As[InboxStore](store)
-	a.duplicates, _ = unwrap.As[Seer](store)
-	a.finder, _ = unwrap.As[finder](store)
+	a.duplicateLookup, _ = unwrap.As[Seer](store)
+	a.finder, _ = unwrap.As[messageFinder](store)
 	a.lanes = storeapi.InboxOf(store).Lanes
 	a.readCopy = storeapi.InboxOf(store).ReadCopy
 
 	// Rejected reports whether Config.Strict turns this warning into an error. A message that reuses an ID with another
-	// payload is then stored as dead by the keeper, instead of being skipped as a duplicate.
+	// payload is then stored as dead by the payloadSaver, instead of being skipped as a duplicate.
 	if logIDReused.Rejected(cfg.Logger) {
-		a.keeper = &payloadKeeper{readCopy: a.readCopy, moveCopy: storeapi.InboxOf(store).MoveCopy}
+		a.payloadSaver = &payloadSaver{readCopy: a.readCopy, moveCopy: storeapi.InboxOf(store).MoveCopy}
 	}
 
 	return a
@@ -156,40 +156,40 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 
 // attemptsStage is the state that the deliveries of one [Attempts] middleware share.
 type attemptsStage struct {
-	store       FailureStore
-	retryQueue  Postponer           // nil if the store is not a Postponer
-	inbox       InboxStore          // nil if the store is not an InboxStore
-	duplicates  Seer                // nil if the store is not a Seer
-	finder      finder              // nil if the store is not a finder
-	lanes       delivery.Lanes      // nil for a custom store
-	readCopy    identity.CopyReader // nil for a custom store
-	cfg         AttemptsConfig
-	application *pipeline.Application // nil outside a pipeline
-	metrics     *telemetry.Inbox
-	warned      sync.Map // see claimFirstWarning
+	store           FailureStore
+	retryQueue      Postponer           // nil if the store is not a Postponer
+	inbox           InboxStore          // nil if the store is not an InboxStore
+	duplicateLookup Seer                // nil if the store is not a Seer
+	finder          messageFinder       // nil if the store is not a finder
+	lanes           delivery.Lanes      // nil for a custom store
+	readCopy        identity.CopyReader // nil for a custom store
+	cfg             AttemptsConfig
+	application     *pipeline.Application // nil outside a pipeline
+	metrics         *telemetry.Inbox
+	loggedWarnings  sync.Map // see recordFirstWarning
 
-	ids       identity.Resolver // identifies a message before the application's middlewares
-	consumers *consumers        // see strategyChooser
-	payloads  identity.Payloads // detects an ID that arrives with different payloads
-	keeper    *payloadKeeper    // nil without Config.Strict
+	ids            identity.Resolver   // identifies a message before the application's middlewares
+	rewritingState *rewritingConsumers // see strategyChooser
+	payloads       identity.Payloads   // detects an ID that arrives with different payloads
+	payloadSaver   *payloadSaver       // nil without Config.Strict
 
-	// phantoms counts empty messages on a plain Watermill router. A closing AMQP channel yields a
+	// emptyMessages counts empty messages on a plain Watermill router. A closing AMQP channel yields a
 	// few spurious ones, so only a high count shows that a producer really sent an empty message.
 	// Package router makes this distinction before the messages reach Attempts.
-	phantoms transport.EmptyCounter
-	// weakIsolation has the consumers whose dead hook has asked for a stricter isolation level than it got.
-	weakIsolation sync.Map
-	// rescueSlots limits the concurrent calls of [queuer.forceStore]. Storing all prefetched messages concurrently
+	emptyMessages transport.EmptyCounter
+	// weakIsolationLogged has the consumers whose dead hook has asked for a stricter isolation level than it got.
+	weakIsolationLogged sync.Map
+	// forcedStoreSlots limits the concurrent calls of [queuer.forceStore]. Storing all prefetched messages concurrently
 	// would exhaust the database's connections.
-	rescueSlots chan struct{}
+	forcedStoreSlots chan struct{}
 
 	// The remaining fields are what this process remembers about messages between their deliveries.
 	backoffs        unackedBackoffs
-	unackedFailures failureCounts   // the attempts of failed messages that remain in their broker
-	nacks           failureCounts   // the uncounted failures that handlers have caused
-	lostLeases      failureCounts   // the leases that leased handlers have lost
-	unfinished      timedDeliveries // the running deliveries that have an ack deadline
-	turns           copyTurns       // the running deliveries under CountBeforeStart
+	unackedAttempts failureCounts   // the attempts of failed messages that remain in their broker
+	nackCounts      failureCounts   // the uncounted failures that handlers have caused
+	lostLeaseCounts failureCounts   // the leases that leased handlers have lost
+	timedDeliveries timedDeliveries // the running deliveries that have an ack deadline
+	messageLocks    messageLocks    // the running deliveries under CountBeforeStart
 	overdue         overdueMessages // the messages that were stored after their ack deadline
 
 	// summaries caches which IDs and ordering keys have stored messages, which saves a lookup per delivery. A delivery
@@ -200,7 +200,7 @@ type attemptsStage struct {
 // Handle implements [pipeline.Attempts]. It runs one delivery, and then restores the context of msg.
 func (a *attemptsStage) Handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
 	defer msg.SetContext(msg.Context())
-	return newExecutor(a, msg, next).run()
+	return newExecutor(a, msg, next).handle()
 }
 
 // StorePaused implements [pipeline.Attempts]. It stores the message of a paused consumer in the retry queue without
@@ -221,7 +221,7 @@ func (a *attemptsStage) ReportAmbiguousID(next message.HandlerFunc) message.Hand
 
 		consumer := a.cfg.Consumer(msg)
 		about := watermill.LogFields{"consumer": consumer}
-		if a.claimFirstWarning(identity.LogIDAmbiguous.Event, consumer) {
+		if a.recordFirstWarning(identity.LogIDAmbiguous.Event, consumer) {
 			identity.LogIDAmbiguous.Log(a.cfg.Logger, about)
 		}
 
@@ -234,9 +234,9 @@ func (a *attemptsStage) ReportAmbiguousID(next message.HandlerFunc) message.Hand
 	}
 }
 
-// claimFirstWarning returns true only in its first call for an event and a consumer. The caller then logs the warning,
+// recordFirstWarning returns true only in its first call for an event and a consumer. The caller then logs the warning,
 // which would otherwise repeat for every message.
-func (a *attemptsStage) claimFirstWarning(event, consumer string) bool {
-	_, logged := a.warned.LoadOrStore([2]string{event, consumer}, true)
+func (a *attemptsStage) recordFirstWarning(event, consumer string) bool {
+	_, logged := a.loggedWarnings.LoadOrStore([2]string{event, consumer}, true)
 	return !logged
 }

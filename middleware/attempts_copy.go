@@ -15,17 +15,18 @@ import (
 // the application's middlewares might tell the two apart; see [identity.Plain]. This file deletes such a row once
 // those middlewares have shown that it is only a copy.
 
-// errCopy ends the run of a copy whose original is retrying or dead. The copy's delivery is acked, but the
+// errCopyOfFailed ends the run of a copy whose original is retrying or dead. The copy's delivery is acked, but the
 // application's middlewares must not see a success. They could then delete data that the original's retry or replay
 // still needs.
-var errCopy = fmt.Errorf("%w: the message has failed under its own ID, so this copy is deleted", inbox.ErrInFlight)
+var errCopyOfFailed = fmt.Errorf("%w: the message has failed under its own ID, so this copy is deleted", inbox.ErrInFlight)
 
-// dropCopy stops the run of a doubtful row that has turned out to be a copy of another row, the original, which has
-// failed in its handler. The copy would give that message further attempts, which could succeed after its dead hook.
-// dropCopy flags the row for deletion, and returns [errCopy]. It returns nil if the run may continue.
+// dropIfCopyOfFailed stops the run of a doubtful row that has turned out to be a copy of another row, the original,
+// which has failed in its handler. The copy would give that message further attempts, which could succeed after its
+// dead hook. dropIfCopyOfFailed flags the row for deletion, and returns [errCopyOfFailed]. It returns nil if the run
+// may continue.
 //
 // It runs inside the application's middlewares, where the message's final ID is known.
-func (a *attemptsStage) dropCopy(msg *message.Message) error {
+func (a *attemptsStage) dropIfCopyOfFailed(msg *message.Message) error {
 	d := delivery.In(msg.Context())
 	isDoubtful := d != nil && d.Stored != nil && identity.IsDoubtful(d.Stored)
 	if !isDoubtful || a.readCopy == nil || executorOf(msg) == nil {
@@ -59,7 +60,7 @@ func (a *attemptsStage) dropCopy(msg *message.Message) error {
 		}
 	}
 
-	// [executor.afterRun] reads this flag, and acks the delivery as a duplicate whatever the middlewares return.
+	// [executor.afterAttempt] reads this flag, and acks the delivery as a duplicate whatever the middlewares return.
 	d.Stored.Dropped.Store(true)
-	return errCopy
+	return errCopyOfFailed
 }

@@ -14,11 +14,9 @@ import (
 //
 // Its terms:
 //
-//   - A delivery is held if it stays unacked in this process during its backoff. It is crowded if that wait delays
-//     other messages.
+//   - A delivery is held if it stays unacked in this process during its backoff.
 //   - An advance count is the failure that CountBeforeStart records before the handler runs, in case of a crash.
 //   - A copy is a broker's delivery of a message that the retry queue already stores.
-//   - An excused failure does not increase the message's count of attempts.
 //   - A doubt is a reason to suspect that the handler's work is done, or that the handler has not caused the
 //     failure. The message is retried as usual, but becomes dead without the dead hook, whose compensation could be
 //     wrong.
@@ -31,8 +29,8 @@ type failure struct {
 
 	// attempts is the number of failed deliveries, including this delivery. It is 1 until the store has counted.
 	attempts int
-	// counted is set if the store has already counted this delivery, for example with CountBeforeStart.
-	counted bool
+	// alreadyCounted is set if the store has already counted this delivery, for example with CountBeforeStart.
+	alreadyCounted bool
 	// advanceCount is the count that CountBeforeStart has given this delivery, or 0.
 	advanceCount int
 	// nacks is the number of uncounted failures that the handler has caused, including this failure.
@@ -40,65 +38,65 @@ type failure struct {
 	// lostLeases is the number of leases that the message has lost in this process, including this failure.
 	lostLeases int
 
-	badID        bool // the message ID is missing or cannot be stored
-	badKey       bool // the ID or another field of the key is invalid, so the store rejects every write
-	duplicate    bool // the message is processed, accepted or canceled
-	copyOfStored bool // the retry queue already holds the message unchanged; see isExcusable
-	nackSent     bool // the handler's nack has reached the subscriber
+	hasInvalidID   bool // the message ID is missing or cannot be stored
+	hasInvalidKey  bool // the ID or another field of the key is invalid, so the store rejects every write
+	isDuplicate    bool // the message is processed, accepted or canceled
+	isCopyOfStored bool // the retry queue already holds the message unchanged; see mayBeAckedAsCopy
+	nackSent       bool // the handler's nack has reached the subscriber
 	// mayBeProcessed is set if the message must be kept although its effects may have committed.
 	mayBeProcessed bool
 	// runDoubt is set if the run's error does not show that the message has failed.
 	runDoubt delivery.Doubt
 
-	inPlace     bool // a held delivery cannot move to the retry queue
-	crowded     bool // a held delivery is delaying other messages
-	queueFailed bool // the retry queue has not taken the message
+	mustStayUnacked  bool // a held delivery cannot move to the retry queue
+	delaysOthers     bool // a held delivery is delaying other messages
+	retryQueueFailed bool // the retry queue has not taken the message
 }
 
 // A failureKind says how a delivery has failed.
 type failureKind int
 
 const (
-	failedRun  failureKind = iota // the stages have returned the cause
-	invalid                       // the message is known to have no valid ID
-	crashed                       // CountBeforeStart has counted the last attempt, which never finished
-	expired                       // too many leases of a stored message have expired
-	swallowed                     // a middleware has acked a stored message whose handler had failed
-	dropped                       // a middleware has acked a message that it passed on earlier; see errDropped
-	reused                        // another payload has taken the message's ID
-	hookFailed                    // the dead hook has failed
-	leaseLost                     // a leased handler has lost its lease while the database was available
-	unfinished                    // the message must run again, and no broker or row holds it
+	failedRun             failureKind = iota // the stages have returned the cause
+	invalidMessage                           // the message is known to have no valid ID
+	crashedLastAttempt                       // CountBeforeStart has counted the last attempt, which never finished
+	tooManyExpiredLeases                     // too many leases of a stored message have expired
+	swallowedByMiddleware                    // a middleware has acked a stored message whose handler had failed
+	droppedByMiddleware                      // a middleware has acked a message that it passed on earlier; see errDropped
+	reusedID                                 // another payload has taken the message's ID
+	deadHookFailed                           // the dead hook has failed
+	leaseLost                                // a leased handler has lost its lease while the database was available
+	unfinishedRemainder                      // the message must run again, and no broker or row holds it
 )
 
 // A messageSource holds the message while its delivery is unacked.
 type messageSource int
 
 const (
-	fromBroker     messageSource = iota
-	fromRetryQueue               // a row that was stored for a broker's message
-	fromAccept                   // a row that was stored with Accept
-	fromNowhere                  // the row that the inbox has delivered is finished, so a nack would not repeat the delivery
+	fromBroker      messageSource = iota
+	fromRetryQueue                // a row that was stored for a broker's message
+	fromAccept                    // a row that was stored with Accept
+	fromFinishedRow               // the row that the inbox has delivered is finished, so a nack would not repeat the delivery
 )
 
 // A disposition is the decision about a failure.
 type disposition struct {
 	action action
 	count  countChange
-	// queue is set if the count goes through the retry queue, which stores the message in the same transaction
+	// useRetryQueue is set if the count goes through the retry queue, which stores the message in the same transaction
 	// if the action is retryLater.
-	queue bool
-	// excuseInGrace and excuseIfEarly keep the failure from counting as an attempt, if it comes too soon after the first
-	// failure; see [delivery.Details.Grace] and [delivery.Details.Earliest].
-	excuseInGrace, excuseIfEarly bool
+	useRetryQueue bool
+	// uncountedInGrace and uncountedIfEarly keep the failure from counting as an attempt, if it comes too soon after
+	// the first failure; see [delivery.Details.Grace] and [delivery.Details.Earliest].
+	uncountedInGrace, uncountedIfEarly bool
 
-	wait   time.Duration // the backoff, without jitter
-	jitter jitter
+	backoff time.Duration // the backoff, without jitter
+	jitter  jitter
 
-	hook    hookMode
-	doubt   delivery.Doubt // explains skipHook, unless the cause does
-	invalid bool           // the message may need a generated ID
-	line    logline.Error  // reports the dead message
+	hook               hookMode
+	doubt              delivery.Doubt // explains skipHook, unless the cause does
+	mayNeedGeneratedID bool           // the message may need a generated ID
+	deadLogLine        logline.Error  // reports the dead message
 }
 
 // An action is what happens to a failed delivery and its message.
@@ -119,33 +117,33 @@ type countChange int
 const (
 	noCount countChange = iota
 	countAttempt
-	takeBack // revert the count of CountBeforeStart
+	revertCount // revert the count of CountBeforeStart
 )
 
 // A hookMode says whether the dead hook runs for a dead message.
 type hookMode int
 
 const (
-	runHook    hookMode = iota
-	skipHook            // the hook can still run if the message fails after a replay
-	recordHook          // record the hook without running it, so that it does not run after a replay either
+	runHook          hookMode = iota
+	skipHook                  // the hook can still run if the message fails after a replay
+	recordHookAsDone          // record the hook without running it, so that it does not run after a replay either
 )
 
 // A jitter is the random variation of a backoff.
 type jitter int
 
 const (
-	exact   jitter = iota
-	around         // ±20%
-	atLeast        // up to 20% more
+	noJitter        jitter = iota
+	symmetricJitter        // ±20%
+	upwardJitter           // up to 20% more
 )
 
 // apply returns wait with a random jitter.
 func (j jitter) apply(wait time.Duration) time.Duration {
 	switch j {
-	case around:
+	case symmetricJitter:
 		return wait - wait/5 + rand.N(wait/5*2+1)
-	case atLeast:
+	case upwardJitter:
 		return wait + rand.N(wait/5+1)
 	default:
 		return wait
@@ -156,54 +154,54 @@ func (j jitter) apply(wait time.Duration) time.Duration {
 func decide(p deliveryPolicy, f failure) disposition {
 	// The delivery is a copy of a message in the retry queue. Its failure must not change that message's count or due
 	// time, so the copy is acked, and any advance count is reverted.
-	if f.copyOfStored && f.isExcusable() {
+	if f.isCopyOfStored && f.mayBeAckedAsCopy() {
 		if f.advanceCount > 0 {
-			return disposition{action: ackCopy, count: takeBack}
+			return disposition{action: ackCopy, count: revertCount}
 		}
 		return disposition{action: ackCopy}
 	}
 
 	switch f.kind {
-	case crashed:
-		return f.dead(logDeadAfterCrashes, noCount, runHook)
-	case expired: // another message may have caused the crashes
-		return f.dead(logDeadAfterCrashes, noCount, runHook).inDoubt(delivery.DoubtExpired)
-	case swallowed:
+	case crashedLastAttempt:
+		return f.deadDisposition(logDeadAfterCrashes, noCount, runHook)
+	case tooManyExpiredLeases: // another message may have caused the crashes
+		return f.deadDisposition(logDeadAfterCrashes, noCount, runHook).withDoubt(delivery.DoubtExpired)
+	case swallowedByMiddleware:
 		// The ack ends the retries of a stored message, so it is kept as dead instead of being lost.
-		return f.dead(logDeadSwallowed, countAttempt, runHook)
-	case dropped:
-		return f.dead(logDeadSwallowed, noCount, skipHook)
-	case reused:
-		return f.dead(deadReusedLine(), noCount, skipHook)
-	case hookFailed:
+		return f.deadDisposition(logDeadSwallowed, countAttempt, runHook)
+	case droppedByMiddleware:
+		return f.deadDisposition(logDeadSwallowed, noCount, skipHook)
+	case reusedID:
+		return f.deadDisposition(deadReusedLine(), noCount, skipHook)
+	case deadHookFailed:
 		// The message cannot become dead until its hook succeeds, so it is retried without a limit.
 		return withBackoffAction(disposition{
-			count:  countAttempt,
-			queue:  f.mayQueue(p.Aside || f.source != fromBroker),
-			wait:   p.unlimitedBackoff(f.attempts),
-			jitter: around,
+			count:         countAttempt,
+			useRetryQueue: f.mayUseRetryQueue(p.Aside || f.source != fromBroker),
+			backoff:       p.unlimitedBackoff(f.attempts),
+			jitter:        symmetricJitter,
 		})
 	case leaseLost:
 		return decideLostLease(p, f)
-	case unfinished:
-		return withBackoffAction(disposition{queue: true, wait: p.unlimitedBackoff(1), jitter: around})
-	case failedRun, invalid: // decided below, together with the cause
+	case unfinishedRemainder:
+		return withBackoffAction(disposition{useRetryQueue: true, backoff: p.unlimitedBackoff(1), jitter: symmetricJitter})
+	case failedRun, invalidMessage: // decided below, together with the cause
 	}
 
-	// A message with a bad ID becomes dead at its first failure, because no count can be stored under that ID. A
+	// A message with an invalid ID becomes dead at its first failure, because no count can be stored under that ID. A
 	// transient error, such as an outage, is no such failure.
-	failedWithBadID := f.badID && !inbox.Transient(f.cause)
+	failedWithBadID := f.hasInvalidID && !inbox.Transient(f.cause)
 
 	switch {
-	case f.kind == invalid, isUnusable(f.cause), failedWithBadID:
-		d := f.dead(logDeadInvalid, noCount, runHook)
-		d.invalid = true
+	case f.kind == invalidMessage, isInvalidMessage(f.cause), failedWithBadID:
+		d := f.deadDisposition(logDeadInvalid, noCount, runHook)
+		d.mayNeedGeneratedID = true
 		return d
 	case inbox.Transient(f.cause):
 		return decideTransient(p, f)
-	case f.badKey: // the store would reject the count
+	case f.hasInvalidKey: // the store would reject the count
 		return disposition{action: nack}
-	case f.duplicate:
+	case f.isDuplicate:
 		return disposition{action: ackDuplicate}
 	}
 
@@ -223,40 +221,40 @@ func decideAttempt(p deliveryPolicy, f failure) (d disposition) {
 	requested := RetryAfter(f.cause)
 	switch {
 	case IsPermanent(f.cause):
-		d = f.dead(logDeadPermanently, countAttempt, runHook)
+		d = f.deadDisposition(logDeadPermanently, countAttempt, runHook)
 	case p.MaxAttempts > 0 && f.attempts >= p.MaxAttempts:
-		d = f.dead(logDeadAfterAttempts, countAttempt, runHook)
+		d = f.deadDisposition(logDeadAfterAttempts, countAttempt, runHook)
 	case min(requested, p.Longest) > 0:
-		d = disposition{count: countAttempt, wait: min(requested, p.Longest), jitter: atLeast}
+		d = disposition{count: countAttempt, backoff: min(requested, p.Longest), jitter: upwardJitter}
 	case len(p.Pauses) > 0:
-		d = disposition{count: countAttempt, wait: p.scheduled(f.attempts), jitter: around}
+		d = disposition{count: countAttempt, backoff: p.scheduledBackoff(f.attempts), jitter: symmetricJitter}
 	default:
 		d = disposition{count: countAttempt}
 	}
 
-	d.queue = f.mayQueue(p.Aside)
+	d.useRetryQueue = f.mayUseRetryQueue(p.Aside)
 
-	// An error that requests a retry delay is excused during the grace period, so that short requested delays do not
-	// use up the attempts. A crowded delivery has already written its failure, and is only moving to the retry queue
-	// now, so the grace period does not apply again.
-	d.excuseInGrace = requested > 0 && !f.crowded
+	// An error that requests a retry delay does not count during the grace period, so that short requested delays do
+	// not use up the attempts. A delivery that delays others has already written its failure, and is only moving to the
+	// retry queue now, so the grace period does not apply again.
+	d.uncountedInGrace = requested > 0 && !f.delaysOthers
 
 	// The rest decides whether this delivery may have come before an earlier failure's backoff had elapsed. That
 	// happens in three ways. First, the message waits unacked, and the broker moves it to another process, which does
 	// not know the backoff.
-	unacked := !d.queue && (f.inPlace || f.queueFailed)
+	unacked := !d.useRetryQueue && (f.mustStayUnacked || f.retryQueueFailed)
 
 	// Second, the broker delivers a duplicate while the original is not in the retry queue yet. The original may be
-	// held until it is crowded, or may have only its advance count, which makes this delivery's count exceed 1.
+	// held until it delays others, or may have only its advance count, which makes this delivery's count exceed 1.
 	overlaps := f.source == fromBroker && (p.Crowded != nil || f.advanceCount > 1)
 
 	// Third, an ack misses its deadline, so the broker redelivers the message immediately.
 	mayComeEarly := unacked || overlaps || errors.Is(f.cause, delivery.ErrAckDeadline)
 	followsSchedule := len(p.Pauses) > 0 && requested == 0
-	written := f.counted && f.advanceCount == 0 // an earlier write has decided whether this failure counts
+	isWritten := f.alreadyCounted && f.advanceCount == 0 // an earlier write has decided whether this failure counts
 
 	// Counting such an early delivery would make the message dead before its schedule has ended.
-	d.excuseIfEarly = followsSchedule && !written && mayComeEarly
+	d.uncountedIfEarly = followsSchedule && !isWritten && mayComeEarly
 
 	return withBackoffAction(d)
 }
@@ -267,38 +265,38 @@ func decideAttempt(p deliveryPolicy, f failure) (d disposition) {
 // The handler has caused such a failure if it has nacked the message or spoiled its transaction. The message then backs
 // off, because its next delivery would probably end in the same way.
 func decideTransient(p deliveryPolicy, f failure) (d disposition) {
-	if f.counted {
-		d.count = takeBack
+	if f.alreadyCounted {
+		d.count = revertCount
 	}
 
-	if f.duplicate {
+	if f.isDuplicate {
 		d.action = ackDuplicate
 		return d
 	}
 
 	nacked := errors.Is(f.cause, errNacked)
-	causedByHandler := nacked || errors.As(f.cause, new(spoiledError))
-	if !causedByHandler || f.badKey {
+	causedByHandler := nacked || errors.As(f.cause, new(unusableTxError))
+	if !causedByHandler || f.hasInvalidKey {
 		return d
 	}
 	if f.source == fromAccept { // the inbox subscriber applies its MinRetry and MaxRetry instead
 		return d
 	}
 
-	d.wait = p.unlimitedBackoff(f.nacks)
+	d.backoff = p.unlimitedBackoff(f.nacks)
 	switch {
 	case !nacked || f.nackSent:
 		// A rolled-back transaction must return to its subscriber immediately, and a nack that the
 		// subscriber has received cannot be undone. The next delivery waits out the backoff.
-	case f.mayQueue(p.Aside || f.source != fromBroker):
+	case f.mayUseRetryQueue(p.Aside || f.source != fromBroker):
 		d.action = retryLater
-		d.queue = true
-		d.jitter = around
+		d.useRetryQueue = true
+		d.jitter = symmetricJitter
 	case f.source == fromBroker:
 		d.action = holdUnacked
 	default:
 		// A stored message is never held, so one that cannot be rescheduled is nacked without a backoff.
-		d.wait = 0
+		d.backoff = 0
 	}
 
 	return d
@@ -307,14 +305,14 @@ func decideTransient(p deliveryPolicy, f failure) (d disposition) {
 // decideLostLease decides about a leased handler that has lost its lease. The first loss only nacks the delivery. From
 // the second, the message backs off, because each run repeats the handler's remote calls.
 //
-// A lost lease must not make a message dead. The caller therefore sets f.counted, so that countAttempt records the
-// error without increasing an existing count. A message without a failure record gets a count of 1.
+// A lost lease must not make a message dead. The caller therefore sets f.alreadyCounted, so that countAttempt records
+// the error without increasing an existing count. A message without a failure record gets a count of 1.
 func decideLostLease(p deliveryPolicy, f failure) disposition {
 	if f.lostLeases < 2 {
 		return disposition{action: nack}
 	}
 
-	d := disposition{count: countAttempt, wait: p.unlimitedBackoff(f.lostLeases - 1), jitter: around}
+	d := disposition{count: countAttempt, backoff: p.unlimitedBackoff(f.lostLeases - 1), jitter: symmetricJitter}
 
 	// With these settings, the next delivery would take a count of 1 for a crash in the only attempt, and mark the
 	// message as dead. Nothing is recorded then.
@@ -323,22 +321,22 @@ func decideLostLease(p deliveryPolicy, f failure) disposition {
 	}
 
 	// An accepted message has lost the lease on its row, so this delivery cannot reschedule it.
-	d.queue = f.source != fromAccept && f.mayQueue(p.Aside || f.source != fromBroker)
+	d.useRetryQueue = f.source != fromAccept && f.mayUseRetryQueue(p.Aside || f.source != fromBroker)
 
 	// Only a broker's delivery is held. A stored message that cannot be rescheduled is nacked.
-	if !d.queue && f.source != fromBroker {
+	if !d.useRetryQueue && f.source != fromBroker {
 		return d
 	}
 
 	return withBackoffAction(d)
 }
 
-// withBackoffAction returns d with the action that waits out d.wait: in the retry queue if d.queue is set, and
-// otherwise unacked. Without a wait, the action is unchanged.
+// withBackoffAction returns d with the action that waits out d.backoff: in the retry queue if d.useRetryQueue is set,
+// and otherwise unacked. Without a backoff, the action is unchanged.
 func withBackoffAction(d disposition) disposition {
 	switch {
-	case d.wait <= 0:
-	case d.queue:
+	case d.backoff <= 0:
+	case d.useRetryQueue:
 		d.action = retryLater
 	default:
 		d.action = holdUnacked
@@ -346,9 +344,9 @@ func withBackoffAction(d disposition) disposition {
 	return d
 }
 
-// isExcusable reports whether the failure must not count if the retry queue already holds the same message. The broker
-// has then only redelivered a copy, and the stored retry keeps its count and due time.
-func (f failure) isExcusable() bool {
+// mayBeAckedAsCopy reports whether the failure must not count if the retry queue already holds the same message. The
+// broker has then only redelivered a copy, and the stored retry keeps its count and due time.
+func (f failure) mayBeAckedAsCopy() bool {
 	if f.source != fromBroker {
 		return false
 	}
@@ -357,30 +355,30 @@ func (f failure) isExcusable() bool {
 	return f.kind == leaseLost || mayBeRetried
 }
 
-// mayQueue reports whether the message may wait in the retry queue. usually says whether the caller's rule sends it
-// there. Regardless of that, the message may wait there if holding it delays other messages, or if no broker or row
+// mayUseRetryQueue reports whether the message may wait in the retry queue. byRule says whether the caller's rule sends
+// it there. Regardless of that, the message may wait there if holding it delays other messages, or if no broker or row
 // would deliver it again. It never may after a write to the retry queue has failed.
-func (f failure) mayQueue(usually bool) bool {
-	return !f.queueFailed && (usually || f.crowded || f.source == fromNowhere)
+func (f failure) mayUseRetryQueue(byRule bool) bool {
+	return !f.retryQueueFailed && (byRule || f.delaysOthers || f.source == fromFinishedRow)
 }
 
-// dead returns the decision to mark the message as dead and to log line. The dead hook typically compensates for the
-// failure, which would be wrong if the handler's work is done. dead therefore overrides hook, so that the hook does not
-// run, if the message may be processed or the failure is in doubt.
-func (f failure) dead(line logline.Error, count countChange, hook hookMode) disposition {
+// deadDisposition returns the decision to mark the message as dead and to log line. The dead hook typically compensates
+// for the failure, which would be wrong if the handler's work is done. deadDisposition therefore overrides hook, so
+// that the hook does not run, if the message may be processed or the failure is in doubt.
+func (f failure) deadDisposition(line logline.Error, count countChange, hook hookMode) disposition {
 	if f.mayBeProcessed {
-		hook = recordHook
+		hook = recordHookAsDone
 	}
-	d := disposition{action: markDead, count: count, hook: hook, line: line}
+	d := disposition{action: markDead, count: count, hook: hook, deadLogLine: line}
 	if f.runDoubt != "" {
-		return d.inDoubt(f.runDoubt)
+		return d.withDoubt(f.runDoubt)
 	}
 	return d
 }
 
-// inDoubt skips the hook without recording it, so that it runs if the message fails after a replay. A disposition that
-// already keeps the hook from running is unchanged.
-func (d disposition) inDoubt(doubt delivery.Doubt) disposition {
+// withDoubt skips the hook without recording it, so that it runs if the message fails after a replay. A disposition
+// that already keeps the hook from running is unchanged.
+func (d disposition) withDoubt(doubt delivery.Doubt) disposition {
 	if d.hook == runHook {
 		d.hook = skipHook
 		d.doubt = doubt

@@ -25,13 +25,13 @@ type executor struct {
 	job
 	next message.HandlerFunc // the following stages, including the application's middlewares and the handler
 
-	chooser  strategyChooser // chooses how the message's row is named
-	writer   storeWriter     // writes failure counts, retries and dead messages
-	holder   holder          // keeps the delivery unacked while it waits
-	queuer   queuer          // stores the message before its handler runs
-	deadline ackDeadline     // handles redeliveries after an ack timeout
+	chooser     strategyChooser    // chooses how the message's row is named
+	writer      storeWriter        // writes failure counts, retries and dead messages
+	holder      holder             // keeps the delivery unacked while it waits
+	queuer      queuer             // stores the message before its handler runs
+	ackDeadline ackDeadlineTracker // handles redeliveries after an ack timeout
 
-	rowID        string // the ID under which the failed message was stored
+	storedRowID  string // the ID under which the failed message was stored
 	advanceCount int    // the count that CountBeforeStart has given the current attempt, or 0
 }
 
@@ -64,7 +64,7 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 	// same ID and another payload. TopicKey and RecordKeys let the store order the message behind those that were
 	// stored under other ordering settings.
 	details := &j.record.Details
-	details.KeepPayloads = a.keeper != nil && d.Stored == nil
+	details.KeepPayloads = a.payloadSaver != nil && d.Stored == nil
 	details.OrderingKey = j.policy.OrderingKey
 	if details.OrderingKey != "" {
 		details.TopicKey = d.Hold.TopicKey
@@ -74,7 +74,7 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 	e.holder = newHolder(j)
 	e.writer = storeWriter{job: j, holder: &e.holder}
 	e.queuer = queuer{job: j, chooser: &e.chooser, writer: e.writer, holder: &e.holder}
-	e.deadline = ackDeadline{job: j}
+	e.ackDeadline = ackDeadlineTracker{job: j}
 	e.chooser.executor = e
 
 	// A strategy names the row in which a failed message is stored, and Plain uses the ID with which it was delivered.
@@ -82,7 +82,7 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 	// only the row of a stored message can call for that.
 	j.strategy = identity.Plain{Entered: &j.record}
 	if !a.ids.Final || d.Stored != nil {
-		e.chooser.watch()
+		e.chooser.startWatcher()
 	}
 
 	return e
@@ -103,20 +103,20 @@ func executorOf(msg *message.Message) *executor {
 	return n.executor
 }
 
-// run handles the delivery. If an earlier message with the same ordering key is unprocessed, it
+// handle handles the delivery. If an earlier message with the same ordering key is unprocessed, it
 // stores the message for later. Otherwise it waits out any backoff and calls next, and calls next
 // again after a failure whose backoff ends during this delivery.
-func (e *executor) run() (_ []*message.Message, err error) {
-	// Only a return statement may replace this value, so that finish can recognize a panic or runtime.Goexit.
-	err = errUnwound
-	defer func() { err = e.finish(err) }()
+func (e *executor) handle() (_ []*message.Message, err error) {
+	// Only a return statement may replace this value, so that finishDelivery can recognize a panic or runtime.Goexit.
+	err = errGoroutineExited
+	defer func() { err = e.finishDelivery(err) }()
 
 	// After an ack timeout, the previous delivery of the message may still be storing its failure.
-	if e.deadline.applies() {
-		if !e.deadline.awaitEarlier(e.holder.until) {
-			return nil, errOverlap
+	if e.ackDeadline.hasAckDeadline() {
+		if !e.ackDeadline.waitAndRegister(e.holder.holdLimit) {
+			return nil, errEarlierDeliveryRunning
 		}
-		defer e.deadline.leave()
+		defer e.ackDeadline.unregister()
 	}
 
 	stored, storeErr := e.storeInsteadOfRunning()
@@ -127,22 +127,22 @@ func (e *executor) run() (_ []*message.Message, err error) {
 		return nil, nil
 	}
 
-	// Under CountBeforeStart, a broker's concurrent deliveries of one message take turns. Each adds an advance count,
-	// so one would otherwise mistake the counts of the others for crashes.
+	// Under CountBeforeStart, a broker's concurrent deliveries of one message run one at a time. Each adds an advance
+	// count, so one would otherwise mistake the counts of the others for crashes.
 	if e.countsBeforeStart() && e.record.Delivery.Stored == nil {
-		leave, ok := e.turns.take(&e.holder)
+		unlock, ok := e.messageLocks.lock(&e.holder)
 		if !ok {
 			return nil, inbox.ErrInFlight
 		}
-		defer leave()
+		defer unlock()
 	}
 
-	if !e.holder.awaitBackoff() {
-		return nil, errHeld
+	if !e.holder.awaitEarlierBackoff() {
+		return nil, errStillInBackoff
 	}
 
 	for {
-		produced, err := e.deliver()
+		produced, err := e.runAttempt()
 		if errors.Is(err, errRetryDue) {
 			e.record.Entered.Restore(e.msg)
 			continue
@@ -152,9 +152,9 @@ func (e *executor) run() (_ []*message.Message, err error) {
 		}
 
 		// The delivery is acked, because the message is either finished or stored. If that ack is too late, the broker
-		// redelivers the message, and noteOverdue lets that redelivery be recognized.
-		e.deadline.noteOverdue(e.rowID)
-		e.unackedFailures.forget(e.record.Key)
+		// redelivers the message, and rememberIfOverdue lets that redelivery be recognized.
+		e.ackDeadline.rememberIfOverdue(e.storedRowID)
+		e.unackedAttempts.forget(e.record.Key)
 		return produced, nil
 	}
 }
@@ -163,11 +163,11 @@ func (e *executor) run() (_ []*message.Message, err error) {
 // running the handler. That applies to a message that is close to its broker's delivery limit, that was stored after
 // an ack timeout, or that is blocked by an earlier message with its ordering key.
 func (e *executor) storeInsteadOfRunning() (stored bool, err error) {
-	if e.queuer.rescue() {
+	if e.queuer.storeIfNearDeliveryLimit() {
 		return true, nil
 	}
 
-	stored, err = e.deadline.keepOverdue()
+	stored, err = e.ackDeadline.skipOverdueRedelivery()
 	if err != nil {
 		return false, err
 	}
@@ -182,17 +182,17 @@ var (
 	// errRetryDue tells run that a failed delivery has waited out its backoff in the process, so the
 	// handler should run again.
 	errRetryDue = errors.New("the message's retry is due")
-	// errHeld nacks a redelivered message that is still in its backoff, when the delivery has waited
+	// errStillInBackoff nacks a redelivered message that is still in its backoff, when the delivery has waited
 	// for as long as RetryPolicy.Hold allows or is interrupted, for example by a shutdown.
-	errHeld = fmt.Errorf("%w: the message failed earlier and its retry is not due yet", inbox.ErrInterrupted)
+	errStillInBackoff = fmt.Errorf("%w: the message failed earlier and its retry is not due yet", inbox.ErrInterrupted)
 
-	// errUnwound is the result of a delivery that does not return, as after runtime.Goexit. The outer stages normally
-	// hold a message that a nack would discard, but they cannot while their goroutine exits. finish therefore stores
-	// such a message.
-	errUnwound = fmt.Errorf("%w: the delivery's goroutine has exited", inbox.ErrInterrupted)
+	// errGoroutineExited is the result of a delivery that does not return, as after runtime.Goexit. The outer stages
+	// normally hold a message that a nack would discard, but they cannot while their goroutine exits. finishDelivery
+	// therefore stores such a message.
+	errGoroutineExited = fmt.Errorf("%w: the delivery's goroutine has exited", inbox.ErrInterrupted)
 
-	// errNeverFinished is the error that CountBeforeStart records in advance. It remains after a crash.
-	errNeverFinished = errors.New("the delivery started but did not finish; the process may have crashed")
+	// errPresumedCrash is the error that CountBeforeStart records in advance. It remains after a crash.
+	errPresumedCrash = errors.New("the delivery started but did not finish; the process may have crashed")
 	// errSwallowed is the error of a stored message that a middleware acks after its handler has failed.
 	errSwallowed = errors.New("acknowledged although its handler had failed, for example by a middleware that sent it to a dead-letter topic")
 	// errDropped is the error of a message that a middleware acks after it has passed the message on. The middleware
@@ -202,49 +202,48 @@ var (
 		"if the middleware deduplicates, remove it and replay the message; if it is a filter, discard the message")
 )
 
-// deliver calls next once and acts on the result. Its frame is on the stack while the handler runs, and a deep stack
+// runAttempt calls next once and acts on the result. Its frame is on the stack while the handler runs, and a deep stack
 // costs every delivery. The code that copies large structs is therefore in other functions.
-func (e *executor) deliver() ([]*message.Message, error) {
-	counted, ok, err := e.begin()
+func (e *executor) runAttempt() ([]*message.Message, error) {
+	hasAdvanceCount, ok, err := e.beginAttempt()
 	if !ok {
 		return nil, err
 	}
 
 	// An earlier attempt in this delivery may have left its outcome, and the error with which it abandoned a running
-	// statement. Both are cleared, so that afterRun sees only this attempt.
+	// statement. Both are cleared, so that afterAttempt sees only this attempt.
 	e.record.Delivery.Report(delivery.Unknown, nil)
 	e.record.Delivery.SetAbandonedBy(nil)
 
 	sighting := e.payloads.Arrive(e.record.Delivery)
-	produced, mixed, err := e.call(sighting)
+	produced, hasSeveralPayloads, err := e.callNext(sighting)
 	e.msg.SetContext(e.ctx)
 
-	if mixed { // the ID has arrived with several payloads
-		warnIfReused(&e.job, sighting, err)
+	if hasSeveralPayloads {
+		warnIfIDReused(&e.job, sighting, err)
 	}
 
-	return e.afterRun(sighting, counted, produced, err)
+	return e.afterAttempt(sighting, hasAdvanceCount, produced, err)
 }
 
-// afterRun returns the result of a delivery for which next has returned produced and err. counted is set if
-// CountBeforeStart has counted the attempt.
+// afterAttempt returns the result of a delivery for which next has returned produced and err.
 //
 // A nil error does not prove a success, because the application's middlewares can drop an error or skip the
 // handler. The outcome that the inner stages have reported decides.
-func (e *executor) afterRun(
+func (e *executor) afterAttempt(
 	sighting identity.Sighting,
-	counted bool,
+	hasAdvanceCount bool,
 	produced []*message.Message,
 	err error,
 ) ([]*message.Message, error) {
 	d := e.record.Delivery
-	if d.Stored != nil && d.Stored.Dropped.Load() { // dropCopy has found that another row has this message
+	if d.Stored != nil && d.Stored.Dropped.Load() { // dropIfCopyOfFailed has found that another row has this message
 		reportDuplicate(e.msg, e.metrics, e.record.Key, nil, e.cfg.Logger)
 		return nil, nil
 	}
 
 	if err != nil {
-		return nil, e.afterError(sighting, err, counted)
+		return nil, e.afterError(sighting, err, hasAdvanceCount)
 	}
 
 	outcome, cause := d.Outcome()
@@ -253,7 +252,7 @@ func (e *executor) afterRun(
 		// A middleware has skipped the handler, although it passed the message on in an earlier run that did not
 		// process it. A deduplicating middleware does that, and an ack would lose the message. It becomes dead
 		// instead.
-		_, err = e.settle(e.strategy.Failed(e.ctx), e.failure(dropped, errDropped, notCounted))
+		_, err = e.resolveFailure(e.strategy.Failed(e.ctx), e.newFailure(droppedByMiddleware, errDropped, noAdvanceCount))
 		return nil, err
 
 	case outcome == delivery.Unknown && d.HasInbox:
@@ -263,17 +262,17 @@ func (e *executor) afterRun(
 
 	case outcome != delivery.Failed:
 		// The message is finished. A copy in the retry queue would keep blocking its ordering key.
-		e.queuer.retireCopy()
+		e.queuer.deleteStoredCopy()
 
 	case d.Stored != nil:
 		// A middleware has swallowed the error of a stored message.
 		onlyWaited, err := d.Stored.OnlyWaited()
 		if err != nil {
 			err = fmt.Errorf("%w: %w", inbox.ErrStore, err)
-			return nil, e.afterTransient(e.failure(failedRun, err, counted))
+			return nil, e.afterTransient(e.newFailure(failedRun, err, hasAdvanceCount))
 		}
 		if !onlyWaited {
-			return produced, e.afterSwallowed(cause, counted)
+			return produced, e.afterSwallowed(cause, hasAdvanceCount)
 		}
 
 		// The message was stored only to wait, and has never failed. Swallowing the error would have dropped it on the
@@ -281,43 +280,43 @@ func (e *executor) afterRun(
 		d.Stored.Dropped.Store(true)
 	}
 
-	if counted { // the delivery is acked, so the advance count is obsolete
-		e.writer.forget(e.record.Key)
+	if hasAdvanceCount { // the delivery is acked, so the advance count is obsolete
+		e.writer.resetCount(e.record.Key)
 	}
 
 	// Under Config.Strict, a message that was skipped as the duplicate of another payload is stored as dead.
-	if e.keeper != nil {
-		return produced, e.keeper.keepSkipped(e, sighting)
+	if e.payloadSaver != nil {
+		return produced, e.payloadSaver.saveIfSkipped(e, sighting)
 	}
 	return produced, nil
 }
 
-// call runs the following stages, and then ends the sighting s. mixed reports whether the message's ID has arrived with
-// several payloads.
-func (e *executor) call(s identity.Sighting) (produced []*message.Message, mixed bool, err error) {
+// callNext runs the following stages, and then ends the sighting s. hasSeveralPayloads reports whether the message's ID
+// has arrived with several payloads.
+func (e *executor) callNext(s identity.Sighting) (produced []*message.Message, hasSeveralPayloads bool, err error) {
 	// Under Config.Strict, a success must not hide a failed message with the same ID and another payload. If there may
-	// be one, the keeper runs the stages instead, and retains that message.
-	if e.keeper != nil && e.keeper.maySupersede(e.record.Delivery, s) {
-		return e.keeper.call(e, s)
+	// be one, the payloadSaver runs the stages instead, and retains that message.
+	if e.payloadSaver != nil && e.payloadSaver.maySupersede(e.record.Delivery, s) {
+		return e.payloadSaver.callNextAndSave(e, s)
 	}
 
 	// Leave is deferred, because other deliveries of the ID can wait for it, even after a panic.
-	defer func() { mixed = e.payloads.Leave(s, e.record.Delivery) }()
-	produced, err = e.chooser.run(e.next)
+	defer func() { hasSeveralPayloads = e.payloads.Leave(s, e.record.Delivery) }()
+	produced, err = e.chooser.callAndWatch(e.next)
 	return produced, false, err
 }
 
-// begin starts an attempt. Under CountBeforeStart, it writes the advance count to the store, and counted reports
-// whether it did. If ok is false, the handler must not run: begin has tried to store the message, as dead or in the
+// beginAttempt starts an attempt. Under CountBeforeStart, it writes the advance count to the store, and reports whether
+// it did. If ok is false, the handler must not run: beginAttempt has tried to store the message, as dead or in the
 // retry queue, and err is the result of the delivery.
-func (e *executor) begin() (counted, ok bool, err error) {
+func (e *executor) beginAttempt() (hasAdvanceCount, ok bool, err error) {
 	d := e.record.Delivery
 
 	// An invalid message is in the retry queue only because its dead hook has failed, so only the hook is retried.
 	if d.Stored != nil && d.Stored.Invalid != "" {
 		cause := errors.New(d.Stored.Invalid)
 		d.Report(delivery.Failed, cause)
-		_, err = e.settle(e.record, e.failure(invalid, cause, notCounted))
+		_, err = e.resolveFailure(e.record, e.newFailure(invalidMessage, cause, noAdvanceCount))
 		return false, false, err
 	}
 
@@ -325,7 +324,7 @@ func (e *executor) begin() (counted, ok bool, err error) {
 	if d.Stored != nil && !e.policy.allowsExpiredLeases(d.Stored.ExpiredLeases) {
 		cause := delivery.ExpiredLeasesError(d.Stored.ExpiredLeases)
 		d.Report(delivery.Failed, cause)
-		err = e.buryCrashed(e.failure(expired, cause, notCounted), d.Stored.ExpiredLeases)
+		err = e.buryCrashed(e.newFailure(tooManyExpiredLeases, cause, noAdvanceCount), d.Stored.ExpiredLeases)
 		return false, false, err
 	}
 
@@ -334,19 +333,19 @@ func (e *executor) begin() (counted, ok bool, err error) {
 	// The retry queue already has this message, so the delivery has no advance count. If it crashed the process, the
 	// broker could redeliver it indefinitely. A redelivery is therefore acked, and the stored message runs instead.
 	if isCopy && transport.IsMarkedRedelivered(e.msg) && e.canStore() {
-		if kept := e.queuer.forceStore(e.ctx, e.record, e.policy.OrderingKey); kept {
+		if stored := e.queuer.forceStore(e.ctx, e.record, e.policy.OrderingKey); stored {
 			return false, false, nil
 		}
 	}
 
 	e.advanceCount = advanceCount
-	e.attempt.start(advanceCount)
-	counted = advanceCount > 0
+	e.attempt.resetNumber(advanceCount)
+	hasAdvanceCount = advanceCount > 0
 
 	// A count above the limit means that the last allowed attempt has started, but never finished. The message becomes
 	// dead with the count that it had before this delivery, which runs no handler.
-	if counted && advanceCount > e.policy.MaxAttempts {
-		err = e.buryCrashed(e.failure(crashed, errNeverFinished, counted), advanceCount-1)
+	if hasAdvanceCount && advanceCount > e.policy.MaxAttempts {
+		err = e.buryCrashed(e.newFailure(crashedLastAttempt, errPresumedCrash, hasAdvanceCount), advanceCount-1)
 		if !errors.Is(err, inbox.ErrInFlight) {
 			return true, false, err
 		}
@@ -355,23 +354,23 @@ func (e *executor) begin() (counted, ok bool, err error) {
 		// twice.
 	}
 
-	return counted, true, nil
+	return hasAdvanceCount, true, nil
 }
 
-// finish runs when a delivery ends with err, and returns its final error. It forgets the message's uncounted failures
-// after a success, stores a message that a nack would discard, and invalidates the cached summary if the delivery may
-// have stored a message.
-func (e *executor) finish(err error) error {
+// finishDelivery runs when a delivery ends with err, and returns its final error. It forgets the message's uncounted
+// failures after a success, stores a message that a nack would discard, and invalidates the cached summary if the
+// delivery may have stored a message.
+func (e *executor) finishDelivery(err error) error {
 	d := e.record.Delivery
 
 	outcome, _ := d.Outcome()
 	if err == nil && outcome != delivery.Failed {
-		e.nacks.forget(e.record.Key)
-		e.lostLeases.forget(e.record.Key)
+		e.nackCounts.forget(e.record.Key)
+		e.lostLeaseCounts.forget(e.record.Key)
 	}
 
-	if err != nil && e.storeBeforeNack(err) {
-		if errors.Is(err, errUnwound) { // no caller is left to ack, and the outer stages nack as they unwind
+	if err != nil && e.storeIfNackDiscards(err) {
+		if errors.Is(err, errGoroutineExited) { // no caller is left to ack, and the outer stages nack as they unwind
 			d.Message.Ack()
 		}
 		err = nil
@@ -391,10 +390,11 @@ func (e *executor) finish(err error) error {
 	return err
 }
 
-// storeBeforeNack stores the message in the retry queue if the delivery is ending, and a nack after cause would discard
-// a message that the broker should redeliver. It reports whether it did, so that the delivery can be acked. Storing the
-// message can break its order, but the nack would lose it. A phantom is no real message, so it is not stored.
-func (e *executor) storeBeforeNack(cause error) bool {
+// storeIfNackDiscards stores the message in the retry queue if the delivery is ending, and a nack after cause would
+// discard a message that the broker should redeliver. It reports whether it did, so that the delivery can be acked.
+// Storing the message can break its order, but the nack would lose it. A phantom is no real message, so it is not
+// stored.
+func (e *executor) storeIfNackDiscards(cause error) bool {
 	d := e.record.Delivery
 	nackDiscards := d.Discards != nil && d.Discards(cause)
 	if !nackDiscards || errors.Is(cause, inbox.ErrPhantom) || !e.canStore() {
@@ -405,19 +405,19 @@ func (e *executor) storeBeforeNack(cause error) bool {
 	case <-e.policy.Ending:
 	case <-e.ctx.Done():
 	default:
-		if !errors.Is(cause, errUnwound) {
+		if !errors.Is(cause, errGoroutineExited) {
 			return false // the pipeline holds the message
 		}
 	}
 
 	// The delivery's context may already be canceled, so the write has a separate timeout.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(e.ctx), countTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(e.ctx), failureWriteTimeout)
 	defer cancel()
 
 	e.record.Entered.Restore(e.msg)
 
 	// Another process may have found that the consumer splits messages, which changes how the row is named. If that
 	// cannot be read in time, the current strategy names the row.
-	_ = e.chooser.reload(time.Second) // forceStore logs an unavailable database
+	_ = e.chooser.reloadSplitMark(time.Second) // forceStore logs an unavailable database
 	return e.queuer.forceStore(ctx, e.strategy.Failed(ctx), e.policy.OrderingKey)
 }

@@ -14,7 +14,8 @@ import (
 )
 
 // This file has the steps of an [executor] after a failure. The after* methods collect the facts in a [failure].
-// settle has the writer decide and store the outcome, and carryOut then acks, nacks or holds the delivery.
+// resolveFailure has the writer decide and store the outcome, and applyDisposition then acks, nacks or holds the
+// delivery.
 //
 // These methods return the error of the delivery. nil acks it. errRetryDue and [pipeline.ErrNackDue] run the handler
 // again without a redelivery. Any other error leads to a nack.
@@ -23,18 +24,17 @@ import (
 // and key of the row that stores the message, which is called naming the row. To hold a delivery is to keep it unacked
 // during its backoff.
 
-// failure returns the facts about a failed delivery that are known before any query. counted is set if
-// CountBeforeStart has counted the delivery.
-func (e *executor) failure(kind failureKind, cause error, counted bool) failure {
+// newFailure returns the facts about a failed delivery that are known before any query.
+func (e *executor) newFailure(kind failureKind, cause error, hasAdvanceCount bool) failure {
 	f := failure{
-		kind:     kind,
-		cause:    cause,
-		counted:  counted,
-		attempts: 1,
-		inPlace:  e.holder.crowded == nil,
-		runDoubt: e.record.Delivery.Doubt(),
+		kind:            kind,
+		cause:           cause,
+		alreadyCounted:  hasAdvanceCount,
+		attempts:        1,
+		mustStayUnacked: e.holder.delaysOthers == nil,
+		runDoubt:        e.record.Delivery.Doubt(),
 	}
-	if counted {
+	if hasAdvanceCount {
 		f.advanceCount = e.advanceCount
 	}
 
@@ -50,53 +50,53 @@ func (e *executor) failure(kind failureKind, cause error, counted bool) failure 
 	return f
 }
 
-// notCounted is the argument of [executor.failure] for a failure that the store has not counted in advance.
-const notCounted = false
+// noAdvanceCount is the argument of [executor.newFailure] for a failure that the store has not counted in advance.
+const noAdvanceCount = false
 
 // afterError returns the result of a delivery for which the following stages have returned cause. s is the delivery's
-// entry in [identity.Payloads], which detects an ID that arrives with different payloads. counted is set if the
-// delivery has an advance count.
-func (e *executor) afterError(s identity.Sighting, cause error, counted bool) error {
+// entry in [identity.Payloads], which detects an ID that arrives with different payloads.
+func (e *executor) afterError(s identity.Sighting, cause error, hasAdvanceCount bool) error {
 	e.record.Delivery.Report(delivery.Failed, cause)
 
-	// Storing the message outdates the cached summary of the stored messages. [executor.finish] normally discards that
-	// summary after a failure, but a run that outlasts the delivery can overwrite the outcome that finish reads.
+	// Storing the message outdates the cached summary of the stored messages. [executor.finishDelivery] normally
+	// discards that summary after a failure, but a run that outlasts the delivery can overwrite the outcome that
+	// finishDelivery reads.
 	defer e.summaries.Invalidate()
 
 	// If a middleware has split a stored message, the chooser may store the failure itself, in a separate row.
-	if done, err := e.chooser.afterError(cause); done {
+	if done, err := e.chooser.examineFailure(cause); done {
 		return err
 	}
 
 	// A closing AMQP channel yields only a few empty messages. If they keep arriving, a producer has
 	// sent one, and it is dead because it has no ID.
 	isEmpty := errors.Is(cause, inbox.ErrPhantom) && isSpurious(e.msg, e.record.Key)
-	if isEmpty && e.phantoms.Sent(message.SubscriberNameFromCtx(e.ctx)) {
-		_, err := e.settle(e.record, e.failure(invalid, unusableKey{inbox.ErrNoMessageID}, notCounted))
+	if isEmpty && e.emptyMessages.Sent(message.SubscriberNameFromCtx(e.ctx)) {
+		_, err := e.resolveFailure(e.record, e.newFailure(invalidMessage, invalidKeyError{inbox.ErrNoMessageID}, noAdvanceCount))
 		return err
 	}
 
-	if inbox.Transient(cause) && !isUnusable(cause) {
-		return e.afterTransient(e.failure(failedRun, cause, counted))
+	if inbox.Transient(cause) && !isInvalidMessage(cause) {
+		return e.afterTransient(e.newFailure(failedRun, cause, hasAdvanceCount))
 	}
 
 	// A redelivery after an ack timeout waits until this failure is stored.
-	e.deadline.setFailing(true)
-	defer e.deadline.setFailing(false)
+	e.ackDeadline.setStoringFailure(true)
+	defer e.ackDeadline.setStoringFailure(false)
 
 	r := e.strategy.Failed(e.ctx)
 	if r.Key.MessageID != e.record.Key.MessageID {
-		counted = false // countBeforeStart has counted under the delivered ID
+		hasAdvanceCount = false // countBeforeStart has counted under the delivered ID
 	}
 
-	r, err := e.settleRun(r, e.failure(failedRun, cause, counted))
+	r, err := e.resolveFailedRun(r, e.newFailure(failedRun, cause, hasAdvanceCount))
 	if err != nil {
 		return err
 	}
 
 	// Under Config.Strict, keep this payload even if another payload with its ID has succeeded meanwhile.
-	if e.keeper != nil {
-		return e.keeper.keepFailed(e, s, r)
+	if e.payloadSaver != nil {
+		return e.payloadSaver.saveIfSuperseded(e, s, r)
 	}
 	return nil
 }
@@ -105,17 +105,17 @@ func (e *executor) afterError(s identity.Sighting, cause error, counted bool) er
 // only if the message must be stored, because a strategy may run the application's middlewares to name it.
 func (e *executor) afterTransient(f failure) error {
 	key := e.record.Key
-	f.badKey = key.Validate() != nil
-	f.nacks = e.nacks.get(key) + 1
-	f.nackSent = unlessNacked(e.record.Delivery.Message, nil) != nil
-	f.duplicate = e.isProcessed(f.cause)
+	f.hasInvalidKey = key.Validate() != nil
+	f.nacks = e.nackCounts.get(key) + 1
+	f.nackSent = errorOrNack(e.record.Delivery.Message, nil) != nil
+	f.isDuplicate = e.isProcessedDespite(f.cause)
 	d := decide(e.policy, f)
 
 	// Any advance count is reverted here, so the later steps must not see it.
-	f.counted = false
+	f.alreadyCounted = false
 	f.advanceCount = 0
-	if d.count == takeBack {
-		e.writer.uncount()
+	if d.count == revertCount {
+		e.writer.revertAdvanceCount()
 	}
 
 	if d.action == ackDuplicate {
@@ -125,23 +125,23 @@ func (e *executor) afterTransient(f failure) error {
 
 	// A lease that is lost in an outage says nothing about the message, so only other losses make it back off.
 	lostWithoutOutage := errors.Is(f.cause, inbox.ErrLeaseLost) && !errors.Is(f.cause, errRenewalOutage)
-	if lostWithoutOutage && !f.badKey && e.ctx.Err() == nil {
+	if lostWithoutOutage && !f.hasInvalidKey && e.ctx.Err() == nil {
 		return e.afterLostLease(f)
 	}
 
-	if d.wait > 0 { // the backoff grows with each such failure
-		e.nacks.set(key, f.nacks)
+	if d.backoff > 0 { // the backoff grows with each such failure
+		e.nackCounts.set(key, f.nacks)
 	}
 	if d.action != nack { // Retry does not log transient errors
-		logDelivery(e.ctx, e.cfg.Logger, f.cause, keyFields(key).Add(watermill.LogFields{"topic": e.record.Topic}))
+		logFailedDelivery(e.ctx, e.cfg.Logger, f.cause, keyFields(key).Add(watermill.LogFields{"topic": e.record.Topic}))
 	}
 
 	if d.action == retryLater {
-		_, err := e.settle(e.strategy.Failed(e.ctx), f)
+		_, err := e.resolveFailure(e.strategy.Failed(e.ctx), f)
 		return err
 	}
 
-	return e.carryOut(writtenFailure{failure: f, disposition: d})
+	return e.applyDisposition(writtenFailure{failure: f, disposition: d})
 }
 
 // afterLostLease counts a lost lease in memory, and makes the message back off as [decideLostLease] requires. If the
@@ -149,30 +149,30 @@ func (e *executor) afterTransient(f failure) error {
 func (e *executor) afterLostLease(f failure) error {
 	f.kind = leaseLost
 
-	// A lost lease is no attempt. The store takes counted to mean that the delivery is already counted, so it records
-	// the error without increasing an existing count.
-	f.counted = true
-	f.lostLeases = e.lostLeases.get(e.record.Key) + 1
-	e.lostLeases.set(e.record.Key, f.lostLeases)
+	// A lost lease is no attempt. The store takes alreadyCounted to mean that the delivery is already counted, so it
+	// records the error without increasing an existing count.
+	f.alreadyCounted = true
+	f.lostLeases = e.lostLeaseCounts.get(e.record.Key) + 1
+	e.lostLeaseCounts.set(e.record.Key, f.lostLeases)
 
 	d := decide(e.policy, f)
-	if d.wait > 0 {
-		res, err := e.writer.write(e.strategy.Failed(e.ctx), f)
+	if d.backoff > 0 {
+		res, err := e.writer.storeFailure(e.strategy.Failed(e.ctx), f)
 		if err == nil {
-			return e.carryOut(res)
+			return e.applyDisposition(res)
 		}
 	}
 
-	return e.carryOut(writtenFailure{failure: f, disposition: disposition{action: nack, wait: d.wait}})
+	return e.applyDisposition(writtenFailure{failure: f, disposition: disposition{action: nack, backoff: d.backoff}})
 }
 
-// isProcessed reports whether the message is processed or skipped although its delivery has ended with the transient
-// error cause. The delivery is then acked as a duplicate. That happens after a successful run in three ways:
+// isProcessedDespite reports whether the message is processed or skipped although its delivery has ended with the
+// transient error cause. The delivery is then acked as a duplicate. That happens after a successful run in three ways:
 //
 //   - A middleware starts another run, which fails because Watermill's Timeout has canceled the message's context.
 //   - A middleware nacks the message.
 //   - A middleware returns an error, and a pause of the consumer then stops the immediate retry.
-func (e *executor) isProcessed(cause error) bool {
+func (e *executor) isProcessedDespite(cause error) bool {
 	r := e.record.Delivery.Result()
 	failedAfterSuccess := r.Runs.Passed && r.Runs.LastErr != nil
 	stoppedAfterSuccess := r.PassedInside && (isPaused(cause) || errors.Is(cause, errNacked))
@@ -181,23 +181,23 @@ func (e *executor) isProcessed(cause error) bool {
 	}
 
 	// The success must have covered the whole message, and the store must confirm it.
-	return e.ctx.Err() == nil && e.chooser.isWhole() && e.isConfirmedKeyKnown()
+	return e.ctx.Err() == nil && e.chooser.coversWholeMessage() && e.isConfirmedKeyDuplicate()
 }
 
 // afterSwallowed marks a message from the inbox as dead after a middleware has swallowed its
 // handler's error. The inbox subscriber would do that when it receives the ack. Doing it here stores
 // the message's confirmed key, and gives the hook the delivery's trace and the usual retries.
-func (e *executor) afterSwallowed(handlerErr error, counted bool) error {
+func (e *executor) afterSwallowed(handlerErr error, hasAdvanceCount bool) error {
 	cause := errSwallowed
 	if handlerErr != nil {
 		cause = fmt.Errorf("%w: %s", cause, handlerErr.Error())
 	}
 
-	if done, err := e.chooser.afterSwallowed(Permanent(cause)); done {
+	if done, err := e.chooser.storeFailedRemainder(Permanent(cause)); done {
 		return err
 	}
 
-	_, err := e.settle(e.strategy.Failed(e.ctx), e.failure(swallowed, cause, counted))
+	_, err := e.resolveFailure(e.strategy.Failed(e.ctx), e.newFailure(swallowedByMiddleware, cause, hasAdvanceCount))
 	if errors.Is(err, delivery.ErrDuplicate) { // the message is already processed or accepted
 		return nil
 	}
@@ -207,22 +207,22 @@ func (e *executor) afterSwallowed(handlerErr error, counted bool) error {
 // buryCrashed marks the message as dead without running it. The crash may have occurred in another process, so
 // it first reloads what other processes have found out about the consumer's middlewares.
 func (e *executor) buryCrashed(f failure, attempts int) error {
-	if err := e.chooser.reload(countTimeout); err != nil {
+	if err := e.chooser.reloadSplitMark(failureWriteTimeout); err != nil {
 		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	}
 
 	f.attempts = attempts
-	_, err := e.settle(e.strategy.Failed(e.ctx), f)
+	_, err := e.resolveFailure(e.strategy.Failed(e.ctx), f)
 	return err
 }
 
-// settleRun is like settle, but first adds two facts to f: whether the key of r is invalid, and whether the message is
-// already processed. It reports such a duplicate in the metrics and the log. Without that lookup, a duplicate that
-// fails in an application's middleware would be counted as a failure.
-func (e *executor) settleRun(r identity.Record, f failure) (identity.Record, error) {
-	f.badKey = r.Key.Validate() != nil
-	if f.badKey {
-		f.badID = !identity.ValidID(r.Key.MessageID)
+// resolveFailedRun is like resolveFailure, but first adds two facts to f: whether the key of r is invalid, and whether
+// the message is already processed. It reports such a duplicate in the metrics and the log. Without that lookup, a
+// duplicate that fails in an application's middleware would be counted as a failure.
+func (e *executor) resolveFailedRun(r identity.Record, f failure) (identity.Record, error) {
+	f.hasInvalidKey = r.Key.Validate() != nil
+	if f.hasInvalidKey {
+		f.hasInvalidID = !identity.ValidID(r.Key.MessageID)
 	}
 
 	// The check costs a query, so it runs only if the failure would count.
@@ -237,19 +237,19 @@ func (e *executor) settleRun(r identity.Record, f failure) (identity.Record, err
 		}
 
 		var key inbox.Key
-		key, f.duplicate = e.strategy.Duplicate(r, isKnown)
-		if f.duplicate {
+		key, f.isDuplicate = e.strategy.Duplicate(r, isKnown)
+		if f.isDuplicate {
 			reportDuplicate(e.msg, e.metrics, key, firsts, e.cfg.Logger)
 		}
 	}
 
-	return e.settle(r, f)
+	return e.resolveFailure(r, f)
 }
 
-// settle stores the outcome of a failure, and carries it out. It returns the record as it was stored, and a nil
+// resolveFailure stores the outcome of a failure, and carries it out. It returns the record as it was stored, and a nil
 // error if the delivery can be acked.
-func (e *executor) settle(r identity.Record, f failure) (identity.Record, error) {
-	res, err := e.writer.write(r, f)
+func (e *executor) resolveFailure(r identity.Record, f failure) (identity.Record, error) {
+	res, err := e.writer.storeFailure(r, f)
 	var hookErr delivery.DeadHookError
 	if errors.As(err, &hookErr) {
 		return res.record, e.retryDeadHook(res, hookErr)
@@ -258,17 +258,18 @@ func (e *executor) settle(r identity.Record, f failure) (identity.Record, error)
 		return res.record, errors.Join(res.cause, err)
 	}
 
-	return res.record, e.carryOut(res)
+	return res.record, e.applyDisposition(res)
 }
 
-// carryOut acts on a decision whose writes are done. It returns nil if the delivery can be acked. Otherwise it holds
-// the delivery, or starts the backoff of its redelivery and returns the cause.
+// applyDisposition acts on a decision whose writes are done. It returns nil if the delivery can be acked. Otherwise it
+// holds the delivery, or starts the backoff of its redelivery and returns the cause.
 //
-// If the message is stored, carryOut records its row in e.rowID, for [ackDeadline.noteOverdue].
-func (e *executor) carryOut(res writtenFailure) error {
+// If the message is stored, applyDisposition records its row in e.storedRowID, for
+// [ackDeadlineTracker.rememberIfOverdue].
+func (e *executor) applyDisposition(res writtenFailure) error {
 	// A hold normally ends by moving the message to the retry queue if it delays other messages. That queue has just
 	// failed to take the message, so the delivery stays unacked instead.
-	if res.queueFailed {
+	if res.retryQueueFailed {
 		e.holder.stayUnacked()
 	}
 
@@ -278,10 +279,10 @@ func (e *executor) carryOut(res writtenFailure) error {
 	case ackDuplicate:
 		return nil
 	case markDead:
-		e.rowID = res.rowID
+		e.storedRowID = res.rowID
 		return nil
 	case retryLater, ackCopy:
-		e.rowID = res.rowID
+		e.storedRowID = res.rowID
 		e.queuer.delayAck()
 		return nil
 	case nack, holdUnacked: // the message stays in its source; see below
@@ -290,31 +291,32 @@ func (e *executor) carryOut(res writtenFailure) error {
 	// Remember the count for [Attempt]. A subscriber can redeliver the message in the same joined transaction, whose
 	// snapshot does not show the count that was just written.
 	if res.count == countAttempt {
-		e.unackedFailures.set(key, res.attempts)
+		e.unackedAttempts.set(key, res.attempts)
 	}
 	if res.action == holdUnacked {
-		return e.hold(res)
+		return e.holdUntilRetry(res)
 	}
-	if res.wait > 0 {
-		e.backoffs.beginInPlace(key, res.wait)
+	if res.backoff > 0 {
+		e.backoffs.beginUnacked(key, res.backoff)
 	}
 
 	return res.cause
 }
 
-// hold keeps a failed delivery unacked until its retry is due, and then returns the error that runs the handler again.
-// If RetryPolicy.Hold or a shutdown ends the wait first, it returns the failure's cause. If the wait delays
-// other messages (see RetryPolicy.Crowded), hold moves the message to the retry queue, and returns nil.
-func (e *executor) hold(res writtenFailure) error {
-	wait := e.writer.backoff(res.disposition)
-	counts := res.count == countAttempt
-	if counts {
-		e.writer.logNextTry(res.record, res.attempts, wait, res.cause)
+// holdUntilRetry keeps a failed delivery unacked until its retry is due, and then returns the error that runs the
+// handler again. If RetryPolicy.Hold or a shutdown ends the wait first, it returns the failure's cause. If the wait
+// delays other messages (see RetryPolicy.Crowded), holdUntilRetry moves the message to the retry queue, and returns
+// nil.
+func (e *executor) holdUntilRetry(res writtenFailure) error {
+	wait := e.writer.jitteredBackoff(res.disposition)
+	countsAsAttempt := res.count == countAttempt
+	if countsAsAttempt {
+		e.writer.logRetry(res.record, res.attempts, wait, res.cause)
 	}
 
-	end := e.holder.backOff(wait)
-	if end == holdCrowded {
-		if !counts { // after a nack, afterTransient has not named the message's row
+	end := e.holder.awaitNewBackoff(wait)
+	if end == holdDelaysOthers {
+		if !countsAsAttempt { // after a nack, afterTransient has not named the message's row
 			res.record = e.strategy.Failed(e.ctx)
 		}
 		if moved := e.moveToRetryQueue(res); moved {
@@ -324,7 +326,7 @@ func (e *executor) hold(res writtenFailure) error {
 		// Wait out the rest of the backoff unacked, although that delays the other messages.
 		e.holder.stayUnacked()
 		wait, _ = e.backoffs.remaining(e.record.Key)
-		end = e.holder.backOff(wait)
+		end = e.holder.awaitNewBackoff(wait)
 	}
 
 	if end != holdElapsed {
@@ -334,12 +336,12 @@ func (e *executor) hold(res writtenFailure) error {
 	// An uncounted failure is the handler's nack, or a lost lease that [decideLostLease] does not record. Watermill
 	// cannot undo a nack, so ErrNackDue asks the outer stages to run a fresh copy of the message. HoldUntil passes the
 	// hold limit on to that run, because the broker's delivery stays unacked.
-	if !counts {
-		e.record.Delivery.HoldUntil = e.holder.until
+	if !countsAsAttempt {
+		e.record.Delivery.HoldUntil = e.holder.holdLimit
 		return pipeline.ErrNackDue
 	}
 
-	if nacked := unlessNacked(e.msg, nil) != nil; nacked {
+	if nacked := errorOrNack(e.msg, nil) != nil; nacked {
 		return res.cause // the broker redelivers a nacked message
 	}
 	return errRetryDue
@@ -348,8 +350,8 @@ func (e *executor) hold(res writtenFailure) error {
 // moveToRetryQueue stores a held message that is delaying other messages, and reports whether it did.
 func (e *executor) moveToRetryQueue(res writtenFailure) bool {
 	// These facts make [decide] choose the retry queue.
-	res.crowded = true
-	res.queueFailed = false
+	res.delaysOthers = true
+	res.retryQueueFailed = false
 	res.advanceCount = 0 // the count is final, because the failure is already written
 
 	moved, err := e.writer.postpone(res.record, res.failure)
@@ -362,7 +364,7 @@ func (e *executor) moveToRetryQueue(res writtenFailure) bool {
 		return false
 	}
 
-	e.rowID = moved.rowID
+	e.storedRowID = moved.rowID
 	e.backoffs.clear(e.record.Key)
 	return true
 }
@@ -376,14 +378,14 @@ func (e *executor) retryDeadHook(dead writtenFailure, hookErr error) error {
 	logDeadHookFailed.LogRepeating(e.cfg.Logger, hookErr, keyFields(r.Key).Add(watermill.LogFields{"topic": r.Topic}))
 
 	// The cause is not wrapped, because a permanent error or a requested delay no longer applies.
-	f.kind = hookFailed
+	f.kind = deadHookFailed
 	f.cause = fmt.Errorf("%w; the message failed with: %s", hookErr, f.cause.Error())
 
-	res, err := e.writer.write(r, f)
+	res, err := e.writer.storeFailure(r, f)
 
 	// ErrInFlight means that another delivery has taken over. After any other error, the delivery is held.
 	if !errors.Is(err, inbox.ErrInFlight) {
-		err = e.carryOut(res)
+		err = e.applyDisposition(res)
 		if err == nil {
 			return nil
 		}
@@ -391,8 +393,8 @@ func (e *executor) retryDeadHook(dead writtenFailure, hookErr error) error {
 
 	// The message has no ID, so the failure was counted under a random ID. The next attempt gets another random ID, and
 	// would never delete this count.
-	if dead.randomID {
-		e.writer.forget(r.Key)
+	if dead.hasRandomID {
+		e.writer.resetCount(r.Key)
 	}
 	if errors.Is(err, errRetryDue) {
 		return err

@@ -10,14 +10,14 @@ import (
 )
 
 // holder keeps a delivery unacked while it waits, for example for its backoff or for an earlier message with its
-// ordering key. Such a wait is called a hold. It ends early at the hold limit, at shutdown, or if the delivery is
-// crowded, which means that it delays other messages. A crowded message usually moves to the retry queue.
+// ordering key. Such a wait is called a hold. It ends early at the hold limit, at shutdown, or if the delivery delays
+// other messages. In that last case, the message usually moves to the retry queue.
 type holder struct {
 	*job
-	// until is when the delivery must stop waiting, so that the broker's ack timeout does not expire.
-	until time.Time
-	// crowded is RetryPolicy.Crowded. It is nil if the message cannot move to the retry queue.
-	crowded <-chan struct{}
+	// holdLimit is when the delivery must stop waiting, so that the broker's ack timeout does not expire.
+	holdLimit time.Time
+	// delaysOthers is RetryPolicy.Crowded. It is nil if the message cannot move to the retry queue.
+	delaysOthers <-chan struct{}
 }
 
 // newHolder starts the hold limit of a delivery. After [pipeline.ErrNackDue], the pipeline runs the same unacked
@@ -25,9 +25,9 @@ type holder struct {
 // Delivery.HoldUntil, and clears that field.
 func newHolder(j *job) holder {
 	d := j.record.Delivery
-	h := holder{job: j, until: d.HoldUntil, crowded: j.policy.Crowded}
-	if h.until.IsZero() {
-		h.until = time.Now().Add(cmp.Or(j.policy.Hold, defaultHold))
+	h := holder{job: j, holdLimit: d.HoldUntil, delaysOthers: j.policy.Crowded}
+	if h.holdLimit.IsZero() {
+		h.holdLimit = time.Now().Add(cmp.Or(j.policy.Hold, defaultHold))
 	} else {
 		d.HoldUntil = time.Time{} // it applies only to this run
 	}
@@ -35,26 +35,26 @@ func newHolder(j *job) holder {
 }
 
 // stayUnacked makes the delivery wait unacked from now on, even if that delays other messages.
-func (h *holder) stayUnacked() { h.crowded = nil }
+func (h *holder) stayUnacked() { h.delaysOthers = nil }
 
-// awaitBackoff waits out the backoff that an earlier delivery started, and reports whether the handler may run.
+// awaitEarlierBackoff waits out the backoff that an earlier delivery started, and reports whether the handler may run.
 //
-// If the wait delays other messages, awaitBackoff returns true before the backoff has ended, so that the handler runs
-// early. The exception is a message that could not move to the retry queue in the earlier delivery. awaitBackoff then
-// calls stayUnacked, which also applies to the later waits of this delivery.
-func (h *holder) awaitBackoff() bool {
-	left, inPlace := h.backoffs.remaining(h.record.Key)
-	if inPlace {
+// If the wait delays other messages, awaitEarlierBackoff returns true before the backoff has ended, so that the handler
+// runs early. The exception is a message that could not move to the retry queue in the earlier delivery.
+// awaitEarlierBackoff then calls stayUnacked, which also applies to the later waits of this delivery.
+func (h *holder) awaitEarlierBackoff() bool {
+	left, mustStayUnacked := h.backoffs.remaining(h.record.Key)
+	if mustStayUnacked {
 		h.stayUnacked()
 	}
 	return left <= 0 || h.wait(left) != holdInterrupted
 }
 
-// backOff is like wait, but also records the end of the backoff in memory. If the wait ends early, the message's next
-// delivery finds that record in awaitBackoff, and waits out the rest of delay.
-func (h *holder) backOff(delay time.Duration) holdResult {
-	inPlace := h.crowded == nil
-	h.backoffs.begin(h.record.Key, delay, inPlace)
+// awaitNewBackoff is like wait, but also records the end of the backoff in memory. If the wait ends early, the
+// message's next delivery finds that record in awaitEarlierBackoff, and waits out the rest of delay.
+func (h *holder) awaitNewBackoff(delay time.Duration) holdResult {
+	mustStayUnacked := h.delaysOthers == nil
+	h.backoffs.begin(h.record.Key, delay, mustStayUnacked)
 
 	end := h.wait(delay)
 	if end == holdElapsed {
@@ -65,12 +65,12 @@ func (h *holder) backOff(delay time.Duration) holdResult {
 
 // wait waits for delay with the delivery unacked, and returns why the wait ended.
 func (h *holder) wait(delay time.Duration) (end holdResult) {
-	if step := testStep(h.ctx); step != nil {
+	if step := routertestStep(h.ctx); step != nil {
 		return h.waitInTest(step, delay)
 	}
 
 	// Let other messages use the subscriber's in-flight slot meanwhile. The handler needs it back before it runs.
-	if slot := h.slot(); slot != nil {
+	if slot := h.inFlightSlot(); slot != nil {
 		slot.Yield()
 		defer func() {
 			if end != holdInterrupted && !slot.Resume(h.ctx) {
@@ -79,18 +79,18 @@ func (h *holder) wait(delay time.Duration) (end holdResult) {
 		}()
 	}
 
-	timer := time.NewTimer(min(delay, time.Until(h.until)))
+	timer := time.NewTimer(min(delay, time.Until(h.holdLimit)))
 	defer timer.Stop()
 
 	select {
 	case <-timer.C:
-		if time.Now().Before(h.until) { // otherwise the timer has stopped at the hold limit
+		if time.Now().Before(h.holdLimit) { // otherwise the timer has stopped at the hold limit
 			return holdElapsed
 		}
 	case <-h.ctx.Done():
 	case <-h.policy.Ending:
-	case <-h.crowded:
-		return holdCrowded
+	case <-h.delaysOthers:
+		return holdDelaysOthers
 	}
 
 	return holdInterrupted
@@ -101,12 +101,12 @@ func (h *holder) wait(delay time.Duration) (end holdResult) {
 func (h *holder) retryWhileRowLeased(call func() error) error {
 	const firstPoll = 5 * time.Millisecond
 
-	// The message already has a row, so it cannot move to the retry queue, and crowding must not end this wait.
-	// Changing a copy of the holder leaves h unchanged for later waits.
+	// The message already has a row, so it cannot move to the retry queue, and must keep waiting even if it delays
+	// others. Changing a copy of the holder leaves h unchanged for later waits.
 	unacked := *h
 	unacked.stayUnacked()
 
-	for poll := firstPoll; ; poll = min(2*poll, blockedPoll) {
+	for poll := firstPoll; ; poll = min(2*poll, blockedPollInterval) {
 		err := call()
 		if !errors.Is(err, delivery.ErrRowLeased) {
 			return err
@@ -134,7 +134,7 @@ const defaultHold = 20 * time.Second
 type holdResult int
 
 const (
-	holdInterrupted holdResult = iota // the hold ended early; the next delivery waits out the rest
-	holdElapsed                       // the backoff has elapsed
-	holdCrowded                       // other deliveries are waiting for this delivery
+	holdInterrupted  holdResult = iota // the hold ended early; the next delivery waits out the rest
+	holdElapsed                        // the backoff has elapsed
+	holdDelaysOthers                   // other deliveries are waiting for this delivery
 )

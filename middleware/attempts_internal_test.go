@@ -17,8 +17,8 @@ func TestB6_MostNackCountsSurviveAboveTheLimit(t *testing.T) {
 	const messages = bounded.DefaultLimit + 10
 	for i := range 2 * messages {
 		key := inbox.Key{MessageID: strconv.Itoa(i % messages)}
-		remembered += a.nacks.get(key)
-		a.nacks.set(key, 1)
+		remembered += a.nackCounts.get(key)
+		a.nackCounts.set(key, 1)
 	}
 
 	require.Greater(t, remembered, messages/2)

@@ -33,8 +33,9 @@ type job struct {
 type deliveryPolicy struct {
 	RetryPolicy
 	gracePeriod time.Duration // for this long after the first failure, errors that request a delay do not count
-	// ordered is set if the subscription preserves the order through the retry queue; see [delivery.Hold].
-	ordered bool
+	// keepsOrderInRetryQueue is set if the subscription preserves the order through the retry queue; see
+	// [delivery.Hold].
+	keepsOrderInRetryQueue bool
 }
 
 // newPolicy returns the application's policy for the message, completed with the defaults and with the ordering
@@ -46,7 +47,7 @@ func (j *job) newPolicy() deliveryPolicy {
 	}
 
 	// The grace period depends on whether the application has set MaxAttempts, so it precedes that default.
-	p.gracePeriod = p.grace()
+	p.gracePeriod = p.computeGracePeriod()
 	if p.MaxAttempts == 0 {
 		if len(p.Pauses) > 0 {
 			p.MaxAttempts = len(p.Pauses) + 1
@@ -61,7 +62,7 @@ func (j *job) newPolicy() deliveryPolicy {
 	// it.
 	d := j.record.Delivery
 	if d.Hold.Key != "" && !p.Aside && j.retryQueue != nil {
-		p.ordered = true
+		p.keepsOrderInRetryQueue = true
 		p.Aside = !d.Hold.Unacked
 		p.OrderingKey = cmp.Or(p.OrderingKey, d.Hold.Key)
 	}
@@ -69,15 +70,16 @@ func (j *job) newPolicy() deliveryPolicy {
 	// If package kafka is used without package router, the Kafka record's key becomes the ordering key, so that later
 	// records with that key wait behind a stored one. The in-flight slot identifies that subscriber.
 	fromRouter := d.Subscription != nil
-	if p.Aside && p.OrderingKey == "" && !fromRouter && j.slot() != nil {
+	if p.Aside && p.OrderingKey == "" && !fromRouter && j.inFlightSlot() != nil {
 		p.OrderingKey = rowformat.StorableKey(string(introspect.RecordIn(j.ctx).Key))
 	}
 
 	return p
 }
 
-// slot returns the message's place in its subscriber's in-flight limit, or nil if the subscriber has no such slots.
-func (j *job) slot() delivery.Slot {
+// inFlightSlot returns the message's place in its subscriber's in-flight limit, or nil if the subscriber has no such
+// slots.
+func (j *job) inFlightSlot() delivery.Slot {
 	// If the message arrived with the context of another delivery, an in-process broker has passed that context on. The
 	// slot in it belongs to the other delivery.
 	if delivery.In(j.record.Delivery.Context) != nil {
@@ -96,13 +98,13 @@ func (j *job) isIdentified() bool {
 	return j.record.Key.Validate() == nil && delivery.UnreadableIn(j.ctx) == nil
 }
 
-// deliversStored reports whether the handler's settings ensure that an inbox subscriber delivers the consumer's stored
-// messages.
+// hasInboxSubscriber reports whether the handler's settings ensure that an inbox subscriber delivers the consumer's
+// stored messages.
 //
 // That matters if the broker redelivers a message that the retry queue already stores, and the redelivery fails. The
 // redelivery is normally acked without being counted, because the stored message will run. If the stored message may
 // never be delivered, the store allows that only for a row that is leased or not due yet.
-func (j *job) deliversStored() bool {
+func (j *job) hasInboxSubscriber() bool {
 	d := j.record.Delivery
 	if fromRouter := d.Subscription != nil; fromRouter {
 		return !d.SkipsStored
@@ -114,18 +116,18 @@ func (j *job) deliversStored() bool {
 
 // storeContext returns the context for recording a failure of r. It is not canceled with the delivery's context.
 func (j *job) storeContext(r identity.Record) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(j.withOptions(r), countTimeout)
+	return context.WithTimeout(j.contextWithDetails(r), failureWriteTimeout)
 }
 
-// withOptions is like storeContext, without a timeout. The context passes r.Details to the store, whose
+// contextWithDetails is like storeContext, without a timeout. The context passes r.Details to the store, whose
 // exported methods have no argument for them.
-func (j *job) withOptions(r identity.Record) context.Context {
+func (j *job) contextWithDetails(r identity.Record) context.Context {
 	r.Details.Tenant = r.Key.Tenant
 	return delivery.WithStoreOptions(context.WithoutCancel(j.ctx), r.Details)
 }
 
-// isEnding reports whether the delivery must stop waiting, for example because of a shutdown.
-func (j *job) isEnding() bool {
+// mustStopWaiting reports whether the delivery must stop waiting, for example because of a shutdown.
+func (j *job) mustStopWaiting() bool {
 	select {
 	case <-j.policy.Ending:
 		return true
@@ -148,8 +150,8 @@ func (j *job) isKnownDuplicate(ctx context.Context, key inbox.Key) bool {
 		return true
 	}
 
-	if j.duplicates != nil {
-		found, err := j.duplicates.Seen(ctx, key)
+	if j.duplicateLookup != nil {
+		found, err := j.duplicateLookup.Seen(ctx, key)
 		if err == nil && found {
 			return true
 		}
@@ -185,18 +187,18 @@ func (j *job) isInJoinedTx(ctx context.Context, key inbox.Key) (found bool) {
 // errLookupOnly rolls back the savepoint of [job.isInJoinedTx].
 var errLookupOnly = errors.New("the savepoint only looks for an inbox row")
 
-// isConfirmedKeyKnown asks the store whether the message is processed or accepted. It uses the confirmed key, which is
-// the key that the message had after the application's middlewares.
-func (j *job) isConfirmedKeyKnown() bool {
+// isConfirmedKeyDuplicate asks the store whether the message is processed or accepted. It uses the confirmed key, which
+// is the key that the message had after the application's middlewares.
+func (j *job) isConfirmedKeyDuplicate() bool {
 	key, _ := j.record.Delivery.Confirmed()
 	ctx, cancel := j.storeContext(j.record)
 	defer cancel()
 	return j.isKnownDuplicate(ctx, key)
 }
 
-// isRejectedDuplicate reports whether a duplicate has failed in the application's middlewares. It checks only with
-// the plain strategy, because another strategy would run those middlewares again to find out.
-func (j *job) isRejectedDuplicate() bool {
+// isDuplicateFailedInMiddleware reports whether a duplicate has failed in the application's middlewares. It checks only
+// with the plain strategy, because another strategy would run those middlewares again to find out.
+func (j *job) isDuplicateFailedInMiddleware() bool {
 	plain, ok := j.strategy.(identity.Plain)
 	if !ok || !j.canStore() {
 		return false
@@ -210,17 +212,17 @@ func (j *job) isRejectedDuplicate() bool {
 	return duplicate
 }
 
-// stateOf returns StateHandled or StateCanceled if the ID of key has that state, and otherwise "". An
+// queryFinalState returns StateHandled or StateCanceled if the ID of key has that state, and otherwise "". An
 // erased message counts as canceled.
 //
 // The query runs outside any transaction, and continues after the delivery's context is canceled. The result is also
 // "" for a custom store that cannot look messages up.
-func (j *job) stateOf(key inbox.Key) (state inbox.State, _ error) {
+func (j *job) queryFinalState(key inbox.Key) (state inbox.State, _ error) {
 	if j.finder == nil {
 		return "", nil
 	}
 
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(j.ctx)), countTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(j.ctx)), failureWriteTimeout)
 	defer cancel()
 
 	found, err := j.finder.Find(ctx, inbox.Lookup{Consumer: key.Consumer, MessageID: key.MessageID})
@@ -243,9 +245,9 @@ func (j *job) stateOf(key inbox.Key) (state inbox.State, _ error) {
 	return state, err
 }
 
-// untilAvailable repeats call with backoff until it succeeds or the delivery ends. It logs each error as an unavailable
-// database.
-func (j *job) untilAvailable(call func() error) error {
+// retryUntilAvailable repeats call with backoff until it succeeds or the delivery ends. It logs each error as an
+// unavailable database.
+func (j *job) retryUntilAvailable(call func() error) error {
 	return retryLookup(j.ctx, j.policy.Ending, j.logUnavailable, call)
 }
 

@@ -23,45 +23,43 @@ const maxBackoffs = 10_000
 // backoffEnd is the time at which the backoff of an unacked message ends.
 type backoffEnd struct {
 	time.Time
-	inPlace bool // the message cannot move to the retry queue
+	mustStayUnacked bool // the message cannot move to the retry queue
 }
 
-// begin starts a backoff of the message that ends after wait. inPlace is set if the message must wait unacked, because
-// it cannot move to the retry queue. begin also removes old backoffs of other messages.
-func (p *unackedBackoffs) begin(key inbox.Key, wait time.Duration, inPlace bool) {
+// begin starts a backoff of the message that ends after wait. It also removes old backoffs of other messages.
+func (p *unackedBackoffs) begin(key inbox.Key, wait time.Duration, mustStayUnacked bool) {
 	// If a message has not returned an hour after its backoff ended, another replica has probably handled it.
 	stale := time.Now().Add(-time.Hour)
 	p.ends.DeleteFunc(func(end backoffEnd) bool { return end.Before(stale) })
 
-	p.ends.Set(messageKey(key), backoffEnd{Time: time.Now().Add(wait), inPlace: inPlace})
+	p.ends.Set(idOnlyKey(key), backoffEnd{Time: time.Now().Add(wait), mustStayUnacked: mustStayUnacked})
 }
 
-// beginInPlace starts a backoff that the message must wait out unacked, instead of moving to the retry queue.
-func (p *unackedBackoffs) beginInPlace(key inbox.Key, wait time.Duration) {
-	const inPlace = true
-	p.begin(key, wait, inPlace)
+// beginUnacked starts a backoff that the message must wait out unacked, instead of moving to the retry queue.
+func (p *unackedBackoffs) beginUnacked(key inbox.Key, wait time.Duration) {
+	const mustStayUnacked = true
+	p.begin(key, wait, mustStayUnacked)
 }
 
-// remaining returns the remaining backoff of a message. inPlace is true if the message must wait
-// unacked, because it cannot be moved to the retry queue.
+// remaining returns the remaining backoff of a message.
 //
 // It deletes a backoff that has ended, unless a concurrent delivery has begun a new backoff.
-func (p *unackedBackoffs) remaining(key inbox.Key) (left time.Duration, inPlace bool) {
-	end, found := p.ends.Get(messageKey(key))
+func (p *unackedBackoffs) remaining(key inbox.Key) (left time.Duration, mustStayUnacked bool) {
+	end, found := p.ends.Get(idOnlyKey(key))
 	if !found {
 		return 0, false
 	}
 
 	left = time.Until(end.Time)
 	if left <= 0 {
-		p.ends.CompareAndDelete(messageKey(key), end)
+		p.ends.CompareAndDelete(idOnlyKey(key), end)
 	}
 
-	return max(0, left), end.inPlace
+	return max(0, left), end.mustStayUnacked
 }
 
 // clear removes the backoff of one message, if it has any.
-func (p *unackedBackoffs) clear(key inbox.Key) { p.ends.Delete(messageKey(key)) }
+func (p *unackedBackoffs) clear(key inbox.Key) { p.ends.Delete(idOnlyKey(key)) }
 
 // failureCounts holds one number per message between its deliveries in this process, and returns 0 for an unknown
 // message. [attemptsStage] uses it for counts that the store lacks, such as nacks, or that a joined transaction cannot
@@ -69,15 +67,15 @@ func (p *unackedBackoffs) clear(key inbox.Key) { p.ends.Delete(messageKey(key)) 
 type failureCounts struct{ counts bounded.Map[inbox.Key, int] }
 
 func (f *failureCounts) get(key inbox.Key) int {
-	n, _ := f.counts.Get(messageKey(key))
+	n, _ := f.counts.Get(idOnlyKey(key))
 	return n
 }
 
-func (f *failureCounts) set(key inbox.Key, n int) { f.counts.Set(messageKey(key), n) }
+func (f *failureCounts) set(key inbox.Key, n int) { f.counts.Set(idOnlyKey(key), n) }
 
-func (f *failureCounts) forget(key inbox.Key) { f.counts.Delete(messageKey(key)) }
+func (f *failureCounts) forget(key inbox.Key) { f.counts.Delete(idOnlyKey(key)) }
 
-// messageKey reduces a key to the consumer and message ID, which are the same in every delivery.
-func messageKey(key inbox.Key) inbox.Key {
+// idOnlyKey reduces a key to the consumer and message ID, which are the same in every delivery.
+func idOnlyKey(key inbox.Key) inbox.Key {
 	return inbox.Key{Consumer: key.Consumer, MessageID: key.MessageID}
 }

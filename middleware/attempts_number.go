@@ -53,12 +53,12 @@ func Attempt(ctx context.Context) (int, error) {
 		return 0, fmt.Errorf("attempt: the handler has no inbox, so its failures are not counted; enable the inbox for it: %w", errors.ErrUnsupported)
 	}
 
-	return n.get(ctx)
+	return n.loadNumber(ctx)
 }
 
-// finder reads failure counts; see [delivery.FindOptions]. The stores of package
+// messageFinder reads failure counts; see [delivery.FindOptions]. The stores of package
 // inboxstore implement it.
-type finder interface {
+type messageFinder interface {
 	Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
 }
 
@@ -71,9 +71,9 @@ type attemptContext struct {
 	context.Context
 	executor *executor
 
-	mu     sync.Mutex
-	known  int  // 0 until the number is known
-	queued bool // the policy moves a failed message to the retry queue, where its row can have another ID
+	mu             sync.Mutex
+	number         int  // 0 until the number is known
+	usesRetryQueue bool // the policy moves a failed message to the retry queue, where its row can have another ID
 }
 
 func (c *attemptContext) Value(key any) any {
@@ -83,22 +83,22 @@ func (c *attemptContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// start begins an attempt. known is its number, or 0 if that must be read from the store.
-func (c *attemptContext) start(known int) {
+// resetNumber begins an attempt. number is 0 if it must be read from the store.
+func (c *attemptContext) resetNumber(number int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.queued = c.executor.policy.Aside && len(c.executor.policy.Pauses) > 0
-	c.known = known
+	c.usesRetryQueue = c.executor.policy.Aside && len(c.executor.policy.Pauses) > 0
+	c.number = number
 }
 
-// get returns the attempt number. Unless it is cached, get reads the failure count with ctx, which is the handler's
-// context and can have its transaction.
-func (c *attemptContext) get(ctx context.Context) (int, error) {
+// loadNumber returns the attempt number. Unless it is cached, loadNumber reads the failure count with ctx, which is the
+// handler's context and can have its transaction.
+func (c *attemptContext) loadNumber(ctx context.Context) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if c.known > 0 {
-		return c.known, nil
+	if c.number > 0 {
+		return c.number, nil
 	}
 
 	e := c.executor
@@ -116,7 +116,7 @@ func (c *attemptContext) get(ctx context.Context) (int, error) {
 	failures := 0
 
 	// If a middleware changes the message's ID, earlier failures can be counted under either ID.
-	for _, id := range e.chooser.countedIDs(c.queued) {
+	for _, id := range e.chooser.countedIDs(c.usesRetryQueue) {
 		countOnly := delivery.WithStoreOptions(ctx, delivery.FindOptions{FailureCountOnly: true})
 		found, err := e.finder.Find(countOnly, inbox.Lookup{Consumer: r.Key.Consumer, MessageID: id})
 		if err != nil {
@@ -137,9 +137,9 @@ func (c *attemptContext) get(ctx context.Context) (int, error) {
 	if joined {
 		// A subscriber such as watermill-sql's redelivers a message in the same transaction, whose
 		// snapshot can predate the failures. This process therefore also remembers the counts that it has written.
-		failures = max(failures, e.unackedFailures.get(r.Key))
+		failures = max(failures, e.unackedAttempts.get(r.Key))
 	}
 
-	c.known = failures + 1
-	return c.known, nil
+	c.number = failures + 1
+	return c.number, nil
 }

@@ -20,17 +20,18 @@ import (
 //   - The inbox stores the message as retrying or dead, and the delivery is acked.
 //   - That ack is too late, so the broker redelivers the message.
 //
-// [ackDeadline.keepOverdue] acks the redelivery without running the handler, which would exceed the deadline again.
-// Another message can have the same ID, so the process recognizes the redelivery by digests of its content.
+// [ackDeadlineTracker.skipOverdueRedelivery] acks the redelivery without running the handler, which would exceed the
+// deadline again. Another message can have the same ID, so the process recognizes the redelivery by digests of its
+// content.
 
 // maxOverdue limits the memory of overdueMessages. The redelivery of a forgotten message is handled like any other.
 const maxOverdue = 1000
 
 // overdueMessages holds the latest maxOverdue overdue messages.
 type overdueMessages struct {
-	mu    sync.Mutex
-	byID  map[string][]*identity.Overdue
-	order []string // the IDs, oldest first
+	mu       sync.Mutex
+	byID     map[string][]*identity.Overdue
+	idsByAge []string // the IDs, oldest first
 }
 
 // add remembers m, and forgets the oldest message if there are too many.
@@ -43,10 +44,10 @@ func (o *overdueMessages) add(m *identity.Overdue) {
 	}
 
 	o.byID[m.ID] = append(o.byID[m.ID], m)
-	o.order = append(o.order, m.ID)
-	if len(o.order) > maxOverdue {
-		oldest := o.order[0]
-		o.order = o.order[1:]
+	o.idsByAge = append(o.idsByAge, m.ID)
+	if len(o.idsByAge) > maxOverdue {
+		oldest := o.idsByAge[0]
+		o.idsByAge = o.idsByAge[1:]
 		o.byID[oldest] = o.byID[oldest][1:]
 		if len(o.byID[oldest]) == 0 {
 			delete(o.byID, oldest)
@@ -61,10 +62,10 @@ func (o *overdueMessages) withID(id string) []*identity.Overdue {
 	return slices.Clone(o.byID[id])
 }
 
-// noteOverdue is called before a delivery is acked. If the delivery has failed after its ack deadline, noteOverdue
-// remembers the message for keepOverdue. rowID is the ID under which the inbox has stored the message, or "" if the
-// message was not stored.
-func (e *ackDeadline) noteOverdue(rowID string) {
+// rememberIfOverdue is called before a delivery is acked. If the delivery has failed after its ack deadline,
+// rememberIfOverdue remembers the message for skipOverdueRedelivery. rowID is the ID under which the inbox has stored
+// the message, or "" if the message was not stored.
+func (e *ackDeadlineTracker) rememberIfOverdue(rowID string) {
 	if rowID == "" {
 		return
 	}
@@ -95,12 +96,12 @@ func (e *ackDeadline) noteOverdue(rowID string) {
 	e.overdue.add(m)
 }
 
-// keepOverdue reports whether the delivery repeats an overdue message that the inbox still stores.
+// skipOverdueRedelivery reports whether the delivery repeats an overdue message that the inbox still stores.
 //
-// The caller then acks the delivery without running the handler, and keepOverdue reports its outcome as blocked. It
-// waits out an unavailable database. It also records whether the ack will be in time, which tells matchOverdue whether
-// to expect another redelivery.
-func (e *ackDeadline) keepOverdue() (kept bool, err error) {
+// The caller then acks the delivery without running the handler, and skipOverdueRedelivery reports its outcome as
+// blocked. It waits out an unavailable database. It also records whether the ack will be in time, which tells
+// matchOverdue whether to expect another redelivery.
+func (e *ackDeadlineTracker) skipOverdueRedelivery() (stored bool, err error) {
 	matches := e.matchOverdue()
 	if len(matches) == 0 {
 		return false, nil
@@ -112,13 +113,13 @@ func (e *ackDeadline) keepOverdue() (kept bool, err error) {
 	key.MessageID = matches[len(matches)-1].RowID
 
 	// With KeepStored, Behind reports whether the row is still retrying or dead. The row is that of the latest match.
-	err = e.untilAvailable(func() (err error) {
+	err = e.retryUntilAvailable(func() (err error) {
 		ctx := delivery.WithStoreOptions(e.ctx, details)
-		kept, _, err = e.retryQueue.Behind(ctx, d.Postponed(key, e.record.Topic, details))
+		stored, _, err = e.retryQueue.Behind(ctx, d.Postponed(key, e.record.Topic, details))
 		return err
 	})
 
-	if kept {
+	if stored {
 		d.Report(delivery.Blocked, nil)
 	}
 
@@ -126,39 +127,39 @@ func (e *ackDeadline) keepOverdue() (kept bool, err error) {
 		m.Acked.Store(err == nil && !d.MissedAckDeadline())
 	}
 
-	return kept, err
+	return stored, err
 }
 
 // matchOverdue returns the overdue messages that the delivery repeats, oldest first.
-func (e *ackDeadline) matchOverdue() []*identity.Overdue {
-	known := e.overdue.withID(e.record.Key.MessageID)
-	if len(known) == 0 || e.record.Delivery.Stored != nil || !e.canStore() {
+func (e *ackDeadlineTracker) matchOverdue() []*identity.Overdue {
+	samePayload := e.overdue.withID(e.record.Key.MessageID)
+	if len(samePayload) == 0 || e.record.Delivery.Stored != nil || !e.canStore() {
 		return nil
 	}
 
 	// Once a redelivery has been acked in time, the broker sends no other, so a later delivery is a new message. The
 	// exception is a delivery that has waited for the overdue delivery to end. Several redeliveries can wait at the
 	// same time, and the ack of the first does not make the others new messages.
-	follows := e.timed != nil && e.timed.followsTimeout
+	waitedForOverdue := e.timed != nil && e.timed.waitedForOverdue
 	payload, content := e.digests()
-	known = slices.DeleteFunc(known, func(m *identity.Overdue) bool {
+	samePayload = slices.DeleteFunc(samePayload, func(m *identity.Overdue) bool {
 		if m.Payload != payload {
 			return true
 		}
-		return m.Acked.Load() && !follows
+		return m.Acked.Load() && !waitedForOverdue
 	})
-	if len(known) == 0 {
+	if len(samePayload) == 0 {
 		return nil
 	}
 
-	// The messages in known have the same payload. The strategy decides whether their metadata must be equal too.
-	equal := slices.DeleteFunc(slices.Clone(known), func(m *identity.Overdue) bool { return m.Content != content })
-	return e.strategy.Repeats(e.ctx, known, equal)
+	// The strategy decides whether the metadata must be equal too.
+	sameContent := slices.DeleteFunc(slices.Clone(samePayload), func(m *identity.Overdue) bool { return m.Content != content })
+	return e.strategy.Repeats(e.ctx, samePayload, sameContent)
 }
 
 // digests returns two digests of the message as it was delivered. payload covers its key and payload. content also
 // covers its metadata, except for the entries that [transport.StableMetadata] omits.
-func (e *ackDeadline) digests() (payload, content [sha256.Size]byte) {
+func (e *ackDeadlineTracker) digests() (payload, content [sha256.Size]byte) {
 	key := e.record.Key
 	original := e.record.Delivery.Original
 	keyParts := []string{key.Consumer, key.MessageID, key.Tenant, key.IdempotencyKey}

@@ -20,7 +20,6 @@ import (
 //     messages are its lane.
 //   - The backlog consists of the messages without an ordering key that a pause has moved from one subscription to
 //     the inbox. They share a generated key, so that later messages do not overtake them.
-//   - A rescue stores a message that its broker would soon discard because of a delivery limit.
 //   - To name a row is to choose the ID and key under which a message is stored; see [identity.Strategy].
 
 // Postponer is a retry queue: it stores failed messages until their delayed retry is due. It is an
@@ -53,7 +52,7 @@ type queuer struct {
 	writer  storeWriter
 	holder  *holder
 
-	copyID string // the ID of a stored copy that blocks its ordering key until this delivery succeeds
+	storedCopyID string // the ID of a stored copy that blocks its ordering key until this delivery succeeds
 
 	// ackDelayKey is set if the ack of a stored message waits for the messages with this ordering key; see delayAck.
 	ackDelayKey   string
@@ -61,17 +60,17 @@ type queuer struct {
 }
 
 // storeIfBlocked stores the message for later delivery if the inbox holds an earlier, unprocessed message
-// with the same ordering key. If kept is true, the delivery can be acked.
+// with the same ordering key. If stored is true, the delivery can be acked.
 //
 // It also sets the fields for delayAck, and can wait in delayAck before it returns.
-func (q *queuer) storeIfBlocked() (kept bool, err error) {
+func (q *queuer) storeIfBlocked() (stored bool, err error) {
 	d := q.record.Delivery
 
 	// A message without an ordering key can still be blocked by the messages that a pause has stored.
 	key := q.policy.OrderingKey
-	backlog := false
+	behindBacklog := false
 	if key == "" && d.Hold.Backlog.Pending() && d.Stored == nil && q.canStore() {
-		key, backlog = q.pendingBacklog()
+		key, behindBacklog = q.refreshBacklog()
 	}
 
 	// KeepIdentical is set for a redelivery from a subscriber that orders by key. If the inbox already stores that
@@ -84,11 +83,11 @@ func (q *queuer) storeIfBlocked() (kept bool, err error) {
 		q.ackDelayStart = time.Now()
 	}
 
-	implicit := q.policy.ordered && key == d.Hold.Key // the application has set no ordering key
+	usesSubscriptionKey := q.policy.keepsOrderInRetryQueue && key == d.Hold.Key // the application has set no ordering key
 
 	// A log line about ordering keys would confuse an application that has set none.
 	line := logOrderingLookupFailed
-	if implicit || q.policy.OrderingKey == "" {
+	if usesSubscriptionKey || q.policy.OrderingKey == "" {
 		line = logDatabaseUnavailable
 	}
 
@@ -98,40 +97,40 @@ func (q *queuer) storeIfBlocked() (kept bool, err error) {
 	// Refuse makes a blocked message wait unacked instead of being stored. The subscription asks for that with
 	// Hold.Unacked. It applies only to the keys that the subscription provides: its own key, or a Kafka record's key.
 	hasRecordKey := q.record.Details.RecordKeys.Record != ""
-	how := delivery.Queueing{
-		KeepFirst: q.policy.ordered || backlog || d.KeepFirst,
-		Refuse:    (implicit || hasRecordKey) && d.Hold.Unacked,
+	queueing := delivery.Queueing{
+		KeepFirst: q.policy.keepsOrderInRetryQueue || behindBacklog || d.KeepFirst,
+		Refuse:    (usesSubscriptionKey || hasRecordKey) && d.Hold.Unacked,
 	}
 
-	kept, err = q.storeOrWait(key, how, line)
+	stored, err = q.storeOrWait(key, queueing, line)
 
-	if kept {
+	if stored {
 		// If a whole topic or partition waits in the inbox, every later message is stored too. Delaying the ack keeps
 		// the broker's backlog from moving into the database.
-		if implicit || backlog || q.isMerged() {
+		if usesSubscriptionKey || behindBacklog || q.waitsForWholeTopic() {
 			q.ackDelayKey = key
 		}
 		q.delayAck()
-	} else if q.policy.ordered {
+	} else if q.policy.keepsOrderInRetryQueue {
 		q.ackDelayKey = key // delays the ack if the handler fails and the message is stored
 	}
 
-	return kept, err
+	return stored, err
 }
 
 // storeOrWait looks for earlier messages with the ordering key, until the message is either stored or free to run.
 // The delivery waits unacked while the database is unavailable, which is logged as line. It also waits while the
-// message's row is leased, or while the message is blocked and how.Refuse forbids storing it.
-func (q *queuer) storeOrWait(key string, how delivery.Queueing, line logline.Error) (kept bool, _ error) {
+// message's row is leased, or while the message is blocked and queueing.Refuse forbids storing it.
+func (q *queuer) storeOrWait(key string, queueing delivery.Queueing, line logline.Error) (stored bool, _ error) {
 	var named *identity.Record
-	tryBehind := func() (err error) {
-		kept, named, err = q.tryBehind(named, key, how)
+	tryStore := func() (err error) {
+		stored, named, err = q.tryStoreBehind(named, key, queueing)
 		return err
 	}
 
 	mustWait := false
 	lookUp := func() error {
-		err := q.holder.retryWhileRowLeased(tryBehind)
+		err := q.holder.retryWhileRowLeased(tryStore)
 		mustWait = errors.Is(err, delivery.ErrBlocked) || errors.Is(err, delivery.ErrRowLeased)
 		if mustWait {
 			return nil // the database has answered
@@ -144,97 +143,98 @@ func (q *queuer) storeOrWait(key string, how delivery.Queueing, line logline.Err
 
 	for {
 		if err := retryLookup(q.ctx, q.policy.Ending, logError, lookUp); err != nil {
-			return kept, err
+			return stored, err
 		}
 		if !mustWait {
-			return kept, nil
+			return stored, nil
 		}
 
-		switch q.holder.wait(blockedPoll) {
+		switch q.holder.wait(blockedPollInterval) {
 		case holdInterrupted:
-			return kept, errBlocked
-		case holdCrowded:
+			return stored, errBlocked
+		case holdDelaysOthers:
 			// Without Refuse, the delivery has waited for its own leased row, so storing it cannot end the wait.
-			if !how.Refuse {
-				return kept, errBlocked
+			if !queueing.Refuse {
+				return stored, errBlocked
 			}
-			how.Refuse = false // the wait delays other messages, so the next call stores the message
+			queueing.Refuse = false // the wait delays other messages, so the next call stores the message
 		case holdElapsed:
 		}
 	}
 }
 
-// blockedPoll is how often a delivery that waits unacked checks whether the earlier messages with
+// blockedPollInterval is how often a delivery that waits unacked checks whether the earlier messages with
 // its ordering key have been processed.
-const blockedPoll = 250 * time.Millisecond
+const blockedPollInterval = 250 * time.Millisecond
 
 // errBlocked causes the nack of a message that has stayed unacked for as long as allowed, while
 // waiting for an earlier message with its ordering key. It applies to subscriptions that do
 // not move waiting messages to the retry queue, and to the copy of a leased row.
 var errBlocked = fmt.Errorf("%w: %w", inbox.ErrInterrupted, delivery.ErrBlocked)
 
-// tryBehind stores the message if it is blocked. Naming the message's row can run the application's middlewares, so
-// tryBehind first checks whether the message is blocked, and names the row only then. It needs no such check if the
-// message's key is already final, or if how.Refuse forbids storing the message.
+// tryStoreBehind stores the message if it is blocked. Naming the message's row can run the application's middlewares,
+// so tryStoreBehind first checks whether the message is blocked, and names the row only then. It needs no such check if
+// the message's key is already final, or if queueing.Refuse forbids storing the message.
 //
-// named is the record that an earlier call has named, or nil. tryBehind returns it for the next call, so that the row
-// is named only once.
-func (q *queuer) tryBehind(
+// named is the record that an earlier call has named, or nil. tryStoreBehind returns it for the next call, so that the
+// row is named only once.
+func (q *queuer) tryStoreBehind(
 	named *identity.Record,
 	key string,
-	how delivery.Queueing,
-) (kept bool, _ *identity.Record, err error) {
-	if how.Refuse || q.record.Details.KeyConfirmed {
-		kept, err = q.behind(q.ctx, q.record, key, how)
-		return kept, named, err
+	queueing delivery.Queueing,
+) (stored bool, _ *identity.Record, err error) {
+	if queueing.Refuse || q.record.Details.KeyConfirmed {
+		stored, err = q.storeBehind(q.ctx, q.record, key, queueing)
+		return stored, named, err
 	}
 
 	// The check uses the delivered ID, so it is skipped if the message may be stored under an ID from the middlewares.
-	if !q.chooser.mayBeStored() {
-		check := how
+	if !q.chooser.mayBeStoredUnderChangedID() {
+		check := queueing
 		check.Check = true
 
-		kept, err = q.behind(q.ctx, q.record, key, check)
+		stored, err = q.storeBehind(q.ctx, q.record, key, check)
 		if !errors.Is(err, delivery.ErrBlocked) {
-			return kept, named, err
+			return stored, named, err
 		}
 	}
 
 	if named == nil {
-		q.chooser.beforeWaiting()
+		q.chooser.updateBeforeStoring()
 		r := q.strategy.Waiting(q.ctx)
 		named = &r
 	}
 
-	kept, err = q.behind(q.ctx, *named, key, how)
-	return kept, named, err
+	stored, err = q.storeBehind(q.ctx, *named, key, queueing)
+	return stored, named, err
 }
 
-// behind calls [Postponer.Behind] for r with the ordering key key, and reports whether the delivery can be acked. If
-// the message must run although the retry queue has a copy of it, behind sets q.copyID for retireCopy.
-func (q *queuer) behind(ctx context.Context, r identity.Record, key string, how delivery.Queueing) (kept bool, err error) {
-	r, kept, hasCopy, err := q.writer.queue(ctx, r, key, how)
+// storeBehind calls [Postponer.Behind] for r with the ordering key key, and reports whether the delivery can be acked.
+// If the message must run although the retry queue has a copy of it, storeBehind sets q.storedCopyID for
+// deleteStoredCopy.
+func (q *queuer) storeBehind(ctx context.Context, r identity.Record, key string, queueing delivery.Queueing) (stored bool, err error) {
+	r, stored, hasCopy, err := q.writer.writeBehind(ctx, r, key, queueing)
 	if hasCopy {
-		q.copyID = r.Key.MessageID
+		q.storedCopyID = r.Key.MessageID
 	}
 
 	// Behind looks for duplicates only under the consumer's current name. If the message was processed
 	// under its former name, delete the copy that was just stored.
-	if kept && r.Delivery.SeenFormerly != nil && q.isKnownDuplicate(ctx, messageKey(r.Message())) {
+	if stored && r.Delivery.SeenFormerly != nil && q.isKnownDuplicate(ctx, idOnlyKey(r.Message())) {
 		reportDuplicate(q.msg, q.metrics, r.Key, nil, q.cfg.Logger)
-		q.writer.retire(r.Key)
+		q.writer.deleteRetryRow(r.Key)
 	}
 
-	return kept, err
+	return stored, err
 }
 
-// retireCopy deletes the message's copy from the retry queue, if the lookup has found one. It is called after the
+// deleteStoredCopy deletes the message's copy from the retry queue, if the lookup has found one. It is called after the
 // broker's delivery has finished the message. The copy would otherwise keep blocking its ordering key.
-func (q *queuer) retireCopy() {
-	if q.copyID != "" {
+func (q *queuer) deleteStoredCopy() {
+	if q.storedCopyID != "" {
 		key := q.record.Key
-		key.MessageID = q.copyID
-		q.writer.retire(key)
+		key.MessageID = q.storedCopyID
+		q.writer.deleteRetryRow(key)
 	}
 }
 
@@ -248,7 +248,7 @@ func (q *queuer) summaryRulesOut(key string) bool {
 
 	// A summary applies only if the subscriber has reported when the message arrived. An ordered subscription always
 	// makes the lookup, and a custom store has no summaries.
-	if d.Hold.Arrived.IsZero() || q.policy.ordered || q.lanes == nil {
+	if d.Hold.Arrived.IsZero() || q.policy.keepsOrderInRetryQueue || q.lanes == nil {
 		return false
 	}
 
@@ -261,18 +261,18 @@ func (q *queuer) summaryRulesOut(key string) bool {
 		id = q.record.Key.MessageID
 	}
 
-	// finish is set if this delivery must read a new summary, which later deliveries then share.
-	if finish := q.summaries.Begin(d.Hold.Arrived, now); finish != nil {
+	// shareSummary is set if this delivery must read a new summary, which later deliveries then share.
+	if shareSummary := q.summaries.Begin(d.Hold.Arrived, now); shareSummary != nil {
 		summary := q.lanes.Summarize(q.ctx, q.record.Key.Consumer)
-		finish(summary)
+		shareSummary(summary)
 		return summary.RulesOut(id, key, partition)
 	}
 
 	return q.summaries.RulesOut(d.Hold.Arrived, now, id, key, partition)
 }
 
-// lane returns the messages that the inbox stores under an ordering key. ok is false if they are unknown.
-func (q *queuer) lane(ctx context.Context, key string, details delivery.Details) (lane delivery.Lane, ok bool) {
+// queryLane returns the messages that the inbox stores under an ordering key. ok is false if they are unknown.
+func (q *queuer) queryLane(ctx context.Context, key string, details delivery.Details) (lane delivery.Lane, ok bool) {
 	if q.lanes == nil {
 		return lane, false
 	}
@@ -282,28 +282,29 @@ func (q *queuer) lane(ctx context.Context, key string, details delivery.Details)
 	return lane, err == nil
 }
 
-// isMerged queries whether the message waits for its whole topic or partition, instead of its ordering key. That is the
-// case if the inbox still has messages that were stored with other ordering settings; see [delivery.Details.TopicKey].
-// Only delayAck needs the answer, so isMerged returns false if the subscription has no AckDelay.
-func (q *queuer) isMerged() bool {
+// waitsForWholeTopic queries whether the message waits for its whole topic or partition, instead of its ordering key.
+// That is the case if the inbox still has messages that were stored with other ordering settings; see
+// [delivery.Details.TopicKey]. Only delayAck needs the answer, so waitsForWholeTopic returns false if the subscription
+// has no AckDelay.
+func (q *queuer) waitsForWholeTopic() bool {
 	details := &q.record.Details
 	mayBeMerged := details.TopicKey != "" || details.RecordKeys.Record != ""
 	if q.record.Delivery.Hold.AckDelay <= 0 || !mayBeMerged {
 		return false
 	}
 
-	lane, ok := q.lane(q.ctx, q.policy.OrderingKey, q.record.Details)
+	lane, ok := q.queryLane(q.ctx, q.policy.OrderingKey, q.record.Details)
 	return ok && lane.Merged
 }
 
-// pendingBacklog returns the ordering key of the messages that a pause has moved from the subscription to the inbox.
+// refreshBacklog returns the ordering key of the messages that a pause has moved from the subscription to the inbox.
 // If none is left, it records that, so that later deliveries skip this query.
 //
 // If the query fails, the backlog counts as pending, so that the message cannot overtake it.
-func (q *queuer) pendingBacklog() (key string, pending bool) {
+func (q *queuer) refreshBacklog() (key string, pending bool) {
 	key = rowformat.BacklogKey(q.record.Topic)
 
-	lane, ok := q.lane(q.ctx, key, delivery.Details{})
+	lane, ok := q.queryLane(q.ctx, key, delivery.Details{})
 	if drained := ok && lane.Head == ""; drained {
 		q.record.Delivery.Hold.Backlog.SetPending(false)
 		return "", false
@@ -311,8 +312,8 @@ func (q *queuer) pendingBacklog() (key string, pending bool) {
 	return key, true
 }
 
-// joinBacklog returns the ordering key of a paused or rescued message. A message without a key joins its
-// subscription's paused backlog, if the subscription has an order.
+// joinBacklog returns the ordering key of a message that is stored during a pause or near its delivery limit. A message
+// without a key joins its subscription's paused backlog, if the subscription has an order.
 //
 // In that case, joinBacklog marks the backlog as pending, so that later deliveries queue behind it.
 func (q *queuer) joinBacklog() (key string) {
@@ -331,17 +332,17 @@ func (q *queuer) storePaused() bool {
 	if !q.canStore() {
 		return false
 	}
-	if q.rescue() {
+	if q.storeIfNearDeliveryLimit() {
 		return true
 	}
 
-	q.chooser.beforeWaiting()
+	q.chooser.updateBeforeStoring()
 	ctx, firsts := inbox.WithFirsts(q.ctx)
 	isKnown := func(key inbox.Key) (known bool) {
-		q.withRescueSlot(ctx, func() {
+		q.withForcedStoreSlot(ctx, func() {
 			// The lookup omits the idempotency key. The message that has that key can still die and free it, and this
 			// message must then run.
-			known = q.isKnownDuplicate(ctx, messageKey(key))
+			known = q.isKnownDuplicate(ctx, idOnlyKey(key))
 		})
 		return known
 	}
@@ -355,24 +356,24 @@ func (q *queuer) storePaused() bool {
 		return false
 	}
 
-	var kept bool
+	var stored bool
 	err = q.holder.retryWhileRowLeased(func() (err error) {
-		q.withRescueSlot(q.ctx, func() {
-			_, kept, _, err = q.writer.queue(q.ctx, r, key, delivery.Queueing{Force: true})
+		q.withForcedStoreSlot(q.ctx, func() {
+			_, stored, _, err = q.writer.writeBehind(q.ctx, r, key, delivery.Queueing{Force: true})
 		})
 		return err
 	})
 	if err != nil {
-		q.writer.logUnstored(err, q.record)
+		q.writer.logNotStored(err, q.record)
 	}
 
-	return kept
+	return stored
 }
 
-// rescue stores a message that is close to the broker's delivery limit, and reports whether the delivery can be
-// acked. If the message cannot be stored, it is handled as usual. The application's middlewares do not run first,
-// because they may be crashing the process.
-func (q *queuer) rescue() bool {
+// storeIfNearDeliveryLimit stores a message that is close to the broker's delivery limit, and reports whether the
+// delivery can be acked. If the message cannot be stored, it is handled as usual. The application's middlewares do not
+// run first, because they may be crashing the process.
+func (q *queuer) storeIfNearDeliveryLimit() bool {
 	if !q.record.Delivery.Rescue {
 		return false
 	}
@@ -381,26 +382,26 @@ func (q *queuer) rescue() bool {
 }
 
 // forceStore stores the message even if it is not blocked, and reports whether it did. It logs a failed write.
-func (q *queuer) forceStore(ctx context.Context, r identity.Record, key string) (kept bool) {
-	q.withRescueSlot(ctx, func() {
+func (q *queuer) forceStore(ctx context.Context, r identity.Record, key string) (stored bool) {
+	q.withForcedStoreSlot(ctx, func() {
 		var err error
-		kept, err = q.behind(ctx, r, key, delivery.Queueing{Force: true})
+		stored, err = q.storeBehind(ctx, r, key, delivery.Queueing{Force: true})
 		if err != nil {
-			q.writer.logUnstored(err, q.record)
+			q.writer.logNotStored(err, q.record)
 		}
 	})
-	return kept
+	return stored
 }
 
-// maxRescues is the capacity of attemptsStage.rescueSlots.
-const maxRescues = 4
+// maxForcedStores is the capacity of attemptsStage.forcedStoreSlots.
+const maxForcedStores = 4
 
-// withRescueSlot waits for one of maxRescues slots and calls query, unless ctx is canceled first. All prefetched
-// messages can get here at the same time, and would exhaust the database's connections.
-func (q *queuer) withRescueSlot(ctx context.Context, query func()) {
+// withForcedStoreSlot waits for one of maxForcedStores slots and calls query, unless ctx is canceled first. All
+// prefetched messages can get here at the same time, and would exhaust the database's connections.
+func (q *queuer) withForcedStoreSlot(ctx context.Context, query func()) {
 	select {
-	case q.rescueSlots <- struct{}{}:
-		defer func() { <-q.rescueSlots }()
+	case q.forcedStoreSlots <- struct{}{}:
+		defer func() { <-q.forcedStoreSlots }()
 		query()
 	case <-ctx.Done():
 	}
@@ -420,14 +421,14 @@ func (q *queuer) delayAck() {
 		return
 	}
 
-	// The wait normally ends early if it delays other messages, which the channel crowded signals. If the subscriber
-	// can stop just the message's partition, the wait delays no other partition, so that signal is ignored.
-	crowded := q.holder.crowded
-	if slot := q.slot(); slot != nil {
+	// The wait normally ends early if it delays other messages, which the channel delaysOthers signals. If the
+	// subscriber can stop just the message's partition, the wait delays no other partition, so that signal is ignored.
+	delaysOthers := q.holder.delaysOthers
+	if slot := q.inFlightSlot(); slot != nil {
 		if !slot.Stall() {
 			return // another waiting message has already stopped the partition
 		}
-		crowded = nil
+		delaysOthers = nil
 	}
 
 	end := q.ackDelayStart.Add(q.record.Delivery.Hold.AckDelay)
@@ -437,11 +438,11 @@ func (q *queuer) delayAck() {
 	key := q.ackDelayKey
 	details := q.record.Details
 	for poll := minPoll; ; poll = min(2*poll, maxPoll) {
-		if !timeutil.Sleep(ctx, poll, q.policy.Ending, crowded) {
+		if !timeutil.Sleep(ctx, poll, q.policy.Ending, delaysOthers) {
 			return
 		}
 
-		lane, _ := q.lane(ctx, key, details)
+		lane, _ := q.queryLane(ctx, key, details)
 		if lane.Head == "" { // no message is left, or the lookup has failed
 			return
 		}

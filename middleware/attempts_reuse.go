@@ -17,38 +17,38 @@ import (
 )
 
 // This file handles an ID that arrives with different payloads. The inbox handles only one of them, and skips the
-// others as duplicates. Every consumer gets a warning, and Config.Strict adds a [payloadKeeper].
+// others as duplicates. Every consumer gets a warning, and Config.Strict adds a [payloadSaver].
 //
 // [identity.Payloads] detects the reuse. A sighting is its record of one delivery.
 //
 // A success supersedes a failed message if it processes another payload under that message's ID. The store would then
-// treat the failed message as a duplicate, and its payload would be lost. The keeper therefore moves it to a dead row
-// with a generated ID, where an operator can replay or discard it.
+// treat the failed message as a duplicate, and its payload would be lost. The payloadSaver therefore moves it to a dead
+// row with a generated ID, where an operator can replay or discard it.
 
-// warnIfReused logs a warning if the ID of a delivery belongs to another payload. err is the result of the delivery's
+// warnIfIDReused logs a warning if the ID of a delivery belongs to another payload. err is the result of the delivery's
 // run.
-func warnIfReused(j *job, s identity.Sighting, err error) {
+func warnIfIDReused(j *job, s identity.Sighting, err error) {
 	d := j.record.Delivery
 
 	// A skipped payload is lost, and a failed message can replace the other in the retry queue.
 	failedOrSkipped := err != nil || d.Result().Outcome == delivery.Duplicate
 	if failedOrSkipped && j.payloads.Differs(s, d) {
-		warnOfReuse(j)
+		warnOfReusedID(j)
 		return
 	}
 
 	// This payload is handled, after others have arrived with its ID and were not.
 	if s.Contested && d.Stored == nil && identity.HandledAsDelivered(d) {
-		warnOfReuse(j)
+		warnOfReusedID(j)
 	}
 }
 
-// warnOfReuse logs the warning for the key with which the message of j was delivered.
-func warnOfReuse(j *job) { j.logReusedID(j.record.Delivery.Entry().Key) }
+// warnOfReusedID logs the warning for the key with which the message of j was delivered.
+func warnOfReusedID(j *job) { j.logReusedID(j.record.Delivery.Entry().Key) }
 
 // logReusedID logs the warning once per consumer.
 func (a *attemptsStage) logReusedID(key inbox.Key) {
-	if a.claimFirstWarning(logIDReused.Event, key.Consumer) {
+	if a.recordFirstWarning(logIDReused.Event, key.Consumer) {
 		logIDReused.Log(a.cfg.Logger, keyFields(key))
 	}
 }
@@ -67,17 +67,17 @@ func deadReusedLine() logline.Error {
 	return line
 }
 
-// payloadKeeper stores a payload as dead if another payload with its ID is processed. Its fields are operations of the
+// payloadSaver stores a payload as dead if another payload with its ID is processed. Its fields are operations of the
 // store: readCopy reads the retrying or dead message with an ID, and moveCopy replaces that row with a dead row that
 // has a generated ID, in the handler's transaction.
-type payloadKeeper struct {
+type payloadSaver struct {
 	readCopy identity.CopyReader // nil for a custom store
 	moveCopy identity.CopyMover  // also nil for the memory store
 }
 
-// keepSkipped stores a message as dead if it was skipped as the duplicate of another payload. It returns nil if the
+// saveIfSkipped stores a message as dead if it was skipped as the duplicate of another payload. It returns nil if the
 // delivery can be acked.
-func (k *payloadKeeper) keepSkipped(e *executor, s identity.Sighting) error {
+func (k *payloadSaver) saveIfSkipped(e *executor, s identity.Sighting) error {
 	d := e.record.Delivery
 
 	// A message that an operator has edited has no sighting, so its row shows whether it is a second payload.
@@ -89,7 +89,7 @@ func (k *payloadKeeper) keepSkipped(e *executor, s identity.Sighting) error {
 		return nil
 	}
 
-	warnOfReuse(&e.job)
+	warnOfReusedID(&e.job)
 	cause := logIDReused.Err(e.cfg.Logger, keyFields(d.Entry().Key))
 
 	// Resolve waits for the concurrent deliveries of the ID in this process. If none of them has processed the ID, this
@@ -99,12 +99,12 @@ func (k *payloadKeeper) keepSkipped(e *executor, s identity.Sighting) error {
 		return nil
 	}
 	if !certain {
-		cause = warnMayBeProcessed(cause)
+		cause = withMayBeProcessedWarning(cause)
 	}
 
 	var state inbox.State
-	err := e.untilAvailable(func() (err error) {
-		state, err = e.stateOf(d.Entry().Key)
+	err := e.retryUntilAvailable(func() (err error) {
+		state, err = e.queryFinalState(d.Entry().Key)
 		return err
 	})
 	if err != nil {
@@ -114,26 +114,26 @@ func (k *payloadKeeper) keepSkipped(e *executor, s identity.Sighting) error {
 		return nil
 	}
 
-	if _, err := e.settle(e.record.Reused(), e.failure(reused, cause, notCounted)); err != nil {
+	if _, err := e.resolveFailure(e.record.Reused(), e.newFailure(reusedID, cause, noAdvanceCount)); err != nil {
 		return err
 	}
 
-	// settle has set the delivery's outcome to failed. If the inbox has delivered the message, its subscriber would
-	// then mark the delivered row as dead too, so the outcome is set back.
+	// resolveFailure has set the delivery's outcome to failed. If the inbox has delivered the message, its subscriber
+	// would then mark the delivered row as dead too, so the outcome is set back.
 	if d.Stored != nil {
 		d.Report(delivery.Duplicate, nil)
 	}
 	return nil
 }
 
-// keepFailed is like keepSkipped, for a delivery whose failure was just stored as r. It covers this race:
+// saveIfSuperseded is like saveIfSkipped, for a delivery whose failure was just stored as r. It covers this race:
 //
 //   - A concurrent delivery of another payload looks for a failed message with the ID, and finds none.
 //   - This delivery stores its failure.
 //   - The other delivery succeeds, and supersedes the failed message without knowing of it.
 //
-// keepFailed can set the delivery's confirmed key and its outcome, because keepSkipped reads both.
-func (k *payloadKeeper) keepFailed(e *executor, s identity.Sighting, r identity.Record) error {
+// saveIfSuperseded can set the delivery's confirmed key and its outcome, because saveIfSkipped reads both.
+func (k *payloadSaver) saveIfSuperseded(e *executor, s identity.Sighting, r identity.Record) error {
 	d := e.record.Delivery
 
 	// key has the ID of the message's row. A failed duplicate got no row, so key then has the message's own ID.
@@ -148,26 +148,26 @@ func (k *payloadKeeper) keepFailed(e *executor, s identity.Sighting, r identity.
 		return nil // no success supersedes a row with another ID
 	}
 
-	// A delivery that failed before the inbox stage has no confirmed key, from which keepSkipped derives the dead row.
-	// The delivered key takes its place.
+	// A delivery that failed before the inbox stage has no confirmed key, from which saveIfSkipped derives the dead
+	// row. The delivered key takes its place.
 	if !confirmed {
 		d.Confirm(d.Entry().Key)
 	}
 
-	// If another payload has succeeded meanwhile, this delivery counts as skipped, so keepSkipped stores it.
+	// If another payload has succeeded meanwhile, this delivery counts as skipped, so saveIfSkipped stores it.
 	if e.payloads.Differs(s, d) {
 		if differs, certain := e.payloads.Resolve(s); differs && certain {
 			d.Report(delivery.Duplicate, nil)
 		}
 	}
 
-	return k.keepSkipped(e, s)
+	return k.saveIfSkipped(e, s)
 }
 
 // maySupersede reports whether the success of d could hide a failed message with its ID.
 //
-// [executor.call] uses it to spare all other deliveries the query for that failed message.
-func (k *payloadKeeper) maySupersede(d *delivery.Delivery, s identity.Sighting) bool {
+// [executor.callNext] uses it to spare all other deliveries the query for that failed message.
+func (k *payloadSaver) maySupersede(d *delivery.Delivery, s identity.Sighting) bool {
 	suspect := s.Contested
 	if d.Stored != nil { // only a separate row can have another payload
 		suspect = d.Stored.DeliveredID != ""
@@ -175,62 +175,62 @@ func (k *payloadKeeper) maySupersede(d *delivery.Delivery, s identity.Sighting) 
 	return suspect && k.readCopy != nil && identity.ValidID(d.Entry().Key.MessageID)
 }
 
-// call replaces [executor.call] if a success may supersede a failed message. It runs the following stages, and moves
-// that message to a dead row. It reads the failed message first, because the store hides it once the ID is processed.
-// mixed reports whether the ID has arrived with several payloads.
-func (k *payloadKeeper) call(e *executor, s identity.Sighting) (produced []*message.Message, mixed bool, err error) {
+// callNextAndSave replaces [executor.callNext] if a success may supersede a failed message. It runs the following
+// stages, and moves that message to a dead row. It reads the failed message first, because the store hides it once the
+// ID is processed.
+func (k *payloadSaver) callNextAndSave(e *executor, s identity.Sighting) (produced []*message.Message, hasSeveralPayloads bool, err error) {
 	d := e.record.Delivery
 
-	var failed identity.Copy
+	var failedCopy identity.Copy
 	readFailed := func() (err error) {
-		failed, err = k.readCopy(uow.Detach(e.ctx), d.Entry().Key)
+		failedCopy, err = k.readCopy(uow.Detach(e.ctx), d.Entry().Key)
 		return err
 	}
 
 	// Leave tells e.payloads that this delivery has ended. The closure makes it run even after a panic, and before
 	// mayHaveCommitted. That method waits for all running deliveries of the ID, and would otherwise wait for this one.
 	run := func() ([]*message.Message, error) {
-		defer func() { mixed = e.payloads.Leave(s, d) }()
+		defer func() { hasSeveralPayloads = e.payloads.Leave(s, d) }()
 
-		if err := e.untilAvailable(readFailed); err != nil {
+		if err := e.retryUntilAvailable(readFailed); err != nil {
 			return nil, err
 		}
-		return e.chooser.run(k.superseding(e, failed))
+		return e.chooser.callAndWatch(k.withSupersededMove(e, failedCopy))
 	}
 	produced, err = run()
 
 	// A handler that commits the transaction itself and then fails has bypassed the move in that transaction.
-	if failed.Message != nil && identity.Supersedes(d, failed) && k.mayHaveCommitted(e, s) {
-		r := e.record.Superseded(failed)
-		cause := warnMayBeProcessed(logIDReused.Err(e.cfg.Logger, keyFields(d.Entry().Key)))
+	if failedCopy.Message != nil && identity.Supersedes(d, failedCopy) && k.mayHaveCommitted(e, s) {
+		r := e.record.Superseded(failedCopy)
+		cause := withMayBeProcessedWarning(logIDReused.Err(e.cfg.Logger, keyFields(d.Entry().Key)))
 		k.moveAfterCommit(e, r, cause)
 	}
 
-	return produced, mixed, err
+	return produced, hasSeveralPayloads, err
 }
 
-// superseding wraps the following stages, so that their success also moves the superseded message, failed, to a dead
-// row.
+// withSupersededMove wraps the following stages, so that their success also moves the superseded message, failedCopy,
+// to a dead row.
 //
 // The move is part of the handler's transaction. If it followed the commit, a crash in between would leave the message
 // hidden behind the processed ID. The move runs after the handler, which could otherwise wait for the move's locks.
-func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.HandlerFunc {
-	if failed.Message == nil {
+func (k *payloadSaver) withSupersededMove(e *executor, failedCopy identity.Copy) message.HandlerFunc {
+	if failedCopy.Message == nil {
 		return e.next
 	}
 
 	d := e.record.Delivery
-	r := e.record.Superseded(failed)
+	r := e.record.Superseded(failedCopy)
 	cause := logIDReused.Err(e.cfg.Logger, keyFields(d.Entry().Key))
 
 	// An operator has replaced the failed message's payload, so the original may have been equal to the delivered one.
-	if failed.Edited && d.Stored == nil {
-		cause = warnMayBeProcessed(cause)
+	if failedCopy.Edited && d.Stored == nil {
+		cause = withMayBeProcessedWarning(cause)
 	}
 
 	var moved atomic.Bool
 	move := func(ctx context.Context, key inbox.Key) error {
-		if k.moveCopy == nil || key.Consumer != r.Key.Consumer || !identity.Supersedes(d, failed) {
+		if k.moveCopy == nil || key.Consumer != r.Key.Consumer || !identity.Supersedes(d, failedCopy) {
 			return nil
 		}
 
@@ -238,7 +238,7 @@ func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.H
 		details.Tenant = r.Key.Tenant
 
 		const attempts = 1
-		err := k.moveCopy(ctx, deadOf(r, cause, attempts), details)
+		err := k.moveCopy(ctx, toInboxDead(r, cause, attempts), details)
 		moved.Store(err == nil)
 
 		// The error does not fail the run if the move is needless, or if the handler has ended the transaction.
@@ -251,7 +251,7 @@ func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.H
 	return func(msg *message.Message) ([]*message.Message, error) {
 		// Add the move to the writes that precede the commit, for this run only.
 		outer := d.BeforeCommit.Load()
-		both := func(ctx context.Context, key inbox.Key) error {
+		withMove := func(ctx context.Context, key inbox.Key) error {
 			if outer != nil {
 				if err := (*outer)(ctx, key); err != nil {
 					return err
@@ -259,19 +259,19 @@ func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.H
 			}
 			return move(ctx, key)
 		}
-		previous := d.BeforeCommit.Swap(&both)
+		previous := d.BeforeCommit.Swap(&withMove)
 		defer d.BeforeCommit.Store(previous)
 
 		produced, err := e.next(msg)
 
 		handled := identity.HandledAsDelivered(d)
-		if !identity.Supersedes(d, failed) || !handled {
+		if !identity.Supersedes(d, failedCopy) || !handled {
 			return produced, err
 		}
 
 		if moved.Load() { // the move has committed with the handler's writes, and only needs to be reported
-			warnOfReuse(&e.job)
-			f := e.failure(reused, cause, notCounted)
+			warnOfReusedID(&e.job)
+			f := e.newFailure(reusedID, cause, noAdvanceCount)
 			e.writer.reportDead(r, writtenFailure{failure: f, disposition: decide(e.policy, f)})
 		} else {
 			k.moveAfterCommit(e, r, cause)
@@ -282,9 +282,9 @@ func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.H
 }
 
 // mayHaveCommitted reports whether the handler may have committed the transaction itself in a failed run.
-func (k *payloadKeeper) mayHaveCommitted(e *executor, s identity.Sighting) bool {
+func (k *payloadSaver) mayHaveCommitted(e *executor, s identity.Sighting) bool {
 	d := e.record.Delivery
-	if k.moveCopy == nil || e.duplicates == nil || !d.Result().PassedOn || identity.HandledAsDelivered(d) {
+	if k.moveCopy == nil || e.duplicateLookup == nil || !d.Result().PassedOn || identity.HandledAsDelivered(d) {
 		return false
 	}
 
@@ -292,14 +292,14 @@ func (k *payloadKeeper) mayHaveCommitted(e *executor, s identity.Sighting) bool 
 	lookUp := func() (err error) {
 		ctx, cancel := e.storeContext(e.record)
 		defer cancel()
-		processed, err = e.duplicates.Seen(uow.Detach(ctx), messageKey(d.Entry().Key))
+		processed, err = e.duplicateLookup.Seen(uow.Detach(ctx), idOnlyKey(d.Entry().Key))
 		return err
 	}
 
-	err := e.untilAvailable(lookUp)
+	err := e.retryUntilAvailable(lookUp)
 
-	// untilAvailable gives up when the delivery is canceled, for example by an ack timeout. The answer is still needed
-	// to keep the superseded message, so the retries continue with a separate timeout.
+	// retryUntilAvailable gives up when the delivery is canceled, for example by an ack timeout. The answer is still
+	// needed to keep the superseded message, so the retries continue with a separate timeout.
 	if err != nil {
 		ctx, cancel := e.storeContext(e.record)
 		defer cancel()
@@ -317,16 +317,16 @@ func (k *payloadKeeper) mayHaveCommitted(e *executor, s identity.Sighting) bool 
 
 // moveAfterCommit stores the superseded message r as dead in a separate transaction. That is necessary if it could
 // not move in the handler's transaction: with the memory store, or if the handler has committed that transaction itself.
-func (k *payloadKeeper) moveAfterCommit(e *executor, r identity.Record, cause error) {
+func (k *payloadSaver) moveAfterCommit(e *executor, r identity.Record, cause error) {
 	d := e.record.Delivery
-	warnOfReuse(&e.job)
+	warnOfReusedID(&e.job)
 
 	// The write changes the delivery's outcome, for example to a duplicate if the message has been replayed.
 	outcome, outcomeCause := d.Outcome()
 	defer d.Report(outcome, outcomeCause)
 
-	_ = e.untilAvailable(func() error { // each failure is logged, and this delivery has committed
-		_, err := e.writer.write(r, e.failure(reused, cause, notCounted))
+	_ = e.retryUntilAvailable(func() error { // each failure is logged, and this delivery has committed
+		_, err := e.writer.storeFailure(r, e.newFailure(reusedID, cause, noAdvanceCount))
 		if errors.Is(err, inbox.ErrInFlight) { // its replay is running, or it was erased
 			return nil
 		}

@@ -26,44 +26,44 @@ import (
 // or once the watcher has found a changed ID or a part. A probe runs the application's middlewares without the
 // handler. A handler without middlewares needs no watcher.
 type strategyChooser struct {
-	executor *executor
-	watcher  rewriting.Watcher
-	watches  bool // watcher is set
+	executor   *executor
+	watcher    rewriting.Watcher
+	hasWatcher bool // watcher is set
 }
 
-// consumers is an alias, so that attempts.go need not import package rewriting.
-type consumers = rewriting.Consumers
+// rewritingConsumers is an alias, so that attempts.go need not import package rewriting.
+type rewritingConsumers = rewriting.Consumers
 
-// newConsumers returns the state for middlewares that change IDs or split messages; see [rewriting.Consumers].
-func newConsumers(store FailureStore, cfg AttemptsConfig) *consumers {
-	return &consumers{
-		Functions: cfg.functions(),
+// newRewritingConsumers returns the state for middlewares that change IDs or split messages; see [rewriting.Consumers].
+func newRewritingConsumers(store FailureStore, cfg AttemptsConfig) *rewritingConsumers {
+	return &rewritingConsumers{
+		Functions: cfg.identityFunctions(),
 		Parts:     storeapi.InboxOf(store).Parts,
 		ReadCopy:  storeapi.InboxOf(store).ReadCopy,
 	}
 }
 
-// watch starts the watcher, and chooses the first strategy. ids.Final means that the handler has no middlewares. The
-// watcher is then needed only for a stored message whose row records a changed ID or parts.
-func (s *strategyChooser) watch() {
+// startWatcher starts the watcher, and chooses the first strategy. ids.Final means that the handler has no middlewares.
+// The watcher is then needed only for a stored message whose row records a changed ID or parts.
+func (s *strategyChooser) startWatcher() {
 	e := s.executor
 	if e.ids.Final && !rewriting.InRow(e.record.Delivery.Stored) {
 		return
 	}
 
 	s.watcher = rewriting.Watcher{
-		Consumers: e.consumers,
+		Consumers: e.rewritingState,
 		Host:      rewritingHost{e},
 		Entered:   &e.record,
 		Context:   e.ctx,
 	}
-	s.watches = true
-	s.choose()
+	s.hasWatcher = true
+	s.updateStrategy()
 }
 
-// choose replaces the executor's plain strategy if the application asks for probes, or if the watcher has found a
-// changed ID or a part. It reports whether the strategy is still plain.
-func (s *strategyChooser) choose() (plain bool) {
+// updateStrategy replaces the executor's plain strategy if the application asks for probes, or if the watcher has found
+// a changed ID or a part. It reports whether the strategy is still plain.
+func (s *strategyChooser) updateStrategy() (plain bool) {
 	e := s.executor
 	_, plain = e.strategy.(identity.Plain)
 	if !plain {
@@ -86,11 +86,11 @@ func (s *strategyChooser) choose() (plain bool) {
 	return false
 }
 
-// run calls next, which runs the application's middlewares and the handler. It then updates the strategy with what the
-// watcher has seen. If the middlewares have changed a stored message's tenant or idempotency key, it records that for
-// the consumer, and warns.
-func (s *strategyChooser) run(next message.HandlerFunc) ([]*message.Message, error) {
-	if !s.watches {
+// callAndWatch calls next, which runs the application's middlewares and the handler. It then updates the strategy with
+// what the watcher has seen. If the middlewares have changed a stored message's tenant or idempotency key, it records
+// that for the consumer, and warns.
+func (s *strategyChooser) callAndWatch(next message.HandlerFunc) ([]*message.Message, error) {
+	if !s.hasWatcher {
 		return next(s.executor.msg)
 	}
 
@@ -99,7 +99,7 @@ func (s *strategyChooser) run(next message.HandlerFunc) ([]*message.Message, err
 	// The plain strategy does not probe, so it can have stored the message with a tenant or idempotency key
 	// that the middlewares have now changed.
 	r := &s.executor.record
-	plain := s.choose()
+	plain := s.updateStrategy()
 	if plain && r.KeyWasWrong() {
 		r.Changes.Key.Store(true)
 		s.warnOfProvisionalKey()
@@ -108,15 +108,15 @@ func (s *strategyChooser) run(next message.HandlerFunc) ([]*message.Message, err
 	return produced, err
 }
 
-// beforeWaiting updates the strategy before it names a message that must wait for its first run. It warns if the
+// updateBeforeStoring updates the strategy before it names a message that must wait for its first run. It warns if the
 // message will be stored with a tenant or idempotency key that a middleware may still change.
-func (s *strategyChooser) beforeWaiting() {
-	if !s.watches {
+func (s *strategyChooser) updateBeforeStoring() {
+	if !s.hasWatcher {
 		return
 	}
 
 	s.watcher.RefreshMark()
-	plain := s.choose()
+	plain := s.updateStrategy()
 	if plain && s.executor.record.KeyNeedsMiddlewares(s.executor.ctx) {
 		s.warnOfProvisionalKey()
 	}
@@ -126,41 +126,41 @@ func (s *strategyChooser) beforeWaiting() {
 // computed before the application's middlewares.
 func (s *strategyChooser) warnOfProvisionalKey() {
 	key := s.executor.record.Key
-	if s.executor.claimFirstWarning(identity.LogKeyProvisional.Event, key.Consumer) {
+	if s.executor.recordFirstWarning(identity.LogKeyProvisional.Event, key.Consumer) {
 		identity.LogKeyProvisional.Log(s.executor.cfg.Logger, keyFields(key))
 	}
 }
 
-// reload reads whether another process has found that the consumer splits messages, and updates the strategy.
+// reloadSplitMark reads whether another process has found that the consumer splits messages, and updates the strategy.
 // It is called before a message is named whose failure may have occurred in such a process.
-func (s *strategyChooser) reload(timeout time.Duration) error {
-	if !s.watches {
+func (s *strategyChooser) reloadSplitMark(timeout time.Duration) error {
+	if !s.hasWatcher {
 		return nil
 	}
-	defer s.choose()
+	defer s.updateStrategy()
 	return s.watcher.LoadMark(timeout)
 }
 
-// afterError lets the watcher examine cause, the error of the following stages, and updates the strategy.
+// examineFailure lets the watcher examine cause, the error of the following stages, and updates the strategy.
 // If done is true, the failure needs no further handling, and err is the result of the delivery.
-func (s *strategyChooser) afterError(cause error) (done bool, err error) {
-	if !s.watches {
+func (s *strategyChooser) examineFailure(cause error) (done bool, err error) {
+	if !s.hasWatcher {
 		return false, nil
 	}
 	if err := s.watcher.CheckFailure(cause); err != nil {
 		return true, errors.Join(cause, err)
 	}
-	return s.afterSwallowed(cause)
+	return s.storeFailedRemainder(cause)
 }
 
-// afterSwallowed updates the strategy, and stores the failure cause in a separate row if a part has already finished
-// the row that the inbox delivered. The results are those of afterError. The executor calls it directly if a middleware
-// has swallowed the error of a stored message.
-func (s *strategyChooser) afterSwallowed(cause error) (done bool, err error) {
-	if !s.watches {
+// storeFailedRemainder updates the strategy, and stores the failure cause in a separate row if a part has already
+// finished the row that the inbox delivered. The results are those of afterError. The executor calls it directly if a
+// middleware has swallowed the error of a stored message.
+func (s *strategyChooser) storeFailedRemainder(cause error) (done bool, err error) {
+	if !s.hasWatcher {
 		return false, nil
 	}
-	if plain := s.choose(); plain {
+	if plain := s.updateStrategy(); plain {
 		return false, nil
 	}
 
@@ -171,26 +171,27 @@ func (s *strategyChooser) afterSwallowed(cause error) (done bool, err error) {
 	return moved, nil
 }
 
-// mayBeStored reports whether a redelivery may already be stored under an ID that the middlewares give it.
-// [queuer.tryBehind] must then name the row before its lookup, which needs a probe.
+// mayBeStoredUnderChangedID reports whether a redelivery may already be stored under an ID that the middlewares give
+// it. [queuer.tryStoreBehind] must then name the row before its lookup, which needs a probe.
 //
 // KeepIdentical is set for a redelivery, and also if the subscriber only reports that the message may repeat. Such a
-// report can cover a whole backlog, which would need a probe for every message. mayBeStored returns false for those
-// messages, and [attemptsStage.SkipStored] checks them during their ordinary run instead.
-func (s *strategyChooser) mayBeStored() bool {
+// report can cover a whole backlog, which would need a probe for every message. mayBeStoredUnderChangedID returns false
+// for those messages, and [attemptsStage.SkipStored] checks them during their ordinary run instead.
+func (s *strategyChooser) mayBeStoredUnderChangedID() bool {
 	r := &s.executor.record
 	return r.Delivery.KeepIdentical && r.Changes.ID.Load() && !delivery.ReceiptIn(s.executor.ctx).MayRepeat
 }
 
-// isWhole reports whether a run that has passed the inbox stage has covered the whole message. If not, a later part
-// may still be unprocessed, so a failed delivery must not be acked as a duplicate. It can query the store for the
-// mark.
-func (s *strategyChooser) isWhole() bool { return !s.watches || !s.watcher.MayHaveParts() }
+// coversWholeMessage reports whether a run that has passed the inbox stage has covered the whole message. If not, a
+// later part may still be unprocessed, so a failed delivery must not be acked as a duplicate. It can query the store
+// for the mark.
+func (s *strategyChooser) coversWholeMessage() bool {
+	return !s.hasWatcher || !s.watcher.MayHaveParts()
+}
 
-// countedIDs returns the IDs under which earlier failures of a running message can be counted. queued is set if a
-// failure moves the message to the retry queue.
-func (s *strategyChooser) countedIDs(queued bool) []string {
-	return rewriting.CountedIDs(s.executor.record, queued)
+// countedIDs returns the IDs under which earlier failures of a running message can be counted.
+func (s *strategyChooser) countedIDs(usesRetryQueue bool) []string {
+	return rewriting.CountedIDs(s.executor.record, usesRetryQueue)
 }
 
 // MayDeadLetter implements [pipeline.Attempts]. It reports whether a failed delivery may go to the dead-letter topic.
@@ -200,7 +201,7 @@ func (a *attemptsStage) MayDeadLetter(msg *message.Message) bool {
 
 	// The checks below do not apply to a split message. One part can finish the message's row and end its lease,
 	// although a later part has failed.
-	if e == nil || !e.chooser.isWhole() {
+	if e == nil || !e.chooser.coversWholeMessage() {
 		return true
 	}
 
@@ -209,38 +210,38 @@ func (a *attemptsStage) MayDeadLetter(msg *message.Message) bool {
 		// A run has processed or skipped the message, and a middleware has failed afterwards. Only an accepted message
 		// has Key.Claim. That run has finished its row, which the lookup would not show. For any other message, the
 		// store must confirm the success.
-		return e.record.Key.Claim == nil && !e.isConfirmedKeyKnown()
+		return e.record.Key.Claim == nil && !e.isConfirmedKeyDuplicate()
 	}
 
-	if d.Stored != nil && isClaimLost(context.WithoutCancel(e.ctx), d.Stored.Claim, releaseTimeout) {
+	if d.Stored != nil && isClaimLost(context.WithoutCancel(e.ctx), d.Stored.Claim, leaseQueryTimeout) {
 		return false
 	}
 
-	return !e.isRejectedDuplicate()
+	return !e.isDuplicateFailedInMiddleware()
 }
 
 // NextPart implements [pipeline.Attempts]. It tells the watcher that a middleware passes on a further message.
 func (a *attemptsStage) NextPart(msg *message.Message) error {
-	if e := executorOf(msg); e != nil && e.chooser.watches {
+	if e := executorOf(msg); e != nil && e.chooser.hasWatcher {
 		return e.chooser.watcher.NextPart(msg)
 	}
 	return nil
 }
 
 // SkipStored implements [pipeline.Attempts]. It runs inside the application's middlewares, and keeps a message from the
-// handler if its final ID shows that it is already retrying or dead in another row. dropCopy checks that for a message
-// from the inbox, and IsStored for a message from a broker.
+// handler if its final ID shows that it is already retrying or dead in another row. dropIfCopyOfFailed checks that for
+// a message from the inbox, and IsStored for a message from a broker.
 func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc {
 	if a.ids.Final {
 		return next
 	}
 
 	return func(msg *message.Message) ([]*message.Message, error) {
-		if err := a.dropCopy(msg); err != nil {
+		if err := a.dropIfCopyOfFailed(msg); err != nil {
 			return nil, err
 		}
 
-		key, stored, err := a.consumers.IsStored(msg)
+		key, stored, err := a.rewritingState.IsStored(msg)
 		if err != nil {
 			return nil, err
 		}
@@ -253,9 +254,9 @@ func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc
 	}
 }
 
-// skipsHandler reports whether msg belongs to a probe. A library middleware among the application's
+// isProbe reports whether msg belongs to a probe. A library middleware among the application's
 // middlewares must not record it as processed.
-func skipsHandler(msg *message.Message) bool {
+func isProbe(msg *message.Message) bool {
 	d := delivery.In(msg.Context())
 	return d != nil && d.Probe != nil && delivery.Of(msg) != nil
 }
@@ -274,12 +275,14 @@ func realDelivery(d *delivery.Delivery) *delivery.Delivery {
 // rewritingHost gives package rewriting the operations of an executor. [rewriting.Host] describes them.
 type rewritingHost struct{ executor *executor }
 
-func (h rewritingHost) State(key inbox.Key) (inbox.State, error) { return h.executor.stateOf(key) }
-func (h rewritingHost) UntilAvailable(call func() error) error {
-	return h.executor.untilAvailable(call)
+func (h rewritingHost) State(key inbox.Key) (inbox.State, error) {
+	return h.executor.queryFinalState(key)
 }
-func (h rewritingHost) Uncount()             { h.executor.writer.uncount() }
-func (h rewritingHost) Retire(key inbox.Key) { h.executor.writer.retire(key) }
+func (h rewritingHost) UntilAvailable(call func() error) error {
+	return h.executor.retryUntilAvailable(call)
+}
+func (h rewritingHost) Uncount()             { h.executor.writer.revertAdvanceCount() }
+func (h rewritingHost) Retire(key inbox.Key) { h.executor.writer.deleteRetryRow(key) }
 
 // CountBeforeStart counts a failure in the store before the handler runs. It returns the new count, or 0 if nothing was
 // counted.
@@ -300,14 +303,14 @@ func (h rewritingHost) Known(key inbox.Key) bool {
 
 // Fail counts a failure of r, and stores r as retrying or dead. r holds the parts that remain of a split message.
 func (h rewritingHost) Fail(r identity.Record, cause error) error {
-	f := h.executor.failure(failedRun, cause, notCounted)
-	f.source = fromNowhere // a part has finished the delivered row
-	_, err := h.executor.settleRun(r, f)
+	f := h.executor.newFailure(failedRun, cause, noAdvanceCount)
+	f.source = fromFinishedRow // a part has finished the delivered row
+	_, err := h.executor.resolveFailedRun(r, f)
 	return err
 }
 
 // Requeue stores r in the retry queue without counting an attempt, and reports whether it did.
 func (h rewritingHost) Requeue(r identity.Record, cause error) (bool, error) {
-	res, err := h.executor.writer.postpone(r, h.executor.failure(unfinished, cause, notCounted))
+	res, err := h.executor.writer.postpone(r, h.executor.newFailure(unfinishedRemainder, cause, noAdvanceCount))
 	return res.action == retryLater, err
 }

@@ -10,57 +10,57 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 )
 
-// copyTurns lets concurrent deliveries of the same message, called copies, run one at a time under CountBeforeStart.
+// messageLocks lets concurrent deliveries of the same message, called copies, run one at a time under CountBeforeStart.
 //
-// That setting counts a failure before the handler runs, and removes it after a success. Without turns, each copy would
-// add such a count and then wait for the inbox row that the first copy has locked. The sum could exceed the limit of
-// attempts, which looks like a series of crashes and can make the message dead. A copy therefore waits here for its
-// turn, before it is counted.
-type copyTurns struct {
-	taken sync.Map // by turnKey; each value is a channel that is closed at the end of the turn
+// That setting counts a failure before the handler runs, and removes it after a success. Without these locks, each copy
+// would add such a count and then wait for the inbox row that the first copy has locked. The sum could exceed the limit
+// of attempts, which looks like a series of crashes and can make the message dead. A copy therefore waits for this lock
+// before it is counted.
+type messageLocks struct {
+	locked sync.Map // by messageLockKey; each value is a channel that is closed on unlock
 }
 
-// turnKey identifies the copies of one message, by its key and a hash of its payload.
-type turnKey struct {
+// messageLockKey identifies the copies of one message, by its key and a hash of its payload.
+type messageLockKey struct {
 	message inbox.Key
 	payload uint64 // different messages can arrive with the same ID
 }
 
-var turnSeed = maphash.MakeSeed()
+var payloadHashSeed = maphash.MakeSeed()
 
-// take waits until no other copy of the message of h is running, and then takes the turn. The caller must call leave
-// when its delivery ends. ok is false if the delivery is canceled, is ending, or reaches h.until first, which is the
-// limit for staying unacked.
-func (t *copyTurns) take(h *holder) (leave func(), ok bool) {
-	key := turnKey{
-		message: messageKey(h.record.Key),
-		payload: maphash.Bytes(turnSeed, h.record.Delivery.Original.Payload),
+// lock waits until no other copy of the message of h is running, and then locks the message. The caller must call
+// unlock when its delivery ends. ok is false if the delivery is canceled, is ending, or reaches h.holdLimit first.
+func (t *messageLocks) lock(h *holder) (unlock func(), ok bool) {
+	key := messageLockKey{
+		message: idOnlyKey(h.record.Key),
+		payload: maphash.Bytes(payloadHashSeed, h.record.Delivery.Original.Payload),
 	}
-	done := make(chan struct{})
+	unlocked := make(chan struct{})
 
 	for {
-		other, busy := t.taken.LoadOrStore(key, done)
-		if !busy {
+		other, isLocked := t.locked.LoadOrStore(key, unlocked)
+		if !isLocked {
 			break
 		}
 
-		// Sleep returns false if the other copy's turn ends. All waiting copies then compete for the next turn.
-		reachedHoldLimit := timeutil.Sleep(h.ctx, time.Until(h.until), other.(chan struct{}), h.policy.Ending)
-		if reachedHoldLimit || h.ctx.Err() != nil || h.isEnding() {
+		// Sleep returns false if the other copy unlocks. All waiting copies then compete for the lock.
+		reachedHoldLimit := timeutil.Sleep(h.ctx, time.Until(h.holdLimit), other.(chan struct{}), h.policy.Ending)
+		if reachedHoldLimit || h.ctx.Err() != nil || h.mustStopWaiting() {
 			return nil, false
 		}
 	}
 
-	end := sync.OnceFunc(func() {
-		t.taken.Delete(key)
-		close(done)
+	unlockOnce := sync.OnceFunc(func() {
+		t.locked.Delete(key)
+		close(unlocked)
 	})
 
-	// A cancellation also ends the turn, so that a handler that ignores its context does not block its redelivery.
-	stop := context.AfterFunc(h.ctx, end)
+	// A cancellation also unlocks the message, so that a handler that ignores its context does not block its
+	// redelivery.
+	stop := context.AfterFunc(h.ctx, unlockOnce)
 
 	return func() {
 		stop()
-		end()
+		unlockOnce()
 	}, true
 }

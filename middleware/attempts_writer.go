@@ -16,14 +16,14 @@ import (
 )
 
 // An advance count is the failure that CountBeforeStart records before the handler runs. A copy is a broker's delivery
-// of a message that the retry queue already stores. The failure of a copy is excused, which means that it is not
-// counted, because the stored message has its own schedule.
+// of a message that the retry queue already stores. The failure of a copy is not counted, because the stored message
+// has its own schedule.
 //
 // Options that the store's exported methods have no argument for travel in the context, as [delivery.Details].
 
 // storeWriter makes the writes of [Attempts]: failure counts, delayed retries and dead messages. The writes that follow
-// a failure continue after the delivery's context is canceled. Those of queue and countBeforeStart precede the handler,
-// and use a context that their caller can cancel.
+// a failure continue after the delivery's context is canceled. Those of writeBehind and countBeforeStart precede the
+// handler, and use a context that their caller can cancel.
 type storeWriter struct {
 	*job
 	holder *holder
@@ -33,35 +33,35 @@ type storeWriter struct {
 type writtenFailure struct {
 	failure
 	disposition
-	record   identity.Record // as it was written
-	rowID    string          // set if the message is stored
-	randomID bool            // record has a generated ID that a redelivery would not get
+	record      identity.Record // as it was written
+	rowID       string          // set if the message is stored
+	hasRandomID bool            // record has a generated ID that a redelivery would not get
 }
 
 // withFreeID calls write for r. If a different message has the row with that ID, the store returns
-// [delivery.ErrIDTaken] instead of replacing the row. withFreeID then calls the function apart, which returns the
-// record with another ID, and repeats the write with its second argument set. It returns the last record.
+// [delivery.ErrIDTaken] instead of replacing the row. withFreeID then calls withOtherID, and repeats the write. It
+// returns the last record.
 func withFreeID(
 	r identity.Record,
-	apart func(r identity.Record, taken error) identity.Record,
-	write func(r identity.Record, again bool) error,
+	withOtherID func(r identity.Record, idTakenErr error) identity.Record,
+	write func(r identity.Record, idChanged bool) error,
 ) (identity.Record, error) {
-	again := false
+	idChanged := false
 	for {
-		err := write(r, again)
+		err := write(r, idChanged)
 		if !errors.Is(err, delivery.ErrIDTaken) {
 			return r, err
 		}
 
-		r = apart(r, err)
-		again = true
+		r = withOtherID(r, err)
+		idChanged = true
 	}
 }
 
-// write makes the writes that [decide] requires for f. It decides again once the store has returned the count.
+// storeFailure makes the writes that [decide] requires for f. It decides again once the store has returned the count.
 // It returns [inbox.ErrInFlight] if another delivery has taken over the message, and will record its own outcome.
-func (w storeWriter) write(r identity.Record, f failure) (writtenFailure, error) {
-	res, err := w.count(r, f)
+func (w storeWriter) storeFailure(r identity.Record, f failure) (writtenFailure, error) {
+	res, err := w.countFailure(r, f)
 	if err != nil {
 		return res, err
 	}
@@ -72,11 +72,11 @@ func (w storeWriter) write(r identity.Record, f failure) (writtenFailure, error)
 	return res, nil
 }
 
-// count records the failure, and returns the decision for the resulting count. If the retry queue does not take
+// countFailure records the failure, and returns the decision for the resulting count. If the retry queue does not take
 // the message, the failure is only counted, and the message stays in its source.
-func (w storeWriter) count(r identity.Record, f failure) (writtenFailure, error) {
+func (w storeWriter) countFailure(r identity.Record, f failure) (writtenFailure, error) {
 	d := decide(w.policy, f)
-	if d.queue {
+	if d.useRetryQueue {
 		res, err := w.postpone(r, f)
 		if err == nil {
 			return res, nil
@@ -85,7 +85,7 @@ func (w storeWriter) count(r identity.Record, f failure) (writtenFailure, error)
 			return res, err // another delivery has taken over
 		}
 
-		f.queueFailed = true
+		f.retryQueueFailed = true
 		d = decide(w.policy, f)
 	}
 
@@ -95,11 +95,11 @@ func (w storeWriter) count(r identity.Record, f failure) (writtenFailure, error)
 
 	var attempts int
 	err := w.writeCount(r, f, func(ctx context.Context, _ inbox.Postponed) (err error) {
-		attempts, err = w.store.Fail(ctx, failureOf(r, f.cause, f.counted))
+		attempts, err = w.store.Fail(ctx, toInboxFailure(r, f.cause, f.alreadyCounted))
 		return err
 	})
 	if errors.Is(err, delivery.ErrAlreadyStored) {
-		return w.excuseCopy(r, f), nil
+		return w.resolveAsCopy(r, f), nil
 	}
 	if err != nil {
 		if !errors.Is(err, inbox.ErrInFlight) {
@@ -109,7 +109,7 @@ func (w storeWriter) count(r identity.Record, f failure) (writtenFailure, error)
 	}
 
 	f.attempts = attempts
-	f.counted = true
+	f.alreadyCounted = true
 	return writtenFailure{failure: f, disposition: decide(w.policy, f), record: r}, nil
 }
 
@@ -129,14 +129,14 @@ func (w storeWriter) postpone(r identity.Record, f failure) (res writtenFailure,
 	backoffAfter := func(attempts int) time.Duration {
 		counted := f
 		counted.attempts = attempts
-		return w.backoff(decide(w.policy, counted))
+		return w.jitteredBackoff(decide(w.policy, counted))
 	}
 
 	var attempts int
 	var wait time.Duration
-	r, err = withFreeID(r, identity.Record.Apart, func(r identity.Record, again bool) error {
-		if again { // an earlier count was written under the previous ID
-			f.counted = false
+	r, err = withFreeID(r, identity.Record.Apart, func(r identity.Record, idChanged bool) error {
+		if idChanged { // an earlier count was written under the previous ID
+			f.alreadyCounted = false
 		}
 
 		return w.writeCount(r, f, func(ctx context.Context, p inbox.Postponed) (err error) {
@@ -146,18 +146,18 @@ func (w storeWriter) postpone(r identity.Record, f failure) (res writtenFailure,
 		})
 	})
 	if errors.Is(err, delivery.ErrAlreadyStored) {
-		return w.excuseCopy(r, f), nil
+		return w.resolveAsCopy(r, f), nil
 	}
 	if err != nil {
 		if !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, inbox.ErrInFlight) {
-			w.logUnstored(err, r)
+			w.logNotStored(err, r)
 		}
 		return writtenFailure{failure: f, record: r}, err
 	}
 
 	// Postpone has counted the failure if the decision before the write said so. That decision depends on f.attempts,
 	// so it is read before f.attempts changes.
-	f.counted = decide(w.policy, f).count == countAttempt
+	f.alreadyCounted = decide(w.policy, f).count == countAttempt
 	f.attempts = attempts
 
 	res = writtenFailure{failure: f, disposition: decide(w.policy, f), record: r}
@@ -165,18 +165,18 @@ func (w storeWriter) postpone(r identity.Record, f failure) (res writtenFailure,
 		return res, nil
 	}
 	if wait <= 0 { // a custom store has only counted the failure
-		res.queueFailed = true
+		res.retryQueueFailed = true
 		res.disposition = decide(w.policy, res.failure)
 		return res, nil
 	}
 
 	res.rowID = r.Key.MessageID
-	w.forgetDeliveredID(r)
+	w.resetCountOfDeliveredID(r)
 
-	if step := testStep(w.ctx); step != nil {
+	if step := routertestStep(w.ctx); step != nil {
 		step.Scheduled(r.Key.Consumer, r.Key.MessageID, wait)
 	}
-	w.logNextTry(r, attempts, wait, f.cause)
+	w.logRetry(r, attempts, wait, f.cause)
 
 	return res, nil
 }
@@ -190,29 +190,29 @@ func (w storeWriter) writeCount(r identity.Record, f failure, count func(context
 	p.Error = f.cause.Error()
 
 	// Counted tells the store not to increase the count, because the delivery is either already counted or no attempt.
-	p.Counted = f.counted || d.count != countAttempt
+	p.Counted = f.alreadyCounted || d.count != countAttempt
 
 	// Let the store recognize a copy of a stored retry. It then returns ErrAlreadyStored instead of counting.
-	if f.isExcusable() {
+	if f.mayBeAckedAsCopy() {
 		r.Details.Copy = &p
-		r.Details.SkipsStored = !w.deliversStored()
+		r.Details.SkipsStored = !w.hasInboxSubscriber()
 	}
 
 	// Concurrent deliveries of the message can have added their own advance counts since this delivery was counted.
 	// Number limits the count that the store returns to this delivery's advance count, so that those do not use up its
 	// attempts.
-	if f.counted {
+	if f.alreadyCounted {
 		r.Details.Number = f.advanceCount
 	}
 
 	// Grace and Earliest make the store leave the count unchanged if this failure comes too soon after the first one.
 	// Only the store knows when that first failure occurred.
 	r.Details.Uncounted = d.count != countAttempt
-	if d.excuseInGrace {
+	if d.uncountedInGrace {
 		r.Details.Grace = w.policy.gracePeriod
 	}
-	if d.excuseIfEarly {
-		r.Details.Earliest = w.policy.earliest
+	if d.uncountedIfEarly {
+		r.Details.Earliest = w.policy.minTotalBackoff
 	}
 
 	err := w.holder.retryWhileRowLeased(func() error {
@@ -223,18 +223,18 @@ func (w storeWriter) writeCount(r identity.Record, f failure, count func(context
 
 	// The row has stayed leased, so this delivery is a copy, whose advance count must not remain.
 	if errors.Is(err, delivery.ErrRowLeased) && f.advanceCount > 0 {
-		w.uncount()
+		w.revertAdvanceCount()
 	}
 
 	return err
 }
 
-// excuseCopy returns the result of a failure that the store has not counted, because the delivery is a copy of a
+// resolveAsCopy returns the result of a failure that the store has not counted, because the delivery is a copy of a
 // stored retry. It reverts any advance count.
-func (w storeWriter) excuseCopy(r identity.Record, f failure) writtenFailure {
-	f.copyOfStored = true
+func (w storeWriter) resolveAsCopy(r identity.Record, f failure) writtenFailure {
+	f.isCopyOfStored = true
 	d := decide(w.policy, f)
-	if d.count == takeBack {
+	if d.count == revertCount {
 		w.writeOrLog("take back", func(ctx context.Context) error {
 			// KeepRecord leaves a count of 1 in place, because that count belongs to the stored message.
 			ctx = delivery.WithStoreOptions(ctx, delivery.Details{KeepRecord: true})
@@ -245,7 +245,7 @@ func (w storeWriter) excuseCopy(r identity.Record, f failure) writtenFailure {
 }
 
 // writeWithRetries calls write with a context that has the options of r. It also passes the timer that cancels that
-// context after countTimeout, so that a dead hook can extend it.
+// context after failureWriteTimeout, so that a dead hook can extend it.
 //
 // If a failure is not recorded, the handler runs again. writeWithRetries therefore repeats a write in two cases:
 //
@@ -254,8 +254,8 @@ func (w storeWriter) excuseCopy(r identity.Record, f failure) writtenFailure {
 //     has canceled, but that MySQL or MariaDB is still running.
 func (w storeWriter) writeWithRetries(r identity.Record, write func(context.Context, *time.Timer) error) error {
 	for {
-		ctx, cancel := context.WithCancel(w.withOptions(r))
-		timeout := time.AfterFunc(countTimeout, cancel)
+		ctx, cancel := context.WithCancel(w.contextWithDetails(r))
+		timeout := time.AfterFunc(failureWriteTimeout, cancel)
 		err := write(ctx, timeout)
 		timerFired := !timeout.Stop()
 		timedOut := timerFired && errors.Is(err, context.Canceled)
@@ -276,8 +276,8 @@ func (w storeWriter) writeWithRetries(r identity.Record, write func(context.Cont
 
 		// The timer has canceled the context. The error reports a timeout instead, because Watermill would take
 		// context.Canceled for a shutdown.
-		err = fmt.Errorf("%w after %s: %s", context.DeadlineExceeded, countTimeout, err.Error())
-		if began || w.isEnding() {
+		err = fmt.Errorf("%w after %s: %s", context.DeadlineExceeded, failureWriteTimeout, err.Error())
+		if began || w.mustStopWaiting() {
 			return err
 		}
 
@@ -288,18 +288,18 @@ func (w storeWriter) writeWithRetries(r identity.Record, write func(context.Cont
 // awaitAbandonedStatement reports whether to repeat a write that the handler's abandoned statement may have blocked;
 // see [delivery.Result.AbandonedBy]. It adds a short delay, because the connection's lock timeout may be zero.
 func (w storeWriter) awaitAbandonedStatement() bool {
-	if w.record.Delivery.Result().AbandonedBy == nil || w.isEnding() {
+	if w.record.Delivery.Result().AbandonedBy == nil || w.mustStopWaiting() {
 		return false
 	}
-	return timeutil.Sleep(context.WithoutCancel(w.ctx), blockedPoll, w.policy.Ending)
+	return timeutil.Sleep(context.WithoutCancel(w.ctx), blockedPollInterval, w.policy.Ending)
 }
 
-// backoff returns the backoff of d. Under routertest, it has no jitter.
-func (w storeWriter) backoff(d disposition) time.Duration {
-	if d.wait <= 0 || testStep(w.ctx) != nil {
-		return d.wait
+// jitteredBackoff returns the backoff of d. Under routertest, it has no jitter.
+func (w storeWriter) jitteredBackoff(d disposition) time.Duration {
+	if d.backoff <= 0 || routertestStep(w.ctx) != nil {
+		return d.backoff
 	}
-	return d.jitter.apply(d.wait)
+	return d.jitter.apply(d.backoff)
 }
 
 // bury stores the message as dead and runs the dead hook. It then reports the death in the delivery's outcome, the
@@ -308,8 +308,8 @@ func (w storeWriter) backoff(d disposition) time.Duration {
 // If the write fails, the redelivery waits for a backoff before it runs the handler. If the hook fails, the error is a
 // [delivery.DeadHookError].
 func (w storeWriter) bury(res writtenFailure) (_ writtenFailure, err error) {
-	if res.invalid {
-		res = w.nameInvalid(res)
+	if res.mayNeedGeneratedID {
+		res = w.assignStorableID(res)
 	}
 
 	// A doubt is a reason to skip the dead hook. The stored error tells the operator why the hook has not run.
@@ -317,8 +317,9 @@ func (w storeWriter) bury(res writtenFailure) (_ writtenFailure, err error) {
 		res.cause = res.doubt.Explain(res.cause)
 	}
 
-	// The hook may call Attempt, which cannot read the count, because Bury deletes it. start caches the number for it.
-	w.attempt.start(res.attempts)
+	// The hook may call Attempt, which cannot read the count, because Bury deletes it. resetNumber caches the number
+	// for it.
+	w.attempt.resetNumber(res.attempts)
 
 	// The strategy names the dead row, and can find that the message may already be processed.
 	var row identity.Record
@@ -327,17 +328,17 @@ func (w storeWriter) bury(res writtenFailure) (_ writtenFailure, err error) {
 		if maybeProcessed && !res.mayBeProcessed {
 			res.mayBeProcessed = true
 			res.hook = decide(w.policy, res.failure).hook
-			res.cause = warnMayBeProcessed(res.cause)
+			res.cause = withMayBeProcessedWarning(res.cause)
 		}
 		return w.writeDead(row, res)
 	}
 
-	res.record, err = withFreeID(res.record, identity.Record.Apart, func(r identity.Record, again bool) error {
-		if again { // an earlier count was written under the previous ID
-			res.counted = false
+	res.record, err = withFreeID(res.record, identity.Record.Apart, func(r identity.Record, idChanged bool) error {
+		if idChanged { // an earlier count was written under the previous ID
+			res.alreadyCounted = false
 		}
 
-		hasHook := w.deadHook(res.hook) != nil
+		hasHook := w.deadHookFor(res.hook) != nil
 		return w.strategy.Bury(r, hasHook, writeRow)
 	})
 
@@ -345,21 +346,21 @@ func (w storeWriter) bury(res writtenFailure) (_ writtenFailure, err error) {
 	// different messages can have that ID.
 	if errors.Is(err, delivery.ErrDuplicate) && row.Distinction == "" {
 		reportDuplicate(w.msg, w.metrics, row.Key, nil, w.cfg.Logger)
-		w.forget(w.record.Key)
+		w.resetCount(w.record.Key)
 		res.action = ackDuplicate
 		return res, nil
 	}
 	if err != nil {
 		storeHasFailed := !errors.Is(err, inbox.ErrInFlight) && !errors.As(err, new(delivery.DeadHookError))
 		if storeHasFailed {
-			w.logUnstored(err, row)
-			w.backoffs.beginInPlace(w.record.Key, w.policy.unstoredBackoff(res.attempts))
+			w.logNotStored(err, row)
+			w.backoffs.beginUnacked(w.record.Key, w.policy.backoffBeyondLimit(res.attempts))
 		}
 		return res, err
 	}
 
 	res.rowID = row.Key.MessageID
-	w.forgetDeliveredID(row)
+	w.resetCountOfDeliveredID(row)
 	row.Delivery.Report(delivery.Failed, res.cause)
 	w.reportDead(row, res)
 
@@ -368,7 +369,7 @@ func (w storeWriter) bury(res writtenFailure) (_ writtenFailure, err error) {
 
 // writeDead stores row as dead. The store runs the dead hook, if there is one, in the same transaction.
 func (w storeWriter) writeDead(row identity.Record, res writtenFailure) error {
-	hook := w.deadHook(res.hook)
+	hook := w.deadHookFor(res.hook)
 	row.Details.NoHook = hook == nil
 
 	if res.hook == runHook {
@@ -377,12 +378,12 @@ func (w storeWriter) writeDead(row identity.Record, res writtenFailure) error {
 
 	timed := &timedHook{hook: hook}
 	if hook != nil {
-		row.Details.Hook = timed.run
+		row.Details.Hook = timed.call
 	}
 
 	err := w.writeWithRetries(row, func(ctx context.Context, timeout *time.Timer) error {
-		timed.transaction = timeout
-		return w.store.Bury(ctx, deadOf(row, res.cause, res.attempts))
+		timed.txTimer = timeout
+		return w.store.Bury(ctx, toInboxDead(row, res.cause, res.attempts))
 	})
 
 	// If the hook has committed the transaction before it failed, the message is dead nevertheless.
@@ -396,9 +397,9 @@ func (w storeWriter) writeDead(row identity.Record, res writtenFailure) error {
 	return err
 }
 
-// nameInvalid gives a generated ID to a message that cannot be decoded or has no valid ID, so that it can be stored
-// as dead. Where possible, that ID is the same in each redelivery.
-func (w storeWriter) nameInvalid(res writtenFailure) writtenFailure {
+// assignStorableID gives a generated ID to a message that cannot be decoded or has no valid ID, so that it can be
+// stored as dead. Where possible, that ID is the same in each redelivery.
+func (w storeWriter) assignStorableID(res writtenFailure) writtenFailure {
 	r := res.record
 	unreadable := delivery.UnreadableIn(w.ctx)
 	undecoded := r.Delivery.Stored == nil && unreadable != nil
@@ -408,12 +409,12 @@ func (w storeWriter) nameInvalid(res writtenFailure) writtenFailure {
 	}
 
 	// If the dead hook fails, retryDeadHook must count that failure under the key that is chosen here.
-	res.counted = false
+	res.alreadyCounted = false
 	if !undecoded && identity.ValidID(r.Key.MessageID) { // only another part of the key is invalid
 		return res
 	}
 
-	if !isUnusable(res.cause) {
+	if !isInvalidMessage(res.cause) {
 		res.cause = errors.Join(res.cause, r.Key.Validate())
 	}
 
@@ -426,17 +427,17 @@ func (w storeWriter) nameInvalid(res writtenFailure) writtenFailure {
 	// If the dead hook fails, the message waits in the retry queue. Invalid then tells its next delivery to retry only
 	// the hook, and with which error.
 	res.record = r.WithGeneratedID()
-	res.randomID = r.Key.MessageID == ""
+	res.hasRandomID = r.Key.MessageID == ""
 	res.record.Details.Invalid = inbox.Clean(res.cause.Error(), shortErrorLength)
 	return res
 }
 
-// deadHook returns the hook that Bury runs, or nil.
-func (w storeWriter) deadHook(mode hookMode) delivery.DeadHook {
+// deadHookFor returns the hook that Bury runs, or nil.
+func (w storeWriter) deadHookFor(mode hookMode) delivery.DeadHook {
 	switch {
 	case w.cfg.OnDead == nil, mode == skipHook:
 		return nil
-	case mode == recordHook:
+	case mode == recordHookAsDone:
 		// The store records this empty hook as done, so that the real hook does not run after a replay either.
 		return func(context.Context, inbox.Dead) error { return nil }
 	}
@@ -446,7 +447,7 @@ func (w storeWriter) deadHook(mode hookMode) delivery.DeadHook {
 // limitDeadHook implements [delivery.Details.LimitHook]. Like a handler, the hook may query the pool
 // directly, so its transaction must leave the spare connections free.
 func (w storeWriter) limitDeadHook(ctx context.Context) context.Context {
-	cfg := UnitOfWorkConfig{Logger: w.cfg.Logger, weakIsolation: &w.weakIsolation}
+	cfg := UnitOfWorkConfig{Logger: w.cfg.Logger, weakIsolationLogged: &w.weakIsolationLogged}
 	if handler, ok := delivery.RouteIn(ctx).Handler.(delivery.HookedHandler); ok {
 		cfg.SpareConnections = handler.SpareConnections()
 	}
@@ -456,16 +457,16 @@ func (w storeWriter) limitDeadHook(ctx context.Context) context.Context {
 	return r
 }
 
-// queue calls [Postponer.Behind] to store a message that has not failed. It returns the record as it was written,
+// writeBehind calls [Postponer.Behind] to store a message that has not failed. It returns the record as it was written,
 // and the results of Behind.
 //
-// If the message is stored, queue sets the delivery's outcome to blocked.
-func (w storeWriter) queue(
+// If the message is stored, writeBehind sets the delivery's outcome to blocked.
+func (w storeWriter) writeBehind(
 	ctx context.Context,
 	r identity.Record,
 	orderingKey string,
-	how delivery.Queueing,
-) (_ identity.Record, kept, hasCopy bool, err error) {
+	queueing delivery.Queueing,
+) (_ identity.Record, stored, hasCopy bool, err error) {
 	d := r.Delivery
 
 	// With KeepIdentical, Behind acks a delivery if the inbox already stores the same message. A subscriber that orders
@@ -474,34 +475,34 @@ func (w storeWriter) queue(
 	// Such a subscriber can also ack a Kafka record ahead of the committed offset. If the service then changes to
 	// watermill-kafka, which Hold.Partitioned identifies, it receives that record again. OnlyAhead applies
 	// KeepIdentical to just those records.
-	how.OnlyAhead = !d.KeepIdentical && d.Hold.Partitioned
-	how.KeepIdentical = d.KeepIdentical || how.OnlyAhead
+	queueing.OnlyAhead = !d.KeepIdentical && d.Hold.Partitioned
+	queueing.KeepIdentical = d.KeepIdentical || queueing.OnlyAhead
 
-	apart := func(r identity.Record, taken error) identity.Record {
-		return w.strategy.Taken(ctx, r, taken)
+	withOtherID := func(r identity.Record, idTakenErr error) identity.Record {
+		return w.strategy.Taken(ctx, r, idTakenErr)
 	}
-	r, err = withFreeID(w.strategy.Queued(ctx, r), apart, func(r identity.Record, _ bool) (err error) {
+	r, err = withFreeID(w.strategy.Queued(ctx, r), withOtherID, func(r identity.Record, _ bool) (err error) {
 		r.Details.OrderingKey = orderingKey
-		r.Details.Queueing = how
+		r.Details.Queueing = queueing
 		r.Details.PassedOn = r.Details.PassedOn || d.Result().PassedOn
 
 		storeCtx := delivery.WithStoreOptions(ctx, r.Details)
-		kept, hasCopy, err = w.retryQueue.Behind(storeCtx, d.Postponed(r.Key, r.Topic, r.Details))
+		stored, hasCopy, err = w.retryQueue.Behind(storeCtx, d.Postponed(r.Key, r.Topic, r.Details))
 
 		// If an inbox subscriber is delivering the message's row, the broker's copy is normally nacked. If a nack could
 		// discard the copy, ErrIDTaken makes withFreeID store it in a separate row instead.
 		nackMayDiscard := d.Rescue || d.Discards != nil
-		if how.Force && nackMayDiscard && errors.Is(err, delivery.ErrRowLeased) {
+		if queueing.Force && nackMayDiscard && errors.Is(err, delivery.ErrRowLeased) {
 			return delivery.ErrIDTaken
 		}
 		return err
 	})
 
-	if kept {
+	if stored {
 		d.Report(delivery.Blocked, nil)
 	}
 
-	return r, kept, hasCopy, err
+	return r, stored, hasCopy, err
 }
 
 // countBeforeStart counts the delivery as failed in advance if CountBeforeStart is set, and returns the new failure
@@ -520,10 +521,10 @@ func (w storeWriter) countBeforeStart() (n int, isCopy bool) {
 	if r.Delivery.Stored == nil {
 		p := r.Delivery.Postponed(r.Key, r.Topic, r.Details)
 		details.Copy = &p
-		details.SkipsStored = !w.deliversStored()
+		details.SkipsStored = !w.hasInboxSubscriber()
 	}
 
-	n, err := w.store.Fail(delivery.WithStoreOptions(w.ctx, details), failureOf(*r, errNeverFinished, false))
+	n, err := w.store.Fail(delivery.WithStoreOptions(w.ctx, details), toInboxFailure(*r, errPresumedCrash, false))
 	if err != nil {
 		isCopy = errors.Is(err, delivery.ErrAlreadyStored) || errors.Is(err, delivery.ErrRowLeased)
 		return 0, isCopy
@@ -532,32 +533,33 @@ func (w storeWriter) countBeforeStart() (n int, isCopy bool) {
 	return n, false
 }
 
-// uncount reverts the advance count of countBeforeStart, for a delivery that has turned out to be no attempt.
-func (w storeWriter) uncount() {
+// revertAdvanceCount reverts the advance count of countBeforeStart, for a delivery that has turned out to be no
+// attempt.
+func (w storeWriter) revertAdvanceCount() {
 	key := w.record.Key
 	w.writeOrLog("take back", func(ctx context.Context) error {
 		return w.store.Uncount(ctx, key.Consumer, key.MessageID)
 	})
 }
 
-// forget resets the failure count of key.
-func (w storeWriter) forget(key inbox.Key) {
+// resetCount resets the failure count of key.
+func (w storeWriter) resetCount(key inbox.Key) {
 	w.writeOrLog("forget", func(ctx context.Context) error {
 		return w.store.Forget(ctx, key.Consumer, key.MessageID)
 	})
 }
 
-// forgetDeliveredID resets the failure count of the delivered ID, if the message is stored under another ID.
+// resetCountOfDeliveredID resets the failure count of the delivered ID, if the message is stored under another ID.
 //
 // The message's row has its own count. A leftover count would be charged to the next message with the delivered ID.
-func (w storeWriter) forgetDeliveredID(stored identity.Record) {
+func (w storeWriter) resetCountOfDeliveredID(stored identity.Record) {
 	if id := w.record.Key.MessageID; id != stored.Key.MessageID && identity.ValidID(id) {
-		w.forget(w.record.Key)
+		w.resetCount(w.record.Key)
 	}
 }
 
-// retire deletes a row of the retry queue, so that it no longer blocks its ordering key.
-func (w storeWriter) retire(key inbox.Key) {
+// deleteRetryRow deletes a row of the retry queue, so that it no longer blocks its ordering key.
+func (w storeWriter) deleteRetryRow(key inbox.Key) {
 	w.writeOrLog("retire", func(ctx context.Context) error {
 		return w.retryQueue.Retire(ctx, key)
 	})
@@ -579,17 +581,17 @@ func (w storeWriter) reportDead(row identity.Record, res writtenFailure) {
 	switch {
 	case w.cfg.OnDead == nil:
 	case res.doubt != "":
-		res.line.Remedy += " The dead hook did not run, so check whether the message needs a compensation before you discard it."
+		res.deadLogLine.Remedy += " The dead hook did not run, so check whether the message needs a compensation before you discard it."
 	default:
-		res.line.Remedy += " OnDead is set, so check its compensation before a replay."
+		res.deadLogLine.Remedy += " OnDead is set, so check its compensation before a replay."
 	}
 
 	about := keyFields(row.Key).Add(watermill.LogFields{"topic": row.Topic, "attempts": res.attempts})
-	res.line.Log(w.cfg.Logger, res.cause, about)
+	res.deadLogLine.Log(w.cfg.Logger, res.cause, about)
 }
 
-// logNextTry logs that the message has failed with cause, and will be retried after wait.
-func (w storeWriter) logNextTry(r identity.Record, attempts int, wait time.Duration, cause error) {
+// logRetry logs that the message has failed with cause, and will be retried after wait.
+func (w storeWriter) logRetry(r identity.Record, attempts int, wait time.Duration, cause error) {
 	logRetryScheduled.Log(w.cfg.Logger, keyFields(r.Key).Add(watermill.LogFields{
 		"topic":       r.Topic,
 		"attempts":    attempts,
@@ -599,8 +601,8 @@ func (w storeWriter) logNextTry(r identity.Record, attempts int, wait time.Durat
 	}))
 }
 
-// logUnstored logs that r could not be stored as retrying or dead.
-func (w storeWriter) logUnstored(err error, r identity.Record) {
+// logNotStored logs that r could not be stored as retrying or dead.
+func (w storeWriter) logNotStored(err error, r identity.Record) {
 	if errors.Is(err, delivery.ErrRowLeased) { // the store works, and already has the message
 		return
 	}
@@ -608,8 +610,8 @@ func (w storeWriter) logUnstored(err error, r identity.Record) {
 		keyFields(r.Key).Add(watermill.LogFields{"topic": r.Topic, "bytes": len(r.Delivery.Original.Payload)}))
 }
 
-// failureOf returns the argument of [FailureStore.Fail] for r.
-func failureOf(r identity.Record, cause error, counted bool) inbox.Failure {
+// toInboxFailure returns the argument of [FailureStore.Fail] for r.
+func toInboxFailure(r identity.Record, cause error, counted bool) inbox.Failure {
 	return inbox.Failure{
 		Consumer:  r.Key.Consumer,
 		MessageID: r.Key.MessageID,
@@ -619,9 +621,9 @@ func failureOf(r identity.Record, cause error, counted bool) inbox.Failure {
 	}
 }
 
-// deadOf returns the argument of [Burier.Bury] for r. It copies the payload, because the subscriber may deliver
+// toInboxDead returns the argument of [Burier.Bury] for r. It copies the payload, because the subscriber may deliver
 // its bytes again.
-func deadOf(r identity.Record, cause error, attempts int) inbox.Dead {
+func toInboxDead(r identity.Record, cause error, attempts int) inbox.Dead {
 	return inbox.Dead{
 		Consumer:       r.Key.Consumer,
 		MessageID:      r.Key.MessageID,
@@ -635,7 +637,7 @@ func deadOf(r identity.Record, cause error, attempts int) inbox.Dead {
 	}
 }
 
-// warnMayBeProcessed adds a warning for the operator to the error of a dead message.
-func warnMayBeProcessed(cause error) error {
+// withMayBeProcessedWarning adds a warning for the operator to the error of a dead message.
+func withMayBeProcessedWarning(cause error) error {
 	return fmt.Errorf("this payload may already have been processed, so check its effects before a replay: %w", cause)
 }

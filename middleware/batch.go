@@ -136,26 +136,26 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 		cfg:   cfg,
 		fn:    fn,
 		inbox: &inboxMiddleware{
-			store:   store,
-			cfg:     cfg.Inbox,
-			lines:   batchEnded,
-			metrics: withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider)),
+			store:           store,
+			cfg:             cfg.Inbox,
+			selfCommitLines: batchSelfCommitLines,
+			metrics:         withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider)),
 		},
-		full: make(chan struct{}, 1),
+		stopWaiting: make(chan struct{}, 1),
 	}
-	b.drained = b.stopGathering // the leader stops waiting if all queued messages are canceled
+	b.onEmptied = b.stopWaitingForMore // the leader stops waiting if all queued messages are canceled
 
 	// A message in a separate transaction passes the ordinary middlewares, as a batch of one.
 	alone := func(msg *message.Message) ([]*message.Message, error) {
-		produced, err := b.call(msg.Context(), []*message.Message{msg})
+		produced, err := b.callHandler(msg.Context(), []*message.Message{msg})
 		// For a batch of one, replace a BatchError with the message's own error. Do not do so if
 		// the BatchError is wrapped, because that would drop a wrapper such as Permanent.
-		if named, bare := err.(BatchError); bare && named[0] != nil { //nolint:errorlint // see above
-			err = named[0] // the log and the dead row describe this message, not a batch
+		if batchErr, bare := err.(BatchError); bare && batchErr[0] != nil { //nolint:errorlint // see above
+			err = batchErr[0] // the log and the dead row describe this message, not a batch
 		}
 
 		// The handler's error counts as an attempt even if it resembles a transient error of the library. The
-		// exception is a nack, which [batcher.call] has marked as excused.
+		// exception is a nack, which [batcher.callHandler] has marked as excused.
 		return produced, pipeline.BlameUnexcused(err)
 	}
 
@@ -167,7 +167,7 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 	}
 
 	u := &unitOfWork{work: work, cfg: cfg.UnitOfWork, runsHandler: true}
-	b.handleAlone = u.separately(alone)
+	b.runInSeparateTx = u.separateTxHandler(alone)
 	b.startGuard = &u.startGuard
 	return reportingResult(b.handle)
 }
@@ -175,37 +175,37 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 // batcher collects messages into batches. Watermill delivers each message in a separate goroutine;
 // one additional goroutine, the leader, runs the batches.
 type batcher struct {
-	work        *uow.UnitOfWork
-	store       BatchStore
-	cfg         BatchConfig
-	fn          BatchFunc
-	handleAlone func(*member) ([]*message.Message, error) // handles a batch of one through the ordinary middlewares
-	inbox       *inboxMiddleware                          // provides the metrics, logs and commit checks of Inbox
-	full        chan struct{}                             // signals the leader to stop waiting for more messages
+	work            *uow.UnitOfWork
+	store           BatchStore
+	cfg             BatchConfig
+	fn              BatchFunc
+	runInSeparateTx func(*member) ([]*message.Message, error) // handles a batch of one through the ordinary middlewares
+	inbox           *inboxMiddleware                          // provides the metrics, logs and commit checks of Inbox
+	stopWaiting     chan struct{}                             // signals the leader to stop waiting for more messages
 
 	failedBefore failedIDs       // the messages that have failed alone, and so stay out of batches
 	startGuard   *lateStartGuard // measures the handler, to reject messages with too little time left
 
-	queue                             // its mutex also guards the fields below
-	leading           bool            // the leader is running
-	testBatchComplete <-chan struct{} // set only by package routertest; see gatherInTest
+	memberQueue                       // its mutex also guards the fields below
+	hasLeader         bool            // the leader is running
+	testBatchComplete <-chan struct{} // set only by package routertest; see waitForMoreInTest
 }
 
 // handle queues the message, and waits for the leader's answer. Either a batch has processed or skipped the message, or
-// the leader releases it. handle then runs the released message in a separate transaction, and records in
+// the leader sends it to a separate transaction. handle then runs that transaction, and records in
 // b.failedBefore whether its redelivery needs a separate transaction too.
 func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	m := &member{
 		msg:         msg,
 		ctx:         msg.Context(),
-		key:         keyOf(msg, b.cfg.Inbox),
+		key:         recordFinalKey(msg, b.cfg.Inbox),
 		asDelivered: delivery.Capture(msg),
 		answered:    make(chan struct{}),
 	}
 
 	// [lateStartGuard] does not start a handler whose message has spent most of its timeout in the queue. The first
 	// cfg.Wait of that time must not count. Every redelivery waits that long again, so it would be rejected again.
-	m.queued = time.Now().Add(b.cfg.Wait)
+	m.queuedAt = time.Now().Add(b.cfg.Wait)
 
 	if isSpurious(msg, m.key) {
 		return nil, inbox.ErrPhantom
@@ -213,36 +213,37 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 
 	if b.store != nil {
 		if err := m.key.Validate(); err != nil {
-			return nil, unusableKey{err}
+			return nil, invalidKeyError{err}
 		}
 	}
 
-	b.join(m)
-	done, ok := b.await(m)
+	b.enqueue(m)
+	done, ok := b.awaitAnswer(m)
 	if !ok {
 		const when = "while the message was queued for a batch handler"
-		return nil, b.cfg.UnitOfWork.expiredError(b.work, msg, when, m.ctx.Err())
+		return nil, b.cfg.UnitOfWork.reportExpiredBeforeStart(b.work, msg, when, m.ctx.Err())
 	}
 	if done == nil { // a batch has processed or skipped the message
 		return nil, nil
 	}
 
-	// The leader starts no other message until yield closes done. That normally happens when this function returns. A
-	// message that no longer runs, and only waits for its timeout, calls yield earlier; see [txRunner.awaitTimeout].
-	m.yield = sync.OnceFunc(func() { close(done) })
-	defer m.yield()
+	// The leader starts no other message until unblockLeader closes done. That normally happens when this function
+	// returns. A message that no longer runs, and only waits for its timeout, calls unblockLeader earlier; see
+	// [txRunner.awaitTimeout].
+	m.unblockLeader = sync.OnceFunc(func() { close(done) })
+	defer m.unblockLeader()
 
 	failed := true // remains if the handler panics
-	defer func() { b.failedBefore.note(m.key.MessageID, failed) }()
+	defer func() { b.failedBefore.update(m.key.MessageID, failed) }()
 
-	produced, err := b.handleAlone(m)
-	failed = m.staysSeparate(err)
+	produced, err := b.runInSeparateTx(m)
+	failed = m.needsSeparateTxAfter(err)
 	return produced, err
 }
 
-// join adds a message to the queue, and starts the leader if it is not running. If the queue now has a full batch,
-// join ends the leader's wait for more messages.
-func (b *batcher) join(m *member) {
+// enqueue adds a message to the queue, and starts the leader if it is not running. If the queue now has a full batch,
+// enqueue ends the leader's wait for more messages.
+func (b *batcher) enqueue(m *member) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -252,50 +253,50 @@ func (b *batcher) join(m *member) {
 	}
 
 	b.waiting = append(b.waiting, m)
-	if step := testStep(m.ctx); step != nil {
+	if step := routertestStep(m.ctx); step != nil {
 		b.testBatchComplete = step.Batched()
 	}
 
 	if len(b.waiting) >= b.cfg.MaxMessages {
-		b.stopGathering()
+		b.stopWaitingForMore()
 	}
 
-	if !b.leading {
-		b.leading = true
-		go b.lead()
+	if !b.hasLeader {
+		b.hasLeader = true
+		go b.runLeader()
 	}
 }
 
-// stopGathering tells the leader to stop waiting for more messages.
-func (b *batcher) stopGathering() {
+// stopWaitingForMore tells the leader to stop waiting for more messages.
+func (b *batcher) stopWaitingForMore() {
 	select {
-	case b.full <- struct{}{}:
+	case b.stopWaiting <- struct{}{}:
 	default:
 	}
 }
 
-// lead is the leader's goroutine. It handles batches until the queue is empty; join then starts a new leader.
-func (b *batcher) lead() {
+// runLeader is the leader's goroutine. It handles batches until the queue is empty; enqueue then starts a new leader.
+func (b *batcher) runLeader() {
 	more := false
 	for {
 		if !more { // the messages that the previous batch has left behind do not wait again
-			b.gather()
+			b.waitForMore()
 		}
 
 		var batch []*member
-		batch, more = b.take()
+		batch, more = b.dequeueBatch()
 		if batch == nil {
 			return
 		}
 
-		b.run(batch)
+		b.handleBatch(batch)
 	}
 }
 
-// gather gives more messages time to join the next batch.
-func (b *batcher) gather() {
+// waitForMore gives more messages time to join the next batch.
+func (b *batcher) waitForMore() {
 	runtime.Gosched() // let the goroutines that Watermill has already started join
-	if b.gatherInTest() || b.cfg.Wait == 0 {
+	if b.waitForMoreInTest() || b.cfg.Wait == 0 {
 		return
 	}
 
@@ -307,28 +308,28 @@ func (b *batcher) gather() {
 		return
 	}
 
-	timeutil.Sleep(context.Background(), b.cfg.Wait, b.full, b.cfg.UnitOfWork.Closing)
+	timeutil.Sleep(context.Background(), b.cfg.Wait, b.stopWaiting, b.cfg.UnitOfWork.Closing)
 }
 
-// take removes the next batch from the queue, in subscription order. A message that has failed
+// dequeueBatch removes the next batch from the queue, in subscription order. A message that has failed
 // before forms a batch of one, so that it cannot roll back other messages. more reports whether
-// messages remain in the queue. If the queue is empty, take returns nil and clears b.leading. The leader
-// must then exit, because the next call of join starts another.
-func (b *batcher) take() (batch []*member, more bool) {
+// messages remain in the queue. If the queue is empty, dequeueBatch returns nil and clears b.hasLeader. The leader
+// must then exit, because the next call of enqueue starts another.
+func (b *batcher) dequeueBatch() (batch []*member, more bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
 	select {
-	case <-b.full: // discard the signal, which refers to the messages taken now
+	case <-b.stopWaiting: // discard the signal, which refers to the messages taken now
 	default:
 	}
 
 	if len(b.waiting) == 0 {
-		b.leading = false
+		b.hasLeader = false
 		return nil, false
 	}
 
-	b.sort()
+	b.sortByPosition()
 	n := min(len(b.waiting), b.cfg.MaxMessages)
 	firstFailed := slices.IndexFunc(b.waiting[:n], func(m *member) bool { return m.failedBefore })
 	if firstFailed >= 0 {
@@ -340,9 +341,9 @@ func (b *batcher) take() (batch []*member, more bool) {
 	return batch, len(b.waiting) > 0
 }
 
-// gatherInTest waits until routertest has delivered all messages of the next batch. It returns
+// waitForMoreInTest waits until routertest has delivered all messages of the next batch. It returns
 // false immediately in production.
-func (b *batcher) gatherInTest() bool {
+func (b *batcher) waitForMoreInTest() bool {
 	b.mu.Lock()
 	complete := b.testBatchComplete
 	b.mu.Unlock()

@@ -19,33 +19,34 @@ import (
 // This file runs the transaction of one batch, in the leader's goroutine; see [batcher].
 //
 // A member is a message of the batch. The goroutine that delivers it waits until the leader replies that the message
-// is finished, or releases it to be handled in a separate transaction.
+// is finished, or sends it to a separate transaction.
 
 // ErrBatchOutput is returned if a [BatchFunc] returns messages but has no outbox. Watermill cannot
 // publish those messages, because they do not belong to a single delivery.
 var ErrBatchOutput = errors.New("batch: the batch handler returned messages, but it has no outbox; configure Outbox")
 
-// run handles the batch in one transaction. Any messages that this transaction did not process or
+// handleBatch handles the batch in one transaction. Any messages that this transaction did not process or
 // skip are then handled one after another, each in a separate transaction.
-func (b *batcher) run(batch []*member) {
+func (b *batcher) handleBatch(batch []*member) {
 	if len(batch) > 1 {
 		batch = b.handleTogether(batch)
 	}
 	for _, m := range batch {
-		<-m.release() // the message's own goroutine handles it, and the next message waits for that
+		<-m.sendToSeparateTx() // the message's own goroutine handles it, and the next message waits for that
 	}
 }
 
 // handleTogether handles the messages of a batch in one transaction. It returns the messages that still need a separate
 // transaction, for example all of them after a rollback. After a rollback, it also undoes the handler's changes to the
 // messages, so that the next run sees them as they were delivered.
-func (b *batcher) handleTogether(batch []*member) (left []*member) {
-	t := &batchTx{b: b, members: batch}
+func (b *batcher) handleTogether(batch []*member) (remaining []*member) {
+	t := &batchTx{batcher: b, members: batch}
 
-	// runIsolated turns a panic or runtime.Goexit in the handler into an error, so that the leader keeps running.
-	err := runIsolated(func(err *error) { *err = t.transact() })
+	// callInNewGoroutine turns a panic or runtime.Goexit in the handler into an error, so that the leader keeps
+	// running.
+	err := callInNewGoroutine(func(err *error) { *err = t.transact() })
 	if err == nil {
-		return t.settle()
+		return t.reportCommitted()
 	}
 
 	if isPaused(err) { // no message has failed, so nothing is logged
@@ -54,9 +55,9 @@ func (b *batcher) handleTogether(batch []*member) (left []*member) {
 	}
 
 	// If the batch handler has listed the failed messages, the others are retried together.
-	var named BatchError
-	if errors.As(err, &named) {
-		others, failed := t.divide(named)
+	var batchErr BatchError
+	if errors.As(err, &batchErr) {
+		others, failed := t.partitionByFailure(batchErr)
 		if len(failed) > 0 {
 			restoreMessages(batch)
 			if len(others) > 1 {
@@ -78,13 +79,13 @@ func (b *batcher) handleTogether(batch []*member) (left []*member) {
 
 // batchTx is one attempt to handle a batch in a single transaction.
 type batchTx struct {
-	b          *batcher
-	members    []*member
-	slot       *connpool.Request // the transaction's place in the pool's limit
-	outcomes   []inbox.Outcome   // one per member
-	firsts     *inbox.Firsts     // for each duplicate, the message that came first; only for the log
-	fresh      []*member         // the members passed to the batch handler
-	phaseStart time.Time         // start of the current phase, if durations are measured
+	batcher      *batcher
+	members      []*member
+	poolSlot     *connpool.Request // the transaction's place in the pool's limit
+	outcomes     []inbox.Outcome   // one per member
+	firsts       *inbox.Firsts     // for each duplicate, the message that came first; only for the log
+	freshMembers []*member         // the members passed to the batch handler
+	phaseStart   time.Time         // start of the current phase, if durations are measured
 }
 
 // transact inserts the inbox rows and calls the batch handler in one transaction, which is retried after a conflict.
@@ -104,48 +105,48 @@ func (t *batchTx) transact() error {
 		defer m.msg.SetContext(m.ctx)
 	}
 
-	cfg := &t.b.cfg.UnitOfWork
-	t.slot = cfg.poolRequest(ctx, first.key.Consumer, t.members...)
+	cfg := &t.batcher.cfg.UnitOfWork
+	t.poolSlot = cfg.poolRequest(ctx, first.key.Consumer, t.members...)
 	options := cfg.txOptions(uow.Retry(cfg.Retries))
 
 	tries := 0
-	return t.b.work.Do(t.slot, func(ctx context.Context) error {
+	return t.batcher.work.Do(t.poolSlot, func(ctx context.Context) error {
 		tries++
 		if tries > 1 { // the previous call of the handler may have changed the messages
 			restoreMessages(t.members)
 		}
 
 		consumer := first.key.Consumer
-		metrics := t.b.inbox.metrics
+		metrics := t.batcher.inbox.metrics
 
 		t.phaseStart = metrics.Now(ctx)
-		err := t.begin(ctx)
+		err := t.insertRows(ctx)
 		t.phaseStart = metrics.Stage.Since(ctx, t.phaseStart, consumer)
 		if err != nil {
 			return err
 		}
-		if len(t.fresh) == 0 {
+		if len(t.freshMembers) == 0 {
 			return nil
 		}
 
-		err = t.call(ctx)
+		err = t.runHandler(ctx)
 		t.phaseStart = metrics.Handler.Since(ctx, t.phaseStart, consumer)
 		return err
 	}, options...)
 }
 
-// begin inserts the inbox rows, and selects the new messages for the batch handler. It leaves out
+// insertRows inserts the inbox rows, and selects the new messages for the batch handler. It leaves out
 // duplicates and messages that another delivery is handling.
-func (t *batchTx) begin(ctx context.Context) (err error) {
+func (t *batchTx) insertRows(ctx context.Context) (err error) {
 	// Without a store, all outcomes keep their zero value, which is Fresh.
 	t.outcomes = make([]inbox.Outcome, len(t.members))
-	t.fresh = t.fresh[:0]
+	t.freshMembers = t.freshMembers[:0]
 
-	if t.b.store != nil {
+	if t.batcher.store != nil {
 		ctx = delivery.WithStoreOptions(ctx, delivery.BeginOptions{Claims: claimsOf(t.members)})
 		ctx, t.firsts = inbox.WithFirsts(ctx)
 
-		t.outcomes, err = t.b.store.TryBeginBatch(ctx, keysOf(t.members))
+		t.outcomes, err = t.batcher.store.TryBeginBatch(ctx, keysOf(t.members))
 		if err != nil {
 			return err
 		}
@@ -153,40 +154,40 @@ func (t *batchTx) begin(ctx context.Context) (err error) {
 
 	for i, m := range t.members {
 		if t.outcomes[i] == inbox.Fresh {
-			t.fresh = append(t.fresh, m)
+			t.freshMembers = append(t.freshMembers, m)
 		}
 	}
 
 	return nil
 }
 
-// call runs the batch handler and inserts the returned messages into the outbox.
-func (t *batchTx) call(ctx context.Context) error {
+// runHandler runs the batch handler and inserts the returned messages into the outbox.
+func (t *batchTx) runHandler(ctx context.Context) error {
 	// The guard learns how long the handler takes, so that it does not start a message with too little time left.
-	defer t.b.startGuard.recordTogether(t.members[0], time.Now())
+	defer t.batcher.startGuard.recordSharedRun(t.members[0], time.Now())
 
 	// If the handler ends the transaction itself, this callback finds out whether it has committed. The callback reads
 	// handlerErr, which keeps its initial value after a panic. Confirm fails only without a transaction, and ctx has
 	// one.
-	handlerErr := errUnfinished
-	if t.b.store != nil {
+	handlerErr := errDidNotReturn
+	if t.batcher.store != nil {
 		_ = uow.Confirm(ctx, func(ctx context.Context) (bool, error) {
-			return t.b.inbox.confirmCommit(ctx, handlerErr, keysOf(t.fresh)...)
+			return t.batcher.inbox.confirmCommit(ctx, handlerErr, keysOf(t.freshMembers)...)
 		})
 	}
 
-	messages := make([]*message.Message, len(t.fresh))
-	contexts := make([]context.Context, len(t.fresh)) // the handler can replace those of the messages
-	keys := func() []inbox.Key { return keysOf(t.fresh) }
-	for i, m := range t.fresh {
+	messages := make([]*message.Message, len(t.freshMembers))
+	contexts := make([]context.Context, len(t.freshMembers)) // the handler can replace those of the messages
+	keys := func() []inbox.Key { return keysOf(t.freshMembers) }
+	for i, m := range t.freshMembers {
 		// Each message keeps its own context values, such as a tenant set by a middleware. It gets the transaction and
 		// the cancellation of the batch.
 		//
 		// The two wrappers prevent waits that could never end. Carrier tells the pool's limit that a delivery caused by
 		// the handler is nested in this transaction. Handling tells a store that the handler calls which inbox rows
 		// this transaction has locked.
-		own := &connpool.Carrier{Context: withTenant(m.ctx, m.key), Request: t.slot}
-		inBatch := delivery.WithValuesOf(ctx, uow.Attach(own, ctx))
+		ownCtx := &connpool.Carrier{Context: withTenant(m.ctx, m.key), Request: t.poolSlot}
+		inBatch := delivery.WithValuesOf(ctx, uow.Attach(ownCtx, ctx))
 		m.msg.SetContext(&delivery.Handling{Context: inBatch, Keys: keys})
 
 		messages[i] = m.msg
@@ -195,23 +196,23 @@ func (t *batchTx) call(ctx context.Context) error {
 
 	// Outgoing messages inherit the tenant of their context. The batch's output belongs to no single message, so it
 	// gets a tenant only if all messages agree.
-	ctx = delivery.WithTenant(ctx, commonTenant(t.fresh))
+	ctx = delivery.WithTenant(ctx, commonTenant(t.freshMembers))
 
 	var produced []*message.Message
 	t.beginEffects()
-	produced, handlerErr = t.b.call(&delivery.Handling{Context: ctx, Keys: keys}, messages)
+	produced, handlerErr = t.batcher.callHandler(&delivery.Handling{Context: ctx, Keys: keys}, messages)
 	t.endEffects(len(produced) > 0)
 	if handlerErr != nil {
 		return handlerErr
 	}
 
-	for i, m := range t.fresh {
-		if err := beforeCommit(contexts[i], m.key); err != nil {
+	for i, m := range t.freshMembers {
+		if err := writeBeforeCommit(contexts[i], m.key); err != nil {
 			return err
 		}
 	}
 
-	handlerErr = insertOutput(ctx, t.b.cfg.Outbox, produced)
+	handlerErr = insertOutput(ctx, t.batcher.cfg.Outbox, produced)
 	return handlerErr
 }
 
@@ -259,8 +260,8 @@ func claimsOf(members []*member) map[string]inbox.Claim {
 	return claims
 }
 
-// call runs the batch handler, for a whole batch or for a single message.
-func (b *batcher) call(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
+// callHandler runs the batch handler, for a whole batch or for a single message.
+func (b *batcher) callHandler(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 	produced, err := b.fn(ctx, slices.Clone(messages)) // fn may sort or filter the slice in place
 	if err != nil {
 		return nil, withReadableText(err)
@@ -271,7 +272,7 @@ func (b *batcher) call(ctx context.Context, messages []*message.Message) ([]*mes
 
 	// A message that the handler has nacked fails the batch. Excuse keeps the nack from counting as an attempt.
 	for i, msg := range messages {
-		if err := unlessNacked(msg, nil); err != nil {
+		if err := errorOrNack(msg, nil); err != nil {
 			return nil, BatchError{i: pipeline.Excuse(err)}
 		}
 	}
@@ -279,42 +280,42 @@ func (b *batcher) call(ctx context.Context, messages []*message.Message) ([]*mes
 	return produced, nil
 }
 
-// settle records the result of each message of a committed batch, and lets its delivery return. It
+// reportCommitted records the result of each message of a committed batch, and lets its delivery return. It
 // returns the messages that were left out because a concurrent delivery is handling them; each of
 // those needs a separate transaction.
-func (t *batchTx) settle() (left []*member) {
-	t.b.inbox.metrics.Commit.Since(t.members[0].ctx, t.phaseStart, t.members[0].key.Consumer)
+func (t *batchTx) reportCommitted() (remaining []*member) {
+	t.batcher.inbox.metrics.Commit.Since(t.members[0].ctx, t.phaseStart, t.members[0].key.Consumer)
 
 	for i, m := range t.members {
 		switch t.outcomes[i] {
 		case inbox.InFlight:
-			left = append(left, m)
+			remaining = append(remaining, m)
 			continue
 		case inbox.Duplicate:
-			reportDuplicate(m.msg, t.b.inbox.metrics, m.key, t.firsts, t.b.cfg.Inbox.Logger)
+			reportDuplicate(m.msg, t.batcher.inbox.metrics, m.key, t.firsts, t.batcher.cfg.Inbox.Logger)
 		default:
-			t.b.inbox.metrics.Handled.Add(m.ctx, 1, m.key.Consumer)
+			t.batcher.inbox.metrics.Handled.Add(m.ctx, 1, m.key.Consumer)
 		}
 
-		m.reply(nil)
+		m.sendAnswer(nil)
 	}
 
-	return left
+	return remaining
 }
 
-// divide splits the batch into the messages that the batch handler listed as failed in its
+// partitionByFailure splits the batch into the messages that the batch handler listed as failed in its
 // BatchError, and the others. It returns no failed messages if the BatchError is empty or has an
 // invalid index or a nil error. The whole batch then counts as failed.
 //
 // The caller reruns each listed message separately, because it may not be the cause: after one
 // failed statement, PostgreSQL rejects all later ones.
-func (t *batchTx) divide(named BatchError) (others, failed []*member) {
-	failing := make(map[*member]bool, len(named))
-	for i, err := range named {
-		if i < 0 || i >= len(t.fresh) || err == nil {
+func (t *batchTx) partitionByFailure(batchErr BatchError) (others, failed []*member) {
+	failing := make(map[*member]bool, len(batchErr))
+	for i, err := range batchErr {
+		if i < 0 || i >= len(t.freshMembers) || err == nil {
 			return nil, nil
 		}
-		failing[t.fresh[i]] = true
+		failing[t.freshMembers[i]] = true
 	}
 
 	for _, m := range t.members {

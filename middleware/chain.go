@@ -156,11 +156,11 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	// Only the first middleware, begin, calls the application's Consumer function. The others read its result from the
 	// delivery, through deliveryConsumer.
 	onDead := &chainHook{
-		hook:  cfg.OnDead,
-		spare: cfg.Transaction.SpareConnections,
-		level: cfg.Transaction.Isolation,
+		hook:             cfg.OnDead,
+		spareConnections: cfg.Transaction.SpareConnections,
+		isolation:        cfg.Transaction.Isolation,
 	}
-	begin := beginDelivery(cfg.Consumer, onDead, cfg.backlogs())
+	begin := beginDelivery(cfg.Consumer, onDead, cfg.newBacklogs())
 	cfg.Consumer = deliveryConsumer
 	if cfg.Transaction.Consumer == nil {
 		cfg.Transaction.Consumer = deliveryConsumer
@@ -174,7 +174,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	}
 	s := pipeline.Stages{
 		Application: application,
-		Redelivery:  cfg.redelivery(),
+		Redelivery:  cfg.redeliverySettings(),
 		Pause:       cfg.pauseStages(),
 		Outages:     new(pipeline.Outages),
 		Telemetry:   Telemetry(cfg.InboxConfig),
@@ -231,9 +231,9 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	), nil
 }
 
-// redelivery returns the settings of the stage that protects a failed message if the subscriber's nack may discard it.
-// That stage keeps the message unacked, and delivers it again in the process. If the broker's ack timeout expires
-// meanwhile, the broker requeues the message.
+// redeliverySettings returns the settings of the stage that protects a failed message if the subscriber's nack may
+// discard it. That stage keeps the message unacked, and delivers it again in the process. If the broker's ack timeout
+// expires meanwhile, the broker requeues the message.
 //
 // Discards reports whether a message needs that protection, given the first and the latest error of its delivery. It
 // returns false in two cases, even for such a subscriber:
@@ -241,10 +241,10 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 //   - The message has arrived during the backoff of an earlier delivery, which shows that the broker does requeue it.
 //   - The handler has nacked the message itself. That nack reaches the broker after Policy.Hold, because the handler
 //     may be waiting for a later message, and a chain cannot tell whether the subscriber requeues.
-func (c ChainConfig) redelivery() pipeline.Redelivery {
+func (c ChainConfig) redeliverySettings() pipeline.Redelivery {
 	return pipeline.Redelivery{
 		Discards: func(ctx context.Context, first, latest error) bool {
-			requeuedBefore := errors.Is(first, errHeld) // an earlier delivery began the backoff
+			requeuedBefore := errors.Is(first, errStillInBackoff) // an earlier delivery began the backoff
 			mayDiscard := transport.NackMayDiscard(message.SubscriberNameFromCtx(ctx))
 			return mayDiscard && !requeuedBefore && !errors.Is(latest, errNacked)
 		},
@@ -289,7 +289,7 @@ func beginDelivery(
 			delivery.Begin(msg, delivery.Pipeline{
 				Route:         route,
 				HasInbox:      true,
-				Hold:          backlogs.hold(msg),
+				Hold:          backlogs.holdSettings(msg),
 				KeepIdentical: mayRepeat,
 			})
 
@@ -335,7 +335,7 @@ func (c *ChainConfig) setDefaults() {
 // warnOfSkippedDeadHook logs a warning if failed messages can bypass OnDead.
 func (c ChainConfig) warnOfSkippedDeadHook() {
 	// Only the stores of package inboxstore run dead hooks, and their Find method identifies them.
-	_, recognized := unwrap.As[finder](c.Inbox)
+	_, recognized := unwrap.As[messageFinder](c.Inbox)
 	if c.OnDead == nil {
 		return
 	}
@@ -402,11 +402,11 @@ func (c ChainConfig) Validate() error {
 // chainHook is the [delivery.HookedHandler] of a chain. Through it, the inbox subscriber finds the dead hook and the
 // settings for its transaction.
 type chainHook struct {
-	hook  DeadHook
-	spare int
-	level sql.IsolationLevel
+	hook             DeadHook
+	spareConnections int
+	isolation        sql.IsolationLevel
 }
 
 func (c *chainHook) DeadHook() delivery.DeadHook   { return delivery.DeadHook(c.hook) }
-func (c *chainHook) SpareConnections() int         { return c.spare }
-func (c *chainHook) Isolation() sql.IsolationLevel { return c.level }
+func (c *chainHook) SpareConnections() int         { return c.spareConnections }
+func (c *chainHook) Isolation() sql.IsolationLevel { return c.isolation }

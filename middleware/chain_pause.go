@@ -31,14 +31,14 @@ func (c ChainConfig) pauseStages() *pipeline.Pause {
 		Consumer: c.Consumer,
 		Logger:   c.Logger,
 		Ending:   c.Transaction.Closing,
-		Plan:     func(msg *message.Message) pipeline.PausePlan { return c.pausePlan(msg, cache) },
+		Plan:     func(msg *message.Message) pipeline.PausePlan { return c.planPauseAndSuspend(msg, cache) },
 	}
 }
 
-// pausePlan decides how msg waits for the end of a pause: whether it is stored in the inbox, and otherwise how long
-// it stays unacked before it is nacked. If the subscriber can stop consuming, pausePlan also makes it stop until the
-// pause ends.
-func (c ChainConfig) pausePlan(msg *message.Message, cache *pauses.Cache) pipeline.PausePlan {
+// planPauseAndSuspend decides how msg waits for the end of a pause: whether it is stored in the inbox, and otherwise
+// how long it stays unacked before it is nacked. If the subscriber can stop consuming, planPauseAndSuspend also makes
+// it stop until the pause ends.
+func (c ChainConfig) planPauseAndSuspend(msg *message.Message, cache *pauses.Cache) pipeline.PausePlan {
 	ctx := msg.Context()
 	consumer := c.Consumer(msg)
 	name := message.SubscriberNameFromCtx(ctx)
@@ -82,23 +82,23 @@ func (c ChainConfig) pausePlan(msg *message.Message, cache *pauses.Cache) pipeli
 // Later messages are stored behind them, so that they keep their order.
 type chainBacklogs struct {
 	ackDelay  time.Duration // the longest delay of a stored message's ack, which slows the subscription down
-	byHandler sync.Map      // by handler name; see hold for the values
+	byHandler sync.Map      // by handler name; see holdSettings for the values
 }
 
-// backlogs returns an empty chainBacklogs, or nil if the chain stores no paused messages. The condition matches that of
-// PausePlan.Store in pausePlan.
-func (c ChainConfig) backlogs() *chainBacklogs {
+// newBacklogs returns an empty chainBacklogs, or nil if the chain stores no paused messages. The condition matches that
+// of PausePlan.Store in planPauseAndSuspend.
+func (c ChainConfig) newBacklogs() *chainBacklogs {
 	if !c.Policy.Aside || c.Transaction.Joiner != nil || c.pauseStages() == nil {
 		return nil
 	}
 	return &chainBacklogs{ackDelay: min(cmp.Or(c.Policy.Hold, defaultHold), transport.ShortHold)}
 }
 
-// hold returns the settings that keep a pause from reordering the subscription of msg. c may be nil.
+// holdSettings returns the settings that keep a pause from reordering the subscription of msg. c may be nil.
 //
 // The first call for a handler creates its backlog. Each call can also record whether msg overlaps the previous
 // message, because a subscription with concurrent messages has no order to keep.
-func (c *chainBacklogs) hold(msg *message.Message) delivery.Hold {
+func (c *chainBacklogs) holdSettings(msg *message.Message) delivery.Hold {
 	if c == nil || delivery.StoredOf(msg) != nil {
 		return delivery.Hold{}
 	}

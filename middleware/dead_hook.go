@@ -59,21 +59,21 @@ import (
 type DeadHook func(ctx context.Context, dead inbox.Dead) error
 
 // timedHook gives a dead hook its whole timeout. [storeWriter.writeWithRetries] cancels the write of a dead message
-// after countTimeout, which includes the wait for a connection. Without timedHook, that wait would shorten the hook's
-// time.
+// after failureWriteTimeout, which includes the wait for a connection. Without timedHook, that wait would shorten the
+// hook's time.
 type timedHook struct {
-	hook        delivery.DeadHook
-	transaction *time.Timer // cancels the hook's transaction
-	deadline    time.Time   // also applies to a rerun after a conflict
+	hook     delivery.DeadHook
+	txTimer  *time.Timer // cancels the hook's transaction
+	deadline time.Time   // also applies to a rerun after a conflict
 }
 
-// run calls the hook with its deadline. The first call starts that deadline, and extends the transaction's timer
+// call calls the hook with its deadline. The first call starts that deadline, and extends the transaction's timer
 // beyond it, so that the commit has time too.
-func (h *timedHook) run(ctx context.Context, dead inbox.Dead) error {
+func (h *timedHook) call(ctx context.Context, dead inbox.Dead) error {
 	const commitTime = 5 * time.Second
 	if h.deadline.IsZero() {
-		h.deadline = time.Now().Add(countTimeout)
-		h.transaction.Reset(countTimeout + commitTime)
+		h.deadline = time.Now().Add(failureWriteTimeout)
+		h.txTimer.Reset(failureWriteTimeout + commitTime)
 	}
 
 	// cancel is not deferred, because the hook's commit callbacks may still use limited after this function has

@@ -35,7 +35,7 @@ func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (mes
 	publisher = recoveringPublisher{publisher}
 	publisher = intakePublisher{publisher}
 
-	publish, err := middleware.PoisonQueueWithFilter(publisher, topic, isFailure)
+	publish, err := middleware.PoisonQueueWithFilter(publisher, topic, isDeadLetterFailure)
 	if err != nil {
 		return nil, err
 	}
@@ -48,14 +48,15 @@ func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (mes
 	// The poison queue swallows the error once it has published the message, so the stages that need the error run
 	// inside it.
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		return publish(logFailure(asReceived(next)))
+		return publish(logFailure(reportFailureAndRestore(next)))
 	}, nil
 }
 
-// asReceived records the delivery as failed, so that the outer stages do not take the ack of Watermill's poison queue
-// for a success. If a middleware has changed the payload, for example by decompressing it, asReceived also restores the
-// original message, so that a replay from the dead-letter topic is not decompressed twice.
-func asReceived(next message.HandlerFunc) message.HandlerFunc {
+// reportFailureAndRestore records the delivery as failed, so that the outer stages do not take the ack of Watermill's
+// poison queue for a success. If a middleware has changed the payload, for example by decompressing it,
+// reportFailureAndRestore also restores the original message, so that a replay from the dead-letter topic is not
+// decompressed twice.
+func reportFailureAndRestore(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		d := delivery.Of(msg)
 		produced, err := next(msg)

@@ -22,14 +22,15 @@ import (
 // errNacked is the error of a run whose handler has nacked the message and returned nil.
 var errNacked = pipeline.ErrNacked
 
-// blameHandler is a middleware that makes the handler's errors count as attempts. A handler can get a transient error
-// from its own calls, such as inbox.ErrInFlight from Erase. The outer stages would take that error for their own, and
-// redeliver the message indefinitely. Only errors that a stage has marked with [pipeline.Excuse] stay transient.
-var blameHandler = pipeline.MapError(pipeline.BlameUnexcused)
+// countErrorsAsAttempts is a middleware that makes the handler's errors count as attempts. A handler can get a
+// transient error from its own calls, such as inbox.ErrInFlight from Erase. The outer stages would take that error for
+// their own, and redeliver the message indefinitely. Only errors that a stage has marked with [pipeline.Excuse] stay
+// transient.
+var countErrorsAsAttempts = pipeline.MapError(pipeline.BlameUnexcused)
 
-// unlessNacked returns the error of a run whose handler has returned err. A run that has nacked msg fails even
+// errorOrNack returns the error of a run whose handler has returned err. A run that has nacked msg fails even
 // if err is nil.
-func unlessNacked(msg *message.Message, err error) error {
+func errorOrNack(msg *message.Message, err error) error {
 	if err != nil {
 		return withReadableText(err)
 	}
@@ -55,13 +56,13 @@ func withReadableText(err error) (readable error) {
 	return err
 }
 
-// expiredError returns the error for a delivery whose context was canceled before its handler started. The argument
-// when completes the error's text, and says what the delivery was waiting for.
+// reportExpiredBeforeStart returns the error for a delivery whose context was canceled before its handler started. The
+// argument when completes the error's text, and says what the delivery was waiting for.
 //
 // That error counts no attempt, so a message that times out on every redelivery could go unnoticed. After a timeout,
-// expiredError therefore logs the message's ID, and counts the timeout in the activity that the console shows. It sets
-// FailureLogged, so that the outer stages do not log the failure again.
-func (c *UnitOfWorkConfig) expiredError(work *uow.UnitOfWork, msg *message.Message, when string, err error) error {
+// reportExpiredBeforeStart therefore logs the message's ID, and counts the timeout in the activity that the console
+// shows. It sets FailureLogged, so that the outer stages do not log the failure again.
+func (c *UnitOfWorkConfig) reportExpiredBeforeStart(work *uow.UnitOfWork, msg *message.Message, when string, err error) error {
 	err = fmt.Errorf("%w %s: %w", inbox.ErrInterrupted, when, err)
 	if !errors.Is(msg.Context().Err(), context.DeadlineExceeded) {
 		return err

@@ -68,8 +68,8 @@ func (c *InboxConfig) setDefaults() {
 	c.Logger = logline.Summarizing(cmp.Or[watermill.LoggerAdapter](c.Logger, logline.Unset{}))
 }
 
-// functions returns the functions that identify a message, with the default for MessageID.
-func (c InboxConfig) functions() identity.Functions {
+// identityFunctions returns the functions that identify a message, with the default for MessageID.
+func (c InboxConfig) identityFunctions() identity.Functions {
 	f := identity.Functions{
 		Consumer:       c.Consumer,
 		MessageID:      c.MessageID,
@@ -83,9 +83,11 @@ func (c InboxConfig) functions() identity.Functions {
 	return f
 }
 
-// keyOf returns the deduplication key of msg. Call it only after the application's middlewares, because it also
-// records the key in the delivery as confirmed. If the run fails, [Attempts] stores the message with that key.
-func keyOf(msg *message.Message, cfg InboxConfig) inbox.Key { return cfg.functions().Key(msg) }
+// recordFinalKey returns the deduplication key of msg. Call it only after the application's middlewares, because it
+// also records the key in the delivery as confirmed. If the run fails, [Attempts] stores the message with that key.
+func recordFinalKey(msg *message.Message, cfg InboxConfig) inbox.Key {
+	return cfg.identityFunctions().Key(msg)
+}
 
 // defaultConsumer is the default for [InboxConfig.Consumer].
 func defaultConsumer(msg *message.Message) string {
@@ -112,19 +114,19 @@ func defaultConsumer(msg *message.Message) string {
 func Inbox(store InboxStore, cfg InboxConfig) message.HandlerMiddleware {
 	cfg.setDefaults()
 	i := &inboxMiddleware{
-		store:   store,
-		cfg:     cfg,
-		lines:   handlerEnded,
-		metrics: withActivity(store, telemetry.NewInbox(cfg.MeterProvider)),
+		store:           store,
+		cfg:             cfg,
+		selfCommitLines: handlerSelfCommitLines,
+		metrics:         withActivity(store, telemetry.NewInbox(cfg.MeterProvider)),
 	}
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		// The handler's errors count as attempts, even if they resemble the library's transient errors.
-		next = blameHandler(next)
+		next = countErrorsAsAttempts(next)
 
 		return func(msg *message.Message) ([]*message.Message, error) {
 			// A probe runs the application's middlewares only to learn the message's ID. It must leave no inbox row.
-			if skipsHandler(msg) {
+			if isProbe(msg) {
 				return next(msg)
 			}
 			return i.handle(msg, next)
@@ -134,28 +136,28 @@ func Inbox(store InboxStore, cfg InboxConfig) message.HandlerMiddleware {
 
 // inboxMiddleware implements [Inbox]. [Batch] and [Shared] also use it, for its metrics and for confirmCommit.
 type inboxMiddleware struct {
-	store   InboxStore
-	cfg     InboxConfig
-	lines   endedLines
-	metrics *telemetry.Inbox
+	store           InboxStore
+	cfg             InboxConfig
+	selfCommitLines selfCommitLines
+	metrics         *telemetry.Inbox
 }
 
-// endedLines are the log lines for a handler that called Commit on the transaction, instead of
+// selfCommitLines are the log lines for a handler that called Commit on the transaction, instead of
 // leaving that to the middleware.
-type endedLines struct {
+type selfCommitLines struct {
 	succeeded logline.Info
 	failed    logline.Error
 }
 
 var (
-	handlerEnded = endedLines{succeeded: logHandlerCommitted, failed: logHandlerCommittedAndFailed}
-	batchEnded   = endedLines{succeeded: logBatchCommitted, failed: logBatchCommittedAndFailed}
+	handlerSelfCommitLines = selfCommitLines{succeeded: logHandlerCommitted, failed: logHandlerCommittedAndFailed}
+	batchSelfCommitLines   = selfCommitLines{succeeded: logBatchCommitted, failed: logBatchCommittedAndFailed}
 )
 
 // handle inserts the message's inbox row, and calls next unless that row already exists. Its frame is on the stack
 // while the handler runs, so the other steps are separate methods.
 func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc) (produced []*message.Message, err error) {
-	run, err := i.begin(msg)
+	run, err := i.beginRun(msg)
 	if err != nil {
 		return nil, err
 	}
@@ -178,9 +180,9 @@ func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc)
 	return produced, nil
 }
 
-// begin inserts the inbox row of msg, and registers the callbacks for the end of the transaction.
+// beginRun inserts the inbox row of msg, and registers the callbacks for the end of the transaction.
 // It also adds the message's tenant to the context of msg. It returns nil and no error if the message is a duplicate.
-func (i *inboxMiddleware) begin(msg *message.Message) (*inboxRun, error) {
+func (i *inboxMiddleware) beginRun(msg *message.Message) (*inboxRun, error) {
 	run, err := i.newRun(msg)
 	if err != nil {
 		return nil, err
@@ -199,14 +201,14 @@ func (i *inboxMiddleware) begin(msg *message.Message) (*inboxRun, error) {
 
 	msg.SetContext(withTenant(run.ctx, run.key))
 
-	// If the handler ends the transaction itself, the unit of work calls confirm to learn whether it has committed.
-	// The error for a missing transaction is ignored, because inboxstore.Disabled needs no transaction.
-	_ = uow.Confirm(run.ctx, run.confirm)
+	// If the handler ends the transaction itself, the unit of work calls confirmSelfCommit to learn whether it has
+	// committed. The error for a missing transaction is ignored, because inboxstore.Disabled needs no transaction.
+	_ = uow.Confirm(run.ctx, run.confirmSelfCommit)
 
 	// AfterCommit returns ErrJoined if the subscriber owns the transaction, because the library cannot observe that
 	// commit.
-	err = uow.AfterCommit(run.ctx, run.committed)
-	run.joined = errors.Is(err, uow.ErrJoined)
+	err = uow.AfterCommit(run.ctx, run.countCommitted)
+	run.inJoinedTx = errors.Is(err, uow.ErrJoined)
 
 	return run, nil
 }
@@ -222,13 +224,13 @@ func wrapInsertError(err error) error {
 // newRun identifies the message, records its key in the delivery, and returns the state for one run of its handler. It
 // fails if the message is spurious (see isSpurious), or if the inbox cannot store its key.
 func (i *inboxMiddleware) newRun(msg *message.Message) (*inboxRun, error) {
-	run := &inboxRun{inboxMiddleware: i, ctx: msg.Context(), key: keyOf(msg, i.cfg), handlerErr: errUnfinished}
+	run := &inboxRun{inboxMiddleware: i, ctx: msg.Context(), key: recordFinalKey(msg, i.cfg), handlerErr: errDidNotReturn}
 	if isSpurious(msg, run.key) {
 		return nil, inbox.ErrPhantom
 	}
 
 	if err := run.key.Validate(); err != nil {
-		return nil, unusableKey{err}
+		return nil, invalidKeyError{err}
 	}
 
 	run.phaseStart = i.metrics.Now(run.ctx)
@@ -250,16 +252,16 @@ func (run *inboxRun) skipOrNack(msg *message.Message, outcome inbox.Outcome, fir
 	// running. An accepted message, which has a Claim, is in flight only if this process has lost its lease. Its nack
 	// then causes no redelivery, and needs no delay.
 	if run.key.Claim != nil {
-		return inFlightError{error: inbox.ErrInFlight, hold: 0}
+		return inFlightError{error: inbox.ErrInFlight, nackAfter: 0}
 	}
-	return inFlightError{error: inbox.ErrInFlight, hold: run.lockWait()}
+	return inFlightError{error: inbox.ErrInFlight, nackAfter: run.lockWait()}
 }
 
 // inFlightError marks an [inbox.ErrInFlight] that the inbox returned for this delivery, to
 // distinguish it from the same error returned by the handler.
 type inFlightError struct {
 	error
-	hold time.Duration // how long to hold the delivery in total before nacking it
+	nackAfter time.Duration // how long to hold the delivery in total before nacking it
 }
 
 func (e inFlightError) Unwrap() error { return e.error }
@@ -280,12 +282,12 @@ type inboxRun struct {
 	ctx        context.Context
 	key        inbox.Key
 	phaseStart time.Time // start of the current phase, if durations are measured
-	joined     bool      // the transaction belongs to the subscriber, so committed is never called
-	handlerErr error     // errUnfinished until the handler has returned
+	inJoinedTx bool      // the transaction belongs to the subscriber, so countCommitted is never called
+	handlerErr error     // errDidNotReturn until the handler has returned
 }
 
-// errUnfinished is the result of a handler that panicked or called runtime.Goexit.
-var errUnfinished = errors.New("the handler panicked")
+// errDidNotReturn is the result of a handler that panicked or called runtime.Goexit.
+var errDidNotReturn = errors.New("the handler panicked")
 
 // countFailure updates the metric of failed runs. It is deferred, so that it also counts a panic.
 func (run *inboxRun) countFailure() {
@@ -304,7 +306,7 @@ func (run *inboxRun) complete(msg *message.Message) error {
 		return run.handlerErr
 	}
 
-	if err := beforeCommit(run.ctx, run.key); err != nil {
+	if err := writeBeforeCommit(run.ctx, run.key); err != nil {
 		return err
 	}
 
@@ -312,20 +314,20 @@ func (run *inboxRun) complete(msg *message.Message) error {
 		return fmt.Errorf("inbox: complete: %w", pipeline.AfterSuccess(err))
 	}
 
-	if run.joined {
+	if run.inJoinedTx {
 		run.countJoined(msg)
 	}
 
 	return nil
 }
 
-// beforeCommit makes the writes that must commit together with the inbox row of key. ctx has the transaction and the
-// values of the delivery's context. Other stages have registered these writes:
+// writeBeforeCommit makes the writes that must commit together with the inbox row of key. ctx has the transaction and
+// the values of the delivery's context. Other stages have registered these writes:
 //
 //   - An intake of package throttle retains its inbox row if the handler has had other effects.
 //   - [Attempts] stores a message that this commit would hide or lose: another payload with the same ID, or the
 //     remaining parts of a message that a middleware has split.
-func beforeCommit(ctx context.Context, key inbox.Key) error {
+func writeBeforeCommit(ctx context.Context, key inbox.Key) error {
 	d := delivery.In(ctx)
 	if d == nil {
 		return nil
@@ -355,14 +357,14 @@ func (run *inboxRun) countJoined(msg *message.Message) {
 	count()
 }
 
-// confirm reports whether a handler that has ended its transaction itself has committed it. It is the run's
+// confirmSelfCommit reports whether a handler that has ended its transaction itself has committed it. It is the run's
 // [uow.Confirm] callback.
-func (run *inboxRun) confirm(ctx context.Context) (bool, error) {
+func (run *inboxRun) confirmSelfCommit(ctx context.Context) (bool, error) {
 	return run.confirmCommit(ctx, run.handlerErr, run.key)
 }
 
-// committed runs after the commit, and counts the message as handled.
-func (run *inboxRun) committed() {
+// countCommitted runs after the commit, and counts the message as handled.
+func (run *inboxRun) countCommitted() {
 	if run.handlerErr == nil { // otherwise the handler committed and then failed
 		run.metrics.Commit.Since(run.ctx, run.phaseStart, run.key.Consumer)
 		run.metrics.Handled.Add(run.ctx, 1, run.key.Consumer)
@@ -383,7 +385,7 @@ func (i *inboxMiddleware) confirmCommit(
 	}
 
 	if committed {
-		i.logEnded(ctx, handlerErr, keys...)
+		i.logSelfCommit(ctx, handlerErr, keys...)
 	}
 	return committed, nil
 }
@@ -403,29 +405,29 @@ func (i *inboxMiddleware) rowsExist(ctx context.Context, keys []inbox.Key) (bool
 	return true, nil
 }
 
-// logEnded logs, for each message, that its handler has committed the transaction itself. If the handler has then
+// logSelfCommit logs, for each message, that its handler has committed the transaction itself. If the handler has then
 // failed, the message stays processed, which a metric counts.
-func (i *inboxMiddleware) logEnded(ctx context.Context, handlerErr error, keys ...inbox.Key) {
+func (i *inboxMiddleware) logSelfCommit(ctx context.Context, handlerErr error, keys ...inbox.Key) {
 	for _, key := range keys {
 		if handlerErr == nil {
-			i.lines.succeeded.Log(i.cfg.Logger, keyFields(key))
+			i.selfCommitLines.succeeded.Log(i.cfg.Logger, keyFields(key))
 			continue
 		}
 		i.metrics.AbandonRefused.Add(ctx, 1, key.Consumer)
-		i.lines.failed.Log(i.cfg.Logger, handlerErr, keyFields(key))
+		i.selfCommitLines.failed.Log(i.cfg.Logger, handlerErr, keyFields(key))
 	}
 }
 
-// unusableKey wraps the validation error for a delivered message whose ID is missing, or whose ID
+// invalidKeyError wraps the validation error for a delivered message whose ID is missing, or whose ID
 // or idempotency key is invalid. No retry can fix that. The same error without the wrapper, as a
 // handler may return for an outgoing message, is retried as usual.
-type unusableKey struct{ error }
+type invalidKeyError struct{ error }
 
-func (u unusableKey) Unwrap() error { return u.error }
+func (u invalidKeyError) Unwrap() error { return u.error }
 
-// isUnusable reports whether err says that the delivered message has an invalid key or cannot be decoded.
-func isUnusable(err error) bool {
-	var key unusableKey
+// isInvalidMessage reports whether err says that the delivered message has an invalid key or cannot be decoded.
+func isInvalidMessage(err error) bool {
+	var key invalidKeyError
 	var message delivery.UnreadableError
 	return errors.As(err, &key) || errors.As(err, &message)
 }

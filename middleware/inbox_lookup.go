@@ -36,7 +36,7 @@ func Seen(store Seer, cfg InboxConfig, redelivered func(*message.Message) bool) 
 				return next(msg)
 			}
 
-			key := keyOf(msg, cfg)
+			key := recordFinalKey(msg, cfg)
 			ctx, firsts := inbox.WithFirsts(msg.Context())
 			seen, err := store.Seen(ctx, key)
 			if err != nil {
@@ -64,12 +64,12 @@ func SeenFormerly(store Seer, cfg InboxConfig, look func(*message.Message) bool,
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			ctx := msg.Context()
-			key := keyOf(msg, cfg)
+			key := recordFinalKey(msg, cfg)
 
 			// A middleware can rerun a failed handler with a canceled context, as Watermill's Retry does around
 			// Timeout. The lookup would then fail as an interruption, which counts no attempt, and the message would be
-			// redelivered indefinitely. canceledRerun returns the handler's earlier error instead.
-			if err := canceledRerun(msg); err != nil {
+			// redelivered indefinitely. earlierErrorIfCanceled returns the handler's earlier error instead.
+			if err := earlierErrorIfCanceled(msg); err != nil {
 				return nil, err
 			}
 

@@ -36,11 +36,11 @@ type joinable struct {
 	timeout   time.Duration
 	closeOnce func() error
 
-	mu     sync.Mutex
-	closed bool
-	stops  []context.CancelFunc // each stops the new deliveries of one subscription
-	open   int                  // subscriptions that are still delivering
-	topics sync.WaitGroup       // the goroutine of each subscription
+	mu                  sync.Mutex
+	closed              bool
+	stops               []context.CancelFunc // each stops the new deliveries of one subscription
+	activeSubscriptions int                  // subscriptions that are still delivering
+	goroutines          sync.WaitGroup       // the goroutine of each subscription
 }
 
 // Subscribe subscribes to the wrapped subscriber. Canceling ctx stops new deliveries, but does not
@@ -68,19 +68,19 @@ func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message
 	}
 
 	j.stops = append(j.stops, stop)
-	j.open++
+	j.activeSubscriptions++
 
-	j.topics.Go(func() {
+	j.goroutines.Go(func() {
 		// Close the out channel last. The router treats a closed channel as the end of the handler,
 		// and the process could then exit before the subscriber has committed.
 		defer close(out)
 		defer end()
 
-		if idle := j.deliver(ctx, in, out); !idle {
+		if idle := j.forward(ctx, in, out); !idle {
 			end() // cancels the handler that has exceeded the timeout, so that its writes are rolled back
 		}
 
-		if last := j.leave(); last {
+		if last := j.unregister(); last {
 			_ = j.closeOnce() // lets the subscriber commit the acks
 		} else {
 			// Other subscriptions still use the subscriber, so it stays open, and only this subscription is canceled.
@@ -99,18 +99,18 @@ func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message
 	return out, nil
 }
 
-// leave unregisters a subscription, and reports whether it was the last.
-func (j *joinable) leave() (last bool) {
+// unregister unregisters a subscription, and reports whether it was the last.
+func (j *joinable) unregister() (last bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.open--
-	return j.open == 0
+	j.activeSubscriptions--
+	return j.activeSubscriptions == 0
 }
 
-// deliver forwards messages from in to out until ctx is canceled or in is closed. It waits for each
+// forward forwards messages from in to out until ctx is canceled or in is closed. It waits for each
 // message's ack or nack before it forwards the next. It returns false if a handler is still running
 // j.timeout after ctx was canceled.
-func (j *joinable) deliver(ctx context.Context, in <-chan *message.Message, out chan<- *message.Message) (idle bool) {
+func (j *joinable) forward(ctx context.Context, in <-chan *message.Message, out chan<- *message.Message) (idle bool) {
 	for ctx.Err() == nil {
 		var msg *message.Message
 		select {
@@ -173,6 +173,6 @@ func (j *joinable) Close() error {
 	}
 	j.mu.Unlock()
 
-	j.topics.Wait()
+	j.goroutines.Wait()
 	return j.closeOnce()
 }

@@ -45,7 +45,7 @@ type Collector interface {
 	Stager
 	// Collect returns a context in which published messages are buffered in memory. The returned
 	// function inserts them into the outbox, in the unit of work of the context passed to it.
-	Collect(ctx context.Context) (collecting context.Context, stage func(ctx context.Context) error)
+	Collect(ctx context.Context) (handlerCtx context.Context, stage func(ctx context.Context) error)
 }
 
 // DefaultLease is the default lease duration: how long a message stays reserved for a process that
@@ -117,12 +117,12 @@ func Leased(work *uow.UnitOfWork, store LeaseStore, cfg LeasedConfig) message.Ha
 	}
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		// blameHandler makes the handler's errors count as attempts, even those that look transient. reportingResult
-		// records the result in the delivery for the outer stages.
-		next = blameHandler(next)
+		// countErrorsAsAttempts makes the handler's errors count as attempts, even those that look transient.
+		// reportingResult records the result in the delivery for the outer stages.
+		next = countErrorsAsAttempts(next)
 		return reportingResult(func(msg *message.Message) ([]*message.Message, error) {
 			// A probe runs the application's middlewares only to learn the message's ID, so it must not take a lease.
-			if skipsHandler(msg) {
+			if isProbe(msg) {
 				return next(msg)
 			}
 			return l.handle(msg, next)
@@ -140,7 +140,7 @@ type leasedMiddleware struct {
 
 // handle takes the lease on the message, and runs the handler unless the message is a duplicate or already leased.
 func (l *leasedMiddleware) handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
-	key := keyOf(msg, l.cfg.Inbox)
+	key := recordFinalKey(msg, l.cfg.Inbox)
 
 	// A closing AMQP channel yields empty messages that no producer has sent.
 	if isSpurious(msg, key) {
@@ -148,11 +148,11 @@ func (l *leasedMiddleware) handle(msg *message.Message, next message.HandlerFunc
 	}
 
 	if err := key.Validate(); err != nil {
-		return nil, unusableKey{err}
+		return nil, invalidKeyError{err}
 	}
 
-	h := &hold{leasedMiddleware: l, key: key, duration: l.cfg.Lease(msg)}
-	outcome, err := h.take(msg)
+	h := &hold{leasedMiddleware: l, key: key, leaseDuration: l.cfg.Lease(msg)}
+	outcome, err := h.acquire(msg)
 	if err != nil {
 		return nil, err
 	}
@@ -183,9 +183,9 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	asDelivered := delivery.Capture(msg)
 
 	// The handler's context has no transaction, and is canceled if the lease is lost.
-	working, cancel := context.WithCancelCause(txmark.Remove(ctx))
+	leaseCtx, cancel := context.WithCancelCause(txmark.Remove(ctx))
 	defer cancel(nil)
-	stopRenewing := h.renew(working, cancel)
+	stopRenewing := h.startRenewing(leaseCtx, cancel)
 
 	completed := false
 	defer func() {
@@ -193,7 +193,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		msg.SetContext(ctx)
 
 		// The handler has panicked, so the code after its call has not counted the failure.
-		if err == errUnfinished { //nolint:errorlint // unwrapped only if the handler did not return
+		if err == errDidNotReturn { //nolint:errorlint // unwrapped only if the handler did not return
 			h.metrics.Failed.Add(ctx, 1, h.key.Consumer)
 		}
 		if completed {
@@ -210,27 +210,27 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 
 		// If the lease is lost, another delivery may be handling the message, so this failure must not dead-letter it.
 		// ErrLeaseLost makes the error transient. A panic is recovered so that it gets that error too.
-		if lost || isClaimLost(context.WithoutCancel(ctx), h.key.Claim, h.duration) {
+		if lost || isClaimLost(context.WithoutCancel(ctx), h.key.Claim, h.leaseDuration) {
 			if p := recover(); p != nil {
 				err = middleware.RecoveredPanicError{V: p, Stacktrace: string(debug.Stack())}
 			}
-			err = h.refused(errors.Join(inbox.ErrLeaseLost, err))
+			err = h.reportLostLease(errors.Join(inbox.ErrLeaseLost, err))
 		}
 	}()
 
 	// With an outbox, the messages that the handler publishes are buffered until its success is recorded.
-	collecting := working
+	handlerCtx := leaseCtx
 	insertPublished := func(context.Context) error { return nil }
 	errorReplies := &delivery.ErrorReplies{}
 	if h.cfg.Outbox != nil {
-		collecting, insertPublished = h.cfg.Outbox.Collect(working)
-		collecting, errorReplies = delivery.WithErrorReplies(collecting)
+		handlerCtx, insertPublished = h.cfg.Outbox.Collect(leaseCtx)
+		handlerCtx, errorReplies = delivery.WithErrorReplies(handlerCtx)
 	}
 
 	// Handling is the handler's context. It tells the library calls that the handler makes, such as Erase, which
 	// message is being handled and in which mode.
 	handling := &delivery.Handling{
-		Context: collecting,
+		Context: handlerCtx,
 		Mode:    delivery.InLease,
 		Work:    h.work,
 		Keys:    func() []inbox.Key { return []inbox.Key{h.key} },
@@ -240,7 +240,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	msg.SetContext(handling)
 	began := h.metrics.Now(ctx)
 
-	// If the run times out, the watch pings the database at that moment, for excuseTimeout below.
+	// If the run times out, the watch pings the database at that moment, for excuseLeasedIfOutage below.
 	timeout := h.watchTimeout(ctx, msg)
 	defer timeout.stop()
 
@@ -249,16 +249,16 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	effects := delivery.In(ctx).Effects()
 	effects.Begin()
 
-	err = errUnfinished // remains if the handler panics
+	err = errDidNotReturn // remains if the handler panics
 	produced, err = next(msg)
 
 	// Read this now. stopRenewing can wait for a running renewal, and the time limit may expire during that wait. A
 	// handler that has returned in time would then look canceled.
-	canceled := ctx.Err()
+	cancelErr := ctx.Err()
 	timeout.stop()
 	effects.End(len(produced) > 0 || errorReplies.Any())
 
-	err = unlessNacked(msg, err)
+	err = errorOrNack(msg, err)
 	began = h.metrics.Handler.Since(ctx, began, h.key.Consumer)
 	stopRenewing()
 
@@ -268,8 +268,8 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	if isPaused(err) {
 		return nil, err
 	}
-	if errors.Is(context.Cause(working), inbox.ErrLeaseLost) {
-		return nil, h.refused(errors.Join(inbox.ErrLeaseLost, err))
+	if errors.Is(context.Cause(leaseCtx), inbox.ErrLeaseLost) {
+		return nil, h.reportLostLease(errors.Join(inbox.ErrLeaseLost, err))
 	}
 
 	// A run can fail although its handler has returned nil.
@@ -278,14 +278,14 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		if insertsProduced && topic == "" {
 			err = ErrNoPublishTopic
 		} else {
-			err = canceled // a canceled handler may have returned nil without finishing
+			err = cancelErr // a canceled handler may have returned nil without finishing
 		}
 	}
 	if err != nil {
 		h.metrics.Failed.Add(ctx, 1, h.key.Consumer)
 
 		// A timeout during a database outage does not count as an attempt.
-		return nil, h.excuseTimeout(ctx, timeout, err)
+		return nil, h.excuseLeasedIfOutage(ctx, timeout, err)
 	}
 
 	// The handler may have returned msg itself, with a delay in its context. The next step replaces that context, so
@@ -319,12 +319,12 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		return h.cfg.Outbox.Stage(output.WithoutDelay(ctx), topic, produced...)
 	}
 
-	err = h.complete(msg, insertOutgoing)
+	err = h.commitSuccess(msg, insertOutgoing)
 	if errors.Is(err, inbox.ErrLeaseLost) {
-		return nil, h.refused(err)
+		return nil, h.reportLostLease(err)
 	}
 	if err != nil {
-		return nil, h.afterTimelySuccess(err)
+		return nil, h.classifyCommitError(err)
 	}
 
 	completed = true
@@ -337,13 +337,13 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	return produced, nil
 }
 
-// afterTimelySuccess returns the run's error if the handler has returned nil in time, and complete has then failed
-// with err. Only a rejection of the handler's work, such as an invalid outgoing message, may run the dead hook.
+// classifyCommitError returns the run's error if the handler has returned nil in time, and commitSuccess has then
+// failed with err. Only a rejection of the handler's work, such as an invalid outgoing message, may run the dead hook.
 // A timeout or a problem of the database says nothing about that work.
 //
 // Such an error becomes a [delivery.UnrecordedError], with which the message is retried as usual, but dies without the
 // hook. No rollback undoes a leased handler's effects, so a compensation would undo a success.
-func (h *hold) afterTimelySuccess(err error) error {
+func (h *hold) classifyCommitError(err error) error {
 	if inbox.Transient(err) {
 		return err
 	}
@@ -363,15 +363,15 @@ func (h *hold) afterTimelySuccess(err error) error {
 	return err
 }
 
-// refused counts and logs a lease that was lost after the handler started. The handler's external
+// reportLostLease counts and logs a lease that was lost after the handler started. The handler's external
 // effects may happen twice.
 //
 // It returns the run's error. If an outage has caused the loss, that error includes errRenewalOutage, so that
 // [Attempts] does not make the message back off.
-func (h *hold) refused(err error) error {
+func (h *hold) reportLostLease(err error) error {
 	h.metrics.LeaseLost.Add(context.Background(), 1, h.key.Consumer)
 	logLeaseLost.Log(h.cfg.Inbox.Logger, keyFields(h.key).Add(watermill.LogFields{
-		"lease": h.duration.String(),
+		"lease": h.leaseDuration.String(),
 		"error": inbox.Clean(err.Error(), shortErrorLength),
 	}))
 
@@ -388,19 +388,19 @@ func (h *hold) refused(err error) error {
 // subscriber's lease to mark the message as processed.
 type hold struct {
 	*leasedMiddleware
-	key          inbox.Key
-	duration     time.Duration // of the lease
-	lease        inbox.Lease
-	firsts       *inbox.Firsts // why a duplicate is skipped
-	lostInOutage atomic.Bool   // the lease was lost because the database was unavailable
+	key           inbox.Key
+	leaseDuration time.Duration // of the lease
+	lease         inbox.Lease
+	firsts        *inbox.Firsts // why a duplicate is skipped
+	lostInOutage  atomic.Bool   // the lease was lost because the database was unavailable
 }
 
-// take acquires the lease in a separate transaction, unless the inbox subscriber already holds one.
+// acquire acquires the lease in a separate transaction, unless the inbox subscriber already holds one.
 // It retries while the database is unavailable. If an earlier try committed but its response was
-// lost, take recognizes that lease by its token and uses it.
-func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
+// lost, acquire recognizes that lease by its token and uses it.
+func (h *hold) acquire(msg *message.Message) (outcome inbox.Outcome, err error) {
 	if h.key.Claim != nil {
-		return h.checkClaim(msg.Context())
+		return h.startUnderClaim(msg.Context())
 	}
 
 	_, err = h.unitOfWork.handle(msg, nil, func(msg *message.Message) (_ []*message.Message, err error) {
@@ -409,7 +409,7 @@ func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 		firstsCtx, firsts := inbox.WithFirsts(ctx)
 		h.firsts = firsts
 
-		outcome, h.lease, err = h.store.TakeLease(firstsCtx, h.key, h.duration)
+		outcome, h.lease, err = h.store.TakeLease(firstsCtx, h.key, h.leaseDuration)
 		if err != nil {
 			h.lease = earlierLease
 			return nil, fmt.Errorf("%w: %w", inbox.ErrStore, err)
@@ -420,7 +420,7 @@ func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 
 		// The message is leased. If the earlier try's token renews that lease, it belongs to this delivery.
 		if earlierLease.Receipt != "" {
-			if err := h.store.RenewLease(ctx, h.key, earlierLease, h.duration); err == nil {
+			if err := h.store.RenewLease(ctx, h.key, earlierLease, h.leaseDuration); err == nil {
 				outcome = inbox.Fresh
 				h.lease = earlierLease
 				return nil, nil
@@ -440,12 +440,12 @@ func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 	return outcome, err
 }
 
-// checkClaim checks the inbox subscriber's lease. The message may have been canceled or erased since it was claimed, or
-// since the handler's last run.
+// startUnderClaim checks the inbox subscriber's lease. The message may have been canceled or erased since it was
+// claimed, or since the handler's last run.
 //
-// The check also writes: Start records in the message's row that the handler has started, after which it is too late to
+// Start also records in the message's row that the handler has started, after which it is too late to
 // cancel the message. A claim without Start cannot be checked here, so only markProcessed detects its loss.
-func (h *hold) checkClaim(ctx context.Context) (inbox.Outcome, error) {
+func (h *hold) startUnderClaim(ctx context.Context) (inbox.Outcome, error) {
 	claim, ok := h.key.Claim.(delivery.Starter)
 	if !ok {
 		return inbox.Fresh, nil
@@ -458,13 +458,13 @@ func (h *hold) checkClaim(ctx context.Context) (inbox.Outcome, error) {
 	return outcome, nil
 }
 
-// complete marks the message as processed and calls stage to insert its outgoing messages, in one
+// commitSuccess marks the message as processed and calls insertOutgoing to insert its outgoing messages, in one
 // transaction. It retries while the database is unavailable. If an earlier try committed but its
-// response was lost, complete finds the message already processed and returns nil.
+// response was lost, commitSuccess finds the message already processed and returns nil.
 //
-// Giving up would repeat the remote call. complete therefore renews the lease while it waits, and ignores the
+// Giving up would repeat the remote call. commitSuccess therefore renews the lease while it waits, and ignores the
 // timeouts of the application's middlewares.
-func (h *hold) complete(msg *message.Message, stage func(context.Context) error) error {
+func (h *hold) commitSuccess(msg *message.Message, insertOutgoing func(context.Context) error) error {
 	if d := delivery.Of(msg); d != nil {
 		ctx, cancel := context.WithCancel(context.WithoutCancel(msg.Context()))
 		defer cancel()
@@ -477,7 +477,7 @@ func (h *hold) complete(msg *message.Message, stage func(context.Context) error)
 	}
 
 	ignoreLoss := func(error) {} // the transaction detects a lost lease
-	stopRenewing := h.renew(txmark.Remove(msg.Context()), ignoreLoss)
+	stopRenewing := h.startRenewing(txmark.Remove(msg.Context()), ignoreLoss)
 	defer stopRenewing()
 
 	tries := 0
@@ -499,13 +499,13 @@ func (h *hold) complete(msg *message.Message, stage func(context.Context) error)
 			return nil, err
 		}
 
-		// beforeCommit makes the writes that other stages need to commit together with the inbox row. ErrStore makes
-		// unitOfWork.handle repeat this transaction, without running the handler again.
-		if err := beforeCommit(ctx, h.key); err != nil {
+		// writeBeforeCommit makes the writes that other stages need to commit together with the inbox row. ErrStore
+		// makes unitOfWork.handle repeat this transaction, without running the handler again.
+		if err := writeBeforeCommit(ctx, h.key); err != nil {
 			return nil, fmt.Errorf("%w: %w", inbox.ErrStore, err)
 		}
 
-		return nil, stage(ctx)
+		return nil, insertOutgoing(ctx)
 	})
 	return err
 }

@@ -25,14 +25,14 @@ import (
 // message back off if it keeps losing its lease, but ignores these losses, which say nothing about the message.
 var errRenewalOutage = errors.New("the database was unavailable")
 
-// renew extends the lease every quarter of its duration, until stop is called or ctx is canceled.
-// It calls lose if the handler must stop.
-func (h *hold) renew(ctx context.Context, lose context.CancelCauseFunc) (stop func()) {
+// startRenewing extends the lease every quarter of its duration, until stop is called or ctx is canceled.
+// It calls cancelHandler if the handler must stop.
+func (h *hold) startRenewing(ctx context.Context, cancelHandler context.CancelCauseFunc) (stop func()) {
 	ctx = txmark.Unobserved(ctx) // a renewal is no effect of the handler
 
 	// The inbox subscriber renews the lease of an accepted message.
 	if claim, ok := h.key.Claim.(delivery.Starter); ok {
-		return h.watchClaim(ctx, claim, lose)
+		return h.watchClaim(ctx, claim, cancelHandler)
 	}
 	if h.key.Claim != nil {
 		// This claim offers no way to check it, so the final transaction detects a loss.
@@ -41,17 +41,17 @@ func (h *hold) renew(ctx context.Context, lose context.CancelCauseFunc) (stop fu
 
 	// stop cancels only the loop. The renewals use ctx, because interrupting a statement would close its connection.
 	renewing, cancel := context.WithCancel(ctx)
-	var beating sync.WaitGroup
-	beating.Go(func() {
+	var renewer sync.WaitGroup
+	renewer.Go(func() {
 		renewedAt := time.Now() // start of the last successful renewal, on the monotonic clock
-		beat := time.NewTicker(max(h.duration/4, time.Millisecond))
-		defer beat.Stop()
+		ticker := time.NewTicker(max(h.leaseDuration/4, time.Millisecond))
+		defer ticker.Stop()
 
 		for renewing.Err() == nil {
 			select {
 			case <-renewing.Done():
 				return
-			case <-beat.C:
+			case <-ticker.C:
 			}
 
 			at := time.Now()
@@ -64,15 +64,15 @@ func (h *hold) renew(ctx context.Context, lose context.CancelCauseFunc) (stop fu
 			// Unless the store reports the loss, a failed renewal is repeated until the lease expires.
 			// It is repeated after that too if the database is only busy.
 			if !errors.Is(err, inbox.ErrLeaseLost) {
-				hasExpired := time.Since(renewedAt) >= h.duration
-				if !hasExpired || h.isBusy(renewing, err) {
+				hasExpired := time.Since(renewedAt) >= h.leaseDuration
+				if !hasExpired || h.isDatabaseOnlyBusy(renewing, err) {
 					continue
 				}
 			}
 
 			if renewing.Err() == nil { // otherwise the handler has returned, and the lease token decides
 				h.lostInOutage.Store(h.work.Class(err) == dialect.Infrastructure)
-				lose(inbox.ErrLeaseLost)
+				cancelHandler(inbox.ErrLeaseLost)
 			}
 			return
 		}
@@ -80,17 +80,17 @@ func (h *hold) renew(ctx context.Context, lose context.CancelCauseFunc) (stop fu
 
 	return func() {
 		cancel()
-		beating.Wait()
+		renewer.Wait()
 	}
 }
 
-// watchClaim is renew for a lease that the inbox subscriber renews. It calls lose only if the store
+// watchClaim is startRenewing for a lease that the inbox subscriber renews. It calls cancelHandler only if the store
 // confirms the loss.
-func (h *hold) watchClaim(ctx context.Context, claim delivery.Starter, lose context.CancelCauseFunc) (stop func()) {
+func (h *hold) watchClaim(ctx context.Context, claim delivery.Starter, cancelHandler context.CancelCauseFunc) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	notRenewed := claim.NotRenewed()
-	var watching sync.WaitGroup
-	watching.Go(func() {
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
 		for {
 			select {
 			case <-ctx.Done():
@@ -99,8 +99,8 @@ func (h *hold) watchClaim(ctx context.Context, claim delivery.Starter, lose cont
 			}
 
 			// After an error, the next renewal causes another check.
-			if isClaimLost(ctx, h.key.Claim, h.duration) && ctx.Err() == nil {
-				lose(inbox.ErrLeaseLost)
+			if isClaimLost(ctx, h.key.Claim, h.leaseDuration) && ctx.Err() == nil {
+				cancelHandler(inbox.ErrLeaseLost)
 				return
 			}
 		}
@@ -108,7 +108,7 @@ func (h *hold) watchClaim(ctx context.Context, claim delivery.Starter, lose cont
 
 	return func() {
 		cancel()
-		watching.Wait()
+		watcher.Wait()
 	}
 }
 
@@ -116,28 +116,28 @@ func (h *hold) watchClaim(ctx context.Context, claim delivery.Starter, lose cont
 // slow renewal does not delay the next. If the pool is full, ForLease lets it use a connection outside the pool.
 func (h *hold) renewOnce(ctx context.Context) error {
 	const minTimeout = 50 * time.Millisecond
-	ctx, cancel := context.WithTimeout(connpool.ForLease(ctx, h.duration), max(h.duration/4, minTimeout))
+	ctx, cancel := context.WithTimeout(connpool.ForLease(ctx, h.leaseDuration), max(h.leaseDuration/4, minTimeout))
 	defer cancel()
 
 	return h.work.Do(ctx, func(ctx context.Context) error {
-		return h.store.RenewLease(ctx, h.key, h.lease, h.duration)
+		return h.store.RenewLease(ctx, h.key, h.lease, h.leaseDuration)
 	})
 }
 
-// isBusy reports whether err, the error of a renewal or release, only means a long wait or a conflict in a reachable
-// database. It pings the database to find out.
+// isDatabaseOnlyBusy reports whether err, the error of a renewal or release, only means a long wait or a conflict in a
+// reachable database. It pings the database to find out.
 //
-// renew lets the handler continue in that case. The handler's own work may be what keeps the database busy, so
+// startRenewing lets the handler continue in that case. The handler's own work may be what keeps the database busy, so
 // canceling it would only lead to another run that ends in the same way. The lease token stays valid after the lease
 // has expired, until another delivery takes over.
-func (h *hold) isBusy(ctx context.Context, err error) bool {
+func (h *hold) isDatabaseOnlyBusy(ctx context.Context, err error) bool {
 	onlyWaited := errors.Is(err, context.DeadlineExceeded) || h.work.Class(err) == dialect.Retryable
-	return onlyWaited && h.responds(ctx)
+	return onlyWaited && h.respondsOutsidePool(ctx)
 }
 
 const (
-	releaseTimeout = 5 * time.Second        // limits one try to release or check a lease
-	releaseRetry   = 100 * time.Millisecond // the delay before a retry
+	leaseQueryTimeout = 5 * time.Second        // limits one try to release or check a lease
+	releaseRetryDelay = 100 * time.Millisecond // the delay before a retry
 )
 
 // release releases the lease after a failed run, and reports whether the store shows that the lease was already lost.
@@ -153,28 +153,28 @@ func (h *hold) release(ctx context.Context) (lost bool) {
 		return false
 	}
 
-	// held is set once a try has found the lease. If that try commits but its response is lost, the retry gets
+	// If a try finds the lease and commits, but its response is lost, the retry gets
 	// ErrLeaseLost. That error then does not mean that another delivery has taken over.
-	held := false
+	foundLease := false
 	try := func() error {
 		// The run may have failed because ctx was canceled, and the lease must be released nevertheless.
 		detached := context.WithoutCancel(uow.Detach(ctx))
-		ctx, cancel := context.WithTimeout(connpool.ForLease(detached, h.duration), releaseTimeout)
+		ctx, cancel := context.WithTimeout(connpool.ForLease(detached, h.leaseDuration), leaseQueryTimeout)
 		defer cancel()
 
 		return h.work.Do(ctx, func(ctx context.Context) error {
 			if err := h.store.ReleaseLease(ctx, h.key, h.lease); err != nil {
 				return err
 			}
-			held = true
+			foundLease = true
 			return nil
 		}, uow.Retry(h.unitOfWork.cfg.Retries))
 	}
 
-	expiry := time.Now().Add(h.duration)
+	expiry := time.Now().Add(h.leaseDuration)
 	err := try()
-	for h.mayReleaseLater(ctx, err) && time.Now().Before(expiry) {
-		if !timeutil.Sleep(context.WithoutCancel(ctx), releaseRetry, h.cfg.UnitOfWork.Closing) {
+	for h.shouldRetryRelease(ctx, err) && time.Now().Before(expiry) {
+		if !timeutil.Sleep(context.WithoutCancel(ctx), releaseRetryDelay, h.cfg.UnitOfWork.Closing) {
 			break
 		}
 		err = try()
@@ -184,7 +184,7 @@ func (h *hold) release(ctx context.Context) (lost bool) {
 		logLeaseNotReleased.LogRepeating(h.cfg.Inbox.Logger, err, keyFields(h.key))
 	}
 
-	return !held && errors.Is(err, inbox.ErrLeaseLost)
+	return !foundLease && errors.Is(err, inbox.ErrLeaseLost)
 }
 
 // isClaimLost reports whether the store confirms that an inbox subscriber has lost its lease. claim may be nil.
@@ -194,7 +194,7 @@ func isClaimLost(ctx context.Context, claim inbox.Claim, d time.Duration) bool {
 	if !ok {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(connpool.ForLease(ctx, d), releaseTimeout)
+	ctx, cancel := context.WithTimeout(connpool.ForLease(ctx, d), leaseQueryTimeout)
 	defer cancel()
 
 	// Start also records that the handler has started. It already has, so the call only serves as a check here. An
@@ -203,12 +203,12 @@ func isClaimLost(ctx context.Context, claim inbox.Claim, d time.Duration) bool {
 	return err == nil && outcome != inbox.Fresh
 }
 
-// mayReleaseLater reports whether a release has only found the database busy, and the delivery can still wait. It can
-// ping the database.
+// shouldRetryRelease reports whether a release has only found the database busy, and the delivery can still wait. It
+// can ping the database.
 //
 // A canceled delivery stops waiting, unless the cause is its ack deadline. Without a [delivery.Delivery], the cause is
 // unknown, so any cancellation of ctx ends the wait.
-func (h *hold) mayReleaseLater(ctx context.Context, err error) bool {
+func (h *hold) shouldRetryRelease(ctx context.Context, err error) bool {
 	d := delivery.In(ctx)
 	if d == nil && ctx.Err() != nil {
 		return false
@@ -217,5 +217,5 @@ func (h *hold) mayReleaseLater(ctx context.Context, err error) bool {
 		return false
 	}
 
-	return h.isBusy(context.WithoutCancel(ctx), err)
+	return h.isDatabaseOnlyBusy(context.WithoutCancel(ctx), err)
 }

@@ -64,25 +64,26 @@ func reportingResult(next message.HandlerFunc) message.HandlerFunc {
 			return next(msg)
 		}
 
-		if err := canceledRerun(msg); err != nil {
+		if err := earlierErrorIfCanceled(msg); err != nil {
 			return nil, err
 		}
 
 		// Clear the outcome of an earlier run. Leave then records this run as handled, duplicate or failed.
 		d.Report(delivery.Unknown, nil)
-		err = errUnfinished // remains if next panics
+		err = errDidNotReturn // remains if next panics
 		defer func() { d.Leave(err) }()
 
 		return next(msg)
 	}
 }
 
-// canceledRerun returns the error of the previous run if that run has failed and the context of msg is canceled.
+// earlierErrorIfCanceled returns the error of the previous run if that run has failed and the context of msg is
+// canceled.
 //
 // This happens if the application places Watermill's Retry around its Timeout. The handler fails, Timeout leaves a
 // canceled context in the message, and Retry runs the inner stages again with it. They would report an interruption,
 // which counts as no attempt and replaces the real failure. The message would be redelivered indefinitely.
-func canceledRerun(msg *message.Message) error {
+func earlierErrorIfCanceled(msg *message.Message) error {
 	if msg.Context().Err() == nil {
 		return nil
 	}

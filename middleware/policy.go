@@ -29,7 +29,7 @@ func ShouldRetry(params middleware.RetryParams) bool {
 		return false
 	}
 
-	cannotBeFixed := isUnusable(err) || IsPermanent(err) || errors.Is(err, delivery.ErrAckDeadline)
+	cannotBeFixed := isInvalidMessage(err) || IsPermanent(err) || errors.Is(err, delivery.ErrAckDeadline)
 	return !cannotBeFixed
 }
 
@@ -46,12 +46,12 @@ func ShouldRetry(params middleware.RetryParams) bool {
 // A poison queue sees only the error. Set the ShouldRetry field of Watermill's Retry to [ShouldRetry],
 // so that Retry does not replace a database outage with a timeout. A circuit breaker's rejections
 // reach a poison queue outside the breaker even during an outage. [DeadLetter] has neither limit.
-func ShouldDeadLetter(err error) bool { return isFailure(err) && !pipeline.IsBareCancel(err) }
+func ShouldDeadLetter(err error) bool { return isDeadLetterFailure(err) && !pipeline.IsBareCancel(err) }
 
-// isFailure is the filter of [DeadLetter]. Unlike [ShouldDeadLetter], it accepts a bare context.Canceled.
+// isDeadLetterFailure is the filter of [DeadLetter]. Unlike [ShouldDeadLetter], it accepts a bare context.Canceled.
 // [Interrupted] has already made the errors of a canceled delivery transient, so any other cancellation is a real
 // failure.
-func isFailure(err error) bool {
+func isDeadLetterFailure(err error) bool {
 	return !inbox.Transient(err) && !errors.Is(err, delivery.ErrAckDeadline)
 }
 
@@ -144,18 +144,18 @@ type RetryPolicy struct {
 	Ending <-chan struct{}
 }
 
-// scheduled returns the entry of Pauses for the given number of failed deliveries, which can be 0. Pauses must not be
-// empty.
-func (p RetryPolicy) scheduled(attempts int) time.Duration {
+// scheduledBackoff returns the entry of Pauses for the given number of failed deliveries, which can be 0. Pauses must
+// not be empty.
+func (p RetryPolicy) scheduledBackoff(attempts int) time.Duration {
 	position := min(max(attempts, 1), len(p.Pauses)) // the last entry repeats
 	return p.Pauses[position-1]
 }
 
-// grace returns a period that starts at a message's first failure. During it, errors that request a
+// computeGracePeriod returns a period that starts at a message's first failure. During it, errors that request a
 // retry delay (see [RetryAfter]) do not count as attempts, so that short requested delays do not
 // use up the attempts early. The period is the sum of Pauses, or 0 if MaxAttempts is set or
 // requested delays are ignored.
-func (p RetryPolicy) grace() (total time.Duration) {
+func (p RetryPolicy) computeGracePeriod() (total time.Duration) {
 	if p.MaxAttempts != 0 || p.Longest <= 0 {
 		return 0
 	}
@@ -165,12 +165,12 @@ func (p RetryPolicy) grace() (total time.Duration) {
 	return total
 }
 
-// earliest returns the minimum total backoff of a message that has failed the given number of
+// minTotalBackoff returns the minimum total backoff of a message that has failed the given number of
 // times. It sums that many delays of the schedule, each reduced by the maximum jitter of 20%.
 //
 // If less time has passed since the message's first failure, the broker has redelivered it early. The store then does
 // not count the new failure, so that the message does not become dead before its schedule has ended.
-func (p RetryPolicy) earliest(attempts int) (total time.Duration) {
+func (p RetryPolicy) minTotalBackoff(attempts int) (total time.Duration) {
 	for _, delay := range p.Pauses[:min(attempts, len(p.Pauses))] {
 		total += delay - delay/5
 	}
@@ -183,11 +183,11 @@ func (p RetryPolicy) earliest(attempts int) (total time.Duration) {
 	return total
 }
 
-// unstoredBackoff returns the backoff after the store has failed to mark a message as dead. The message is then retried
-// beyond its limit, so the last delay of the schedule repeats. attempts is the number of failed deliveries.
-func (p RetryPolicy) unstoredBackoff(attempts int) time.Duration {
+// backoffBeyondLimit returns the backoff after the store has failed to mark a message as dead. The message is then
+// retried beyond its limit, so the last delay of the schedule repeats. attempts is the number of failed deliveries.
+func (p RetryPolicy) backoffBeyondLimit(attempts int) time.Duration {
 	if len(p.Pauses) > 0 {
-		return p.scheduled(attempts)
+		return p.scheduledBackoff(attempts)
 	}
 
 	// Without a schedule, the backoff starts at one second, and doubles for each attempt beyond the limit.
@@ -219,5 +219,5 @@ func (p RetryPolicy) unlimitedBackoff(attempts int) time.Duration {
 	)
 
 	shortest := first << min(attempts, maxDoublings)
-	return min(max(p.unstoredBackoff(attempts), shortest), longest)
+	return min(max(p.backoffBeyondLimit(attempts), shortest), longest)
 }

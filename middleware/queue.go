@@ -17,16 +17,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// queue holds the messages of [Batch] or [Shared] that wait for a transaction.
-type queue struct {
-	mu      sync.Mutex
-	waiting []*member
-	drained func() // Batch only: ends the leader's wait for more messages; called under mu if leave empties the queue
+// memberQueue holds the messages of [Batch] or [Shared] that wait for a transaction.
+type memberQueue struct {
+	mu        sync.Mutex
+	waiting   []*member
+	onEmptied func() // Batch only: ends the leader's wait for more messages; called under mu if remove empties the queue
 }
 
-// leave removes a message from the queue. It returns false if the message has already been taken
+// remove removes a message from the queue. It returns false if the message has already been taken
 // from the queue for a transaction.
-func (q *queue) leave(m *member) bool {
+func (q *memberQueue) remove(m *member) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
@@ -36,31 +36,31 @@ func (q *queue) leave(m *member) bool {
 	}
 
 	q.waiting = slices.Delete(q.waiting, i, i+1)
-	if len(q.waiting) == 0 && q.drained != nil {
-		q.drained()
+	if len(q.waiting) == 0 && q.onEmptied != nil {
+		q.onEmptied()
 	}
 
 	return true
 }
 
-// sort orders the queued messages by their position in the subscription. The caller holds q.mu.
-func (q *queue) sort() {
+// sortByPosition orders the queued messages by their position in the subscription. The caller holds q.mu.
+func (q *memberQueue) sortByPosition() {
 	slices.SortStableFunc(q.waiting, func(x, y *member) int { return cmp.Compare(x.position, y.position) })
 }
 
 // member is a message in a queue. The goroutine that delivers it waits for an [answer] from the leader, which is
 // the goroutine that runs a transaction for several members.
 type member struct {
-	msg          *message.Message
-	ctx          context.Context // as delivered
-	key          inbox.Key
-	asDelivered  delivery.Snapshot // restores the message after a rollback
-	position     uint64            // in the subscription; 0 without an Order function
-	answered     chan struct{}     // closed once answer is set
-	answer       answer
-	queued       time.Time // when the wait for a transaction began
-	yield        func()    // Batch only: closes the answer early, so that the leader continues; idempotent
-	failedBefore bool      // Batch only; see failedIDs
+	msg           *message.Message
+	ctx           context.Context // as delivered
+	key           inbox.Key
+	asDelivered   delivery.Snapshot // restores the message after a rollback
+	position      uint64            // in the subscription; 0 without an Order function
+	answered      chan struct{}     // closed once answer is set
+	answer        answer
+	queuedAt      time.Time // when the wait for a transaction began
+	unblockLeader func()    // Batch only: closes the answer early, so that the leader continues; idempotent
+	failedBefore  bool      // Batch only; see failedIDs
 
 	// Shared only.
 	loan     *uow.Loan               // the message's use of the shared transaction; nil after a rollback
@@ -74,26 +74,26 @@ type member struct {
 // message in a separate transaction, and then close the channel.
 type answer chan struct{}
 
-// release tells the goroutine that is waiting with the queued message to handle it in a separate transaction. That
-// goroutine closes the returned channel when the leader may continue.
-func (m *member) release() answer {
+// sendToSeparateTx tells the goroutine that is waiting with the queued message to handle it in a separate transaction.
+// That goroutine closes the returned channel when the leader may continue.
+func (m *member) sendToSeparateTx() answer {
 	done := make(answer)
-	m.reply(done)
+	m.sendAnswer(done)
 	return done
 }
 
-// reply wakes the goroutine that is waiting with the message.
-func (m *member) reply(a answer) {
+// sendAnswer wakes the goroutine that is waiting with the message.
+func (m *member) sendAnswer(a answer) {
 	m.answer = a
 	close(m.answered)
 }
 
-// await waits for the answer to m. It returns false if m is canceled while it is still queued.
-func (q *queue) await(m *member) (_ answer, ok bool) {
+// awaitAnswer waits for the answer to m. It returns false if m is canceled while it is still queued.
+func (q *memberQueue) awaitAnswer(m *member) (_ answer, ok bool) {
 	select {
 	case <-m.answered:
 	case <-m.ctx.Done():
-		if q.leave(m) {
+		if q.remove(m) {
 			return nil, false
 		}
 		<-m.answered // a transaction already has the message, and may still commit it
@@ -117,17 +117,17 @@ func restoreMessages(members []*member) {
 	}
 }
 
-// runIsolated runs transaction in a new goroutine and waits for it, so that a panic or runtime.Goexit
+// callInNewGoroutine runs transaction in a new goroutine and waits for it, so that a panic or runtime.Goexit
 // in a handler cannot end the calling goroutine, which serves the whole queue. It returns the error
 // that transaction stored in *result, or an error for the panic if it stored none.
-func runIsolated(transaction func(result *error)) error {
-	err := errUnfinished
+func callInNewGoroutine(transaction func(result *error)) error {
+	err := errDidNotReturn
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		defer func() {
 			p := recover()
-			if p != nil && errors.Is(err, errUnfinished) {
+			if p != nil && errors.Is(err, errDidNotReturn) {
 				err = fmt.Errorf("panic: %v", p)
 			}
 		}()
@@ -148,9 +148,9 @@ func (m *member) runCommitHooks() {
 		return
 	}
 
-	settled := false
+	hooksReturned := false
 	defer func() {
-		if !settled { // a hook panicked, and the retry needs the original message
+		if !hooksReturned { // a hook panicked, and the retry needs the original message
 			m.asDelivered.Restore(m.msg)
 		}
 	}()
@@ -158,25 +158,25 @@ func (m *member) runCommitHooks() {
 	// Settle runs the hooks that the handler has registered on its share of the transaction.
 	const committed = true
 	m.loan.Settle(committed)
-	settled = true
+	hooksReturned = true
 
 	if len(m.produced) == 0 { // otherwise Watermill's publisher may still use the context
 		m.cancel(nil)
 	}
 }
 
-// staysSeparate reports whether the redelivery of a message needs a separate transaction after err. A message that has
-// failed, was nacked or has timed out would probably roll back other messages again. errTooLate counts as a timeout:
-// the message has waited too long for its handler to start. Other transient errors, such as an outage, say nothing
-// about the message.
-func (m *member) staysSeparate(err error) bool {
+// needsSeparateTxAfter reports whether the redelivery of a message needs a separate transaction after err. A message
+// that has failed, was nacked or has timed out would probably roll back other messages again. errTooLateToStart counts
+// as a timeout: the message has waited too long for its handler to start. Other transient errors, such as an outage,
+// say nothing about the message.
+func (m *member) needsSeparateTxAfter(err error) bool {
 	if err == nil {
 		return false
 	}
 	if !inbox.Transient(err) {
 		return true
 	}
-	return m.ctx.Err() != nil || errors.Is(err, errNacked) || errors.Is(err, errTooLate)
+	return m.ctx.Err() != nil || errors.Is(err, errNacked) || errors.Is(err, errTooLateToStart)
 }
 
 // failedIDs is the set of IDs of messages that failed, or whose context was canceled, while they
@@ -192,8 +192,8 @@ func (f *failedIDs) has(id string) bool {
 	return found
 }
 
-// note adds id to the set if its message has failed, and removes it otherwise.
-func (f *failedIDs) note(id string, failed bool) {
+// update adds id to the set if its message has failed, and removes it otherwise.
+func (f *failedIDs) update(id string, failed bool) {
 	// An empty ID identifies no message, so it is never added.
 	if failed && id != "" {
 		f.ids.Set(id, true)

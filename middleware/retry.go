@@ -53,10 +53,10 @@ func Retry(retry RetryConfig, cfg InboxConfig) message.HandlerMiddleware {
 		// Each failed run is logged below the error level, because a retry may fix it. The delivery's final failure is
 		// logged as an error. With a single try, the two lines would report the same failure.
 		if retry.Tries > 1 {
-			next = logFailures(cfg, logRun)(next)
+			next = logFailures(cfg, logFailedRun)(next)
 		}
 		next = retry.withBackoff(markPermanent(next, retry.Permanent))
-		return logFailures(cfg, logDelivery)(next)
+		return logFailures(cfg, logFailedDelivery)(next)
 	}
 }
 
@@ -95,7 +95,7 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 			}
 
 			if err == nil { // a middleware can nack the message and drop the error
-				err = unlessNacked(msg, nil)
+				err = errorOrNack(msg, nil)
 			}
 			if err == nil {
 				return produced, nil
@@ -124,7 +124,7 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 			}
 
 			// Package routertest skips the backoff.
-			if testStep(ctx) == nil && !timeutil.Sleep(ctx, delay) {
+			if routertestStep(ctx) == nil && !timeutil.Sleep(ctx, delay) {
 				return produced, context.Cause(ctx)
 			}
 		}
@@ -192,18 +192,19 @@ func logFailures(
 	}
 }
 
-// logRun logs one failed run of the handler.
-func logRun(_ context.Context, logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
+// logFailedRun logs one failed run of the handler.
+func logFailedRun(_ context.Context, logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
 	logRunFailed.Log(logger, fields.Add(watermill.LogFields{"error": err.Error()}))
 }
 
-// logDelivery logs a failed delivery. It sets FailureLogged, so that package router does not log the failure again.
-func logDelivery(ctx context.Context, logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
+// logFailedDelivery logs a failed delivery. It sets FailureLogged, so that package router does not log the failure
+// again.
+func logFailedDelivery(ctx context.Context, logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
 	if d := delivery.In(ctx); d != nil {
 		d.FailureLogged.Store(true)
 	}
 	logHandlerFailed.LogRepeating(logger, err, fields)
 }
 
-// testStep returns nil unless package routertest delivers the message.
-func testStep(ctx context.Context) testhook.Step { return testhook.In[testhook.Step](ctx) }
+// routertestStep returns nil unless package routertest delivers the message.
+func routertestStep(ctx context.Context) testhook.Step { return testhook.In[testhook.Step](ctx) }

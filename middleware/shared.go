@@ -19,7 +19,7 @@ import (
 
 // This file has the queue of [Shared], and decides how many transactions run. A queued message is a [member]. A
 // [leader] is a goroutine that takes members from the queue, and runs their handlers in one transaction; see
-// shared_transaction.go. To release a member is to have its own goroutine handle it in a separate transaction.
+// shared_transaction.go.
 
 // SharedConfig configures [Shared].
 type SharedConfig struct {
@@ -102,8 +102,8 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 	cfg.UnitOfWork.setDefaultsFor(cfg.Inbox)
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		// blameHandler makes the handler's errors count as attempts, even those that look transient.
-		next = blameHandler(next)
+		// countErrorsAsAttempts makes the handler's errors count as attempts, even those that look transient.
+		next = countErrorsAsAttempts(next)
 		withOutbox := next
 		if cfg.Outbox != nil {
 			withOutbox = Outbox(cfg.Outbox)(next)
@@ -120,26 +120,26 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 			return u.wrap(alone)
 		}
 
-		s := &sharer{
-			work:        work,
-			store:       store,
-			sharedStore: asSharedStore(store),
-			cfg:         cfg,
-			next:        next,
-			handleAlone: u.separately(alone),
-			startGuard:  &u.startGuard,
-			leaders:     map[*leader]bool{},
+		s := &sharedMiddleware{
+			work:            work,
+			store:           store,
+			sharedStore:     asSharedStore(store),
+			cfg:             cfg,
+			next:            next,
+			runInSeparateTx: u.separateTxHandler(alone),
+			startGuard:      &u.startGuard,
+			leaders:         map[*leader]bool{},
 			inbox: &inboxMiddleware{
-				store:   store,
-				cfg:     cfg.Inbox,
-				lines:   handlerEnded,
-				metrics: withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider)),
+				store:           store,
+				cfg:             cfg.Inbox,
+				selfCommitLines: handlerSelfCommitLines,
+				metrics:         withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider)),
 			},
 		}
 
 		return reportingResult(func(msg *message.Message) ([]*message.Message, error) {
 			// A probe runs the application's middlewares only to learn the message's ID, so it must not be queued.
-			if skipsHandler(msg) {
+			if isProbe(msg) {
 				return next(msg)
 			}
 			return s.handle(msg)
@@ -147,30 +147,30 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 	}
 }
 
-// sharer queues messages and handles several of them in each transaction. Watermill delivers each
+// sharedMiddleware queues messages and handles several of them in each transaction. Watermill delivers each
 // message in a separate goroutine, which waits for the result.
-type sharer struct {
-	work         *uow.UnitOfWork
-	store        BatchStore
-	sharedStore  SharedStore // store, if it can insert all inbox rows together; otherwise nil
-	cfg          SharedConfig
-	next         message.HandlerFunc                       // the handler
-	handleAlone  func(*member) ([]*message.Message, error) // next in a separate transaction
-	inbox        *inboxMiddleware                          // provides the metrics, logs and commit checks of Inbox
-	startGuard   *lateStartGuard                           // learns how long the handler takes; handleAlone consults it
-	failedBefore failedIDs
+type sharedMiddleware struct {
+	work            *uow.UnitOfWork
+	store           BatchStore
+	sharedStore     SharedStore // store, if it can insert all inbox rows together; otherwise nil
+	cfg             SharedConfig
+	next            message.HandlerFunc                       // the handler
+	runInSeparateTx func(*member) ([]*message.Message, error) // next in a separate transaction
+	inbox           *inboxMiddleware                          // provides the metrics, logs and commit checks of Inbox
+	startGuard      *lateStartGuard                           // learns how long the handler takes; runInSeparateTx consults it
+	failedBefore    failedIDs
 
-	queue          // its mutex also guards the fields below
+	memberQueue    // its mutex also guards the fields below
 	leaders        map[*leader]bool
-	lateTimer      *time.Timer   // calls releaseLate; not nil while messages are queued
+	queueWaitTimer *time.Timer   // calls separateLongWaiting; not nil while messages are queued
 	handlerTime    time.Duration // moving average of the fastest handler run per transaction
 	suspendedUntil time.Time     // sharing is suspended until this time
-	measured       bool          // handlerTime has its first sample
-	slots          int           // the pool's limit on handler transactions; 0 if it is unlimited or not yet known
+	hasHandlerTime bool          // handlerTime has its first sample
+	poolTxLimit    int           // the pool's limit on handler transactions; 0 if it is unlimited or not yet known
 
-	separateOutputUntil time.Time // returned messages are inserted per message until this time
+	unbufferedOutputUntil time.Time // returned messages are inserted per message until this time
 
-	driver atomic.Int32 // driverUnchecked, driverSafe or driverUnsafe
+	driverSafety atomic.Int32 // driverUnchecked, driverSafe or driverUnsafe
 }
 
 // These states say whether the database driver is safe for shared transactions.
@@ -180,10 +180,10 @@ const (
 	driverUnsafe
 )
 
-// isDriverSafe reports whether the driver is safe for shared transactions. The check queries the database with the
-// context of m. isDriverSafe caches the first result without an error, and warns once if the driver is unsafe.
-func (s *sharer) isDriverSafe(m *member) bool {
-	if state := s.driver.Load(); state != driverUnchecked {
+// verifyDriverOnce reports whether the driver is safe for shared transactions. The check queries the database with the
+// context of m. verifyDriverOnce caches the first result without an error, and warns once if the driver is unsafe.
+func (s *sharedMiddleware) verifyDriverOnce(m *member) bool {
+	if state := s.driverSafety.Load(); state != driverUnchecked {
 		return state == driverSafe
 	}
 
@@ -197,12 +197,12 @@ func (s *sharer) isDriverSafe(m *member) bool {
 	}
 
 	if !mixes && !unguarded {
-		s.driver.Store(driverSafe)
+		s.driverSafety.Store(driverSafe)
 		return true
 	}
 
 	// Several leaders can get here concurrently, and only the first logs the warning.
-	if previous := s.driver.Swap(driverUnsafe); previous != driverUnchecked {
+	if previous := s.driverSafety.Swap(driverUnsafe); previous != driverUnchecked {
 		return false
 	}
 
@@ -218,28 +218,28 @@ func (s *sharer) isDriverSafe(m *member) bool {
 
 // leader is a goroutine that takes messages from the queue and handles them.
 type leader struct {
-	since time.Time // when its current transaction started
-	taken int       // number of messages in that transaction
+	txStartedAt time.Time // when its current transaction started
+	txSize      int       // number of messages in that transaction
 }
 
 // maxQueueWait is how long a message waits in the queue for a shared transaction before it gets a
 // separate one. A shared transaction that has run for this long is considered stalled.
 const maxQueueWait = time.Second
 
-// handle queues the message, and waits until a leader has processed it in a shared transaction or has released it.
-// It handles a released message itself, in a separate transaction.
-func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
-	m, joined := s.admit(msg)
-	if !joined {
+// handle queues the message, and waits until a leader has processed it in a shared transaction or has sent it to a
+// separate transaction, which handle then runs.
+func (s *sharedMiddleware) handle(msg *message.Message) ([]*message.Message, error) {
+	m, enqueued := s.identifyAndEnqueue(msg)
+	if !enqueued {
 		return s.handleSeparately(m)
 	}
 
 	// If ok is false, the message was canceled in the queue. Otherwise done is nil, or a channel that tells a waiting
 	// leader when the separate transaction has ended.
-	done, ok := s.await(m)
+	done, ok := s.awaitAnswer(m)
 	if !ok {
 		const when = "while the message was queued for a shared transaction"
-		return nil, s.cfg.UnitOfWork.expiredError(s.work, msg, when, m.ctx.Err())
+		return nil, s.cfg.UnitOfWork.reportExpiredBeforeStart(s.work, msg, when, m.ctx.Err())
 	}
 	if done == nil { // a shared transaction has processed or skipped the message
 		m.runCommitHooks()
@@ -251,30 +251,30 @@ func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
 	return s.handleSeparately(m)
 }
 
-// admit identifies a message, and queues it unless it needs a separate transaction.
-func (s *sharer) admit(msg *message.Message) (_ *member, joined bool) {
-	m := &member{msg: msg, ctx: msg.Context(), key: keyOf(msg, s.cfg.Inbox), queued: time.Now()}
+// identifyAndEnqueue identifies a message, and queues it unless it needs a separate transaction.
+func (s *sharedMiddleware) identifyAndEnqueue(msg *message.Message) (_ *member, enqueued bool) {
+	m := &member{msg: msg, ctx: msg.Context(), key: recordFinalKey(msg, s.cfg.Inbox), queuedAt: time.Now()}
 	if m.key.Validate() != nil {
 		return m, false // Inbox rejects the key in the separate transaction
 	}
-	return m, s.join(m)
+	return m, s.enqueue(m)
 }
 
 // handleSeparately handles a message in a separate transaction, and remembers whether its redelivery needs one too.
-func (s *sharer) handleSeparately(m *member) ([]*message.Message, error) {
+func (s *sharedMiddleware) handleSeparately(m *member) ([]*message.Message, error) {
 	failed := true // remains if the handler panics
-	defer func() { s.failedBefore.note(m.key.MessageID, failed) }()
+	defer func() { s.failedBefore.update(m.key.MessageID, failed) }()
 
-	produced, err := s.handleAlone(m)
-	failed = m.staysSeparate(err)
+	produced, err := s.runInSeparateTx(m)
+	failed = m.needsSeparateTxAfter(err)
 	return produced, err
 }
 
-// join adds a message to the queue, and starts another leader if the queue needs one. It returns false if the
+// enqueue adds a message to the queue, and starts another leader if the queue needs one. It returns false if the
 // message needs a separate transaction.
-func (s *sharer) join(m *member) bool {
+func (s *sharedMiddleware) enqueue(m *member) bool {
 	// A message that has failed before is likely to fail again, which would roll back the other messages.
-	if s.driver.Load() == driverUnsafe || s.failedBefore.has(m.key.MessageID) || delivery.In(m.ctx).IsRetry() {
+	if s.driverSafety.Load() == driverUnsafe || s.failedBefore.has(m.key.MessageID) || delivery.In(m.ctx).IsRetry() {
 		return false
 	}
 
@@ -293,8 +293,8 @@ func (s *sharer) join(m *member) bool {
 		return false
 	}
 
-	const joining = 1
-	maxLeaders, share := s.planTransactions(joining)
+	const arriving = 1
+	maxLeaders, txSize := s.planTransactions(arriving)
 	mayAddLeader := len(s.leaders) < maxLeaders
 	hasActiveLeader := s.hasActiveLeader(now)
 	if !mayAddLeader && !hasActiveLeader { // all transactions are stalled
@@ -302,51 +302,51 @@ func (s *sharer) join(m *member) bool {
 	}
 
 	s.waiting = append(s.waiting, m)
-	if s.lateTimer == nil {
-		s.lateTimer = time.AfterFunc(maxQueueWait, s.releaseLate)
+	if s.queueWaitTimer == nil {
+		s.queueWaitTimer = time.AfterFunc(maxQueueWait, s.separateLongWaiting)
 	}
 
-	// share is the number of messages for one transaction. Fewer messages wait for an active leader, so that they share
+	// Fewer than txSize messages wait for an active leader, so that they share
 	// a commit. Another leader starts if they fill a transaction, or if no leader will take them soon.
-	needsLeader := !hasActiveLeader || len(s.waiting) >= share
+	needsLeader := !hasActiveLeader || len(s.waiting) >= txSize
 	if mayAddLeader && needsLeader {
-		l := &leader{since: now}
+		l := &leader{txStartedAt: now}
 		s.leaders[l] = true
-		go s.lead(l)
+		go s.runLeader(l)
 	}
 
 	return true
 }
 
-// releaseLate gives a separate transaction to each message that has been queued for maxQueueWait. It then sets
-// lateTimer for the oldest remaining message, if there is one.
-func (s *sharer) releaseLate() {
+// separateLongWaiting gives a separate transaction to each message that has been queued for maxQueueWait. It then sets
+// queueWaitTimer for the oldest remaining message, if there is one.
+func (s *sharedMiddleware) separateLongWaiting() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	now := time.Now()
 	next := maxQueueWait
 	s.waiting = slices.DeleteFunc(s.waiting, func(m *member) bool {
-		left := maxQueueWait - now.Sub(m.queued)
+		left := maxQueueWait - now.Sub(m.queuedAt)
 		if left > 0 {
 			next = min(next, left)
 			return false
 		}
-		m.release()
+		m.sendToSeparateTx()
 		return true
 	})
 
-	s.lateTimer = nil
+	s.queueWaitTimer = nil
 	if len(s.waiting) > 0 {
-		s.lateTimer = time.AfterFunc(next, s.releaseLate)
+		s.queueWaitTimer = time.AfterFunc(next, s.separateLongWaiting)
 	}
 }
 
 // hasActiveLeader reports whether a leader is likely to take the queued messages soon, because it began its
 // current transaction less than maxQueueWait ago. The caller holds s.mu.
-func (s *sharer) hasActiveLeader(now time.Time) bool {
+func (s *sharedMiddleware) hasActiveLeader(now time.Time) bool {
 	for l := range s.leaders {
-		if now.Sub(l.since) < maxQueueWait {
+		if now.Sub(l.txStartedAt) < maxQueueWait {
 			return true
 		}
 	}
@@ -354,15 +354,15 @@ func (s *sharer) hasActiveLeader(now time.Time) bool {
 }
 
 const (
-	// fewLeaders is the maximum number of concurrent shared transactions for fast handlers. With
+	// maxLeadersFast is the maximum number of concurrent shared transactions for fast handlers. With
 	// only one, the client and the database server would take turns being idle.
-	fewLeaders = 3
-	// manyLeaders is the maximum number of concurrent shared transactions for I/O-bound handlers,
+	maxLeadersFast = 3
+	// maxLeadersIOBound is the maximum number of concurrent shared transactions for I/O-bound handlers,
 	// such as those that use a remote database.
-	manyLeaders = 16
-	// mostLeaders replaces manyLeaders if the pool has a size limit that allows as many. A pool
+	maxLeadersIOBound = 16
+	// maxLeadersLargePool replaces maxLeadersIOBound if the pool has a size limit that allows as many. A pool
 	// without a limit gives no indication of how many connections the server can spare.
-	mostLeaders = 32
+	maxLeadersLargePool = 32
 	// timePerLeader is the handler time beyond ioBoundTime that allows each further transaction.
 	timePerLeader = 40 * time.Microsecond
 	// ioBoundTime is the duration from which a handler counts as I/O-bound. A few
@@ -371,90 +371,90 @@ const (
 )
 
 // planTransactions returns how many transactions may run concurrently, and how many messages each should take.
-// more is the number of messages that are about to be queued. The caller holds s.mu.
+// arriving is the number of messages that are about to be queued. The caller holds s.mu.
 //
 // A fast handler gets few, large transactions, which saves commits. A slow handler mostly waits for I/O, and the
 // handlers of one transaction run in sequence, so its messages are spread evenly over more transactions.
-func (s *sharer) planTransactions(more int) (transactions, messages int) {
-	all := len(s.waiting) + more
+func (s *sharedMiddleware) planTransactions(arriving int) (transactions, messages int) {
+	all := len(s.waiting) + arriving
 	for l := range s.leaders {
-		all += l.taken
+		all += l.txSize
 	}
 
 	if s.handlerTime < ioBoundTime {
-		return fewLeaders, s.cfg.MaxMessages
+		return maxLeadersFast, s.cfg.MaxMessages
 	}
 
-	limit := min(max(s.slots, manyLeaders), mostLeaders)
-	wanted := fewLeaders + int64((s.handlerTime-ioBoundTime)/timePerLeader)
+	limit := min(max(s.poolTxLimit, maxLeadersIOBound), maxLeadersLargePool)
+	wanted := maxLeadersFast + int64((s.handlerTime-ioBoundTime)/timePerLeader)
 	transactions = int(min(wanted, int64(limit)))
 
 	evenShare := (all + transactions - 1) / transactions // rounded up
 	return transactions, min(s.cfg.MaxMessages, evenShare)
 }
 
-// lead handles queued messages until the queue is empty. Messages that arrive during one
+// runLeader handles queued messages until the queue is empty. Messages that arrive during one
 // transaction share the next.
-func (s *sharer) lead(l *leader) {
+func (s *sharedMiddleware) runLeader(l *leader) {
 	for {
 		runtime.Gosched() // let the goroutines that Watermill has already started join
 
-		members := s.take(l)
+		members := s.dequeueGroup(l)
 		switch len(members) {
 		case 0:
 			return
 		case 1:
 			// The message's own goroutine handles it. The leader waits, so that further messages collect.
-			<-members[0].release()
+			<-members[0].sendToSeparateTx()
 		default:
-			if s.isDriverSafe(members[0]) {
+			if s.verifyDriverOnce(members[0]) {
 				members = s.handleTogether(members)
 			}
 			for _, m := range members {
-				m.release() // they run concurrently, as they would without Shared
+				m.sendToSeparateTx() // they run concurrently, as they would without Shared
 			}
 		}
 	}
 }
 
-// take removes the messages for the next transaction from the queue. They belong to one consumer
-// and are in subscription order. If the queue is empty, take unregisters l and returns nil, and the
+// dequeueGroup removes the messages for the next transaction from the queue. They belong to one consumer
+// and are in subscription order. If the queue is empty, dequeueGroup unregisters l and returns nil, and the
 // goroutine of l must exit.
-func (s *sharer) take(l *leader) (taken []*member) {
+func (s *sharedMiddleware) dequeueGroup(l *leader) (group []*member) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	l.taken = 0
+	l.txSize = 0
 
 	if len(s.waiting) == 0 {
 		delete(s.leaders, l)
-		if s.lateTimer != nil && s.lateTimer.Stop() { // if it has already fired, releaseLate resets it
-			s.lateTimer = nil
+		if s.queueWaitTimer != nil && s.queueWaitTimer.Stop() { // if it has already fired, separateLongWaiting resets it
+			s.queueWaitTimer = nil
 		}
 		return nil
 	}
 
-	s.sort()
-	_, share := s.planTransactions(0)
+	s.sortByPosition()
+	_, txSize := s.planTransactions(0)
 	consumer := s.waiting[0].key.Consumer
 	s.waiting = slices.DeleteFunc(s.waiting, func(m *member) bool {
-		if len(taken) == share || m.key.Consumer != consumer {
+		if len(group) == txSize || m.key.Consumer != consumer {
 			return false
 		}
-		taken = append(taken, m)
+		group = append(group, m)
 		return true
 	})
 
-	l.since = time.Now()
-	l.taken = len(taken)
-	if l.taken == 1 {
+	l.txStartedAt = time.Now()
+	l.txSize = len(group)
+	if l.txSize == 1 {
 		// Lower s.handlerTime, the estimated handler duration. A high estimate leads to one message per
 		// transaction, but the duration is measured only in transactions with several messages.
 		// Without this decay, one slow period could prevent sharing indefinitely.
 		s.handlerTime -= s.handlerTime / 16
 	}
 
-	return taken
+	return group
 }
 
 // suspensionFactor is a multiplier. After a shared transaction fails as a whole, sharing is suspended for
@@ -464,31 +464,31 @@ const suspensionFactor = 20
 // maxSuspension limits how long sharing is suspended.
 const maxSuspension = time.Minute
 
-// suspend gives new messages separate transactions for a while, after a shared transaction has failed as a whole. The
-// argument lost is the time that the failed transaction has wasted.
-func (s *sharer) suspend(lost time.Duration) {
+// suspendSharing gives new messages separate transactions for a while, after a shared transaction has failed as a
+// whole.
+func (s *sharedMiddleware) suspendSharing(wastedTime time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.suspendedUntil = time.Now().Add(min(suspensionFactor*lost, maxSuspension))
+	s.suspendedUntil = time.Now().Add(min(suspensionFactor*wastedTime, maxSuspension))
 }
 
-// recordHandlerTime updates s.handlerTime, the moving average of the handler's duration, with quickest, the fastest
+// recordHandlerTime updates s.handlerTime, the moving average of the handler's duration, with fastestRun, the fastest
 // handler run of a transaction. Slower runs are ignored, because they may include time spent waiting for a CPU. ran is
-// false if all messages were duplicates, and quickest is then 0.
+// false if all messages were duplicates, and fastestRun is then 0.
 //
-// It also records slots, the pool's current limit on handler transactions, for planTransactions.
-func (s *sharer) recordHandlerTime(ran bool, quickest time.Duration, slots int) {
+// It also records poolTxLimit, the pool's current limit on handler transactions, for planTransactions.
+func (s *sharedMiddleware) recordHandlerTime(ran bool, fastestRun time.Duration, poolTxLimit int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if !s.measured {
-		s.handlerTime = quickest
-		s.measured = true
+	if !s.hasHandlerTime {
+		s.handlerTime = fastestRun
+		s.hasHandlerTime = true
 	}
 
 	if ran {
-		s.handlerTime = (3*s.handlerTime + quickest) / 4
+		s.handlerTime = (3*s.handlerTime + fastestRun) / 4
 	}
 
-	s.slots = slots
+	s.poolTxLimit = poolTxLimit
 }

@@ -14,18 +14,18 @@ import (
 // This file inserts the messages that the handlers of a shared transaction return. If possible, the outbox buffers
 // them and inserts them together.
 
-// errOutputTogether marks a failure to insert the output of a shared transaction together. It does
+// errBufferedOutput marks a failure to insert the output of a shared transaction together. It does
 // not identify a message, so the handlers run again with one insert each.
 //
 // Besides a failed insert, the causes are:
 //   - A returned message is a duplicate.
 //   - A handler cancels or reschedules a message that an earlier handler returned.
 //   - A handler writes to the outbox after an earlier one returned a message with an ordering key.
-var errOutputTogether = errors.New("the returned messages could not be inserted together")
+var errBufferedOutput = errors.New("the returned messages could not be inserted together")
 
-// bufferOutput sets t.output, which lets the outbox buffer the returned messages until [sharedTx.flush]. A handler that
-// committed the transaction would lose the buffered messages. Only a store that inserts all inbox rows together blocks
-// such a commit, so nothing is buffered if t.insertsRowsSingly is set.
+// enableOutputBuffer sets t.output, which lets the outbox buffer the returned messages until [sharedTx.flushOutput]. A
+// handler that committed the transaction would lose the buffered messages. Only a store that inserts all inbox rows
+// together blocks such a commit, so nothing is buffered if t.insertsRowsSingly is set.
 //
 // The outbox itself decides whether to buffer, and leaves t.output.Buffer nil if it does not. A buffered insert runs
 // after later handlers, so the outbox declines if their search_path or SET LOCAL could affect that insert:
@@ -33,22 +33,22 @@ var errOutputTogether = errors.New("the returned messages could not be inserted 
 //   - The outbox store is wrapped.
 //   - The table has a trigger, a rule, row-level security, partitions, an added column or check
 //     constraint, or a computed default. Transactions detect such a change after one second.
-func (t *sharedTx) bufferOutput(ctx context.Context) {
+func (t *sharedTx) enableOutputBuffer(ctx context.Context) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
 	if t.cfg.Outbox == nil || t.insertsRowsSingly {
 		return
 	}
-	if time.Now().Before(t.separateOutputUntil) { // a recent transaction has failed with errOutputTogether
+	if time.Now().Before(t.unbufferedOutputUntil) { // a recent transaction has failed with errBufferedOutput
 		return
 	}
 
 	t.output = &output.Shared{Transaction: ctx, Outbox: t.cfg.Outbox}
 }
 
-// call runs the handler, and passes the messages that it returns to the outbox if there is one.
-func (t *sharedTx) call(ctx context.Context, msg *message.Message) ([]*message.Message, error) {
+// callHandler runs the handler, and passes the messages that it returns to the outbox if there is one.
+func (t *sharedTx) callHandler(ctx context.Context, msg *message.Message) ([]*message.Message, error) {
 	produced, err := t.next(msg)
 	if err != nil {
 		return produced, err
@@ -64,20 +64,20 @@ func (t *sharedTx) call(ctx context.Context, msg *message.Message) ([]*message.M
 	return nil, insertOutput(ctx, t.cfg.Outbox, produced)
 }
 
-// flush inserts the buffered output after the last handler has run.
-func (t *sharedTx) flush() error {
+// flushOutput inserts the buffered output after the last handler has run.
+func (t *sharedTx) flushOutput() error {
 	if t.output == nil || t.output.Buffer == nil {
 		return nil
 	}
 
 	if err := t.output.Buffer.Flush(); err != nil {
-		return fmt.Errorf("%w: %w", errOutputTogether, err)
+		return fmt.Errorf("%w: %w", errBufferedOutput, err)
 	}
 	return nil
 }
 
-// flushIfFull inserts the buffered output between two handlers, if the buffer is full.
-func (t *sharedTx) flushIfFull() error {
+// flushOutputIfFull inserts the buffered output between two handlers, if the buffer is full.
+func (t *sharedTx) flushOutputIfFull() error {
 	if t.output == nil || t.output.Buffer == nil || !t.output.Buffer.Full() {
 		return nil
 	}
@@ -89,18 +89,18 @@ func (t *sharedTx) flushIfFull() error {
 		return t.output.Buffer.Flush()
 	})
 	if err != nil {
-		return fmt.Errorf("%w: %w", errOutputTogether, err)
+		return fmt.Errorf("%w: %w", errBufferedOutput, err)
 	}
 	return nil
 }
 
-// separateOutputFor is how long a handler's output is inserted per message after an errOutputTogether.
+// unbufferedOutputPeriod is how long a handler's output is inserted per message after an errBufferedOutput.
 // The cause may recur in every transaction, and each failure repeats the handlers.
-const separateOutputFor = time.Minute
+const unbufferedOutputPeriod = time.Minute
 
-// separateOutput disables the buffering of output for separateOutputFor.
-func (s *sharer) separateOutput() {
+// suspendOutputBuffering disables the buffering of output for unbufferedOutputPeriod.
+func (s *sharedMiddleware) suspendOutputBuffering() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.separateOutputUntil = time.Now().Add(separateOutputFor)
+	s.unbufferedOutputUntil = time.Now().Add(unbufferedOutputPeriod)
 }

@@ -25,9 +25,9 @@ import (
 // This file runs one shared transaction, in the goroutine of a [leader]. The goroutines that deliver its messages
 // wait meanwhile.
 //
-// A member is one of those messages. The leader either replies that the member is finished, or releases it, so that its
-// own goroutine handles it in a separate transaction. A round is one try to handle a group of members together. The
-// pool limits how many handler transactions are open, and a slot is the permission to open one.
+// A member is one of those messages. The leader either replies that the member is finished, or has its own goroutine
+// handle it in a separate transaction. A round is one try to handle a group of members together. The pool limits how
+// many handler transactions are open, and a slot is the permission to open one.
 
 // SharedStore is a [BatchStore] that can safely insert all inbox rows of a shared transaction
 // before the first handler runs. It must prevent a handler from committing early, which would mark
@@ -52,28 +52,28 @@ const maxRounds = 4
 // handleTogether handles the messages in one transaction, and returns those that need separate transactions. If a
 // message fails, the others are retried together. If the transaction fails as a whole, or in every round,
 // handleTogether suspends sharing for new messages too, unless the cause is a lock timeout.
-func (s *sharer) handleTogether(members []*member) (left []*member) {
+func (s *sharedMiddleware) handleTogether(members []*member) (remaining []*member) {
 	began := time.Now()
 	for round := 1; len(members) > 1; round++ {
-		t := &sharedTx{sharer: s, members: members, ran: make([]*member, 0, len(members))}
+		t := &sharedTx{sharedMiddleware: s, members: members, started: make([]*member, 0, len(members))}
 		t.keys = func() []inbox.Key { return keysOf(t.members) }
 
 		// A transaction can commit despite an error, if a handler calls Commit and then fails.
-		err := runIsolated(t.attempt)
+		err := callInNewGoroutine(t.transactWithRollbackHooks)
 		committed := err == nil || t.committed
 		if committed {
-			return append(left, t.settle()...)
+			return append(remaining, t.reportCommitted()...)
 		}
 
 		t.resetMembers()
 
 		if isPaused(err) { // no message has failed, so nothing is logged
-			return append(left, members...)
+			return append(remaining, members...)
 		}
 
-		if errors.Is(err, errOutputTogether) && len(t.failed) == 0 {
+		if errors.Is(err, errBufferedOutput) && len(t.failed) == 0 {
 			t.logRolledBack(logSharedOutputSeparate, err)
-			s.separateOutput()
+			s.suspendOutputBuffering()
 			round-- // no message has failed, and the next round does not buffer
 			continue
 		}
@@ -84,24 +84,24 @@ func (s *sharer) handleTogether(members []*member) (left []*member) {
 				t.logRolledBack(logSharedLockTimeout, err)
 			} else {
 				t.logRolledBack(logSharingSuspended, err)
-				s.suspend(time.Since(began))
+				s.suspendSharing(time.Since(began))
 			}
-			return append(left, members...)
+			return append(remaining, members...)
 		}
 
 		t.logRolledBack(logSharedMessageFailed, err)
 
-		others, failed := t.divide()
+		others, failed := t.partitionByFailure()
 		members = others
-		left = append(left, failed...)
+		remaining = append(remaining, failed...)
 	}
 
-	return append(left, members...)
+	return append(remaining, members...)
 }
 
 // resetMembers prepares the messages of a rolled-back transaction for their next run.
 func (t *sharedTx) resetMembers() {
-	for _, m := range t.ran {
+	for _, m := range t.started {
 		m.cancel(nil)
 	}
 
@@ -112,9 +112,9 @@ func (t *sharedTx) resetMembers() {
 	}
 }
 
-// divide splits the messages of a rolled-back transaction into those that share the next round, and those that
-// need separate transactions. If the transaction never began, it releases the canceled messages itself.
-func (t *sharedTx) divide() (others, failed []*member) {
+// partitionByFailure splits the messages of a rolled-back transaction into those that share the next round, and those
+// that need separate transactions. If the transaction never began, it sends the canceled messages there itself.
+func (t *sharedTx) partitionByFailure() (others, failed []*member) {
 	for _, m := range t.members {
 		// A duplicate of a failed message would fail too, so the ID decides.
 		hasFailedID := slices.ContainsFunc(t.failed, func(f *member) bool {
@@ -129,7 +129,7 @@ func (t *sharedTx) divide() (others, failed []*member) {
 
 		neverBegan := t.outcomes == nil
 		if neverBegan && m.ctx.Err() != nil {
-			m.release() // do not keep a canceled message while the others wait for a slot
+			m.sendToSeparateTx() // do not keep a canceled message while the others wait for a slot
 			continue
 		}
 
@@ -141,28 +141,28 @@ func (t *sharedTx) divide() (others, failed []*member) {
 
 // sharedTx is one shared transaction.
 type sharedTx struct {
-	*sharer
+	*sharedMiddleware
 	members           []*member
-	slot              *connpool.Request         // the transaction's place in the pool's limit
+	poolSlot          *connpool.Request         // the transaction's place in the pool's limit
 	outcomes          []inbox.Outcome           // one per member; nil until the transaction has begun
 	insertsRowsSingly bool                      // inbox rows are inserted one at a time
 	output            *output.Shared            // nil if returned messages are inserted per message
-	ran               []*member                 // members whose handler has started
+	started           []*member                 // members whose handler has started
 	failed            []*member                 // members whose handler has failed or has not returned yet
-	err               error                     // the result of the last handler
+	lastHandlerErr    error                     // the result of the last handler
 	committed         bool                      // can be set despite an error, if a handler has committed
 	phaseStart        time.Time                 // start of the current phase, if durations are measured
-	quickest          time.Duration             // the fastest run of the handler
-	timer             *time.Timer               // see startTimer
-	timedRun          atomic.Pointer[sharedRun] // the run that timer cancels
+	fastestRun        time.Duration             // the fastest run of the handler
+	slowRunTimer      *time.Timer               // see startSlowRunTimer
+	timedRun          atomic.Pointer[sharedRun] // the run that slowRunTimer cancels
 	keys              func() []inbox.Key        // of all members
 }
 
-// attempt runs the transaction. If it does not commit, attempt runs the handlers' rollback hooks. It stores its
-// result in *err before that, so that a hook that panics does not replace it; see [runIsolated].
-func (t *sharedTx) attempt(err *error) {
+// transactWithRollbackHooks runs the transaction. If it does not commit, it runs the handlers' rollback hooks. It
+// stores its result in *err before that, so that a hook that panics does not replace it; see [callInNewGoroutine].
+func (t *sharedTx) transactWithRollbackHooks(err *error) {
 	defer func() {
-		for _, m := range t.ran {
+		for _, m := range t.started {
 			if !t.committed {
 				const committed = false
 				defer m.loan.Settle(committed) // in reverse order, even if a hook panics
@@ -180,9 +180,9 @@ func (t *sharedTx) attempt(err *error) {
 // t.failed has the messages that have probably caused it.
 func (t *sharedTx) transact() error {
 	first := t.members[0]
-	t.slot = t.cfg.UnitOfWork.poolRequest(first.ctx, first.key.Consumer, t.members...)
+	t.poolSlot = t.cfg.UnitOfWork.poolRequest(first.ctx, first.key.Consumer, t.members...)
 
-	err := t.work.Do(t.slot, t.handleAll, t.cfg.UnitOfWork.txOptions()...)
+	err := t.work.Do(t.poolSlot, t.handleAll, t.cfg.UnitOfWork.txOptions()...)
 	if err == nil {
 		return nil
 	}
@@ -191,14 +191,14 @@ func (t *sharedTx) transact() error {
 	}
 
 	switch {
-	case errors.Is(err, errOutputTogether) && first.ctx.Err() == nil:
+	case errors.Is(err, errBufferedOutput) && first.ctx.Err() == nil:
 		// The next round inserts the output per message, which identifies the failed message.
 
 	case dialect.Aborted(err):
 		// The database aborted the transaction, probably because a handler ignored a failed
 		// statement. The abort may not show until the next handler runs, so treat the last two
 		// messages as failed.
-		t.failed = t.ran[max(0, len(t.ran)-2):]
+		t.failed = t.started[max(0, len(t.started)-2):]
 
 	case len(t.failed) == 0 && first.ctx.Err() != nil:
 		// The transaction was canceled together with the message whose context it uses.
@@ -227,7 +227,7 @@ func (t *sharedTx) handleAll(ctx context.Context) error {
 	}
 	t.phaseStart = t.inbox.metrics.Stage.Since(ctx, t.phaseStart, t.members[0].key.Consumer)
 
-	t.bufferOutput(ctx)
+	t.enableOutputBuffer(ctx)
 
 	for i := range t.members {
 		if t.insertsRowsSingly {
@@ -245,10 +245,10 @@ func (t *sharedTx) handleAll(ctx context.Context) error {
 			continue
 		}
 
-		if err := t.run(ctx, i); err != nil {
+		if err := t.runHandler(ctx, i); err != nil {
 			return err
 		}
-		if err := t.flushIfFull(); err != nil {
+		if err := t.flushOutputIfFull(); err != nil {
 			return err
 		}
 	}
@@ -259,11 +259,11 @@ func (t *sharedTx) handleAll(ctx context.Context) error {
 	if err := allowCommit(ctx); err != nil {
 		return err
 	}
-	if err := t.flush(); err != nil {
+	if err := t.flushOutput(); err != nil {
 		return err
 	}
 
-	for _, m := range t.ran {
+	for _, m := range t.started {
 		if err := m.ctx.Err(); err != nil { // canceled while later messages were being handled
 			t.failed = []*member{m}
 			return err
@@ -271,7 +271,7 @@ func (t *sharedTx) handleAll(ctx context.Context) error {
 	}
 
 	// The fastest run and the pool's limit determine how many shared transactions run from now on.
-	t.recordHandlerTime(len(t.ran) > 0, t.quickest, t.slot.Limit())
+	t.recordHandlerTime(len(t.started) > 0, t.fastestRun, t.poolSlot.Limit())
 	return nil
 }
 
@@ -339,18 +339,18 @@ func (t *sharedTx) insertRow(ctx context.Context, i int) error {
 // transaction. It reports a commit if the inbox rows of all messages handled so far exist. In that
 // case it logs that the handler of the last message committed.
 func (t *sharedTx) confirmCommit(ctx context.Context) (committed bool, err error) {
-	if len(t.ran) == 0 {
+	if len(t.started) == 0 {
 		return false, nil
 	}
 
-	keys := keysOf(t.ran)
+	keys := keysOf(t.started)
 	committed, err = t.inbox.rowsExist(ctx, keys)
 	if err != nil {
 		return false, err
 	}
 
 	if committed {
-		t.inbox.logEnded(ctx, t.err, keys[len(keys)-1])
+		t.inbox.logSelfCommit(ctx, t.lastHandlerErr, keys[len(keys)-1])
 	}
 	return committed, nil
 }
@@ -359,11 +359,11 @@ func (t *sharedTx) confirmCommit(ctx context.Context) (committed bool, err error
 // commit. The limit does not apply in a separate transaction.
 const maxSharedRun = 5 * time.Second
 
-// errSlow is the cause with which a run is canceled after maxSharedRun.
-var errSlow = fmt.Errorf("the handler exceeded the %s limit for a shared transaction", maxSharedRun)
+// errSharedRunTooSlow is the cause with which a run is canceled after maxSharedRun.
+var errSharedRunTooSlow = fmt.Errorf("the handler exceeded the %s limit for a shared transaction", maxSharedRun)
 
-// errSeparate fails a run that has called [delivery.Handling.RequireSeparate], so that it is repeated alone.
-var errSeparate = errors.New("the handler called Erase, which needs a separate transaction")
+// errNeedsSeparateTx fails a run that has called [delivery.Handling.RequireSeparate], so that it is repeated alone.
+var errNeedsSeparateTx = errors.New("the handler called Erase, which needs a separate transaction")
 
 // sharedRun is one run of a handler in a shared transaction. Its fields share an allocation.
 type sharedRun struct {
@@ -372,45 +372,45 @@ type sharedRun struct {
 	cancel   context.CancelCauseFunc
 }
 
-// startTimer cancels run after maxSharedRun. All runs of the transaction reuse one timer. A timer that has fired
+// startSlowRunTimer cancels run after maxSharedRun. All runs of the transaction reuse one timer. A timer that has fired
 // cannot cancel a later run, because a slow run fails the transaction, so no run follows it.
-func (t *sharedTx) startTimer(run *sharedRun) {
+func (t *sharedTx) startSlowRunTimer(run *sharedRun) {
 	t.timedRun.Store(run)
-	if t.timer == nil {
-		t.timer = time.AfterFunc(maxSharedRun, func() { t.timedRun.Load().cancel(errSlow) })
+	if t.slowRunTimer == nil {
+		t.slowRunTimer = time.AfterFunc(maxSharedRun, func() { t.timedRun.Load().cancel(errSharedRunTooSlow) })
 	} else {
-		t.timer.Reset(maxSharedRun)
+		t.slowRunTimer.Reset(maxSharedRun)
 	}
 }
 
-// run runs the handler for member i, which stays in t.failed unless the handler succeeds.
-func (t *sharedTx) run(ctx context.Context, i int) error {
+// runHandler runs the handler for member i, which stays in t.failed unless the handler succeeds.
+func (t *sharedTx) runHandler(ctx context.Context, i int) error {
 	m := t.members[i]
 	t.failed = t.members[i : i+1]
 
-	t.err = m.ctx.Err()
-	if t.err != nil { // canceled before its handler started
-		return t.err
+	t.lastHandlerErr = m.ctx.Err()
+	if t.lastHandlerErr != nil { // canceled before its handler started
+		return t.lastHandlerErr
 	}
-	t.err = errUnfinished // remains if the handler panics
+	t.lastHandlerErr = errDidNotReturn // remains if the handler panics
 
 	// The handler gets the context of its own message, which the timer cancels if the run is slow. The Carrier adds the
 	// transaction's slot to it. A delivery that the handler causes and waits for is thereby recognized as nested, and
 	// does not wait for the slot that its cause occupies.
-	run := &sharedRun{slot: connpool.Carrier{Context: withTenant(m.ctx, m.key), Request: t.slot}}
-	own, cancel := context.WithCancelCause(&run.slot)
+	run := &sharedRun{slot: connpool.Carrier{Context: withTenant(m.ctx, m.key), Request: t.poolSlot}}
+	runCtx, cancel := context.WithCancelCause(&run.slot)
 	run.cancel = cancel
 	m.cancel = cancel
-	t.startTimer(run)
-	defer t.timer.Stop()
+	t.startSlowRunTimer(run)
+	defer t.slowRunTimer.Stop()
 
 	// The loan adds the shared transaction to that context until the run ends.
-	own, m.loan = uow.Lend(own, ctx)
-	t.ran = append(t.ran, m)
+	runCtx, m.loan = uow.Lend(runCtx, ctx)
+	t.started = append(t.started, m)
 
 	// Handling tells the library calls that the handler makes, such as Erase, which messages share the transaction.
 	handling := &run.handling
-	handling.Context = own
+	handling.Context = runCtx
 	handling.Mode = delivery.InShared
 	handling.Keys = t.keys
 	m.msg.SetContext(handling)
@@ -419,7 +419,7 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 		_ = m.loan.End() // in case the handler panicked
 		m.msg.SetContext(m.ctx)
 
-		handlerFailed := t.err != nil && !isPaused(t.err) && !errors.Is(t.err, errSeparate)
+		handlerFailed := t.lastHandlerErr != nil && !isPaused(t.lastHandlerErr) && !errors.Is(t.lastHandlerErr, errNeedsSeparateTx)
 		if handlerFailed {
 			t.inbox.metrics.Failed.Add(m.ctx, 1, m.key.Consumer)
 		}
@@ -431,39 +431,39 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 	// when the throttled message dies, because another run would repeat those effects.
 	effects := delivery.In(m.ctx).Effects()
 	effects.Begin()
-	produced, err := t.call(own, m.msg)
+	produced, err := t.callHandler(runCtx, m.msg)
 	effects.End(len(produced) > 0)
 
 	// startGuard learns how long the handler takes, so that a later separate transaction does not start the handler
 	// with too little time left.
-	t.startGuard.recordTogether(m, start)
+	t.startGuard.recordSharedRun(m, start)
 	took := time.Since(start)
-	if len(t.ran) == 1 || took < t.quickest {
-		t.quickest = took
+	if len(t.started) == 1 || took < t.fastestRun {
+		t.fastestRun = took
 	}
 
-	if !t.timer.Stop() {
-		cancel(errSlow) // the timer has fired, but may not have canceled yet
+	if !t.slowRunTimer.Stop() {
+		cancel(errSharedRunTooSlow) // the timer has fired, but may not have canceled yet
 	}
 
 	// The run and the loan end whatever the handler's result, and the first error is kept.
-	t.err = errorOfRun(own, m.msg, err)
+	t.lastHandlerErr = errorOfRun(runCtx, m.msg, err)
 	needsSeparate := handling.End()
-	if t.err == nil {
-		t.err = t.complete(own, m, needsSeparate)
+	if t.lastHandlerErr == nil {
+		t.lastHandlerErr = t.completeMember(runCtx, m, needsSeparate)
 	}
 	loanErr := m.loan.End()
-	if t.err == nil {
-		t.err = loanErr
+	if t.lastHandlerErr == nil {
+		t.lastHandlerErr = loanErr
 	}
 
 	t.phaseStart = t.inbox.metrics.Handler.Since(m.ctx, t.phaseStart, m.key.Consumer)
 
-	if t.err != nil {
-		if cause := context.Cause(own); errors.Is(cause, errSlow) {
-			t.err = errors.Join(cause, t.err)
+	if t.lastHandlerErr != nil {
+		if cause := context.Cause(runCtx); errors.Is(cause, errSharedRunTooSlow) {
+			t.lastHandlerErr = errors.Join(cause, t.lastHandlerErr)
 		}
-		return t.err
+		return t.lastHandlerErr
 	}
 
 	m.produced = produced
@@ -474,29 +474,29 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 // errorOfRun returns the error of a run whose handler has returned handlerErr. A nack or the cancellation
 // of ctx also fails the run.
 func errorOfRun(ctx context.Context, msg *message.Message, handlerErr error) error {
-	if err := unlessNacked(msg, handlerErr); err != nil {
+	if err := errorOrNack(msg, handlerErr); err != nil {
 		return err
 	}
 	return ctx.Err()
 }
 
-// complete runs the steps between the success of a message's handler and the commit: the writes that other stages need
-// to commit together with the inbox row, and the store's Complete. If needsSeparate is set, it fails the run instead;
-// see errSeparate.
-func (t *sharedTx) complete(ctx context.Context, m *member, needsSeparate bool) error {
+// completeMember runs the steps between the success of a message's handler and the commit: the writes that other stages
+// need to commit together with the inbox row, and the store's Complete. If needsSeparate is set, it fails the run
+// instead; see errNeedsSeparateTx.
+func (t *sharedTx) completeMember(ctx context.Context, m *member, needsSeparate bool) error {
 	if needsSeparate {
-		return errSeparate
+		return errNeedsSeparateTx
 	}
-	if err := beforeCommit(ctx, m.key); err != nil {
+	if err := writeBeforeCommit(ctx, m.key); err != nil {
 		return err
 	}
 	return t.store.Complete(ctx, m.key)
 }
 
-// settle records the result of each message after the commit, and lets its delivery return. It
+// reportCommitted records the result of each message after the commit, and lets its delivery return. It
 // returns the messages that still need a separate transaction: those whose handler did not run,
 // those whose handler committed and then failed, and those that a concurrent delivery is handling.
-func (t *sharedTx) settle() (left []*member) {
+func (t *sharedTx) reportCommitted() (remaining []*member) {
 	metrics := t.inbox.metrics
 	metrics.Commit.Since(t.members[0].ctx, t.phaseStart, t.members[0].key.Consumer)
 
@@ -506,7 +506,7 @@ func (t *sharedTx) settle() (left []*member) {
 		// committed; see insertRows.
 		case t.outcomes[i] == inbox.InFlight, slices.Contains(t.failed, m):
 			m.asDelivered.Restore(m.msg)
-			left = append(left, m)
+			remaining = append(remaining, m)
 			continue
 		case t.outcomes[i] == inbox.Duplicate:
 			reportDuplicate(m.msg, metrics, m.key, m.firsts, t.cfg.Inbox.Logger)
@@ -514,10 +514,10 @@ func (t *sharedTx) settle() (left []*member) {
 			metrics.Handled.Add(m.ctx, 1, m.key.Consumer)
 		}
 
-		m.reply(nil)
+		m.sendAnswer(nil)
 	}
 
-	return left
+	return remaining
 }
 
 // logRolledBack logs why a shared transaction was rolled back.

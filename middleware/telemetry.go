@@ -87,7 +87,7 @@ func errorType(err error) string {
 		return telemetry.ErrorPanic
 	case inbox.Transient(err):
 		return "transient"
-	case IsPermanent(err), isUnusable(err):
+	case IsPermanent(err), isInvalidMessage(err):
 		return "permanent"
 	case errors.Is(err, delivery.ErrAckDeadline), errors.Is(err, context.DeadlineExceeded):
 		return "timeout"

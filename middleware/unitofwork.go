@@ -64,11 +64,11 @@ type UnitOfWorkConfig struct {
 	// the same default as [InboxConfig.Consumer]. In [Shared] and [Batch], it defaults to Inbox.Consumer.
 	Consumer func(*message.Message) string
 
-	weakIsolation *sync.Map // the consumers for which a weak isolation level was logged
+	weakIsolationLogged *sync.Map // the consumers for which a weak isolation level was logged
 }
 
 func (c *UnitOfWorkConfig) setDefaults() {
-	c.weakIsolation = new(sync.Map)
+	c.weakIsolationLogged = new(sync.Map)
 	c.Retries = cmp.Or(c.Retries, 10)
 	c.WaitInitial = cmp.Or(c.WaitInitial, time.Second)
 	c.WaitMax = cmp.Or(c.WaitMax, 5*time.Second)
@@ -90,11 +90,11 @@ func (c *UnitOfWorkConfig) setDefaultsFor(cfg InboxConfig) {
 
 const (
 	pingTimeout = 5 * time.Second
-	// maxLostConnections is how many times a delivery may lose its transaction while the database is
+	// maxLostTransactions is how many times a delivery may lose its transaction while the database is
 	// reachable, before the failure is attributed to the handler. A handler that exceeds the
 	// server's idle-in-transaction timeout loses its connection every time.
-	maxLostConnections = 3
-	outageLogInterval  = 10 * time.Second
+	maxLostTransactions = 3
+	outageLogInterval   = 10 * time.Second
 )
 
 // UnitOfWork returns a middleware that runs the handler in a transaction of work. It commits if the
@@ -137,9 +137,9 @@ func (u *unitOfWork) wrap(next message.HandlerFunc) message.HandlerFunc {
 	})
 }
 
-// separately returns the function that gives a queued message a separate transaction. The time in the
+// separateTxHandler returns the function that gives a queued message a separate transaction. The time in the
 // queue counts as part of the wait for that transaction.
-func (u *unitOfWork) separately(next message.HandlerFunc) func(*member) ([]*message.Message, error) {
+func (u *unitOfWork) separateTxHandler(next message.HandlerFunc) func(*member) ([]*message.Message, error) {
 	return func(m *member) ([]*message.Message, error) {
 		defer m.msg.SetContext(m.ctx)
 		m.msg.SetContext(m.ctx)
@@ -153,18 +153,18 @@ func (u *unitOfWork) separately(next message.HandlerFunc) func(*member) ([]*mess
 
 // handle runs next in the subscriber's transaction if it can join one, and otherwise in a new transaction.
 // It repeats a new transaction while the database is unavailable. m is nil unless the message has waited in
-// a [queue].
+// a [memberQueue].
 func (u *unitOfWork) handle(msg *message.Message, m *member, next message.HandlerFunc) ([]*message.Message, error) {
 	ctx := msg.Context()
 	if u.cfg.Joiner != nil {
-		with, ok := u.cfg.Joiner(ctx)
+		joined, ok := u.cfg.Joiner(ctx)
 		if ok {
-			return u.handleJoined(msg, with, next)
+			return u.handleJoined(msg, joined, next)
 		}
 
 		// The subscriber has no transaction to join, but its package can provide the new one to the handler.
-		if with.Provide != nil {
-			next = providing(with.Provide, next)
+		if joined.Provide != nil {
+			next = withProvidedTx(joined.Provide, next)
 		}
 	}
 
@@ -180,17 +180,17 @@ func (u *unitOfWork) handle(msg *message.Message, m *member, next message.Handle
 	}()
 
 	for {
-		err := r.once()
+		err := r.runWithConflictRetries()
 		if err == nil {
 			succeeded = true
 			return r.produced, nil
 		}
 
 		if err := r.awaitRetry(err); err != nil {
-			// Two corrections decide whether the failure counts as an attempt. excuse makes a timeout transient if the
-			// database was unreachable when it expired. On MySQL, settleAbandoned replaces a transient lock wait with
-			// the failure of the earlier run whose canceled statement still has the lock.
-			return nil, r.settleAbandoned(r.timeout.excuse(err))
+			// Two corrections decide whether the failure counts as an attempt. excuseIfOutage makes a timeout transient
+			// if the database was unreachable when it expired. On MySQL, trackAbandonedStatement replaces a transient
+			// lock wait with the failure of the earlier run whose canceled statement still has the lock.
+			return nil, r.trackAbandonedStatement(r.timeout.excuseIfOutage(err))
 		}
 	}
 }
@@ -205,47 +205,47 @@ type txRunner struct {
 	next        message.HandlerFunc
 	asDelivered delivery.Snapshot
 
-	// These fields describe the latest call of once.
-	began     time.Time
-	tries     int   // how often next was called
-	succeeded bool  // next has returned nil in the latest transaction
-	conflict  error // the conflict that has ended the previous transaction
-	produced  []*message.Message
+	// These fields describe the latest call of runWithConflictRetries.
+	beganAt       time.Time
+	runs          int   // how often next was called
+	nextSucceeded bool  // next has returned nil in the latest transaction
+	lastConflict  error // the conflict that has ended the previous transaction
+	produced      []*message.Message
 
-	// These fields describe all calls of once.
-	reachedHandler bool          // a failed transaction has got past the deduplication; see settleAbandoned
+	// These fields describe all calls of runWithConflictRetries.
+	reachedHandler bool          // a failed transaction has got past the deduplication; see trackAbandonedStatement
 	timeout        *timeoutWatch // nil until a transaction has begun, and without a time limit
 
-	lostTransactions int                         // see maxLostConnections
-	delays           *backoff.ExponentialBackOff // allocated only during an outage
+	lostTransactions int                         // see maxLostTransactions
+	outageBackoff    *backoff.ExponentialBackOff // allocated only during an outage
 }
 
-// once handles the message in a transaction, retrying after conflicts. It ignores any transaction that
-// r.ctx already carries, because an in-process broker can pass on the publisher's context together with
-// the publisher's transaction.
-func (r *txRunner) once() error {
+// runWithConflictRetries handles the message in a transaction, retrying after conflicts. It ignores any transaction
+// that r.ctx already carries, because an in-process broker can pass on the publisher's context together with the
+// publisher's transaction.
+func (r *txRunner) runWithConflictRetries() error {
 	defer r.msg.SetContext(r.ctx)
-	r.began = time.Now()
-	r.tries = 0
+	r.beganAt = time.Now()
+	r.runs = 0
 
-	var begin context.Context
+	var beginCtx context.Context
 	var options []uow.Option
 	if r.runsHandler {
-		begin = r.cfg.poolRequest(r.ctx, r.cfg.Consumer(r.msg))
+		beginCtx = r.cfg.poolRequest(r.ctx, r.cfg.Consumer(r.msg))
 		options = r.cfg.txOptions()
 	} else {
 		// The short transactions of leased mode run no handler, so the pool's limit does not apply to them.
-		begin = txmark.Separate(r.ctx)
+		beginCtx = txmark.Separate(r.ctx)
 	}
 
 	// This loop retries conflicts and MySQL's lock wait timeouts, each with its own limit. It replaces the option
 	// uow.Retry, which would not reveal the error of a commit.
 	conflicts := 0
-	waits := 0
+	lockTimeouts := 0
 	for {
-		r.succeeded = false
-		err := r.work.Do(begin, r.try, options...)
-		if r.succeeded { // the handler has returned nil, so any error has a later cause, such as the commit
+		r.nextSucceeded = false
+		err := r.work.Do(beginCtx, r.runInTx, options...)
+		if r.nextSucceeded { // the handler has returned nil, so any error has a later cause, such as the commit
 			// If the handler has left the transaction unusable, the error is marked, so that the dead hook does not
 			// run. Such a handler has often found its work already done.
 			err = pipeline.AfterSuccess(err)
@@ -260,38 +260,38 @@ func (r *txRunner) once() error {
 				return errors.Join(r.ctx.Err(), err)
 			}
 			conflicts++
-		case waits < min(maxLockWaitRetries, r.cfg.Retries) && r.isLockTimeout(err):
+		case lockTimeouts < min(maxLockWaitRetries, r.cfg.Retries) && r.isRetryableLockTimeout(err):
 			// Each retry after a lock wait timeout gets the full number of conflict retries, and their backoff starts
 			// again. No delay is added, because the transaction has just waited.
 			conflicts = 0
-			waits++
+			lockTimeouts++
 		default:
 			return err
 		}
 
-		r.conflict = err
+		r.lastConflict = err
 	}
 }
 
-// try runs the handler in the transaction of ctx.
-func (r *txRunner) try(ctx context.Context) (err error) {
+// runInTx runs the handler in the transaction of ctx.
+func (r *txRunner) runInTx(ctx context.Context) (err error) {
 	// The first run does not start if the wait for the transaction has left it too little time. It would time out,
-	// which counts as an attempt, whereas errTooLate does not. The deferred call tells startGuard how long the run
-	// took.
-	deadline, bounded := deadlineOf(ctx, r.msg)
-	if bounded && r.runsHandler && r.tries == 0 {
-		queued := r.began
+	// which counts as an attempt, whereas errTooLateToStart does not. The deferred call tells startGuard how long the
+	// run took.
+	deadline, hasDeadline := deadlineOf(ctx, r.msg)
+	if hasDeadline && r.runsHandler && r.runs == 0 {
+		queued := r.beganAt
 		if r.member != nil {
-			queued = r.member.queued
+			queued = r.member.queuedAt
 		}
-		if r.startGuard.tooLate(r.msg.UUID, queued, deadline) {
-			return errTooLate
+		if r.startGuard.isTooLate(r.msg.UUID, queued, deadline) {
+			return errTooLateToStart
 		}
-		defer r.startGuard.record(r.msg.UUID, queued, time.Now(), deadline)
+		defer r.startGuard.recordRun(r.msg.UUID, queued, time.Now(), deadline)
 	}
 
-	r.tries++
-	if r.tries > 1 {
+	r.runs++
+	if r.runs > 1 {
 		r.prepareRerun()
 	}
 	if r.timeout == nil {
@@ -300,8 +300,8 @@ func (r *txRunner) try(ctx context.Context) (err error) {
 
 	r.msg.SetContext(ctx)
 	r.produced, err = r.next(r.msg)
-	r.succeeded = err == nil
-	return unlessNacked(r.msg, err)
+	r.nextSucceeded = err == nil
+	return errorOrNack(r.msg, err)
 }
 
 // prepareRerun restores the message before the handler runs again after a conflict. It logs only the
@@ -310,56 +310,56 @@ func (r *txRunner) prepareRerun() {
 	r.asDelivered.Restore(r.msg)
 
 	const firstRerun = 2
-	if r.tries > firstRerun {
+	if r.runs > firstRerun {
 		return
 	}
 
-	fields := r.fields(r.msg).Add(watermill.LogFields{"error": inbox.Clean(r.conflict.Error(), shortErrorLength)})
-	line := withDeadlockRemedy(logTransactionConflict, r.conflict)
-	line.LogRepeating(r.cfg.Logger, r.conflict, fields)
+	fields := r.logFields(r.msg).Add(watermill.LogFields{"error": inbox.Clean(r.lastConflict.Error(), shortErrorLength)})
+	line := withDeadlockRemedy(logTransactionConflict, r.lastConflict)
+	line.LogRepeating(r.cfg.Logger, r.lastConflict, fields)
 }
 
-// awaitRetry handles err, the failure of once. If the database was unavailable, it waits for the backoff
-// and returns nil. Otherwise it returns the delivery's error.
+// awaitRetry handles err, the failure of runWithConflictRetries. If the database was unavailable, it waits for the
+// backoff and returns nil. Otherwise it returns the delivery's error.
 func (r *txRunner) awaitRetry(err error) error {
 	ctx := r.ctx
 	msg := r.msg
 
 	// The inbox stage runs inside the transaction, so if it has failed, the handler has not run although next was
 	// called.
-	ran := r.tries > 0 && !storeFailed(err)
+	handlerRan := r.runs > 0 && !isStoreFailure(err)
 
-	if r.tries == 0 && errors.Is(err, errTooLate) {
+	if r.runs == 0 && errors.Is(err, errTooLateToStart) {
 		r.awaitTimeout()
 	}
 
-	// An inFlightError means that the inbox stage has found another delivery handling the message. Its field hold is
-	// how long this delivery should last, including the time that it has already waited for the inbox row.
-	var taken inFlightError
-	inFlight := inbox.Transient(err) && errors.As(err, &taken)
-	if ran && !inFlight {
+	// An inFlightError means that the inbox stage has found another delivery handling the message. Its field nackAfter
+	// is how long this delivery should last, including the time that it has already waited for the inbox row.
+	var inFlightErr inFlightError
+	inFlight := inbox.Transient(err) && errors.As(err, &inFlightErr)
+	if handlerRan && !inFlight {
 		r.reachedHandler = true
 	}
 
-	ended := ctx.Err() != nil // read once, so that the checks below agree
-	if ended && !ran {
-		return r.cfg.expiredError(r.work, msg, "before the transaction began", err)
+	canceled := ctx.Err() != nil // read once, so that the checks below agree
+	if canceled && !handlerRan {
+		return r.cfg.reportExpiredBeforeStart(r.work, msg, "before the transaction began", err)
 	}
 	if inFlight {
 		// Delay the nack, or the broker would redeliver the message in a tight loop.
-		timeutil.Sleep(ctx, taken.hold-time.Since(r.began), r.cfg.Closing)
+		timeutil.Sleep(ctx, inFlightErr.nackAfter-time.Since(r.beganAt), r.cfg.Closing)
 		return err
 	}
 
-	// Waiting for the database does not help a canceled delivery, an invalid key or undecodable message (isUnusable),
-	// or a transient error that needs a redelivery. An ErrStore is transient too, but it can mean an outage, which the
-	// code below waits out.
+	// Waiting for the database does not help a canceled delivery, an invalid key or undecodable message
+	// (isInvalidMessage), or a transient error that needs a redelivery. An ErrStore is transient too, but it can mean
+	// an outage, which the code below waits out.
 	needsRedelivery := inbox.Transient(err) && !errors.Is(err, inbox.ErrStore)
-	if ended || isUnusable(err) || needsRedelivery {
+	if canceled || isInvalidMessage(err) || needsRedelivery {
 		return err
 	}
 
-	unavailable, reachable := r.unavailable(ctx, err)
+	unavailable, reachable := r.diagnoseOutage(ctx, err)
 	if !unavailable {
 		return err
 	}
@@ -367,23 +367,23 @@ func (r *txRunner) awaitRetry(err error) error {
 	// If the database is reachable, the handler may have caused the loss, for example by staying idle for too long. It
 	// would then lose every transaction, so these retries are limited. A failure of the server's disk also leaves the
 	// database reachable, but is not the handler's fault.
-	handlerMayBeCause := ran && reachable && !dialect.DiskFailure(err)
+	handlerMayBeCause := handlerRan && reachable && !dialect.DiskFailure(err)
 	if handlerMayBeCause {
 		r.lostTransactions++
-		if r.lostTransactions >= maxLostConnections {
+		if r.lostTransactions >= maxLostTransactions {
 			return fmt.Errorf("the transaction was lost %d times although the database is reachable; check the handler for long idle periods, canceled statements and writes that the database does not permit: %w", r.lostTransactions, err)
 		}
 	}
 
-	if r.delays == nil {
-		r.delays = backoff.NewExponentialBackOff()
-		r.delays.InitialInterval = r.cfg.WaitInitial
-		r.delays.MaxInterval = r.cfg.WaitMax
-		r.delays.Multiplier = 2
+	if r.outageBackoff == nil {
+		r.outageBackoff = backoff.NewExponentialBackOff()
+		r.outageBackoff.InitialInterval = r.cfg.WaitInitial
+		r.outageBackoff.MaxInterval = r.cfg.WaitMax
+		r.outageBackoff.Multiplier = 2
 	}
 
 	r.asDelivered.Restore(msg)
-	if !r.wait(ctx, msg, r.delays.NextBackOff(), err) {
+	if !r.waitDuringOutage(ctx, msg, r.outageBackoff.NextBackOff(), err) {
 		return interruptedByOutage(err)
 	}
 
@@ -393,9 +393,9 @@ func (r *txRunner) awaitRetry(err error) error {
 // awaitTimeout waits for the deadline of a message that has too little time left to start; see [lateStartGuard].
 // The message then times out like any other that is waiting for a transaction.
 func (r *txRunner) awaitTimeout() {
-	if r.member != nil && r.member.yield != nil {
+	if r.member != nil && r.member.unblockLeader != nil {
 		// The leader of a batch waits for this message. Let it continue, or the queued messages would time out too.
-		r.member.yield()
+		r.member.unblockLeader()
 	}
 
 	// The deadline normally cancels r.ctx, which ends the sleep. The extra second lets that cancellation come first.
@@ -404,31 +404,31 @@ func (r *txRunner) awaitTimeout() {
 	timeutil.Sleep(r.ctx, time.Until(deadline)+time.Second, r.cfg.Closing)
 }
 
-// storeFailed reports whether the library could not read or write the inbox for this delivery.
-func storeFailed(err error) bool { return errors.Is(err, inbox.ErrStore) && inbox.Transient(err) }
+// isStoreFailure reports whether the library could not read or write the inbox for this delivery.
+func isStoreFailure(err error) bool { return errors.Is(err, inbox.ErrStore) && inbox.Transient(err) }
 
 // maxLockWaitRetries limits the retries after a lock wait timeout. It is low because each wait is long.
 const maxLockWaitRetries = 2
 
-// isLockTimeout reports whether err is a lock wait timeout that should be retried. That applies only to MySQL and
-// MariaDB, which Stepwise identifies, because every lock wait there has a timeout by default. On other databases, such
-// a timeout is one that the handler chose to set, so it is an ordinary failure.
-func (u *unitOfWork) isLockTimeout(err error) bool {
+// isRetryableLockTimeout reports whether err is a lock wait timeout that should be retried. That applies only to MySQL
+// and MariaDB, which Stepwise identifies, because every lock wait there has a timeout by default. On other databases,
+// such a timeout is one that the handler chose to set, so it is an ordinary failure.
+func (u *unitOfWork) isRetryableLockTimeout(err error) bool {
 	return err != nil && u.work.Dialect().Stepwise() && u.work.Class(err) == dialect.LockTimeout
 }
 
-// unavailable reports whether err was caused by an unavailable database or a lost transaction. reachable
+// diagnoseOutage reports whether err was caused by an unavailable database or a lost transaction. reachable
 // reports whether the database nevertheless appears to be reachable.
 //
 // It can ping the database. Both results are true if only this transaction was lost. The handler may have caused that,
 // so [txRunner.awaitRetry] limits such retries.
-func (u *unitOfWork) unavailable(ctx context.Context, err error) (unavailable, reachable bool) {
+func (u *unitOfWork) diagnoseOutage(ctx context.Context, err error) (unavailable, reachable bool) {
 	// txFailed means that an operation of this middleware's transaction has failed, such as its begin or commit. The
 	// handler can get the same error from its own calls, but its errors are marked as Blamed, and do not qualify.
 	var op *uow.OpError
 	txFailed := errors.As(err, &op) && op.Work == u.work && !pipeline.Blamed(err)
 
-	if storeFailed(err) || (txFailed && op.Op == "begin") {
+	if isStoreFailure(err) || (txFailed && op.Op == "begin") {
 		return true, false // the handler has not run
 	}
 
@@ -443,7 +443,7 @@ func (u *unitOfWork) unavailable(ctx context.Context, err error) (unavailable, r
 	// transaction. The rollback then fails although the database works.
 	if txFailed && op.Op == "rollback" {
 		closedByDriver := (wasCanceled(err) || dialect.Aborted(err)) && !wasCanceled(op.Err)
-		if closedByDriver && u.responds(ctx) {
+		if closedByDriver && u.respondsOutsidePool(ctx) {
 			return false, true
 		}
 	}
@@ -469,27 +469,27 @@ func wasCanceled(err error) bool {
 		introspect.CodeOf(err).SQLState == queryCanceled
 }
 
-// responds reports whether the database is reachable, even if the pool is full.
+// respondsOutsidePool reports whether the database is reachable, even if the pool is full.
 //
 // A server that rejects the ping because it has too many connections counts as reachable.
-func (u *unitOfWork) responds(ctx context.Context) bool {
+func (u *unitOfWork) respondsOutsidePool(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(health.BypassPool(ctx), pingTimeout)
 	defer cancel()
 	err := u.work.Ping(ctx)
 	return err == nil || health.AtConnectionLimit(err)
 }
 
-// fields returns the log fields that identify msg. Its key is not known yet, so they contain its UUID.
-func (u *unitOfWork) fields(msg *message.Message) watermill.LogFields {
+// logFields returns the log fields that identify msg. Its key is not known yet, so they contain its UUID.
+func (u *unitOfWork) logFields(msg *message.Message) watermill.LogFields {
 	return watermill.LogFields{
 		"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID),
 		"consumer":     u.cfg.Consumer(msg),
 	}
 }
 
-// wait logs the outage that err reports, unless it was logged recently, and sleeps for delay. It returns false
-// if the delivery is canceled or the shutdown begins first.
-func (u *unitOfWork) wait(ctx context.Context, msg *message.Message, delay time.Duration, err error) bool {
+// waitDuringOutage logs the outage that err reports, unless it was logged recently, and sleeps for delay. It returns
+// false if the delivery is canceled or the shutdown begins first.
+func (u *unitOfWork) waitDuringOutage(ctx context.Context, msg *message.Message, delay time.Duration, err error) bool {
 	// All deliveries wait during an outage. The swap chooses one of them to log it.
 	now := time.Now()
 	last := u.outageLoggedAt.Load()
@@ -499,7 +499,7 @@ func (u *unitOfWork) wait(ctx context.Context, msg *message.Message, delay time.
 		if u.work.Class(err) == dialect.Missing {
 			line = logTablesMissing
 		}
-		line.Log(u.cfg.Logger, err, u.fields(msg).Add(watermill.LogFields{"next_try_in": delay.String()}))
+		line.Log(u.cfg.Logger, err, u.logFields(msg).Add(watermill.LogFields{"next_try_in": delay.String()}))
 	}
 
 	return timeutil.Sleep(ctx, delay, u.cfg.Closing)

@@ -16,10 +16,10 @@ import (
 // Such a lock wait normally means that another delivery is running, and counts no attempt. This file keeps it from
 // hiding the failure that has caused it.
 
-// settleAbandoned returns the result of a call of [unitOfWork.handle] that has failed with err. If the handler has
-// abandoned a statement, it records that in the delivery. If this call has only waited for such a statement, it
+// trackAbandonedStatement returns the result of a call of [unitOfWork.handle] that has failed with err. If the handler
+// has abandoned a statement, it records that in the delivery. If this call has only waited for such a statement, it
 // returns the error of the earlier run instead of err, so that the attempt counts.
-func (r *txRunner) settleAbandoned(err error) error {
+func (r *txRunner) trackAbandonedStatement(err error) error {
 	if !r.runsHandler || !r.work.Dialect().Stepwise() { // only MySQL and MariaDB are stepwise
 		return err
 	}
@@ -29,7 +29,7 @@ func (r *txRunner) settleAbandoned(err error) error {
 		// This call has run the handler, so the record of an earlier run is obsolete. [Retry] and the writer of
 		// [Attempts] read the new record, and repeat a step that has only waited for the statement's locks.
 		d.SetAbandonedBy(nil)
-		if r.abandonedStatement(err) {
+		if r.hasAbandonedStatement(err) {
 			d.SetAbandonedBy(&delivery.AbandonedError{Err: err})
 		}
 		return err
@@ -62,9 +62,9 @@ func (r *txRunner) isClosing() bool {
 	}
 }
 
-// abandonedStatement reports whether err is a failure of the handler in which a timeout has closed the transaction's
+// hasAbandonedStatement reports whether err is a failure of the handler in which a timeout has closed the transaction's
 // connection. The closed connection shows as a failure to end the transaction of r.work.
-func (r *txRunner) abandonedStatement(err error) bool {
+func (r *txRunner) hasAbandonedStatement(err error) bool {
 	if inbox.Transient(err) || !wasCanceled(err) {
 		return false
 	}

@@ -12,8 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// errTooLate ends a transaction in which [lateStartGuard] has kept the handler from starting. It counts as no attempt.
-var errTooLate = fmt.Errorf("%w: the wait for a connection left the handler too little time", inbox.ErrInterrupted)
+// errTooLateToStart ends a transaction in which [lateStartGuard] has kept the handler from starting. It counts as no
+// attempt.
+var errTooLateToStart = fmt.Errorf("%w: the wait for a connection left the handler too little time", inbox.ErrInterrupted)
 
 // lateStartGuard keeps a handler from starting if the wait for its transaction has used up most of the message's
 // timeout.
@@ -22,49 +23,49 @@ var errTooLate = fmt.Errorf("%w: the wait for a connection left the handler too 
 // longest and has the least time left. Without this check, every handler would time out, and each timeout would count
 // as an attempt.
 type lateStartGuard struct {
-	longest atomic.Int64 // the longest run of the handler, as a time.Duration
-	// overran holds the messages whose handler ran past its deadline. They are never too late, so
+	longestRun atomic.Int64 // the longest run of the handler, as a time.Duration
+	// overranIDs holds the messages whose handler ran past its deadline. They are never too late, so
 	// that a handler that always hangs still uses up its attempts.
-	overran failedIDs
+	overranIDs failedIDs
 }
 
 // deadlineOf returns when the delivery times out: the earlier of the deadline of ctx and the inbox subscriber's
 // HandleTimeout. The latter cancels ctx without giving it a deadline.
-func deadlineOf(ctx context.Context, msg *message.Message) (deadline time.Time, bounded bool) {
-	deadline, bounded = ctx.Deadline()
+func deadlineOf(ctx context.Context, msg *message.Message) (deadline time.Time, hasDeadline bool) {
+	deadline, hasDeadline = ctx.Deadline()
 
 	stored := delivery.StoredOf(msg)
 	if stored == nil || stored.Deadline.IsZero() {
-		return deadline, bounded
+		return deadline, hasDeadline
 	}
-	if !bounded || stored.Deadline.Before(deadline) {
+	if !hasDeadline || stored.Deadline.Before(deadline) {
 		return stored.Deadline, true
 	}
 	return deadline, true
 }
 
-// tooLate reports whether the wait took more than half of the message's time, and the handler may
+// isTooLate reports whether the wait took more than half of the message's time, and the handler may
 // need more than the rest.
 //
 // The handler may need more if less than twice its longest run remains. A message that has overrun its deadline before
-// is never too late. id is the message's UUID, and queued is when its wait began.
-func (d *lateStartGuard) tooLate(id string, queued, deadline time.Time) bool {
+// is never too late. id is the message's UUID, and queuedAt is when its wait began.
+func (d *lateStartGuard) isTooLate(id string, queuedAt, deadline time.Time) bool {
 	left := time.Until(deadline)
-	waitedOverHalf := left < time.Since(queued)
-	mayNeedMore := left < 2*time.Duration(d.longest.Load())
-	return waitedOverHalf && mayNeedMore && !d.overran.has(id)
+	waitedOverHalf := left < time.Since(queuedAt)
+	mayNeedMore := left < 2*time.Duration(d.longestRun.Load())
+	return waitedOverHalf && mayNeedMore && !d.overranIDs.has(id)
 }
 
-// record notes the duration of a run that has just ended, and whether it has reached its deadline.
-// The message has waited from queued until began.
-func (d *lateStartGuard) record(id string, queued, began, deadline time.Time) {
+// recordRun notes the duration of a run that has just ended, and whether it has reached its deadline.
+// The message has waited from queuedAt until began.
+func (d *lateStartGuard) recordRun(id string, queuedAt, began, deadline time.Time) {
 	took := time.Since(began)
 
 	// The cancellation can come early, so the last tenth of the run's time counts as an overrun too.
 	overran := time.Until(deadline) <= deadline.Sub(began)/10
-	d.overran.note(id, overran)
+	d.overranIDs.update(id, overran)
 
-	waited := began.Sub(queued)
+	waited := began.Sub(queuedAt)
 
 	// The run had most of the message's time and still overran, so it probably hung. Its duration says nothing about
 	// the time that other messages need. A run that overran after a longer wait may just have started late, and shows
@@ -75,17 +76,17 @@ func (d *lateStartGuard) record(id string, queued, began, deadline time.Time) {
 
 	// Raise the maximum, which concurrent runs may be raising too.
 	for {
-		longest := d.longest.Load()
-		if int64(took) <= longest || d.longest.CompareAndSwap(longest, int64(took)) {
+		longest := d.longestRun.Load()
+		if int64(took) <= longest || d.longestRun.CompareAndSwap(longest, int64(took)) {
 			return
 		}
 	}
 }
 
-// recordTogether notes a run in the transaction of a batch or in a shared transaction. It passes no ID, so an
+// recordSharedRun notes a run in the transaction of a batch or in a shared transaction. It passes no ID, so an
 // overrun is not remembered for the message.
-func (d *lateStartGuard) recordTogether(m *member, began time.Time) {
-	if deadline, bounded := deadlineOf(m.ctx, m.msg); bounded {
-		d.record("", m.queued, began, deadline)
+func (d *lateStartGuard) recordSharedRun(m *member, began time.Time) {
+	if deadline, hasDeadline := deadlineOf(m.ctx, m.msg); hasDeadline {
+		d.recordRun("", m.queuedAt, began, deadline)
 	}
 }

@@ -24,11 +24,11 @@ import (
 // errRolledBack says that the joined transaction was rolled back. [Abandoned] acks such a delivery.
 var errRolledBack = pipeline.ErrRolledBack
 
-// spoiledError marks a delivery whose handler has made the joined transaction unusable, for example by
+// unusableTxError marks a delivery whose handler has made the joined transaction unusable, for example by
 // rolling it back. The redelivery waits for a backoff.
-type spoiledError struct{ error }
+type unusableTxError struct{ error }
 
-func (e spoiledError) Unwrap() error { return e.error }
+func (e unusableTxError) Unwrap() error { return e.error }
 
 // Abandoned is a middleware that acks a delivery after the subscriber's transaction, which the
 // handler had joined, was rolled back. See [UnitOfWorkConfig.Joiner].
@@ -53,7 +53,7 @@ func Abandoned(next message.HandlerFunc) message.HandlerFunc {
 // that.
 func (u *unitOfWork) handleJoined(
 	msg *message.Message,
-	with uow.Joined,
+	joined uow.Joined,
 	next message.HandlerFunc,
 ) (produced []*message.Message, err error) {
 	ctx := msg.Context()
@@ -74,12 +74,12 @@ func (u *unitOfWork) handleJoined(
 
 	// The subscriber may commit its transaction at the delivery's deadline. The handler's context is therefore
 	// canceled before that, and the transaction is rolled back if the handler keeps running.
-	workCtx, cancel, late := beforeDeadline(ctx, delivered)
+	workCtx, cancel, rollbackTime := cancelBeforeDeadline(ctx, delivered)
 	defer cancel()
 
 	// If workCtx has already expired, the deadline is too close, and Join does not start the handler.
 	hadTimeToStart := workCtx.Err() == nil
-	stopRollback := u.rollBackAt(late, msg, with)
+	stopRollback := u.rollBackAt(rollbackTime, msg, joined)
 	defer func() {
 		stopRollback() // also needed if the handler panics
 		msg.SetContext(ctx)
@@ -92,13 +92,13 @@ func (u *unitOfWork) handleJoined(
 	timeout := u.watchTimeout(workCtx, msg)
 	defer func() {
 		timeout.stop()
-		err = timeout.excuse(err)
+		err = timeout.excuseIfOutage(err)
 	}()
 
 	ran := false
 	returnedNil := false
 	request := u.cfg.poolRequest(workCtx, u.cfg.Consumer(msg))
-	err = u.work.Join(request, with, func(ctx context.Context) error {
+	err = u.work.Join(request, joined, func(ctx context.Context) error {
 		ran = true
 		if err := u.checkJoinedIsolation(ctx); err != nil {
 			return err
@@ -110,7 +110,7 @@ func (u *unitOfWork) handleJoined(
 		produced, err = next(msg)
 		returnedNil = err == nil
 
-		return unlessNacked(msg, err)
+		return errorOrNack(msg, err)
 	})
 	if returnedNil {
 		// If the handler has left the transaction unusable, the error is marked, so that the dead hook does not run.
@@ -133,7 +133,7 @@ func (u *unitOfWork) handleJoined(
 		}
 
 		if d != nil {
-			rejoin := u.rejoin(d, with)
+			rejoin := u.rejoinFunc(d, joined)
 			d.Rejoin.Store(&rejoin)
 		}
 
@@ -147,21 +147,21 @@ func (u *unitOfWork) handleJoined(
 
 	case u.work.Class(err) == dialect.Retryable:
 		// A conflict needs a new transaction, so the subscriber's transaction must end.
-		return nil, u.rollBack(msg, with, ran, err)
+		return nil, u.rollBack(msg, joined, ran, err)
 
 	// Every redelivery would fail in this transaction, so it must end too. If the handler has run, it may spoil the
-	// next transaction in the same way, so spoiledError makes the redelivery back off.
+	// next transaction in the same way, so unusableTxError makes the redelivery back off.
 	case u.leavesTxUnusable(err):
-		err = u.rollBack(msg, with, ran, err)
+		err = u.rollBack(msg, joined, ran, err)
 		if ran {
-			err = spoiledError{err}
+			err = unusableTxError{err}
 		}
 		return nil, err
 
 	case workCtx.Err() != nil && ctx.Err() == nil:
-		// Only the early cancellation has occurred; the delivery's own deadline is still ahead. with.Interrupt is set
+		// Only the early cancellation has occurred; the delivery's own deadline is still ahead. joined.Interrupt is set
 		// if the driver's transaction is not safe for concurrent use, which is when delayNack must return early.
-		nackEarly := hadTimeToStart && with.Interrupt != nil
+		nackEarly := hadTimeToStart && joined.Interrupt != nil
 		u.delayNack(delivered, nackEarly)
 		return nil, fmt.Errorf("%w: the context is canceled shortly before the delivery's deadline, because the subscriber may commit the joined transaction at that deadline; raise the subscriber's ack deadline: %w",
 			deadlineError(ctx, ran, err), err)
@@ -173,14 +173,14 @@ func (u *unitOfWork) handleJoined(
 	return nil, err
 }
 
-// rejoin returns the function for [delivery.Delivery.Rejoin]. With it, an outer stage can read the writes of a
+// rejoinFunc returns the function for [delivery.Delivery.Rejoin]. With it, an outer stage can read the writes of a
 // successful run, which no other transaction sees until the subscriber commits.
-func (u *unitOfWork) rejoin(
+func (u *unitOfWork) rejoinFunc(
 	d *delivery.Delivery,
-	with uow.Joined,
+	joined uow.Joined,
 ) func(context.Context, func(context.Context) error) error {
 	return func(ctx context.Context, fn func(context.Context) error) error {
-		ctx, cancel, _ := beforeDeadline(ctx, d)
+		ctx, cancel, _ := cancelBeforeDeadline(ctx, d)
 		defer cancel()
 
 		// After the delivery has ended, or close to its deadline, the subscriber may be using its transaction.
@@ -191,28 +191,28 @@ func (u *unitOfWork) rejoin(
 			return err
 		}
 
-		return u.work.Join(ctx, with, fn)
+		return u.work.Join(ctx, joined, fn)
 	}
 }
 
-// beforeDeadline returns a context for the handler that derives from ctx, and expires shortly before the deadline of
-// delivered, which is the subscriber's context. The subscriber may commit at that deadline, so the handler must stop
-// earlier. late is when to roll back a handler that has not stopped; see [uow.BeforeDeadline].
-func beforeDeadline(ctx, delivered context.Context) (work context.Context, cancel context.CancelFunc, late time.Time) {
-	shortened, release, late := uow.BeforeDeadline(delivered)
+// cancelBeforeDeadline returns a context for the handler that derives from ctx, and expires shortly before the deadline
+// of delivered, which is the subscriber's context. The subscriber may commit at that deadline, so the handler must stop
+// earlier. rollbackTime is when to roll back a handler that has not stopped; see [uow.BeforeDeadline].
+func cancelBeforeDeadline(ctx, delivered context.Context) (work context.Context, cancel context.CancelFunc, rollbackTime time.Time) {
+	shortened, release, rollbackTime := uow.BeforeDeadline(delivered)
 	release() // only its deadline is needed
 
-	if deadline, bounded := shortened.Deadline(); bounded {
+	if deadline, hasDeadline := shortened.Deadline(); hasDeadline {
 		work, cancel = context.WithDeadline(ctx, deadline)
 	} else {
 		work, cancel = context.WithCancel(ctx)
 	}
-	return work, cancel, late
+	return work, cancel, rollbackTime
 }
 
-// providing wraps next for a delivery without a transaction to join. provide is [uow.Joined.Provide]. It stores the
-// library's new transaction in the context, where a function such as watermill-sql's TxFromContext finds it.
-func providing(provide func(context.Context) context.Context, next message.HandlerFunc) message.HandlerFunc {
+// withProvidedTx wraps next for a delivery without a transaction to join. provide is [uow.Joined.Provide]. It stores
+// the library's new transaction in the context, where a function such as watermill-sql's TxFromContext finds it.
+func withProvidedTx(provide func(context.Context) context.Context, next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		msg.SetContext(txLookupContext{provide(msg.Context())})
 		return next(msg)
@@ -235,9 +235,9 @@ func deadlineError(ctx context.Context, ran bool, err error) error {
 	return inbox.ErrInterrupted
 }
 
-// lastSecond is the minimum margin that [uow.BeforeDeadline] reserves before a delivery's deadline.
+// minDeadlineMargin is the minimum margin that [uow.BeforeDeadline] reserves before a delivery's deadline.
 // A handler is not started within that margin.
-const lastSecond = time.Second
+const minDeadlineMargin = time.Second
 
 // delayNack delays a nack until the delivery's deadline, or until shutdown. If the nack came sooner, the subscriber
 // would redeliver the message with too little time left to handle it.
@@ -246,9 +246,9 @@ const lastSecond = time.Second
 // safe for concurrent use: the nack must arrive before the subscriber uses that transaction at the deadline. The
 // resulting redelivery is too late to start the handler, so it does not touch the transaction.
 func (u *unitOfWork) delayNack(ctx context.Context, nackEarly bool) {
-	if deadline, bounded := ctx.Deadline(); bounded && nackEarly {
+	if deadline, hasDeadline := ctx.Deadline(); hasDeadline && nackEarly {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-lastSecond))
+		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-minDeadlineMargin))
 		defer cancel()
 	}
 
@@ -272,13 +272,13 @@ func (u *unitOfWork) leavesTxUnusable(err error) bool {
 // the subscriber fetched more messages in that transaction, each of them then fails before its
 // handler runs (ran is false). Those failures are logged at debug level, so that one rollback
 // produces one warning.
-func (u *unitOfWork) rollBack(msg *message.Message, with uow.Joined, ran bool, cause error) error {
-	if with.Abandon == nil {
+func (u *unitOfWork) rollBack(msg *message.Message, joined uow.Joined, ran bool, cause error) error {
+	if joined.Abandon == nil {
 		return fmt.Errorf("%w: the joined transaction is unusable; the subscriber must begin a new transaction: %w", inbox.ErrInterrupted, cause)
 	}
 
-	_ = with.Abandon() // fails only if the transaction has already ended
-	fields := u.fields(msg).Add(watermill.LogFields{"err": inbox.Clean(cause.Error(), shortErrorLength)})
+	_ = joined.Abandon() // fails only if the transaction has already ended
+	fields := u.logFields(msg).Add(watermill.LogFields{"err": inbox.Clean(cause.Error(), shortErrorLength)})
 	if ran {
 		withDeadlockRemedy(logJoinedRolledBack, cause).LogRepeating(u.cfg.Logger, cause, fields)
 	} else {
@@ -292,23 +292,23 @@ func (u *unitOfWork) rollBack(msg *message.Message, with uow.Joined, ran bool, c
 // delivery's deadline, in case the handler ignores the cancellation of its context. Otherwise the
 // subscriber would commit the handler's partial writes at the deadline. stop cancels the timer and
 // reports whether the rollback has happened.
-func (u *unitOfWork) rollBackAt(late time.Time, msg *message.Message, with uow.Joined) (stop func() (rolledBack bool)) {
+func (u *unitOfWork) rollBackAt(rollbackTime time.Time, msg *message.Message, joined uow.Joined) (stop func() (rolledBack bool)) {
 	// Schedule no rollback if the subscriber does not support one, if the delivery has no deadline,
 	// or if the deadline is so close that the handler will not be started.
-	if with.Abandon == nil || time.Until(late) <= 0 {
+	if joined.Abandon == nil || time.Until(rollbackTime) <= 0 {
 		return func() bool { return false }
 	}
 
-	interrupt := with.Interrupt
+	interrupt := joined.Interrupt
 	if interrupt == nil {
-		interrupt = with.Abandon
+		interrupt = joined.Abandon
 	}
 
-	fields := u.fields(msg)
+	fields := u.logFields(msg)
 	var done sync.WaitGroup
 	done.Add(1)
 
-	timer := time.AfterFunc(time.Until(late), func() {
+	timer := time.AfterFunc(time.Until(rollbackTime), func() {
 		defer done.Done()
 		logHandlerIgnoresContext.Log(u.cfg.Logger, context.DeadlineExceeded, fields)
 		_ = interrupt() // stop reports a rollback whatever the result, so the run fails

@@ -95,7 +95,7 @@ func (c *UnitOfWorkConfig) txOptions(more ...uow.Option) []uow.Option {
 // It returns an error if the router's Config.Strict rejects that.
 func (r *poolReporter) ReportWeakIsolation(consumer string, asked, got sql.IsolationLevel) error {
 	fields := watermill.LogFields{"consumer": consumer, "asked": asked.String(), "level": got.String()}
-	if _, logged := r.weakIsolation.LoadOrStore(consumer, true); !logged {
+	if _, logged := r.weakIsolationLogged.LoadOrStore(consumer, true); !logged {
 		logIsolationIgnored.Log(r.Logger, fields)
 	}
 	return logIsolationIgnored.Err(r.Logger, fields)

@@ -24,9 +24,9 @@ import (
 type timeoutWatch struct {
 	unitOfWork *unitOfWork
 	ctx        context.Context // of the run
-	stopAfter  func() bool     // cancels the ping that waits for the timeout
+	cancelPing func() bool     // cancels the ping that waits for the timeout
 
-	pinged    sync.Once
+	pingOnce  sync.Once
 	reachable bool
 }
 
@@ -43,21 +43,21 @@ func (u *unitOfWork) watchTimeout(ctx context.Context, msg *message.Message) *ti
 	}
 
 	w := &timeoutWatch{unitOfWork: u, ctx: ctx}
-	w.stopAfter = context.AfterFunc(ctx, func() { w.expiredDuringOutage() }) // pings now, and keeps the result
+	w.cancelPing = context.AfterFunc(ctx, func() { w.expiredDuringOutage() }) // pings now, and keeps the result
 	return w
 }
 
 // stop ends the watch. w may be nil.
 func (w *timeoutWatch) stop() {
 	if w != nil {
-		w.stopAfter()
+		w.cancelPing()
 	}
 }
 
-// excuse returns err, the error of the run. It marks err as an interruption if the run has timed out while the
+// excuseIfOutage returns err, the error of the run. It marks err as an interruption if the run has timed out while the
 // database was unreachable. w may be nil.
-func (w *timeoutWatch) excuse(err error) error {
-	if w == nil || !mayBeOutage(err) {
+func (w *timeoutWatch) excuseIfOutage(err error) error {
+	if w == nil || !isExcusable(err) {
 		return err
 	}
 	if !w.expiredDuringOutage() {
@@ -66,25 +66,25 @@ func (w *timeoutWatch) excuse(err error) error {
 	return interruptedByOutage(err)
 }
 
-// excuseTimeout is like [timeoutWatch.excuse] for a leased handler, but also covers a timeout that the handler has set
-// itself. The handler has no transaction whose failure would reveal an outage.
-func (u *unitOfWork) excuseTimeout(ctx context.Context, watch *timeoutWatch, err error) error {
+// excuseLeasedIfOutage is like [timeoutWatch.excuseIfOutage] for a leased handler, but also covers a timeout that the
+// handler has set itself. The handler has no transaction whose failure would reveal an outage.
+func (u *unitOfWork) excuseLeasedIfOutage(ctx context.Context, watch *timeoutWatch, err error) error {
 	// The run's own context has ended, so the watch knows whether the database was reachable at that moment.
 	if ctx.Err() != nil {
-		return watch.excuse(err)
+		return watch.excuseIfOutage(err)
 	}
 
 	// The run's context is still live, so a timeout in err is the handler's own. The watch has not pinged for it.
-	if wasCanceled(err) && mayBeOutage(err) && !u.respondsPromptly() {
+	if wasCanceled(err) && isExcusable(err) && !u.respondsPromptly() {
 		return interruptedByOutage(err)
 	}
 	return err
 }
 
-// mayBeOutage reports whether an outage can excuse err. A transient error needs no excuse. An error that is permanent
+// isExcusable reports whether an outage can excuse err. A transient error needs no excuse. An error that is permanent
 // or requests a retry delay is not excused either. With such an error, the handler has asked for no retry or for a
 // later one, but an excused message is redelivered immediately.
-func mayBeOutage(err error) bool {
+func isExcusable(err error) bool {
 	return err != nil && !inbox.Transient(err) && !IsPermanent(err) && RetryAfter(err) <= 0
 }
 
@@ -100,7 +100,7 @@ func (w *timeoutWatch) expiredDuringOutage() bool {
 		return false
 	}
 
-	w.pinged.Do(func() { w.reachable = w.unitOfWork.respondsPromptly() })
+	w.pingOnce.Do(func() { w.reachable = w.unitOfWork.respondsPromptly() })
 	return !w.reachable
 }
 

@@ -51,7 +51,7 @@ func demo(ctx context.Context, s *shop, provider *fakeProvider, out io.Writer) e
 
 // answerLate makes the order's timeout due while the provider holds back its response.
 func answerLate(ctx context.Context, s *shop, provider *fakeProvider, id string) error {
-	defer close(provider.answer)
+	defer close(provider.releaseSlowResponses)
 
 	isCharged := func() (bool, error) { return provider.payment(id).charged > 0, nil }
 	if err := poll(ctx, isCharged); err != nil {
@@ -75,7 +75,7 @@ func report(ctx context.Context, s *shop, provider *fakeProvider, id string, out
 		if err != nil {
 			return false, err
 		}
-		if !current.final() {
+		if !current.isFinal() {
 			return false, nil
 		}
 

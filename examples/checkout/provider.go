@@ -12,7 +12,7 @@ import (
 const (
 	cardGood     = "card-good"
 	cardDeclined = "card-declined"
-	cardSlow     = "card-slow"     // is charged, but the response waits for fakeProvider.answer
+	cardSlow     = "card-slow"     // is charged, but the response waits for fakeProvider.releaseSlowResponses
 	cardNoAnswer = "card-noanswer" // is charged, but every response is a 504
 )
 
@@ -24,14 +24,14 @@ type payment struct {
 
 // fakeProvider is the payment provider of the demo and the tests.
 type fakeProvider struct {
-	answer chan struct{} // closing it releases the responses for cardSlow
+	releaseSlowResponses chan struct{} // close it to answer the requests of cardSlow
 
 	mu       sync.Mutex
 	payments map[string]payment
 }
 
 func newFakeProvider() *fakeProvider {
-	return &fakeProvider{answer: make(chan struct{}), payments: map[string]payment{}}
+	return &fakeProvider{releaseSlowResponses: make(chan struct{}), payments: map[string]payment{}}
 }
 
 func (f *fakeProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -54,7 +54,7 @@ func (f *fakeProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	case cardSlow:
 		select {
-		case <-f.answer:
+		case <-f.releaseSlowResponses:
 		case <-r.Context().Done():
 		}
 	}

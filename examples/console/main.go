@@ -107,7 +107,7 @@ func run(ctx context.Context, listen string, every time.Duration, served func(ad
 	defer stopWatching()
 
 	closed := make(chan error, 1)
-	go func() { closed <- s.open(ctx, every) }()
+	go func() { closed <- s.runAndPlaceOrders(ctx, every) }()
 	served("http://"+listener.Addr().String()+"/", file)
 
 	err = server.Serve(listener)

@@ -121,9 +121,9 @@ func (s *shop) pause(ctx context.Context) error {
 	return errors.Join(errInbox, errOutbox)
 }
 
-// open runs the router and places an order at each interval, until ctx is canceled. It ignores an order
+// runAndPlaceOrders runs the router and places an order at each interval, until ctx is canceled. It ignores an order
 // that fails during shutdown.
-func (s *shop) open(ctx context.Context, every time.Duration) error {
+func (s *shop) runAndPlaceOrders(ctx context.Context, every time.Duration) error {
 	for i := range startupOrders {
 		if err := s.place(ctx, firstOrder+i); err != nil && ctx.Err() == nil {
 			return err

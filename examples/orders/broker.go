@@ -25,8 +25,8 @@ type broker struct {
 	mu     sync.Mutex
 	queues map[string][]*queue // topic → the queues of its consumers
 
-	unsettled atomic.Int64 // deliveries that are queued or being handled
-	enqueued  atomic.Int64 // total number of deliveries enqueued
+	unackedCount  atomic.Int64 // deliveries that are queued or being handled
+	enqueuedTotal atomic.Int64 // total number of deliveries enqueued
 }
 
 func newBroker(workers int, dice *dice, count tally) *broker {
@@ -57,9 +57,9 @@ func (b *broker) Publish(topic string, messages ...*message.Message) error {
 	for _, msg := range messages {
 		for _, q := range queues {
 			if b.dice.roll("twins "+topic, msg.Payload) < concurrentDuplicateRate {
-				b.put(q, delivery{msg: msg.Copy(), duplicated: true}, delivery{msg: msg.Copy(), duplicated: true})
+				b.enqueue(q, delivery{msg: msg.Copy(), duplicated: true}, delivery{msg: msg.Copy(), duplicated: true})
 			} else {
-				b.put(q, delivery{msg: msg.Copy()})
+				b.enqueue(q, delivery{msg: msg.Copy()})
 			}
 		}
 	}
@@ -70,17 +70,17 @@ func (b *broker) Publish(topic string, messages ...*message.Message) error {
 // Close implements [message.Publisher]. It does nothing, because the queues are only in memory.
 func (b *broker) Close() error { return nil }
 
-func (b *broker) put(q *queue, added ...delivery) {
-	b.unsettled.Add(int64(len(added)))
-	b.enqueued.Add(int64(len(added)))
+func (b *broker) enqueue(q *queue, added ...delivery) {
+	b.unackedCount.Add(int64(len(added)))
+	b.enqueuedTotal.Add(int64(len(added)))
 	q.put(added...)
 }
 
 // idle returns the total number of deliveries enqueued, and reports whether the broker is idle. If
 // two calls return the same number and true, the broker was idle between them too.
 func (b *broker) idle() (enqueued int64, idle bool) {
-	enqueued = b.enqueued.Load()
-	return enqueued, b.unsettled.Load() == 0
+	enqueued = b.enqueuedTotal.Load()
+	return enqueued, b.unackedCount.Load() == 0
 }
 
 // brokerSubscriber delivers the messages of one consumer's queue.
@@ -126,7 +126,7 @@ func (s *brokerSubscriber) Close() error { return nil }
 // redelivery before it decrements the count of open deliveries, so that the broker never appears
 // idle in between.
 func (s *brokerSubscriber) deliver(ctx context.Context, d delivery, out chan<- *message.Message) {
-	defer s.broker.unsettled.Add(-1)
+	defer s.broker.unackedCount.Add(-1)
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -138,18 +138,18 @@ func (s *brokerSubscriber) deliver(ctx context.Context, d delivery, out chan<- *
 	case out <- msg:
 		s.broker.count.add(s.consumer, delivered)
 	case <-ctx.Done():
-		s.broker.put(s.queue, d)
+		s.broker.enqueue(s.queue, d)
 		return
 	}
 
 	select {
 	case <-msg.Acked():
 		if !d.duplicated && s.broker.dice.roll("lost ack "+s.consumer, msg.Payload) < lostAckRate {
-			s.broker.put(s.queue, delivery{msg: d.msg, duplicated: true})
+			s.broker.enqueue(s.queue, delivery{msg: d.msg, duplicated: true})
 		}
 	case <-msg.Nacked():
-		s.broker.put(s.queue, d)
+		s.broker.enqueue(s.queue, d)
 	case <-ctx.Done():
-		s.broker.put(s.queue, d)
+		s.broker.enqueue(s.queue, d)
 	}
 }

@@ -55,21 +55,21 @@ func runChild(role string, stdin io.Reader, stdout io.Closer, stderr io.Writer) 
 	go func() {
 		_, _ = io.Copy(io.Discard, stdin)
 		cancel()
-		time.AfterFunc(shutdownTimeout, func() { os.Exit(statusBroken) })
+		time.AfterFunc(shutdownTimeout, func() { os.Exit(statusFailed) })
 	}()
 
 	signalReady := func() { _ = stdout.Close() } // the parent waits for the end of this output
-	err := work(ctx, role, child, stderr, signalReady)
+	err := runRole(ctx, role, child, stderr, signalReady)
 	if err != nil && !errors.Is(err, context.Canceled) {
 		_, _ = fmt.Fprintf(stderr, "%s: %v\n", role, err)
-		return statusBroken
+		return statusFailed
 	}
 
 	return statusOK
 }
 
-// work runs the role until it finishes or ctx is canceled. It calls ready when startup is complete.
-func work(ctx context.Context, role string, child childConfig, stderr io.Writer, ready func()) error {
+// runRole runs the role until it finishes or ctx is canceled. It calls ready when startup is complete.
+func runRole(ctx context.Context, role string, child childConfig, stderr io.Writer, ready func()) error {
 	connections := child.Workers
 	if child.Local {
 		connections = localConnections
@@ -96,17 +96,17 @@ func work(ctx context.Context, role string, child childConfig, stderr io.Writer,
 		}
 		return err
 	case forwarderRole:
-		return forward(ctx, app, child, cfg, ready)
+		return runForwarder(ctx, app, child, cfg, ready)
 	case billing, shipping:
-		return consume(ctx, role, app, child, cfg, ready)
+		return runConsumer(ctx, role, app, child, cfg, ready)
 	}
 
 	return fmt.Errorf("unknown role %q", role)
 }
 
-// forward runs a forwarder, which publishes the messages that the other processes write to the
+// runForwarder runs a forwarder, which publishes the messages that the other processes write to the
 // outbox.
-func forward(ctx context.Context, app stack, child childConfig, cfg config, ready func()) error {
+func runForwarder(ctx context.Context, app stack, child childConfig, cfg config, ready func()) error {
 	publisher, err := app.publisher(child, newLogger(cfg))
 	if err != nil {
 		return err
@@ -122,9 +122,9 @@ func forward(ctx context.Context, app stack, child childConfig, cfg config, read
 	return errors.Join(err, publisher.Close())
 }
 
-// consume runs a router that handles the messages of one consumer. Each consumer has two such
+// runConsumer runs a router that handles the messages of one consumer. Each consumer has two such
 // processes.
-func consume(ctx context.Context, role string, app stack, child childConfig, cfg config, ready func()) error {
+func runConsumer(ctx context.Context, role string, app stack, child childConfig, cfg config, ready func()) error {
 	count := newFileTally(child.Directory)
 	routerConfig := app.routerConfig(child.Inbox, countingMeterProvider{count: count})
 	routerConfig.EnableAccepted = router.Off // handle only messages from the subscriber below

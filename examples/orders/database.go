@@ -89,8 +89,8 @@ func createTables(ctx context.Context, db *sqlx.DB, d dialect.Dialect) error {
 	return nil
 }
 
-// counts holds the row counts of the tables.
-type counts struct {
+// rowCounts holds the row counts of the tables.
+type rowCounts struct {
 	Orders     int `db:"orders"`
 	Charges    int `db:"charges"`    // rows in charges
 	Charged    int `db:"charged"`    // orders with at least one charge
@@ -99,7 +99,7 @@ type counts struct {
 	Unfinished int `db:"unfinished"` // outbox messages that are not yet published
 }
 
-func readCounts(ctx context.Context, db *sqlx.DB) (c counts, err error) {
+func readCounts(ctx context.Context, db *sqlx.DB) (c rowCounts, err error) {
 	err = db.GetContext(ctx, &c, `
 		SELECT (SELECT count(*) FROM orders) AS orders,
 		       (SELECT count(*) FROM charges) AS charges,
@@ -111,12 +111,12 @@ func readCounts(ctx context.Context, db *sqlx.DB) (c counts, err error) {
 }
 
 // done reports whether every order is placed, charged and shipped, and the outbox is drained.
-func (c counts) done(orders int) bool {
+func (c rowCounts) done(orders int) bool {
 	return c.Orders == orders && c.Charged == orders && c.Shipped == orders && c.Unfinished == 0
 }
 
 // progress returns the completed fraction of the work, from 0 to 1.
-func (c counts) progress(orders int) float64 {
+func (c rowCounts) progress(orders int) float64 {
 	const stepsPerOrder = 3 // placed, charged and shipped
 	return float64(c.Orders+c.Charged+c.Shipped) / float64(stepsPerOrder*orders)
 }

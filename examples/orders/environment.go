@@ -36,14 +36,14 @@ func newEnvironment(ctx context.Context, cfg config, p pass) (_ *environment, er
 		return newLocalEnvironment(ctx, cfg, p)
 	}
 
-	name := "orders_" + strings.ToLower(rand.Text()[:12]) + "_" + p.file
+	name := "orders_" + strings.ToLower(rand.Text()[:12]) + "_" + p.slug
 	e := &environment{
 		driver:    "postgres",
 		dsn:       withSearchPath(cfg.databaseDSN, name),
 		amqpURL:   cfg.amqpURL,
 		schema:    name,
 		topics:    Topics{Placed: name + "_placed", Charged: name + "_charged"},
-		directory: filepath.Join(cfg.directory, p.file),
+		directory: filepath.Join(cfg.directory, p.slug),
 	}
 
 	if cfg.mysql {
@@ -77,7 +77,7 @@ func newEnvironment(ctx context.Context, cfg config, p pass) (_ *environment, er
 		return nil, err
 	}
 
-	for consumer, topic := range e.queues() {
+	for consumer, topic := range e.topicsByConsumer() {
 		if err := declareQueue(e.amqpURL, consumer, topic); err != nil {
 			return nil, fmt.Errorf("rabbitmq (%s): %w", amqpVariable, err)
 		}
@@ -97,8 +97,8 @@ func createSchema(ctx context.Context, cfg config, driver, name string) error {
 	return errors.Join(err, db.Close())
 }
 
-// queues maps each consumer to its topic.
-func (e *environment) queues() map[string]string {
+// topicsByConsumer maps each consumer to its topic.
+func (e *environment) topicsByConsumer() map[string]string {
 	return map[string]string{billing: e.topics.Placed, shipping: e.topics.Charged}
 }
 
@@ -118,11 +118,11 @@ func (e *environment) childConfig(cfg config, p pass) childConfig {
 	}
 }
 
-// waiting returns the number of messages in the consumers' queues. On RabbitMQ, this excludes
+// countQueued returns the number of messages in the consumers' queues. On RabbitMQ, this excludes
 // messages that are delivered but not yet acked.
-func (e *environment) waiting() (total int, err error) {
+func (e *environment) countQueued() (total int, err error) {
 	if e.local {
-		return e.accepted()
+		return e.countUnprocessedInInbox()
 	}
 
 	const (
@@ -132,7 +132,7 @@ func (e *environment) waiting() (total int, err error) {
 		noWait     = false
 	)
 	err = withChannel(e.amqpURL, func(channel *amqp091.Channel) error {
-		for consumer, topic := range e.queues() {
+		for consumer, topic := range e.topicsByConsumer() {
 			name := queueName(consumer)(topic)
 			queue, err := channel.QueueDeclarePassive(name, durable, autoDelete, exclusive, noWait, nil)
 			if err != nil {
@@ -168,7 +168,7 @@ func (e *environment) remove(ctx context.Context) error {
 		noWait   = false
 	)
 	deleteErr := withChannel(e.amqpURL, func(channel *amqp091.Channel) error {
-		for consumer, topic := range e.queues() {
+		for consumer, topic := range e.topicsByConsumer() {
 			if _, err := channel.QueueDelete(queueName(consumer)(topic), ifUnused, ifEmpty, noWait); err != nil {
 				return err
 			}

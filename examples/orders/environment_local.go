@@ -23,9 +23,9 @@ func newLocalEnvironment(ctx context.Context, cfg config, p pass) (_ *environmen
 	e := &environment{
 		local:     true,
 		driver:    "sqlite",
-		dsn:       sqliteDSN(filepath.Join(cfg.directory, p.file+".db")),
+		dsn:       sqliteDSN(filepath.Join(cfg.directory, p.slug+".db")),
 		topics:    Topics{Placed: "orders_placed", Charged: "orders_charged"},
-		directory: filepath.Join(cfg.directory, p.file),
+		directory: filepath.Join(cfg.directory, p.slug),
 	}
 
 	if err := os.Mkdir(e.directory, 0o700); err != nil {
@@ -45,8 +45,8 @@ func newLocalEnvironment(ctx context.Context, cfg config, p pass) (_ *environmen
 	return e, nil
 }
 
-// accepted returns the number of messages in the durable inbox that are not yet processed.
-func (e *environment) accepted() (total int, err error) {
+// countUnprocessedInInbox returns the number of messages in the durable inbox that are not yet processed.
+func (e *environment) countUnprocessedInInbox() (total int, err error) {
 	err = e.db.Get(&total, `SELECT count(*) FROM inbox_stored WHERE state IN ('accepted', 'leased')`)
 	return total, err
 }

@@ -72,13 +72,13 @@ func parseFlags(args []string, stdout, stderr io.Writer) (config, error) {
 		cfg.logger = slog.New(slog.NewTextHandler(stderr, nil))
 	}
 
-	err = cfg.validate()
+	err = cfg.validateAndReadEnv()
 	return cfg, err
 }
 
-// validate reports every invalid flag. With -real, it also sets the server addresses from the
+// validateAndReadEnv reports every invalid flag. With -real, it also sets the server addresses from the
 // environment.
-func (c *config) validate() error {
+func (c *config) validateAndReadEnv() error {
 	numericFlags := []struct {
 		name  string
 		value int

@@ -16,7 +16,7 @@ import (
 
 // runInProcess runs one pass in this process, with a SQLite file and the in-process broker (-broker).
 func runInProcess(ctx context.Context, cfg config, p pass) (result, error) {
-	dsn := sqliteDSN(filepath.Join(cfg.directory, p.file+".db"))
+	dsn := sqliteDSN(filepath.Join(cfg.directory, p.slug+".db"))
 	db, err := openPool("sqlite", dsn, sqliteConnections)
 	if err != nil {
 		return result{}, err

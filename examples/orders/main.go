@@ -28,7 +28,7 @@ import (
 // Exit codes.
 const (
 	statusOK          = 0
-	statusBroken      = 1 // an error, or duplicate or lost writes with the inbox on
+	statusFailed      = 1 // an error, or duplicate or lost writes with the inbox on
 	statusUsage       = 2
 	statusInterrupted = 130 // the shell's convention for Ctrl-C
 )
@@ -47,13 +47,13 @@ func main() {
 // pass is one run of the workload, with the inbox either off or on.
 type pass struct {
 	name  string // shown in the output
-	file  string // used in the names of files, schemas and topics
+	slug  string // used in the names of files, schemas and topics
 	inbox router.Switch
 }
 
 var passes = []pass{
-	{name: "1 (inbox off)", file: "pass1_off", inbox: router.Off},
-	{name: "2 (inbox on)", file: "pass2_on", inbox: router.On},
+	{name: "1 (inbox off)", slug: "pass1_off", inbox: router.Off},
+	{name: "2 (inbox on)", slug: "pass2_on", inbox: router.On},
 }
 
 // run runs the demo and returns the exit code. Duplicate or lost writes affect the exit code only
@@ -76,16 +76,16 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	}
 	if err != nil {
 		_, _ = fmt.Fprintf(stderr, "orders: %v\n", err)
-		return statusBroken
+		return statusFailed
 	}
 
 	if err := printResults(stdout, cfg, results); err != nil {
 		_, _ = fmt.Fprintf(stderr, "orders: %v\n", err)
-		return statusBroken
+		return statusFailed
 	}
 
 	if !results[len(results)-1].exactlyOnce() {
-		return statusBroken
+		return statusFailed
 	}
 
 	return statusOK

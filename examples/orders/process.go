@@ -24,9 +24,9 @@ type process struct {
 	stdin io.WriteCloser
 	log   *logTail
 
-	working chan struct{} // closed when the process has started working
-	ended   chan struct{} // closed when the process has exited
-	err     error         // the result of cmd.Wait; valid after ended is closed
+	started chan struct{} // closed when the process has started working
+	exited  chan struct{} // closed when the process has exited
+	err     error         // the result of cmd.Wait; valid after exited is closed
 }
 
 func startProcess(cfg config, role string, child childConfig) (*process, error) {
@@ -39,8 +39,8 @@ func startProcess(cfg config, role string, child childConfig) (*process, error) 
 		role:    role,
 		cmd:     exec.Command(program, roleFlag, role),
 		log:     &logTail{},
-		working: make(chan struct{}),
-		ended:   make(chan struct{}),
+		started: make(chan struct{}),
+		exited:  make(chan struct{}),
 	}
 	p.cmd.Stderr = p.log
 	if cfg.verbose {
@@ -61,7 +61,7 @@ func startProcess(cfg config, role string, child childConfig) (*process, error) 
 		return nil, fmt.Errorf("start %s: %w", role, err)
 	}
 
-	// Write the configuration before returning, so that finish cannot close the pipe first. It fits in
+	// Write the configuration before returning, so that askToStop cannot close the pipe first. It fits in
 	// the pipe's buffer, so the write does not block. The write fails only if the child has already
 	// exited, and then p.err is more informative.
 	_ = json.NewEncoder(p.stdin).Encode(child)
@@ -69,30 +69,30 @@ func startProcess(cfg config, role string, child childConfig) (*process, error) 
 	go func() {
 		// The child closes its standard output when it has started.
 		_, _ = io.Copy(io.Discard, stdout)
-		close(p.working)
+		close(p.started)
 
 		p.err = p.cmd.Wait()
-		close(p.ended)
+		close(p.exited)
 	}()
 
 	return p, nil
 }
 
-func (p *process) ready() bool    { return closed(p.working) }
-func (p *process) finished() bool { return closed(p.ended) }
+func (p *process) hasStarted() bool { return isClosed(p.started) }
+func (p *process) hasExited() bool  { return isClosed(p.exited) }
 
 // kill sends SIGKILL to the process and waits for it to exit. It reports false if the process had
 // already exited.
 func (p *process) kill() bool {
 	err := p.cmd.Process.Kill()
-	<-p.ended
+	<-p.exited
 	return err == nil && p.err != nil
 }
 
-// finish asks the process to shut down gracefully.
-func (p *process) finish() { _ = p.stdin.Close() }
+// askToStop asks the process to shut down gracefully.
+func (p *process) askToStop() { _ = p.stdin.Close() }
 
-func closed(c <-chan struct{}) bool {
+func isClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
 		return true

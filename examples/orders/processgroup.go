@@ -40,10 +40,10 @@ func (g *processGroup) start() error {
 
 // killOne kills a random process that has work left, and restarts it. It reports whether it killed
 // a process. Processes that are still starting are not killed.
-func (g *processGroup) killOne(current counts) (bool, error) {
+func (g *processGroup) killOne(current rowCounts) (bool, error) {
 	var candidates []int
 	for i, member := range g.members {
-		running := member.ready() && !member.finished()
+		running := member.hasStarted() && !member.hasExited()
 		if running && g.hasWork(member.role, current) {
 			candidates = append(candidates, i)
 		}
@@ -68,7 +68,7 @@ func (g *processGroup) killOne(current counts) (bool, error) {
 }
 
 // hasWork reports whether the role has orders left to process. The forwarder always counts as busy.
-func (g *processGroup) hasWork(role string, current counts) bool {
+func (g *processGroup) hasWork(role string, current rowCounts) bool {
 	switch role {
 	case producerRole:
 		return current.Orders < g.cfg.orders
@@ -81,11 +81,11 @@ func (g *processGroup) hasWork(role string, current counts) bool {
 	return true
 }
 
-// check returns an error if a process has exited unexpectedly. Only the order service may exit, and
+// checkUnexpectedExits returns an error if a process has exited unexpectedly. Only the order service may exit, and
 // only without an error.
-func (g *processGroup) check() error {
+func (g *processGroup) checkUnexpectedExits() error {
 	for _, member := range g.members {
-		if !member.finished() {
+		if !member.hasExited() {
 			continue // member.err is valid only after the exit
 		}
 
@@ -102,12 +102,12 @@ func (g *processGroup) check() error {
 // stop shuts down all processes gracefully and waits for them to exit.
 func (g *processGroup) stop() error {
 	for _, member := range g.members {
-		member.finish()
+		member.askToStop()
 	}
 
 	var first error
 	for _, member := range g.members {
-		<-member.ended
+		<-member.exited
 		if member.err != nil && first == nil {
 			first = fmt.Errorf("the %s process did not shut down cleanly: %w\n%s", member.role, member.err, member.log)
 		}

@@ -7,11 +7,11 @@ import (
 )
 
 func TestUnexpectedExitWithoutAnErrorIsReported(t *testing.T) {
-	consumer := &process{role: billing, log: &logTail{}, ended: make(chan struct{})}
-	close(consumer.ended)
+	consumer := &process{role: billing, log: &logTail{}, exited: make(chan struct{})}
+	close(consumer.exited)
 	group := &processGroup{members: []*process{consumer}}
 
-	err := group.check()
+	err := group.checkUnexpectedExits()
 
 	require.EqualError(t, err, "the billing process exited unexpectedly: exit status 0\n")
 }

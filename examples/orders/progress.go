@@ -29,7 +29,7 @@ func newProgress(out io.Writer, name string, orders int) *progress {
 }
 
 // show prints the counts and the note, if an update is due.
-func (p *progress) show(c counts, note string) {
+func (p *progress) show(c rowCounts, note string) {
 	line := fmt.Sprintf("pass %s: %d placed, %d charged, %d shipped%s, %.1f s",
 		p.name, c.Orders, c.Charged, c.Shipped, note, time.Since(p.started).Seconds())
 	quarter := int(4 * c.progress(p.orders))

@@ -30,7 +30,7 @@ func (c consumerResult) processed() int { return c.rows }
 func (c consumerResult) failed() int { return c.delivered - c.processed() - c.skipped }
 
 // newResult combines the delivery counters with the row counts from the database.
-func newResult(name string, t tally, c counts, orders int) result {
+func newResult(name string, t tally, c rowCounts, orders int) result {
 	line := func(consumer string, rows, distinct int) consumerResult {
 		return consumerResult{
 			name:          consumer,

@@ -41,11 +41,11 @@ func runProcesses(ctx context.Context, cfg config, p pass) (r result, err error)
 	defer func() { err = errors.Join(err, children.stop()) }()
 
 	s := &supervisor{
-		cfg:      cfg,
-		env:      env,
-		children: children,
-		display:  newProgress(cfg.stderr, p.name, cfg.orders),
-		plan:     killPlan(cfg),
+		cfg:        cfg,
+		env:        env,
+		children:   children,
+		display:    newProgress(cfg.stderr, p.name, cfg.orders),
+		killPoints: killPlan(cfg),
 	}
 	if err := s.supervise(ctx); err != nil {
 		return result{}, err
@@ -64,8 +64,8 @@ type supervisor struct {
 	children *processGroup
 	display  *progress
 
-	plan  []float64 // the remaining kills; see killPlan
-	kills int       // processes killed so far
+	killPoints []float64 // the remaining kills; see killPlan
+	kills      int       // processes killed so far
 }
 
 // supervise starts the processes, kills and restarts them until the work is done, and stops them.
@@ -86,7 +86,7 @@ func (s *supervisor) supervise(ctx context.Context) error {
 			return err
 		}
 
-		waiting, err := s.env.waiting()
+		waiting, err := s.env.countQueued()
 		if err != nil {
 			return err
 		}
@@ -123,14 +123,14 @@ func killPlan(cfg config) []float64 {
 	return plan
 }
 
-// watch kills and restarts processes according to plan. It returns when every order is charged and
+// watch kills and restarts processes according to killPoints. It returns when every order is charged and
 // shipped, and the outbox and the queues are empty. If there is no progress for the duration
 // stallTimeout, it returns with stalled set to true.
 func (s *supervisor) watch(ctx context.Context) (stalled bool, err error) {
 	ticks := time.NewTicker(pollInterval)
 	defer ticks.Stop()
 
-	var last counts
+	var last rowCounts
 	lastProgress := time.Now()
 	for {
 		select {
@@ -152,7 +152,7 @@ func (s *supervisor) watch(ctx context.Context) (stalled bool, err error) {
 		s.display.show(c, fmt.Sprintf(", kills: %d", s.kills))
 
 		if c.done(s.cfg.orders) {
-			waiting, err := s.env.waiting()
+			waiting, err := s.env.countQueued()
 			if err != nil {
 				return false, err
 			}
@@ -169,7 +169,7 @@ func (s *supervisor) watch(ctx context.Context) (stalled bool, err error) {
 			return false, err
 		}
 
-		if err := s.children.check(); err != nil {
+		if err := s.children.checkUnexpectedExits(); err != nil {
 			return false, err
 		}
 	}
@@ -177,8 +177,8 @@ func (s *supervisor) watch(ctx context.Context) (stalled bool, err error) {
 
 // killIfDue kills and restarts one process if the work has reached the next point of the plan. If no
 // process can be killed yet, that point stays in the plan.
-func (s *supervisor) killIfDue(c counts) error {
-	due := len(s.plan) > 0 && c.progress(s.cfg.orders) >= s.plan[0]
+func (s *supervisor) killIfDue(c rowCounts) error {
+	due := len(s.killPoints) > 0 && c.progress(s.cfg.orders) >= s.killPoints[0]
 	if !due {
 		return nil
 	}
@@ -188,7 +188,7 @@ func (s *supervisor) killIfDue(c counts) error {
 		return err
 	}
 	if killed {
-		s.plan = s.plan[1:]
+		s.killPoints = s.killPoints[1:]
 		s.kills++
 	}
 

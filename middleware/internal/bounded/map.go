@@ -27,8 +27,8 @@ type Map[K, V comparable] struct {
 }
 
 type entry[V any] struct {
-	value V
-	place *list.Element // in Map.order
+	value   V
+	element *list.Element // in Map.order
 }
 
 // Get returns the value of key, and whether there is one.
@@ -52,12 +52,12 @@ func (m *Map[K, V]) Set(key K, value V) {
 	}
 
 	if old, found := m.entries[key]; found {
-		m.order.Remove(old.place)
+		m.order.Remove(old.element)
 	} else if len(m.entries) >= cmp.Or(m.Limit, DefaultLimit) {
 		m.evict()
 	}
 
-	m.entries[key] = entry[V]{value: value, place: m.order.PushBack(key)}
+	m.entries[key] = entry[V]{value: value, element: m.order.PushBack(key)}
 	m.size.Store(int64(len(m.entries)))
 }
 
@@ -74,7 +74,7 @@ func (m *Map[K, V]) evict() {
 
 // remove deletes the entry of key, which must exist. The caller holds m.mu.
 func (m *Map[K, V]) remove(key K) {
-	m.order.Remove(m.entries[key].place)
+	m.order.Remove(m.entries[key].element)
 	delete(m.entries, key)
 	m.size.Store(int64(len(m.entries)))
 }

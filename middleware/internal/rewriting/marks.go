@@ -20,31 +20,31 @@ const (
 	// MarkTimeout limits a query for the mark. It is short, because the query needs a second connection, and the
 	// subscriber's transaction can hold the pool's only one.
 	MarkTimeout = time.Second
-	// markRetry is the time until a missing mark is read again, or a failed write is repeated.
-	markRetry = 5 * time.Second
-	// markRenewal is the time until a mark is written again. The mark needs renewing, because an erasure by an earlier
-	// release of the library can delete it.
-	markRenewal = time.Hour
+	// markRetryDelay is the time until a missing mark is read again, or a failed write is repeated.
+	markRetryDelay = 5 * time.Second
+	// markRenewalInterval is the time until a mark is written again. The mark needs renewing, because an erasure by an
+	// earlier release of the library can delete it.
+	markRenewalInterval = time.Hour
 )
 
-// consumerThrottle limits an action per consumer. The zero value is ready to use.
-type consumerThrottle struct{ consumers sync.Map }
+// consumerRateLimiter limits an action per consumer. The zero value is ready to use.
+type consumerRateLimiter struct{ consumers sync.Map }
 
-// throttleState holds the earliest time of one consumer's next action. Its mutex is held while an action runs.
-type throttleState struct {
+// rateLimitState holds the earliest time of one consumer's next action. Its mutex is held while an action runs.
+type rateLimitState struct {
 	sync.Mutex
 	next time.Time
 }
 
-// do calls action, unless the delay that the consumer's previous action returned is still running. It waits
+// doIfDue calls action, unless the delay that the consumer's previous action returned is still running. It waits
 // for a running action.
-func (t *consumerThrottle) do(consumer string, action func() (delay time.Duration)) {
+func (t *consumerRateLimiter) doIfDue(consumer string, action func() (delay time.Duration)) {
 	entry, ok := t.consumers.Load(consumer)
 	if !ok {
-		entry, _ = t.consumers.LoadOrStore(consumer, new(throttleState))
+		entry, _ = t.consumers.LoadOrStore(consumer, new(rateLimitState))
 	}
 
-	state := entry.(*throttleState)
+	state := entry.(*rateLimitState)
 	state.Lock()
 	defer state.Unlock()
 
@@ -56,37 +56,37 @@ func (t *consumerThrottle) do(consumer string, action func() (delay time.Duratio
 	state.next = time.Now().Add(delay)
 }
 
-// isMarked reports whether this process knows that the consumer gives a message's own ID to a part.
-func (w *Watcher) isMarked() bool {
-	_, marked := w.Consumers.marked.Load(w.Entered.Key.Consumer)
+// isMarkedSplitting reports whether this process knows that the consumer gives a message's own ID to a part.
+func (w *Watcher) isMarkedSplitting() bool {
+	_, marked := w.Consumers.markedSplitting.Load(w.Entered.Key.Consumer)
 	return marked
 }
 
-// observeSplit marks the consumer as splitting, in memory and in the store, if d has given the message's own ID
+// markIfSplit marks the consumer as splitting, in memory and in the store, if d has given the message's own ID
 // to a part.
-func (w *Watcher) observeSplit(d *delivery.Delivery) {
+func (w *Watcher) markIfSplit(d *delivery.Delivery) {
 	if !d.HasPartWithOwnID() {
 		return
 	}
 
 	c := w.Consumers
 	key := w.Entered.Key
-	c.marked.Store(key.Consumer, true)
+	c.markedSplitting.Store(key.Consumer, true)
 
 	if c.Parts == nil { // a custom store has no marks
 		return
 	}
 
-	c.markWrites.do(key.Consumer, func() time.Duration {
+	c.markWrites.doIfDue(key.Consumer, func() time.Duration {
 		// The mark describes the consumer, so it is written even if this delivery is canceled or its transaction rolls
 		// back.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(w.Context)), MarkTimeout)
 		defer cancel()
 		if err := c.Parts.MarkSplitting(ctx, key.Consumer); err != nil {
 			w.Host.LogUnrecorded(err, "mark split")
-			return markRetry
+			return markRetryDelay
 		}
-		return markRenewal
+		return markRenewalInterval
 	})
 }
 
@@ -95,7 +95,7 @@ func (w *Watcher) observeSplit(d *delivery.Delivery) {
 func (w *Watcher) LoadMark(timeout time.Duration) error {
 	c := w.Consumers
 	key := w.Entered.Key
-	if c.Parts == nil || key.Validate() != nil || w.isMarked() {
+	if c.Parts == nil || key.Validate() != nil || w.isMarkedSplitting() {
 		return nil
 	}
 
@@ -104,17 +104,17 @@ func (w *Watcher) LoadMark(timeout time.Duration) error {
 
 	splitting, err := c.Parts.IsSplitting(ctx, key.Consumer)
 	if splitting {
-		c.marked.Store(key.Consumer, true)
+		c.markedSplitting.Store(key.Consumer, true)
 	}
 
 	return err
 }
 
-// RefreshMark calls LoadMark at most once per consumer and markRetry. Most consumers are never marked, and would
+// RefreshMark calls LoadMark at most once per consumer and markRetryDelay. Most consumers are never marked, and would
 // otherwise repeat the query for every stored or failed message.
 func (w *Watcher) RefreshMark() {
-	w.Consumers.markReads.do(w.Entered.Key.Consumer, func() time.Duration {
+	w.Consumers.markReads.doIfDue(w.Entered.Key.Consumer, func() time.Duration {
 		_ = w.LoadMark(MarkTimeout) // the delivery's next statement reports an unavailable database
-		return markRetry
+		return markRetryDelay
 	})
 }

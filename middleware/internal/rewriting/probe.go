@@ -26,7 +26,7 @@ func (s *Strategy) probe(ctx context.Context) *delivery.Delivery {
 	d := s.newProbe(ctx)
 	_, _ = s.next(d.Message) // the probe has the result
 	s.lastProbe = d.Probe
-	s.watcher.observe(d)
+	s.watcher.recordChanges(d)
 
 	// A deduplicating middleware may now remember the message, and ack its real run without calling the handler.
 	// MarkPassedOn makes middleware.Attempts store the message as dead after such an ack, instead of losing it. That
@@ -87,11 +87,11 @@ func (s *Strategy) probedRecord(ctx context.Context) identity.Record {
 	return withParts(r, key, d.Parts())
 }
 
-// probeFailed probes after a failed run. Cancel, Erase and Purge need the final IDs of all parts. The failed run has
-// not revealed them, because a middleware passes on a part only after the previous part has succeeded.
+// probeAfterFailure probes after a failed run. Cancel, Erase and Purge need the final IDs of all parts. The failed run
+// has not revealed them, because a middleware passes on a part only after the previous part has succeeded.
 //
 // A missed ack deadline has canceled ctx, so the probe then gets a new context that lasts for storeTimeout.
-func (s *Strategy) probeFailed(ctx context.Context) *delivery.Delivery {
+func (s *Strategy) probeAfterFailure(ctx context.Context) *delivery.Delivery {
 	d := s.watcher.Entered.Delivery
 
 	// Config.Strict has failed this delivery because a middleware changed its ID. A probe looks like a success to the
@@ -109,12 +109,12 @@ func (s *Strategy) probeFailed(ctx context.Context) *delivery.Delivery {
 	return s.probe(ctx)
 }
 
-// peekKey probes for the key of a delivery that may repeat m, a message that was stored after its ack deadline.
+// probeOverdueKey probes for the key of a delivery that may repeat m, a message that was stored after its ack deadline.
 //
 // The middlewares must not see a new result for that message. After a success, they might delete data that the stored
 // message needs. After another error, they might publish a copy to a poison queue. The probe therefore repeats the
 // timeout of m: it cancels the context, and returns the same error. Like probe, it marks the message as passed on.
-func (s *Strategy) peekKey(ctx context.Context, m *identity.Overdue) (key inbox.Key, identified bool) {
+func (s *Strategy) probeOverdueKey(ctx context.Context, m *identity.Overdue) (key inbox.Key, identified bool) {
 	if s.next == nil {
 		return key, false
 	}

@@ -22,17 +22,17 @@ import (
 // separate row, the remainder, until all parts have succeeded.
 //
 // A consumer is marked once it is known to give a message's ID to a part; see marks.go. For a marked consumer,
-// keepingRemainder stores the remainder in that part's own transaction. For any other consumer, the split shows only
+// withRemainderWrites stores the remainder in that part's own transaction. For any other consumer, the split shows only
 // when the second part arrives, and NextPart stores the remainder then.
 
 // remainderDelay is how long after its insert the remainder becomes due. A successful delivery deletes the remainder,
 // so this is how long the remaining parts wait after a crash.
 const remainderDelay = time.Minute
 
-// remainder returns the record of a separate row for a message that the inbox delivers. A part with the
+// remainderRecord returns the record of a separate row for a message that the inbox delivers. A part with the
 // ID of the delivered row finishes that row, so the other parts need the separate row. ok is false if
 // the message cannot have such a part.
-func (w *Watcher) remainder() (remainder identity.Record, ok bool) {
+func (w *Watcher) remainderRecord() (remainder identity.Record, ok bool) {
 	r := *w.Entered
 	d := r.Delivery
 	details := &r.Details
@@ -57,7 +57,7 @@ func (w *Watcher) remainder() (remainder identity.Record, ok bool) {
 	}
 
 	if !slices.Contains(parts, id) {
-		if !w.isSplitting() {
+		if !w.treatsAsSplit() {
 			return r, false
 		}
 
@@ -113,8 +113,8 @@ func (w *Watcher) NextPart(msg *message.Message) error {
 		return nil
 	}
 
-	w.observeSplit(d)
-	if _, ok := w.remainder(); !ok || w.hasRemainder.Load() {
+	w.markIfSplit(d)
+	if _, ok := w.remainderRecord(); !ok || w.hasRemainder.Load() {
 		return nil
 	}
 
@@ -122,7 +122,7 @@ func (w *Watcher) NextPart(msg *message.Message) error {
 	// remainder. Detach makes the write commit separately, whatever happens to the next part.
 	state, err := w.Host.State(w.Entered.Key)
 	if state == inbox.StateHandled {
-		err = w.keepRemainder(uow.Detach(w.Context))
+		err = w.storeRemainder(uow.Detach(w.Context))
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
@@ -131,11 +131,11 @@ func (w *Watcher) NextPart(msg *message.Message) error {
 	return nil
 }
 
-// keepingRemainder wraps next for a message that the inbox delivers. If a part finishes the message's row,
+// withRemainderWrites wraps next for a message that the inbox delivers. If a part finishes the message's row,
 // the same transaction stores the remainder, because a crash would otherwise lose the later parts.
-func (w *Watcher) keepingRemainder(next message.HandlerFunc) message.HandlerFunc {
+func (w *Watcher) withRemainderWrites(next message.HandlerFunc) message.HandlerFunc {
 	d := w.Entered.Delivery
-	row := messageKey(w.Entered.Key)
+	row := idOnlyKey(w.Entered.Key)
 
 	// Another process may have marked the consumer, so read the mark from the store if that is due.
 	w.RefreshMark()
@@ -145,8 +145,8 @@ func (w *Watcher) keepingRemainder(next message.HandlerFunc) message.HandlerFunc
 		// must call the one that an outer stage has set, and that function is restored afterward.
 		outer := d.BeforeCommit.Load()
 		keep := func(ctx context.Context, key inbox.Key) error {
-			if messageKey(key) == row && w.isMarked() {
-				err := w.keepRemainder(ctx)
+			if idOnlyKey(key) == row && w.isMarkedSplitting() {
+				err := w.storeRemainder(ctx)
 
 				// The error does not fail the part if the write is needless, or if the handler has ended the
 				// transaction.
@@ -171,7 +171,7 @@ func (w *Watcher) keepingRemainder(next message.HandlerFunc) message.HandlerFunc
 		outcome, _ := d.Outcome()
 		succeeded := err == nil && outcome != delivery.Failed
 		if succeeded && w.hasRemainder.Load() {
-			remainder, _ := w.remainder()
+			remainder, _ := w.remainderRecord()
 			w.Host.Retire(remainder.Key)
 		}
 
@@ -179,10 +179,10 @@ func (w *Watcher) keepingRemainder(next message.HandlerFunc) message.HandlerFunc
 	}
 }
 
-// keepRemainder stores the remainder of a running message in the retry queue, in the transaction of ctx if there is
+// storeRemainder stores the remainder of a running message in the retry queue, in the transaction of ctx if there is
 // one. It does nothing for a custom store, whose Consumers.Parts is nil.
-func (w *Watcher) keepRemainder(ctx context.Context) error {
-	r, ok := w.remainder()
+func (w *Watcher) storeRemainder(ctx context.Context) error {
+	r, ok := w.remainderRecord()
 	if !ok || w.Consumers.Parts == nil {
 		return nil
 	}
@@ -201,7 +201,7 @@ func (w *Watcher) keepRemainder(ctx context.Context) error {
 // FailRemainder records a failure in a separate row, if a part has finished the row from which the inbox
 // delivers the message. If moved is true, the delivery can be acked.
 func (w *Watcher) FailRemainder(cause error) (moved bool, err error) {
-	remainder, ok := w.remainder()
+	remainder, ok := w.remainderRecord()
 	if !ok {
 		return false, nil
 	}

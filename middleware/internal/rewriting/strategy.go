@@ -21,9 +21,9 @@ import (
 type Strategy struct {
 	watcher *Watcher
 	// next runs the application's middlewares, and keeps a probe from the handler. It is nil outside a pipeline.
-	next      message.HandlerFunc
-	lastProbe *delivery.Probe // nil if no probe has run
-	rechecked bool            // Taken has tried to probe
+	next               message.HandlerFunc
+	lastProbe          *delivery.Probe // nil if no probe has run
+	probedAfterIDTaken bool            // Taken has tried to probe
 }
 
 // NewStrategy returns the strategy for the delivery of w. If next is nil, the strategy does not probe.
@@ -40,7 +40,7 @@ func (s *Strategy) Waiting(ctx context.Context) identity.Record {
 	w := s.watcher
 	r := *s.watcher.Entered
 	untested := w.Consumers.IdempotencyKey != nil && !r.Changes.SameID.Load()
-	if r.Changes.ID.Load() || w.isMarked() || untested || r.KeyNeedsMiddlewares(ctx) {
+	if r.Changes.ID.Load() || w.isMarkedSplitting() || untested || r.KeyNeedsMiddlewares(ctx) {
 		return s.probedRecord(ctx)
 	}
 	return r
@@ -71,22 +71,24 @@ func (s *Strategy) Paused(ctx context.Context, known func(inbox.Key) bool) (r id
 // Taken probes.
 func (s *Strategy) Queued(ctx context.Context, r identity.Record) identity.Record {
 	r = s.withOrigin(ctx, r).Distinct()
-	if s.mayRecheck() && r.Details.IDs == delivery.IDsStable && !r.Details.GeneratedID {
+	if s.mayStillProbe() && r.Details.IDs == delivery.IDsStable && !r.Details.GeneratedID {
 		r.Details.IDs = delivery.IDsUnknown // only a probe can show that a differing copy is the same message
 	}
 	return r
 }
 
-// mayRecheck reports whether a probe is possible, and none has been tried for this delivery.
-func (s *Strategy) mayRecheck() bool { return s.next != nil && s.lastProbe == nil && !s.rechecked }
+// mayStillProbe reports whether a probe is possible, and none has been tried for this delivery.
+func (s *Strategy) mayStillProbe() bool {
+	return s.next != nil && s.lastProbe == nil && !s.probedAfterIDTaken
+}
 
 // Taken implements [identity.Strategy]. The first time that the row's ID is taken, it probes for the message's real
 // ID. After that, the message gets a separate row.
 func (s *Strategy) Taken(ctx context.Context, r identity.Record, taken error) identity.Record {
-	if !s.mayRecheck() {
+	if !s.mayStillProbe() {
 		return r.Apart(taken)
 	}
-	s.rechecked = true
+	s.probedAfterIDTaken = true
 	return s.withOrigin(ctx, s.probedRecord(ctx)).Distinct()
 }
 
@@ -120,7 +122,7 @@ func (s *Strategy) confirmedRecord(ctx context.Context) identity.Record {
 	// No probe is needed if nothing suggests parts, and the ID is either unchanged or confirmed by the row.
 	ownID := id == r.Key.MessageID || id == r.Delivery.Entry().Key.MessageID
 	confirmedID := id == r.Details.InnerID && r.Details.KeyConfirmed
-	if known == nil && (ownID || confirmedID) && !s.watcher.isSplitting() {
+	if known == nil && (ownID || confirmedID) && !s.watcher.treatsAsSplit() {
 		return withParts(r, key, nil)
 	}
 
@@ -129,7 +131,7 @@ func (s *Strategy) confirmedRecord(ctx context.Context) identity.Record {
 		known = []string{id}
 	}
 
-	d := s.probeFailed(ctx)
+	d := s.probeAfterFailure(ctx)
 	if d == nil {
 		return withParts(r, key, known)
 	}
@@ -169,7 +171,7 @@ func (s *Strategy) withOrigin(ctx context.Context, r identity.Record) identity.R
 // messages, the message's ID counts as that of a first part, so that a processed ID does not make it a duplicate.
 func (s *Strategy) unverifiedRecord(r identity.Record) identity.Record {
 	id := identity.OfRow(r.Key.MessageID, r.Details.Origin)
-	if r.Details.Parts == "" && identity.ValidID(id) && s.watcher.isSplitting() {
+	if r.Details.Parts == "" && identity.ValidID(id) && s.watcher.treatsAsSplit() {
 		r.Distinction = r.ContentDigest()
 		r.Details.Parts = encodeParts(id)
 		r.Details.KeyConfirmed = false
@@ -282,7 +284,7 @@ func (s *Strategy) Repeats(ctx context.Context, known, equal []*identity.Overdue
 		return presumed
 	}
 
-	key, identified := s.peekKey(ctx, known[len(known)-1])
+	key, identified := s.probeOverdueKey(ctx, known[len(known)-1])
 	if r.Delivery.MissedAckDeadline() {
 		for _, m := range presumed {
 			m.Slow.Store(true)

@@ -34,11 +34,11 @@ type Consumers struct {
 	Parts    identity.PartStore
 	ReadCopy identity.CopyReader
 
-	// marked has the consumers that give a message's own ID to a part; see marks.go.
-	marked                sync.Map
-	markReads, markWrites consumerThrottle // limit how often the store's marks are read and written
-	// unconfirmed has the processed messages that Config.Strict keeps, because they may have further parts.
-	unconfirmed bounded.Map[inbox.Key, bool]
+	// markedSplitting has the consumers that give a message's own ID to a part; see marks.go.
+	markedSplitting       sync.Map
+	markReads, markWrites consumerRateLimiter // limit how often the store's marks are read and written
+	// mayHaveMoreParts has the processed messages that Config.Strict keeps, because they may have further parts.
+	mayHaveMoreParts bounded.Map[inbox.Key, bool]
 }
 
 // Host is the middleware.Attempts of a delivery.
@@ -73,7 +73,7 @@ type Watcher struct {
 	Context context.Context
 
 	assumesSplitting bool        // the message counts as if its consumer were marked
-	hasRemainder     atomic.Bool // keepRemainder has succeeded
+	hasRemainder     atomic.Bool // storeRemainder has succeeded
 }
 
 // InRow reports whether the row of a stored message records a changed ID or parts, which only [Strategy] handles.
@@ -83,11 +83,11 @@ func InRow(s *delivery.Stored) bool { return s.InnerID != "" || s.Parts != "" }
 func (w *Watcher) Found() bool {
 	stored := w.Entered.Delivery.Stored
 	rowIsRewritten := stored != nil && InRow(stored)
-	return w.Entered.Changes.ID.Load() || rowIsRewritten || w.isSplitting() || w.isRewritten()
+	return w.Entered.Changes.ID.Load() || rowIsRewritten || w.treatsAsSplit() || w.isRewritten()
 }
 
-// isSplitting reports whether the message must be treated as if one of its parts had its own ID.
-func (w *Watcher) isSplitting() bool { return w.assumesSplitting || w.isMarked() }
+// treatsAsSplit reports whether the message must be treated as if one of its parts had its own ID.
+func (w *Watcher) treatsAsSplit() bool { return w.assumesSplitting || w.isMarkedSplitting() }
 
 // isRewritten reports whether the message has reached the inbox stage in parts, or under an ID that is not its own.
 func (w *Watcher) isRewritten() bool {
@@ -105,26 +105,26 @@ func (w *Watcher) isRewritten() bool {
 
 // Run calls next, which runs the application's middlewares and the handler. It then records whether those middlewares
 // have changed the ID or split the message. For a stored message, it can also write and delete a row that protects the
-// later parts from a crash; see keepingRemainder.
+// later parts from a crash; see withRemainderWrites.
 func (w *Watcher) Run(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
 	d := w.Entered.Delivery
 	if d.Stored != nil {
-		next = w.keepingRemainder(next)
+		next = w.withRemainderWrites(next)
 	}
 
 	produced, err := next(msg)
-	w.observe(d)
+	w.recordChanges(d)
 	return produced, err
 }
 
-// observe records what the middlewares have done to the identity of d, which later deliveries of the consumer consult.
-// If a part has had the message's own ID, it marks the consumer, also in the store. It warns once per consumer if the
-// middlewares change IDs.
-func (w *Watcher) observe(d *delivery.Delivery) {
-	w.observeSplit(d)
+// recordChanges records what the middlewares have done to the identity of d, which later deliveries of the consumer
+// consult. If a part has had the message's own ID, it marks the consumer, also in the store. It warns once per consumer
+// if the middlewares change IDs.
+func (w *Watcher) recordChanges(d *delivery.Delivery) {
+	w.markIfSplit(d)
 	if w.Entered.Changes.Observe(d) {
 		key, _ := d.Confirmed()
-		identity.LogIDChanged.Log(w.Consumers.Logger, fields(key))
+		identity.LogIDChanged.Log(w.Consumers.Logger, keyFields(key))
 	}
 }
 
@@ -138,7 +138,7 @@ func (w *Watcher) CheckFailure(cause error) error {
 	// its row, so a nack would not repeat the delivery. The check must therefore outlast an outage.
 	finished := w.Entered.Key.Claim != nil && d.Result().PassedInside
 	if finished {
-		return w.Host.UntilAvailable(w.checkMiddlewareFailure)
+		return w.Host.UntilAvailable(w.examineMiddlewareFailure)
 	}
 
 	// A transient failure normally stores nothing and causes a redelivery, so there is nothing to decide. ErrNacked,
@@ -151,44 +151,44 @@ func (w *Watcher) CheckFailure(cause error) error {
 		return nil
 	}
 
-	err := w.checkMiddlewareFailure()
+	err := w.examineMiddlewareFailure()
 	w.Host.LogUnrecorded(err, "count") // "count" names the operation that the error prevents: counting the failure
 	return err
 }
 
-// checkMiddlewareFailure runs after a failure in the application's middlewares. If the message's ID is processed, the
+// examineMiddlewareFailure runs after a failure in the application's middlewares. If the message's ID is processed, the
 // middleware may have failed between two parts. That is logged, and under Config.Strict the message then counts as
 // split, so that it is retried instead of being acked as a duplicate.
-func (w *Watcher) checkMiddlewareFailure() error {
+func (w *Watcher) examineMiddlewareFailure() error {
 	c := w.Consumers
-	key := messageKey(w.Entered.Key)
+	key := idOnlyKey(w.Entered.Key)
 
 	if err := w.LoadMark(storeTimeout); err != nil {
 		return err
 	}
-	if w.isMarked() {
+	if w.isMarkedSplitting() {
 		return nil
 	}
 
 	committed, err := w.failedAfterCommit()
 	if committed {
-		identity.LogFailedAfterCommit.Log(c.Logger, fields(key))
-		if c.keepsCommitted() {
-			c.unconfirmed.Set(key, true) // a redelivery can fail before it reaches the handler
+		identity.LogFailedAfterCommit.Log(c.Logger, keyFields(key))
+		if c.retriesFailureAfterCommit() {
+			c.mayHaveMoreParts.Set(key, true) // a redelivery can fail before it reaches the handler
 		}
 	}
 
-	if _, kept := c.unconfirmed.Get(key); kept {
+	if _, kept := c.mayHaveMoreParts.Get(key); kept {
 		w.assumesSplitting = true
 	}
 
 	return err
 }
 
-// keepsCommitted reports whether Config.Strict keeps a message whose middleware fails after the commit. That requires
-// two settings, which Rejected reads from the logger's policy. Strict must reject the risk of such a failure. The
-// application must also accept changed IDs, because it could not split messages under Strict otherwise.
-func (c *Consumers) keepsCommitted() bool {
+// retriesFailureAfterCommit reports whether Config.Strict keeps a message whose middleware fails after the commit. That
+// requires two settings, which Rejected reads from the logger's policy. Strict must reject the risk of such a failure.
+// The application must also accept changed IDs, because it could not split messages under Strict otherwise.
+func (c *Consumers) retriesFailureAfterCommit() bool {
 	return identity.LogFailedAfterCommit.Rejected(c.Logger) && !identity.LogIDChanged.Rejected(c.Logger)
 }
 
@@ -196,13 +196,13 @@ func (c *Consumers) keepsCommitted() bool {
 //
 // It can read the consumer's mark from the store.
 func (w *Watcher) MayHaveParts() bool {
-	if w.isRewritten() || w.Consumers.keepsCommitted() {
+	if w.isRewritten() || w.Consumers.retriesFailureAfterCommit() {
 		return true
 	}
 	if err := w.LoadMark(storeTimeout); err != nil {
 		return true // the consumer may be marked
 	}
-	return w.isMarked()
+	return w.isMarkedSplitting()
 }
 
 // failedAfterCommit reports whether a middleware has failed after the message was processed or skipped under its own ID.
@@ -261,12 +261,12 @@ func (c *Consumers) IsStored(msg *message.Message) (key inbox.Key, stored bool, 
 	return key, stored, nil
 }
 
-// fields returns the log fields that identify a message and its consumer.
-func fields(key inbox.Key) watermill.LogFields {
+// keyFields returns the log fields that identify a message and its consumer.
+func keyFields(key inbox.Key) watermill.LogFields {
 	return watermill.LogFields{"message_uuid": key.MessageID, "consumer": key.Consumer}
 }
 
-// messageKey reduces a key to the consumer and message ID, which are the same in every delivery.
-func messageKey(key inbox.Key) inbox.Key {
+// idOnlyKey reduces a key to the consumer and message ID, which are the same in every delivery.
+func idOnlyKey(key inbox.Key) inbox.Key {
 	return inbox.Key{Consumer: key.Consumer, MessageID: key.MessageID}
 }
