@@ -107,7 +107,7 @@ func (e *executor) afterTransient(f failure) error {
 	key := e.record.Key
 	f.hasInvalidKey = key.Validate() != nil
 	f.nacks = e.nackCounts.get(key) + 1
-	f.nackSent = errorOrNack(e.record.Delivery.Message, nil) != nil
+	f.nackSent = isNacked(e.record.Delivery.Message)
 	f.isDuplicate = e.isProcessedDespite(f.cause)
 	d := decide(e.policy, f)
 
@@ -341,7 +341,7 @@ func (e *executor) holdUntilRetry(res writtenFailure) error {
 		return pipeline.ErrNackDue
 	}
 
-	if nacked := errorOrNack(e.msg, nil) != nil; nacked {
+	if isNacked(e.msg) {
 		return res.cause // the broker redelivers a nacked message
 	}
 	return errRetryDue

@@ -524,7 +524,9 @@ func (w storeWriter) countBeforeStart() (n int, isCopy bool) {
 		details.SkipsStored = !w.hasInboxSubscriber()
 	}
 
-	n, err := w.store.Fail(delivery.WithStoreOptions(w.ctx, details), toInboxFailure(*r, errPresumedCrash, false))
+	const alreadyCounted = false
+	advanceFailure := toInboxFailure(*r, errPresumedCrash, alreadyCounted)
+	n, err := w.store.Fail(delivery.WithStoreOptions(w.ctx, details), advanceFailure)
 	if err != nil {
 		isCopy = errors.Is(err, delivery.ErrAlreadyStored) || errors.Is(err, delivery.ErrRowLeased)
 		return 0, isCopy

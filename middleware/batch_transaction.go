@@ -272,8 +272,8 @@ func (b *batcher) callHandler(ctx context.Context, messages []*message.Message) 
 
 	// A message that the handler has nacked fails the batch. Excuse keeps the nack from counting as an attempt.
 	for i, msg := range messages {
-		if err := errorOrNack(msg, nil); err != nil {
-			return nil, BatchError{i: pipeline.Excuse(err)}
+		if isNacked(msg) {
+			return nil, BatchError{i: pipeline.Excuse(errNacked)}
 		}
 	}
 
@@ -297,7 +297,7 @@ func (t *batchTx) reportCommitted() (remaining []*member) {
 			t.batcher.inbox.metrics.Handled.Add(m.ctx, 1, m.key.Consumer)
 		}
 
-		m.sendAnswer(nil)
+		m.sendFinished()
 	}
 
 	return remaining

@@ -35,11 +35,18 @@ func errorOrNack(msg *message.Message, err error) error {
 		return withReadableText(err)
 	}
 
+	if isNacked(msg) {
+		return errNacked
+	}
+	return nil
+}
+
+func isNacked(msg *message.Message) bool {
 	select {
 	case <-msg.Nacked():
-		return errNacked
+		return true
 	default:
-		return nil
+		return false
 	}
 }
 

@@ -403,7 +403,7 @@ func (h *hold) acquire(msg *message.Message) (outcome inbox.Outcome, err error) 
 		return h.startUnderClaim(msg.Context())
 	}
 
-	_, err = h.unitOfWork.handle(msg, nil, func(msg *message.Message) (_ []*message.Message, err error) {
+	_, err = h.unitOfWork.handle(msg, notQueued, func(msg *message.Message) (_ []*message.Message, err error) {
 		ctx := msg.Context()
 		earlierLease := h.lease // of an earlier try, if there was one
 		firstsCtx, firsts := inbox.WithFirsts(ctx)
@@ -481,7 +481,7 @@ func (h *hold) commitSuccess(msg *message.Message, insertOutgoing func(context.C
 	defer stopRenewing()
 
 	tries := 0
-	_, err := h.unitOfWork.handle(msg, nil, func(msg *message.Message) ([]*message.Message, error) {
+	_, err := h.unitOfWork.handle(msg, notQueued, func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
 		tries++
 

@@ -82,6 +82,9 @@ func (m *member) sendToSeparateTx() answer {
 	return done
 }
 
+// sendFinished tells the waiting goroutine that a transaction has processed or skipped its message.
+func (m *member) sendFinished() { m.sendAnswer(nil) }
+
 // sendAnswer wakes the goroutine that is waiting with the message.
 func (m *member) sendAnswer(a answer) {
 	m.answer = a

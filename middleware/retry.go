@@ -94,8 +94,8 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 				try--
 			}
 
-			if err == nil { // a middleware can nack the message and drop the error
-				err = errorOrNack(msg, nil)
+			if err == nil && isNacked(msg) { // a middleware can nack the message and drop the error
+				err = errNacked
 			}
 			if err == nil {
 				return produced, nil

@@ -435,7 +435,9 @@ func (s *sharedMiddleware) dequeueGroup(l *leader) (group []*member) {
 	}
 
 	s.sortByPosition()
-	_, txSize := s.planTransactions(0)
+
+	const arriving = 0
+	_, txSize := s.planTransactions(arriving)
 	consumer := s.waiting[0].key.Consumer
 	s.waiting = slices.DeleteFunc(s.waiting, func(m *member) bool {
 		if len(group) == txSize || m.key.Consumer != consumer {

@@ -514,7 +514,7 @@ func (t *sharedTx) reportCommitted() (remaining []*member) {
 			metrics.Handled.Add(m.ctx, 1, m.key.Consumer)
 		}
 
-		m.sendAnswer(nil)
+		m.sendFinished()
 	}
 
 	return remaining

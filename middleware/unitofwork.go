@@ -133,7 +133,7 @@ type unitOfWork struct {
 // wrap is the middleware: it runs next in a transaction, and reports the result to the delivery.
 func (u *unitOfWork) wrap(next message.HandlerFunc) message.HandlerFunc {
 	return reportingResult(func(msg *message.Message) ([]*message.Message, error) {
-		return u.handle(msg, nil, next)
+		return u.handle(msg, notQueued, next)
 	})
 }
 
@@ -151,9 +151,11 @@ func (u *unitOfWork) separateTxHandler(next message.HandlerFunc) func(*member) (
 	}
 }
 
+// notQueued is the member of a message that has not waited in a [memberQueue].
+var notQueued *member
+
 // handle runs next in the subscriber's transaction if it can join one, and otherwise in a new transaction.
-// It repeats a new transaction while the database is unavailable. m is nil unless the message has waited in
-// a [memberQueue].
+// It repeats a new transaction while the database is unavailable.
 func (u *unitOfWork) handle(msg *message.Message, m *member, next message.HandlerFunc) ([]*message.Message, error) {
 	ctx := msg.Context()
 	if u.cfg.Joiner != nil {
