@@ -72,7 +72,8 @@ func (e *executor) afterError(s identity.Sighting, cause error, hasAdvanceCount 
 	// sent one, and it is dead because it has no ID.
 	isEmpty := errors.Is(cause, inbox.ErrPhantom) && isSpurious(e.msg, e.record.Key)
 	if isEmpty && e.emptyMessages.Sent(message.SubscriberNameFromCtx(e.ctx)) {
-		_, err := e.resolveFailure(e.record, e.newFailure(invalidMessage, invalidKeyError{inbox.ErrNoMessageID}, noAdvanceCount))
+		f := e.newFailure(invalidMessage, invalidKeyError{inbox.ErrNoMessageID}, noAdvanceCount)
+		_, err := e.resolveFailure(e.record, f)
 		return err
 	}
 

@@ -153,7 +153,8 @@ func (e *ackDeadlineTracker) matchOverdue() []*identity.Overdue {
 	}
 
 	// The strategy decides whether the metadata must be equal too.
-	sameContent := slices.DeleteFunc(slices.Clone(samePayload), func(m *identity.Overdue) bool { return m.Content != content })
+	hasOtherContent := func(m *identity.Overdue) bool { return m.Content != content }
+	sameContent := slices.DeleteFunc(slices.Clone(samePayload), hasOtherContent)
 	return e.strategy.Repeats(e.ctx, samePayload, sameContent)
 }
 

@@ -69,7 +69,8 @@ func (q *queuer) storeIfBlocked() (stored bool, err error) {
 	// A message without an ordering key can still be blocked by the messages that a pause has stored.
 	key := q.policy.OrderingKey
 	behindBacklog := false
-	if key == "" && d.Hold.Backlog.Pending() && d.Stored == nil && q.canStore() {
+	mayWaitForBacklog := key == "" && d.Hold.Backlog.Pending() && d.Stored == nil
+	if mayWaitForBacklog && q.canStore() {
 		key, behindBacklog = q.refreshBacklog()
 	}
 
@@ -212,7 +213,12 @@ func (q *queuer) tryStoreBehind(
 // storeBehind calls [Postponer.Behind] for r with the ordering key key, and reports whether the delivery can be acked.
 // If the message must run although the retry queue has a copy of it, storeBehind sets q.storedCopyID for
 // deleteStoredCopy.
-func (q *queuer) storeBehind(ctx context.Context, r identity.Record, key string, queueing delivery.Queueing) (stored bool, err error) {
+func (q *queuer) storeBehind(
+	ctx context.Context,
+	r identity.Record,
+	key string,
+	queueing delivery.Queueing,
+) (stored bool, err error) {
 	r, stored, hasCopy, err := q.writer.writeBehind(ctx, r, key, queueing)
 	if hasCopy {
 		q.storedCopyID = r.Key.MessageID

@@ -178,7 +178,10 @@ func (k *payloadSaver) maySupersede(d *delivery.Delivery, s identity.Sighting) b
 // callNextAndSave replaces [executor.callNext] if a success may supersede a failed message. It runs the following
 // stages, and moves that message to a dead row. It reads the failed message first, because the store hides it once the
 // ID is processed.
-func (k *payloadSaver) callNextAndSave(e *executor, s identity.Sighting) (produced []*message.Message, hasSeveralPayloads bool, err error) {
+func (k *payloadSaver) callNextAndSave(
+	e *executor,
+	s identity.Sighting,
+) (produced []*message.Message, hasSeveralPayloads bool, err error) {
 	d := e.record.Delivery
 
 	var failedCopy identity.Copy
@@ -284,7 +287,12 @@ func (k *payloadSaver) withSupersededMove(e *executor, failedCopy identity.Copy)
 // mayHaveCommitted reports whether the handler may have committed the transaction itself in a failed run.
 func (k *payloadSaver) mayHaveCommitted(e *executor, s identity.Sighting) bool {
 	d := e.record.Delivery
-	if k.moveCopy == nil || e.duplicateLookup == nil || !d.Result().PassedOn || identity.HandledAsDelivered(d) {
+	if k.moveCopy == nil || e.duplicateLookup == nil {
+		return false
+	}
+
+	passedOnWithoutSuccess := d.Result().PassedOn && !identity.HandledAsDelivered(d)
+	if !passedOnWithoutSuccess {
 		return false
 	}
 

@@ -69,7 +69,12 @@ func withReadableText(err error) (readable error) {
 // That error counts no attempt, so a message that times out on every redelivery could go unnoticed. After a timeout,
 // reportExpiredBeforeStart therefore logs the message's ID, and counts the timeout in the activity that the console
 // shows. It sets FailureLogged, so that the outer stages do not log the failure again.
-func (c *UnitOfWorkConfig) reportExpiredBeforeStart(work *uow.UnitOfWork, msg *message.Message, when string, err error) error {
+func (c *UnitOfWorkConfig) reportExpiredBeforeStart(
+	work *uow.UnitOfWork,
+	msg *message.Message,
+	when string,
+	err error,
+) error {
 	err = fmt.Errorf("%w %s: %w", inbox.ErrInterrupted, when, err)
 	if !errors.Is(msg.Context().Err(), context.DeadlineExceeded) {
 		return err

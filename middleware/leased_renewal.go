@@ -86,7 +86,11 @@ func (h *hold) startRenewing(ctx context.Context, cancelHandler context.CancelCa
 
 // watchClaim is startRenewing for a lease that the inbox subscriber renews. It calls cancelHandler only if the store
 // confirms the loss.
-func (h *hold) watchClaim(ctx context.Context, claim delivery.Starter, cancelHandler context.CancelCauseFunc) (stop func()) {
+func (h *hold) watchClaim(
+	ctx context.Context,
+	claim delivery.Starter,
+	cancelHandler context.CancelCauseFunc,
+) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	notRenewed := claim.NotRenewed()
 	var watcher sync.WaitGroup

@@ -78,8 +78,8 @@ func (s *sharedMiddleware) handleTogether(members []*member) (remaining []*membe
 			continue
 		}
 
-		// The rounds are used up, or the transaction has failed as a whole.
-		if round == maxRounds || len(t.failed) == 0 {
+		failedAsWhole := len(t.failed) == 0
+		if round == maxRounds || failedAsWhole {
 			if s.work.Class(err) == dialect.LockTimeout {
 				t.logRolledBack(logSharedLockTimeout, err)
 			} else {
@@ -419,7 +419,8 @@ func (t *sharedTx) runHandler(ctx context.Context, i int) error {
 		_ = m.loan.End() // in case the handler panicked
 		m.msg.SetContext(m.ctx)
 
-		handlerFailed := t.lastHandlerErr != nil && !isPaused(t.lastHandlerErr) && !errors.Is(t.lastHandlerErr, errNeedsSeparateTx)
+		err := t.lastHandlerErr
+		handlerFailed := err != nil && !isPaused(err) && !errors.Is(err, errNeedsSeparateTx)
 		if handlerFailed {
 			t.inbox.metrics.Failed.Add(m.ctx, 1, m.key.Consumer)
 		}

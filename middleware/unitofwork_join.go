@@ -198,7 +198,9 @@ func (u *unitOfWork) rejoinFunc(
 // cancelBeforeDeadline returns a context for the handler that derives from ctx, and expires shortly before the deadline
 // of delivered, which is the subscriber's context. The subscriber may commit at that deadline, so the handler must stop
 // earlier. rollbackTime is when to roll back a handler that has not stopped; see [uow.BeforeDeadline].
-func cancelBeforeDeadline(ctx, delivered context.Context) (work context.Context, cancel context.CancelFunc, rollbackTime time.Time) {
+func cancelBeforeDeadline(
+	ctx, delivered context.Context,
+) (work context.Context, cancel context.CancelFunc, rollbackTime time.Time) {
 	shortened, release, rollbackTime := uow.BeforeDeadline(delivered)
 	release() // only its deadline is needed
 
@@ -292,7 +294,11 @@ func (u *unitOfWork) rollBack(msg *message.Message, joined uow.Joined, ran bool,
 // delivery's deadline, in case the handler ignores the cancellation of its context. Otherwise the
 // subscriber would commit the handler's partial writes at the deadline. stop cancels the timer and
 // reports whether the rollback has happened.
-func (u *unitOfWork) rollBackAt(rollbackTime time.Time, msg *message.Message, joined uow.Joined) (stop func() (rolledBack bool)) {
+func (u *unitOfWork) rollBackAt(
+	rollbackTime time.Time,
+	msg *message.Message,
+	joined uow.Joined,
+) (stop func() (rolledBack bool)) {
 	// Schedule no rollback if the subscriber does not support one, if the delivery has no deadline,
 	// or if the deadline is so close that the handler will not be started.
 	if joined.Abandon == nil || time.Until(rollbackTime) <= 0 {

@@ -34,8 +34,9 @@ func (p *progress) show(c rowCounts, note string) {
 		p.name, c.Orders, c.Charged, c.Shipped, note, time.Since(p.started).Seconds())
 	quarter := int(4 * c.progress(p.orders))
 
+	redrawIsDue := time.Since(p.lastShown) > 100*time.Millisecond || c.done(p.orders)
 	switch {
-	case p.terminal && (time.Since(p.lastShown) > 100*time.Millisecond || c.done(p.orders)):
+	case p.terminal && redrawIsDue:
 		p.lastShown = time.Now()
 		const clearLine = "\r\x1b[K"
 		_, _ = fmt.Fprint(p.out, clearLine+line)

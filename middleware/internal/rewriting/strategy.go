@@ -140,8 +140,9 @@ func (s *Strategy) confirmedRecord(ctx context.Context) identity.Record {
 	probed, _ := d.Confirmed()
 	parts := d.Parts()
 
+	probeContradictsRun := parts == nil && (seen != nil || probed.MessageID != id)
 	switch {
-	case parts == nil && (seen != nil || probed.MessageID != id): // the middlewares do not repeat their result
+	case probeContradictsRun:
 		return withParts(r, key, known)
 	case parts != nil && ownID: // the row's ID must not depend on which part has failed
 		return withParts(r, probed, parts)
@@ -252,7 +253,8 @@ func forDeadHook(r identity.Record, whole bool) identity.Record {
 	// The row's ID has the form "ID#DIGEST", in which a long ID is truncated. Find the part with that ID.
 	prefix, _ := identity.CutDigest(row)
 	own := slices.IndexFunc(parts, func(id string) bool { return inbox.Clean(id, identity.MaxPrefix) == prefix })
-	if r.Details.FormerID == "" && own >= 0 && parts[own] != row { // the message's other rows have that ID in common
+	rowIDDerivesFromPart := own >= 0 && parts[own] != row
+	if r.Details.FormerID == "" && rowIDDerivesFromPart { // the message's other rows have that ID in common
 		r.Details.FormerID = parts[own]
 	}
 
