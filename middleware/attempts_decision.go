@@ -239,24 +239,25 @@ func decideAttempt(p deliveryPolicy, f failure) (d disposition) {
 	// retry queue now, so the grace period does not apply again.
 	d.uncountedInGrace = requested > 0 && !f.delaysOthers
 
-	// The rest decides whether this delivery may have come before an earlier failure's backoff had elapsed. That
-	// happens in three ways. First, the message waits unacked, and the broker moves it to another process, which does
-	// not know the backoff.
-	unacked := !d.useRetryQueue && (f.mustStayUnacked || f.retryQueueFailed)
-
-	// Second, the broker delivers a duplicate while the original is not in the retry queue yet. The original may be
-	// held until it delays others, or may have only its advance count, which makes this delivery's count exceed 1.
-	overlaps := f.source == fromBroker && (p.Crowded != nil || f.advanceCount > 1)
-
-	// Third, an ack misses its deadline, so the broker redelivers the message immediately.
-	mayComeEarly := unacked || overlaps || errors.Is(f.cause, delivery.ErrAckDeadline)
+	// Counting a delivery that has come early would make the message dead before its schedule has ended.
 	followsSchedule := len(p.Pauses) > 0 && requested == 0
 	isWritten := f.alreadyCounted && f.advanceCount == 0 // an earlier write has decided whether this failure counts
-
-	// Counting such an early delivery would make the message dead before its schedule has ended.
-	d.uncountedIfEarly = followsSchedule && !isWritten && mayComeEarly
+	d.uncountedIfEarly = followsSchedule && !isWritten && f.mayHaveComeEarly(p, d.useRetryQueue)
 
 	return withBackoffAction(d)
+}
+
+// mayHaveComeEarly reports whether the delivery may have come before an earlier failure's backoff had elapsed.
+func (f failure) mayHaveComeEarly(p deliveryPolicy, useRetryQueue bool) bool {
+	// The broker can move an unacked message to another process, which does not know the backoff.
+	waitsUnacked := !useRetryQueue && (f.mustStayUnacked || f.retryQueueFailed)
+
+	// The broker can deliver a duplicate while the original is not in the retry queue yet. The original may be held
+	// until it delays others, or may have only its advance count, which makes this delivery's count exceed 1.
+	mayOverlapOriginal := f.source == fromBroker && (p.Crowded != nil || f.advanceCount > 1)
+
+	// After a missed ack deadline, the broker redelivers the message immediately.
+	return waitsUnacked || mayOverlapOriginal || errors.Is(f.cause, delivery.ErrAckDeadline)
 }
 
 // decideTransient decides about a failure that is no attempt, so any advance count is reverted. The action is nack

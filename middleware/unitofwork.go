@@ -355,13 +355,19 @@ func (r *txRunner) awaitRetry(err error) error {
 
 	// Waiting for the database does not help a canceled delivery, an invalid key or undecodable message
 	// (isInvalidMessage), or a transient error that needs a redelivery. An ErrStore is transient too, but it can mean
-	// an outage, which the code below waits out.
+	// an outage, which backOffIfOutage waits out.
 	needsRedelivery := inbox.Transient(err) && !errors.Is(err, inbox.ErrStore)
 	if canceled || isInvalidMessage(err) || needsRedelivery {
 		return err
 	}
 
-	unavailable, reachable := r.diagnoseOutage(ctx, err)
+	return r.backOffIfOutage(err, handlerRan)
+}
+
+// backOffIfOutage returns nil if err shows an unavailable database or a lost transaction, after it has restored the
+// message and waited for the backoff. Otherwise, or if the wait is interrupted, it returns the delivery's error.
+func (r *txRunner) backOffIfOutage(err error, handlerRan bool) error {
+	unavailable, reachable := r.diagnoseOutage(r.ctx, err)
 	if !unavailable {
 		return err
 	}
@@ -384,8 +390,8 @@ func (r *txRunner) awaitRetry(err error) error {
 		r.outageBackoff.Multiplier = 2
 	}
 
-	r.asDelivered.Restore(msg)
-	if !r.waitDuringOutage(ctx, msg, r.outageBackoff.NextBackOff(), err) {
+	r.asDelivered.Restore(r.msg)
+	if !r.waitDuringOutage(r.ctx, r.msg, r.outageBackoff.NextBackOff(), err) {
 		return interruptedByOutage(err)
 	}
 
@@ -423,7 +429,7 @@ func (u *unitOfWork) isRetryableLockTimeout(err error) bool {
 // reports whether the database nevertheless appears to be reachable.
 //
 // It can ping the database. Both results are true if only this transaction was lost. The handler may have caused that,
-// so [txRunner.awaitRetry] limits such retries.
+// so [txRunner.backOffIfOutage] limits such retries.
 func (u *unitOfWork) diagnoseOutage(ctx context.Context, err error) (unavailable, reachable bool) {
 	// txFailed means that an operation of this middleware's transaction has failed, such as its begin or commit. The
 	// handler can get the same error from its own calls, but its errors are marked as Blamed, and do not qualify.
