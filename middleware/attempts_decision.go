@@ -50,7 +50,7 @@ type failure struct {
 
 	mustStayUnacked  bool // a held delivery cannot move to the retry queue
 	delaysOthers     bool // a held delivery is delaying other messages
-	retryQueueFailed bool // the retry queue has not taken the message
+	retryQueueFailed bool
 }
 
 // A failureKind says how a delivery has failed.
@@ -64,9 +64,9 @@ const (
 	swallowedByMiddleware                    // a middleware has acked a stored message whose handler had failed
 	droppedByMiddleware                      // a middleware has acked a message that it passed on earlier; see errDropped
 	reusedID                                 // another payload has taken the message's ID
-	deadHookFailed                           // the dead hook has failed
-	leaseLost                                // a leased handler has lost its lease while the database was available
-	unfinishedRemainder                      // the message must run again, and no broker or row holds it
+	deadHookFailed
+	leaseLost           // a leased handler has lost its lease while the database was available
+	unfinishedRemainder // the message must run again, and no broker or row holds it
 )
 
 // A messageSource holds the message while its delivery is unacked.
@@ -117,7 +117,7 @@ type countChange int
 const (
 	noCount countChange = iota
 	countAttempt
-	revertCount // revert the count of CountBeforeStart
+	revertCount // of CountBeforeStart
 )
 
 // A hookMode says whether the dead hook runs for a dead message.

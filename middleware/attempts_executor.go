@@ -103,7 +103,7 @@ func executorOf(msg *message.Message) *executor {
 	return n.executor
 }
 
-// handle handles the delivery. If an earlier message with the same ordering key is unprocessed, it
+// handle runs the whole delivery. If an earlier message with the same ordering key is unprocessed, it
 // stores the message for later. Otherwise it waits out any backoff and calls next, and calls next
 // again after a failure whose backoff ends during this delivery.
 func (e *executor) handle() (_ []*message.Message, err error) {

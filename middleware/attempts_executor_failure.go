@@ -50,7 +50,7 @@ func (e *executor) newFailure(kind failureKind, cause error, hasAdvanceCount boo
 	return f
 }
 
-// noAdvanceCount is the argument of [executor.newFailure] for a failure that the store has not counted in advance.
+// noAdvanceCount is an argument of [executor.newFailure].
 const noAdvanceCount = false
 
 // afterError returns the result of a delivery for which the following stages have returned cause. s is the delivery's

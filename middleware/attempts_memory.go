@@ -58,7 +58,6 @@ func (p *unackedBackoffs) remaining(key inbox.Key) (left time.Duration, mustStay
 	return max(0, left), end.mustStayUnacked
 }
 
-// clear removes the backoff of one message, if it has any.
 func (p *unackedBackoffs) clear(key inbox.Key) { p.ends.Delete(idOnlyKey(key)) }
 
 // failureCounts holds one number per message between its deliveries in this process, and returns 0 for an unknown

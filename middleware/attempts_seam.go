@@ -154,8 +154,8 @@ func (s *strategyChooser) examineFailure(cause error) (done bool, err error) {
 }
 
 // storeFailedRemainder updates the strategy, and stores the failure cause in a separate row if a part has already
-// finished the row that the inbox delivered. The results are those of afterError. The executor calls it directly if a
-// middleware has swallowed the error of a stored message.
+// finished the row that the inbox delivered. The results are those of examineFailure. The executor calls it directly if
+// a middleware has swallowed the error of a stored message.
 func (s *strategyChooser) storeFailedRemainder(cause error) (done bool, err error) {
 	if !s.hasWatcher {
 		return false, nil

@@ -544,7 +544,6 @@ func (w storeWriter) revertAdvanceCount() {
 	})
 }
 
-// resetCount resets the failure count of key.
 func (w storeWriter) resetCount(key inbox.Key) {
 	w.writeOrLog("forget", func(ctx context.Context) error {
 		return w.store.Forget(ctx, key.Consumer, key.MessageID)
@@ -612,7 +611,6 @@ func (w storeWriter) logNotStored(err error, r identity.Record) {
 		keyFields(r.Key).Add(watermill.LogFields{"topic": r.Topic, "bytes": len(r.Delivery.Original.Payload)}))
 }
 
-// toInboxFailure returns the argument of [FailureStore.Fail] for r.
 func toInboxFailure(r identity.Record, cause error, counted bool) inbox.Failure {
 	return inbox.Failure{
 		Consumer:  r.Key.Consumer,

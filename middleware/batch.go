@@ -186,8 +186,8 @@ type batcher struct {
 	failedBefore failedIDs       // the messages that have failed alone, and so stay out of batches
 	startGuard   *lateStartGuard // measures the handler, to reject messages with too little time left
 
-	memberQueue                       // its mutex also guards the fields below
-	hasLeader         bool            // the leader is running
+	memberQueue       // its mutex also guards the fields below
+	hasLeader         bool
 	testBatchComplete <-chan struct{} // set only by package routertest; see waitForMoreInTest
 }
 
@@ -267,7 +267,6 @@ func (b *batcher) enqueue(m *member) {
 	}
 }
 
-// stopWaitingForMore tells the leader to stop waiting for more messages.
 func (b *batcher) stopWaitingForMore() {
 	select {
 	case b.stopWaiting <- struct{}{}:

@@ -67,7 +67,7 @@ type timedHook struct {
 	deadline time.Time   // also applies to a rerun after a conflict
 }
 
-// call calls the hook with its deadline. The first call starts that deadline, and extends the transaction's timer
+// call runs the hook with its deadline. The first call starts that deadline, and extends the transaction's timer
 // beyond it, so that the commit has time too.
 func (h *timedHook) call(ctx context.Context, dead inbox.Dead) error {
 	const commitTime = 5 * time.Second

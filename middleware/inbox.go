@@ -83,8 +83,8 @@ func (c InboxConfig) identityFunctions() identity.Functions {
 	return f
 }
 
-// recordFinalKey returns the deduplication key of msg. Call it only after the application's middlewares, because it
-// also records the key in the delivery as confirmed. If the run fails, [Attempts] stores the message with that key.
+// recordFinalKey returns the deduplication key of msg, and records it in the delivery as confirmed. Call it only after
+// the application's middlewares. If the run fails, [Attempts] stores the message with that key.
 func recordFinalKey(msg *message.Message, cfg InboxConfig) inbox.Key {
 	return cfg.identityFunctions().Key(msg)
 }

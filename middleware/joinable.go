@@ -39,8 +39,8 @@ type joinable struct {
 	mu                  sync.Mutex
 	closed              bool
 	stops               []context.CancelFunc // each stops the new deliveries of one subscription
-	activeSubscriptions int                  // subscriptions that are still delivering
-	goroutines          sync.WaitGroup       // the goroutine of each subscription
+	activeSubscriptions int
+	goroutines          sync.WaitGroup // the goroutine of each subscription
 }
 
 // Subscribe subscribes to the wrapped subscriber. Canceling ctx stops new deliveries, but does not

@@ -389,7 +389,7 @@ func (h *hold) reportLostLease(err error) error {
 type hold struct {
 	*leasedMiddleware
 	key           inbox.Key
-	leaseDuration time.Duration // of the lease
+	leaseDuration time.Duration
 	lease         inbox.Lease
 	firsts        *inbox.Firsts // why a duplicate is skipped
 	lostInOutage  atomic.Bool   // the lease was lost because the database was unavailable

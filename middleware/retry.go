@@ -192,7 +192,6 @@ func logFailures(
 	}
 }
 
-// logFailedRun logs one failed run of the handler.
 func logFailedRun(_ context.Context, logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
 	logRunFailed.Log(logger, fields.Add(watermill.LogFields{"error": err.Error()}))
 }

@@ -157,7 +157,7 @@ type sharedMiddleware struct {
 	next            message.HandlerFunc                       // the handler
 	runInSeparateTx func(*member) ([]*message.Message, error) // next in a separate transaction
 	inbox           *inboxMiddleware                          // provides the metrics, logs and commit checks of Inbox
-	startGuard      *lateStartGuard                           // learns how long the handler takes; runInSeparateTx consults it
+	startGuard      *lateStartGuard                           // learns how long the handler takes
 	failedBefore    failedIDs
 
 	memberQueue    // its mutex also guards the fields below
@@ -165,8 +165,8 @@ type sharedMiddleware struct {
 	queueWaitTimer *time.Timer   // calls separateLongWaiting; not nil while messages are queued
 	handlerTime    time.Duration // moving average of the fastest handler run per transaction
 	suspendedUntil time.Time     // sharing is suspended until this time
-	hasHandlerTime bool          // handlerTime has its first sample
-	poolTxLimit    int           // the pool's limit on handler transactions; 0 if it is unlimited or not yet known
+	hasHandlerTime bool
+	poolTxLimit    int // the pool's limit on handler transactions; 0 if it is unlimited or not yet known
 
 	unbufferedOutputUntil time.Time // returned messages are inserted per message until this time
 

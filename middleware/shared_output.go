@@ -98,7 +98,6 @@ func (t *sharedTx) flushOutputIfFull() error {
 // The cause may recur in every transaction, and each failure repeats the handlers.
 const unbufferedOutputPeriod = time.Minute
 
-// suspendOutputBuffering disables the buffering of output for unbufferedOutputPeriod.
 func (s *sharedMiddleware) suspendOutputBuffering() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

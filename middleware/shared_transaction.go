@@ -143,13 +143,13 @@ func (t *sharedTx) partitionByFailure() (others, failed []*member) {
 type sharedTx struct {
 	*sharedMiddleware
 	members           []*member
-	poolSlot          *connpool.Request         // the transaction's place in the pool's limit
-	outcomes          []inbox.Outcome           // one per member; nil until the transaction has begun
-	insertsRowsSingly bool                      // inbox rows are inserted one at a time
-	output            *output.Shared            // nil if returned messages are inserted per message
-	started           []*member                 // members whose handler has started
-	failed            []*member                 // members whose handler has failed or has not returned yet
-	lastHandlerErr    error                     // the result of the last handler
+	poolSlot          *connpool.Request // the transaction's place in the pool's limit
+	outcomes          []inbox.Outcome   // one per member; nil until the transaction has begun
+	insertsRowsSingly bool              // inbox rows are inserted one at a time
+	output            *output.Shared    // nil if returned messages are inserted per message
+	started           []*member         // members whose handler has started
+	failed            []*member         // members whose handler has failed or has not returned yet
+	lastHandlerErr    error
 	committed         bool                      // can be set despite an error, if a handler has committed
 	phaseStart        time.Time                 // start of the current phase, if durations are measured
 	fastestRun        time.Duration             // the fastest run of the handler
@@ -313,7 +313,6 @@ func asSharedStore(store BatchStore) SharedStore {
 	return nil
 }
 
-// insertRow inserts the inbox row of one message.
 func (t *sharedTx) insertRow(ctx context.Context, i int) error {
 	m := t.members[i]
 	ctx, m.firsts = inbox.WithFirsts(ctx)

@@ -209,7 +209,7 @@ type txRunner struct {
 
 	// These fields describe the latest call of runWithConflictRetries.
 	beganAt       time.Time
-	runs          int   // how often next was called
+	runs          int   // the calls of next
 	nextSucceeded bool  // next has returned nil in the latest transaction
 	lastConflict  error // the conflict that has ended the previous transaction
 	produced      []*message.Message
