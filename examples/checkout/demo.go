@@ -75,7 +75,7 @@ func report(ctx context.Context, s *shop, provider *fakeProvider, id string, out
 		if err != nil {
 			return false, err
 		}
-		if !current.isFinal() {
+		if !current.final() {
 			return false, nil
 		}
 

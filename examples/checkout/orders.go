@@ -45,7 +45,7 @@ const (
 	canceled  state = "canceled"  // the reversal found no charge
 )
 
-func (s state) isFinal() bool { return s != pending && s != reversing }
+func (s state) final() bool { return s != pending && s != reversing }
 
 // An order buys one unit of an item. The client chooses the ID, and repeats it when it retries.
 type order struct {

@@ -42,7 +42,7 @@ func TestRandomInterleavingsKeepMoneyAndStockConsistent(t *testing.T) {
 			ended := map[state]int{}
 			for _, id := range orders {
 				current := f.state(id)
-				require.True(t, current.isFinal(), "order %s is %s", id, current)
+				require.True(t, current.final(), "order %s is %s", id, current)
 				require.Equal(t, want[current], f.net.provider.payment(id), "order %s is %s", id, current)
 				ended[current]++
 			}
