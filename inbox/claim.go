@@ -7,7 +7,6 @@ import "context"
 // identifies the row.
 type Claim interface{ String() string }
 
-// deliveredKeyContextKey is the context key of a deliveredKey.
 type deliveredKeyContextKey struct{}
 
 // deliveredKey is the context value that holds the key and the UUID of the message being delivered.

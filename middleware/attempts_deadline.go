@@ -148,7 +148,6 @@ func (e *ackDeadlineTracker) unregister() {
 	e.timedDeliveries.unregister(idOnlyKey(e.record.Key), e.timed)
 }
 
-// setStoringFailure records whether this delivery is storing a failure, for which its redelivery must wait.
 func (e *ackDeadlineTracker) setStoringFailure(failing bool) {
 	if e.timed != nil {
 		e.timed.storingFailure.Store(failing)

@@ -291,8 +291,7 @@ func (e *executor) afterAttempt(
 	return produced, nil
 }
 
-// callNext runs the following stages, and then ends the sighting s. hasSeveralPayloads reports whether the message's ID
-// has arrived with several payloads.
+// callNext runs the following stages, and then ends the sighting s. hasSeveralPayloads describes the message's ID.
 func (e *executor) callNext(s identity.Sighting) (produced []*message.Message, hasSeveralPayloads bool, err error) {
 	// Under Config.Strict, a success must not hide a failed message with the same ID and another payload. If there may
 	// be one, the payloadSaver runs the stages instead, and retains that message.
@@ -392,8 +391,7 @@ func (e *executor) finishDelivery(err error) error {
 
 // storeIfNackDiscards stores the message in the retry queue if the delivery is ending, and a nack after cause would
 // discard a message that the broker should redeliver. It reports whether it did, so that the delivery can be acked.
-// Storing the message can break its order, but the nack would lose it. A phantom is no real message, so it is not
-// stored.
+// Storing the message can break its order, but the nack would lose it. A phantom is no real message, and is not stored.
 func (e *executor) storeIfNackDiscards(cause error) bool {
 	d := e.record.Delivery
 	nackDiscards := d.Discards != nil && d.Discards(cause)

@@ -251,7 +251,6 @@ func (j *job) retryUntilAvailable(call func() error) error {
 	return retryLookup(j.ctx, j.policy.Ending, j.logUnavailable, call)
 }
 
-// logUnavailable logs err as a sign that the database is unavailable, with the key of the job's message.
 func (j *job) logUnavailable(err error) {
 	logDatabaseUnavailable.LogRepeating(j.cfg.Logger, err, keyFields(j.record.Key))
 }

@@ -35,7 +35,6 @@ func (p *unackedBackoffs) begin(key inbox.Key, wait time.Duration, mustStayUnack
 	p.ends.Set(idOnlyKey(key), backoffEnd{Time: time.Now().Add(wait), mustStayUnacked: mustStayUnacked})
 }
 
-// beginUnacked starts a backoff that the message must wait out unacked, instead of moving to the retry queue.
 func (p *unackedBackoffs) beginUnacked(key inbox.Key, wait time.Duration) {
 	const mustStayUnacked = true
 	p.begin(key, wait, mustStayUnacked)

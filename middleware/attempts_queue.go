@@ -399,7 +399,6 @@ func (q *queuer) forceStore(ctx context.Context, r identity.Record, key string) 
 	return stored
 }
 
-// maxForcedStores is the capacity of attemptsStage.forcedStoreSlots.
 const maxForcedStores = 4
 
 // withForcedStoreSlot waits for one of maxForcedStores slots and calls query, unless ctx is canceled first. All

@@ -43,7 +43,6 @@ func warnIfIDReused(j *job, s identity.Sighting, err error) {
 	}
 }
 
-// warnOfReusedID logs the warning for the key with which the message of j was delivered.
 func warnOfReusedID(j *job) { j.logReusedID(j.record.Delivery.Entry().Key) }
 
 // logReusedID logs the warning once per consumer.

@@ -55,8 +55,7 @@ func (t *messageLocks) lock(h *holder) (unlock func(), ok bool) {
 		close(unlocked)
 	})
 
-	// A cancellation also unlocks the message, so that a handler that ignores its context does not block its
-	// redelivery.
+	// A cancellation unlocks too, so that a handler that ignores its context does not block its redelivery.
 	stop := context.AfterFunc(h.ctx, unlockOnce)
 
 	return func() {

@@ -591,7 +591,6 @@ func (w storeWriter) reportDead(row identity.Record, res writtenFailure) {
 	res.deadLogLine.Log(w.cfg.Logger, res.cause, about)
 }
 
-// logRetry logs that the message has failed with cause, and will be retried after wait.
 func (w storeWriter) logRetry(r identity.Record, attempts int, wait time.Duration, cause error) {
 	logRetryScheduled.Log(w.cfg.Logger, keyFields(r.Key).Add(watermill.LogFields{
 		"topic":       r.Topic,

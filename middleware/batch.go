@@ -292,7 +292,6 @@ func (b *batcher) runLeader() {
 	}
 }
 
-// waitForMore gives more messages time to join the next batch.
 func (b *batcher) waitForMore() {
 	runtime.Gosched() // let the goroutines that Watermill has already started join
 	if b.waitForMoreInTest() || b.cfg.Wait == 0 {

@@ -121,7 +121,6 @@ func Inbox(store InboxStore, cfg InboxConfig) message.HandlerMiddleware {
 	}
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		// The handler's errors count as attempts, even if they resemble the library's transient errors.
 		next = countErrorsAsAttempts(next)
 
 		return func(msg *message.Message) ([]*message.Message, error) {

@@ -99,7 +99,6 @@ func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message
 	return out, nil
 }
 
-// unregister unregisters a subscription, and reports whether it was the last.
 func (j *joinable) unregister() (last bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -117,7 +117,6 @@ func Leased(work *uow.UnitOfWork, store LeaseStore, cfg LeasedConfig) message.Ha
 	}
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		// countErrorsAsAttempts makes the handler's errors count as attempts, even those that look transient.
 		// reportingResult records the result in the delivery for the outer stages.
 		next = countErrorsAsAttempts(next)
 		return reportingResult(func(msg *message.Message) ([]*message.Message, error) {

@@ -85,7 +85,6 @@ func (m *member) sendToSeparateTx() answer {
 // sendFinished tells the waiting goroutine that a transaction has processed or skipped its message.
 func (m *member) sendFinished() { m.sendAnswer(nil) }
 
-// sendAnswer wakes the goroutine that is waiting with the message.
 func (m *member) sendAnswer(a answer) {
 	m.answer = a
 	close(m.answered)

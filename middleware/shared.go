@@ -102,7 +102,6 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 	cfg.UnitOfWork.setDefaultsFor(cfg.Inbox)
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		// countErrorsAsAttempts makes the handler's errors count as attempts, even those that look transient.
 		next = countErrorsAsAttempts(next)
 		withOutbox := next
 		if cfg.Outbox != nil {
@@ -463,7 +462,6 @@ func (s *sharedMiddleware) dequeueGroup(l *leader) (group []*member) {
 // suspensionFactor times the time that was lost, up to maxSuspension. This keeps the lost time near 5%.
 const suspensionFactor = 20
 
-// maxSuspension limits how long sharing is suspended.
 const maxSuspension = time.Minute
 
 // suspendSharing gives new messages separate transactions for a while, after a shared transaction has failed as a

@@ -358,7 +358,6 @@ func (t *sharedTx) confirmCommit(ctx context.Context) (committed bool, err error
 // commit. The limit does not apply in a separate transaction.
 const maxSharedRun = 5 * time.Second
 
-// errSharedRunTooSlow is the cause with which a run is canceled after maxSharedRun.
 var errSharedRunTooSlow = fmt.Errorf("the handler exceeded the %s limit for a shared transaction", maxSharedRun)
 
 // errNeedsSeparateTx fails a run that has called [delivery.Handling.RequireSeparate], so that it is repeated alone.

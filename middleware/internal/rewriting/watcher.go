@@ -261,7 +261,6 @@ func (c *Consumers) IsStored(msg *message.Message) (key inbox.Key, stored bool, 
 	return key, stored, nil
 }
 
-// keyFields returns the log fields that identify a message and its consumer.
 func keyFields(key inbox.Key) watermill.LogFields {
 	return watermill.LogFields{"message_uuid": key.MessageID, "consumer": key.Consumer}
 }
