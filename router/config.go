@@ -241,13 +241,13 @@ func (c *Config) setDefaults(logger watermill.LoggerAdapter) {
 	c.CloseTimeout = cmp.Or(c.CloseTimeout, 30*time.Second)
 	c.Retry.Horizon = cmp.Or(c.Retry.Horizon, time.Hour) // middleware.Retry sets the other defaults
 
-	keep := &c.Retention
-	keep.Processed = cmp.Or(keep.Processed, 7*24*time.Hour)
-	keep.Stored = cmp.Or(keep.Stored, 24*time.Hour)
-	keep.Forwarded = cmp.Or(keep.Forwarded, 24*time.Hour)
-	keep.Dead = cmp.Or(keep.Dead, 30*24*time.Hour)
-	keep.Every = cmp.Or(keep.Every, 5*time.Minute)
-	keep.Chunk = cmp.Or(keep.Chunk, 1000)
+	retention := &c.Retention
+	retention.Processed = cmp.Or(retention.Processed, 7*24*time.Hour)
+	retention.Stored = cmp.Or(retention.Stored, 24*time.Hour)
+	retention.Forwarded = cmp.Or(retention.Forwarded, 24*time.Hour)
+	retention.Dead = cmp.Or(retention.Dead, 30*24*time.Hour)
+	retention.Every = cmp.Or(retention.Every, 5*time.Minute)
+	retention.Chunk = cmp.Or(retention.Chunk, 1000)
 
 	// Accepted and Forwarder have further defaults, which their packages apply. Set only those in which the router
 	// differs, or which come from the router's own settings.
@@ -263,10 +263,10 @@ func (c *Config) setDefaults(logger watermill.LoggerAdapter) {
 	forwarder.MeterProvider = cmp.Or(forwarder.MeterProvider, c.MeterProvider)
 }
 
-// applyName trims Config.Name. If a name remains, applyName adds it to the loggers and meter providers in c, and
+// attachName trims Config.Name. If a name remains, attachName adds it to the loggers and meter providers in c, and
 // returns logger with the name added, so that the logs and metrics of several routers can be told apart. Call it after
 // setDefaults, because the loggers in c can be nil before that.
-func (c *Config) applyName(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
+func (c *Config) attachName(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
 	c.Name = strings.TrimSpace(c.Name)
 	if c.Name == "" {
 		return logger

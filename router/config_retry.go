@@ -86,9 +86,9 @@ var defaultBackoff = []time.Duration{
 	2 * time.Hour,
 }
 
-// retry returns the subscriber's retry settings, with the router's value for each field that the subscriber leaves
-// unset.
-func (c SubscriberConfig) retry(router Retry) Retry {
+// mergedRetry returns the subscriber's retry settings, with the router's value for each field that the subscriber
+// leaves unset.
+func (c SubscriberConfig) mergedRetry(router Retry) Retry {
 	r := c.Retry
 
 	// Pauses and MaxAttempts are inherited only together. MaxAttempts defaults to one more than the number of delays,
@@ -118,10 +118,10 @@ func (c SubscriberConfig) retry(router Retry) Retry {
 	return r
 }
 
-// backoff returns r.Pauses, or the default schedule if neither Pauses nor MaxAttempts is set. The
+// backoffSchedule returns r.Pauses, or the default schedule if neither Pauses nor MaxAttempts is set. The
 // default omits delays longer than half of the retention, so that the inbox rows that a retry
 // relies on are not purged before it runs.
-func (r Retry) backoff(keep Retention) []time.Duration {
+func (r Retry) backoffSchedule(keep Retention) []time.Duration {
 	if r.Pauses != nil || r.MaxAttempts != 0 {
 		return r.Pauses
 	}

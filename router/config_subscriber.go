@@ -171,9 +171,9 @@ func Configure(subscriber message.Subscriber, cfg SubscriberConfig) message.Subs
 		subscriber = forBatches(subscriber, 2*min(cfg.Batch, inboxstore.MaxBatch))
 	}
 
-	// configure only wraps the subscriber. The router calls the function later, to add the settings to its description
-	// of a handler. It visits nested wrappers from the outside in.
-	return configure(subscriber, func(spec *handlerSpec) {
+	// withSettings only wraps the subscriber. The router calls the function later, to add the settings to its
+	// description of a handler. It visits nested wrappers from the outside in.
+	return withSettings(subscriber, func(spec *handlerSpec) {
 		if !spec.configured { // the outermost call is applied first, and wins
 			spec.cfg = cfg
 			spec.configured = true
@@ -202,14 +202,14 @@ func Parallel(subscriber message.Subscriber, n int) message.Subscriber {
 		return nil // reported at startup
 	case *configuredSubscriber:
 		// s comes from Configure or Parallel. Apply Parallel to the subscriber inside it, and wrap the result in the
-		// same settings (s.describe). The settings thus stay on the outside, where the router can read them.
-		return configure(Parallel(s.Subscriber, n), s.describe)
+		// same settings (s.addSettings). The settings thus stay on the outside, where the router can read them.
+		return withSettings(Parallel(s.Subscriber, n), s.addSettings)
 	}
 
 	// merged delivers n messages concurrently through one channel. Parallel cannot return an error, so it records err
 	// in the handler's description, and startup reports it. If calls are nested, the first n that is recorded stays.
 	merged, err := internal.Parallel(subscriber, n)
-	return configure(merged, func(spec *handlerSpec) {
+	return withSettings(merged, func(spec *handlerSpec) {
 		spec.parallelErr = err
 		spec.inFlight.parallel = cmp.Or(spec.inFlight.parallel, n)
 	})
@@ -221,7 +221,7 @@ func forBatches(subscriber message.Subscriber, size int) message.Subscriber {
 	// Change the subscriber inside the wrapper, and keep the settings on the outside, where the router can read
 	// them.
 	if c, ok := subscriber.(*configuredSubscriber); ok {
-		return configure(forBatches(c.Subscriber, size), c.describe)
+		return withSettings(forBatches(c.Subscriber, size), c.addSettings)
 	}
 	return internal.ForBatches(subscriber, size)
 }

@@ -118,27 +118,27 @@ func (c Config) validateStores(p *pipeline.Problems, store storeFeatures) []erro
 	return errs
 }
 
-// validate adds the problems of r to p. name is the setting that holds r, for the error texts. keep is the router's
-// retention with its defaults, in which a negative value means indefinitely.
-func (r Retry) validate(p *pipeline.Problems, name string, keep Retention) {
+// validate adds the problems of r to p. name is the setting that holds r, for the error texts. retention is the
+// router's retention with its defaults, in which a negative value means indefinitely.
+func (r Retry) validate(p *pipeline.Problems, name string, retention Retention) {
 	// Tries checks the settings of immediate retries, and Backoff those of delayed retries.
 	p.Tries(name, r.Tries, r.Interval, r.MaxInterval)
 	p.Backoff(name, r.Pauses, r.MaxAttempts)
 
 	for i, delay := range r.Pauses {
-		p.Check(keep.Processed > 0 && delay >= keep.Processed/2,
+		p.Check(retention.Processed > 0 && delay >= retention.Processed/2,
 			"%s.Pauses[%d] (%s) must be less than half of Retention.Processed (%s), or a retry might not be deduplicated; shorten the delay or raise the retention",
-			name, i, delay, keep.Processed)
-		p.Check(keep.Processed <= 0 && keep.Dead > 0 && delay >= keep.Dead/2,
+			name, i, delay, retention.Processed)
+		p.Check(retention.Processed <= 0 && retention.Dead > 0 && delay >= retention.Dead/2,
 			"%s.Pauses[%d] (%s) must be less than half of Retention.Dead (%s), or the failure count might be purged during the backoff; shorten the delay or raise the retention",
-			name, i, delay, keep.Dead)
+			name, i, delay, retention.Dead)
 	}
 
 	p.Check(!r.Aside.valid(), "%s.Aside must be router.Auto, router.On or router.Off, got %d", name, int(r.Aside))
 	p.Duration(name+".Horizon", r.Horizon)
-	p.Check(keep.Processed > 0 && keep.Processed <= r.Horizon,
+	p.Check(retention.Processed > 0 && retention.Processed <= r.Horizon,
 		"Retention.Processed (%s) must be longer than %s.Horizon (%s), or a late redelivery could be processed twice; raise the retention or lower the horizon",
-		keep.Processed, name, r.Horizon)
+		retention.Processed, name, r.Horizon)
 }
 
 // validate returns all errors in a handler's settings. Elements can be nil. p holds the effective settings, such as
@@ -159,12 +159,12 @@ func (p *plan) validate(router Config) []error {
 	}
 
 	// These texts continue the sentence that the prefix begins.
-	v.Check(spec.missing != "", "has no %s", spec.missing)
-	v.Check(p.inbox && spec.hasPublisher && !p.outbox && !router.AcceptOutputLoss,
+	v.Check(spec.missingArgument != "", "has no %s", spec.missingArgument)
+	v.Check(p.hasInbox && spec.hasPublisher && !p.hasOutbox && !router.AcceptOutputLoss,
 		"has a publisher and an inbox but no outbox, so a crash after its commit can lose the messages that it returns; set Config.Outbox and EnableOutbox, or set AcceptOutputLoss")
-	v.Check(p.outbox && spec.publishTopic == "" && spec.hasPublisher,
+	v.Check(p.hasOutbox && spec.publishTopic == "" && spec.hasPublisher,
 		"has a publisher but no publish topic")
-	v.Check(spec.batch != nil && spec.publishTopic != "" && !p.outbox,
+	v.Check(spec.batch != nil && spec.publishTopic != "" && !p.hasOutbox,
 		"has a publish topic but no outbox, and a batch handler can publish only through the outbox; set Config.Outbox and EnableOutbox")
 
 	// The remaining texts are complete sentences.
@@ -223,7 +223,7 @@ func (p *plan) validateMode(v *pipeline.Problems) {
 	v.Check(shares && p.retry.CountBeforeStart,
 		"Retry.CountBeforeStart and Batch cannot be combined, because a crash would count against every message in the shared transaction; remove either setting")
 
-	v.Check(leased && !p.inbox,
+	v.Check(leased && !p.hasInbox,
 		"leased mode requires an inbox to store the lease; set Config.Inbox and EnableInbox")
 	v.Check(leased && joins,
 		"Joiner cannot be used in leased mode, which runs the handler without a transaction; remove Joiner or Mode")
@@ -245,7 +245,7 @@ func (p *plan) validateRetry(v *pipeline.Problems, router Config) {
 		"SubscriberConfig.Ordered and Retry.Aside are both on, but Aside moves a failed message to the retry queue, so later messages overtake it; remove either setting, or set OrderingKey")
 
 	requireInbox := func(setting string) {
-		v.Check(!p.inbox,
+		v.Check(!p.hasInbox,
 			"SubscriberConfig.%[1]s requires an inbox, but this handler has none; set Config.Inbox and EnableInbox, or remove %[1]s",
 			setting)
 	}
@@ -256,10 +256,10 @@ func (p *plan) validateRetry(v *pipeline.Problems, router Config) {
 	// retry policy for messages from the inbox tables.
 	requireRetryQueue := func(setting string) {
 		requireInbox(setting)
-		v.Check(p.inbox && acceptedOff,
+		v.Check(p.hasInbox && acceptedOff,
 			"SubscriberConfig.%[1]s is set, but EnableAccepted is off, so messages in the retry queue would never be delivered; turn EnableAccepted on, or remove %[1]s",
 			setting)
-		v.Check(p.inbox && !acceptedOff && len(p.storedPolicy.Pauses) == 0,
+		v.Check(p.hasInbox && !acceptedOff && len(p.storedPolicy.Pauses) == 0,
 			"SubscriberConfig.%[1]s requires a backoff schedule, but an empty Retry.Pauses or a Retry.MaxAttempts without Retry.Pauses has turned backoff off; set Retry.Pauses to a list of delays, or remove %[1]s",
 			setting)
 	}

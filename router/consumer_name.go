@@ -27,33 +27,32 @@ func (c Config) naming(handler, explicit string) rowformat.Naming {
 	return rowformat.Naming{Explicit: explicit, Handler: handler, Service: c.Service, NewService: c.NewService}
 }
 
-// recordNames stores the time at which consumers first used the name "service/handler" instead of
+// recordOrDeferName stores the time at which consumers first used the name "service/handler" instead of
 // "handler". Inbox rows written under "handler" before that time still count for deduplication.
 // Later rows under "handler" are assumed to belong to another service.
 //
 // After a failed startup, the previous release keeps writing rows under "handler". A new name is
 // therefore recorded only when the last handler has subscribed, and its handler waits until then.
 //
-// started is the handler that has just subscribed. If its name is new and startup has not ended (r.policy.Started is
-// false), recordNames only adds the handler to r.pendingNames, for recordNewNames. Otherwise it records the name
-// immediately.
-func (r *Router) recordNames(ctx context.Context, started *handler) error {
-	if r.store.names == nil || r.cfg.Service == "" {
+// h has just subscribed. If its name is new and startup has not ended (r.warningPolicy.Started is false), the name is
+// left to recordDeferredNames.
+func (r *Router) recordOrDeferName(ctx context.Context, h *handler) error {
+	if r.store.renames == nil || r.cfg.Service == "" {
 		return nil
 	}
 
-	ctx, cancel := r.checkContext(ctx)
+	ctx, cancel := r.startupQueryContext(ctx)
 	defer cancel()
 
-	started.namePending = !r.policy.Started() && started.hasNewName(ctx)
-	if started.namePending {
+	h.nameDeferred = !r.warningPolicy.Started() && h.hasNewName(ctx)
+	if h.nameDeferred {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.pendingNames = append(r.pendingNames, started)
+		r.deferredNames = append(r.deferredNames, h)
 		return nil
 	}
 
-	err := started.recordName(ctx)
+	err := h.recordName(ctx)
 	if r.isClosing() { // a canceled startup is not a failure
 		return nil
 	}
@@ -61,11 +60,11 @@ func (r *Router) recordNames(ctx context.Context, started *handler) error {
 	return err
 }
 
-// recordNewNames records the names that recordNames has left for the end of startup.
-func (r *Router) recordNewNames(ctx context.Context) error {
+// recordDeferredNames records the names that recordOrDeferName has left for the end of startup.
+func (r *Router) recordDeferredNames(ctx context.Context) error {
 	r.mu.Lock()
-	waiting := r.pendingNames
-	r.pendingNames = nil
+	waiting := r.deferredNames
+	r.deferredNames = nil
 	r.mu.Unlock()
 
 	var errs []error
@@ -82,7 +81,7 @@ func (r *Router) recordNewNames(ctx context.Context) error {
 
 // warnOfUnprefixedRows logs a warning if the inbox has rows under the handler's name without the service prefix.
 // Those rows count as duplicates, so messages are lost if another service wrote them. The check must not record the
-// rename, because its warning can still fail the startup; see recordNames.
+// rename, because its warning can still fail the startup; see recordOrDeferName.
 //
 // It returns an error only if the query fails, and Config.Strict would reject the warning.
 func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
@@ -90,8 +89,8 @@ func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
 	p := &h.plan
 
 	// The query below needs the SQL store. The warning concerns only a former name that is the bare handler name.
-	_, inTables := r.store.names.(*inboxstore.Store)
-	renamedByService := h.former != nil && p.formerName == p.spec.name
+	_, inTables := r.store.renames.(*inboxstore.Store)
+	renamedByService := h.formerLookup != nil && p.formerName == p.spec.name
 	if !inTables || !renamedByService || p.deliversOtherConsumer() {
 		return nil
 	}
@@ -101,14 +100,14 @@ func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
 		return nil
 	}
 
-	ctx, cancel := r.checkContext(ctx)
+	ctx, cancel := r.startupQueryContext(ctx)
 	defer cancel()
 
 	hasRows, err := r.hasFormerRows(ctx, p.consumer, p.formerName)
 	fields := watermill.LogFields{"consumer": p.consumer, "former": p.formerName}
 
 	// Earlier releases start a throttled handler under Config.Strict too, so nothing here may fail it.
-	if h.former.throttled {
+	if h.formerLookup.isThrottled {
 		if hasRows {
 			logline.Advisory(logUnprefixedRows).Log(h.startupLogger(), fields)
 		}
@@ -146,7 +145,7 @@ func (h *handler) hasNewName(ctx context.Context) bool {
 
 	// An in-process subscriber cannot wait for startup. Without an inbox, nothing else would record
 	// its name before the first message.
-	if p.transport.InProcess && !p.inbox {
+	if p.transport.InProcess && !p.hasInbox {
 		return false
 	}
 
@@ -164,10 +163,10 @@ func (h *handler) recordName(ctx context.Context) error {
 		return nil
 	}
 
-	if h.former != nil {
-		// Despite its name, mayHaveRows writes: its first successful call records the rename. Its error can be
-		// dropped, because the first delivery calls it again.
-		_, _ = h.former.mayHaveRows(ctx)
+	if h.formerLookup != nil {
+		// Despite its name, recordRenameAndCheckRows writes: its first successful call records the rename. Its error
+		// can be dropped, because the first delivery calls it again.
+		_, _ = h.formerLookup.recordRenameAndCheckRows(ctx)
 		return nil
 	}
 
@@ -176,11 +175,11 @@ func (h *handler) recordName(ctx context.Context) error {
 	}
 
 	// The handler has no lookup that would record the name, so it is recorded here, and an error is returned.
-	if _, err := h.router.store.names.NameConsumer(ctx, p.consumer, p.formerName); err != nil {
+	if _, err := h.router.store.renames.NameConsumer(ctx, p.consumer, p.formerName); err != nil {
 		return err
 	}
 
-	h.router.noticeFormerPause(p.consumer, p.formerName)
+	h.router.expirePausesAfterRename(p.consumer, p.formerName)
 	return nil
 }
 
@@ -189,19 +188,19 @@ func (h *handler) recordName(ctx context.Context) error {
 type formerNameLookup struct {
 	router           *Router
 	consumer, former string
-	throttled        bool // the consumer is throttled, so its former name may now be its intake
+	isThrottled      bool // the consumer is throttled, so its former name may now be its intake
 
-	recorded atomic.Bool // the store has the time of the rename
+	renameRecorded atomic.Bool // the store has the time of the rename
 
-	mu      sync.Mutex
-	checked time.Time // the time of the last check for rows
-	hasRows bool      // the result of that check
+	mu        sync.Mutex
+	checkedAt time.Time // the time of the last check for rows
+	hasRows   bool      // the result of that check
 }
 
 // Seen reports whether the message was processed under its consumer's former name. It implements
 // middleware.Seer.
 //
-// The first call can record the rename; see mayHaveRows.
+// The first call can record the rename; see recordRenameAndCheckRows.
 func (f *formerNameLookup) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	r := f.router
 
@@ -215,7 +214,7 @@ func (f *formerNameLookup) Seen(ctx context.Context, key inbox.Key) (bool, error
 		return r.cfg.Inbox.Seen(ctx, key)
 	}
 
-	hasRows, err := f.mayHaveRows(ctx)
+	hasRows, err := f.recordRenameAndCheckRows(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -223,8 +222,8 @@ func (f *formerNameLookup) Seen(ctx context.Context, key inbox.Key) (bool, error
 		return false, nil
 	}
 
-	seen, err := r.store.names.SeenFormerly(ctx, key, f.former)
-	if !seen || !f.throttled {
+	seen, err := r.store.renames.SeenFormerly(ctx, key, f.former)
+	if !seen || !f.isThrottled {
 		return seen, err
 	}
 
@@ -239,14 +238,14 @@ func (f *formerNameLookup) Seen(ctx context.Context, key inbox.Key) (bool, error
 	return !intake, nil
 }
 
-// mayHaveRows reports whether the inbox may still have rows under the consumer's former name. Once
+// recordRenameAndCheckRows reports whether the inbox may still have rows under the consumer's former name. Once
 // it finds that none are left, it stops querying. The first successful call also stores the time of
 // the rename, unless it is already stored. Until then it returns errors, because a lookup without
 // that time would miss every duplicate.
-func (f *formerNameLookup) mayHaveRows(ctx context.Context) (bool, error) {
+func (f *formerNameLookup) recordRenameAndCheckRows(ctx context.Context) (bool, error) {
 	// A delivery must wait until the rename is recorded. After that, it does not wait for another
 	// delivery's check, because true is always a safe answer.
-	if !f.recorded.Load() {
+	if !f.renameRecorded.Load() {
 		f.mu.Lock()
 	} else if !f.mu.TryLock() {
 		return true, nil
@@ -254,15 +253,15 @@ func (f *formerNameLookup) mayHaveRows(ctx context.Context) (bool, error) {
 	defer f.mu.Unlock()
 
 	// The rows normally last until they are purged, so the check is repeated at the purge's interval.
-	first := !f.recorded.Load()
-	outdated := f.hasRows && time.Since(f.checked) >= f.router.cfg.Retention.Every
+	first := !f.renameRecorded.Load()
+	outdated := f.hasRows && time.Since(f.checkedAt) >= f.router.cfg.Retention.Every
 	if !first && !outdated {
 		return f.hasRows, nil
 	}
 
 	// NameConsumer records the rename if that is missing, and checks for rows. If only a repeated check fails, assume
 	// that the rows remain: the caller then looks the message up, and the next call checks again.
-	hasRows, err := f.router.store.names.NameConsumer(ctx, f.consumer, f.former)
+	hasRows, err := f.router.store.renames.NameConsumer(ctx, f.consumer, f.former)
 	if err != nil {
 		if first {
 			return false, err
@@ -271,12 +270,12 @@ func (f *formerNameLookup) mayHaveRows(ctx context.Context) (bool, error) {
 	}
 
 	if first {
-		f.router.noticeFormerPause(f.consumer, f.former)
+		f.router.expirePausesAfterRename(f.consumer, f.former)
 	}
 
 	f.hasRows = hasRows
-	f.checked = time.Now()
-	f.recorded.Store(true)
+	f.checkedAt = time.Now()
+	f.renameRecorded.Store(true)
 
 	return hasRows, nil
 }

@@ -41,11 +41,11 @@ func (h *handler) throttledFormerName(ctx context.Context) (string, error) {
 	if hasDefaultName {
 		former = bare
 	}
-	if former == "" || !p.inbox || r.store.names == nil {
+	if former == "" || !p.hasInbox || r.store.renames == nil {
 		return p.formerName, nil
 	}
 
-	ctx, cancel := r.checkContext(ctx)
+	ctx, cancel := r.startupQueryContext(ctx)
 	defer cancel()
 
 	recorded, err := r.cfg.Inbox.Seen(ctx, inbox.Key{Consumer: p.consumer, MessageID: rowformat.RenameMarker})
@@ -103,7 +103,7 @@ func (r *Router) mayHaveMessages(ctx context.Context, consumer string) (bool, er
 // hasHandlerOf reports whether the consumer has a registered or running handler, and whether that is throttled.
 func (r *Router) hasHandlerOf(consumer string) (found, throttled bool) {
 	r.mu.Lock()
-	specs := slices.Clone(r.registered)
+	specs := slices.Clone(r.registeredSpecs)
 	for h := range r.handlers {
 		specs = append(specs, h.plan.spec)
 	}
@@ -145,5 +145,5 @@ func (f *formerNameLookup) mayBeIntakeOf(ctx context.Context, key inbox.Key) (bo
 	// throttled consumer's row precedes the rename too. SeenFormerly finds only rows from before the rename, so ask it
 	// for the current name.
 	key.Claim = nil // with a Claim, SeenFormerly ignores a row that is accepted but not processed
-	return f.router.store.names.SeenFormerly(ctx, key, f.consumer)
+	return f.router.store.renames.SeenFormerly(ctx, key, f.consumer)
 }

@@ -22,7 +22,7 @@ func TestDocumentedRouterDefaults(t *testing.T) {
 	cfg := Config{}
 	cfg.setDefaults(watermill.NopLogger{})
 	cfg.Retry.Tries = triesByDefault(t)
-	cfg.Retry.Pauses = cfg.Retry.backoff(cfg.Retention)
+	cfg.Retry.Pauses = cfg.Retry.backoffSchedule(cfg.Retention)
 
 	known := testutil.Defaults{}
 	known.Add("router.Config", cfg)

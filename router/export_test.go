@@ -6,7 +6,7 @@ import "github.com/ThreeDotsLabs/watermill/message"
 func (r *Router) HideSubscribers() {
 	r.Router = message.NewDefaultRouter(r.logger)
 	r.AddSubscriberDecorators(func(s message.Subscriber) (message.Subscriber, error) { return struct{ message.Subscriber }{s}, nil })
-	r.attach()
+	r.installInWatermill()
 }
 
 // SamplePool lets a test simulate a Go release whose sql.DB has different private fields.

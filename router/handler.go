@@ -26,61 +26,61 @@ import (
 // handler is the runtime state of a subscribed handler: its plan, its stages, and the signals of its
 // shutdown. The handler's subscription embeds it, and each delivery refers to it.
 type handler struct {
-	router    *Router
-	policy    *logline.Policy                   // collects the warnings about the handler's settings; see handlerPolicy
-	served    []queueAddress                    // the stored messages that it receives; guarded by router.mu
-	addedLate bool                              // it was added to the running embedded router; see wrapLate
-	decode    atomic.Pointer[transport.Decoder] // set if the subscriber delivers unreadable messages
+	router        *Router
+	warningPolicy *logline.Policy                   // collects the warnings about the handler's settings; see warningPolicyForNewHandler
+	inboxQueues   []queueAddress                    // the stored messages that it receives; guarded by router.mu
+	addedLate     bool                              // it was added to the running embedded router; see addInnerStagesLate
+	decoder       atomic.Pointer[transport.Decoder] // set if the subscriber delivers unreadable messages
 
 	// The subscription closes these channels; see [subscription.run] for the order of a shutdown.
-	concurrent chan struct{} // closed at the first concurrent delivery
-	ending     chan struct{} // closed when the subscription is about to end
-	finished   chan struct{} // closed when the subscription stops waiting for running handlers
-	stopped    chan struct{} // closed when the handler receives no more messages
-	drained    chan struct{} // closed when the subscriber has closed its message channel
-	halted     chan struct{} // closed if a delivery has shown that the handler must stop; see stopWith
+	concurrencySeen   chan struct{} // closed at the first concurrent delivery
+	ending            chan struct{} // closed when the subscription is about to end
+	handlersAwaited   chan struct{} // closed when the subscription stops waiting for running handlers
+	stopped           chan struct{} // closed when the handler receives no more messages
+	subscriberDrained chan struct{} // closed when the subscriber has closed its message channel
+	halted            chan struct{} // closed if a delivery has shown that the handler must stop; see halt
 
-	resolved  atomic.Bool  // plan is set
-	keyOrders atomic.Int32 // how many subscriptions order by key; counted by offerKeyOrder
+	planResolved            atomic.Bool  // plan is set
+	keyOrderedSubscriptions atomic.Int32 // how many subscriptions order by key; counted by offerKeyOrder
 
-	// The start method sets these fields before the first message is handled.
-	plan        plan
-	former      *formerNameLookup // nil unless the inbox is searched under the consumer's former name
-	namePending bool              // the consumer's new name is recorded at the end of startup; see recordNames
-	stages      pipeline.Stages
-	logger      watermill.LoggerAdapter // also applies SubscriberConfig.AcceptWarnings
+	// setUp sets these fields before the first message is handled.
+	plan         plan
+	formerLookup *formerNameLookup // nil unless the inbox is searched under the consumer's former name
+	nameDeferred bool              // the consumer's new name is recorded at the end of startup; see recordOrDeferName
+	stages       pipeline.Stages
+	logger       watermill.LoggerAdapter // also applies SubscriberConfig.AcceptWarnings
 
-	subscriberTx                                   pipeline.SubscriberTx // watches the transaction of watermill-sql
-	haltOnce, logJoining, logStoredNeedsJoinerOnce sync.Once
+	subscriberTx                                       pipeline.SubscriberTx // watches the transaction of watermill-sql
+	haltOnce, logJoiningOnce, logStoredNeedsJoinerOnce sync.Once
 
-	composed sync.Map // caches the handler's composed middlewares; see perHandler
+	composedMiddlewares sync.Map // caches the handler's composed middlewares; see perHandler
 
 	// These fields keep a problem that affects every message from flooding the log.
-	reportedEvents       sync.Map // the events that were logged; see firstReport
+	reportedEvents       sync.Map // the events that were logged; see markReported
 	logNoTransactionOnce sync.Once
-	logOwnValues         sync.Once
-	logChangedKey        sync.Once
-	logHolding           sync.Once
+	logContextValuesOnce sync.Once
+	logChangedKeyOnce    sync.Once
+	logHoldingOnce       sync.Once
 
-	changedKey     atomic.Bool               // a wrapper or decorator has changed a message's ordering key
-	keyPanicLogged atomic.Pointer[time.Time] // when a panic in OrderingKey was last logged
+	sawChangedKey    atomic.Bool               // a wrapper or decorator has changed a message's ordering key
+	keyPanicLoggedAt atomic.Pointer[time.Time] // when a panic in OrderingKey was last logged
 }
 
-// start prepares the handler for its first message. It resolves, validates and logs the settings, adds the handler to
-// the router's running handlers, and builds the stages. It can also wrap the handler's publisher (guardOutput), and
-// record the consumer's rename in the inbox (recordNames).
-func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
+// setUp prepares the handler for its first message. It resolves, validates and logs the settings, adds the handler to
+// the router's running handlers, and builds the stages. It can also wrap the handler's publisher
+// (detectUnpublishableOutput), and record the consumer's rename in the inbox (recordOrDeferName).
+func (h *handler) setUp(ctx context.Context, spec handlerSpec) (err error) {
 	r := h.router
 	p := &h.plan
 
-	spec.inboxConsumer = h.servedConsumer()
-	spec.adaptRequeuer()
-	h.logger = spec.cfg.policy(r.policy).Attach(r.logger)
-	h.plan = resolve(r.cfg, r.store, spec, spec.inspect())
+	spec.inboxConsumer = h.inboxQueueConsumer()
+	spec.setRequeuerMessageID()
+	h.logger = spec.cfg.warningPolicy(r.warningPolicy).Attach(r.logger)
+	h.plan = resolve(r.cfg, r.store, spec, spec.subscriberTraits())
 
 	// Several subscriptions to a queue compete for its messages, so a key's order is kept only if there is exactly
 	// one. The subscriber of package kafka, for which Records is set, always keeps that order.
-	p.ordersByKey = p.transport.Records || h.keyOrders.Load() == 1
+	p.ordersByKey = p.transport.Records || h.keyOrderedSubscriptions.Load() == 1
 
 	// The name that resolve takes for a throttled consumer's former name can be that of its intake instead. Only the
 	// inbox's rows can tell the two apart.
@@ -88,26 +88,26 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 		p.formerName, err = h.throttledFormerName(ctx)
 		if err != nil {
 			if r.isClosing() {
-				return errClosedMeanwhile
+				return errClosedWhileSubscribing
 			}
 			return fmt.Errorf("router: check the former name of consumer %q: %w", spec.throttledName, err)
 		}
 	}
 
 	// The subscriber's goroutines may read the plan from here on.
-	h.resolved.Store(true)
+	h.planResolved.Store(true)
 
-	if p.inbox && p.formerName != "" && r.store.names != nil {
-		h.former = &formerNameLookup{
-			router:    r,
-			consumer:  p.consumer,
-			former:    p.formerName,
-			throttled: spec.throttledName != "",
+	if p.hasInbox && p.formerName != "" && r.store.renames != nil {
+		h.formerLookup = &formerNameLookup{
+			router:      r,
+			consumer:    p.consumer,
+			former:      p.formerName,
+			isThrottled: spec.throttledName != "",
 		}
 	}
 
 	problems := p.validate(r.cfg)
-	problems = append(problems, r.reserveConsumer(h))
+	problems = append(problems, r.addRunningHandler(h))
 	if err := errors.Join(problems...); err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 
 	// r.startingPublisher is this handler's publisher only while the handler subscribes. If the subscriber is
 	// unknown, start runs at the first message instead, and r.startingPublisher belongs to another handler.
-	subscriberKnown := len(spec.subscribers) > 0
+	subscriberKnown := len(spec.subscriberLayers) > 0
 	if subscriberKnown {
 		h.warnOfUnusedDecorator(*r.startingPublisher.Load())
 	}
@@ -134,16 +134,16 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 		return err
 	}
 	if subscriberKnown {
-		h.guardOutput(r.startingPublisher.Load())
+		h.detectUnpublishableOutput(r.startingPublisher.Load())
 	}
 
 	// The check for unprefixed rows can log a warning, so the rejected warnings are collected after it.
 	checkErr := h.warnOfUnprefixedRows(ctx)
-	if err := errors.Join(checkErr, h.lateRejections()); err != nil {
+	if err := errors.Join(checkErr, h.endLateStartup()); err != nil {
 		return err
 	}
 
-	return r.recordNames(ctx, h)
+	return r.recordOrDeferName(ctx, h)
 }
 
 // retryPolicy returns the retry policy for msg. The policy depends on whether msg comes from the
@@ -169,7 +169,7 @@ func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 	case p.spec.cfg.OrderingKey != nil && p.receivesStored:
 		// The application gives the broker's messages ordering keys, and the inbox can deliver their retries.
 		policy.OrderingKey = h.orderingKeyOrFallback(msg)
-		if p.storesKeyed && policy.OrderingKey != "" {
+		if p.storesKeyedFailures && policy.OrderingKey != "" {
 			policy.Aside = true
 		}
 
@@ -184,11 +184,11 @@ func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 	}
 
 	// The subscriber's ordering is unknown, so a failed message is held at first. A concurrent delivery shows that
-	// there is no order to keep, and closes h.concurrent. That moves the held messages to the retry queue, and later
-	// failures are stored there directly.
+	// there is no order to keep, and closes h.concurrencySeen. That moves the held messages to the retry queue, and
+	// later failures are stored there directly.
 	if p.onBackoff == failHoldUntilConcurrent {
-		policy.Crowded = h.concurrent
-		policy.Aside = policy.Aside || isClosed(h.concurrent)
+		policy.Crowded = h.concurrencySeen
+		policy.Aside = policy.Aside || isClosed(h.concurrencySeen)
 	}
 
 	policy.Ending = h.ending
@@ -199,12 +199,12 @@ func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 // replacement if that function panics.
 func (h *handler) orderingKeyOrFallback(msg *message.Message) string {
 	p := &h.plan
-	key, ok := h.keyOf(msg, p.spec.topic, p.spec.cfg.OrderingKey)
+	key, ok := h.callOrderingKey(msg, p.spec.topic, p.spec.cfg.OrderingKey)
 	if !ok {
 		return p.fallbackKey(msg)
 	}
 
-	h.warnOfChangedKey(msg, key)
+	h.recordKeyChange(msg, key)
 	return key
 }
 
@@ -219,10 +219,10 @@ func (h *handler) storedKey(msg *message.Message) (key inbox.Key, ok bool) {
 	return inbox.KeyFrom(msg.Context(), h.plan.consumer, msg.UUID)
 }
 
-// join returns the subscriber's transaction, in which the unit of work then runs the handler. If there is none, it
-// returns false, and the handler runs in a separate transaction. With a configured Joiner, that is a mistake in the
-// setup, which join logs once.
-func (h *handler) join(ctx context.Context) (uow.Joined, bool) {
+// joinSubscriberTx returns the subscriber's transaction, in which the unit of work then runs the handler. If there is
+// none, it returns false, and the handler runs in a separate transaction. With a configured Joiner, that is a mistake
+// in the setup, which join logs once.
+func (h *handler) joinSubscriberTx(ctx context.Context) (uow.Joined, bool) {
 	p := &h.plan
 	with, found := h.subscriberTx.Join(ctx)
 	if found {
@@ -237,8 +237,8 @@ func (h *handler) join(ctx context.Context) (uow.Joined, bool) {
 	h.logNoTransactionOnce.Do(func() {
 		// The import path shows the major version.
 		t := introspect.TypeOf(p.spec.subscriber())
-		fields := h.fields().Add(watermill.LogFields{"subscriber": t.Package + "." + t.Name})
-		if !p.inbox {
+		fields := h.logFields().Add(watermill.LogFields{"subscriber": t.Package + "." + t.Name})
+		if !p.hasInbox {
 			fields["detail"] = logNoTransactionToJoin.Detail + " The inbox is off for this handler, so a message may take effect twice."
 		}
 		logNoTransactionToJoin.Log(h.router.logger, uow.ErrNoTransaction, fields)
@@ -254,17 +254,17 @@ func (h *handler) requeue(msg *message.Message) {
 	if requeue := h.plan.transport.Requeue; requeue != nil {
 		requeue(msg)
 	}
-	h.disconnect(msg)
+	h.requeueByDisconnect(msg)
 	msg.Nack()
 }
 
-// fields returns the log fields that identify the handler.
-func (h *handler) fields() watermill.LogFields {
+// logFields returns the log fields that identify the handler.
+func (h *handler) logFields() watermill.LogFields {
 	return watermill.LogFields{"consumer": h.plan.name, "topic": h.plan.spec.topic}
 }
 
 // hasConsumer reports whether the handler deduplicates messages under a known consumer name.
-func (h *handler) hasConsumer() bool { return h.plan.inbox && h.plan.consumer != "" }
+func (h *handler) hasConsumer() bool { return h.plan.hasInbox && h.plan.consumer != "" }
 
 // SubscriberName returns the name of the subscriber inside the application's wrappers, or "" if it
 // is unknown. [middleware.Telemetry] derives a span's messaging.system from it.

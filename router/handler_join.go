@@ -32,15 +32,15 @@ func (h *handler) mayJoin() bool {
 		return true
 	}
 
-	return p.inbox && p.mode == execTransactional && p.transport.Serial && h.concurrencyLimit() == 0
+	return p.hasInbox && p.mode == execTransactional && p.transport.Serial && h.concurrencyLimit() == 0
 }
 
-// onSubscriberTx runs after a handler was interrupted for using its subscriber's transaction without joining it.
+// joinOrHalt runs after a handler was interrupted for using its subscriber's transaction without joining it.
 // It reports whether the handler joins from now on, and otherwise stops the handler. It implements
 // [pipeline.SubscriberTx.OnUse].
-func (h *handler) onSubscriberTx(tx *sql.Tx) (join bool) {
+func (h *handler) joinOrHalt(tx *sql.Tx) (join bool) {
 	// Only a shared pool proves that the inbox is in the subscriber's database. If that cannot be
-	// read, inspectDependencies has logged the error at startup.
+	// read, warnOfUnreadableDependencies has logged the error at startup.
 	pool := backend.Of(h.router.cfg.UnitOfWork).StandardPool()
 	samePool, _ := introspect.BelongsTo(tx, pool)
 
@@ -48,36 +48,37 @@ func (h *handler) onSubscriberTx(tx *sql.Tx) (join bool) {
 	// for the handler, with the warning logJoinerMissing, unless Config.Strict rejects that warning.
 	canJoin := h.plan.spec.cfg.Joiner == nil && h.mayJoin() && samePool
 	if !canJoin || logJoinerMissing.Rejected(h.logger) {
-		h.halt(pipeline.ErrNeedsJoiner)
+		h.haltForMissingJoiner(pipeline.ErrNeedsJoiner)
 		return false
 	}
 
-	h.logJoining.Do(func() { logJoinerMissing.Log(h.logger, h.fields()) })
+	h.logJoiningOnce.Do(func() { logJoinerMissing.Log(h.logger, h.logFields()) })
 	return true
 }
 
-// halt logs that the handler needs a Joiner, and stops it. Only the first cause for stopping a handler takes effect.
-func (h *handler) halt(cause error) {
+// haltForMissingJoiner logs that the handler needs a Joiner, and stops it. Only the first cause for stopping a handler
+// takes effect.
+func (h *handler) haltForMissingJoiner(cause error) {
 	h.haltOnce.Do(func() {
-		logHandlerNeedsJoiner.Log(logline.OrDefault(h.router.logger), cause, h.fields())
-		h.stopWith(cause)
+		logHandlerNeedsJoiner.Log(logline.OrDefault(h.router.logger), cause, h.logFields())
+		h.halt(cause)
 	})
 }
 
-// stopWith records cause for Run to return, and closes h.halted, which ends the subscription and fails liveness. It
+// halt records cause for Run to return, and closes h.halted, which ends the subscription and fails liveness. It
 // must run in h.haltOnce, because a second close would panic.
-func (h *handler) stopWith(cause error) {
-	h.router.fail(fmt.Errorf("router: handler %q has stopped: %w", h.plan.spec.name, cause))
+func (h *handler) halt(cause error) {
+	h.router.recordFailure(fmt.Errorf("router: handler %q has stopped: %w", h.plan.spec.name, cause))
 	close(h.halted)
 }
 
 // commitsSeparately reports whether the inbox row is configured to commit outside a subscriber's transaction.
-func (p *plan) commitsSeparately() bool { return p.inbox && p.spec.cfg.Joiner == nil }
+func (p *plan) commitsSeparately() bool { return p.hasInbox && p.spec.cfg.Joiner == nil }
 
-// checkWrappedSQL reports a wrapper around watermill-sql that the router could not recognize at startup, but whose
+// reportWrappedSQL reports a wrapper around watermill-sql that the router could not recognize at startup, but whose
 // message carries that subscriber's transaction. Such a wrapper can hand the transaction to the handler unnoticed,
-// and a crash could then lose the handler's writes. Under Config.Strict, checkWrappedSQL stops the handler.
-func (s *subscription) checkWrappedSQL(msg *message.Message) {
+// and a crash could then lose the handler's writes. Under Config.Strict, reportWrappedSQL stops the handler.
+func (s *subscription) reportWrappedSQL(msg *message.Message) {
 	if !s.plan.transport.MayWrapSQL || !s.plan.commitsSeparately() {
 		return
 	}
@@ -97,18 +98,18 @@ func (s *subscription) checkWrappedSQL(msg *message.Message) {
 	}
 
 	if err := s.reportRisk(logSQLWrapped, msg); err != nil {
-		s.halt(err)
+		s.haltForMissingJoiner(err)
 	}
 }
 
-// checkContextValues reports a version of watermill-kafka or watermill-sql whose context values have
+// reportUnreadableContextValues reports a version of watermill-kafka or watermill-sql whose context values have
 // changed. Only a message shows those values, so it checks the first one. Under Config.Strict, it stops
 // the handler.
-func (s *subscription) checkContextValues(msg *message.Message) {
-	if s.valuesChecked || !s.plan.inbox {
+func (s *subscription) reportUnreadableContextValues(msg *message.Message) {
+	if s.contextValuesChecked || !s.plan.hasInbox {
 		return
 	}
-	s.valuesChecked = true
+	s.contextValuesChecked = true
 
 	cause := introspect.CheckValues(msg.Context(), s.ctx)
 	if cause == nil {
@@ -122,17 +123,17 @@ func (s *subscription) checkContextValues(msg *message.Message) {
 	line := transport.Unreadable(cause,
 		"A failed message stays unacked during its backoff. Without a Joiner, a handler stops if it reads watermill-sql's transaction.")
 	if err := s.reportRisk(line, msg); err != nil {
-		// halt would log that the handler needs a Joiner, which is not the cause here.
-		s.haltOnce.Do(func() { s.stopWith(err) })
+		// haltForMissingJoiner would log that the handler needs a Joiner, which is not the cause here.
+		s.haltOnce.Do(func() { s.halt(err) })
 	}
 }
 
-// onMissingSubscriberTx logs once if a handler without a Joiner looks for watermill-sql's transaction in
+// warnOfMissingSubscriberTx logs once if a handler without a Joiner looks for watermill-sql's transaction in
 // a stored message, which has none. It implements [pipeline.SubscriberTx.OnMissing].
-func (h *handler) onMissingSubscriberTx(ctx context.Context) {
+func (h *handler) warnOfMissingSubscriberTx(ctx context.Context) {
 	if h.plan.transport.Serial && h.plan.spec.cfg.Joiner == nil && delivery.RouteIn(ctx).FromInbox {
 		h.logStoredNeedsJoinerOnce.Do(func() {
-			logStoredMessageNeedsJoiner.Log(h.router.logger, uow.ErrNoTransaction, h.fields())
+			logStoredMessageNeedsJoiner.Log(h.router.logger, uow.ErrNoTransaction, h.logFields())
 		})
 	}
 }

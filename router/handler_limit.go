@@ -22,11 +22,11 @@ type inFlightSetting struct {
 	isDefault bool // the subscriber has reported that its InFlight is a default
 }
 
-// noteDefaultInFlight records that the subscriber's in-flight limit is a default. The application has not chosen
+// recordDefaultInFlight records that the subscriber's in-flight limit is a default. The application has not chosen
 // it, so concurrencyLimit does not apply it to stored messages. A call after Subscribe has returned is ignored. It
 // implements [transport.Handshake.OnDefaultInFlight].
-func (s *subscription) noteDefaultInFlight() {
-	if !s.request.done.Load() {
+func (s *subscription) recordDefaultInFlight() {
+	if !s.request.returned.Load() {
 		s.request.spec.inFlight.isDefault = true
 	}
 }
@@ -71,30 +71,30 @@ func (h *handler) concurrencyLimit() int {
 type limiter struct {
 	limit int
 
-	mu      sync.Mutex
-	running int            // the occupied slots
-	stored  int            // the slots that messages from the inbox occupy
-	waiting []*slotRequest // oldest first
+	mu               sync.Mutex
+	running          int            // the occupied slots
+	runningFromInbox int            // the slots that messages from the inbox occupy
+	waiting          []*slotRequest // oldest first
 }
 
 // slotRequest is a message that waits for a slot.
 type slotRequest struct {
-	stored  bool          // the message comes from the inbox
-	granted chan struct{} // closed when the message has a slot
+	fromInbox bool          // the message comes from the inbox
+	granted   chan struct{} // closed when the message has a slot
 }
 
 // stage is the middleware that occupies a slot while next runs.
 func (l *limiter) stage(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		stored := delivery.RouteIn(msg.Context()).FromInbox
+		fromInbox := delivery.RouteIn(msg.Context()).FromInbox
 		began := time.Now()
 
-		if err := l.acquire(msg.Context(), stored); err != nil {
+		if err := l.acquire(msg.Context(), fromInbox); err != nil {
 			return nil, fmt.Errorf("%w while the message waited for the handler's in-flight limit: %w", inbox.ErrInterrupted, err)
 		}
-		defer l.release(stored)
+		defer l.release(fromInbox)
 
-		if !stored {
+		if !fromInbox {
 			return next(msg)
 		}
 
@@ -115,14 +115,14 @@ func (l *limiter) stage(next message.HandlerFunc) message.HandlerFunc {
 }
 
 // acquire waits for a slot until ctx is canceled. After an error, the caller has no slot.
-func (l *limiter) acquire(ctx context.Context, stored bool) error {
+func (l *limiter) acquire(ctx context.Context, fromInbox bool) error {
 	l.mu.Lock()
-	if len(l.waiting) == 0 && l.take(stored) {
+	if len(l.waiting) == 0 && l.tryAcquire(fromInbox) {
 		l.mu.Unlock()
 		return nil
 	}
 
-	r := &slotRequest{stored: stored, granted: make(chan struct{})}
+	r := &slotRequest{fromInbox: fromInbox, granted: make(chan struct{})}
 	l.waiting = append(l.waiting, r)
 	l.mu.Unlock()
 
@@ -139,50 +139,50 @@ func (l *limiter) acquire(ctx context.Context, stored bool) error {
 		l.waiting = slices.Delete(l.waiting, i, i+1)
 	} else {
 		// The slot was granted just as ctx was canceled, so free it again.
-		l.count(stored, -1)
+		l.addRunning(fromInbox, -1)
 	}
 
 	// This request may have blocked later ones, as the head of the queue or with its slot.
-	l.grant()
+	l.grantWaiting()
 	return ctx.Err()
 }
 
 // release frees a slot, and starts the waiting messages that now fit.
-func (l *limiter) release(stored bool) {
+func (l *limiter) release(fromInbox bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	l.count(stored, -1)
-	l.grant()
+	l.addRunning(fromInbox, -1)
+	l.grantWaiting()
 }
 
-// take occupies a slot if one is free, and reports whether it did. stored is set for a message from the inbox. The
-// caller holds l.mu.
+// tryAcquire occupies a slot if one is free, and reports whether it did.
+// The caller holds l.mu.
 //
 // While no stored message runs, a message from the broker always gets a slot. Each subscription of Parallel can
 // deliver several partitions, so the broker alone can exceed the limit, and the limiter must not reduce that
 // concurrency.
-func (l *limiter) take(stored bool) bool {
-	onlyFromBroker := !stored && l.stored == 0
+func (l *limiter) tryAcquire(fromInbox bool) bool {
+	onlyFromBroker := !fromInbox && l.runningFromInbox == 0
 	if l.running >= l.limit && !onlyFromBroker {
 		return false
 	}
 
-	l.count(stored, 1)
+	l.addRunning(fromInbox, 1)
 	return true
 }
 
-// count adds n to the occupied slots. The caller holds l.mu.
-func (l *limiter) count(stored bool, n int) {
+// addRunning adds n to the occupied slots. The caller holds l.mu.
+func (l *limiter) addRunning(fromInbox bool, n int) {
 	l.running += n
-	if stored {
-		l.stored += n
+	if fromInbox {
+		l.runningFromInbox += n
 	}
 }
 
-// grant starts the waiting messages for which there are slots. The caller holds l.mu.
-func (l *limiter) grant() {
-	for len(l.waiting) > 0 && l.take(l.waiting[0].stored) {
+// grantWaiting starts the waiting messages for which there are slots. The caller holds l.mu.
+func (l *limiter) grantWaiting() {
+	for len(l.waiting) > 0 && l.tryAcquire(l.waiting[0].fromInbox) {
 		close(l.waiting[0].granted)
 		l.waiting = slices.Delete(l.waiting, 0, 1)
 	}

@@ -43,11 +43,11 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		// Discards means that a plain nack may lose the message, so every nack must be a requeue, with or without a
 		// backoff.
 		//
-		// nackDiscards is wider: it is also true if a nack moves the message to the broker's dead-letter queue. That
-		// is acceptable if the router does not back off, because the broker then handles failed messages. If the
-		// router backs off, it nacks a held message at the hold limit, and the next delivery waits out the rest of
-		// the backoff. That nack must be a requeue, or the message would be dead-lettered before its retry.
-		RequeueAll:  p.transport.Discards || (p.backsOff() && p.nackDiscards()),
+		// nackRemovesMessage is wider: it is also true if a nack moves the message to the broker's dead-letter queue.
+		// That is acceptable if the router does not back off, because the broker then handles failed messages. If the
+		// router backs off, it nacks a held message at the hold limit, and the next delivery waits out the rest of the
+		// backoff. That nack must be a requeue, or the message would be dead-lettered before its retry.
+		RequeueAll:  p.transport.Discards || (p.backsOff() && p.nackRemovesMessage()),
 		Telemetry:   middleware.Telemetry(inboxConfig),
 		Interrupted: middleware.Interrupted,
 		Retry: middleware.Retry(middleware.RetryConfig{
@@ -61,14 +61,14 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		Recover:          middleware.Recover,
 		RejectUnreadable: h.rejectUnreadable,
 		Pause:            h.pauseStages(),
-		Redelivery:       h.redelivery(),
+		Redelivery:       h.localRedelivery(),
 		Outages:          &h.router.outages,
 	}
 
 	// If the subscriber cannot requeue a single message, closing its connection makes the broker requeue all unacked
 	// ones.
 	if s.Requeue == nil && p.transport.Disconnect != nil {
-		s.Requeue = h.disconnect
+		s.Requeue = h.requeueByDisconnect
 	}
 
 	if limit := h.concurrencyLimit(); limit > 0 {
@@ -85,14 +85,14 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		s.Abandoned = middleware.Abandoned
 	}
 	h.subscriberTx.Joiner = p.spec.cfg.Joiner
-	h.subscriberTx.OnUse = h.onSubscriberTx
-	h.subscriberTx.OnMissing = h.onMissingSubscriberTx
-	if p.inbox && !p.transport.PlainContext {
+	h.subscriberTx.OnUse = h.joinOrHalt
+	h.subscriberTx.OnMissing = h.warnOfMissingSubscriberTx
+	if p.hasInbox && !p.transport.PlainContext {
 		s.SubscriberTx = &h.subscriberTx
 	}
 
 	// Only an inbox can count and store failures.
-	if p.inbox {
+	if p.hasInbox {
 		s.Attempts = newAttempts(cfg.Inbox, h.attemptsConfig(), s.Application)
 		s.SkipStored = s.Attempts.SkipStored
 		if s.CustomID {
@@ -102,21 +102,21 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	h.warnOfSkippedDeadHook()
 
 	// If the subscriber can decode a stored message, store what a replay of an unreadable one needs; see decodeAgain.
-	if p.inbox && h.decode.Load() != nil {
+	if p.hasInbox && h.decoder.Load() != nil {
 		s.MarkUnreadable = markUnreadable
 	}
 
 	// Under its new name, the consumer has no inbox row for a message that it processed before the rename. Only
 	// this lookup finds such a duplicate, so it runs for every message, and not only for known redeliveries.
-	if h.former != nil {
+	if h.formerLookup != nil {
 		everyMessage := func(*message.Message) bool { return true }
-		s.FormerName = middleware.SeenFormerly(h.former, inboxConfig, everyMessage, h.router.closing)
+		s.FormerName = middleware.SeenFormerly(h.formerLookup, inboxConfig, everyMessage, h.router.closing)
 	}
 
-	s.Strict = h.strictChecks()
+	s.Strict = h.strictChecksStage()
 
 	if p.mode != execBatch { // middleware.Batch contains these stages
-		h.addTransaction(&s)
+		h.addTransactionStages(&s)
 	}
 
 	if p.onFailure == failTopic {
@@ -126,25 +126,25 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	return s, err
 }
 
-// guardOutput protects a handler that returns messages, but has no publisher for them. Watermill publishes only after
-// the handler's commit. The publish fails, so Watermill nacks the incoming message. Without an inbox, every
-// redelivery would then commit the handler's writes again.
+// detectUnpublishableOutput protects a handler that returns messages, but has no publisher for them. Watermill
+// publishes only after the handler's commit. The publish fails, so Watermill nacks the incoming message. Without an
+// inbox, every redelivery would then commit the handler's writes again.
 //
-// guardOutput adds a stage to h.stages that detects this, and can wrap *decorated, the publisher that Watermill
-// calls; see [deferredPublisher]. In the cases below, Application.None means that the application has added no
-// middleware.
-func (h *handler) guardOutput(decorated *message.Publisher) {
+// detectUnpublishableOutput adds a stage to h.stages that detects this, and can wrap *decorated, the publisher that
+// Watermill calls; see [deferredPublisher]. In the cases below, Application.None means that the application has added
+// no middleware.
+func (h *handler) detectUnpublishableOutput(decorated *message.Publisher) {
 	p := &h.plan
 	s := &h.stages
 
 	switch {
-	case p.inbox:
+	case p.hasInbox:
 		// The inbox skips the redelivery.
 
 	case p.spec.addedThroughRouter && !introspect.IsNil(p.spec.publisher):
 		// The handler is known to have a publisher.
 
-	case s.Application.None && p.outbox:
+	case s.Application.None && p.hasOutbox:
 		// The outbox takes the handler's messages, and no middleware can add any.
 
 	case !isNoPublisher(*decorated):
@@ -165,34 +165,34 @@ func (h *handler) guardOutput(decorated *message.Publisher) {
 	}
 }
 
-// withInner wraps a handler's function in the inner stages. If the outbox receives the handler's messages,
-// checkOutput checks them first.
-func (h *handler) withInner(fn message.HandlerFunc) message.HandlerFunc {
+// wrapInInnerStages wraps a handler's function in the inner stages. If the outbox receives the handler's messages,
+// reportOutputRisks checks them first.
+func (h *handler) wrapInInnerStages(fn message.HandlerFunc) message.HandlerFunc {
 	if h.storesOutput() {
-		fn = h.checkOutput(fn)
+		fn = h.reportOutputRisks(fn)
 	}
 	return pipeline.Wrap(fn, h.stages.Inner())
 }
 
-// addTransaction adds the stages of the handler's transaction or lease, including the inbox and the outbox.
-func (h *handler) addTransaction(s *pipeline.Stages) {
+// addTransactionStages adds the stages of the handler's transaction or lease, including the inbox and the outbox.
+func (h *handler) addTransactionStages(s *pipeline.Stages) {
 	p := &h.plan
 	cfg := &h.router.cfg
 	inboxConfig := h.inboxConfig()
 	workConfig := h.unitOfWorkConfig()
 	store, outbox := h.stores()
 
-	if p.inbox {
+	if p.hasInbox {
 		s.Seen = middleware.Seen(store, inboxConfig, s.Redelivered)
 	}
 
 	// Without an outbox, a crash after the commit would lose the returned messages, because the inbox
 	// skips the redelivery.
-	if p.inbox && !p.outbox && !cfg.AcceptOutputLoss {
+	if p.hasInbox && !p.hasOutbox && !cfg.AcceptOutputLoss {
 		s.RefuseOutput = middleware.RefuseOutput
 	}
 
-	if p.outbox {
+	if p.hasOutbox {
 		h.warnOfUnreadableDelay()
 		s.DelayOutput = delayOutput(p.spec.publisher)
 	}
@@ -216,10 +216,10 @@ func (h *handler) addTransaction(s *pipeline.Stages) {
 	s.Work = cfg.UnitOfWork
 	s.Replies = cfg.Outbox
 
-	if p.inbox {
+	if p.hasInbox {
 		s.Inbox = middleware.Inbox(store, inboxConfig)
 	}
-	if p.outbox {
+	if p.hasOutbox {
 		s.Outbox = middleware.Outbox(outbox)
 	}
 
@@ -281,24 +281,24 @@ func positionOf(msg *message.Message) uint64 { return delivery.RouteIn(msg.Conte
 
 // stores returns the inbox and the outbox. Each is nil if it is disabled for this handler.
 func (h *handler) stores() (store Inbox, outbox Outbox) {
-	if h.plan.inbox {
+	if h.plan.hasInbox {
 		store = h.router.cfg.Inbox
 	}
-	if h.plan.outbox {
+	if h.plan.hasOutbox {
 		outbox = h.router.cfg.Outbox
 	}
 	return store, outbox
 }
 
-// consumer returns the name under which msg is deduplicated. A stored message keeps the consumer of its row.
-func (h *handler) consumer(msg *message.Message) string {
+// consumerOf returns the name under which msg is deduplicated. A stored message keeps the consumer of its row.
+func (h *handler) consumerOf(msg *message.Message) string {
 	return delivery.Consumer(msg, h.plan.consumer)
 }
 
 // inboxConfig returns the settings with which the stages identify a message, log and record metrics.
 func (h *handler) inboxConfig() middleware.InboxConfig {
 	return middleware.InboxConfig{
-		Consumer:       h.consumer,
+		Consumer:       h.consumerOf,
 		MessageID:      h.plan.spec.cfg.MessageID,
 		IdempotencyKey: h.plan.spec.cfg.IdempotencyKey,
 		Logger:         h.logger,
@@ -311,12 +311,12 @@ func (h *handler) unitOfWorkConfig() middleware.UnitOfWorkConfig {
 	cfg := middleware.UnitOfWorkConfig{
 		Closing:          h.router.closing,
 		Logger:           h.logger,
-		Consumer:         h.consumer,
+		Consumer:         h.consumerOf,
 		SpareConnections: h.router.cfg.SpareConnections,
 		Isolation:        h.plan.isolation,
 	}
 	if h.mayJoin() {
-		cfg.Joiner = h.join
+		cfg.Joiner = h.joinSubscriberTx
 	}
 
 	return cfg
@@ -354,12 +354,12 @@ func (h *handler) attemptsConfig() middleware.AttemptsConfig {
 	//   - The router delivers stored messages to this handler (receivesStored). Otherwise, the message would not
 	//     return from the retry queue.
 	if cfg.OnDead != nil && h.plan.onBackoff == failBroker && h.plan.receivesStored {
-		// With alwaysCrowded, a message that would wait unacked moves to the retry queue immediately. Other failures
+		// With closedChannel, a message that would wait unacked moves to the retry queue immediately. Other failures
 		// are still left to the broker: the policy for its messages has no backoff, so they wait only after a
 		// failure of the hook.
 		cfg.Retry = func(msg *message.Message) middleware.RetryPolicy {
 			policy := h.retryPolicy(msg)
-			policy.Crowded = alwaysCrowded
+			policy.Crowded = closedChannel
 			return policy
 		}
 	}
@@ -373,7 +373,7 @@ func (h *handler) warnOfSkippedDeadHook() {
 	switch p := &h.plan; {
 	case h.DeadHook() == nil:
 		return
-	case !p.inbox:
+	case !p.hasInbox:
 		reason = "the handler has no inbox"
 		remedy = "Set Config.Inbox and enable the inbox for this handler."
 	case h.router.store.acceptor == nil:
@@ -389,5 +389,5 @@ func (h *handler) warnOfSkippedDeadHook() {
 		return
 	}
 
-	logDeadHookSkipped.Log(h.startupLogger(), h.fields().Add(watermill.LogFields{"reason": reason, "remedy": remedy}))
+	logDeadHookSkipped.Log(h.startupLogger(), h.logFields().Add(watermill.LogFields{"reason": reason, "remedy": remedy}))
 }

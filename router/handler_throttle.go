@@ -19,7 +19,7 @@ import (
 // subscribes to another throttled subscriber with its message's context therefore calls it too. That call must not
 // change this subscription, so registerThrottled returns false once the router's Subscribe call has returned.
 func (s *subscription) registerThrottled(consumer string) (throttled.Router, bool) {
-	if s.request.done.Load() {
+	if s.request.returned.Load() {
 		return throttled.Router{}, false
 	}
 
@@ -32,9 +32,9 @@ func (s *subscription) registerThrottled(consumer string) (throttled.Router, boo
 	// handler's AcceptWarnings to the subscriber's warnings.
 	cfg := &s.router.cfg
 	accepted := cfg.Accepted
-	accepted.Logger = spec.cfg.policy(s.router.policy).Attach(accepted.Logger)
+	accepted.Logger = spec.cfg.warningPolicy(s.router.warningPolicy).Attach(accepted.Logger)
 
-	return throttled.Router{Work: cfg.UnitOfWork, Accepted: accepted, Started: s.started}, true
+	return throttled.Router{Work: cfg.UnitOfWork, Accepted: accepted, Started: s.deliveryAllowed}, true
 }
 
 // validateThrottled rejects the settings that would break a throttled consumer's limits, or have no effect on it.
@@ -48,7 +48,7 @@ func (p *plan) validateThrottled(v *pipeline.Problems) {
 		return
 	}
 
-	v.Check(!p.inbox,
+	v.Check(!p.hasInbox,
 		"a throttled handler requires an inbox; set Config.Inbox, and do not turn EnableInbox off")
 	v.Check(cfg.Consumer != spec.throttledName,
 		"SubscriberConfig.Consumer is %q, but throttle.Config.Consumer is %q; remove SubscriberConfig.Consumer",
@@ -72,9 +72,9 @@ func (p *plan) validateThrottled(v *pipeline.Problems) {
 		"OrderingKey and Ordered have no effect on a throttled handler; set Envelope.OrderingKey in throttle.Intake or Accept")
 }
 
-// checkThrottledName fails if p and other, the plan of a running handler, have the same consumer, and either is
-// throttled. The second handler would ignore the limits.
-func (p *plan) checkThrottledName(other *plan) error {
+// rejectSharedThrottledConsumer fails if p and other, the plan of a running handler, have the same consumer, and either
+// is throttled. The second handler would ignore the limits.
+func (p *plan) rejectSharedThrottledConsumer(other *plan) error {
 	if consumer := cmp.Or(p.spec.throttledName, other.spec.throttledName); consumer != "" && p.name == other.name {
 		return fmt.Errorf("router: the handlers %q and %q both use the throttled consumer %q, which can have only one handler; use different names for an intake and its target, and one handler for all messages that share a limit",
 			other.spec.name, p.spec.name, consumer)

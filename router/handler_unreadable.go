@@ -39,7 +39,7 @@ func (h *handler) rejectUnreadable(next message.HandlerFunc) message.HandlerFunc
 		}
 
 		remedy := "fix the marshaler, then replay the message from the inbox or republish it from the dead-letter topic"
-		if !h.plan.inbox && h.plan.onFailure != failTopic {
+		if !h.plan.hasInbox && h.plan.onFailure != failTopic {
 			unread.Reject()
 			remedy = "the handler has no inbox or dead-letter topic, so the message is rejected: it goes to the queue's dead-letter exchange, or is lost if there is none"
 			if h.plan.transport.Records {
@@ -59,16 +59,16 @@ func markUnreadable(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)
 		if err != nil {
-			noteUnreadable(msg.Context())
+			addUnreadMetadata(msg.Context())
 		}
 		return produced, err
 	}
 }
 
-// noteUnreadable adds the metadataUnread key to the delivery's snapshot, the copy of the message that the inbox
+// addUnreadMetadata adds the metadataUnread key to the delivery's snapshot, the copy of the message that the inbox
 // stores. It is a separate function, because markUnreadable is on the stack while the handler runs, and these
 // variables would enlarge the stack of every delivery.
-func noteUnreadable(ctx context.Context) {
+func addUnreadMetadata(ctx context.Context) {
 	unread := delivery.UnreadableIn(ctx)
 	if unread == nil {
 		return
@@ -89,7 +89,7 @@ func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 		return
 	}
 
-	decode := h.decode.Load()
+	decode := h.decoder.Load()
 	if decode == nil {
 		stored.Unreadable = errors.New("router: the message was stored undecoded, and the handler's current subscriber cannot decode stored messages; publish the message again")
 		return

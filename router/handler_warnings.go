@@ -25,18 +25,18 @@ import (
 // This file reports code that was written for Watermill's router and would silently behave
 // differently on this router. tests/e2e/patterns compares the two routers.
 
-// firstReport records that the handler logs event, and reports whether it is the first time.
-func (h *handler) firstReport(event string) bool {
+// markReported records that the handler logs event, and reports whether it is the first time.
+func (h *handler) markReported(event string) bool {
 	_, known := h.reportedEvents.LoadOrStore(event, true)
 	return !known
 }
 
 // reportRisk logs line once per handler. It returns an error if Config.Strict rejects the risk.
 func (h *handler) reportRisk(line logline.Risk, msg *message.Message) error {
-	if h.firstReport(line.Event) {
-		line.Log(h.logger, h.fields().Add(watermill.LogFields{"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID)}))
+	if h.markReported(line.Event) {
+		line.Log(h.logger, h.logFields().Add(watermill.LogFields{"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID)}))
 	}
-	return line.Err(h.logger, h.fields())
+	return line.Err(h.logger, h.logFields())
 }
 
 // reportSwallowed runs directly outside the application's middlewares, and reports those that drop the error of a
@@ -63,8 +63,8 @@ func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc 
 		// A middleware has swallowed the error. A stored message then becomes dead, so it is not lost. The
 		// exception is a broker's message that was stored only to wait, as during a pause, which is treated as if
 		// the broker had delivered it.
-		if d.Stored == nil || hasOnlyWaited(d.Stored) {
-			if err := h.checkSwallowed(ctx, msg, cause); err != nil {
+		if d.Stored == nil || wasStoredOnlyToWait(d.Stored) {
+			if err := h.reportDroppedError(ctx, msg, cause); err != nil {
 				return nil, err
 			}
 		}
@@ -73,16 +73,16 @@ func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc 
 	}
 }
 
-// hasOnlyWaited reports whether a broker's message was stored before its handler ran, and has never failed. It drops
-// the error of OnlyWaited, because middleware.Attempts also calls that method, and gets the same error.
-func hasOnlyWaited(s *delivery.Stored) bool {
+// wasStoredOnlyToWait reports whether a broker's message was stored before its handler ran, and has never failed. It
+// drops the error of OnlyWaited, because middleware.Attempts also calls that method, and gets the same error.
+func wasStoredOnlyToWait(s *delivery.Stored) bool {
 	waited, _ := s.OnlyWaited()
 	return waited
 }
 
-// checkSwallowed logs once that a middleware has dropped the error cause, unless the message is safe anyway. It
+// reportDroppedError logs once that a middleware has dropped the error cause, unless the message is safe anyway. It
 // returns an error if Config.Strict rejects the risk.
-func (h *handler) checkSwallowed(ctx context.Context, msg *message.Message, cause error) error {
+func (h *handler) reportDroppedError(ctx context.Context, msg *message.Message, cause error) error {
 	// A nacked or paused message is delivered again.
 	if isClosed(msg.Nacked()) || errors.Is(cause, delivery.ErrPaused) {
 		return nil
@@ -107,14 +107,14 @@ func (h *handler) checkSwallowed(ctx context.Context, msg *message.Message, caus
 
 // warnOfOvertaking logs at the handler's first failure if later messages will overtake the failed one.
 func (h *handler) warnOfOvertaking() {
-	if h.plan.startsOvertaking() && h.firstReport(logOvertaken.Event) {
-		logOvertaken.Log(h.router.logger, h.fields())
+	if h.plan.overtakesByDefault() && h.markReported(logOvertaken.Event) {
+		logOvertaken.Log(h.router.logger, h.logFields())
 	}
 }
 
-// startsOvertaking reports whether a default lets later messages overtake a failed message, although
+// overtakesByDefault reports whether a default lets later messages overtake a failed message, although
 // the subscriber delivers one message at a time.
-func (p *plan) startsOvertaking() bool {
+func (p *plan) overtakesByDefault() bool {
 	oneAtATime := p.transport.InFlight == 1 && !p.ordersByKey
 	usesDefaults := p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto && p.spec.cfg.OrderingKey == nil
 	return p.onFailure == failStore && oneAtATime && usesDefaults
@@ -168,17 +168,17 @@ func (h *handler) unusedDecorator(decorated message.Publisher) (unused message.P
 func (h *handler) warnOfUnusedDecorator(decorated message.Publisher) {
 	if unused := h.unusedDecorator(decorated); unused != nil {
 		line := logDecoratorUnused.If(!introspect.IsMetricsPublisher(unused))
-		line.Log(h.startupLogger(), h.fields().Add(watermill.LogFields{"decorator": fmt.Sprintf("%T", unused)}))
+		line.Log(h.startupLogger(), h.logFields().Add(watermill.LogFields{"decorator": fmt.Sprintf("%T", unused)}))
 	}
 }
 
-// adaptRequeuer sets MessageID for the handler of Watermill's Requeuer, which it recognizes by the name that the
+// setRequeuerMessageID sets MessageID for the handler of Watermill's Requeuer, which it recognizes by the name that the
 // Requeuer gives it.
 //
 // A message fails and goes to the poison topic, from which the Requeuer sends it back. If it fails again, the
 // Requeuer receives it a second time, with the same UUID. With the default ID, the inbox would skip it as a
 // duplicate, and the message would be lost.
-func (s *handlerSpec) adaptRequeuer() {
+func (s *handlerSpec) setRequeuerMessageID() {
 	if s.addedThroughRouter || s.name != "requeuer" || s.cfg.MessageID != nil {
 		return
 	}
@@ -199,15 +199,15 @@ func (s *handlerSpec) adaptRequeuer() {
 
 // storesOutput reports whether the outbox receives messages that Watermill would publish.
 func (h *handler) storesOutput() bool {
-	return h.plan.outbox && h.plan.spec.publishTopic != "" && h.plan.mode != execBatch
+	return h.plan.hasOutbox && h.plan.spec.publishTopic != "" && h.plan.mode != execBatch
 }
 
-// checkOutput logs two problems with returned messages, once each: the handler's own inbox would skip a message as a
-// duplicate, or the outbox does not keep their order. Under Config.Strict, the first is also an error. checkOutput
-// runs in the transaction, so that error keeps the messages from being published.
-func (h *handler) checkOutput(next message.HandlerFunc) message.HandlerFunc {
+// reportOutputRisks logs two problems with returned messages, once each: the handler's own inbox would skip a message
+// as a duplicate, or the outbox does not keep their order. Under Config.Strict, the first is also an error.
+// reportOutputRisks runs in the transaction, so that error keeps the messages from being published.
+func (h *handler) reportOutputRisks(next message.HandlerFunc) message.HandlerFunc {
 	p := &h.plan
-	deduplicatesOwnOutput := p.inbox && p.spec.publishTopic == p.spec.topic && p.spec.cfg.MessageID == nil
+	deduplicatesOwnOutput := p.hasInbox && p.spec.publishTopic == p.spec.topic && p.spec.cfg.MessageID == nil
 	receivesInOrder := p.ordering == transport.Ordered || p.transport.InFlight == 1
 
 	return func(msg *message.Message) ([]*message.Message, error) {
@@ -230,8 +230,8 @@ func (h *handler) checkOutput(next message.HandlerFunc) message.HandlerFunc {
 		// ordered, or if one call returns several messages.
 		hasOrder := receivesInOrder || len(produced) > 1
 		losesOrder := hasOrder && outboxstore.FromMessage("", produced[0]).OrderingKey == ""
-		if losesOrder && h.firstReport(logOutputUnordered.Event) {
-			logOutputUnordered.Log(h.router.logger, h.fields())
+		if losesOrder && h.markReported(logOutputUnordered.Event) {
+			logOutputUnordered.Log(h.router.logger, h.logFields())
 		}
 
 		return produced, err
@@ -251,9 +251,9 @@ func (h *handler) warnOfOutputMiddlewares() {
 	names, err := introspect.CustomMiddlewares(embeddedRouter(h.router), h.plan.spec.name, message.NewRouter)
 	if err != nil {
 		line := transport.Unreadable(err, "A middleware may expect the handler's returned messages, which it does not receive.")
-		line.Log(h.startupLogger(), h.fields())
+		line.Log(h.startupLogger(), h.logFields())
 	}
 	if len(names) > 0 {
-		logOutputMissed.Log(h.startupLogger(), h.fields().Add(watermill.LogFields{"middlewares": strings.Join(names, ", ")}))
+		logOutputMissed.Log(h.startupLogger(), h.logFields().Add(watermill.LogFields{"middlewares": strings.Join(names, ", ")}))
 	}
 }

@@ -30,8 +30,8 @@ func (r *Router) Live() error {
 	defer h.mu.Unlock()
 
 	switch {
-	case len(h.ended) > 0:
-		labels := slices.Sorted(maps.Keys(h.ended))
+	case len(h.endedSubscriptions) > 0:
+		labels := slices.Sorted(maps.Keys(h.endedSubscriptions))
 		return &healthError{outcome: subscriptionEnded, cause: errors.New(strings.Join(labels, ", "))}
 	case h.workerErr != nil:
 		return &healthError{outcome: workerFailed, cause: h.workerErr}
@@ -88,19 +88,19 @@ type healthState struct {
 	allChecks  health.Probe // all checks together
 	pooledPing health.Probe // the database ping through the pool
 	directPing health.Probe // the database ping outside the pool
-	writable   health.Probe // the test for writes
+	testWrite  health.Probe // the test for writes
 
-	findPublishers sync.Once    // adds the publishers to brokers at the first check
-	readOnly       atomic.Bool  // the server has rejected the last test write
-	blockedWrites  atomic.Int64 // how many consecutive test writes have timed out
+	addPublishersOnce sync.Once    // adds the publishers to brokers at the first check
+	readOnly          atomic.Bool  // the server has rejected the last test write
+	blockedWrites     atomic.Int64 // how many consecutive test writes have timed out
 
-	mu        sync.Mutex
-	ended     map[string]bool // the labels of the handlers whose subscription has ended by itself
-	workerErr error
-	brokers   []*brokerCheck
+	mu                 sync.Mutex
+	endedSubscriptions map[string]bool // the labels of the handlers whose subscription has ended by itself
+	workerErr          error
+	brokers            []*brokerCheck
 
-	logging sync.Mutex    // keeps the log lines in the order of the changes
-	logged  healthOutcome // the last outcome that was logged; empty during startup
+	logMu      sync.Mutex    // keeps the log lines in the order of the changes
+	lastLogged healthOutcome // the last outcome that was logged; empty during startup
 }
 
 // healthOutcome is the outcome of a health check. It has no details, so it is safe in an HTTP response.
@@ -163,12 +163,12 @@ func (r *Router) checkState() error {
 }
 
 // recordReadiness takes err, the result of the readiness checks, and returns the result of Ready. If the outcome has
-// changed, it logs that and updates h.logged. The router's current state takes precedence over err, because a
+// changed, it logs that and updates h.lastLogged. The router's current state takes precedence over err, because a
 // shutdown interrupts the other checks.
 func (r *Router) recordReadiness(err error) error {
 	h := &r.health
-	h.logging.Lock()
-	defer h.logging.Unlock()
+	h.logMu.Lock()
+	defer h.logMu.Unlock()
 
 	if stateErr := r.checkState(); stateErr != nil {
 		err = stateErr
@@ -180,11 +180,11 @@ func (r *Router) recordReadiness(err error) error {
 	}
 
 	// Every router is unready during its startup, so that is not worth a log line.
-	if outcome == h.logged || outcome == routerStarting {
+	if outcome == h.lastLogged || outcome == routerStarting {
 		return err
 	}
 
-	h.logged = outcome
+	h.lastLogged = outcome
 
 	switch outcome {
 	case healthy:
@@ -198,20 +198,20 @@ func (r *Router) recordReadiness(err error) error {
 	return err
 }
 
-// subscriptionEnded makes Live fail until the handler subscribes again, when startHealthChecks removes label from
-// h.ended. label names the handler in the error of Live.
-func (h *healthState) subscriptionEnded(label string) {
+// recordSubscriptionEnd makes Live fail until the handler subscribes again, when registerHealthChecks removes label
+// from h.endedSubscriptions. label names the handler in the error of Live.
+func (h *healthState) recordSubscriptionEnd(label string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	if h.ended == nil {
-		h.ended = map[string]bool{}
+	if h.endedSubscriptions == nil {
+		h.endedSubscriptions = map[string]bool{}
 	}
-	h.ended[label] = true
+	h.endedSubscriptions[label] = true
 }
 
-// workerFailed fails liveness, unless the worker was being stopped. ctx is the worker's context.
-func (h *healthState) workerFailed(ctx context.Context, name string, cause any) {
+// recordWorkerFailure fails liveness, unless the worker was being stopped. ctx is the worker's context.
+func (h *healthState) recordWorkerFailure(ctx context.Context, name string, cause any) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 

@@ -26,7 +26,7 @@ import (
 // checkDependencies checks the database and the brokers concurrently, and returns the first failure.
 func (r *Router) checkDependencies(ctx context.Context) error {
 	h := &r.health
-	h.findPublishers.Do(r.addPublisherChecks)
+	h.addPublishersOnce.Do(r.addPublisherChecks)
 
 	h.mu.Lock()
 	brokers := slices.Clone(h.brokers)
@@ -152,9 +152,9 @@ func (h *healthState) removeBroker(b *brokerCheck) {
 	h.brokers = slices.DeleteFunc(h.brokers, func(b *brokerCheck) bool { return b.users == 0 })
 }
 
-// startHealthChecks adds the subscriber to the readiness check. It also clears the liveness failure
+// registerHealthChecks adds the subscriber to the readiness check. It also clears the liveness failure
 // of the handler's previous subscription.
-func (s *subscription) startHealthChecks() {
+func (s *subscription) registerHealthChecks() {
 	h := &s.router.health
 	spec := s.request.spec
 
@@ -163,13 +163,13 @@ func (s *subscription) startHealthChecks() {
 		s.healthLabel = fmt.Sprintf("the handler of topic %q", spec.topic)
 	}
 
-	pinger := transport.SubscriberPinger(spec.cfg.Transport, spec.topic, spec.subscribers...)
-	s.broker = h.addBroker("the subscriber of "+s.healthLabel, pinger)
+	pinger := transport.SubscriberPinger(spec.cfg.Transport, spec.topic, spec.subscriberLayers...)
+	s.brokerCheck = h.addBroker("the subscriber of "+s.healthLabel, pinger)
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	delete(h.ended, s.healthLabel)
+	delete(h.endedSubscriptions, s.healthLabel)
 }
 
 // addPublisherChecks adds the router's publishers to the readiness check.
@@ -204,14 +204,14 @@ func (p forwarderPinger) Ping(context.Context) error { return backend.Of(p.forwa
 // waits for it only briefly, because a busy pool alone must not fail readiness. If the write takes longer, the
 // result of the previous one applies.
 func (r *Router) checkWritable(ctx context.Context) error {
-	statement := r.writeCheck()
+	statement := r.testWriteStatement()
 	if statement == "" {
 		return nil
 	}
 
 	h := &r.health
-	call := h.writable.Start(r.closing, func(ctx context.Context) error {
-		return r.probeWrite(ctx, statement)
+	call := h.testWrite.Start(r.closing, func(ctx context.Context) error {
+		return r.runTestWrite(ctx, statement)
 	})
 	timeutil.Sleep(ctx, poolWait, call.Done())
 
@@ -225,12 +225,12 @@ func (r *Router) checkWritable(ctx context.Context) error {
 	return nil
 }
 
-// probeWrite runs statement in a transaction, and records in r.health whether the database has rejected or
+// runTestWrite runs statement in a transaction, and records in r.health whether the database has rejected or
 // blocked it.
 //
 // checkWritable reads the result from readOnly and blockedWrites, and ignores the returned error. Other failures of
 // the write therefore do not affect readiness.
-func (r *Router) probeWrite(ctx context.Context, statement string) error {
+func (r *Router) runTestWrite(ctx context.Context, statement string) error {
 	h := &r.health
 	work := r.cfg.UnitOfWork
 
@@ -279,13 +279,13 @@ const maxBlockedWrites = 3
 
 var errWritesBlocked = errors.New("writes time out; check for a lock on the whole inbox or outbox table")
 
-// writeCheck returns a statement that touches no row but fails on a read-only server, or "" if there is nothing to
-// check.
+// testWriteStatement returns a statement that touches no row but fails on a read-only server, or "" if there is nothing
+// to check.
 //
 // The statement is a SELECT FOR UPDATE, which the server treats as a write. It is better than a query of the server's
 // settings in two ways. It succeeds for a database user who is exempt from the read-only setting. Its failure also
 // makes the pool reconnect, so an idle router finds the new primary after a failover.
-func (r *Router) writeCheck() string {
+func (r *Router) testWriteStatement() string {
 	d := r.cfg.UnitOfWork.Dialect()
 	if d.Name != dialect.Postgres.Name && d.Name != dialect.MySQL.Name {
 		return "" // on SQLite, the check would compete for the only write lock

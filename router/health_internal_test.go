@@ -19,9 +19,9 @@ func TestA25_EndedInboxSubscriptionFailsLiveness(t *testing.T) {
 		stored := make(chan *message.Message)
 		defer s.cancel()
 
-		s.stored = stored
+		s.storedIn = stored
 		s.request.spec.name = "billing"
-		s.startHealthChecks()
+		s.registerHealthChecks()
 		go s.pump(t.Context())
 		synctest.Wait()
 		require.NoError(t, r.Live())

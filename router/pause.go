@@ -31,14 +31,14 @@ func (r *Router) watchPauses(ctx context.Context) error {
 	logged := map[string]bool{} // the consumers whose current pause has been logged
 
 	for timeutil.Sleep(ctx, pauses.MaxAge) {
-		now := r.readPauses(ctx)
+		now := r.refreshPauses(ctx)
 		if now.Unsupported != nil && !warned {
 			warned = true
 			logPausesUnavailable.Log(r.logger, watermill.LogFields{"err": now.Unsupported.Error()})
 		}
 
 		for _, consumer := range now.Names {
-			if !logged[consumer] && r.handles(consumer) {
+			if !logged[consumer] && r.hasRunningHandler(consumer) {
 				logged[consumer] = true
 				logConsumerPaused.Log(r.logger, watermill.LogFields{"consumer": consumer})
 			}
@@ -55,28 +55,28 @@ func (r *Router) watchPauses(ctx context.Context) error {
 	return nil
 }
 
-// readPauses refreshes the cache of pauses, and returns its latest snapshot. It ignores errors,
+// refreshPauses refreshes the cache of pauses, and returns its latest snapshot. It ignores errors,
 // because a delivery repeats the query if the snapshot is outdated, and then logs its failure.
-func (r *Router) readPauses(ctx context.Context) *pauses.Snapshot {
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+func (r *Router) refreshPauses(ctx context.Context) *pauses.Snapshot {
+	ctx, cancel := context.WithTimeout(ctx, startupQueryTimeout)
 	defer cancel()
 
 	now, _ := r.store.pauses.Current(ctx)
 	return now
 }
 
-// noticeFormerPause must be called after a consumer's rename is recorded, which also copies a pause from the former
-// name to the new one. The cache of pauses does not have that copy yet, so the handler would run although it is
-// paused. If the former name is paused, noticeFormerPause therefore expires the cache, and logs a warning.
-func (r *Router) noticeFormerPause(consumer, former string) {
+// expirePausesAfterRename must be called after a consumer's rename is recorded, which also copies a pause from the
+// former name to the new one. The cache of pauses does not have that copy yet, so the handler would run although it is
+// paused. If the former name is paused, expirePausesAfterRename therefore expires the cache, and logs a warning.
+func (r *Router) expirePausesAfterRename(consumer, former string) {
 	if cache := r.store.pauses; cache != nil && cache.Last().Has(former) {
 		cache.Expire()
 		logFormerNamePaused.Log(r.logger, watermill.LogFields{"consumer": consumer, "former": former})
 	}
 }
 
-// handles reports whether a running handler has the consumer name, even if its inbox is off.
-func (r *Router) handles(consumer string) bool {
+// hasRunningHandler reports whether a running handler has the consumer name, even if its inbox is off.
+func (r *Router) hasRunningHandler(consumer string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -85,9 +85,9 @@ func (r *Router) handles(consumer string) bool {
 			return true
 		}
 
-		// served lists the inbox queues whose stored messages the handler receives. They can belong to other
+		// The handler's inbox queues can belong to other
 		// consumers.
-		for _, a := range h.served {
+		for _, a := range h.inboxQueues {
 			if a.consumer == consumer {
 				return true
 			}
@@ -117,20 +117,20 @@ func (h *handler) pauseStages() *pipeline.Pause {
 
 	return &pipeline.Pause{
 		Cache:    h.router.store.pauses,
-		Consumer: h.pausedAs,
+		Consumer: h.consumerForPause,
 		Plan:     h.pausePlan,
 		Ending:   h.ending,
 		Logger:   h.logger,
 	}
 }
 
-// pausedAs returns the consumer whose pause applies to msg. A pause of the plan's consumer stops
+// consumerForPause returns the consumer whose pause applies to msg. A pause of the plan's consumer stops
 // the whole handler, even if its subscriber delivers the stored messages of other consumers.
-func (h *handler) pausedAs(msg *message.Message) string {
+func (h *handler) consumerForPause(msg *message.Message) string {
 	if h.router.store.pauses.Last().Has(h.plan.name) {
 		return h.plan.name
 	}
-	return h.consumer(msg)
+	return h.consumerOf(msg)
 }
 
 // pausePlan decides how a message from the broker waits for the end of a pause. It is either stored in the retry
@@ -142,7 +142,7 @@ func (h *handler) pausedAs(msg *message.Message) string {
 func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 	p := &h.plan
 	d := delivery.In(msg.Context())
-	hasRetryQueue := p.inbox && !h.router.store.noRetryQueue
+	hasRetryQueue := p.hasInbox && !h.router.store.noRetryQueue
 
 	// A log, such as Kafka or watermill-sql, has no delivery limit, so holding and nacking its messages is safe. A
 	// partition in the message's context reveals Kafka even if a wrapper hides the subscriber's type.
@@ -174,13 +174,13 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 			plan.Safe = true
 		}
 
-	case p.nackDiscards():
+	case p.nackRemovesMessage():
 		// Any nack would discard the message, so the hold has no limit. watermill-amqp still nacks an unsettled
 		// message when it closes, so the message must be stored before that.
 		plan.Hold = unlimited
 		plan.StoreBeforeNack = hasRetryQueue
 
-	case !plan.Safe && p.inbox && p.spec.cfg.Joiner == nil && p.transport.AckDeadline == 0:
+	case !plan.Safe && p.hasInbox && p.spec.cfg.Joiner == nil && p.transport.AckDeadline == 0:
 		// Each nack could count toward a delivery limit, and no known ack deadline requires one, so the message is
 		// never nacked. If the broker has a deadline after all and redelivers it, the inbox skips the duplicate.
 		plan.Hold = unlimited
@@ -216,12 +216,12 @@ func (h *handler) storingKeepsOrder(msg *message.Message, hold delivery.Hold) bo
 // offerSuspension returns a function with which a subscriber checks, without blocking, whether to stop
 // consuming for a pause. It implements [transport.Handshake.OnSuspension].
 //
-// It returns nil if the store has no pauses, or if Subscribe has already returned (request.done). Message contexts
+// It returns nil if the store has no pauses, or if Subscribe has already returned (request.returned). Message contexts
 // inherit the handshake, so such a late call comes from another subscription, which a handler has made with its
 // message's context.
 func (s *subscription) offerSuspension() (paused func() bool) {
 	cache := s.router.store.pauses
-	if cache == nil || s.request.done.Load() {
+	if cache == nil || s.request.returned.Load() {
 		return nil
 	}
 
@@ -235,7 +235,7 @@ func (s *subscription) offerSuspension() (paused func() bool) {
 		switch {
 		case len(now.Names) == 0:
 			return false
-		case s.resolved.Load():
+		case s.planResolved.Load():
 			return now.Has(s.plan.name)
 		case named:
 			return now.Has(expected)

@@ -21,25 +21,25 @@ import (
 
 // handlerSpec describes a handler as the application registered it.
 type handlerSpec struct {
-	name, topic  string
-	publishTopic string
-	hasPublisher bool              // AddHandler was called with a publisher
-	publisher    message.Publisher // for a handler of the embedded router, it includes the application's decorators
-	batch        *BatchConfig      // set for a batch handler
-	cfg          SubscriberConfig
-	configured   bool                 // cfg comes from Configure
-	subscribers  []message.Subscriber // the known layers of the subscriber, outermost first
+	name, topic      string
+	publishTopic     string
+	hasPublisher     bool              // AddHandler was called with a publisher
+	publisher        message.Publisher // for a handler of the embedded router, it includes the application's decorators
+	batch            *BatchConfig      // set for a batch handler
+	cfg              SubscriberConfig
+	configured       bool                 // cfg comes from Configure
+	subscriberLayers []message.Subscriber // the known layers of the subscriber, outermost first
 
 	// addedThroughRouter is set if the handler was added through a method of Router, which wraps its function in the
 	// inner stages. It is false if the handler was added directly to the embedded Watermill router.
 	addedThroughRouter bool
 
-	missing       string // "subscriber" or "function" if that argument is nil
-	parallelErr   error  // the error of Parallel, which the plan's validation reports
-	inboxConsumer string // the consumer of an inbox subscriber, known after Subscribe
-	throttledName string // the consumer of a subscriber of package throttle, known after Subscribe
-	inFlight      inFlightSetting
-	recordSource  string // the argument of transport.OfferRecordOrder, if the subscriber has called it
+	missingArgument string // "subscriber" or "function" if that argument is nil
+	parallelErr     error  // the error of Parallel, which the plan's validation reports
+	inboxConsumer   string // the consumer of an inbox subscriber, known after Subscribe
+	throttledName   string // the consumer of a subscriber of package throttle, known after Subscribe
+	inFlight        inFlightSetting
+	recordSource    string // the argument of transport.OfferRecordOrder, if the subscriber has called it
 }
 
 // executionMode is the mode in which a handler runs.
@@ -79,7 +79,7 @@ type plan struct {
 	mode                 executionMode
 	batchSize            int
 	isolation            sql.IsolationLevel
-	inbox, outbox        bool
+	hasInbox, hasOutbox  bool
 	receivesStored       bool // a second subscription delivers accepted messages, retries and replays
 	ordering             transport.Ordering
 	ordersByKey          bool // the subscriber delivers keys concurrently, and each key in order
@@ -89,9 +89,9 @@ type plan struct {
 	// cases:
 	//   - With a dead-letter topic, it applies if publishing to that topic fails.
 	//   - Without a backoff schedule, it applies if the handler returns backoff.RetryAfter.
-	onBackoff   failureStrategy
-	storesKeyed bool  // a failed message with an ordering key is stored, even if others are held
-	retry       Retry // the subscriber's settings merged with the router's
+	onBackoff           failureStrategy
+	storesKeyedFailures bool  // a failed message with an ordering key is stored, even if others are held
+	retry               Retry // the subscriber's settings merged with the router's
 
 	brokerPolicy, storedPolicy middleware.RetryPolicy // for messages from the broker and from the inbox
 	acceptedBackoff            []time.Duration        // if set, replaces the schedule for accepted messages
@@ -107,14 +107,14 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 		transport: traits,
 		mode:      execTransactional,
 		batchSize: 1,
-		retry:     spec.cfg.retry(cfg.Retry),
+		retry:     spec.cfg.mergedRetry(cfg.Retry),
 	}
 
 	p.consumer, p.formerName = rowformat.ResolveConsumer(cfg.naming(spec.name, spec.cfg.Consumer))
 	p.name = cmp.Or(spec.inboxConsumer, p.consumer)
 
-	p.inbox, p.reasons.inbox = storeEnabled("Inbox", cfg.Inbox != nil, spec.cfg.EnableInbox, cfg.EnableInbox, traits)
-	p.outbox, p.reasons.outbox = storeEnabled("Outbox", cfg.Outbox != nil, spec.cfg.EnableOutbox, cfg.EnableOutbox, traits)
+	p.hasInbox, p.reasons.inbox = storeEnabled("Inbox", cfg.Inbox != nil, spec.cfg.EnableInbox, cfg.EnableInbox, traits)
+	p.hasOutbox, p.reasons.outbox = storeEnabled("Outbox", cfg.Outbox != nil, spec.cfg.EnableOutbox, cfg.EnableOutbox, traits)
 
 	switch {
 	case spec.batch != nil:
@@ -124,7 +124,7 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 		p.mode = execLeased
 	// Messages can share a transaction only with the inbox: after the transaction fails, only the
 	// inbox rows show which of its messages are still unprocessed.
-	case spec.cfg.Batch > 1 && p.inbox:
+	case spec.cfg.Batch > 1 && p.hasInbox:
 		p.mode = execShared
 		p.batchSize = spec.cfg.Batch
 	}
@@ -142,12 +142,12 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 	}
 
 	// A subscriber that reads the inbox needs no second subscription to it.
-	noStored := whyNoStored(cfg, store, spec)
-	p.receivesStored = p.inbox && noStored == "" && !traits.Inbox
+	noStored := whyNoStoredMessages(cfg, store, spec)
+	p.receivesStored = p.hasInbox && noStored == "" && !traits.Inbox
 
-	p.onBackoff, p.reasons.onFailure = p.chooseBackoff(noStored)
-	p.storesKeyed = p.retry.Aside != Off
-	p.resolvePolicies(cfg)
+	p.onBackoff, p.reasons.onFailure = p.chooseBackoffStrategy(noStored)
+	p.storesKeyedFailures = p.retry.Aside != Off
+	p.setRetryPolicies(cfg)
 
 	// onFailure is the strategy for an ordinary failure. A dead-letter topic takes the message before any backoff,
 	// and without a schedule of delays there is no backoff to wait for.
@@ -181,11 +181,11 @@ func storeEnabled(store string, exists bool, own, router Switch, traits transpor
 	return true, "the default for brokers"
 }
 
-// whyNoStored returns the reason why the router cannot deliver messages from the inbox tables, such
+// whyNoStoredMessages returns the reason why the router cannot deliver messages from the inbox tables, such
 // as retries and replays, to a handler. It returns "" if the router can.
-func whyNoStored(cfg Config, store storeFeatures, spec handlerSpec) string {
-	// Stored messages enter the subscription through a wrapper from configure.
-	hasWrapper := slices.ContainsFunc(spec.subscribers, isConfigured)
+func whyNoStoredMessages(cfg Config, store storeFeatures, spec handlerSpec) string {
+	// Stored messages enter the subscription through a wrapper from withSettings.
+	hasWrapper := slices.ContainsFunc(spec.subscriberLayers, isConfigured)
 	hasName := spec.name != "" || spec.cfg.Consumer != ""
 
 	switch {
@@ -200,19 +200,19 @@ func whyNoStored(cfg Config, store storeFeatures, spec handlerSpec) string {
 	return ""
 }
 
-// chooseBackoff returns how a failed message waits for its next delivery, and the reason for that choice. noStored is
-// the result of whyNoStored. The first matching case wins.
+// chooseBackoffStrategy returns how a failed message waits for its next delivery, and the reason for that choice.
+// noStored is the result of whyNoStoredMessages. The first matching case wins.
 //
 // Storing frees the subscriber for other messages, but lets those without the same ordering key overtake the failed
 // one. Holding keeps the order, but blocks them. The first four cases leave no such choice. After them, Retry.Aside
 // decides if it is set, and otherwise the subscriber's ordering.
-func (p *plan) chooseBackoff(noStored string) (failureStrategy, string) {
+func (p *plan) chooseBackoffStrategy(noStored string) (failureStrategy, string) {
 	switch {
-	case p.inbox && p.transport.Inbox:
+	case p.hasInbox && p.transport.Inbox:
 		return failStore, "the subscriber reads from the inbox"
 	case p.transport.DeadLetters && !p.overridesBroker():
 		return failBroker, "the subscriber has NoRequeueOnNack, or a dead-letter exchange and a low x-delivery-limit"
-	case !p.inbox:
+	case !p.hasInbox:
 		return failNack, "the inbox is off"
 	case !p.receivesStored: // holding instead could block an unordered queue for hours
 		return failNack, noStored
@@ -224,7 +224,7 @@ func (p *plan) chooseBackoff(noStored string) (failureStrategy, string) {
 		return failStore, "the subscriber orders by key"
 	case p.ordering == transport.Ordered:
 		return failHold, "the subscriber is ordered"
-	case p.ordering == transport.Unknown && p.nackDiscards() && p.transport.Requeue == nil:
+	case p.ordering == transport.Unknown && p.nackRemovesMessage() && p.transport.Requeue == nil:
 		return failStore, "the subscriber cannot requeue a held message"
 	case p.ordering == transport.Unordered:
 		return failStore, "the subscriber is unordered"
@@ -254,31 +254,31 @@ func (p *plan) usesRecordKeys() bool {
 func (p *plan) overridesBroker() bool {
 	wantsDelayedRetries := p.retry.Pauses != nil || p.retry.Aside == On
 	wantsOrder := p.spec.cfg.OrderingKey != nil || p.spec.cfg.Ordered == On
-	return p.inbox && (wantsDelayedRetries || wantsOrder)
+	return p.hasInbox && (wantsDelayedRetries || wantsOrder)
 }
 
-// nackDiscards reports whether a plain nack can remove a message from its queue, either by dead-lettering it or by
-// losing it. p.transport.Discards covers only the loss.
-func (p *plan) nackDiscards() bool { return p.transport.NackRemoves() }
+// nackRemovesMessage reports whether a plain nack can remove a message from its queue, either by dead-lettering it or
+// by losing it. p.transport.Discards covers only the loss.
+func (p *plan) nackRemovesMessage() bool { return p.transport.NackRemoves() }
 
 // backsOff reports whether the router can delay the retry of a failed message, by keeping it
 // unacked or storing it in the retry queue. Otherwise the message is nacked immediately.
 func (p *plan) backsOff() bool { return p.onBackoff != failNack && p.onBackoff != failBroker }
 
-// alwaysCrowded is a closed channel for RetryPolicy.Crowded. It tells the Attempts middleware that other messages are
+// closedChannel is a closed channel for RetryPolicy.Crowded. It tells the Attempts middleware that other messages are
 // always waiting, so a failed message moves to the retry queue immediately instead of staying unacked during its
 // backoff. If the retry queue fails to take the message, the message stays unacked after all.
-var alwaysCrowded = func() chan struct{} {
+var closedChannel = func() chan struct{} {
 	c := make(chan struct{})
 	close(c)
 	return c
 }()
 
-// resolvePolicies sets the retry policies for messages from the broker and from the inbox.
+// setRetryPolicies sets the retry policies for messages from the broker and from the inbox.
 //
 // It also sets p.acceptedBackoff. In a policy, Pauses lists the delays between deliveries, Aside stores a failed
 // message in the retry queue, and Hold limits how long a message stays unacked during such a delay.
-func (p *plan) resolvePolicies(cfg Config) {
+func (p *plan) setRetryPolicies(cfg Config) {
 	const year = 365 * 24 * time.Hour
 
 	withoutBackoff := middleware.RetryPolicy{
@@ -288,7 +288,7 @@ func (p *plan) resolvePolicies(cfg Config) {
 	}
 
 	withBackoff := withoutBackoff
-	withBackoff.Pauses = p.retry.backoff(cfg.Retention)
+	withBackoff.Pauses = p.retry.backoffSchedule(cfg.Retention)
 
 	// Longest limits the delay that a handler can request with its error. The inbox deletes its record of a processed
 	// message after Retention.Processed, so a later retry could no longer be deduplicated. The limit is half of that
@@ -310,7 +310,7 @@ func (p *plan) resolvePolicies(cfg Config) {
 	// The router has chosen the retry queue because later messages need not wait. A failed message that would
 	// otherwise wait unacked, such as one that its handler has nacked, should not block them either.
 	if withBackoff.Aside && p.retry.Aside == Auto {
-		withBackoff.Crowded = alwaysCrowded
+		withBackoff.Crowded = closedChannel
 	}
 
 	// A message from the broker gets the delays only if the router can also deliver its retry from the inbox.
@@ -340,9 +340,9 @@ func (p *plan) holdLimit() time.Duration {
 	return limit
 }
 
-// inspect returns what is known about how the handler's subscriber delivers messages.
-func (s handlerSpec) inspect() transport.Traits {
-	traits := transport.InspectWith(s.cfg.Transport, s.topic, middleware.DefaultAttempts, s.subscribers...)
+// subscriberTraits returns what is known about how the handler's subscriber delivers messages.
+func (s handlerSpec) subscriberTraits() transport.Traits {
+	traits := transport.InspectWith(s.cfg.Transport, s.topic, middleware.DefaultAttempts, s.subscriberLayers...)
 
 	// The subscriber has announced during Subscribe that it orders Kafka records by key. That holds even if a wrapper
 	// hides its type.

@@ -53,9 +53,9 @@ func (p *plan) logFields() watermill.LogFields {
 		"mode":              string(p.mode),
 		"concurrency":       concurrency,
 		"stored_messages":   p.receivesStored || p.transport.Inbox,
-		"inbox":             p.inbox,
+		"inbox":             p.hasInbox,
 		"inbox_reason":      p.reasons.inbox,
-		"outbox":            p.outbox,
+		"outbox":            p.hasOutbox,
 		"outbox_reason":     p.reasons.outbox,
 		"ordering":          string(p.ordering),
 		"ordering_reason":   p.reasons.ordering,
@@ -107,7 +107,7 @@ func (p *plan) describeMaxAttempts(policy middleware.RetryPolicy) string {
 	switch {
 	case p.onFailure == failBroker:
 		return "set by the broker"
-	case !p.inbox, policy.MaxAttempts < 0: // only an inbox counts attempts
+	case !p.hasInbox, policy.MaxAttempts < 0: // only an inbox counts attempts
 		return "unlimited"
 	case policy.MaxAttempts == 0 && len(policy.Pauses) > 0:
 		return fmt.Sprint(len(policy.Pauses) + 1)
@@ -119,5 +119,5 @@ func (p *plan) describeMaxAttempts(policy middleware.RetryPolicy) string {
 // usesAcceptedBackoff reports whether the handler receives accepted messages, and retries them on the
 // schedule of Config.Accepted.
 func (p *plan) usesAcceptedBackoff() bool {
-	return p.acceptedBackoff != nil && (p.receivesStored || (p.inbox && p.transport.Inbox))
+	return p.acceptedBackoff != nil && (p.receivesStored || (p.hasInbox && p.transport.Inbox))
 }

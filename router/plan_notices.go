@@ -43,7 +43,7 @@ type addNotice func(line logline.Line, fields watermill.LogFields)
 
 // addInboxNotices reports missing deduplication and weakened retries.
 func (p *plan) addInboxNotices(add addNotice, cfg Config, store storeFeatures) {
-	if cfg.Inbox != nil && !p.inbox {
+	if cfg.Inbox != nil && !p.hasInbox {
 		if p.transport.InProcess {
 			add(logInboxOffInProcess, nil)
 		} else {
@@ -52,17 +52,17 @@ func (p *plan) addInboxNotices(add addNotice, cfg Config, store storeFeatures) {
 	}
 
 	// The consumer has a former name, but the store cannot record a rename.
-	if p.inbox && p.formerName != "" && store.names == nil {
+	if p.hasInbox && p.formerName != "" && store.renames == nil {
 		add(logNoFormerNames, nil)
 	}
 
 	// These three warnings concern stored messages: the store cannot deliver them, EnableAccepted turns them off
 	// although Retry.Pauses needs them, or the store has no retry queue for them.
 	acceptedOff := cmp.Or(p.spec.cfg.EnableAccepted, cfg.EnableAccepted) == Off
-	if p.inbox && store.acceptor == nil && !acceptedOff && !p.transport.Inbox {
+	if p.hasInbox && store.acceptor == nil && !acceptedOff && !p.transport.Inbox {
 		add(logNoStoredMessages, nil)
 	}
-	if p.onFailure == failNack && p.inbox && acceptedOff && len(p.retry.Pauses) > 0 {
+	if p.onFailure == failNack && p.hasInbox && acceptedOff && len(p.retry.Pauses) > 0 {
 		add(logPausesIgnored, nil)
 	}
 	if p.onFailure == failStore && store.noRetryQueue {
@@ -76,7 +76,7 @@ func (p *plan) addInboxNotices(add addNotice, cfg Config, store storeFeatures) {
 		add(logMaxAttemptsWithoutPauses, watermill.LogFields{"max_attempts": p.retry.MaxAttempts})
 	}
 
-	if fields := p.shortenedSchedule(cfg); fields != nil {
+	if fields := p.shortenedScheduleFields(cfg); fields != nil {
 		add(logScheduleShortened, fields)
 	}
 }
@@ -87,7 +87,7 @@ func (p *plan) addOrderingNotices(add addNotice) {
 	hasOrderingKey := p.spec.cfg.OrderingKey != nil
 	ordered := p.ordering == transport.Ordered
 
-	if p.onFailure == failStore && p.mayReorderUnasked() {
+	if p.onFailure == failStore && p.mayReorderByDefault() {
 		add(logOrderingUnknown, nil)
 	}
 
@@ -119,7 +119,7 @@ func (p *plan) addOrderingNotices(add addNotice) {
 	// keeps their order. The router generates such a key only for a partition, or for a topic that is a single
 	// sequence.
 	hasAnyKey := t.Flat || t.Partitioned || hasOrderingKey
-	if p.inbox && ordered && t.CannotRequeue() && !hasAnyKey {
+	if p.hasInbox && ordered && t.CannotRequeue() && !hasAnyKey {
 		add(logOrderingKeyMissing, nil)
 	}
 }
@@ -161,14 +161,14 @@ func (p *plan) addSubscriberNotices(add addNotice) {
 
 // addBatchNotices reports batches and shared transactions that cannot fill.
 func (p *plan) addBatchNotices(add addNotice) {
-	if p.spec.cfg.Batch > 1 && !p.inbox {
+	if p.spec.cfg.Batch > 1 && !p.hasInbox {
 		add(logBatchWithoutInbox, nil)
 	}
 
 	limitedBySubscriber := p.transport.InFlight > 0 && p.transport.InFlight < p.batchSize
-	limitedByPartitions := p.onePerPartition() && p.batchSize > 1
+	limitedByPartitions := p.hasOneInFlightPerPartition() && p.batchSize > 1
 	if limitedBySubscriber || limitedByPartitions {
-		add(logFewInFlight, p.inFlightAdvice())
+		add(logFewInFlight, p.fewInFlightFields())
 	}
 }
 
@@ -181,22 +181,22 @@ func (p *plan) addOutputNotices(add addNotice, cfg Config) {
 	// AcceptOutputLoss is set, because a redelivery is skipped and could not publish them again. If they are not
 	// rejected, they need the handler's publisher. A missing publisher is then only an Advisory, which Config.Strict
 	// accepts, because a middleware may consume the messages.
-	if hasTopic && !p.outbox {
-		rejectsOutput := p.inbox && !cfg.AcceptOutputLoss
-		publisherKnown := len(spec.subscribers) > 0 // false if Watermill hides the handler from the router
+	if hasTopic && !p.hasOutbox {
+		rejectsOutput := p.hasInbox && !cfg.AcceptOutputLoss
+		publisherKnown := len(spec.subscriberLayers) > 0 // false if Watermill hides the handler from the router
 
 		switch {
 		case rejectsOutput && !spec.hasPublisher:
 			add(logTopicWithoutOutbox, nil)
 		case !rejectsOutput && publisherKnown && introspect.IsNil(spec.publisher):
-			add(logline.Advisory(logTopicWithoutOutbox), p.unpublishableAdvice())
+			add(logline.Advisory(logTopicWithoutOutbox), p.unpublishableFields())
 		}
 	}
 
 	// The router may also publish to the topic to which the handler subscribes. If that route's AMQP publisher and
 	// the subscriber use different topologies, RabbitMQ can drop those messages without an error.
 	routes := cfg.routes()
-	differs, err := transport.TopologyDiffers(routeOf(routes, spec.topic).publisher, spec.subscribers...)
+	differs, err := transport.TopologyDiffers(routeOf(routes, spec.topic).publisher, spec.subscriberLayers...)
 	if differs {
 		add(logTopologyDiffers, nil)
 	}
@@ -204,7 +204,7 @@ func (p *plan) addOutputNotices(add addNotice, cfg Config) {
 		add(transport.Unreadable(err, "The publisher and the subscriber may use different topologies."), nil)
 	}
 
-	if !p.outbox {
+	if !p.hasOutbox {
 		return
 	}
 
@@ -228,12 +228,12 @@ func (p *plan) addOutputNotices(add addNotice, cfg Config) {
 	}
 }
 
-// shortenedSchedule returns the fields of logScheduleShortened, or nil if that warning does not apply.
+// shortenedScheduleFields returns the fields of logScheduleShortened, or nil if that warning does not apply.
 //
 // The warning is about a message that is dead sooner than the application may expect. Either a dead-letter topic
 // bypasses the configured Retry.Pauses, or Config.Accepted gives accepted messages a shorter schedule than the
 // default.
-func (p *plan) shortenedSchedule(cfg Config) watermill.LogFields {
+func (p *plan) shortenedScheduleFields(cfg Config) watermill.LogFields {
 	if p.onFailure == failTopic {
 		if !p.backsOff() || len(p.retry.Pauses) == 0 {
 			return nil
@@ -267,10 +267,10 @@ func (p *plan) shortenedSchedule(cfg Config) watermill.LogFields {
 	}
 }
 
-// unpublishableAdvice returns the fields of logTopicWithoutOutbox for a handler without a publisher.
-func (p *plan) unpublishableAdvice() watermill.LogFields {
+// unpublishableFields returns the fields of logTopicWithoutOutbox for a handler without a publisher.
+func (p *plan) unpublishableFields() watermill.LogFields {
 	effect := "a delivery fails if it returns messages."
-	if p.inbox {
+	if p.hasInbox {
 		effect = "its returned messages are lost."
 	}
 
@@ -281,17 +281,17 @@ func (p *plan) unpublishableAdvice() watermill.LogFields {
 	}
 }
 
-// mayReorderUnasked reports whether the subscriber might deliver in order, and the application has set
+// mayReorderByDefault reports whether the subscriber might deliver in order, and the application has set
 // neither Ordered nor Retry.Aside. Moving a failed message to the retry queue could then reorder
 // messages unexpectedly, so the router logs a warning.
-func (p *plan) mayReorderUnasked() bool {
+func (p *plan) mayReorderByDefault() bool {
 	mayBeOrdered := !p.ordersByKey && p.transport.MayOrder && !p.transport.Inbox
 	usesDefaults := p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto
 	return mayBeOrdered && usesDefaults
 }
 
-// onePerPartition reports whether the subscriber has only one message in flight per partition.
-func (p *plan) onePerPartition() bool {
+// hasOneInFlightPerPartition reports whether the subscriber has only one message in flight per partition.
+func (p *plan) hasOneInFlightPerPartition() bool {
 	return p.transport.Partitioned || (p.transport.Records && p.ordersPartitions())
 }
 
@@ -299,8 +299,8 @@ func (p *plan) onePerPartition() bool {
 // subscription uses one of the connection's 2,047 channels.
 const maxSubscriptions = 2000
 
-// inFlightAdvice returns the fields of logFewInFlight, with the remedy that fits the subscriber.
-func (p *plan) inFlightAdvice() watermill.LogFields {
+// fewInFlightFields returns the fields of logFewInFlight, with the remedy that fits the subscriber.
+func (p *plan) fewInFlightFields() watermill.LogFields {
 	// enough is the in-flight limit that the remedy recommends. It is a multiple of the size, so that further
 	// messages can arrive while one transaction runs.
 	enough := 4 * p.batchSize
@@ -311,7 +311,7 @@ func (p *plan) inFlightAdvice() watermill.LogFields {
 	}
 	enough = min(enough, maxSubscriptions)
 
-	if p.onePerPartition() {
+	if p.hasOneInFlightPerPartition() {
 		return watermill.LogFields{
 			"setting":   setting,
 			"messages":  p.batchSize,
@@ -338,11 +338,11 @@ func (p *plan) inFlightAdvice() watermill.LogFields {
 	}
 }
 
-// couldShare reports whether the handler could process several messages in one transaction for
+// couldShareTransactions reports whether the handler could process several messages in one transaction for
 // higher throughput, but has not set SubscriberConfig.Batch.
 //
 // The router uses it to suggest that setting at startup.
-func (p *plan) couldShare() bool {
-	allowsBatch := p.mode == execTransactional && p.inbox && p.spec.cfg.Joiner == nil && !p.retry.CountBeforeStart
+func (p *plan) couldShareTransactions() bool {
+	allowsBatch := p.mode == execTransactional && p.hasInbox && p.spec.cfg.Joiner == nil && !p.retry.CountBeforeStart
 	return p.spec.cfg.Batch == 0 && allowsBatch && p.transport.Concurrent
 }

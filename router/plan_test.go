@@ -50,7 +50,7 @@ func (s setup) resolve(t *testing.T) (plan, []string) {
 	}
 
 	store := inspectStore(cfg)
-	p := resolve(cfg, store, spec, spec.inspect())
+	p := resolve(cfg, store, spec, spec.subscriberTraits())
 	require.NoError(t, errors.Join(p.validate(cfg)...))
 
 	var warnings []string
@@ -211,7 +211,7 @@ func TestB6_ResolveShortenedSchedule(t *testing.T) {
 		"topic without an inbox":          {setup{router: both, subscriber: goChannel}, nil},
 	} {
 		p, warnings := test.setup.resolve(t)
-		assert.Equal(t, test.setting, p.shortenedSchedule(test.setup.router)["setting"], name)
+		assert.Equal(t, test.setting, p.shortenedScheduleFields(test.setup.router)["setting"], name)
 		assert.Equal(t, test.setting != nil, strings.Contains(fmt.Sprint(warnings), logScheduleShortened.Event), name)
 	}
 

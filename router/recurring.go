@@ -59,9 +59,9 @@ func Tick(msg *message.Message) (time.Time, bool) {
 // maxCatchUp is the highest valid Recurring.CatchUp.
 const maxCatchUp = 1000
 
-// schedule converts r to a schedule without stores. If the cron expression is invalid, it returns the
+// newSchedule converts r to a schedule without stores. If the cron expression is invalid, it returns the
 // error together with a schedule whose Cron is nil, so that the other fields can still be validated.
-func (r Recurring) schedule() (*recurring.Schedule, error) {
+func (r Recurring) newSchedule() (*recurring.Schedule, error) {
 	cron, err := recurring.ParseCron(r.Cron, r.Location)
 	return &recurring.Schedule{
 		Name:     strings.TrimSpace(r.Name),
@@ -84,7 +84,7 @@ func (c Config) validateRecurring(p *pipeline.Problems) {
 	for i, r := range c.Recurring {
 		field := fmt.Sprintf("Recurring[%d]", i)
 
-		s, err := r.schedule()
+		s, err := r.newSchedule()
 		p.Check(err != nil, "%s.Cron %q %w", field, inbox.Clean(r.Cron, maxQuoted), err)
 
 		nameProblem := inbox.TextFault(s.Name, inbox.MaxID/2)
@@ -142,7 +142,7 @@ func (c Config) envelopeChecker() envelopeChecker {
 func (c Config) newSchedules(logger watermill.LoggerAdapter) (schedules []*recurring.Schedule) {
 	_, inMemory := unwrap.As[*outboxstore.Memory](c.Outbox)
 	for _, r := range c.Recurring {
-		s, _ := r.schedule() // validateRecurring has reported any error
+		s, _ := r.newSchedule() // validateRecurring has reported any error
 		s.Logger = logger.With(watermill.LogFields{"schedule": s.Name})
 		s.Outbox = c.Outbox
 		s.Service = c.Service

@@ -38,56 +38,56 @@ type Router struct {
 	health  healthState
 	outages pipeline.Outages
 
-	policy        *logline.Policy      // collects the warnings of the startup; see Config.Strict
-	startupEnd    sync.Once            // runs finishStartup
-	formerBacklog []inboxstore.Backlog // read before the handlers subscribe, for warnOfFormerBacklog
+	warningPolicy     *logline.Policy      // collects the warnings of the startup; see Config.Strict
+	finishStartupOnce sync.Once            // runs finishStartup
+	formerBacklog     []inboxstore.Backlog // read before the handlers subscribe, for warnOfFormerBacklog
 
-	used atomic.Bool // Run or Close has been called
+	runOrCloseCalled atomic.Bool // Run or Close has been called
 
 	// The signals of the shutdown, in their usual order.
-	runCanceled <-chan struct{} // closed when the context of Run is canceled
-	closing     chan struct{}   // closed when handlers get no new messages
-	ending      chan struct{}   // closed when Watermill's router is closing or has returned
-	endOnce     sync.Once       // closes ending
-	releasing   chan struct{}   // closed when the subscribers are about to be closed
-	done        chan struct{}   // closed when Run has returned
+	runCanceled         <-chan struct{} // closed when the context of Run is canceled
+	closing             chan struct{}   // closed when handlers get no new messages
+	embeddedClosing     chan struct{}   // closed when Watermill's router is closing or has returned
+	embeddedClosingOnce sync.Once       // closes embeddedClosing
+	closingSubscribers  chan struct{}   // closed when the subscribers are about to be closed
+	done                chan struct{}   // closed when Run has returned
 
 	pumps       sync.WaitGroup // subscriptions that can still pass messages to their handlers
 	goroutines  sync.WaitGroup // all goroutines of subscriptions; some end only when their subscriber is closed
 	subscribing sync.WaitGroup // Subscribe calls in progress
 
-	// The startup ends when subscribed reaches startupHandlers. wrapLate waits until assembled reaches subscribed,
-	// because no handler is then reading Watermill's list of middlewares.
-	subscribed      atomic.Int64 // the number of handlers that have subscribed
-	assembled       atomic.Int64 // the number of handlers to which Watermill has applied the middlewares
-	startupHandlers int64        // the number of handlers that were added before Run
+	// The startup ends when subscribedHandlers reaches startupHandlers. addInnerStagesLate waits until
+	// assembledHandlers reaches subscribedHandlers, because no handler is then reading Watermill's list of middlewares.
+	subscribedHandlers atomic.Int64 // the number of handlers that have subscribed
+	assembledHandlers  atomic.Int64 // the number of handlers to which Watermill has applied the middlewares
+	startupHandlers    int64        // the number of handlers that were added before Run
 
 	// startingPublisher is the publisher of the handler that Watermill is starting. Watermill starts one
 	// handler at a time, and decorates its publisher just before it subscribes.
 	startingPublisher atomic.Pointer[message.Publisher]
 
-	// At shutdown, a handler that has not started is dismissed: it starts without a subscription, and
+	// At shutdown, a handler that has not started is skipped: it starts without a subscription, and
 	// stops immediately. See closeEmbedded.
-	adding     sync.Mutex  // held while a handler is added, and while unstarted handlers are dismissed
-	dismissing atomic.Bool // handlers that start now are dismissed
-	dismissed  atomic.Bool // a handler was dismissed, and RunHandlers has not reported it yet
+	addHandlerMu   sync.Mutex  // held while a handler is added, and while unstarted handlers are skipped
+	skipUnstarted  atomic.Bool // handlers that start now are skipped
+	handlerSkipped atomic.Bool // a handler was skipped, and RunHandlers has not reported it yet
 
-	mu           sync.Mutex           // guards the fields below
-	registered   []handlerSpec        // the handlers that were added through this type before Run
-	handlers     map[*handler]bool    // those with an open subscription
-	pendingNames []*handler           // those whose new names are recorded at the end of startup
-	subscribers  []message.Subscriber // closed at shutdown
+	mu              sync.Mutex           // guards the fields below
+	registeredSpecs []handlerSpec        // the handlers that were added through this type before Run
+	handlers        map[*handler]bool    // those with an open subscription
+	deferredNames   []*handler           // those whose new names are recorded at the end of startup
+	subscribers     []message.Subscriber // closed at shutdown
 
 	// closePublishers are called at shutdown.
 	closePublishers []func() error
 
 	// Each channel is closed when a subscriber has finished its rescue, which moves the messages that are near the
-	// broker's delivery limit into the inbox. The handlers wait for that; see awaitStart.
+	// broker's delivery limit into the inbox. The handlers wait for that; see awaitSubscriptionsAndRescues.
 	rescues []<-chan struct{}
 
 	// These subscriptions would lose a message if their subscriber were closed before they end; see
 	// awaitDiscarding.
-	discarding []discardingSubscription
+	discardingSubscriptions []discardingSubscription
 
 	// failures has the errors of the startup and of stopped handlers, which Run or RunHandlers returns.
 	failures []error
@@ -101,13 +101,13 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 		logger = logline.Unset{}
 	}
 
-	// The policy collects the warnings about the setup, so that Config.Strict can fail the startup. applyPolicy and
-	// applyName attach the policy and the router's name to logger, and also to the loggers in cfg. Both need the
+	// The policy collects the warnings about the setup, so that Config.Strict can fail the startup. attachWarningPolicy
+	// and attachName attach the policy and the router's name to logger, and also to the loggers in cfg. Both need the
 	// loggers that setDefaults fills in.
 	cfg.setDefaults(logger)
-	policy := cfg.policy()
-	logger = cfg.applyPolicy(policy, logger)
-	logger = cfg.applyName(logger)
+	policy := cfg.newWarningPolicy()
+	logger = cfg.attachWarningPolicy(policy, logger)
+	logger = cfg.attachName(logger)
 
 	store := inspectStore(cfg)
 	if err := cfg.validate(store); err != nil {
@@ -122,17 +122,17 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 	}
 
 	r := &Router{
-		Router:    inner,
-		cfg:       cfg,
-		logger:    logger,
-		policy:    policy,
-		metrics:   telemetry.NewInbox(cfg.MeterProvider),
-		store:     store,
-		closing:   make(chan struct{}),
-		ending:    make(chan struct{}),
-		releasing: make(chan struct{}),
-		done:      make(chan struct{}),
-		handlers:  map[*handler]bool{},
+		Router:             inner,
+		cfg:                cfg,
+		logger:             logger,
+		warningPolicy:      policy,
+		metrics:            telemetry.NewInbox(cfg.MeterProvider),
+		store:              store,
+		closing:            make(chan struct{}),
+		embeddedClosing:    make(chan struct{}),
+		closingSubscribers: make(chan struct{}),
+		done:               make(chan struct{}),
+		handlers:           map[*handler]bool{},
 	}
 
 	r.schedules = cfg.newSchedules(logger)
@@ -151,7 +151,7 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 
 	// Install the decorators and the outer stages before the application can add a middleware, so that those stages run
 	// outside its middlewares.
-	r.attach()
+	r.installInWatermill()
 	return r, nil
 }
 
@@ -163,7 +163,7 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 //
 // Run can be called only once. Later calls return [ErrUsed].
 func (r *Router) Run(ctx context.Context) error {
-	if !r.used.CompareAndSwap(false, true) {
+	if !r.runOrCloseCalled.CompareAndSwap(false, true) {
 		return ErrUsed
 	}
 	defer close(r.done)
@@ -174,7 +174,7 @@ func (r *Router) Run(ctx context.Context) error {
 	// No handler has subscribed and no worker runs yet, so a failure here needs no shutdown.
 	if err := r.checkSetup(ctx); err != nil {
 		// Also report the warnings that Config.Strict has rejected so far.
-		_, rejected := r.policy.EndStartup()
+		_, rejected := r.warningPolicy.EndStartup()
 		if len(rejected) > 0 {
 			return errors.Join(err, strictError(rejected))
 		}
@@ -193,9 +193,9 @@ func (r *Router) Run(ctx context.Context) error {
 	runErr := r.runEmbedded(ctx)
 
 	// Watermill's router also returns when every subscription has ended, so the shutdown may not have been signaled
-	// yet. Close r.closing and r.ending, and then wait until no subscription passes messages to a handler.
+	// yet. Close r.closing and r.embeddedClosing, and then wait until no subscription passes messages to a handler.
 	r.beginClosing()
-	r.endOnce.Do(func() { close(r.ending) })
+	r.embeddedClosingOnce.Do(func() { close(r.embeddedClosing) })
 	r.pumps.Wait()
 
 	// The forwarders stop before the subscribers are closed, because one object, such as a GoChannel,
@@ -217,11 +217,11 @@ func (r *Router) Run(ctx context.Context) error {
 func (r *Router) runEmbedded(ctx context.Context) error {
 	returned := make(chan struct{})
 	var closer sync.WaitGroup
-	closer.Go(func() { r.closeWhenAsked(ctx, returned) })
+	closer.Go(func() { r.closeEmbeddedOnShutdown(ctx, returned) })
 
 	// Watermill runs its plugins in order, just before it starts the handlers. These three are added last, so that they
 	// take account of the handlers, decorators and middlewares that the application's plugins add.
-	r.AddPlugin(r.countHandlers, r.dismissUnstarted, wrapEmbedded)
+	r.AddPlugin(r.countHandlers, r.addSkipDecorator, addInnerStagesToEmbedded)
 	err := r.Router.Run(ctx)
 
 	close(returned)
@@ -229,8 +229,8 @@ func (r *Router) runEmbedded(ctx context.Context) error {
 	return err
 }
 
-// fail records an error for Run or RunHandlers to return. During startup, it also begins the shutdown.
-func (r *Router) fail(err error) {
+// recordFailure records an error for Run or RunHandlers to return. During startup, it also begins the shutdown.
+func (r *Router) recordFailure(err error) {
 	r.mu.Lock()
 	r.failures = append(r.failures, err)
 	r.mu.Unlock()

@@ -28,25 +28,25 @@ const (
 // matches every topic.
 type queueAddress struct{ consumer, topic string }
 
-// serve records that the handler receives the messages of consumer and topic from the inbox tables,
+// addInboxQueue records that the handler receives the messages of consumer and topic from the inbox tables,
 // so that watchBacklog does not report them as having no handler.
-func (h *handler) serve(consumer, topic string) {
+func (h *handler) addInboxQueue(consumer, topic string) {
 	h.router.mu.Lock()
 	defer h.router.mu.Unlock()
 
 	a := queueAddress{consumer: consumer, topic: topic}
-	if !slices.Contains(h.served, a) {
-		h.served = append(h.served, a)
+	if !slices.Contains(h.inboxQueues, a) {
+		h.inboxQueues = append(h.inboxQueues, a)
 	}
 }
 
-// servedConsumer returns the consumer whose stored messages the handler receives, as recorded by serve. It returns ""
+// inboxQueueConsumer returns the consumer whose stored messages the handler receives. It returns ""
 // if there is none, or if there are several because the application's wrapper merges subscribers.
-func (h *handler) servedConsumer() (consumer string) {
+func (h *handler) inboxQueueConsumer() (consumer string) {
 	h.router.mu.Lock()
 	defer h.router.mu.Unlock()
 
-	for _, a := range h.served {
+	for _, a := range h.inboxQueues {
 		if consumer != "" && a.consumer != consumer {
 			return ""
 		}
@@ -56,13 +56,13 @@ func (h *handler) servedConsumer() (consumer string) {
 	return consumer
 }
 
-// serves reports whether a running handler receives the messages of b.
-func (r *Router) serves(b inboxstore.Backlog) bool {
+// hasHandlerForBacklog reports whether a running handler receives the messages of b.
+func (r *Router) hasHandlerForBacklog(b inboxstore.Backlog) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	for h := range r.handlers {
-		for _, a := range h.served {
+		for _, a := range h.inboxQueues {
 			if a.matches(b) {
 				return true
 			}
@@ -126,7 +126,7 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[queueAdd
 	lines := 0
 	for _, b := range backlog {
 		at := queueAddress{consumer: b.Consumer, topic: b.Topic}
-		if lines == maxBacklogLines || warned[at] || r.serves(b) {
+		if lines == maxBacklogLines || warned[at] || r.hasHandlerForBacklog(b) {
 			continue
 		}
 
@@ -136,7 +136,7 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[queueAdd
 		// At startup, a consumer whose name could be this service's gets the warning even if it is not overdue. Any
 		// other consumer probably belongs to another service that shares the tables, and gets a different line.
 		switch {
-		case startup && r.renamedFrom(b.Consumer) != "": // warnOfFormerBacklog has logged it
+		case startup && r.prefixedConsumerName(b.Consumer) != "": // warnOfFormerBacklog has logged it
 		case overdue, startup && rowformat.MayBelongTo(b.Consumer, r.cfg.naming("", "")):
 			logBacklogNoHandler.Log(r.logger, fields)
 		case startup: // services can share the tables
@@ -150,10 +150,10 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[queueAdd
 	}
 }
 
-// readFormerBacklog stores the inbox's backlog in r.formerBacklog, for warnOfFormerBacklog. That warning needs the
+// loadFormerBacklog stores the inbox's backlog in r.formerBacklog, for warnOfFormerBacklog. That warning needs the
 // handlers' names, so it comes at the end of startup. The query must run before any handler subscribes, because a
 // subscriber can then hold the pool's only connection.
-func (r *Router) readFormerBacklog(ctx context.Context) (err error) {
+func (r *Router) loadFormerBacklog(ctx context.Context) (err error) {
 	if r.store.backlog == nil || r.cfg.Service == "" || r.cfg.NewService {
 		return nil
 	}
@@ -170,8 +170,8 @@ func (r *Router) readFormerBacklog(ctx context.Context) (err error) {
 func (r *Router) warnOfFormerBacklog() {
 	lines := 0
 	for _, b := range r.formerBacklog {
-		renamed := r.renamedFrom(b.Consumer)
-		if renamed == "" || lines >= maxBacklogLines || r.serves(b) {
+		renamed := r.prefixedConsumerName(b.Consumer)
+		if renamed == "" || lines >= maxBacklogLines || r.hasHandlerForBacklog(b) {
 			continue
 		}
 
@@ -202,10 +202,10 @@ func (r *Router) loggerOf(consumer string) watermill.LoggerAdapter {
 	return r.logger
 }
 
-// renamedFrom maps a consumer name without the Config.Service prefix, such as "billing", to the
+// prefixedConsumerName maps a consumer name without the Config.Service prefix, such as "billing", to the
 // prefixed name that a handler of this router now uses, such as "shop/billing". It returns "" if
 // there is no such handler, or if Config.NewService is set.
-func (r *Router) renamedFrom(bare string) string {
+func (r *Router) prefixedConsumerName(bare string) string {
 	name, _ := rowformat.ResolveConsumer(r.cfg.naming(bare, ""))
 	if name == bare || r.cfg.NewService || !slices.Contains(r.consumerNames(), name) {
 		return ""

@@ -13,7 +13,7 @@ import (
 )
 
 // This file has the router's part of the shutdown. The embedded router is Watermill's. Its Close waits for every
-// handler that was added, even one that never started. Such a handler is therefore dismissed: it is started without
+// handler that was added, even one that never started. Such a handler is therefore skipped: it is started without
 // a subscription, and stops immediately.
 
 // Close starts a graceful shutdown and waits until [Router.Run] has returned. It is safe to call
@@ -25,9 +25,9 @@ import (
 func (r *Router) Close() error {
 	r.beginClosing()
 
-	// If Run has not been called, setting r.used keeps it from starting. Run would have closed r.done, so close it
-	// here, or a second Close would block.
-	neverRan := r.used.CompareAndSwap(false, true)
+	// If Run has not been called, setting r.runOrCloseCalled keeps it from starting. Run would have closed r.done, so
+	// close it here, or a second Close would block.
+	neverRan := r.runOrCloseCalled.CompareAndSwap(false, true)
 	if neverRan {
 		close(r.done)
 		return nil
@@ -37,13 +37,13 @@ func (r *Router) Close() error {
 	return nil
 }
 
-// closeWhenAsked closes Watermill's router when Close is called or ctx is canceled. Without that, a Watermill router
-// that has no handlers would not stop. returned is closed when that router's Run has returned, which leaves nothing to
-// close.
+// closeEmbeddedOnShutdown closes Watermill's router when Close is called or ctx is canceled. Without that, a Watermill
+// router that has no handlers would not stop. returned is closed when that router's Run has returned, which leaves
+// nothing to close.
 //
-// closeWhenAsked first waits until that router is running, because Watermill's Close blocks on handlers that have not
-// started.
-func (r *Router) closeWhenAsked(ctx context.Context, returned <-chan struct{}) {
+// closeEmbeddedOnShutdown first waits until that router is running, because Watermill's Close blocks on handlers that
+// have not started.
+func (r *Router) closeEmbeddedOnShutdown(ctx context.Context, returned <-chan struct{}) {
 	select {
 	case <-r.Running():
 	case <-returned:
@@ -68,28 +68,28 @@ func (r *Router) closeWhenAsked(ctx context.Context, returned <-chan struct{}) {
 // closeEmbedded closes Watermill's router, which waits for every handler that was added, even if it
 // never started. Such handlers are therefore started first, without a subscription.
 func (r *Router) closeEmbedded(ctx context.Context) error {
-	// With r.dismissing set, RunHandlers gives each unstarted handler a noSubscriber; see dismissUnstarted. The lock
-	// keeps unlessClosed from adding a handler that RunHandlers would miss.
-	r.adding.Lock()
-	r.dismissing.Store(true)
+	// With r.skipUnstarted set, RunHandlers gives each unstarted handler a noSubscriber; see addSkipDecorator. The lock
+	// keeps addHandlerUnlessClosed from adding a handler that RunHandlers would miss.
+	r.addHandlerMu.Lock()
+	r.skipUnstarted.Store(true)
 	_ = r.Router.RunHandlers(ctx) // if a decorator cannot be applied, Close reports its timeout
-	r.adding.Unlock()
+	r.addHandlerMu.Unlock()
 
 	return r.Router.Close()
 }
 
-// unlessClosed calls add, which adds a handler to Watermill's router. During and after closeEmbedded, it returns a
-// stopped handler instead, because Watermill can block or panic if a handler is added while its router closes. It
-// then sets r.dismissed, so that RunHandlers reports that the handler did not start.
-func (r *Router) unlessClosed(add func() *message.Handler) *message.Handler {
-	r.adding.Lock()
-	defer r.adding.Unlock()
+// addHandlerUnlessClosed calls add, which adds a handler to Watermill's router. During and after closeEmbedded, it
+// returns a stopped handler instead, because Watermill can block or panic if a handler is added while its router
+// closes. It then sets r.handlerSkipped, so that RunHandlers reports that the handler did not start.
+func (r *Router) addHandlerUnlessClosed(add func() *message.Handler) *message.Handler {
+	r.addHandlerMu.Lock()
+	defer r.addHandlerMu.Unlock()
 
-	if !r.dismissing.Load() {
+	if !r.skipUnstarted.Load() {
 		return add()
 	}
 
-	r.dismissed.Store(true)
+	r.handlerSkipped.Store(true)
 	return newStoppedHandler()
 }
 
@@ -106,17 +106,17 @@ func newStoppedHandler() *message.Handler {
 	return stopped
 }
 
-// dismissUnstarted is a Watermill plugin for closeEmbedded. It adds a decorator that replaces the subscriber of a
+// addSkipDecorator is a Watermill plugin for closeEmbedded. It adds a decorator that replaces the subscriber of a
 // handler that starts during the shutdown with noSubscriber. The decorator is the outermost, so that the
 // application's decorators cannot reject or delay the subscription.
 //
-// The decorator sets r.dismissed, so that RunHandlers reports that the handler did not start.
-func (r *Router) dismissUnstarted(embedded *message.Router) error {
+// The decorator sets r.handlerSkipped, so that RunHandlers reports that the handler did not start.
+func (r *Router) addSkipDecorator(embedded *message.Router) error {
 	embedded.AddSubscriberDecorators(func(s message.Subscriber) (message.Subscriber, error) {
-		if !r.dismissing.Load() {
+		if !r.skipUnstarted.Load() {
 			return s, nil
 		}
-		r.dismissed.Store(true)
+		r.handlerSkipped.Store(true)
 		return noSubscriber{}, nil
 	})
 	return nil
@@ -147,12 +147,12 @@ func (r *Router) beginClosing() {
 // isClosing reports whether the shutdown has begun, or the context of Run was canceled.
 func (r *Router) isClosing() bool { return isClosed(r.closing) || isClosed(r.runCanceled) }
 
-// awaitGroupMembers waits until no handler of package kafka is running, or until the timeout. Those handlers are the
+// awaitKafkaHandlers waits until no handler of package kafka is running, or until the timeout. Those handlers are the
 // ones with transport.Records set.
 //
 // Each Kafka subscription is a member of a consumer group. If one subscription left while another's handler was still
 // running, the group would rebalance, and that would cancel the running handler.
-func (r *Router) awaitGroupMembers(timeout <-chan time.Time) {
+func (r *Router) awaitKafkaHandlers(timeout <-chan time.Time) {
 	r.mu.Lock()
 	handlers := slices.Collect(maps.Keys(r.handlers))
 	handlers = slices.DeleteFunc(handlers, func(h *handler) bool { return !h.plan.transport.Records })
@@ -160,7 +160,7 @@ func (r *Router) awaitGroupMembers(timeout <-chan time.Time) {
 
 	for _, h := range handlers {
 		select {
-		case <-h.finished:
+		case <-h.handlersAwaited:
 		case <-h.stopped:
 		case <-timeout:
 			return
@@ -182,24 +182,24 @@ func (r *Router) closeSubscribersAndPublishers() error {
 	r.closePublishers = nil
 	r.mu.Unlock()
 
-	// Some subscriptions wait for r.releasing before they end. The steps below run in goroutines, so that this function
-	// can return at the deadline even if a Close blocks.
-	close(r.releasing)
+	// Some subscriptions wait for r.closingSubscribers before they end. The steps below run in goroutines, so that this
+	// function can return at the deadline even if a Close blocks.
+	close(r.closingSubscribers)
 	deadline := time.Now().Add(r.cfg.CloseTimeout + time.Second)
 
 	subscriptionsEnded := startGoroutine(func() {
 		// Each wait gets only a fraction of the close timeout, so that one blocked step leaves time for the others.
-		briefly := min(r.cfg.CloseTimeout/8, 2*time.Second)
+		stepTimeout := min(r.cfg.CloseTimeout/8, 2*time.Second)
 
 		// Wait for Subscribe calls in progress, because many subscribers, including Watermill's,
 		// cannot be closed during Subscribe. The contexts of those calls are already canceled, so
 		// they should return soon.
-		awaitClosed(startGoroutine(r.subscribing.Wait), briefly)
+		awaitClosed(startGoroutine(r.subscribing.Wait), stepTimeout)
 
 		// Some subscriptions would lose a message if their subscriber were closed before they end.
-		r.awaitDiscarding(briefly)
+		r.awaitDiscarding(stepTimeout)
 
-		r.closeInTurn(subscribers, r.cfg.CloseTimeout/4)
+		r.closeSequentially(subscribers, r.cfg.CloseTimeout/4)
 		r.goroutines.Wait()
 	})
 
@@ -228,9 +228,9 @@ func (r *Router) closeSubscribersAndPublishers() error {
 	return errors.Join(subscribersErr, publishersErr)
 }
 
-// closeInTurn closes subscribers sequentially, because handlers can share a subscriber whose Close
+// closeSequentially closes subscribers sequentially, because handlers can share a subscriber whose Close
 // is not safe for concurrent use. After the timeout it closes the rest concurrently.
-func (r *Router) closeInTurn(subscribers []message.Subscriber, timeout time.Duration) {
+func (r *Router) closeSequentially(subscribers []message.Subscriber, timeout time.Duration) {
 	deadline := time.Now().Add(timeout)
 	var closing sync.WaitGroup
 	for _, s := range subscribers {

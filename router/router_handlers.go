@@ -45,7 +45,7 @@ func (r *Router) AddHandler(
 	}
 	handle := withInnerStages(handlerFunc)
 
-	return r.unlessClosed(func() *message.Handler {
+	return r.addHandlerUnlessClosed(func() *message.Handler {
 		return r.Router.AddHandler(handlerName, subscribeTopic, subscriber, publishTopic, publisher, handle)
 	})
 }
@@ -68,7 +68,7 @@ func (r *Router) AddConsumerHandler(
 
 	// Call AddNoPublisherHandler, because AddConsumerHandler was added in Watermill 1.5.1.
 	// Requiring that version would force a newer Prometheus client on all users.
-	return r.unlessClosed(func() *message.Handler {
+	return r.addHandlerUnlessClosed(func() *message.Handler {
 		return r.Router.AddNoPublisherHandler(handlerName, subscribeTopic, subscriber, func(msg *message.Message) error {
 			_, err := inner(msg)
 			return err
@@ -125,7 +125,7 @@ func (r *Router) AddBatchHandler(
 		return pipeline.Wrap(h.batchHandler(fn), h.stages.Inner())
 	})
 
-	return r.unlessClosed(func() *message.Handler {
+	return r.addHandlerUnlessClosed(func() *message.Handler {
 		return r.Router.AddHandler(handlerName, subscribeTopic, subscriber, cfg.PublishTopic, noPublisher{}, batching(nil))
 	})
 }
@@ -134,21 +134,21 @@ func (r *Router) AddBatchHandler(
 // A handler that fails to start is not retried. It can be added again after
 // [message.Handler.Stopped].
 func (r *Router) RunHandlers(ctx context.Context) (err error) {
-	// closeEmbedded holds r.adding while it dismisses the unstarted handlers. The lock waits for that to finish, so
-	// that r.dismissed is up to date below.
-	r.adding.Lock()
-	closed := r.dismissing.Load()
-	r.adding.Unlock()
+	// closeEmbedded holds r.addHandlerMu while it skips the unstarted handlers. The lock waits for that to finish, so
+	// that r.handlerSkipped is up to date below.
+	r.addHandlerMu.Lock()
+	embeddedIsClosing := r.skipUnstarted.Load()
+	r.addHandlerMu.Unlock()
 
 	// A closing Watermill router blocks this call while it waits for running handlers, which may
 	// include the caller.
-	if !closed {
+	if !embeddedIsClosing {
 		err = r.Router.RunHandlers(ctx)
 	}
 
 	// A handler that was added or started during the shutdown never subscribes. Report that once.
-	if err == nil && r.dismissed.Swap(false) {
-		err = fmt.Errorf("router: start handlers: %w", errClosedMeanwhile)
+	if err == nil && r.handlerSkipped.Swap(false) {
+		err = fmt.Errorf("router: start handlers: %w", errClosedWhileSubscribing)
 	}
 
 	r.mu.Lock()
@@ -168,9 +168,9 @@ func (r *Router) register(spec handlerSpec, subscriber message.Subscriber, hasFu
 
 	// There are two copies of the spec. asAdded has only what the caller has passed. At Subscribe, the outer wrapper
 	// reports that copy, and inner wrappers such as Parallel then add their settings to it. The closure captures the
-	// variable, so it also sees asAdded.missing, which is set below.
+	// variable, so it also sees asAdded.missingArgument, which is set below.
 	asAdded := spec
-	outer := configure(subscriber, func(s *handlerSpec) { *s = asAdded })
+	outer := withSettings(subscriber, func(s *handlerSpec) { *s = asAdded })
 
 	// The startup checks run before Subscribe, so the second copy gets the wrappers' settings now, as far as they are
 	// visible.
@@ -178,25 +178,25 @@ func (r *Router) register(spec handlerSpec, subscriber message.Subscriber, hasFu
 
 	// The methods that add handlers return no error, so the validation at startup reports a nil argument.
 	if spec.subscriber() == nil {
-		asAdded.missing = "subscriber"
+		asAdded.missingArgument = "subscriber"
 	} else if !hasFunction {
-		asAdded.missing = "function"
+		asAdded.missingArgument = "function"
 	}
-	spec.missing = asAdded.missing
+	spec.missingArgument = asAdded.missingArgument
 
-	if !r.used.Load() { // otherwise it is checked when it subscribes
+	if !r.runOrCloseCalled.Load() { // otherwise it is checked when it subscribes
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.registered = append(r.registered, spec)
+		r.registeredSpecs = append(r.registeredSpecs, spec)
 	}
 
 	return outer
 }
 
-// forgetDecorated lets a stopped handler's function be garbage collected. In the list of subscribers that
+// replaceSubscriberToClose lets a stopped handler's function be garbage collected. In the list of subscribers that
 // Run closes at shutdown, it replaces decorated, which can reference the handler, with own, the
 // application's plain subscriber. own stays open, because other handlers may still use it.
-func (r *Router) forgetDecorated(decorated, own message.Subscriber) {
+func (r *Router) replaceSubscriberToClose(decorated, own message.Subscriber) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -213,22 +213,22 @@ func (r *Router) forgetDecorated(decorated, own message.Subscriber) {
 	}
 }
 
-// reserveConsumer adds h to the running handlers. It rejects a consumer name that is in use, because two handlers
+// addRunningHandler adds h to the running handlers. It rejects a consumer name that is in use, because two handlers
 // with the same consumer would skip each other's messages. It also rejects a second handler for a throttled
 // consumer, or for a Kafka topic in the same consumer group.
-func (r *Router) reserveConsumer(h *handler) error {
+func (r *Router) addRunningHandler(h *handler) error {
 	p := &h.plan
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	for other := range r.handlers {
-		if err := p.checkThrottledName(&other.plan); err != nil {
+		if err := p.rejectSharedThrottledConsumer(&other.plan); err != nil {
 			return err
 		}
 
 		// plan.consumer is the name under which the inbox deduplicates.
-		if h.hasConsumer() && other.plan.inbox && other.plan.consumer == p.consumer {
+		if h.hasConsumer() && other.plan.hasInbox && other.plan.consumer == p.consumer {
 			return fmt.Errorf("router: the consumer name %q of topic %q is already used by a handler of topic %q, so the handlers would skip each other's messages; give each handler a unique SubscriberConfig.Consumer",
 				p.consumer, p.spec.topic, other.plan.spec.topic)
 		}
@@ -245,9 +245,9 @@ func (r *Router) reserveConsumer(h *handler) error {
 	return nil
 }
 
-// releaseConsumer removes h from the running handlers. That frees its consumer name, so that a stopped handler can be
-// added again.
-func (r *Router) releaseConsumer(h *handler) {
+// removeRunningHandler removes h from the running handlers. That frees its consumer name, so that a stopped handler can
+// be added again.
+func (r *Router) removeRunningHandler(h *handler) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.handlers, h)

@@ -26,8 +26,8 @@ import (
 // the last one has. The warnings that are logged until then are collected, and Config.Strict can turn them into an
 // error.
 
-// checkTimeout limits each group of queries at startup.
-const checkTimeout = 30 * time.Second
+// startupQueryTimeout limits each group of queries at startup.
+const startupQueryTimeout = 30 * time.Second
 
 // checkSetup validates the handlers' settings, the database connection and the schema, so that problems
 // fail startup instead of the first message. Handlers that were added directly to the embedded
@@ -36,14 +36,14 @@ const checkTimeout = 30 * time.Second
 // It also logs warnings about the database, loads the cache of pauses, and stores the inbox's backlog in
 // r.formerBacklog for finishStartup.
 func (r *Router) checkSetup(parent context.Context) error {
-	ctx, cancel := r.checkContext(parent)
+	ctx, cancel := r.startupQueryContext(parent)
 	defer cancel()
 
 	r.mu.Lock()
-	specs := slices.Clone(r.registered)
+	specs := slices.Clone(r.registeredSpecs)
 	r.mu.Unlock()
 
-	couldShare, errs := r.checkHandlers(specs)
+	couldShare, errs := r.validateHandlers(specs)
 
 	// The remaining checks need the database, and would only repeat this error.
 	if err := r.cfg.UnitOfWork.Ping(ctx); err != nil {
@@ -65,20 +65,20 @@ func (r *Router) checkSetup(parent context.Context) error {
 	unsupported := r.warnOfDatabase(ctx)
 
 	if r.store.pauses != nil {
-		// readPauses fills the cache of pauses before any handler subscribes, so that a paused consumer does not begin
-		// to consume. Unsupported is set if pauses are unavailable, which is only logged.
-		if err := r.readPauses(ctx).Unsupported; err != nil {
+		// refreshPauses fills the cache of pauses before any handler subscribes, so that a paused consumer does not
+		// begin to consume. Unsupported is set if pauses are unavailable, which is only logged.
+		if err := r.refreshPauses(ctx).Unsupported; err != nil {
 			logPausesUnavailable.Log(r.logger, watermill.LogFields{"err": err.Error()})
 		}
 	}
 
-	backlogErr := r.readFormerBacklog(ctx)
+	backlogErr := r.loadFormerBacklog(ctx)
 	tablesErr := r.checkControlTables(parent) // with a timeout of its own
 	if err := errors.Join(backlogErr, tablesErr); err != nil {
 		return engine.Wrap(unsupported, err) // an unsupported engine may be the cause
 	}
 
-	r.inspectDependencies(parent)
+	r.warnOfUnreadableDependencies(parent)
 
 	if len(couldShare) > 0 {
 		logCouldShare.Log(r.logger, watermill.LogFields{"consumers": strings.Join(couldShare, ", ")})
@@ -90,22 +90,22 @@ func (r *Router) checkSetup(parent context.Context) error {
 // finishStartup runs once all handlers have subscribed. It ends the collection of warnings, and fails the startup if
 // Config.Strict rejects any. Otherwise it logs a summary of them. Concurrent calls wait for the first.
 //
-// A successful startup also stores the time at which Config.Service has renamed each consumer; see recordNames. That
-// comes last, because after a failed startup the previous release keeps running under the former names.
+// A successful startup also stores the time at which Config.Service has renamed each consumer; see recordOrDeferName.
+// That comes last, because after a failed startup the previous release keeps running under the former names.
 func (r *Router) finishStartup() {
-	r.startupEnd.Do(func() {
-		ctx, cancel := r.checkContext(context.Background())
+	r.finishStartupOnce.Do(func() {
+		ctx, cancel := r.startupQueryContext(context.Background())
 		defer cancel()
 
 		r.warnOfFormerBacklog()
 
-		events, rejected := r.policy.EndStartup()
+		events, rejected := r.warningPolicy.EndStartup()
 		if err := strictError(rejected); err != nil {
 			r.failStartup(ctx, err)
 			return
 		}
 
-		if err := r.recordNewNames(ctx); err != nil {
+		if err := r.recordDeferredNames(ctx); err != nil {
 			r.failStartup(ctx, err)
 			return
 		}
@@ -122,23 +122,24 @@ func (r *Router) failStartup(ctx context.Context, err error) {
 	// limit. Wait until the messages near that limit are stored in the inbox.
 	r.awaitRescues(ctx, r.closing)
 
-	// fail begins the shutdown only if Watermill's router is not running yet, but finishStartup can run after that.
-	r.fail(err)
+	// recordFailure begins the shutdown only if Watermill's router is not running yet, but finishStartup can run after
+	// that.
+	r.recordFailure(err)
 	r.beginClosing()
 }
 
-// checkContext returns the context for queries at startup. It is canceled when the router closes,
+// startupQueryContext returns the context for queries at startup. It is canceled when the router closes,
 // because a shutdown must not wait for an unresponsive database.
-func (r *Router) checkContext(parent context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(parent, checkTimeout)
+func (r *Router) startupQueryContext(parent context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(parent, startupQueryTimeout)
 
 	// r.runCanceled is still nil during checkSetup, whose parent is the context of Run. A nil channel is never ready.
-	asked := r.runCanceled // Run can set the field while the goroutine is running
+	runCanceled := r.runCanceled // Run can set the field while the goroutine is running
 	go func() {
 		defer cancel()
 		select {
 		case <-r.closing:
-		case <-asked:
+		case <-runCanceled:
 		case <-ctx.Done():
 		}
 	}()
@@ -184,23 +185,23 @@ func (r *Router) warnOfDatabase(ctx context.Context) (unsupported string) {
 	return unsupported
 }
 
-// checkHandlers validates the settings of the registered handlers, and rejects two handlers with the same consumer. An
-// application's subscriber wrapper can hide settings from this check, so each handler is validated again when it
+// validateHandlers validates the settings of the registered handlers, and rejects two handlers with the same consumer.
+// An application's subscriber wrapper can hide settings from this check, so each handler is validated again when it
 // subscribes.
 //
 // couldShare lists the consumers that could benefit from shared transactions (SubscriberConfig.Batch). checkSetup logs
 // them as a hint.
-func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs []error) {
+func (r *Router) validateHandlers(specs []handlerSpec) (couldShare []string, errs []error) {
 	handlers := map[string]string{} // handler names by consumer
 	for _, spec := range specs {
-		p := resolve(r.cfg, r.store, spec, spec.inspect())
+		p := resolve(r.cfg, r.store, spec, spec.subscriberTraits())
 		errs = append(errs, p.validate(r.cfg)...)
 
-		if !p.inbox {
+		if !p.hasInbox {
 			continue
 		}
 
-		// This handler gets its consumer from its throttled subscriber. Router.reserveConsumer checks that name
+		// This handler gets its consumer from its throttled subscriber. Router.addRunningHandler checks that name
 		// when the handler subscribes.
 		if name := spec.throttledConsumer(); name != "" && name != p.consumer {
 			continue
@@ -212,7 +213,7 @@ func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs [
 		}
 		handlers[p.consumer] = spec.name
 
-		if p.couldShare() && !p.transport.Inbox { // that subscriber's consumer is not known yet
+		if p.couldShareTransactions() && !p.transport.Inbox { // that subscriber's consumer is not known yet
 			couldShare = append(couldShare, p.consumer)
 		}
 	}
@@ -222,18 +223,18 @@ func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs [
 
 // Tests replace these variables with changed types.
 var (
-	// inspectDependencies tries its reads on the two samples. embeddedRouter supplies the router whose middlewares
-	// are read.
+	// warnOfUnreadableDependencies tries its reads on the two samples. embeddedRouter supplies the router whose
+	// middlewares are read.
 	samplePool     any = new(sql.DB)
 	sampleTx       any = new(sql.Tx)
 	embeddedRouter     = func(r *Router) any { return r.Router }
 )
 
-// inspectDependencies checks that the library can still read the private fields of its dependencies, and logs
+// warnOfUnreadableDependencies checks that the library can still read the private fields of its dependencies, and logs
 // [logline.Unreadable] with the consequence otherwise. The code that normally reads these fields has no logger, or
 // runs too late to fail the startup, so each read is tried here once.
-func (r *Router) inspectDependencies(ctx context.Context) {
-	ctx, cancel := r.checkContext(ctx)
+func (r *Router) warnOfUnreadableDependencies(ctx context.Context) {
+	ctx, cancel := r.startupQueryContext(ctx)
 	defer cancel()
 
 	work := r.cfg.UnitOfWork
@@ -261,14 +262,14 @@ func (r *Router) inspectDependencies(ctx context.Context) {
 
 	// Only the MySQL dialect and its copies are stepwise.
 	if work.Dialect().Stepwise() {
-		logline.IfUnreadable(r.logger, r.checkMySQLErrors(ctx),
+		logline.IfUnreadable(r.logger, r.provokeMySQLError(ctx),
 			"MySQL error numbers are parsed from the error text. If that fails, mysqluow assumes that the transaction was rolled back.")
 	}
 }
 
-// checkMySQLErrors returns an error if the library cannot read the error numbers of the MySQL driver. Only a failed
+// provokeMySQLError returns an error if the library cannot read the error numbers of the MySQL driver. Only a failed
 // statement reveals the driver's error type, so it selects an unknown column on purpose.
-func (r *Router) checkMySQLErrors(ctx context.Context) error {
+func (r *Router) provokeMySQLError(ctx context.Context) error {
 	rows, err := r.cfg.UnitOfWork.Look(ctx, "SELECT watermill_inbox_expected_error")
 	if err != nil {
 		return introspect.CodeOf(err).Unreadable

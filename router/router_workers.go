@@ -27,9 +27,9 @@ type workers struct {
 	router *Router
 	stops  []func() // called sequentially, in the order in which the workers started
 
-	mu       sync.Mutex
-	errs     []error // the errors of failed workers
-	panicked any     // the last panic of a worker, with its stack
+	mu        sync.Mutex
+	errs      []error // the errors of failed workers
+	lastPanic any     // the last panic of a worker, with its stack
 }
 
 // startWorkers starts the background workers that the configuration requires, and the metrics of the stores. The
@@ -52,7 +52,7 @@ func (r *Router) startWorkers(ctx context.Context) *workers {
 	w.start(ctx, "backlog", r.afterStartup(r.watchBacklog))
 	w.start(ctx, "pool", r.watchPool)
 
-	w.stops = append(w.stops, r.recordActivity())
+	w.stops = append(w.stops, r.startRecordingActivity())
 	if r.cfg.Outbox != nil {
 		w.stops = append(w.stops, r.cfg.Outbox.Observe(r.cfg.MeterProvider))
 	}
@@ -98,7 +98,7 @@ func (w *workers) start(ctx context.Context, name string, runs ...func(context.C
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	for _, run := range runs {
-		running.Go(func() { w.watch(ctx, name, run) })
+		running.Go(func() { w.supervise(ctx, name, run) })
 	}
 
 	w.stops = append(w.stops, func() {
@@ -107,15 +107,15 @@ func (w *workers) start(ctx context.Context, name string, runs ...func(context.C
 	})
 }
 
-// watch runs a background worker, such as the outbox forwarder. If the worker fails or panics,
-// watch records the cause and shuts down the router, which would otherwise still look healthy.
-func (w *workers) watch(ctx context.Context, name string, run func(context.Context) error) {
+// supervise runs a background worker, such as the outbox forwarder. If the worker fails or panics,
+// supervise records the cause and shuts down the router, which would otherwise still look healthy.
+func (w *workers) supervise(ctx context.Context, name string, run func(context.Context) error) {
 	defer func() {
 		if p := recover(); p != nil {
-			w.router.health.workerFailed(ctx, name, p)
+			w.router.health.recordWorkerFailure(ctx, name, p)
 
 			w.mu.Lock()
-			w.panicked = fmt.Sprintf("%v\n\nstack of the router's %s worker:\n%s", p, name, debug.Stack())
+			w.lastPanic = fmt.Sprintf("%v\n\nstack of the router's %s worker:\n%s", p, name, debug.Stack())
 			w.mu.Unlock()
 
 			w.router.beginClosing()
@@ -123,7 +123,7 @@ func (w *workers) watch(ctx context.Context, name string, run func(context.Conte
 	}()
 
 	if err := run(ctx); err != nil && !errors.Is(err, context.Canceled) {
-		w.router.health.workerFailed(ctx, name, err)
+		w.router.health.recordWorkerFailure(ctx, name, err)
 
 		w.mu.Lock()
 		w.errs = append(w.errs, fmt.Errorf("router: %s: %w", name, err))
@@ -144,10 +144,10 @@ func (w *workers) stop() error {
 }
 
 // rethrowPanic rethrows a worker's panic, such as one from the publisher, in the goroutine of Run. It must be called
-// after stop, because it reads w.panicked without the lock.
+// after stop, because it reads w.lastPanic without the lock.
 func (w *workers) rethrowPanic() {
-	if w.panicked != nil {
-		panic(w.panicked)
+	if w.lastPanic != nil {
+		panic(w.lastPanic)
 	}
 }
 
@@ -168,23 +168,23 @@ func (r *Router) watchPool(ctx context.Context) error {
 // purgeLoops returns the workers that delete rows past their retention. The inbox and the outbox have
 // separate workers, so that a long purge of one does not delay the other.
 func (r *Router) purgeLoops() (loops []func(context.Context) error) {
-	keep := r.cfg.Retention
-	ages := keep.ages()
+	retention := r.cfg.Retention
+	ages := retention.purgeAges()
 	purged := telemetry.NewPurged(r.cfg.MeterProvider)
 
 	// Each store gets a copy of these settings. The copies share one Pace.
 	shared := purge.Loop{
-		Every:    keep.Every,
-		Chunk:    keep.Chunk,
+		Every:    retention.Every,
+		Chunk:    retention.Chunk,
 		Pace:     purge.NewPace(r.cfg.UnitOfWork),
 		Provider: r.cfg.MeterProvider,
 		Failed: func(err error) {
-			logPurgeFailed.Log(r.logger, err, watermill.LogFields{"every": keep.Every.String()})
+			logPurgeFailed.Log(r.logger, err, watermill.LogFields{"every": retention.Every.String()})
 		},
 	}
 
 	if store := r.cfg.Inbox; store != nil {
-		retention := inboxstore.Retention{Processed: keep.Processed, Stored: keep.Stored, Dead: keep.Dead}
+		policy := inboxstore.Retention{Processed: retention.Processed, Stored: retention.Stored, Dead: retention.Dead}
 
 		loop := shared
 		loop.Gauge = telemetry.InboxPurgeLag
@@ -194,13 +194,13 @@ func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 		// Handlers can subscribe after the loop has started, so the loop gets the function instead of its result.
 		loop.Enabled = r.purgesInbox
 		loop.Purge = func(ctx context.Context) (int64, error) {
-			return store.Purge(ctx, retention, keep.Chunk)
+			return store.Purge(ctx, policy, retention.Chunk)
 		}
 		loops = append(loops, loop.Run)
 	}
 
 	if store := r.cfg.Outbox; store != nil {
-		policy := outboxstore.PurgePolicy{Forwarded: keep.Forwarded, Dead: keep.Dead, Chunk: keep.Chunk}
+		policy := outboxstore.PurgePolicy{Forwarded: retention.Forwarded, Dead: retention.Dead, Chunk: retention.Chunk}
 
 		loop := shared
 		loop.Gauge = telemetry.OutboxPurgeLag
@@ -215,8 +215,8 @@ func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 	return loops
 }
 
-// ages returns the ages at which rows are purged.
-func (r Retention) ages() purge.Retention {
+// purgeAges returns the ages at which rows are purged.
+func (r Retention) purgeAges() purge.Retention {
 	return purge.Retention{Processed: r.Processed, Stored: r.Stored, Forwarded: r.Forwarded, Dead: r.Dead}
 }
 
@@ -226,8 +226,8 @@ func (r *Router) purgesInbox() bool {
 	return r.cfg.EnableInbox != Off || len(r.consumerNames()) > 0
 }
 
-// recordActivity records the counts and heartbeats that the console shows, until stop is called.
-func (r *Router) recordActivity() (stop func()) {
+// startRecordingActivity records the counts and heartbeats that the console shows, until stop is called.
+func (r *Router) startRecordingActivity() (stop func()) {
 	var consumers []string
 	reporter := activity.Reporter{
 		Work:     r.cfg.UnitOfWork,
@@ -262,7 +262,7 @@ func (r *Router) recordActivity() (stop func()) {
 // excessPurgeLag returns the largest lag of the stores that the router purges. It subtracts
 // Retention.Every, because a healthy purge lags by up to one interval.
 func (r *Router) excessPurgeLag(ctx context.Context) (time.Duration, error) {
-	ages := r.cfg.Retention.ages()
+	ages := r.cfg.Retention.purgeAges()
 
 	var inboxLag, outboxLag time.Duration
 	var inboxErr, outboxErr error

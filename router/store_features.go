@@ -15,7 +15,7 @@ import (
 // fields are nil if the store lacks the methods for them.
 type storeFeatures struct {
 	acceptor inboxstore.Acceptor // stores messages, which the router then delivers from the inbox
-	names    nameStore
+	renames  renameStore
 	backlog  backlogStore
 	pauses   *pauses.Cache // which consumers are paused; all handlers share it
 
@@ -23,11 +23,11 @@ type storeFeatures struct {
 	noRetryQueue bool              // a custom dialect has no retry.sql, and so cannot store failed messages
 }
 
-// nameStore records when a consumer was renamed, and finds messages that were processed under its
+// renameStore records when a consumer was renamed, and finds messages that were processed under its
 // former name.
 //
 // The result kept of NameConsumer reports whether inbox rows may remain under the former name.
-type nameStore interface {
+type renameStore interface {
 	NameConsumer(ctx context.Context, consumer, former string) (kept bool, err error)
 	SeenFormerly(ctx context.Context, key inbox.Key, former string) (bool, error)
 }
@@ -40,7 +40,7 @@ type backlogStore interface {
 // inspectStore finds the optional interfaces of Config.Inbox, also inside its wrappers.
 func inspectStore(cfg Config) (f storeFeatures) {
 	f.acceptor, _ = unwrap.As[inboxstore.Acceptor](cfg.Inbox)
-	f.names, _ = unwrap.As[nameStore](cfg.Inbox)
+	f.renames, _ = unwrap.As[renameStore](cfg.Inbox)
 	f.consumerSQL = optional.New(cfg.UnitOfWork, "consumer.sql")
 	f.backlog, _ = unwrap.As[backlogStore](cfg.Inbox)
 

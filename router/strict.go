@@ -29,14 +29,14 @@ import (
 // Strict, it rejects those that the application has not accepted, and the startup then fails. A late handler
 // is one that starts after the router's startup has ended.
 
-// policy returns a new policy with the router's settings.
-func (c Config) policy() *logline.Policy {
+// newWarningPolicy returns a new policy with the router's settings.
+func (c Config) newWarningPolicy() *logline.Policy {
 	return &logline.Policy{Strict: c.Strict, Accepted: eventNames(c.AcceptWarnings)}
 }
 
-// policy returns a policy that also accepts the subscriber's AcceptWarnings. base is not changed, but it records the
-// risks that are logged through the result.
-func (c SubscriberConfig) policy(base *logline.Policy) *logline.Policy {
+// warningPolicy returns a policy that also accepts the subscriber's AcceptWarnings. base is not changed, but it records
+// the risks that are logged through the result.
+func (c SubscriberConfig) warningPolicy(base *logline.Policy) *logline.Policy {
 	return base.Accepting(eventNames(c.AcceptWarnings))
 }
 
@@ -48,9 +48,9 @@ func eventNames(names []string) (events []string) {
 	return events
 }
 
-// applyPolicy replaces the loggers in c with ones that have policy attached. It must run after setDefaults, which sets
-// those loggers. It returns logger with policy attached, and with summaries of repeated errors.
-func (c *Config) applyPolicy(policy *logline.Policy, logger watermill.LoggerAdapter) watermill.LoggerAdapter {
+// attachWarningPolicy replaces the loggers in c with ones that have policy attached. It must run after setDefaults,
+// which sets those loggers. It returns logger with policy attached, and with summaries of repeated errors.
+func (c *Config) attachWarningPolicy(policy *logline.Policy, logger watermill.LoggerAdapter) watermill.LoggerAdapter {
 	c.Accepted.Logger = policy.Attach(c.Accepted.Logger)
 	c.Forwarder.Logger = policy.Attach(c.Forwarder.Logger)
 	return logline.Summarizing(policy.Attach(logger))
@@ -102,7 +102,7 @@ func (r *Router) checkControlTables(ctx context.Context) error {
 	}
 	hasRecurring := hasOutbox && len(r.cfg.Recurring) > 0
 
-	ctx, cancel := r.checkContext(ctx) // earlier checks must not use up its time
+	ctx, cancel := r.startupQueryContext(ctx) // earlier checks must not use up its time
 	defer cancel()
 
 	var unusable []string
@@ -133,52 +133,53 @@ func (r *Router) checkControlTables(ctx context.Context) error {
 	return r.failIfUnchecked(r.logger, logControlTables, checkErr)
 }
 
-// handlerPolicy returns the policy for a handler that is about to start. A late handler gets a
+// warningPolicyForNewHandler returns the policy for a handler that is about to start. A late handler gets a
 // separate policy, so that its warnings fail only that handler.
-func (r *Router) handlerPolicy() *logline.Policy {
-	if r.policy.Started() {
-		return r.cfg.policy()
+func (r *Router) warningPolicyForNewHandler() *logline.Policy {
+	if r.warningPolicy.Started() {
+		return r.cfg.newWarningPolicy()
 	}
-	return r.policy
+	return r.warningPolicy
 }
 
 // startupLogger returns the logger for the warnings about the handler's settings.
 func (h *handler) startupLogger() watermill.LoggerAdapter {
-	return h.plan.spec.cfg.policy(h.policy).Attach(h.router.logger)
+	return h.plan.spec.cfg.warningPolicy(h.warningPolicy).Attach(h.router.logger)
 }
 
-// lateRejections ends the collection of a late handler's warnings, and returns those that Config.Strict rejects. It
+// endLateStartup ends the collection of a late handler's warnings, and returns those that Config.Strict rejects. It
 // returns nil for any other handler, whose warnings finishStartup reports.
-func (h *handler) lateRejections() error {
-	if h.policy == h.router.policy {
+func (h *handler) endLateStartup() error {
+	if h.warningPolicy == h.router.warningPolicy {
 		return nil
 	}
 
-	_, rejected := h.policy.EndStartup()
+	_, rejected := h.warningPolicy.EndStartup()
 	return strictError(rejected)
 }
 
 // offerPolicy gives a subscriber the policy for its own warnings, so that Strict and AcceptWarnings apply to them
 // too. It returns nil once the router's Subscribe call has returned. It implements [transport.Handshake.OnPolicy].
 func (s *subscription) offerPolicy() *logline.Policy {
-	if s.request.done.Load() {
+	if s.request.returned.Load() {
 		return nil
 	}
-	return s.request.spec.cfg.policy(s.policy)
+	return s.request.spec.cfg.warningPolicy(s.warningPolicy)
 }
 
-// skipSubscriber keeps the router from subscribing if Config.Strict will not let the handler run, and a subscription
-// could lose messages. For example, a NATS subscriber without ManualAck acks the messages that it holds at shutdown.
+// openEmptyIfStartupWillFail keeps the router from subscribing if Config.Strict will not let the handler run, and a
+// subscription could lose messages. For example, a NATS subscriber without ManualAck acks the messages that it holds at
+// shutdown.
 //
 // If it returns true, it has replaced [subscription.open]: it has set s.in to a channel that delivers nothing, stored
 // the handler's settings in s.request, and marked that request as done. Otherwise it changes nothing.
-func (s *subscription) skipSubscriber() bool {
-	if !s.policy.Strict {
+func (s *subscription) openEmptyIfStartupWillFail() bool {
+	if !s.warningPolicy.Strict {
 		return false
 	}
 
 	inner := s.subscriber
-	if !isConfigured(inner) { // bypass has left Watermill's decorator in place
+	if !isConfigured(inner) { // bypassWatermillDecorator has left that decorator in place
 		inner, _ = transport.Split(inner)
 	}
 
@@ -186,18 +187,18 @@ func (s *subscription) skipSubscriber() bool {
 	// a copy, because Subscribe may still follow.
 	spec := s.request.spec
 	spec.applyWrappers(inner)
-	traits := spec.inspect()
+	traits := spec.subscriberTraits()
 
 	// Configure, and so its AcceptWarnings, can also be inside an application's wrapper. full includes those settings,
 	// and serves only to find out which warnings are accepted.
 	full := spec
 	for _, layer := range unwrap.Layers(inner) {
 		if c, ok := layer.(*configuredSubscriber); ok {
-			c.describe(&full)
+			c.addSettings(&full)
 		}
 	}
 
-	logger := full.cfg.policy(s.policy).Attach(s.router.logger)
+	logger := full.cfg.warningPolicy(s.warningPolicy).Attach(s.router.logger)
 	rejected := slices.ContainsFunc(traits.Warnings, func(risk logline.Risk) bool { return risk.Rejected(logger) })
 
 	mayLoseMessages := len(traits.Warnings) > 0 || traits.CannotRequeue()
@@ -206,7 +207,7 @@ func (s *subscription) skipSubscriber() bool {
 	}
 
 	// The startup fails for a warning about this subscriber, or for any warning that was rejected earlier.
-	willFail := rejected || s.policy.Failing()
+	willFail := rejected || s.warningPolicy.Failing()
 	if !willFail {
 		return false
 	}
@@ -215,7 +216,7 @@ func (s *subscription) skipSubscriber() bool {
 	context.AfterFunc(s.ctx, func() { close(none) })
 	s.in = none
 	s.request.spec = spec
-	s.request.done.Store(true)
+	s.request.returned.Store(true)
 
 	return true
 }
@@ -231,7 +232,7 @@ func (s *subscription) awaitStrictStartup() {
 	}
 
 	// A GoChannel (InProcess) is known to block in that way, so its wait is much shorter.
-	limit := checkTimeout
+	limit := startupQueryTimeout
 	if s.plan.transport.InProcess {
 		limit = 2 * time.Second
 	}
@@ -243,19 +244,19 @@ func (s *subscription) awaitStrictStartup() {
 	// After the timeout, the handler is about to start. If a warning was already rejected (Failing), finishStartup
 	// fails the startup first. If another goroutine has begun finishStartup (Started), the call waits for its result.
 	timedOut := errors.Is(ctx.Err(), context.DeadlineExceeded)
-	if timedOut && (r.policy.Failing() || r.policy.Started()) {
+	if timedOut && (r.warningPolicy.Failing() || r.warningPolicy.Started()) {
 		r.finishStartup()
 	}
 }
 
-// strictChecks returns a middleware that fails a delivery if it reveals a risk that Config.Strict rejects: a changed
-// message ID or a changed ordering key. It returns nil if neither is rejected. The middleware runs after the
+// strictChecksStage returns a middleware that fails a delivery if it reveals a risk that Config.Strict rejects: a
+// changed message ID or a changed ordering key. It returns nil if neither is rejected. The middleware runs after the
 // application's middlewares and before the transaction.
-func (h *handler) strictChecks() message.HandlerMiddleware {
+func (h *handler) strictChecksStage() message.HandlerMiddleware {
 	logger := h.logger
 	functions := h.identityFunctions()
 
-	checkID := h.plan.inbox && identity.LogIDChanged.Rejected(logger)
+	checkID := h.plan.hasInbox && identity.LogIDChanged.Rejected(logger)
 	checkKey := h.plan.ordersByKey && logOrderingKeyChanged.Rejected(logger)
 	if !checkID && !checkKey {
 		return nil
@@ -265,13 +266,13 @@ func (h *handler) strictChecks() message.HandlerMiddleware {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			switch {
 			case checkID && functions.ChangedID(msg):
-				return nil, identity.LogIDChanged.Err(logger, h.fields())
+				return nil, identity.LogIDChanged.Err(logger, h.logFields())
 
-			// warnOfChangedKey has seen the subscriber order a message by another key than the handler's. Any delivery
+			// recordKeyChange has seen the subscriber order a message by another key than the handler's. Any delivery
 			// from the broker can then be out of order, so it fails. Its retry comes from the inbox, which orders by
 			// the handler's keys, and therefore passes.
-			case checkKey && h.changedKey.Load() && delivery.StoredOf(msg) == nil:
-				return nil, logOrderingKeyChanged.Err(logger, h.fields())
+			case checkKey && h.sawChangedKey.Load() && delivery.StoredOf(msg) == nil:
+				return nil, logOrderingKeyChanged.Err(logger, h.logFields())
 			}
 			return next(msg)
 		}
@@ -286,7 +287,7 @@ func (h *handler) identityFunctions() identity.Functions {
 	}
 
 	return identity.Functions{
-		Consumer:       h.consumer,
+		Consumer:       h.consumerOf,
 		MessageID:      cfg.MessageID,
 		IdempotencyKey: cfg.IdempotencyKey,
 		Logger:         h.logger,

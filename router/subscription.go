@@ -21,40 +21,40 @@ import (
 // creates it, and its run method is the goroutine that moves the messages.
 type subscription struct {
 	*handler
-	subscriber message.Subscriber
-	addValues  func(*message.Message) // adds the handler's name and topics; must be called for each received message
-	request    *subscribeRequest      // collects the handler's settings during Subscribe
+	subscriber       message.Subscriber
+	addHandlerValues func(*message.Message) // adds the handler's name and topics; must be called for each received message
+	request          *subscribeRequest      // collects the handler's settings during Subscribe
 
 	ctx          context.Context    // the subscriber's context, which Watermill cannot cancel
 	cancel       context.CancelFunc // cancels ctx, and so interrupts running handlers
 	cancelStored context.CancelFunc // ends only the subscription to stored messages
 
-	in     <-chan *message.Message // from the handler's subscriber
-	stored <-chan *message.Message // from the inbox; nil unless plan.receivesStored
-	out    chan *message.Message   // to Watermill, which runs the handler
+	in       <-chan *message.Message // from the handler's subscriber
+	storedIn <-chan *message.Message // from the inbox; nil unless plan.receivesStored
+	out      chan *message.Message   // to Watermill, which runs the handler
 
 	// rescueDone is set if the subscriber has offered a [transport.Rescue], and is closed by its Done.
-	rescueDone atomic.Pointer[chan struct{}]
-	canStore   bool          // the inbox can store and deliver the broker's messages
-	prepared   chan struct{} // closed once canStore is set
-	started    chan struct{} // closed once the handler may receive all messages; see pump
+	rescueDone      atomic.Pointer[chan struct{}]
+	canStore        bool          // the inbox can store and deliver the broker's messages
+	prepared        chan struct{} // closed once canStore is set
+	deliveryAllowed chan struct{} // closed once the handler may receive all messages; see pump
 
 	healthLabel string       // names the handler in health errors
-	broker      *brokerCheck // nil if the subscriber cannot be checked
+	brokerCheck *brokerCheck // nil if the subscriber cannot be checked
 
-	backlog       delivery.Backlog // tracks the messages that a pause has left in the inbox; see pausedBacklog
+	pausedBacklog delivery.Backlog // tracks the messages that a pause has left in the inbox; see updatePausedBacklog
 	partitionKeys map[int32]string // caches the ordering key of each partition
 
-	previous      *message.Message       // the last message that detectConcurrency has seen
-	inFlight      []sentMessage          // can include settled messages, which are those that were acked or nacked
-	unsettled     int                    // the length of inFlight after its last compaction
-	sweep         <-chan time.Time       // not nil while inFlight has messages; see releaseSettled
-	unsent        []*message.Message     // received during shutdown, and impossible to requeue; see requeueOrRetain
-	position      uint64                 // the number of deliveries so far; see delivery.Route.Position
-	emptyMessages transport.EmptyCounter // counts messages without any content; see isFromProducer
-	resends       transport.Resends      // recognizes a message that is sent again with its old ack deadline
+	previousMessage         *message.Message       // the last message that detectConcurrency has seen
+	inFlight                []sentMessage          // can include settled messages, which are those that were acked or nacked
+	inFlightAfterCompaction int                    // the length of inFlight after its last compaction
+	sweepTimer              <-chan time.Time       // not nil while inFlight has messages; see sweepSettled
+	unsent                  []*message.Message     // received during shutdown, and impossible to requeue; see requeueOrRetain
+	position                uint64                 // the number of deliveries so far; see delivery.Route.Position
+	emptyMessages           transport.EmptyCounter // counts messages without any content; see acceptEmptyMessage
+	resends                 transport.Resends      // recognizes a message that is sent again with its old ack deadline
 
-	valuesChecked bool // checkContextValues has seen a message
+	contextValuesChecked bool // reportUnreadableContextValues has seen a message
 }
 
 // run passes messages to the handler until the subscription ends, and then shuts the subscription
@@ -63,28 +63,28 @@ func (s *subscription) run(ctx context.Context) {
 	r := s.router
 	s.pump(ctx)
 
-	// Stop taking new work. finishRescue, awaitSettled and awaitGroupMembers share one close timeout.
+	// Stop taking new work. finishRescue, awaitSettled and awaitKafkaHandlers share one close timeout.
 	timeout := time.After(r.cfg.CloseTimeout)
 	s.finishRescue()
-	r.health.removeBroker(s.broker)
+	r.health.removeBroker(s.brokerCheck)
 	close(s.ending)
 
 	// Stored messages that are still on their way to the handler return to the inbox.
 	s.cancelStored()
-	if s.stored != nil {
-		r.goroutines.Go(func() { s.drain(s.stored) })
+	if s.storedIn != nil {
+		r.goroutines.Go(func() { s.requeueUntilClosed(s.storedIn) })
 	}
 
 	// Let the running handlers finish.
 	settledInTime := s.awaitSettled(timeout)
-	close(s.finished)
+	close(s.handlersAwaited)
 
 	// Canceling a Kafka subscription makes it leave its consumer group. That starts a rebalance, which would cancel
 	// the router's other Kafka handlers, so wait for them first. If awaitSettled has timed out, no time is left, and
 	// the timer would not fire again.
 	isGroupMember := s.plan.transport.Records || s.plan.transport.Partitioned
 	if settledInTime && isGroupMember && r.isClosing() {
-		r.awaitGroupMembers(timeout)
+		r.awaitKafkaHandlers(timeout)
 	}
 
 	// With a Joiner, the handler runs in the subscriber's transaction, which the subscriber commits
@@ -96,14 +96,14 @@ func (s *subscription) run(ctx context.Context) {
 	}
 
 	// A subscriber that cannot requeue would lose its remaining messages when it is closed.
-	s.saveRemaining()
-	r.releaseConsumer(s.handler)
+	s.storeRemaining()
+	r.removeRunningHandler(s.handler)
 
 	// Closing s.out stops the handler, and Watermill logs an error if all handlers stop before its router closes.
-	// During a shutdown, therefore wait until Watermill's router is closing too, which r.ending signals.
+	// During a shutdown, therefore wait until Watermill's router is closing too, which r.embeddedClosing signals.
 	if r.isClosing() {
 		select {
-		case <-r.ending:
+		case <-r.embeddedClosing:
 		case <-ctx.Done():
 		}
 	}
@@ -112,7 +112,7 @@ func (s *subscription) run(ctx context.Context) {
 	r.pumps.Done()
 
 	if subscriberCommits {
-		<-r.releasing
+		<-r.closingSubscribers
 
 		// Run now closes the subscriber, which should end the subscription. Close may do nothing, as in a wrapper
 		// around a shared subscriber, so a timer cancels the subscription too. The timer must fire within the half of
@@ -122,43 +122,44 @@ func (s *subscription) run(ctx context.Context) {
 	}
 
 	// Requeue whatever the subscriber still sends, until it closes its channel.
-	s.drain(s.in)
+	s.requeueUntilClosed(s.in)
 	s.cancel()
 
 	// Let the handler's function be garbage collected.
-	r.forgetDecorated(s.subscriber, s.request.spec.subscriber())
-	s.dropFunction()
+	r.replaceSubscriberToClose(s.subscriber, s.request.spec.subscriber())
+	s.releaseHandlerFunction()
 }
 
-// interrupt returns the context that is canceled when the router stops waiting for running handlers. A subscriber
-// watches it, so that it adds no grace period of its own after that. It implements [transport.Handshake.Interrupt].
-func (s *subscription) interrupt() context.Context { return s.ctx }
+// interruptContext returns the context that is canceled when the router stops waiting for running handlers. A
+// subscriber watches it, so that it adds no grace period of its own after that. It implements
+// [transport.Handshake.Interrupt].
+func (s *subscription) interruptContext() context.Context { return s.ctx }
 
-// dropFunction removes the references to the function of a stopped handler. The subscription itself
+// releaseHandlerFunction removes the references to the function of a stopped handler. The subscription itself
 // stays reachable from its context, which a subscriber or a stopped timer can retain.
-func (s *subscription) dropFunction() {
+func (s *subscription) releaseHandlerFunction() {
 	s.subscriber = nil
 
 	s.dropSettled()
-	if s.unsettled == 0 { // a handler that is still running needs its middlewares
-		s.composed.Clear()
+	if s.inFlightAfterCompaction == 0 { // a handler that is still running needs its middlewares
+		s.composedMiddlewares.Clear()
 	}
 }
 
 // pump passes messages to the handler until the router closes, the handler is stopped or the
 // subscription ends.
 //
-// Until s.started is closed, it passes only messages that are near the broker's delivery limit, which
+// Until s.deliveryAllowed is closed, it passes only messages that are near the broker's delivery limit, which
 // are stored in the inbox instead of being handled.
 func (s *subscription) pump(ctx context.Context) {
 	s.router.goroutines.Go(func() {
-		defer close(s.started)
-		s.awaitStart()
+		defer close(s.deliveryAllowed)
+		s.awaitSubscriptionsAndRescues()
 		s.awaitStrictStartup()
 	})
 
 	// A nil channel disables its case. Stored messages are received only after the start.
-	started := s.started
+	started := s.deliveryAllowed
 	var stored <-chan *message.Message
 
 	for ctx.Err() == nil && !s.router.isClosing() {
@@ -169,17 +170,17 @@ func (s *subscription) pump(ctx context.Context) {
 		case <-s.router.closing:
 			return
 
-		// A delivery has shown that the handler must stop. stopWith has already recorded the error for Run.
+		// A delivery has shown that the handler must stop. halt has already recorded the error for Run.
 		case <-s.halted:
-			s.router.health.subscriptionEnded(s.healthLabel)
+			s.router.health.recordSubscriptionEnd(s.healthLabel)
 			return
 
 		case <-started:
 			started = nil
-			stored = s.stored
+			stored = s.storedIn
 
-		case <-s.sweep:
-			s.releaseSettled()
+		case <-s.sweepTimer:
+			s.sweepSettled()
 
 		case msg, open := <-s.in:
 			if !open {
@@ -187,8 +188,8 @@ func (s *subscription) pump(ctx context.Context) {
 				return
 			}
 
-			s.addValues(msg)
-			if !s.ensureStarted(msg) {
+			s.addHandlerValues(msg)
+			if !s.setUpAtFirstMessage(msg) {
 				return
 			}
 
@@ -198,11 +199,11 @@ func (s *subscription) pump(ctx context.Context) {
 			}
 
 			// Some properties of a subscriber show only in its messages.
-			s.checkContextValues(msg)
-			s.checkWrappedSQL(msg)
+			s.reportUnreadableContextValues(msg)
+			s.reportWrappedSQL(msg)
 			s.detectConcurrency(msg)
 
-			if !s.pass(ctx, msg) {
+			if !s.deliverOrRequeue(ctx, msg) {
 				return
 			}
 
@@ -214,8 +215,8 @@ func (s *subscription) pump(ctx context.Context) {
 				continue
 			}
 
-			s.addValues(msg)
-			if !s.pass(ctx, msg) {
+			s.addHandlerValues(msg)
+			if !s.deliverOrRequeue(ctx, msg) {
 				return
 			}
 		}
@@ -226,17 +227,17 @@ func (s *subscription) pump(ctx context.Context) {
 // the router is closing. Other handlers continue, so the process would otherwise look healthy.
 func (s *subscription) reportEnd(ctx context.Context, cause string) {
 	if ctx.Err() == nil && !s.router.isClosing() {
-		s.router.health.subscriptionEnded(s.healthLabel)
-		logSubscriptionEnded.Log(s.router.logger, errors.New(cause), s.fields())
+		s.router.health.recordSubscriptionEnd(s.healthLabel)
+		logSubscriptionEnded.Log(s.router.logger, errors.New(cause), s.logFields())
 	}
 }
 
-// ensureStarted finishes the handler's setup at the first message, if [subscription.prepare] could not discover the
-// handler's name and subscriber. It reads the names of both from the message's context, and calls [handler.start],
-// which sets s.plan. This setup is unrelated to the channel s.started.
+// setUpAtFirstMessage finishes the handler's setup at the first message, if [subscription.prepare] could not discover
+// the handler's name and subscriber. It reads the names of both from the message's context, and calls [handler.setUp],
+// which sets s.plan.
 //
-// If the setup fails, ensureStarted requeues the message, starts the router's shutdown and returns false.
-func (s *subscription) ensureStarted(msg *message.Message) bool {
+// If the setup fails, setUpAtFirstMessage requeues the message, starts the router's shutdown and returns false.
+func (s *subscription) setUpAtFirstMessage(msg *message.Message) bool {
 	hasPlan := s.plan.mode != ""
 	if hasPlan {
 		return true
@@ -245,14 +246,14 @@ func (s *subscription) ensureStarted(msg *message.Message) bool {
 	ctx := msg.Context()
 	spec := s.request.spec
 	spec.name = message.HandlerNameFromCtx(ctx)
-	spec.subscribers = []message.Subscriber{transport.Hidden(message.SubscriberNameFromCtx(ctx))}
+	spec.subscriberLayers = []message.Subscriber{transport.Hidden(message.SubscriberNameFromCtx(ctx))}
 
 	// The router's startup may have ended since Subscribe, and the handler then needs a separate policy.
-	s.policy = s.router.handlerPolicy()
+	s.warningPolicy = s.router.warningPolicyForNewHandler()
 
-	if err := s.start(s.ctx, spec); err != nil {
+	if err := s.setUp(s.ctx, spec); err != nil {
 		s.requeue(msg)
-		s.router.fail(err)
+		s.router.recordFailure(err)
 		s.router.beginClosing()
 		return false
 	}
@@ -265,53 +266,53 @@ func (s *subscription) ensureStarted(msg *message.Message) bool {
 // retry queue instead of staying unacked. Unacked messages could otherwise use up the subscriber's
 // in-flight limit or the broker's delivery limit.
 //
-// It signals the change by closing s.concurrent. Until then, it remembers each message in s.previous.
+// It signals the change by closing s.concurrencySeen. Until then, it remembers each message in s.previousMessage.
 func (s *subscription) detectConcurrency(msg *message.Message) {
 	p := &s.plan
-	if p.onBackoff != failHoldUntilConcurrent || isClosed(s.concurrent) {
+	if p.onBackoff != failHoldUntilConcurrent || isClosed(s.concurrencySeen) {
 		return
 	}
 
-	if s.previous == nil || isSettled(s.previous) {
-		s.previous = msg
+	if s.previousMessage == nil || isSettled(s.previousMessage) {
+		s.previousMessage = msg
 		return
 	}
 
-	s.previous = nil
+	s.previousMessage = nil
 
-	if p.onFailure == failHoldUntilConcurrent && p.mayReorderUnasked() {
+	if p.onFailure == failHoldUntilConcurrent && p.mayReorderByDefault() {
 		// Storing failed messages could reorder them, which Config.Strict forbids. Strict usually fails a delivery
-		// that reveals a risk, but that would itself reorder messages. Leave s.concurrent open instead, so that failed
-		// messages keep waiting unacked.
+		// that reveals a risk, but that would itself reorder messages. Leave s.concurrencySeen open instead, so that
+		// failed messages keep waiting unacked.
 		if logOrderingUnknown.Rejected(s.logger) {
-			s.logHolding.Do(func() {
-				logOrderingUnknown.Log(s.logger, s.fields().Add(watermill.LogFields{
+			s.logHoldingOnce.Do(func() {
+				logOrderingUnknown.Log(s.logger, s.logFields().Add(watermill.LogFields{
 					"detail": "The router cannot tell whether this subscriber delivers in order. Config.Strict forbids reordering, so a failed message stays unacked during its backoff.",
 				}))
 			})
 			return
 		}
 
-		logOrderingUnknown.Log(s.logger, s.fields())
+		logOrderingUnknown.Log(s.logger, s.logFields())
 	}
 
-	close(s.concurrent)
+	close(s.concurrencySeen)
 }
 
-// drain requeues messages until in is closed. Some subscribers ignore their context while they
+// requeueUntilClosed requeues messages until in is closed. Some subscribers ignore their context while they
 // send, and would block without a receiver.
 //
-// in is s.in or s.stored. For s.in, drain then closes s.drained, for which awaitDiscarding waits.
-func (s *subscription) drain(in <-chan *message.Message) {
+// in is s.in or s.storedIn. For s.in, it then closes s.subscriberDrained, for which awaitDiscarding waits.
+func (s *subscription) requeueUntilClosed(in <-chan *message.Message) {
 	for msg := range in {
-		s.addValues(msg)
+		s.addHandlerValues(msg)
 		s.requeue(msg)
 	}
 
 	if in != s.in { // the channel of stored messages
 		return
 	}
-	close(s.drained)
+	close(s.subscriberDrained)
 
 	// If the router has disconnected watermill-amqp to requeue a message, the subscriber reconnects
 	// even after Close, and the new connection would stay open.

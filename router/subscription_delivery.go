@@ -12,12 +12,12 @@ import (
 
 // This file passes one received message to the handler.
 
-// pass sends a message to the handler, or requeues it if it must not be handled. It returns false if it finds that the
-// subscription is ending before the send. If the end interrupts the send, pass returns true, and pump notices the end
-// itself.
-func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
+// deliverOrRequeue sends a message to the handler, or requeues it if it must not be handled. It returns false if it
+// finds that the subscription is ending before the send. If the end interrupts the send, it returns true, and pump
+// notices the end itself.
+func (s *subscription) deliverOrRequeue(ctx context.Context, msg *message.Message) bool {
 	// watermill-amqp emits spurious empty messages while its channel closes.
-	if middleware.IsPhantom(msg) && !s.isFromProducer(msg) {
+	if middleware.IsPhantom(msg) && !s.acceptEmptyMessage(msg) {
 		s.requeue(msg)
 		return true
 	}
@@ -58,7 +58,7 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 			FromInbox: fromInbox,
 		},
 		Undecorated:  true,
-		HasInbox:     s.plan.inbox,
+		HasInbox:     s.plan.hasInbox,
 		Subscription: s.ctx,
 	}
 
@@ -103,12 +103,12 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 	// A serial subscriber is watermill-sql, whose messages carry its transaction. The application's subscriber
 	// decorators run next, and one could look up that transaction and pass it to the handler. The watch for uses of
 	// the transaction must therefore begin here.
-	if s.plan.inbox && traits.Serial && !fromInbox {
+	if s.plan.hasInbox && traits.Serial && !fromInbox {
 		s.subscriberTx.WatchDecorators(msg)
 	}
 
-	if s.former != nil {
-		p.SeenFormerly = s.former.Seen
+	if s.formerLookup != nil {
+		p.SeenFormerly = s.formerLookup.Seen
 	}
 
 	// Begin takes the snapshot of the message that is stored for a retry if the handler fails. Take
@@ -127,7 +127,7 @@ func (s *subscription) send(ctx context.Context, abort <-chan struct{}, msg *mes
 	sent := newSentMessage(msg)
 	select {
 	case s.out <- msg:
-		s.track(sent)
+		s.trackInFlight(sent)
 	case <-ctx.Done():
 		s.requeueOrRetain(msg)
 	case <-abort:
@@ -161,12 +161,12 @@ func (s *subscription) adoptContext(ctx context.Context) context.Context {
 	return ctx
 }
 
-// isFromProducer reports whether to treat a message without an ID, payload or metadata as a real message.
+// acceptEmptyMessage reports whether to treat a message without an ID, payload or metadata as a real message.
 // watermill-amqp emits such messages while its channel closes, but a producer can send one too.
 //
 // If nothing else decides, it adds the message to s.emptyMessages, and returns true once there are many: a closing
 // channel yields only a few, whereas a real message keeps being redelivered after each requeue.
-func (s *subscription) isFromProducer(msg *message.Message) bool {
+func (s *subscription) acceptEmptyMessage(msg *message.Message) bool {
 	_, stored := s.storedKey(msg)
 
 	// The message is real if it comes from the inbox, if the subscriber emits no spurious messages, or if the

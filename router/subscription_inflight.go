@@ -34,47 +34,47 @@ func newSentMessage(msg *message.Message) sentMessage {
 	}
 }
 
-// track adds a message to s.inFlight. Nothing tells the subscription when a message is settled, so track drops the
-// settled messages whenever the list has doubled, which keeps the amortized cost constant.
+// trackInFlight adds a message to s.inFlight. Nothing tells the subscription when a message is settled, so this
+// function drops the settled messages whenever the list has doubled, which keeps the amortized cost constant.
 //
-// It also starts s.sweep, the timer for releaseSettled, unless that is running.
-func (s *subscription) track(sent sentMessage) {
+// It also starts s.sweepTimer, the timer for sweepSettled, unless that is running.
+func (s *subscription) trackInFlight(sent sentMessage) {
 	const minCompaction = 16 // keeps a short list from being scanned for almost every message
-	if len(s.inFlight) >= 2*s.unsettled+minCompaction {
+	if len(s.inFlight) >= 2*s.inFlightAfterCompaction+minCompaction {
 		s.dropSettled()
 	}
 
 	s.inFlight = append(s.inFlight, sent)
 
-	if s.sweep == nil {
-		s.sweep = time.After(sweepEvery)
+	if s.sweepTimer == nil {
+		s.sweepTimer = time.After(sweepInterval)
 	}
 }
 
-// sweepEvery is the interval at which pump calls releaseSettled while messages are in flight.
-const sweepEvery = time.Second
+// sweepInterval is the interval at which pump calls sweepSettled while messages are in flight.
+const sweepInterval = time.Second
 
-// releaseSettled drops the settled messages, so that an idle subscription holds no payloads.
+// sweepSettled drops the settled messages, so that an idle subscription holds no payloads.
 //
 // It restarts its own timer while any message is still in flight.
-func (s *subscription) releaseSettled() {
+func (s *subscription) sweepSettled() {
 	// detectConcurrency treats nil like a settled message, so its reference can be dropped too.
-	if s.previous != nil && isSettled(s.previous) {
-		s.previous = nil
+	if s.previousMessage != nil && isSettled(s.previousMessage) {
+		s.previousMessage = nil
 	}
 
-	s.sweep = nil
+	s.sweepTimer = nil
 	s.dropSettled()
-	if s.unsettled > 0 {
-		s.sweep = time.After(sweepEvery)
+	if s.inFlightAfterCompaction > 0 {
+		s.sweepTimer = time.After(sweepInterval)
 	}
 }
 
-// dropSettled removes the acked and nacked messages from s.inFlight, and sets s.unsettled to the number of those that
-// remain.
+// dropSettled removes the acked and nacked messages from s.inFlight, and sets s.inFlightAfterCompaction to the number
+// of those that remain.
 func (s *subscription) dropSettled() {
 	s.inFlight = slices.DeleteFunc(s.inFlight, func(p sentMessage) bool { return isSettled(p.Message) })
-	s.unsettled = len(s.inFlight)
+	s.inFlightAfterCompaction = len(s.inFlight)
 }
 
 // awaitSettled waits for the in-flight messages until the timeout, and reports whether all of them were acked or
@@ -96,19 +96,19 @@ func (s *subscription) awaitSettled(timeout <-chan time.Time) bool {
 // logInterrupted logs the messages whose handlers have outlasted the close timeout.
 func (s *subscription) logInterrupted() {
 	s.dropSettled()
-	if s.unsettled == 0 {
+	if s.inFlightAfterCompaction == 0 {
 		return
 	}
 
 	const maxLoggedIDs = 5
 	var ids []string
-	for _, m := range s.inFlight[:min(s.unsettled, maxLoggedIDs)] {
+	for _, m := range s.inFlight[:min(s.inFlightAfterCompaction, maxLoggedIDs)] {
 		ids = append(ids, m.id)
 	}
 
 	logHandlerInterrupted.Log(s.router.logger,
-		fmt.Errorf("%d messages were unfinished after %s", s.unsettled, s.router.cfg.CloseTimeout),
-		s.fields().Add(watermill.LogFields{"messages": s.unsettled, "message_uuid": strings.Join(ids, ", ")}))
+		fmt.Errorf("%d messages were unfinished after %s", s.inFlightAfterCompaction, s.router.cfg.CloseTimeout),
+		s.logFields().Add(watermill.LogFields{"messages": s.inFlightAfterCompaction, "message_uuid": strings.Join(ids, ", ")}))
 }
 
 // isSettled reports whether m was acked or nacked.

@@ -19,12 +19,13 @@ import (
 // then unknown, so it gets a key that covers every message that it might belong with: that of its Kafka record or
 // partition, or one for the whole topic. Such a key can block unrelated messages, which is safer than reordering.
 
-// keyOf returns the ordering key of msg, or the key's hash if the database cannot store the key. If orderingKey
-// panics, keyOf logs that and ok is false. keyOf runs outside the stage that turns panics into failed attempts, so
-// an unrecovered panic would repeat at every redelivery, and the message would never become dead.
+// callOrderingKey returns the ordering key of msg, or the key's hash if the database cannot store the key. If
+// orderingKey panics, callOrderingKey logs that and ok is false. callOrderingKey runs outside the stage that turns
+// panics into failed attempts, so an unrecovered panic would repeat at every redelivery, and the message would never
+// become dead.
 //
-// A subscriber can call keyOf before the plan is resolved, so the topic and the function are arguments.
-func (h *handler) keyOf(msg *message.Message, topic string, orderingKey transport.KeyFunc) (key string, ok bool) {
+// A subscriber can call callOrderingKey before the plan is resolved, so the topic and the function are arguments.
+func (h *handler) callOrderingKey(msg *message.Message, topic string, orderingKey transport.KeyFunc) (key string, ok bool) {
 	defer func() {
 		if p := recover(); p != nil {
 			h.logKeyPanic(msg, topic, p)
@@ -37,18 +38,18 @@ func (h *handler) keyOf(msg *message.Message, topic string, orderingKey transpor
 // logKeyPanic logs at most once a minute, because the function may panic for every message.
 func (h *handler) logKeyPanic(msg *message.Message, topic string, cause any) {
 	now := time.Now()
-	last := h.keyPanicLogged.Load()
+	last := h.keyPanicLoggedAt.Load()
 	if last != nil && now.Sub(*last) < time.Minute {
 		return
 	}
-	if !h.keyPanicLogged.CompareAndSwap(last, &now) { // a concurrent call logs the line
+	if !h.keyPanicLoggedAt.CompareAndSwap(last, &now) { // a concurrent call logs the line
 		return
 	}
 
 	fields := watermill.LogFields{"topic": topic, "message_uuid": inbox.Clean(msg.UUID, inbox.MaxID)}
 
-	// Another goroutine may still be writing h.plan until resolved is set.
-	if h.resolved.Load() {
+	// Another goroutine may still be writing h.plan until planResolved is set.
+	if h.planResolved.Load() {
 		fields["consumer"] = h.plan.name
 	}
 

@@ -22,20 +22,20 @@ import (
 // It controls when the subscriber's context is canceled and when the subscriber is closed, so that
 // running handlers can finish during shutdown. Watermill alone would cancel their contexts first.
 type guard struct {
-	inner     message.Subscriber
-	addValues func(*message.Message) // adds the handler's name and topics to a message's context; see bypass
-	router    *Router
+	inner            message.Subscriber
+	addHandlerValues func(*message.Message) // adds the handler's name and topics to a message's context
+	router           *Router
 }
 
 // guard wraps a handler's subscriber, and records it so that Run closes it at shutdown.
 func (r *Router) guard(decorated message.Subscriber) (message.Subscriber, error) {
-	inner, addValues := bypass(decorated)
+	inner, addHandlerValues := bypassWatermillDecorator(decorated)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	r.subscribers = append(r.subscribers, inner)
-	return &guard{inner: inner, addValues: addValues, router: r}, nil
+	return &guard{inner: inner, addHandlerValues: addHandlerValues, router: r}, nil
 }
 
 // Subscribe never returns an error, because Watermill would then leak a goroutine. It records the
@@ -45,7 +45,7 @@ func (g *guard) Subscribe(ctx context.Context, topic string) (<-chan *message.Me
 
 	// The last of the handlers that were added before Run ends the startup, even if it fails to subscribe.
 	defer func() {
-		subscribed := r.subscribed.Add(1)
+		subscribed := r.subscribedHandlers.Add(1)
 		if subscribed == r.startupHandlers {
 			r.finishStartup()
 		}
@@ -57,7 +57,7 @@ func (g *guard) Subscribe(ctx context.Context, topic string) (<-chan *message.Me
 	}
 
 	// A canceled startup is not a failure.
-	startupCanceled := errors.Is(err, errClosedMeanwhile) && !r.IsRunning()
+	startupCanceled := errors.Is(err, errClosedWhileSubscribing) && !r.IsRunning()
 	if !startupCanceled {
 		// A failed startup returns the other handlers' prefetched messages to the broker, which
 		// counts toward their delivery limit. Before failing, wait until the messages near that
@@ -66,7 +66,7 @@ func (g *guard) Subscribe(ctx context.Context, topic string) (<-chan *message.Me
 		defer cancel()
 		r.awaitRescues(rescueCtx, r.closing)
 
-		r.fail(fmt.Errorf("router: subscribe to topic %q: %w", topic, err))
+		r.recordFailure(fmt.Errorf("router: subscribe to topic %q: %w", topic, err))
 	}
 
 	none := make(chan *message.Message)
@@ -74,8 +74,8 @@ func (g *guard) Subscribe(ctx context.Context, topic string) (<-chan *message.Me
 	return none, nil
 }
 
-// errClosedMeanwhile reports that a handler did not start, because the router began to shut down.
-var errClosedMeanwhile = fmt.Errorf("closed while subscribing: %w", ErrUsed)
+// errClosedWhileSubscribing reports that a handler did not start, because the router began to shut down.
+var errClosedWhileSubscribing = fmt.Errorf("closed while subscribing: %w", ErrUsed)
 
 // subscribe subscribes a handler to the broker and to its stored messages, and starts the goroutine
 // that passes both to the returned channel. ctx is canceled when Watermill stops the handler.
@@ -85,12 +85,12 @@ func (g *guard) subscribe(ctx context.Context, topic string) (<-chan *message.Me
 	// At shutdown, Run waits for three groups. It waits for subscribing before it closes the subscribers, for pumps to
 	// let the handlers finish, and for goroutines after it has closed the subscribers.
 	if !r.addUnlessClosing(&r.goroutines, &r.subscribing) {
-		return nil, errClosedMeanwhile
+		return nil, errClosedWhileSubscribing
 	}
 	defer r.goroutines.Done()
 
 	s := g.newSubscription(ctx, topic)
-	if s.skipSubscriber() {
+	if s.openEmptyIfStartupWillFail() {
 		r.subscribing.Done() // otherwise open does this
 	} else if err := s.open(topic); err != nil {
 		s.cancel()
@@ -106,20 +106,20 @@ func (g *guard) subscribe(ctx context.Context, topic string) (<-chan *message.Me
 	// s.run calls Done on r.pumps, so no return may come between this step and the start of s.run.
 	if !r.addUnlessClosing(&r.pumps) {
 		s.abortStart()
-		return nil, errClosedMeanwhile
+		return nil, errClosedWhileSubscribing
 	}
 
-	// During startup, fail begins the shutdown. Later it only records the error, and the handler runs without its
-	// stored messages.
+	// During startup, recordFailure begins the shutdown. Later it only records the error, and the handler runs without
+	// its stored messages.
 	if err := s.subscribeStored(); err != nil {
-		r.fail(err)
+		r.recordFailure(err)
 	}
-	s.canStore = s.stored != nil && !r.store.noRetryQueue
+	s.canStore = s.storedIn != nil && !r.store.noRetryQueue
 
 	// A subscriber that wants to move messages into the inbox waits for this signal, and then reads canStore.
 	close(s.prepared)
 
-	s.startHealthChecks()
+	s.registerHealthChecks()
 	r.goroutines.Go(func() { s.run(ctx) })
 
 	return s.out, nil
@@ -128,32 +128,32 @@ func (g *guard) subscribe(ctx context.Context, topic string) (<-chan *message.Me
 // abortStart ends an open subscription whose handler will not start. It frees the consumer name, and
 // requeues the messages that the subscriber still delivers.
 func (s *subscription) abortStart() {
-	s.abandon()
-	s.router.releaseConsumer(s.handler)
+	s.cancelUnstarted()
+	s.router.removeRunningHandler(s.handler)
 	close(s.stopped)
-	s.router.goroutines.Go(func() { s.drain(s.in) })
+	s.router.goroutines.Go(func() { s.requeueUntilClosed(s.in) })
 }
 
 // newSubscription returns a subscription that is not open yet, with the context for its subscriber.
 func (g *guard) newSubscription(ctx context.Context, topic string) *subscription {
 	s := &subscription{
 		handler: &handler{
-			router:     g.router,
-			policy:     g.router.handlerPolicy(),
-			concurrent: make(chan struct{}),
-			halted:     make(chan struct{}),
-			ending:     make(chan struct{}),
-			finished:   make(chan struct{}),
-			stopped:    make(chan struct{}),
-			drained:    make(chan struct{}),
+			router:            g.router,
+			warningPolicy:     g.router.warningPolicyForNewHandler(),
+			concurrencySeen:   make(chan struct{}),
+			halted:            make(chan struct{}),
+			ending:            make(chan struct{}),
+			handlersAwaited:   make(chan struct{}),
+			stopped:           make(chan struct{}),
+			subscriberDrained: make(chan struct{}),
 		},
-		subscriber:    g.inner,
-		addValues:     g.addValues,
-		request:       &subscribeRequest{spec: handlerSpec{topic: topic}},
-		out:           make(chan *message.Message),
-		prepared:      make(chan struct{}),
-		started:       make(chan struct{}),
-		partitionKeys: map[int32]string{},
+		subscriber:       g.inner,
+		addHandlerValues: g.addHandlerValues,
+		request:          &subscribeRequest{spec: handlerSpec{topic: topic}},
+		out:              make(chan *message.Message),
+		prepared:         make(chan struct{}),
+		deliveryAllowed:  make(chan struct{}),
+		partitionKeys:    map[int32]string{},
 	}
 
 	// Watermill cancels ctx as soon as its router closes, which would roll back the transactions of
@@ -173,12 +173,12 @@ func (g *guard) newSubscription(ctx context.Context, topic string) *subscription
 // handshake returns the callbacks through which this library's subscribers talk to the router.
 //
 // They travel in the context of Subscribe, because the application's wrappers can hide the subscriber from the
-// router. Message contexts inherit them, so the callbacks that collect settings check request.done, and ignore a
+// router. Message contexts inherit them, so the callbacks that collect settings check request.returned, and ignore a
 // later Subscribe call that a handler makes with such a context.
 func (s *subscription) handshake() *transport.Handshake {
 	return &transport.Handshake{
-		Interrupt:         s.interrupt,
-		OnInbox:           s.serve,
+		Interrupt:         s.interruptContext,
+		OnInbox:           s.addInboxQueue,
 		CannotRequeue:     s.cannotRequeue,
 		InboxPlan:         s.inboxPlan,
 		OnRescue:          s.offerRescue,
@@ -187,7 +187,7 @@ func (s *subscription) handshake() *transport.Handshake {
 		OnHasOrderingKey:  s.hasOrderingKey,
 		OnRecordOrder:     s.offerRecordOrder,
 		MeterProvider:     s.router.cfg.MeterProvider,
-		OnDefaultInFlight: s.noteDefaultInFlight,
+		OnDefaultInFlight: s.recordDefaultInFlight,
 		OnPolicy:          s.offerPolicy,
 		OnDecoder:         s.acceptDecoder,
 	}
@@ -199,11 +199,11 @@ func (s *subscription) handshake() *transport.Handshake {
 // The result true tells the subscriber to deliver unreadable messages, so that the router can store them as dead. The
 // result is false once the router's Subscribe call has returned.
 func (s *subscription) acceptDecoder(decoder transport.Decoder) bool {
-	if s.request.done.Load() {
+	if s.request.returned.Load() {
 		return false
 	}
 
-	s.decode.Store(&decoder)
+	s.decoder.Store(&decoder)
 	return true
 }
 
@@ -229,7 +229,7 @@ func (s *subscription) open(topic string) error {
 		}()
 
 		s.in, res.err = s.subscriber.Subscribe(s.ctx, topic)
-		s.request.done.Store(true)
+		s.request.returned.Store(true)
 	})
 
 	select {
@@ -254,18 +254,18 @@ func (s *subscription) open(topic string) error {
 			return
 		}
 
-		s.plan.transport = s.request.spec.inspect() // tells abandon and drain how to requeue
-		s.abandon()
+		s.plan.transport = s.request.spec.subscriberTraits() // tells the calls below how to requeue
+		s.cancelUnstarted()
 		r.subscribing.Done() // Run may now close the subscriber
-		s.drain(s.in)
+		s.requeueUntilClosed(s.in)
 	})
 
-	return errClosedMeanwhile
+	return errClosedWhileSubscribing
 }
 
 // prepare validates the handler's settings and builds its middlewares. With some Watermill
 // versions, the router cannot discover the handler's name and subscriber at this point. prepare
-// then logs a warning, and ensureStarted does the work when the first message arrives.
+// then logs a warning, and setUpAtFirstMessage does the work when the first message arrives.
 func (s *subscription) prepare() error {
 	spec := &s.request.spec
 
@@ -275,25 +275,25 @@ func (s *subscription) prepare() error {
 
 	// After startup, the inner stages must be added for this handler individually.
 	if addedToEmbedded && s.router.IsRunning() {
-		s.router.wrapLate(s.handler)
+		s.router.addInnerStagesLate(s.handler)
 	}
 
-	// No wrapper has reported the subscriber, so the setup is left to ensureStarted. Under Config.Strict, the warning
-	// can fail a handler that starts after the router's startup.
-	if len(spec.subscribers) == 0 {
+	// No wrapper has reported the subscriber, so the setup is left to setUpAtFirstMessage. Under Config.Strict, the
+	// warning can fail a handler that starts after the router's startup.
+	if len(spec.subscriberLayers) == 0 {
 		logHandlerHidden.Log(s.startupLogger(), watermill.LogFields{"topic": spec.topic})
-		return s.lateRejections()
+		return s.endLateStartup()
 	}
 
 	if addedToEmbedded {
-		s.identify()
+		s.identifyEmbeddedHandler()
 	}
 
-	return s.start(s.ctx, *spec)
+	return s.setUp(s.ctx, *spec)
 }
 
 // subscribeStored subscribes the handler to its messages in the inbox tables, if that is enabled: delayed retries,
-// replays and messages stored with Accept. It sets s.stored and s.cancelStored.
+// replays and messages stored with Accept. It sets s.storedIn and s.cancelStored.
 func (s *subscription) subscribeStored() error {
 	// run calls cancelStored even if there is no such subscription.
 	var ctx context.Context
@@ -309,7 +309,7 @@ func (s *subscription) subscribeStored() error {
 
 	cfg := s.router.cfg.Accepted
 	cfg.Consumer = s.plan.consumer
-	cfg.Logger = s.plan.spec.cfg.policy(s.router.policy).Attach(cfg.Logger)
+	cfg.Logger = s.plan.spec.cfg.warningPolicy(s.router.warningPolicy).Attach(cfg.Logger)
 
 	// Stored messages can share the limit of the broker's messages. Workers beyond that limit would only wait.
 	if limit := s.concurrencyLimit(); limit > 0 {
@@ -324,7 +324,7 @@ func (s *subscription) subscribeStored() error {
 	// This call reaches inboxSubscriber instead of the broker. It goes through s.subscriber, so that
 	// Watermill's decorator, if it is still in place, also sees the stored messages.
 	ctx = context.WithValue(ctx, subscribeKey{}, substituteSource{subscribe: inboxSubscriber.Subscribe, request: s.request})
-	s.stored, err = s.subscriber.Subscribe(ctx, s.plan.spec.topic)
+	s.storedIn, err = s.subscriber.Subscribe(ctx, s.plan.spec.topic)
 	return err
 }
 
@@ -336,8 +336,9 @@ func (s *subscription) subscribeStored() error {
 func (g *guard) Close() error {
 	g.router.beginClosing()
 
-	// [subscription.run] waits for ending before it calls Done on pumps, so ending must be closed before the wait.
-	g.router.endOnce.Do(func() { close(g.router.ending) })
+	// [subscription.run] waits for embeddedClosing before it calls Done on pumps, so that channel must be closed before
+	// the wait.
+	g.router.embeddedClosingOnce.Do(func() { close(g.router.embeddedClosing) })
 	g.router.pumps.Wait()
 	return nil
 }

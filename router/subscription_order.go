@@ -50,7 +50,7 @@ func (s *subscription) holdFor(msg *message.Message) delivery.Hold {
 	// that orderedHold gives.
 	if hold.Key == "" && p.spec.cfg.Joiner == nil {
 		hold.AckDelay = p.ackDelay()
-		hold.Backlog = s.pausedBacklog(msg)
+		hold.Backlog = s.updatePausedBacklog(msg)
 	}
 
 	return hold
@@ -64,10 +64,10 @@ func (s *subscription) recordHold(msg *message.Message) delivery.Hold {
 	hold := delivery.Hold{Arrived: delivery.ReceiptIn(msg.Context()).Arrived}
 
 	// byPartition means that a failed message is stored, and that a message without an ordering key gets the key of
-	// its partition. That is not possible with OrderingKey and Retry.Aside off, where storesKeyed is false. The whole
-	// partition must then wait, but a stored message would block only its own key, so the message stays unacked.
+	// its partition. That is not possible with OrderingKey and Retry.Aside off, where storesKeyedFailures is false. The
+	// whole partition must then wait, but a stored message would block only its own key, so the message stays unacked.
 	hasOrderingKey := p.spec.cfg.OrderingKey != nil
-	byPartition := p.onBackoff == failHold && (!hasOrderingKey || p.storesKeyed)
+	byPartition := p.onBackoff == failHold && (!hasOrderingKey || p.storesKeyedFailures)
 
 	// The remaining fields serve only the keys that the router derives from the record.
 	if !byPartition && !p.usesRecordKeys() {
@@ -79,7 +79,7 @@ func (s *subscription) recordHold(msg *message.Message) delivery.Hold {
 	// retry would lack them, and could fail.
 	hold.Unacked = record == nil || (!p.transport.PlainContext && introspect.HasOwnValues(msg.Context(), s.ctx))
 	if hold.Unacked {
-		s.logOwnValues.Do(func() { logKafkaContextValues.Log(s.router.logger, s.fields()) })
+		s.logContextValuesOnce.Do(func() { logKafkaContextValues.Log(s.router.logger, s.logFields()) })
 	}
 	if record == nil {
 		return hold
@@ -90,7 +90,7 @@ func (s *subscription) recordHold(msg *message.Message) delivery.Hold {
 	}
 	hold.AckDelay = p.holdLimit()
 	if byPartition {
-		hold.Key = s.keyOfPartition(record.Partition)
+		hold.Key = s.cachedPartitionKey(record.Partition)
 	}
 
 	return hold
@@ -104,12 +104,12 @@ func (s *subscription) recordKeys(record *introspect.Record) delivery.RecordKeys
 
 	return delivery.RecordKeys{
 		Record:    rowformat.StorableKey(string(record.Key)),
-		Partition: s.keyOfPartition(record.Partition),
+		Partition: s.cachedPartitionKey(record.Partition),
 	}
 }
 
-// keyOfPartition caches the results of partitionKey.
-func (s *subscription) keyOfPartition(partition int32) string {
+// cachedPartitionKey caches the results of partitionKey.
+func (s *subscription) cachedPartitionKey(partition int32) string {
 	key, ok := s.partitionKeys[partition]
 	if !ok {
 		key = partitionKey(s.plan.spec.topic, partition)
@@ -149,8 +149,8 @@ func (p *plan) topicKey(ordered delivery.Hold) string {
 // inboxPlan returns the handler's settings that the subscriber of its stored messages must obey. It
 // implements [transport.Handshake.InboxPlan].
 func (s *subscription) inboxPlan() (plan transport.InboxPlan) {
-	// The plan must not be read before resolved is set.
-	if !s.resolved.Load() || !s.plan.receivesStored {
+	// The plan must not be read before planResolved is set.
+	if !s.planResolved.Load() || !s.plan.receivesStored {
 		return plan
 	}
 
@@ -165,10 +165,10 @@ func (s *subscription) inboxPlan() (plan transport.InboxPlan) {
 	return plan
 }
 
-// pausedBacklog returns the record of the messages that a pause has stored in the inbox, behind which later
+// updatePausedBacklog returns the record of the messages that a pause has stored in the inbox, behind which later
 // messages must wait. It returns nil if the subscription stores no paused messages or has no order to keep. It also
 // updates that record with what msg shows about the subscriber.
-func (s *subscription) pausedBacklog(msg *message.Message) *delivery.Backlog {
+func (s *subscription) updatePausedBacklog(msg *message.Message) *delivery.Backlog {
 	p := &s.plan
 
 	storesPaused := p.receivesStored && s.router.store.pauses != nil && !p.transport.KeepsBacklog()
@@ -179,7 +179,7 @@ func (s *subscription) pausedBacklog(msg *message.Message) *delivery.Backlog {
 	}
 
 	// The subscriber may turn out to deliver concurrently, and then has no order to keep.
-	backlog := &s.backlog
+	backlog := &s.pausedBacklog
 	if p.transport.InFlight != 1 {
 		backlog.Observe(msg)
 	}
@@ -242,7 +242,7 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	// A failed message stays unacked in the broker instead of being stored in two cases. First, the
 	// subscriber's ordering is unknown. Second, OrderingKey is set and Retry.Aside is Off: the
 	// whole topic must then wait, but a stored message would block only its own key.
-	unacked := p.onBackoff == failHoldUntilConcurrent || (p.spec.cfg.OrderingKey != nil && !p.storesKeyed)
+	unacked := p.onBackoff == failHoldUntilConcurrent || (p.spec.cfg.OrderingKey != nil && !p.storesKeyedFailures)
 	if unacked && !rescues {
 		return delivery.Hold{}
 	}
@@ -252,7 +252,7 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	if introspect.HasOwnValues(msg.Context(), s.ctx) {
 		unacked = true
 		if partitioned {
-			s.logOwnValues.Do(func() { logKafkaContextValues.Log(s.router.logger, s.fields()) })
+			s.logContextValuesOnce.Do(func() { logKafkaContextValues.Log(s.router.logger, s.logFields()) })
 		}
 	}
 
@@ -269,7 +269,7 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 // one second.
 func (s *subscription) limitToAckDeadline(msg *message.Message) {
 	t := &s.plan.transport
-	if !t.CancelsAtDeadline || t.AckDeadline <= 0 || !s.plan.inbox {
+	if !t.CancelsAtDeadline || t.AckDeadline <= 0 || !s.plan.hasInbox {
 		return
 	}
 
@@ -287,14 +287,14 @@ func (s *subscription) limitToAckDeadline(msg *message.Message) {
 // offerKeyOrder gives a subscriber the function by which it orders its deliveries, or nil if the
 // handler has no OrderingKey. It implements [transport.Handshake.OnKeyOrder].
 //
-// It also counts the call in keyOrders, from which handler.start learns whether exactly one subscription orders by
-// key.
+// It also counts the call in keyOrderedSubscriptions, from which handler.setUp learns whether exactly one subscription
+// orders by key.
 func (s *subscription) offerKeyOrder() transport.KeyFunc {
 	if !s.hasOrderingKey() {
 		return nil
 	}
 
-	s.keyOrders.Add(1)
+	s.keyOrderedSubscriptions.Add(1)
 
 	// The subscriber calls this during Subscribe, before the plan is resolved.
 	topic := s.request.spec.topic
@@ -302,7 +302,7 @@ func (s *subscription) offerKeyOrder() transport.KeyFunc {
 
 	// UnknownKey tells the caller that OrderingKey has panicked.
 	return func(msg *message.Message) string {
-		if key, ok := s.keyOf(msg, topic, orderingKey); ok {
+		if key, ok := s.callOrderingKey(msg, topic, orderingKey); ok {
 			return key
 		}
 		return transport.UnknownKey
@@ -313,13 +313,13 @@ func (s *subscription) offerKeyOrder() transport.KeyFunc {
 // record that the subscriber orders by that key. It returns false once the router's Subscribe call has returned. It
 // implements [transport.Handshake.OnHasOrderingKey].
 func (s *subscription) hasOrderingKey() bool {
-	return !s.request.done.Load() && s.request.spec.cfg.OrderingKey != nil
+	return !s.request.returned.Load() && s.request.spec.cfg.OrderingKey != nil
 }
 
 // offerRecordOrder records that the subscriber reads the partitioned log source, and tells it how to
 // identify and order the records. It implements [transport.Handshake.OnRecordOrder].
 func (s *subscription) offerRecordOrder(source string) (rules transport.RecordRules) {
-	if s.request.done.Load() {
+	if s.request.returned.Load() {
 		return rules
 	}
 
@@ -331,7 +331,7 @@ func (s *subscription) offerRecordOrder(source string) (rules transport.RecordRu
 
 	// offerKeyOrder also records that this subscription orders by the application's key.
 	applicationKey := s.offerKeyOrder()
-	byPartition := cfg.Ordered == On || cfg.retry(s.router.cfg.Retry).Aside == Off
+	byPartition := cfg.Ordered == On || cfg.mergedRetry(s.router.cfg.Retry).Aside == Off
 	if applicationKey == nil && !byPartition { // the subscriber orders by the records' keys
 		return rules
 	}
@@ -358,17 +358,17 @@ func (s *subscription) offerRecordOrder(source string) (rules transport.RecordRu
 	return rules
 }
 
-// warnOfChangedKey logs once if key differs from the key by which the subscriber has ordered msg.
+// recordKeyChange logs once if key differs from the key by which the subscriber has ordered msg.
 // The subscriber sees a message before its wrappers and the subscriber decorators change it.
 //
-// It also sets h.changedKey, after which Config.Strict fails the broker's deliveries; see strictChecks.
-func (h *handler) warnOfChangedKey(msg *message.Message, key string) {
+// It also sets h.sawChangedKey, after which Config.Strict fails the broker's deliveries; see strictChecksStage.
+func (h *handler) recordKeyChange(msg *message.Message, key string) {
 	if !h.plan.ordersByKey || key == "" {
 		return
 	}
 
 	if receipt := delivery.ReceiptIn(msg.Context()); receipt.Keyed && receipt.OrderingKey != key {
-		h.changedKey.Store(true)
-		h.logChangedKey.Do(func() { logOrderingKeyChanged.Log(h.logger, h.fields()) })
+		h.sawChangedKey.Store(true)
+		h.logChangedKeyOnce.Do(func() { logOrderingKeyChanged.Log(h.logger, h.logFields()) })
 	}
 }

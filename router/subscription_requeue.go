@@ -26,11 +26,11 @@ func (h *handler) expectsRedelivery(err error) bool {
 	return h.stages.RequeueAll || inbox.Transient(err)
 }
 
-// redelivery returns the settings with which the stages keep a failed message unacked and run again, in place of a
+// localRedelivery returns the settings with which the stages keep a failed message unacked and run again, in place of a
 // redelivery by the broker.
-func (h *handler) redelivery() pipeline.Redelivery {
+func (h *handler) localRedelivery() pipeline.Redelivery {
 	p := &h.plan
-	r := pipeline.Redelivery{NackHold: p.holdLimit(), Ending: h.ending, Stores: p.inbox}
+	r := pipeline.Redelivery{NackHold: p.holdLimit(), Ending: h.ending, Stores: p.hasInbox}
 
 	// Every nack of this subscriber can discard the message, whatever the errors were.
 	if p.transport.CannotRequeue() {
@@ -44,20 +44,20 @@ func (h *handler) redelivery() pipeline.Redelivery {
 // wrappers asks the router, because only the router knows what the outer wrappers and Configure state. It returns
 // false once the router's Subscribe call has returned. It implements [transport.Handshake.CannotRequeue].
 func (s *subscription) cannotRequeue() bool {
-	if s.request.done.Load() {
+	if s.request.returned.Load() {
 		return false
 	}
 
-	traits := s.request.spec.inspect()
+	traits := s.request.spec.subscriberTraits()
 	return traits.CannotRequeue()
 }
 
-// disconnect requeues a broker's message that is about to be nacked, if the nack would discard it.
+// requeueByDisconnect requeues a broker's message that is about to be nacked, if the nack would discard it.
 // This is the last resort, because it affects all users of the connection.
 //
 // It closes the subscriber's connection, after which the broker requeues all unacked messages and the nack has no
 // effect. A stored message and a spurious empty one are not in the broker's queue, and need nothing.
-func (h *handler) disconnect(msg *message.Message) {
+func (h *handler) requeueByDisconnect(msg *message.Message) {
 	if h.plan.requeuesByDisconnect() && !middleware.IsPhantom(msg) && delivery.StoredOf(msg) == nil {
 		h.plan.transport.Disconnect()
 	}
@@ -68,11 +68,11 @@ func (p *plan) requeuesByDisconnect() bool {
 	return p.transport.Disconnect != nil && p.transport.Requeue == nil
 }
 
-// abandon cancels a subscription whose handler will not start. If closing the subscriber would discard a prefetched
-// message, it also delays that Close, and during startup or shutdown it closes the connection.
-func (s *subscription) abandon() {
+// cancelUnstarted cancels a subscription whose handler will not start. If closing the subscriber would discard a
+// prefetched message, it also delays that Close, and during startup or shutdown it closes the connection.
+func (s *subscription) cancelUnstarted() {
 	s.cancel()
-	s.delayClose()
+	s.registerAsDiscarding()
 
 	if !s.plan.requeuesByDisconnect() {
 		return
@@ -91,9 +91,10 @@ type discardingSubscription struct {
 	disconnect func()
 }
 
-// delayClose adds this canceled subscription to r.discarding, if closing its subscriber could discard a message. It
-// does not block. At shutdown, awaitDiscarding waits for the listed subscriptions before the subscribers are closed.
-func (s *subscription) delayClose() {
+// registerAsDiscarding adds this canceled subscription to r.discardingSubscriptions, if closing its subscriber could
+// discard a message. It does not block. At shutdown, awaitDiscarding waits for the listed subscriptions before the
+// subscribers are closed.
+func (s *subscription) registerAsDiscarding() {
 	if !s.plan.requeuesByDisconnect() {
 		return
 	}
@@ -103,8 +104,8 @@ func (s *subscription) delayClose() {
 	defer r.mu.Unlock()
 
 	// Drop the subscriptions that have ended, so that the list does not grow with each stopped handler.
-	r.discarding = slices.DeleteFunc(r.discarding, func(d discardingSubscription) bool { return isClosed(d.drained) })
-	r.discarding = append(r.discarding, discardingSubscription{drained: s.drained, disconnect: s.plan.transport.Disconnect})
+	r.discardingSubscriptions = slices.DeleteFunc(r.discardingSubscriptions, func(d discardingSubscription) bool { return isClosed(d.drained) })
+	r.discardingSubscriptions = append(r.discardingSubscriptions, discardingSubscription{drained: s.subscriberDrained, disconnect: s.plan.transport.Disconnect})
 }
 
 // awaitDiscarding must be called before the subscribers are closed. It waits until the discarding
@@ -112,7 +113,7 @@ func (s *subscription) delayClose() {
 // enough, because watermill-amqp reconnects, and can receive a message although its context is canceled.
 func (r *Router) awaitDiscarding(timeout time.Duration) {
 	r.mu.Lock()
-	subscriptions := slices.Clone(r.discarding)
+	subscriptions := slices.Clone(r.discardingSubscriptions)
 	r.mu.Unlock()
 
 	deadline := time.Now().Add(timeout)
@@ -128,7 +129,7 @@ func (r *Router) awaitDiscarding(timeout time.Duration) {
 }
 
 // requeueOrRetain requeues a message that the handler has not received. If the subscriber cannot requeue it,
-// the message waits in s.unsent for saveRemaining.
+// the message waits in s.unsent for storeRemaining.
 func (s *subscription) requeueOrRetain(msg *message.Message) {
 	if s.plan.transport.CannotRequeue() && delivery.StoredOf(msg) == nil {
 		s.unsent = append(s.unsent, msg)
@@ -137,30 +138,30 @@ func (s *subscription) requeueOrRetain(msg *message.Message) {
 	s.requeue(msg)
 }
 
-// saveTimeout limits saveRemaining. It is shorter than the margin by which Watermill's close timeout
+// storeRemainingTimeout limits storeRemaining. It is shorter than the margin by which Watermill's close timeout
 // exceeds Config.CloseTimeout.
-const saveTimeout = 4 * time.Second
+const storeRemainingTimeout = 4 * time.Second
 
-// saveRemaining keeps a subscriber that cannot requeue from losing its last messages, and does nothing for other
-// subscribers. It passes the messages in s.unsent to save, and then those that still arrive until the subscriber
-// closes its channel. It waits until the stages have acked or nacked them.
+// storeRemaining keeps a subscriber that cannot requeue from losing its last messages, and does nothing for other
+// subscribers. It passes the messages in s.unsent to sendForStorage, and then those that still arrive until the
+// subscriber closes its channel. It waits until the stages have acked or nacked them.
 //
-// All of that is limited by saveTimeout. If a message is still unsettled then, saveRemaining closes the subscriber's
-// connection, so that the broker requeues it.
-func (s *subscription) saveRemaining() {
+// All of that is limited by storeRemainingTimeout. If a message is still unsettled then, storeRemaining closes the
+// subscriber's connection, so that the broker requeues it.
+func (s *subscription) storeRemaining() {
 	if !s.plan.transport.CannotRequeue() {
 		return
 	}
 
-	s.delayClose()
+	s.registerAsDiscarding()
 
 	// s.ctx is usually canceled already, but the stages need a live context to store the messages.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), saveTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), storeRemainingTimeout)
 	defer cancel()
 	defer s.disconnectIfUnsettled()
 
 	for _, msg := range s.unsent {
-		s.save(ctx, msg)
+		s.sendForStorage(ctx, msg)
 	}
 	s.unsent = nil
 
@@ -173,8 +174,8 @@ func (s *subscription) saveRemaining() {
 				return
 			}
 
-			s.addValues(msg)
-			s.save(ctx, msg)
+			s.addHandlerValues(msg)
+			s.sendForStorage(ctx, msg)
 
 		case <-ctx.Done():
 			return
@@ -182,10 +183,10 @@ func (s *subscription) saveRemaining() {
 	}
 }
 
-// save sends msg to the pipeline with the Rescue flag, which makes the stages store it in the retry queue instead
-// of running the handler. If the inbox cannot store it, the flag stays unset, and the handler runs. save requeues
-// the message if ctx is canceled first.
-func (s *subscription) save(ctx context.Context, msg *message.Message) {
+// sendForStorage sends msg to the pipeline with the Rescue flag, which makes the stages store it in the retry queue
+// instead of running the handler. If the inbox cannot store it, the flag stays unset, and the handler runs.
+// sendForStorage requeues the message if ctx is canceled first.
+func (s *subscription) sendForStorage(ctx context.Context, msg *message.Message) {
 	// watermill-amqp emits spurious empty messages while its channel closes. They must not be stored.
 	if middleware.IsPhantom(msg) {
 		s.requeue(msg)
@@ -200,7 +201,7 @@ func (s *subscription) save(ctx context.Context, msg *message.Message) {
 	sent := newSentMessage(msg)
 	select {
 	case s.out <- msg:
-		s.track(sent)
+		s.trackInFlight(sent)
 	case <-ctx.Done():
 		s.requeue(msg)
 	}

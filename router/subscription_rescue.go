@@ -28,7 +28,7 @@ const rescueTimeout = 30 * time.Second
 // Possible waits for the final answer. The subscriber calls Done when it has finished. offerRescue returns nil once
 // the router's Subscribe call has returned.
 func (s *subscription) offerRescue() *transport.Rescue {
-	if s.request.done.Load() {
+	if s.request.returned.Load() {
 		return nil
 	}
 
@@ -54,23 +54,23 @@ func (s *subscription) offerRescue() *transport.Rescue {
 	}
 
 	return &transport.Rescue{
-		Planned:  s.plansToStore(),
+		Planned:  s.predictCanStore(),
 		Possible: possible,
 		Done:     sync.OnceFunc(func() { close(done) }),
 	}
 }
 
-// plansToStore predicts s.canStore while the subscriber subscribes, which is before the plan is resolved.
-func (s *subscription) plansToStore() bool {
+// predictCanStore predicts s.canStore while the subscriber subscribes, which is before the plan is resolved.
+func (s *subscription) predictCanStore() bool {
 	r := s.router
 	spec := s.request.spec
 	if !spec.addedThroughRouter {
-		// resolve allows stored messages only for a handler with a name. identify finds the real name later, so any
-		// name will do for the prediction.
+		// resolve allows stored messages only for a handler with a name. identifyEmbeddedHandler finds the real name
+		// later, so any name will do for the prediction.
 		spec.name = "unidentified"
 	}
 
-	predicted := resolve(r.cfg, r.store, spec, spec.inspect())
+	predicted := resolve(r.cfg, r.store, spec, spec.subscriberTraits())
 	return predicted.receivesStored && !r.store.noRetryQueue
 }
 
@@ -102,7 +102,7 @@ func (s *subscription) finishRescue() {
 				return
 			}
 
-			s.addValues(msg)
+			s.addHandlerValues(msg)
 
 			// The subscription is ending, so an ordinary message is not handled any more. finishRescue stops receiving
 			// at the first such message.
@@ -117,11 +117,12 @@ func (s *subscription) finishRescue() {
 	}
 }
 
-// awaitStart blocks until every handler has subscribed and every subscriber has finished its rescue. A handler that
-// crashed the process before that would move the prefetched messages of all handlers closer to their delivery limit.
+// awaitSubscriptionsAndRescues blocks until every handler has subscribed and every subscriber has finished its rescue.
+// A handler that crashed the process before that would move the prefetched messages of all handlers closer to their
+// delivery limit.
 //
 // It returns earlier after rescueTimeout or when the subscription ends.
-func (s *subscription) awaitStart() {
+func (s *subscription) awaitSubscriptionsAndRescues() {
 	// Do not delay an in-process subscriber. A GoChannel can block a later Subscribe call until
 	// this handler has acked its message, so the two would wait for each other.
 	if s.plan.transport.InProcess {
@@ -130,7 +131,7 @@ func (s *subscription) awaitStart() {
 
 	// There are two reasons to wait: a rescue, and a new consumer name. The router records a new name only after the
 	// last handler has subscribed, and the handler must not run before that.
-	if !s.router.mayRescue() && !s.namePending {
+	if !s.router.mayRescue() && !s.nameDeferred {
 		return
 	}
 
@@ -147,12 +148,12 @@ func (s *subscription) awaitStart() {
 func (r *Router) mayRescue() bool {
 	r.mu.Lock()
 	offered := len(r.rescues) > 0
-	registered := r.registered
+	registered := r.registeredSpecs
 	r.mu.Unlock()
 
 	// A subscriber that has not subscribed yet counts if it has a method to requeue, as that of package rabbitmq
 	// does.
-	mayOffer := func(spec handlerSpec) bool { return spec.inspect().Requeue != nil }
+	mayOffer := func(spec handlerSpec) bool { return spec.subscriberTraits().Requeue != nil }
 	return offered || slices.ContainsFunc(registered, mayOffer)
 }
 

@@ -15,36 +15,36 @@ import (
 // This file installs the router's middlewares and decorators in Watermill's router. Watermill does
 // not tell a middleware or decorator which handler it is applied to, so each has to discover that.
 
-// attach installs the subscriber and publisher decorators, and the outer stages: the middlewares
+// installInWatermill installs the subscriber and publisher decorators, and the outer stages: the middlewares
 // that run outside the application's middlewares, such as telemetry and retries.
 //
 // The inner stages (transaction, inbox and outbox) run inside the application's middlewares and are
 // installed elsewhere. AddHandler and similar methods wrap the handler's function in them. For
-// handlers added directly to the embedded Watermill router, wrapEmbedded and wrapLate add them.
-func (r *Router) attach() {
+// handlers added directly to the embedded Watermill router, addInnerStagesToEmbedded and addInnerStagesLate add them.
+func (r *Router) installInWatermill() {
 	outer := perHandler(func(h *handler, next message.HandlerFunc) message.HandlerFunc {
 		return markLogged(pipeline.Wrap(h.reportSwallowed(next), h.stages.Outer()))
 	})
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		// Watermill calls this function once for each handler that starts, while it wraps the handler in the list of
 		// middlewares. It goes through that list backward, and this middleware is the first, so the handler has now
-		// finished reading the list. r.assembled counts such handlers, because wrapLate must not change the list while
-		// a handler reads it.
-		r.assembled.Add(1)
+		// finished reading the list. r.assembledHandlers counts such handlers, because addInnerStagesLate must not
+		// change the list while a handler reads it.
+		r.assembledHandlers.Add(1)
 		return outer(next)
 	})
 
-	// Watermill runs its plugins at the start of its Run. This router's Run sets r.used before that, so a false value
-	// shows that the application has called the embedded router's Run directly.
+	// Watermill runs its plugins at the start of its Run. This router's Run sets r.runOrCloseCalled before that, so a
+	// false value shows that the application has called the embedded router's Run directly.
 	r.AddPlugin(func(*message.Router) error {
-		if !r.used.Load() {
+		if !r.runOrCloseCalled.Load() {
 			return errors.New("router: Run was called on the embedded Watermill router, which skips the startup checks and the forwarder; call Run on the router that router.New returned")
 		}
 		return nil
 	})
 
 	r.AddSubscriberDecorators(r.guard)
-	r.AddPublisherDecorators(r.deferClose)
+	r.AddPublisherDecorators(r.deferPublisherClose)
 }
 
 // markLogged keeps Watermill from logging a failed delivery a second time. Watermill logs every error of a handler,
@@ -80,12 +80,12 @@ func perHandler(compose func(h *handler, next message.HandlerFunc) message.Handl
 				return nil, pipeline.ErrContextLost
 			}
 
-			// A handler can have several middlewares from perHandler, so h.composed caches one result for each.
-			// Functions are not comparable, so the key is the address of next, which is unique to this use of the
+			// A handler can have several middlewares from perHandler, so h.composedMiddlewares caches one result for
+			// each. Functions are not comparable, so the key is the address of next, which is unique to this use of the
 			// middleware.
-			composed, ok := h.composed.Load(&next)
+			composed, ok := h.composedMiddlewares.Load(&next)
 			if !ok {
-				composed, _ = h.composed.LoadOrStore(&next, compose(h, next))
+				composed, _ = h.composedMiddlewares.LoadOrStore(&next, compose(h, next))
 			}
 
 			return composed.(message.HandlerFunc)(msg)
@@ -106,33 +106,33 @@ func innerStages(selected func(*handler) bool) message.HandlerMiddleware {
 		if !selected(h) {
 			return next
 		}
-		return h.withInner(next)
+		return h.wrapInInnerStages(next)
 	})
 }
 
-// wrapEmbedded is a Watermill plugin that adds the transaction, inbox and outbox middlewares to handlers that were
-// added directly to the embedded Watermill router. It is the last plugin, so middlewares that the application's
-// plugins add run outside the transaction. It skips the handlers that get those stages elsewhere: from
-// Router.AddHandler, or from wrapLate.
-func wrapEmbedded(embedded *message.Router) error {
+// addInnerStagesToEmbedded is a Watermill plugin that adds the transaction, inbox and outbox middlewares to handlers
+// that were added directly to the embedded Watermill router. It is the last plugin, so middlewares that the
+// application's plugins add run outside the transaction. It skips the handlers that get those stages elsewhere: from
+// Router.AddHandler, or from addInnerStagesLate.
+func addInnerStagesToEmbedded(embedded *message.Router) error {
 	embedded.AddMiddleware(innerStages(func(h *handler) bool { return !h.plan.spec.addedThroughRouter && !h.addedLate }))
 	return nil
 }
 
-// wrapLate adds the transaction, inbox and outbox middlewares to a handler that was added directly
+// addInnerStagesLate adds the transaction, inbox and outbox middlewares to a handler that was added directly
 // to the embedded Watermill router after startup. Watermill runs later middlewares inside earlier
 // ones, so adding these last keeps the handler's own middlewares outside the transaction.
-func (r *Router) wrapLate(own *handler) {
-	own.addedLate = true // keeps the middleware of wrapEmbedded from adding the stages too
+func (r *Router) addInnerStagesLate(own *handler) {
+	own.addedLate = true // keeps the middleware of addInnerStagesToEmbedded from adding the stages too
 
 	// AddMiddleware changes the list of middlewares without a lock, so no other handler may be reading that list. A
-	// handler first subscribes, which increments r.subscribed. It then reads the list in another goroutine, which
-	// increments r.assembled. Wait until the counts are equal; own is not counted yet. The wait has a timeout, because
-	// a handler never reads the list if a decorator has rejected its subscription.
+	// handler first subscribes, which increments r.subscribedHandlers. It then reads the list in another goroutine,
+	// which increments r.assembledHandlers. Wait until the counts are equal; own is not counted yet. The wait has a
+	// timeout, because a handler never reads the list if a decorator has rejected its subscription.
 	deadline := time.Now().Add(time.Second)
-	for r.assembled.Load() < r.subscribed.Load() {
+	for r.assembledHandlers.Load() < r.subscribedHandlers.Load() {
 		if time.Now().After(deadline) {
-			r.assembled.Store(r.subscribed.Load()) // later calls must not wait for the same handler
+			r.assembledHandlers.Store(r.subscribedHandlers.Load()) // later calls must not wait for the same handler
 		}
 		time.Sleep(time.Millisecond)
 	}

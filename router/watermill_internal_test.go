@@ -27,7 +27,7 @@ func TestBypassAddsTheValuesOfWatermillsDecorator(t *testing.T) {
 
 	var addValues func(*message.Message)
 	r.AddSubscriberDecorators(func(decorated message.Subscriber) (message.Subscriber, error) {
-		_, addValues = bypass(decorated)
+		_, addValues = bypassWatermillDecorator(decorated)
 		return decorated, nil
 	})
 
@@ -62,7 +62,7 @@ func TestBypassDoesNotReuseAnUnknownValue(t *testing.T) {
 		msg.SetContext(context.WithValue(msg.Context(), ownKey{}, msg.UUID))
 	})(make(fake.Subscriber))
 	require.NoError(t, err)
-	_, addValues := bypass(decorated)
+	_, addValues := bypassWatermillDecorator(decorated)
 	msg := message.NewMessage("m", nil)
 	addValues(msg)
 	require.Equal(t, "m", msg.Context().Value(ownKey{}))

@@ -8,14 +8,15 @@ import (
 
 // This file keeps the handlers' publishers open until the router shuts down.
 
-// deferClose is the router's publisher decorator. It prevents Watermill from closing a publisher when its
+// deferPublisherClose is the router's publisher decorator. It prevents Watermill from closing a publisher when its
 // handler stops, because other handlers and the forwarder may still use the publisher. Run closes it at
 // shutdown.
 //
 // It also stores the address of the publisher in r.startingPublisher. Watermill does not tell a decorator which
 // handler it is applied to, but it decorates a handler's publisher just before it subscribes that handler. The
-// subscription finds its publisher there, and [handler.guardOutput] can replace the publisher through that address.
-func (r *Router) deferClose(publisher message.Publisher) (message.Publisher, error) {
+// subscription finds its publisher there, and [handler.detectUnpublishableOutput] can replace the publisher through
+// that address.
+func (r *Router) deferPublisherClose(publisher message.Publisher) (message.Publisher, error) {
 	r.startingPublisher.Store(&publisher)
 
 	// Watermill treats a nil publisher as none, and then neither publishes to it nor closes it.
@@ -28,7 +29,7 @@ func (r *Router) deferClose(publisher message.Publisher) (message.Publisher, err
 // deferredPublisher is a handler's publisher whose Close only tells the router to close it at shutdown.
 type deferredPublisher struct {
 	original message.Publisher  // the publisher to close at shutdown
-	current  *message.Publisher // the publisher to call: original, unless guardOutput replaces it before the first message
+	current  *message.Publisher // the publisher to call: original, unless detectUnpublishableOutput replaces it before the first message
 	router   *Router
 }
 

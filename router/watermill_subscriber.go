@@ -22,12 +22,12 @@ import (
 // that the router puts in the context.
 type configuredSubscriber struct {
 	transport.Wrapper
-	describe func(*handlerSpec)
+	addSettings func(*handlerSpec)
 }
 
-// configure wraps s, so that describe adds settings to the handler's spec when the router subscribes.
-func configure(s message.Subscriber, describe func(*handlerSpec)) *configuredSubscriber {
-	return &configuredSubscriber{Wrapper: transport.Wrapper{Subscriber: s}, describe: describe}
+// withSettings wraps s, so that addSettings adds settings to the handler's spec when the router subscribes.
+func withSettings(s message.Subscriber, addSettings func(*handlerSpec)) *configuredSubscriber {
+	return &configuredSubscriber{Wrapper: transport.Wrapper{Subscriber: s}, addSettings: addSettings}
 }
 
 // isConfigured reports whether s itself is a [configuredSubscriber], the wrapper that carries a handler's settings.
@@ -41,14 +41,14 @@ func isConfigured(s message.Subscriber) bool {
 // that derive from it.
 type subscribeRequest struct {
 	spec handlerSpec
-	// done is set when the router's Subscribe call has returned. A handler may later call Subscribe
+	// returned is set when the router's Subscribe call has returned. A handler may later call Subscribe
 	// with its message's context, which still carries this request. That call must not change spec.
-	done atomic.Bool
+	returned atomic.Bool
 }
 
 // substituteSource is a context value that makes [configuredSubscriber.Subscribe] call the subscribe field instead
 // of the real subscriber. Messages from another source, such as the inbox, then pass through
-// Watermill's subscriber decorator too, if [bypass] has left it in place.
+// Watermill's subscriber decorator too, if [bypassWatermillDecorator] has left it in place.
 type substituteSource struct {
 	subscribe func(context.Context, string) (<-chan *message.Message, error)
 	request   *subscribeRequest
@@ -66,7 +66,7 @@ func (c *configuredSubscriber) Subscribe(ctx context.Context, topic string) (<-c
 		// context must not be redirected too.
 		return v.subscribe(context.WithValue(ctx, subscribeKey{}, v.request), topic)
 	case *subscribeRequest:
-		if !v.done.Load() {
+		if !v.returned.Load() {
 			c.apply(&v.spec)
 		}
 	}
@@ -76,8 +76,8 @@ func (c *configuredSubscriber) Subscribe(ctx context.Context, topic string) (<-c
 
 // apply adds the wrapper's settings to spec, and records the wrapper as a layer of the subscriber.
 func (c *configuredSubscriber) apply(spec *handlerSpec) {
-	c.describe(spec)
-	spec.subscribers = append(slices.Clip(spec.subscribers), c) // copies of spec must not share the new element
+	c.addSettings(spec)
+	spec.subscriberLayers = append(slices.Clip(spec.subscriberLayers), c) // copies of spec must not share the new element
 }
 
 // applyWrappers applies the wrappers on the outside of subscriber to s, outermost first, as Subscribe
@@ -95,10 +95,10 @@ func (s *handlerSpec) applyWrappers(subscriber message.Subscriber) {
 }
 
 // subscriber returns the application's subscriber without the wrappers that carry the handler's settings, or nil if it
-// is unknown. s.subscribers lists those wrappers outermost first, so the result is the first wrapped subscriber that
-// is not such a wrapper itself.
+// is unknown. s.subscriberLayers lists those wrappers outermost first, so the result is the first wrapped subscriber
+// that is not such a wrapper itself.
 func (s handlerSpec) subscriber() message.Subscriber {
-	for _, layer := range s.subscribers {
+	for _, layer := range s.subscriberLayers {
 		if c, ok := layer.(*configuredSubscriber); ok && !isConfigured(c.Subscriber) {
 			return c.Subscriber
 		}
@@ -106,12 +106,12 @@ func (s handlerSpec) subscriber() message.Subscriber {
 	return nil
 }
 
-// bypass takes apart Watermill's subscriber decorator, whose goroutine only adds the handler's name and
-// topics to each message's context. It returns the subscriber inside, and a function that adds those values.
-// The subscriber has a [configuredSubscriber] wrapper, which the router needs to inspect it and to deliver retries.
+// bypassWatermillDecorator takes apart Watermill's subscriber decorator, whose goroutine only adds the handler's name
+// and topics to each message's context. It returns the subscriber inside, and a function that adds those values. The
+// subscriber has a [configuredSubscriber] wrapper, which the router needs to inspect it and to deliver retries.
 //
 // If the decorator's unexported fields cannot be read, the decorator stays in place.
-func bypass(decorated message.Subscriber) (_ message.Subscriber, addValues func(*message.Message)) {
+func bypassWatermillDecorator(decorated message.Subscriber) (_ message.Subscriber, addHandlerValues func(*message.Message)) {
 	inner, transform := transport.Split(decorated)
 	if inner == nil || transform == nil {
 		return decorated, func(*message.Message) {}
@@ -119,7 +119,7 @@ func bypass(decorated message.Subscriber) (_ message.Subscriber, addValues func(
 	// Only the Subscribe method of a configuredSubscriber reports the subscriber to the router, and accepts a
 	// substituteSource. A plain subscriber therefore gets a wrapper without settings.
 	if !isConfigured(inner) {
-		inner = configure(inner, func(*handlerSpec) {})
+		inner = withSettings(inner, func(*handlerSpec) {})
 	}
 
 	// transform adds each value to the context separately. The values that this library knows, such as the handler's
@@ -136,11 +136,11 @@ func bypass(decorated message.Subscriber) (_ message.Subscriber, addValues func(
 	return inner, func(msg *message.Message) { msg.SetContext(values.AddTo(msg.Context())) }
 }
 
-// identify stores the name, topics and publisher of a handler that was added directly to the embedded Watermill
-// router in s.request.spec. Watermill reveals the name and topics only in the context of each message. identify
-// therefore subscribes to a substitute source with one empty message, the probe, and reads the values that are
+// identifyEmbeddedHandler stores the name, topics and publisher of a handler that was added directly to the embedded
+// Watermill router in s.request.spec. Watermill reveals the name and topics only in the context of each message. The
+// function therefore subscribes to a substitute source with one empty message, the probe, and reads the values that are
 // added to it. The probe reaches neither the broker nor the handler.
-func (s *subscription) identify() {
+func (s *subscription) identifyEmbeddedHandler() {
 	probe := func(ctx context.Context, _ string) (<-chan *message.Message, error) {
 		out := make(chan *message.Message, 1)
 		out <- message.NewMessageWithContext(ctx, "", nil)
@@ -150,7 +150,8 @@ func (s *subscription) identify() {
 
 	spec := &s.request.spec
 
-	// Watermill has decorated this handler's publisher just before it subscribes, and deferClose has stored it.
+	// Watermill has decorated this handler's publisher just before it subscribes, and deferPublisherClose has stored
+	// it.
 	spec.publisher = *s.router.startingPublisher.Load()
 
 	probeCtx := context.WithValue(s.ctx, subscribeKey{}, substituteSource{subscribe: probe, request: s.request})
@@ -160,7 +161,7 @@ func (s *subscription) identify() {
 	}
 
 	for msg := range in {
-		s.addValues(msg)
+		s.addHandlerValues(msg)
 		ctx := msg.Context()
 
 		spec.name = message.HandlerNameFromCtx(ctx)

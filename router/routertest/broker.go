@@ -21,7 +21,7 @@ type broker struct {
 	mu            sync.Mutex
 	subscriptions []*subscription
 	log           []publication // all published messages, oldest first
-	taken         int           // the number of log entries that take has returned
+	fetchedCount  int           // the number of log entries that fetchNew has returned
 }
 
 type publication struct {
@@ -74,7 +74,7 @@ func (s subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messag
 
 // Close ends the subscriptions of all handlers, because they share this subscriber.
 func (s subscriber) Close() error {
-	for _, sub := range s.broker.open() {
+	for _, sub := range s.broker.openSubscriptions() {
 		sub.cancel()
 	}
 	return nil
@@ -112,14 +112,14 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 
 func (publisher) Close() error { return nil }
 
-// take returns the messages that were published since the last call, and advances b.taken. They stay in the log for
-// published.
-func (b *broker) take() []publication {
+// fetchNew returns the messages that were published since the last call, and advances b.fetchedCount. They stay in the
+// log for published.
+func (b *broker) fetchNew() []publication {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	fresh := b.log[b.taken:]
-	b.taken = len(b.log)
+	fresh := b.log[b.fetchedCount:]
+	b.fetchedCount = len(b.log)
 	return fresh
 }
 
@@ -136,32 +136,32 @@ func (b *broker) published(topic string) (messages []*message.Message) {
 	return messages
 }
 
-// open returns the subscriptions that have not ended.
-func (b *broker) open() []*subscription {
+// openSubscriptions returns the subscriptions that have not ended.
+func (b *broker) openSubscriptions() []*subscription {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(b.subscriptions), func(s *subscription) bool { return s.ctx.Err() != nil })
 }
 
-// subscribers returns the subscriptions to topic. They are sorted by handler name, because
+// subscriptionsTo returns the subscriptions to topic. They are sorted by handler name, because
 // Watermill subscribes in random order.
-func (b *broker) subscribers(topic string) []*subscription {
-	found := slices.DeleteFunc(b.open(), func(s *subscription) bool { return s.topic != topic })
-	slices.SortFunc(found, func(a, b *subscription) int { return strings.Compare(a.name(), b.name()) })
+func (b *broker) subscriptionsTo(topic string) []*subscription {
+	found := slices.DeleteFunc(b.openSubscriptions(), func(s *subscription) bool { return s.topic != topic })
+	slices.SortFunc(found, func(a, b *subscription) int { return strings.Compare(a.handlerName(), b.handlerName()) })
 	return found
 }
 
 // topics returns the sorted topics that have a subscription.
 func (b *broker) topics() (topics []string) {
-	for _, s := range b.open() {
+	for _, s := range b.openSubscriptions() {
 		topics = append(topics, s.topic)
 	}
 	slices.Sort(topics)
 	return slices.Compact(topics)
 }
 
-// name returns the name of the subscription's handler.
-func (s *subscription) name() string {
+// handlerName returns the name of the subscription's handler.
+func (s *subscription) handlerName() string {
 	name, _ := s.handler.Describe()
 	return name
 }

@@ -13,8 +13,8 @@ import (
 type callOutcomes struct {
 	// deliveries counts all deliveries, and last names the message of the latest. The harness uses them to detect
 	// and report an endless loop.
-	deliveries int
-	last       messageKey
+	deliveries  int
+	lastMessage messageKey
 
 	// order lists the messages by their first delivery, so that the order of the joined errors is repeatable.
 	order []messageKey
@@ -26,20 +26,20 @@ type callOutcomes struct {
 // record counts a delivery, and stores its outcome.
 func (c *callOutcomes) record(r recordedDelivery) {
 	c.deliveries++
-	c.last = r.id
+	c.lastMessage = r.id
 
 	// Only a failure is an error for the test. Every other outcome, such as a duplicate, counts as a success.
 	var failure error
 	if outcome, cause := r.delivery.Outcome(); outcome == delivery.Failed {
 		failure = fmt.Errorf("%s: %w", r.id, cause)
 	}
-	c.set(r.id, failure)
+	c.setLastError(r.id, failure)
 }
 
-// set stores the outcome of a message's latest delivery. failure is nil for a success. A success replaces an
+// setLastError stores the outcome of a message's latest delivery. failure is nil for a success. A success replaces an
 // earlier failure, because the test must not get an error for a message whose retry has succeeded within the same
 // call.
-func (c *callOutcomes) set(id messageKey, failure error) {
+func (c *callOutcomes) setLastError(id messageKey, failure error) {
 	if c.lastErrors == nil {
 		c.lastErrors = map[messageKey]error{}
 	}

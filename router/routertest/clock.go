@@ -12,20 +12,20 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
 
-// clock is the harness's clock. It stands still between calls of set.
+// clock is the harness's clock. It stands still between calls of advanceTo.
 //
 // The stores compare due times with the database's clock, which a test cannot change. So clock
 // remembers when each unfinished row is due on its own time, and rewrites the row's due_at column
 // whenever the two clocks disagree on whether the row is due. All times are in microseconds.
 type clock struct {
-	tables   tables
-	now      int64                // the time on this clock, which is 0 at New
-	began    int64                // the database's time at New
-	synced   int64                // the database's time at the last sync
-	rows     map[rowID]trackedRow // the unfinished rows at the last sync
-	changes  int                  // increases when a sync finds rows that were added, changed or finished
-	backoffs sync.Map             // retryID to time.Duration: the delays of the retries since the last sync
-	refills  sync.Map             // queue name to int64: when a throttle's rate allows the next start, on this clock
+	tables        tables
+	now           int64                // the time on this clock, which is 0 at New
+	databaseStart int64                // the database's time at New
+	lastSync      int64                // the database's time at the last sync
+	rows          map[rowID]trackedRow // the unfinished rows at the last sync
+	rowChanges    int                  // increases when a sync finds rows that were added, changed or finished
+	backoffs      sync.Map             // retryID to time.Duration: the delays of the retries since the last sync
+	refills       sync.Map             // queue name to int64: when a throttle's rate allows the next start, on this clock
 }
 
 // retryID identifies a message whose retry the router has stored; see [step.Scheduled].
@@ -43,7 +43,7 @@ const dueMargin = time.Minute
 
 // newClock returns a clock at time 0. It fails if the tables have unfinished rows.
 func newClock(ctx context.Context, t tables) (*clock, error) {
-	now, rows, err := t.read(ctx)
+	now, rows, err := t.readUnfinished(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func newClock(ctx context.Context, t tables) (*clock, error) {
 		return nil, fmt.Errorf("%s is unfinished, and belongs to another test or process; clear the tables before New, or give the test its own database, schema or table names", rows[0])
 	}
 
-	return &clock{tables: t, began: now, synced: now}, nil
+	return &clock{tables: t, databaseStart: now, lastSync: now}, nil
 }
 
 // after returns the time on this clock at which d has passed. It rounds up to a microsecond, so that the result is
@@ -63,9 +63,9 @@ func (c *clock) after(d time.Duration) int64 {
 	return c.now + d.Microseconds()
 }
 
-// next returns the next time at which a row becomes due or a throttle's rate allows another start, or end if that
-// is earlier.
-func (c *clock) next(end int64) int64 {
+// nextDueTime returns the next time at which a row becomes due or a throttle's rate allows another start, or end if
+// that is earlier.
+func (c *clock) nextDueTime(end int64) int64 {
 	for _, e := range c.rows {
 		if e.due > c.now {
 			end = min(end, e.due)
@@ -81,16 +81,16 @@ func (c *clock) next(end int64) int64 {
 	return end
 }
 
-// set moves the clock forward. It also makes the failures in inbox_failures older by the time that has passed,
+// advanceTo moves the clock forward. It also makes the failures in inbox_failures older by the time that has passed,
 // because the inbox measures their age on the database's clock; see [tables.ageFailures].
-func (c *clock) set(ctx context.Context, now int64) error {
+func (c *clock) advanceTo(ctx context.Context, now int64) error {
 	passed := now - c.now
 	c.now = now
-	return c.tables.ageFailures(ctx, c.began, passed)
+	return c.tables.ageFailures(ctx, c.databaseStart, passed)
 }
 
-// due returns the unclaimed rows that are due, oldest first.
-func (c *clock) due() []trackedRow {
+// dueRows returns the unclaimed rows that are due, oldest first.
+func (c *clock) dueRows() []trackedRow {
 	due := slices.Collect(maps.Values(c.rows))
 	due = slices.DeleteFunc(due, func(e trackedRow) bool { return !c.isDue(e) })
 
@@ -108,17 +108,17 @@ func (c *clock) isDue(e trackedRow) bool {
 }
 
 // sync reads the unfinished rows, and makes exactly those claimable that are due on this clock, by rewriting their
-// due_at in the database. It replaces c.rows, and increases c.changes if the application or the library has changed
+// due_at in the database. It replaces c.rows, and increases c.rowChanges if the application or the library has changed
 // a row since the last sync. It also clears c.backoffs, whose delays it has applied.
 func (c *clock) sync(ctx context.Context) error {
-	databaseNow, rows, err := c.tables.read(ctx)
+	databaseNow, rows, err := c.tables.readUnfinished(ctx)
 	if err != nil {
 		return err
 	}
 
 	// The loop below sees only unfinished rows, so a finished row shows only in the count.
 	if len(rows) != len(c.rows) {
-		c.changes++
+		c.rowChanges++
 	}
 
 	current := make(map[rowID]trackedRow, len(rows))
@@ -126,12 +126,12 @@ func (c *clock) sync(ctx context.Context) error {
 	for _, r := range rows {
 		e, known := c.rows[r.rowID]
 		if e.row != r {
-			c.changes++
+			c.rowChanges++
 		}
 
 		// A due_at that this clock has not seen was written by the application or the library.
 		if !known || e.dueAt != r.dueAt {
-			e.due = c.dueTime(r, databaseNow)
+			e.due = c.toHarnessTime(r, databaseNow)
 		}
 		e.row = r
 
@@ -160,13 +160,13 @@ func (c *clock) sync(ctx context.Context) error {
 	}
 
 	c.rows = current
-	c.synced = databaseNow
+	c.lastSync = databaseNow
 	c.backoffs.Clear()
 	return nil
 }
 
-// dueTime converts a due_at that was written since the last sync to this clock.
-func (c *clock) dueTime(r row, databaseNow int64) int64 {
+// toHarnessTime converts a due_at that was written since the last sync to this clock.
+func (c *clock) toHarnessTime(r row, databaseNow int64) int64 {
 	// For a retry, the router has reported the exact delay through [step.Scheduled].
 	id := retryID{consumer: rowformat.Consumer(r.queue), messageID: r.messageID}
 	if backoff, ok := c.backoffs.Load(id); ok {
@@ -182,7 +182,7 @@ func (c *clock) dueTime(r row, databaseNow int64) int64 {
 	// delay, at some moment between the last sync and now. Those two moments give the least and the most that the
 	// delay can be. SQLite's clock is up to a millisecond behind, which widens the range.
 	least := r.dueAt - databaseNow - millisecond
-	most := r.dueAt - c.synced + millisecond
+	most := r.dueAt - c.lastSync + millisecond
 	if least <= 0 {
 		return c.now
 	}

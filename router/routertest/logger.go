@@ -13,9 +13,9 @@ import (
 
 // logger writes errors and info lines to the test's log.
 type logger struct {
-	out       *testLog
-	fields    watermill.LogFields
-	temporary bool // the database is the harness's own, so its durability does not matter
+	out               *testLog
+	fields            watermill.LogFields
+	temporaryDatabase bool // the database is the harness's own, so its durability does not matter
 }
 
 // testLog is the test's log, which all loggers that derive from one another share.
@@ -33,7 +33,7 @@ func newLogger(t testing.TB, temporary bool) watermill.LoggerAdapter {
 		defer out.mu.Unlock()
 		out.t = nil
 	})
-	return logger{out: out, temporary: temporary}
+	return logger{out: out, temporaryDatabase: temporary}
 }
 
 func (l logger) Error(msg string, err error, fields watermill.LogFields) {
@@ -44,7 +44,7 @@ func (l logger) Error(msg string, err error, fields watermill.LogFields) {
 func (l logger) Info(msg string, fields watermill.LogFields) {
 	switch {
 	case msg == "Running router handlers": // Watermill logs this at every call of a Harness method
-	case l.temporary && fields["check"] == "durability": // the harness itself has turned off synchronous writes
+	case l.temporaryDatabase && fields["check"] == "durability": // the harness itself has turned off synchronous writes
 	default:
 		l.write(msg, fields)
 	}

@@ -10,8 +10,8 @@ import (
 // schedule is a recurring message of the router. A tick is one occurrence of it. send appends the ticks that are due
 // at now to the outbox, and returns the time of the next tick.
 type schedule struct {
-	send func(ctx context.Context, now time.Time) (next time.Time, err error)
-	due  int64 // the next tick on the harness's clock; 0 at first, so the first round calls send
+	send     func(ctx context.Context, now time.Time) (next time.Time, err error)
+	nextTick int64 // the next tick on the harness's clock; 0 at first, so the first round calls send
 }
 
 // AdoptSchedule registers a recurring message. The router calls it instead of starting the schedule's worker, so
@@ -33,17 +33,18 @@ func (qs *queues) allSchedules() []*schedule {
 // If so, it records the next ticks, and syncs the clock with the new outbox rows so that claimDue finds them.
 func (h *Harness) sendTicks() (ran bool, err error) {
 	for _, s := range h.queues.allSchedules() {
-		if s.due > h.clock.now {
+		if s.nextTick > h.clock.now {
 			continue
 		}
 
-		// A schedule works with calendar times, whereas the harness's clock counts microseconds since clock.began.
-		next, err := s.send(h.ctx, time.UnixMicro(h.clock.began+h.clock.now))
+		// A schedule works with calendar times, whereas the harness's clock counts microseconds since
+		// clock.databaseStart.
+		next, err := s.send(h.ctx, time.UnixMicro(h.clock.databaseStart+h.clock.now))
 		if err != nil {
 			return ran, fmt.Errorf("cannot append a recurring message: %w", err)
 		}
 
-		s.due = next.UnixMicro() - h.clock.began
+		s.nextTick = next.UnixMicro() - h.clock.databaseStart
 		ran = true
 	}
 
@@ -51,5 +52,5 @@ func (h *Harness) sendTicks() (ran bool, err error) {
 		return false, nil
 	}
 
-	return true, h.checkAndSync()
+	return true, h.checkDeliveryLimitAndSync()
 }

@@ -74,21 +74,21 @@ type Harness struct {
 	// Outbox is the router's outbox store.
 	Outbox *outboxstore.Store
 
-	t       testing.TB
-	ctx     context.Context // canceled at cleanup, to interrupt handlers
-	timeout time.Duration   // limits each step; it is the router's CloseTimeout
-	broker  *broker
-	queues  *queues
-	clock   *clock
-	oldDead map[int64]bool // the row numbers of the messages that were dead before New
+	t             testing.TB
+	ctx           context.Context // canceled at cleanup, to interrupt handlers
+	timeout       time.Duration   // limits each step; it is the router's CloseTimeout
+	broker        *broker
+	queues        *queues
+	clock         *clock
+	deadBeforeNew map[int64]bool // the row numbers of the messages that were dead before New
 
-	calling sync.Mutex        // held during a method call; guards the fields below
-	stopped chan struct{}     // nil before the router starts; closed when Run has returned
-	runErr  error             // the result of Run; set before stopped is closed
-	stuck   bool              // a step or the startup has timed out, so stop must not wait
-	backlog []*pendingMessage // unacked broker messages, in the order of publication
-	held    []*step           // deliveries that wait unacked for the end of a backoff
-	call    callOutcomes      // the outcomes of the current method call
+	callMu      sync.Mutex        // held during a method call; guards the fields below
+	runReturned chan struct{}     // nil before the router starts; closed when Run has returned
+	runErr      error             // the result of Run; set before runReturned is closed
+	timedOut    bool              // a step or the startup has timed out, so stopRouter must not wait
+	backlog     []*pendingMessage // unacked broker messages, in the order of publication
+	heldSteps   []*step           // deliveries that wait unacked for the end of a backoff
+	outcomes    callOutcomes      // the outcomes of the current method call
 }
 
 // Deliver sends messages to every handler of topic, in order, and runs the handlers of all messages
@@ -116,15 +116,15 @@ func (h *Harness) Deliver(topic string, messages ...*message.Message) error {
 		h.t.Fatal("routertest: Deliver needs at least one message, and none may be nil; pass message.NewMessage(id, payload)")
 	}
 
-	return h.do(func() error {
-		subscribers := h.broker.subscribers(topic)
+	return h.runCall(func() error {
+		subscribers := h.broker.subscriptionsTo(topic)
 		if len(subscribers) == 0 {
 			return fmt.Errorf("no handler subscribes to topic %q; add a handler to Router with Harness.Subscriber, or use one of the topics %q",
 				topic, h.broker.topics())
 		}
 
-		// settle runs everything that is due. Messages that the test has committed before this call thus go first.
-		if err := h.settle(); err != nil {
+		// Messages that the test has committed before this call go first.
+		if err := h.runUntilIdle(); err != nil {
 			return err
 		}
 
@@ -132,7 +132,7 @@ func (h *Harness) Deliver(topic string, messages ...*message.Message) error {
 			h.enqueue(topic, clone(msg))
 		}
 
-		return h.settle()
+		return h.runUntilIdle()
 	})
 }
 
@@ -157,7 +157,7 @@ func (h *Harness) Advance(d time.Duration) error {
 	if d < 0 {
 		h.t.Fatalf("routertest: Advance got %s, but the clock cannot go back; pass a duration of at least 0", d)
 	}
-	return h.do(func() error { return h.advance(d) })
+	return h.runCall(func() error { return h.advance(d) })
 }
 
 // Published returns copies of all messages that have been published to topic, in order. They come
@@ -167,8 +167,8 @@ func (h *Harness) Advance(d time.Duration) error {
 func (h *Harness) Published(topic string) []*message.Message {
 	h.t.Helper()
 
-	// Run what is due first. do returns only the handlers' errors, which the router has logged.
-	_ = h.do(h.settle)
+	// Run what is due first. runCall returns only the handlers' errors, which the router has logged.
+	_ = h.runCall(h.runUntilIdle)
 	return h.broker.published(topic)
 }
 
@@ -178,13 +178,14 @@ func (h *Harness) Published(topic string) []*message.Message {
 func (h *Harness) Dead() (dead []inboxstore.DeadRow) {
 	h.t.Helper()
 
-	// do returns only the handlers' errors, which the router has logged. An error from the function fails the test.
-	_ = h.do(func() error {
-		if err := h.settle(); err != nil {
+	// runCall returns only the handlers' errors, which the router has logged. An error from the function fails the
+	// test.
+	_ = h.runCall(func() error {
+		if err := h.runUntilIdle(); err != nil {
 			return err
 		}
 
-		seqs, err := h.newDead()
+		seqs, err := h.listNewDead()
 		if err != nil {
 			return err
 		}
@@ -203,8 +204,8 @@ func (h *Harness) Dead() (dead []inboxstore.DeadRow) {
 	return dead
 }
 
-// newDead returns the row numbers of the dead messages that are not in h.oldDead.
-func (h *Harness) newDead() (seqs []int64, err error) {
+// listNewDead returns the row numbers of the dead messages that are not in h.deadBeforeNew.
+func (h *Harness) listNewDead() (seqs []int64, err error) {
 	filter := inboxstore.DeadFilter{Limit: inboxstore.MaxPage}
 	for {
 		page, err := h.Inbox.ListDead(h.ctx, filter)
@@ -217,27 +218,28 @@ func (h *Harness) newDead() (seqs []int64, err error) {
 
 		for _, row := range page {
 			filter.After = row.Seq
-			if !h.oldDead[row.Seq] {
+			if !h.deadBeforeNew[row.Seq] {
 				seqs = append(seqs, row.Seq)
 			}
 		}
 	}
 }
 
-// do is the frame of every Harness method. It resets h.call, starts the router and any new handlers, and runs fn.
+// runCall is the frame of every Harness method. It resets h.outcomes, starts the router and any new handlers, and runs
+// fn.
 //
-// An error from the start or from fn is a problem of the test itself, so do fails the test. The errors of the handlers
-// are collected in h.call instead, and do returns them, because a test may expect them.
-func (h *Harness) do(fn func() error) error {
+// An error from the start or from fn is a problem of the test itself, so runCall fails the test. The errors of the
+// handlers are collected in h.outcomes instead, and runCall returns them, because a test may expect them.
+func (h *Harness) runCall(fn func() error) error {
 	h.t.Helper()
-	if !h.calling.TryLock() {
+	if !h.callMu.TryLock() {
 		h.t.Fatal("routertest: another Harness method is running; call the methods only from the test's goroutine, and not from a handler")
 	}
-	defer h.calling.Unlock()
+	defer h.callMu.Unlock()
 
-	h.call = callOutcomes{}
+	h.outcomes = callOutcomes{}
 
-	if err := h.start(); err != nil {
+	if err := h.startRouter(); err != nil {
 		h.t.Fatalf("routertest: %v", err)
 	}
 
@@ -245,5 +247,5 @@ func (h *Harness) do(fn func() error) error {
 		h.t.Fatalf("routertest: %v", err)
 	}
 
-	return h.call.err()
+	return h.outcomes.err()
 }

@@ -32,15 +32,15 @@ var (
 
 // pendingMessage is a broker message that a handler has not acked.
 type pendingMessage struct {
-	sub     *subscription
-	msg     *message.Message
-	running bool // a delivery has begun, and has not ended; it may be held for a backoff
-	nacks   int  // the deliveries without an ack since the last Advance
+	sub      *subscription
+	msg      *message.Message
+	inFlight bool // a delivery has begun, and has not ended; it may be held for a backoff
+	nacks    int  // the deliveries without an ack since the last Advance
 }
 
 // enqueue adds msg to the backlog once for each handler of topic.
 func (h *Harness) enqueue(topic string, msg *message.Message) {
-	for _, sub := range h.broker.subscribers(topic) {
+	for _, sub := range h.broker.subscriptionsTo(topic) {
 		h.backlog = append(h.backlog, &pendingMessage{sub: sub, msg: msg})
 	}
 }
@@ -54,7 +54,7 @@ func (h *Harness) advance(d time.Duration) error {
 
 	end := h.clock.after(d)
 	for {
-		if err := h.settle(); err != nil {
+		if err := h.runUntilIdle(); err != nil {
 			return err
 		}
 		if h.clock.now == end {
@@ -62,87 +62,87 @@ func (h *Harness) advance(d time.Duration) error {
 		}
 
 		// Find the next event: a due row, a refilled rate, the end of a backoff or the tick of a recurring message.
-		next := h.clock.next(end)
-		for _, s := range h.held {
-			next = min(next, s.due)
+		next := h.clock.nextDueTime(end)
+		for _, s := range h.heldSteps {
+			next = min(next, s.holdEnd)
 		}
 		for _, s := range h.queues.allSchedules() {
-			next = min(next, s.due)
+			next = min(next, s.nextTick)
 		}
 
-		if err := h.clock.set(h.ctx, next); err != nil {
+		if err := h.clock.advanceTo(h.ctx, next); err != nil {
 			return err
 		}
 	}
 }
 
-// settle runs rounds until nothing is left to do at the current time. Each round handles the
+// runUntilIdle runs rounds until nothing is left to do at the current time. Each round handles the
 // messages that the previous round has produced.
-func (h *Harness) settle() error {
-	if err := h.checkAndSync(); err != nil {
+func (h *Harness) runUntilIdle() error {
+	if err := h.checkDeliveryLimitAndSync(); err != nil {
 		return err
 	}
 
 	// Each phase reports whether it has run anything. If one has, it may have produced work for the others.
 	phases := []func() (ran bool, err error){h.resumeHeld, h.sendTicks, h.claimDue, h.deliverBacklog}
 	for range maxRounds {
-		busy := false
+		ranAny := false
 		for _, phase := range phases {
 			ran, err := phase()
 			if err != nil {
 				return err
 			}
-			busy = busy || ran
+			ranAny = ranAny || ran
 		}
 
-		if !busy {
+		if !ranAny {
 			return nil
 		}
 	}
 
 	return fmt.Errorf("endless loop: the handlers still produce messages after %d rounds (last: %s); check for a handler that publishes to its own topic, directly or through other handlers",
-		maxRounds, h.call.last)
+		maxRounds, h.outcomes.lastMessage)
 }
 
-// checkAndSync runs after each step, and has two jobs. It fails if the call has exceeded maxDeliveries, which stops
-// an endless loop even in the middle of a round. It then syncs the clock: it reads the unfinished rows, and
+// checkDeliveryLimitAndSync runs after each step, and has two jobs. It fails if the call has exceeded maxDeliveries,
+// which stops an endless loop even in the middle of a round. It then syncs the clock: it reads the unfinished rows, and
 // rewrites their due_at so that a claim finds exactly the rows that are due on the harness's clock.
-func (h *Harness) checkAndSync() error {
-	if h.call.deliveries > maxDeliveries {
+func (h *Harness) checkDeliveryLimitAndSync() error {
+	if h.outcomes.deliveries > maxDeliveries {
 		return fmt.Errorf("endless loop: one call has made more than %d deliveries (last: %s); check for unlimited retries and for handlers that publish in a cycle, or split the work into several calls",
-			maxDeliveries, h.call.last)
+			maxDeliveries, h.outcomes.lastMessage)
 	}
 	return h.clock.sync(h.ctx)
 }
 
-// finish waits until the steps are done or held, and then syncs the clock with the rows that they have written.
-func (h *Harness) finish(steps ...*step) error {
+// awaitAndSync waits until the steps are done or held, and then syncs the clock with the rows that they have written.
+func (h *Harness) awaitAndSync(steps ...*step) error {
 	for _, s := range steps {
-		if err := h.await(s, nil); err != nil {
+		if err := h.awaitStep(s, nil); err != nil {
 			return err
 		}
 	}
-	return h.checkAndSync()
+	return h.checkDeliveryLimitAndSync()
 }
 
-// resumeHeld continues the deliveries whose backoff has ended, and removes them from h.held. It searches the list
+// resumeHeld continues the deliveries whose backoff has ended, and removes them from h.heldSteps. It searches the list
 // again after each, because a delivery that fails again returns to the list.
 func (h *Harness) resumeHeld() (ran bool, err error) {
 	for {
-		i := slices.IndexFunc(h.held, func(s *step) bool { return s.due <= h.clock.now })
+		i := slices.IndexFunc(h.heldSteps, func(s *step) bool { return s.holdEnd <= h.clock.now })
 		if i < 0 {
 			return ran, nil
 		}
 
-		s := h.held[i]
-		h.held = slices.Delete(h.held, i, i+1)
+		s := h.heldSteps[i]
+		h.heldSteps = slices.Delete(h.heldSteps, i, i+1)
 
-		// The step runs again, so finish must wait for it. Closing wake ends its wait in [step.Hold].
-		s.idle = false
+		// The step runs again, so awaitAndSync must wait for it. Closing wake ends its wait in [step.Hold].
+		s.doneOrHeld = false
 		ran = true
 		close(s.hold.wake)
 
-		if err := h.finish(s); err != nil {
+		if err := h.awaitAndSync(s); err != nil {
 			return ran, err
 		}
 	}
@@ -156,7 +156,7 @@ func (h *Harness) claimDue() (ran bool, err error) {
 	close(batchClosed)
 
 	blocked := map[string]bool{} // queues whose due rows wait for their ordering keys or a handler
-	for _, r := range h.clock.due() {
+	for _, r := range h.clock.dueRows() {
 		// The list was made before the loop, so an earlier claim may have finished or postponed this row.
 		if blocked[r.queue] || !h.clock.isDue(r) {
 			continue
@@ -172,17 +172,18 @@ func (h *Harness) claimDue() (ran bool, err error) {
 		}
 
 		// A due row may be unable to start, for example behind an earlier row with its key. The claim then changes no
-		// row, which the sync in finish shows by leaving clock.changes as it is. Such a queue is skipped for the rest
-		// of the loop. Its claim does not count as work, because settle would otherwise repeat it until maxRounds.
-		before := h.clock.changes
+		// row, which awaitAndSync shows by leaving clock.rowChanges as it is. Such a queue is skipped for the rest
+		// of the loop. Its claim does not count as work, because runUntilIdle would otherwise repeat it until
+		// maxRounds.
+		before := h.clock.rowChanges
 		for _, q := range h.queues.named(r.queue) {
-			claim := h.begin(q.ctx, name, batchClosed, q.claim)
-			if err := h.finish(claim); err != nil {
+			claim := h.startStep(q.ctx, name, batchClosed, q.claim)
+			if err := h.awaitAndSync(claim); err != nil {
 				return ran, err
 			}
 		}
 
-		if h.clock.changes == before {
+		if h.clock.rowChanges == before {
 			blocked[r.queue] = true
 		} else {
 			ran = true
@@ -193,9 +194,9 @@ func (h *Harness) claimDue() (ran bool, err error) {
 }
 
 // deliverBacklog adds the newly published messages to the backlog, and delivers the backlog in the order of
-// publication. Messages that its handlers publish are left for the next round of settle.
+// publication. Messages that its handlers publish are left for the next round of runUntilIdle.
 func (h *Harness) deliverBacklog() (ran bool, err error) {
-	for _, p := range h.broker.take() {
+	for _, p := range h.broker.fetchNew() {
 		h.enqueue(p.topic, withElapsedDelay(p.msg))
 	}
 
@@ -205,12 +206,12 @@ func (h *Harness) deliverBacklog() (ran bool, err error) {
 			return ran, nil
 		}
 
-		steps, err := h.sendBatch(batch)
+		steps, err := h.startBatch(batch)
 		if err != nil {
 			return ran, err
 		}
 
-		if err := h.finish(steps...); err != nil {
+		if err := h.awaitAndSync(steps...); err != nil {
 			return ran, err
 		}
 		ran = true
@@ -218,7 +219,7 @@ func (h *Harness) deliverBacklog() (ran bool, err error) {
 }
 
 // nextBatch returns the first message of the backlog that can be delivered, followed by the later such messages of
-// the same subscription. Those are only candidates: sendBatch sends them if the handler takes batches. The result
+// the same subscription. Those are only candidates: startBatch sends them if the handler takes batches. The result
 // is empty if every message must wait.
 func (h *Harness) nextBatch() (batch []*pendingMessage) {
 	blocked := map[*subscription]bool{}
@@ -234,7 +235,7 @@ func (h *Harness) nextBatch() (batch []*pendingMessage) {
 		case len(batch) == 0 && p.sub.handler.Paused():
 			blocked[p.sub] = true
 
-		case p.running, p.nacks >= maxNacks:
+		case p.inFlight, p.nacks >= maxNacks:
 			// This message must wait. Later messages wait for it only if the handler is ordered.
 			_, ordered := p.sub.handler.Describe()
 			blocked[p.sub] = ordered
@@ -248,23 +249,23 @@ func (h *Harness) nextBatch() (batch []*pendingMessage) {
 	return batch
 }
 
-// sendBatch sends the first message. It sends the next one only if a batch handler has queued the
+// startBatch sends the first message. It sends the next one only if a batch handler has queued the
 // previous one, so other handlers receive one message at a time.
 //
-// A batch handler keeps collecting messages until batchClosed is closed, which happens when sendBatch returns. The
+// A batch handler keeps collecting messages until batchClosed is closed, which happens when startBatch returns. The
 // caller must then wait for the returned steps.
-func (h *Harness) sendBatch(batch []*pendingMessage) (steps []*step, err error) {
+func (h *Harness) startBatch(batch []*pendingMessage) (steps []*step, err error) {
 	batchClosed := make(chan struct{})
 	defer close(batchClosed)
 
 	for _, p := range batch {
-		s := h.send(p, batchClosed)
+		s := h.startDelivery(p, batchClosed)
 		steps = append(steps, s)
 
-		if err := h.await(s, s.batched); err != nil {
+		if err := h.awaitStep(s, s.batched); err != nil {
 			return steps, err
 		}
-		if s.idle { // the message is done or held, instead of waiting for a batch
+		if s.doneOrHeld { // the message is done or held, instead of waiting for a batch
 			return steps, nil
 		}
 	}
@@ -272,24 +273,24 @@ func (h *Harness) sendBatch(batch []*pendingMessage) (steps []*step, err error) 
 	return steps, nil
 }
 
-// send begins a delivery of p. When the step is done, p leaves the backlog if it was acked. After a nack it stays
-// there, and so is delivered again. The caller closes batchClosed when no more messages will join p's batch.
-func (h *Harness) send(p *pendingMessage, batchClosed <-chan struct{}) *step {
+// startDelivery begins a delivery of p. When the step is done, p leaves the backlog if it was acked. After a nack it
+// stays there, and so is delivered again. The caller closes batchClosed when no more messages will join p's batch.
+func (h *Harness) startDelivery(p *pendingMessage, batchClosed <-chan struct{}) *step {
 	msg := clone(p.msg)
-	id := messageKey{handler: p.sub.name(), topic: p.sub.topic, uuid: p.msg.UUID}
+	id := messageKey{handler: p.sub.handlerName(), topic: p.sub.topic, uuid: p.msg.UUID}
 
 	// A test that has already failed must not be blamed on this delivery; see onDone below.
 	failedBefore := h.t.Failed()
 
-	s := h.begin(p.sub.ctx, id.String(), batchClosed, func(ctx context.Context) error {
+	s := h.startStep(p.sub.ctx, id.String(), batchClosed, func(ctx context.Context) error {
 		msg.SetContext(ctx)
 		p.sub.deliver(msg)
 		return nil
 	})
 
-	p.running = true
+	p.inFlight = true
 	s.onDone = func() error {
-		p.running = false
+		p.inFlight = false
 
 		if isClosed(msg.Acked()) {
 			h.backlog = slices.DeleteFunc(h.backlog, func(other *pendingMessage) bool { return other == p })
@@ -308,9 +309,9 @@ func (h *Harness) send(p *pendingMessage, batchClosed <-chan struct{}) *step {
 
 			// The call must return an error for a message that was never acked. Usually the handler's error is
 			// already recorded, and is more useful than this one. There is none if the router has rejected the
-			// message before it reached observe, the middleware that records deliveries.
-			if h.call.lastErrors[id] == nil {
-				h.call.set(id, fmt.Errorf("%s: nacked %d times; see the log for the cause", id, maxNacks))
+			// message before it reached recordDeliveries.
+			if h.outcomes.lastErrors[id] == nil {
+				h.outcomes.setLastError(id, fmt.Errorf("%s: nacked %d times; see the log for the cause", id, maxNacks))
 			}
 		}
 

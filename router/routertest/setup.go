@@ -69,13 +69,13 @@ func New(t testing.TB, config ...router.Config) *Harness {
 	return h
 }
 
-// inUse has the units of work of the running harnesses.
+// unitsOfWorkInUse has the units of work of the running harnesses.
 //
 // setUp uses it to reject a second harness on the same tables, which would take the first one's messages.
-var inUse sync.Map
+var unitsOfWorkInUse sync.Map
 
 // setUp creates the stores, the router and the clock, and registers their cleanup. It adapts cfg to the harness, and
-// reserves the unit of work in inUse. The router starts later, in start.
+// reserves the unit of work in unitsOfWorkInUse. The router starts later, in startRouter.
 func (h *Harness) setUp(cfg router.Config) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	h.ctx = ctx
@@ -85,10 +85,10 @@ func (h *Harness) setUp(cfg router.Config) error {
 		return err
 	}
 
-	if _, taken := inUse.LoadOrStore(h.Work, true); taken {
+	if _, taken := unitsOfWorkInUse.LoadOrStore(h.Work, true); taken {
 		return errors.New("another harness is using this unit of work, and they would take each other's messages; give each harness its own database, schema or table names")
 	}
-	h.t.Cleanup(func() { inUse.Delete(h.Work) })
+	h.t.Cleanup(func() { unitsOfWorkInUse.Delete(h.Work) })
 
 	// openStores sets h.DB only if it has created the temporary database.
 	temporary := h.DB != nil
@@ -108,16 +108,16 @@ func (h *Harness) setUp(cfg router.Config) error {
 		return err
 	}
 
-	// observe records each delivery, so that Deliver and Advance can return the handlers' errors.
-	h.Router.AddMiddleware(observe)
-	if err := h.readTables(); err != nil {
+	// Deliver and Advance return the handlers' errors from the recorded deliveries.
+	h.Router.AddMiddleware(recordDeliveries)
+	if err := h.loadInitialState(); err != nil {
 		return err
 	}
 
 	// Cleanups run in reverse order, so the router stops before its database is closed.
 	h.t.Cleanup(func() {
 		cancel() // interrupts running handlers
-		h.stop()
+		h.stopRouter()
 	})
 
 	return nil
@@ -212,49 +212,49 @@ func (h *Harness) openSQLite() (err error) {
 	return migrate.Throttle(h.ctx, h.DB, dialect.SQLite)
 }
 
-// readTables checks the tables, records the dead messages of earlier tests, and starts the clock.
-func (h *Harness) readTables() error {
+// loadInitialState checks the tables, records the dead messages of earlier tests, and starts the clock.
+func (h *Harness) loadInitialState() error {
 	if err := h.Inbox.Check(h.ctx); err != nil {
 		return err
 	}
 
-	seqs, err := h.newDead()
+	seqs, err := h.listNewDead()
 	if err != nil {
 		return err
 	}
 
-	h.oldDead = map[int64]bool{}
+	h.deadBeforeNew = map[int64]bool{}
 	for _, seq := range seqs {
-		h.oldDead[seq] = true
+		h.deadBeforeNew[seq] = true
 	}
 
 	h.clock, err = newClock(h.ctx, tables{work: h.Work})
 	return err
 }
 
-// start runs the router if it is not running, and starts the handlers that were added since.
-func (h *Harness) start() error {
+// startRouter runs the router if it is not running, and starts the handlers that were added since.
+func (h *Harness) startRouter() error {
 	// The Driver makes the router hand its poll loops and schedules over to h.queues. Cleanup stops the router with
 	// Close, so this context is never canceled.
 	ctx := testhook.With[testhook.Driver](context.Background(), h.queues)
-	if h.stopped == nil {
-		h.stopped = make(chan struct{})
+	if h.runReturned == nil {
+		h.runReturned = make(chan struct{})
 		go func() {
-			defer close(h.stopped)
+			defer close(h.runReturned)
 			h.runErr = h.Router.Run(ctx)
 		}()
 	}
 
 	select {
 	case <-h.Router.Running():
-	case <-h.stopped:
+	case <-h.runReturned:
 	case <-time.After(max(h.timeout, time.Minute)): // a short CloseTimeout must not limit the startup
-		h.stuck = true
+		h.timedOut = true
 		return errors.New("the router did not start in time; check that its plugins and the Subscribe methods of its subscribers return")
 	}
 
 	// Run has returned, in this call or earlier, so runErr is set.
-	if isClosed(h.stopped) {
+	if isClosed(h.runReturned) {
 		if h.runErr == nil || errors.Is(h.runErr, router.ErrUsed) {
 			return errors.New("the router was run or closed outside the harness, or all of its handlers have stopped; do not call Run or Close, because the harness does")
 		}
@@ -270,16 +270,16 @@ func (h *Harness) start() error {
 	return nil
 }
 
-// stop closes the router, and waits until Run has returned.
-func (h *Harness) stop() {
-	if h.stuck { // Close would wait for the blocked handler again
+// stopRouter closes the router, and waits until Run has returned.
+func (h *Harness) stopRouter() {
+	if h.timedOut { // Close would wait for the blocked handler again
 		go func() { _ = h.Router.Close() }()
 		return
 	}
 
 	_ = h.Router.Close() // always nil
-	if h.stopped != nil {
-		<-h.stopped
+	if h.runReturned != nil {
+		<-h.runReturned
 	}
 }
 

@@ -27,13 +27,13 @@ type step struct {
 	err         error           // set before done is closed
 
 	// Only the test's goroutine uses these fields.
-	idle   bool         // the step is done or held
-	hold   hold         // the latest value from holds
-	due    int64        // the end of the hold, on the harness's clock
-	onDone func() error // optional; await calls it when the step is done, and returns its result instead of err
+	doneOrHeld bool         // the step is done or held
+	hold       hold         // the latest value from holds
+	holdEnd    int64        // the end of the hold, on the harness's clock
+	onDone     func() error // optional; awaitStep calls it when the step is done, and returns its result instead of err
 
-	mu   sync.Mutex         // guards runs, to which the handlers' goroutines append
-	runs []recordedDelivery // the deliveries that await has not recorded yet
+	mu         sync.Mutex         // guards deliveries, to which the handlers' goroutines append
+	deliveries []recordedDelivery // the deliveries that awaitStep has not recorded yet
 }
 
 // hold is the wait of an unacked message for its backoff. The harness ends it by closing wake.
@@ -56,13 +56,13 @@ func (id messageKey) String() string {
 	return fmt.Sprintf("handler %q, topic %q, message %q", id.handler, id.topic, id.uuid)
 }
 
-// begin starts fn as a step. The context of fn has the values of parent, and is canceled when fn
+// startStep starts fn as a step. The context of fn has the values of parent, and is canceled when fn
 // returns or the test ends.
 //
 // The context also carries the step, so that the library calls the step's methods instead of using real timers.
 // name describes the step in errors. The caller closes batchClosed when no more messages will join the step's
 // batch.
-func (h *Harness) begin(
+func (h *Harness) startStep(
 	parent context.Context, name string, batchClosed <-chan struct{}, fn func(context.Context) error,
 ) *step {
 	s := &step{
@@ -88,14 +88,14 @@ func (h *Harness) begin(
 	return s
 }
 
-// await waits until s is done or held, and then records its deliveries in h.call. It adds a held step to h.held.
-// For a step that is done, it calls onDone, or else returns the step's error.
+// awaitStep waits until s is done or held, and then records its deliveries in h.outcomes. It adds a held step to
+// h.heldSteps. For a step that is done, it calls onDone, or else returns the step's error.
 //
-// If the optional channel earlier receives first, await returns while s is still running. sendBatch needs that,
+// If the optional channel earlier receives first, awaitStep returns while s is still running. startBatch needs that,
 // because a message that is queued for a batch cannot finish until the rest of the batch is sent.
-func (h *Harness) await(s *step, earlier <-chan struct{}) error {
+func (h *Harness) awaitStep(s *step, earlier <-chan struct{}) error {
 	// An earlier call has already found the step done or held, and has recorded its deliveries.
-	if s.idle {
+	if s.doneOrHeld {
 		return nil
 	}
 
@@ -104,26 +104,26 @@ func (h *Harness) await(s *step, earlier <-chan struct{}) error {
 	case <-earlier:
 		return nil
 	case s.hold = <-s.holds:
-		s.due = h.clock.after(s.hold.delay)
-		h.held = append(h.held, s)
+		s.holdEnd = h.clock.after(s.hold.delay)
+		h.heldSteps = append(h.heldSteps, s)
 	case <-s.done:
 		done = true
 	case <-time.After(h.timeout):
-		h.stuck = true
+		h.timedOut = true
 		return fmt.Errorf("%s did not finish within %s; check that the handler writes through uow.Tx, because a write on the pool can wait for the handler's own transaction, or raise Config.CloseTimeout if it needs more time\n\n%s",
 			s.name, h.timeout, handlerStacks())
 	}
 
-	s.idle = true
+	s.doneOrHeld = true
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, r := range s.runs {
-		h.call.record(r)
+	for _, r := range s.deliveries {
+		h.outcomes.record(r)
 	}
 
-	s.runs = nil
+	s.deliveries = nil
 
 	switch {
 	case !done:
@@ -135,9 +135,9 @@ func (h *Harness) await(s *step, earlier <-chan struct{}) error {
 	return s.err
 }
 
-// observe is a middleware that records each delivery in its step. The harness reads the outcome
+// recordDeliveries is a middleware that records each delivery in its step. The harness reads the outcome
 // later, because stages outside this middleware can change it.
-func observe(next message.HandlerFunc) message.HandlerFunc {
+func recordDeliveries(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
 		if s, ok := testhook.In[testhook.Step](ctx).(*step); ok {
@@ -149,8 +149,8 @@ func observe(next message.HandlerFunc) message.HandlerFunc {
 			r := recordedDelivery{id: id, delivery: delivery.In(ctx)}
 
 			s.mu.Lock()
-			if !slices.Contains(s.runs, r) { // immediate retries belong to the same delivery
-				s.runs = append(s.runs, r)
+			if !slices.Contains(s.deliveries, r) { // immediate retries belong to the same delivery
+				s.deliveries = append(s.deliveries, r)
 			}
 			s.mu.Unlock()
 		}
@@ -195,7 +195,7 @@ func (s *step) Scheduled(consumer, messageID string, d time.Duration) {
 //
 // The batch handler collects messages until the returned channel is closed, instead of waiting for a timer.
 func (s *step) Batched() <-chan struct{} {
-	// Signal without blocking. The channel has room for one signal, and only sendBatch waits for it.
+	// Signal without blocking. The channel has room for one signal, and only startBatch waits for it.
 	select {
 	case s.batched <- struct{}{}:
 	default:
@@ -221,7 +221,7 @@ func handlerStacks() string {
 // Now returns the time on the harness's clock. It implements testhook.Step.
 //
 // Package throttle computes its rates from this time, so that Advance refills them.
-func (s *step) Now() time.Time { return time.UnixMicro(s.clock.began + s.clock.now) }
+func (s *step) Now() time.Time { return time.UnixMicro(s.clock.databaseStart + s.clock.now) }
 
 // Refills tells the clock when a throttled queue can start another message. It implements testhook.Step.
 //

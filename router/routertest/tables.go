@@ -23,38 +23,38 @@ type timeSQL struct {
 	now, dueAt string // the current time and the due_at column, in microseconds
 
 	// These are placeholders for the arguments of the two updates, with any conversion from microseconds.
-	time, length string // the first argument: the due time in setDue, and the duration in ageFailures
-	seq, since   string // the second argument: the row number in setDue, and the time in ageFailures
+	dueAtArg, durationArg string // the first argument: the due time in setDue, and the duration in ageFailures
+	seqArg, sinceArg      string // the second argument: the row number in setDue, and the time in ageFailures
 }
 
 // timeSQLOf has the expressions of each supported dialect, by name. MySQL and SQLite store these times as
 // microseconds, so their arguments need no conversion.
 var timeSQLOf = map[string]timeSQL{
 	dialect.Postgres.Name: {
-		now:    "(extract(epoch FROM now()) * 1000000)::bigint",
-		dueAt:  "(extract(epoch FROM due_at) * 1000000)::bigint",
-		time:   "timestamptz 'epoch' + $1::bigint * interval '1 microsecond'",
-		length: "$1::bigint * interval '1 microsecond'",
-		seq:    "$2::bigint",
-		since:  "timestamptz 'epoch' + $2::bigint * interval '1 microsecond'",
+		now:         "(extract(epoch FROM now()) * 1000000)::bigint",
+		dueAt:       "(extract(epoch FROM due_at) * 1000000)::bigint",
+		dueAtArg:    "timestamptz 'epoch' + $1::bigint * interval '1 microsecond'",
+		durationArg: "$1::bigint * interval '1 microsecond'",
+		seqArg:      "$2::bigint",
+		sinceArg:    "timestamptz 'epoch' + $2::bigint * interval '1 microsecond'",
 	},
 	dialect.MySQL.Name: {
-		now:    "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))",
-		dueAt:  "due_at",
-		time:   "?",
-		length: "?",
-		seq:    "?",
-		since:  "?",
+		now:         "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))",
+		dueAt:       "due_at",
+		dueAtArg:    "?",
+		durationArg: "?",
+		seqArg:      "?",
+		sinceArg:    "?",
 	},
 	dialect.SQLite.Name: {
 		now: "CAST(unixepoch('subsec') * 1000000 AS INTEGER)",
 		// Other programs may write due_at as text. SQLite sorts all numbers before all text, so due_at >= '' is true
 		// exactly for text. Text that is not a time becomes 0, and so is due.
-		dueAt:  "CAST(CASE WHEN due_at >= '' THEN coalesce(unixepoch(due_at, 'subsec') * 1000000, 0) ELSE due_at END AS INTEGER)",
-		time:   "?",
-		length: "?",
-		seq:    "?",
-		since:  "?",
+		dueAt:       "CAST(CASE WHEN due_at >= '' THEN coalesce(unixepoch(due_at, 'subsec') * 1000000, 0) ELSE due_at END AS INTEGER)",
+		dueAtArg:    "?",
+		durationArg: "?",
+		seqArg:      "?",
+		sinceArg:    "?",
 	},
 }
 
@@ -87,13 +87,13 @@ func (r row) String() string {
 	return fmt.Sprintf("the message %q of consumer %q", r.messageID, rowformat.Consumer(r.queue))
 }
 
-// sql returns the SQL for times in the database's dialect.
-func (t tables) sql() timeSQL { return timeSQLOf[t.work.Dialect().Name] }
+// timeSQL returns the SQL for times in the database's dialect.
+func (t tables) timeSQL() timeSQL { return timeSQLOf[t.work.Dialect().Name] }
 
-// read returns the database's time and the unfinished rows, which are those that wait for a claim or are leased. It
-// reads both tables in one read-only transaction.
-func (t tables) read(ctx context.Context) (now int64, all []row, err error) {
-	columns := "seq, message_id, state, attempt, " + t.sql().dueAt
+// readUnfinished returns the database's time and the unfinished rows, which are those that wait for a claim or are
+// leased. It reads both tables in one read-only transaction.
+func (t tables) readUnfinished(ctx context.Context) (now int64, all []row, err error) {
+	columns := "seq, message_id, state, attempt, " + t.timeSQL().dueAt
 
 	// The outbox has no consumer column. The empty string in its place is outboxQueue.
 	outboxQuery := "SELECT '', " + columns + " FROM outbox_messages WHERE state IN ('pending', 'leased')"
@@ -111,7 +111,7 @@ func (t tables) read(ctx context.Context) (now int64, all []row, err error) {
 		return nil
 	}
 
-	err = t.do(ctx, func(ctx context.Context, conn uow.Conn) error {
+	err = t.inTransaction(ctx, func(ctx context.Context, conn uow.Conn) error {
 		all = nil // the transaction can be retried
 
 		if err := t.query(ctx, conn, outboxQuery, add); err != nil {
@@ -121,7 +121,7 @@ func (t tables) read(ctx context.Context) (now int64, all []row, err error) {
 			return err
 		}
 
-		return t.query(ctx, conn, "SELECT "+t.sql().now, func(rows uow.Rows) error { return rows.Scan(&now) })
+		return t.query(ctx, conn, "SELECT "+t.timeSQL().now, func(rows uow.Rows) error { return rows.Scan(&now) })
 	}, uow.ReadOnly())
 
 	return now, all, err
@@ -133,9 +133,9 @@ func (t tables) setDue(ctx context.Context, rows []row) error {
 		return nil
 	}
 
-	return t.do(ctx, func(ctx context.Context, conn uow.Conn) error {
+	return t.inTransaction(ctx, func(ctx context.Context, conn uow.Conn) error {
 		for _, r := range rows {
-			update := "UPDATE " + r.table() + " SET due_at = " + t.sql().time + " WHERE seq = " + t.sql().seq
+			update := "UPDATE " + r.table() + " SET due_at = " + t.timeSQL().dueAtArg + " WHERE seq = " + t.timeSQL().seqArg
 			if _, err := conn.Exec(ctx, t.work.Dialect().Rewrite(update), r.dueAt, r.seq); err != nil {
 				return err
 			}
@@ -149,17 +149,17 @@ func (t tables) setDue(ctx context.Context, rows []row) error {
 // an attempt. It changes only messages that have failed at or after the time since, which spares those of earlier
 // tests.
 func (t tables) ageFailures(ctx context.Context, since, by int64) error {
-	update := "UPDATE inbox_failures SET first_failed_at = first_failed_at - " + t.sql().length +
-		" WHERE last_failed_at >= " + t.sql().since
-	return t.do(ctx, func(ctx context.Context, conn uow.Conn) error {
+	update := "UPDATE inbox_failures SET first_failed_at = first_failed_at - " + t.timeSQL().durationArg +
+		" WHERE last_failed_at >= " + t.timeSQL().sinceArg
+	return t.inTransaction(ctx, func(ctx context.Context, conn uow.Conn) error {
 		_, err := conn.Exec(ctx, t.work.Dialect().Rewrite(update), by, since)
 		return err
 	})
 }
 
-// do runs fn in a transaction. It can call fn again after a conflict. The timeout makes a test fail instead of hang if
-// the test has left a transaction open that blocks these statements.
-func (t tables) do(ctx context.Context, fn func(context.Context, uow.Conn) error, opts ...uow.Option) error {
+// inTransaction runs fn in a transaction. It can call fn again after a conflict. The timeout makes a test fail instead
+// of hang if the test has left a transaction open that blocks these statements.
+func (t tables) inTransaction(ctx context.Context, fn func(context.Context, uow.Conn) error, opts ...uow.Option) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 

@@ -28,52 +28,52 @@ type gatedClaim struct {
 	*gate
 	request storage.GateClaim // from the queue: its free workers, the lease to take, and callbacks
 
-	row          consumerRow
-	now          int64              // the database's time, in microseconds
-	rateTime     int64              // the time for the rates; it equals now, except in package routertest
-	lockedAt     time.Time          // now, on the local clock
-	hasNoBacklog bool               // no tenant has rows before the queue's mark, so only new rows can be due
-	total        usage              // of Config.Total
-	tenants      map[string]*tenant // by name
-	running      []int64            // the rows that were leased before the claim
-	expired      map[int64]bool     // the rows with an expired lease, and whether the start of their delivery was recorded
+	row           consumerRow
+	now           int64              // the database's time, in microseconds
+	rateTime      int64              // the time for the rates; it equals now, except in package routertest
+	localLockTime time.Time          // now, on the local clock
+	hasNoBacklog  bool               // no tenant has rows before the queue's mark, so only new rows can be due
+	totalUsage    usage              // of Config.Total
+	tenants       map[string]*tenant // by name
+	runningRows   []int64            // the rows that were leased before the claim
+	expiredLeases map[int64]bool     // the rows with an expired lease, and whether the start of their delivery was recorded
 
-	leased  []int64 // the rows that this claim has leased
-	outcome outcome // the limits that were reached, and what follows for the time of the next claim
+	leased  []int64      // the rows that this claim has leased
+	outcome claimOutcome // the limits that were reached, and what follows for the time of the next claim
 }
 
 // consumerRow is a row of inbox_stored_throttles. Its times are in microseconds.
 type consumerRow struct {
-	used                  float64 // the starts that the total rate had not refilled at startedAt
-	startedAt, limitedAt  int64   // the times of the last start, and of the last recorded limit
-	spareWorkers          int     // the free workers that the replica with the last start had left; see outcomeOf
-	lastTenant, limitName string  // the tenant that had the last turn, and the limit that was reached
+	usedTokens             float64 // the starts that the total rate had not refilled at lastStartAt
+	lastStartAt, limitedAt int64   // the times of the last start, and of the last recorded limit
+	spareWorkers           int     // the free workers that the replica with the last start had left; see outcomeOf
+	lastTenant, limitName  string  // the tenant that had the last turn, and the limit that was reached
 }
 
 // run leases the messages that the limits allow, and saves the new usage. ctx carries the claim's transaction.
 func (c *gatedClaim) run(ctx context.Context) error {
-	if err := c.lock(ctx); err != nil {
+	if err := c.lockConsumerRow(ctx); err != nil {
 		return err
 	}
 
-	// The search changes c.row. save compares it with this copy, to skip an unnecessary write.
+	// The search changes c.row. saveUsage compares it with this copy, to skip an unnecessary write.
 	stored := c.row
-	c.rewind(ctx)
+	c.rewindMarks(ctx)
 
 	// About once a minute, this deletes the state of inactive tenants.
-	if err := c.clean(ctx, c.rateTime); err != nil {
+	if err := c.purgeInactiveTenants(ctx, c.rateTime); err != nil {
 		return err
 	}
 
-	if err := c.countRunning(ctx); err != nil {
+	if err := c.countRunningAndTakeOverExpired(ctx); err != nil {
 		return err
 	}
 
 	// Tenants take turns. The main queue, that of accepted messages, stores the last turn in the consumer's row,
 	// which all replicas share. The row has room for only one turn, so the retry queue keeps its own in the gate.
-	s := &tenantSearch{gatedClaim: c, turn: &c.lastTenant}
-	if c.isMain() {
-		s.turn = &c.row.lastTenant
+	s := &tenantSearch{gatedClaim: c, lastTurn: &c.lastTenant}
+	if c.isMainQueue() {
+		s.lastTurn = &c.row.lastTenant
 	}
 
 	// The search leases the rows that can start, adds them to c.leased, and counts them in the usage.
@@ -84,30 +84,30 @@ func (c *gatedClaim) run(ctx context.Context) error {
 	c.outcome = outcomeOf(s)
 
 	// Record for later claims whether searching pays off. A cycle through all tenants can take many claims. If one
-	// ends without a start, and productive is already false, outcomeOf delays the next search.
-	if c.total.started > 0 {
-		c.productive = true
+	// ends without a start, and startedThisCycle is already false, outcomeOf delays the next search.
+	if c.totalUsage.started > 0 {
+		c.startedThisCycle = true
 	} else if s.endsCycle() {
-		c.productive = false
+		c.startedThisCycle = false
 	}
 
-	return c.save(ctx, stored)
+	return c.saveUsage(ctx, stored)
 }
 
-// lock locks and reads the consumer's row, and restores the usage of the total rule from it.
+// lockConsumerRow locks and reads the consumer's row, and restores the usage of the total rule from it.
 //
-// The statement creates a missing row, and reads the database's time after the wait for the lock. lock also sets
-// the claim's three times: now, rateTime and lockedAt.
-func (c *gatedClaim) lock(ctx context.Context) error {
+// The statement creates a missing row, and reads the database's time after the wait for the lock. lockConsumerRow also
+// sets the claim's three times: now, rateTime and localLockTime.
+func (c *gatedClaim) lockConsumerRow(ctx context.Context) error {
 	r := &c.row
 	var ignored string // on PostgreSQL, the last column changes the planner settings and a timeout
 	_, err := c.db.Row(ctx, "lock", []any{c.cfg.Consumer},
-		&r.used, &r.startedAt, &r.spareWorkers, &r.lastTenant, &r.limitName, &r.limitedAt, &c.now, &ignored)
+		&r.usedTokens, &r.lastStartAt, &r.spareWorkers, &r.lastTenant, &r.limitName, &r.limitedAt, &c.now, &ignored)
 	if err != nil {
 		return err
 	}
 
-	c.lockedAt = time.Now()
+	c.localLockTime = time.Now()
 
 	// Under package routertest, the rates refill on the test's clock. Leases and due times stay on the database's.
 	c.rateTime = c.now
@@ -115,13 +115,13 @@ func (c *gatedClaim) lock(ctx context.Context) error {
 		c.rateTime = step.Now().UnixMicro()
 	}
 
-	c.total.restore(r.used, c.rateTime-r.startedAt)
+	c.totalUsage.restore(r.usedTokens, c.rateTime-r.lastStartAt)
 	return nil
 }
 
-// rewind moves the tenants' marks back, so that the search includes the rows that were added since the previous
+// rewindMarks moves the tenants' marks back, so that the search includes the rows that were added since the previous
 // claim. It also advances the queue's own mark, and sets c.hasNoBacklog.
-func (c *gatedClaim) rewind(ctx context.Context) {
+func (c *gatedClaim) rewindMarks(ctx context.Context) {
 	// Mark advances the queue's mark to now. from is the earliest due time of the rows that were added since the last
 	// call.
 	from, full := c.request.Mark(c.now)
@@ -129,11 +129,11 @@ func (c *gatedClaim) rewind(ctx context.Context) {
 	// A full claim forgets what earlier claims have learned, and so reads all leases and all rows. Under package
 	// routertest every claim is full, because the harness does not repeat a claim that has found nothing.
 	if full || testhook.In[testhook.Step](ctx) != nil {
-		c.countedAt = 0
+		c.leasesReadAt = 0
 	}
 
 	// Empty marks skip no row. They are also used if the database sorts tenants in another order than Go does.
-	if c.countedAt == 0 || !c.marksTenants {
+	if c.leasesReadAt == 0 || !c.sortsLikeGo {
 		c.marks = marks{}
 	}
 
@@ -151,28 +151,28 @@ func (c *gatedClaim) rewind(ctx context.Context) {
 // A replica without a throttle does not change the consumer's row, so its leases may count only from the next full
 // claim.
 func (c *gatedClaim) leasesQuery() (statement string, args []any) {
-	statement, marked := c.statement("leases")
-	if !marked || c.countedAt == 0 {
+	statement, marked := c.chooseStatement("leases")
+	if !marked || c.leasesReadAt == 0 {
 		return "leases", []any{c.queue, c.now}
 	}
 
 	// A NULL endsAfter skips the search for the second kind. That search is needless if no rule can limit the running
 	// messages, or if the time of the last start is still the one that this gate saw.
 	limitsRunning := c.cfg.Total.Running > 0 || c.cfg.PerTenant != nil
-	otherGateStarted := c.row.startedAt != c.startedAt
-	endsAfter := sql.NullInt64{Int64: c.countedAt, Valid: limitsRunning && otherGateStarted}
-	knownLeases := append([]int64{}, c.counted...) // a nil slice would be encoded as null
+	otherGateStarted := c.row.lastStartAt != c.seenLastStartAt
+	endsAfter := sql.NullInt64{Int64: c.leasesReadAt, Valid: limitsRunning && otherGateStarted}
+	knownLeases := append([]int64{}, c.knownLeases...) // a nil slice would be encoded as null
 
 	return statement, []any{c.queue, c.now, sqlrun.JSON(knownLeases), endsAfter}
 }
 
-// countRunning adds the leased rows of both queues to c.running, and to the usage of the total rule and of their
-// tenants.
+// countRunningAndTakeOverExpired adds the leased rows of both queues to c.runningRows, and to the usage of the total
+// rule and of their tenants.
 //
-// It also writes: it takes over this queue's expired leases, and lists them in c.expired and c.leased, so that the
-// subscriber can end them without a delivery. Those rows still count as running in this claim. Their owner can renew a
-// lease until it is taken over, so an expired lease does not prove that its slot is free.
-func (c *gatedClaim) countRunning(ctx context.Context) error {
+// It also writes: it takes over this queue's expired leases, and lists them in c.expiredLeases and c.leased, so that
+// the subscriber can end them without a delivery. Those rows still count as running in this claim. Their owner can
+// renew a lease until it is taken over, so an expired lease does not prove that its slot is free.
+func (c *gatedClaim) countRunningAndTakeOverExpired(ctx context.Context) error {
 	statement, args := c.leasesQuery()
 	err := c.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 		var seq int64
@@ -182,13 +182,13 @@ func (c *gatedClaim) countRunning(ctx context.Context) error {
 			return err
 		}
 
-		c.running = append(c.running, seq)
-		c.total.running++
-		c.tenant(name).running++
+		c.runningRows = append(c.runningRows, seq)
+		c.totalUsage.running++
+		c.ensureTenant(name).running++
 
 		if expired {
 			// The owner has ClaimedSuffix until the start of the delivery is recorded, so true means started.
-			c.expired[seq] = !strings.HasSuffix(owner, rowformat.ClaimedSuffix)
+			c.expiredLeases[seq] = !strings.HasSuffix(owner, rowformat.ClaimedSuffix)
 		}
 
 		return nil
@@ -197,7 +197,7 @@ func (c *gatedClaim) countRunning(ctx context.Context) error {
 		return err
 	}
 
-	c.leased, err = c.lease(ctx, "leased", slices.Collect(maps.Keys(c.expired)))
+	c.leased, err = c.lease(ctx, "leased", slices.Collect(maps.Keys(c.expiredLeases)))
 	if err != nil {
 		return err
 	}
@@ -206,17 +206,17 @@ func (c *gatedClaim) countRunning(ctx context.Context) error {
 	return nil
 }
 
-// tenant returns the claim's state for the named tenant, and creates it on first use.
-func (c *gatedClaim) tenant(name string) *tenant {
+// ensureTenant returns the claim's state for the named tenant, and creates it on first use.
+func (c *gatedClaim) ensureTenant(name string) *tenant {
 	if c.tenants[name] == nil {
 		c.tenants[name] = &tenant{name: name}
 	}
 	return c.tenants[name]
 }
 
-// room returns how many more messages the claim can start.
-func (c *gatedClaim) room() int {
-	return min(c.total.room(), min(c.request.Workers, maxStarts)-c.total.started)
+// allowedStarts returns how many more messages the claim can start.
+func (c *gatedClaim) allowedStarts() int {
+	return min(c.totalUsage.allowedStarts(), min(c.request.Workers, maxStartsPerClaim)-c.totalUsage.started)
 }
 
 // lease leases those of the rows in seqs that still have the given state, and that no other transaction has locked.
@@ -239,9 +239,9 @@ func (c *gatedClaim) lease(ctx context.Context, state string, seqs []int64) ([]i
 	})
 }
 
-// readRates reads the stored rates of those tenants whose rule has a rate, and restores their usage. A tenant without
-// a stored rate has used nothing.
-func (c *gatedClaim) readRates(ctx context.Context, tenants []*tenant) error {
+// restoreTenantRates reads the stored rates of those tenants whose rule has a rate, and restores their usage. A tenant
+// without a stored rate has used nothing.
+func (c *gatedClaim) restoreTenantRates(ctx context.Context, tenants []*tenant) error {
 	var names []string
 	for _, t := range tenants {
 		if t.rule.Starts > 0 {
@@ -261,24 +261,24 @@ func (c *gatedClaim) readRates(ctx context.Context, tenants []*tenant) error {
 			return err
 		}
 
-		c.tenant(name).restore(used, c.rateTime-startedAt)
+		c.ensureTenant(name).restore(used, c.rateTime-startedAt)
 		return nil
 	})
 }
 
-// save writes the consumer's row if it differs from stored, and the changed rates.
-func (c *gatedClaim) save(ctx context.Context, stored consumerRow) error {
+// saveUsage writes the consumer's row if it differs from stored, and the changed rates.
+func (c *gatedClaim) saveUsage(ctx context.Context, stored consumerRow) error {
 	r := &c.row
-	if c.total.changed() {
-		r.used = c.total.stored()
-		r.startedAt = c.rateTime
-		r.spareWorkers = c.request.Workers - c.total.started
+	if c.totalUsage.needsSaving() {
+		r.usedTokens = c.totalUsage.tokensToSave()
+		r.lastStartAt = c.rateTime
+		r.spareWorkers = c.request.Workers - c.totalUsage.started
 	}
 
 	// Record the first limit that was reached, which operators see for as long as limitedAt is recent. A throttled
 	// consumer reaches a limit in most claims, so if nothing else in the row has changed, the limit is written at most
 	// once per second.
-	if limit := slices.Index(c.outcome.reached[:], true); limit >= 0 {
+	if limit := slices.Index(c.outcome.limitReached[:], true); limit >= 0 {
 		isStale := c.now-r.limitedAt > time.Second.Microseconds()
 		if *r != stored || isStale {
 			r.limitName = limitNames[limit]
@@ -288,7 +288,7 @@ func (c *gatedClaim) save(ctx context.Context, stored consumerRow) error {
 
 	if *r != stored {
 		_, err := c.db.Exec(ctx, "save",
-			c.cfg.Consumer, r.used, r.startedAt, r.spareWorkers, r.lastTenant, r.limitName, r.limitedAt)
+			c.cfg.Consumer, r.usedTokens, r.lastStartAt, r.spareWorkers, r.lastTenant, r.limitName, r.limitedAt)
 		if err != nil {
 			return err
 		}
@@ -307,12 +307,12 @@ func (c *gatedClaim) saveRates(ctx context.Context) error {
 
 	var rates []rate
 	for _, t := range c.tenants {
-		if t.rule.Starts > 0 && t.changed() {
+		if t.rule.Starts > 0 && t.needsSaving() {
 			// The row can be purged once the rate has refilled completely, because a missing row means the same.
 			// Rounding that time up to a minute spares most updates a change of the index.
-			refilled := time.UnixMicro(c.rateTime).Add(t.until(t.rule.burst() + t.excess))
+			refilled := time.UnixMicro(c.rateTime).Add(t.timeUntilTokens(t.rule.burst() + t.excessTokens))
 			expires := refilled.Truncate(time.Minute).Add(time.Minute)
-			rates = append(rates, rate{Tenant: t.name, Used: t.stored(), Expires: expires.UnixMicro()})
+			rates = append(rates, rate{Tenant: t.name, Used: t.tokensToSave(), Expires: expires.UnixMicro()})
 		}
 	}
 

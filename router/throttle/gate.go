@@ -25,35 +25,35 @@ import (
 // The main queue has the accepted messages. The retry queue has a gate too, because it can hold a broker's messages
 // from before the consumer was throttled. Both gates use the same limits.
 type gate struct {
-	cfg          Config
-	queue        string
-	db           *sqlrun.Runner
-	budget       budget // limits the work of one search
-	logger       watermill.LoggerAdapter
-	countReached func(ctx context.Context, limit string) // adds a reached limit to the metric
+	cfg               Config
+	queue             string
+	db                *sqlrun.Runner
+	budget            searchBudget // limits the work of one search
+	logger            watermill.LoggerAdapter
+	countReachedLimit func(ctx context.Context, limit string) // adds a reached limit to the metric
 
-	marksTenants bool          // the database sorts names as Go does, which marks requires; see sorts_as_utf8 in throttle.sql
-	slotWaiters  *atomic.Int32 // shared by both gates; see shareSlots
+	sortsLikeGo bool          // the database sorts names as Go does, which marks requires; see sorts_as_utf8 in throttle.sql
+	slotWaiters *atomic.Int32 // shared by both gates; see shareSlots
 
 	// These describe the previous claim; see [gatedClaim.leasesQuery].
-	startedAt int64   // the time of the last start, as the consumer's row had it
-	countedAt int64   // the database's time, or 0 if the next claim must read all leases
-	counted   []int64 // the rows that were leased
+	seenLastStartAt int64   // the time of the last start, as the consumer's row had it
+	leasesReadAt    int64   // the database's time, or 0 if the next claim must read all leases
+	knownLeases     []int64 // the rows that were leased
 
 	// No limit depends on the remaining fields, so they may differ between replicas.
-	pace       storage.Pace         // when the queue should claim next
-	lastTenant string               // the tenant with the retry queue's last turn; the consumer's row has that of the main queue
-	recent     []string             // the tenants that started last, oldest first
-	keyCursors map[string]keyCursor // where the search of each tenant's ordering keys resumes
-	logged     map[string]bool      // the tenants whose rule has failed since the last cleanup
-	productive bool                 // a message has started since a search last wrapped around
-	cleanAt    time.Time            // when the next cleanup is due
-	marks      marks                // the due times from which the searches read each tenant's rows
+	pace             storage.Pace         // when the queue should claim next
+	lastTenant       string               // the tenant with the retry queue's last turn; the consumer's row has that of the main queue
+	recentTenants    []string             // the tenants that started last, oldest first
+	keyCursors       map[string]keyCursor // where the search of each tenant's ordering keys resumes
+	loggedTenants    map[string]bool      // the tenants whose rule has failed since the last cleanup
+	startedThisCycle bool                 // a message has started since a search last wrapped around
+	nextCleanup      time.Time            // when the next cleanup is due
+	marks            marks                // the due times from which the searches read each tenant's rows
 }
 
 const (
-	cleanEvery = time.Minute // the interval of clean
-	maxLogged  = 10          // how many tenants ruleOf logs between two cleanups
+	cleanupInterval  = time.Minute
+	maxLoggedTenants = 10 // how many tenants ruleOf logs between two cleanups
 )
 
 // Claim leases the messages that the limits allow, in a separate transaction, and returns their rows. After the
@@ -63,7 +63,7 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 	// While handlers wait for a connection, further messages would wait too. They would then all start together,
 	// although the rate has counted their starts at different times. Claim nothing, and check again soon.
 	if backend.Of(g.db.Work()).WaitsForPool(g.cfg.Consumer) {
-		g.pace = storage.Pace{Latest: time.Now().Add(claimGap)}
+		g.pace = storage.Pace{Latest: time.Now().Add(accumulationTime)}
 		return nil, nil
 	}
 
@@ -73,11 +73,11 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 	var c *gatedClaim
 	err := g.db.OwnPlain(ctx, func(ctx context.Context) error {
 		c = &gatedClaim{
-			gate:    g,
-			request: request,
-			total:   usage{rule: g.cfg.Total},
-			tenants: map[string]*tenant{},
-			expired: map[int64]bool{},
+			gate:          g,
+			request:       request,
+			totalUsage:    usage{rule: g.cfg.Total},
+			tenants:       map[string]*tenant{},
+			expiredLeases: map[int64]bool{},
 		}
 		return c.run(ctx)
 	}, uow.At(sql.LevelReadCommitted))
@@ -85,30 +85,30 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 		return nil, fmt.Errorf("throttle: %w", err)
 	}
 
-	// c.expired lists all expired leases that the claim saw. Report only those that it has also taken over.
+	// c.expiredLeases lists all expired leases that the claim saw. Report only those that it has also taken over.
 	for _, seq := range c.leased {
-		if started, expired := c.expired[seq]; expired {
+		if started, expired := c.expiredLeases[seq]; expired {
 			request.Expired(seq, started)
 		}
 	}
 
-	for limit, reached := range c.outcome.reached {
+	for limit, reached := range c.outcome.limitReached {
 		if reached {
-			g.countReached(ctx, limitNames[limit])
+			g.countReachedLimit(ctx, limitNames[limit])
 		}
 	}
 
 	// Package routertest has no timers, and must know when its clock should stop for the next claim.
 	if step := testhook.In[testhook.Step](ctx); step != nil {
-		step.Refills(g.queue, c.outcome.refill)
+		step.Refills(g.queue, c.outcome.untilNextToken)
 	}
 
-	g.pace = c.outcome.pace(c.lockedAt, time.Now())
+	g.pace = c.outcome.pace(c.localLockTime, time.Now())
 
 	// The next claim relies on these three to read fewer leases, so they change only after the commit.
-	g.startedAt = c.row.startedAt
-	g.countedAt = c.now
-	g.counted = slices.Concat(c.running, c.leased)
+	g.seenLastStartAt = c.row.lastStartAt
+	g.leasesReadAt = c.now
+	g.knownLeases = slices.Concat(c.runningRows, c.leased)
 	g.shareSlots(c)
 
 	return c.leased, nil
@@ -127,11 +127,11 @@ func (g *gate) shareSlots(c *gatedClaim) {
 		bothWait              = retryQueueWaits | mainQueueWaits
 	)
 	ownBit := retryQueueWaits
-	if g.isMain() {
+	if g.isMainQueue() {
 		ownBit = mainQueueWaits
 	}
 
-	waitsForSlot := c.outcome.reached[totalRunning] || c.outcome.reached[tenantRunning]
+	waitsForSlot := c.outcome.limitReached[totalRunning] || c.outcome.limitReached[tenantRunning]
 	if !waitsForSlot {
 		g.slotWaiters.And(^ownBit)
 		return
@@ -143,9 +143,9 @@ func (g *gate) shareSlots(c *gatedClaim) {
 	}
 
 	// Slow handlers free slots rarely and need fewer claims, so the window grows with the time since the last start. A
-	// random time is on average half of the window away, so the mean wait is between claimGap and takeoverTime.
-	sinceStart := time.Duration(c.rateTime-c.row.startedAt) * time.Microsecond
-	window := min(max(sinceStart/2, 2*claimGap), 2*takeoverTime)
+	// random time is on average half of the window away, so the mean wait is between accumulationTime and takeoverTime.
+	sinceStart := time.Duration(c.rateTime-c.row.lastStartAt) * time.Microsecond
+	window := min(max(sinceStart/2, 2*accumulationTime), 2*takeoverTime)
 	at := time.Now().Add(rand.N(window))
 	g.pace = storage.Pace{Earliest: at, Latest: at}
 }
@@ -154,16 +154,16 @@ func (g *gate) shareSlots(c *gatedClaim) {
 // another start. It implements [storage.Gate].
 func (g *gate) Pace() storage.Pace { return g.pace }
 
-// statement returns the variant name_marked, which skips old index entries with the help of [marks], if the dialect
-// has it. Otherwise it returns name. The variants take different arguments, so marked tells the caller which to
+// chooseStatement returns the variant name_marked, which skips old index entries with the help of [marks], if the
+// dialect has it. Otherwise it returns name. The variants take different arguments, so marked tells the caller which to
 // pass.
-func (g *gate) statement(name string) (_ string, marked bool) {
+func (g *gate) chooseStatement(name string) (_ string, marked bool) {
 	chosen := g.db.Choose(name+"_marked", name)
 	return chosen, chosen != name
 }
 
-// isMain reports whether the gate serves the queue of accepted messages, rather than the retry queue.
-func (g *gate) isMain() bool { return g.queue == g.cfg.Consumer }
+// isMainQueue reports whether the gate serves the queue of accepted messages, rather than the retry queue.
+func (g *gate) isMainQueue() bool { return g.queue == g.cfg.Consumer }
 
 // ruleOf returns the rule of a tenant. If Config.PerTenant panics or returns an invalid rule, ruleOf logs that, and
 // ok is false: the tenant's limits are unknown, so its messages must wait.
@@ -175,8 +175,8 @@ func (g *gate) ruleOf(tenant string) (rule Rule, ok bool) {
 	rule, err := g.callPerTenant(tenant)
 	if err != nil {
 		// Every claim asks again, so a tenant is logged only once between two cleanups.
-		if !g.logged[tenant] && len(g.logged) < maxLogged {
-			g.logged[tenant] = true
+		if !g.loggedTenants[tenant] && len(g.loggedTenants) < maxLoggedTenants {
+			g.loggedTenants[tenant] = true
 			logTenantRuleFailed.Log(g.logger, err, watermill.LogFields{"consumer": g.cfg.Consumer, "tenant": tenant})
 		}
 		return rule, false
@@ -197,31 +197,31 @@ func (g *gate) callPerTenant(tenant string) (rule Rule, err error) {
 	return rule, rule.validate("Rule")
 }
 
-// remember makes a tenant the most recent, and drops the oldest tenants beyond maxRecent.
+// addRecentTenant makes a tenant the most recent, and drops the oldest tenants beyond maxRecentTenants.
 //
 // A search that cannot list all tenants still offers a turn to the recent ones; see [tenantSearch].
-func (g *gate) remember(tenant string) {
-	g.forget(tenant)
+func (g *gate) addRecentTenant(tenant string) {
+	g.removeRecentTenant(tenant)
 
-	dropped := max(0, len(g.recent)+1-maxRecent)
-	g.recent = append(g.recent[dropped:], tenant)
+	dropped := max(0, len(g.recentTenants)+1-maxRecentTenants)
+	g.recentTenants = append(g.recentTenants[dropped:], tenant)
 }
 
-// forget removes a tenant from the recent tenants.
-func (g *gate) forget(tenant string) {
-	g.recent = slices.DeleteFunc(g.recent, func(name string) bool { return name == tenant })
+// removeRecentTenant removes a tenant from the recent tenants.
+func (g *gate) removeRecentTenant(tenant string) {
+	g.recentTenants = slices.DeleteFunc(g.recentTenants, func(name string) bool { return name == tenant })
 }
 
-// clean deletes the state of inactive tenants, about once a minute: the stored rates that have refilled, and the
-// unused cursors. It also lets ruleOf log each tenant again. now is [gatedClaim.rateTime].
-func (g *gate) clean(ctx context.Context, now int64) error {
-	if time.Now().Before(g.cleanAt) {
+// purgeInactiveTenants deletes the state of inactive tenants, about once a minute: the stored rates that have refilled,
+// and the unused cursors. It also lets ruleOf log each tenant again. now is [gatedClaim.rateTime].
+func (g *gate) purgeInactiveTenants(ctx context.Context, now int64) error {
+	if time.Now().Before(g.nextCleanup) {
 		return nil
 	}
 
-	clear(g.logged)
+	clear(g.loggedTenants)
 	maps.DeleteFunc(g.keyCursors, func(_ string, c keyCursor) bool {
-		return time.Since(c.moved) > keepKeyCursors
+		return time.Since(c.lastUsed) > keyCursorRetention
 	})
 
 	// The deletion runs while the claim has locked the consumer's row, so its size is limited. A tenant without a
@@ -234,7 +234,7 @@ func (g *gate) clean(ctx context.Context, now int64) error {
 
 	// After a full chunk, the next claim continues the cleanup.
 	if purged < chunk {
-		g.cleanAt = time.Now().Add(cleanEvery)
+		g.nextCleanup = time.Now().Add(cleanupInterval)
 	}
 
 	return nil

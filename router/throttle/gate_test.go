@@ -51,7 +51,7 @@ func TestB18_SearchContinuesUntilNothingCanStart(t *testing.T) {
 			require.NoError(t, err)
 
 			g := &gate{
-				cfg: Config{Consumer: "c"}, queue: "c", db: runner, budget: budget{tenants: 4, keys: 2, emptyReads: 1},
+				cfg: Config{Consumer: "c"}, queue: "c", db: runner, budget: searchBudget{tenants: 4, keys: 2, emptyReads: 1},
 				slotWaiters: new(atomic.Int32), keyCursors: map[string]keyCursor{},
 			}
 
@@ -89,7 +89,7 @@ func TestB18_QueuesShareSlotsOnlyWhileBothWait(t *testing.T) {
 		var waiters atomic.Int32
 		delayed := func(queue string, waits bool) bool {
 			c := &gatedClaim{gate: &gate{cfg: Config{Consumer: "c"}, queue: queue, slotWaiters: &waiters}}
-			c.outcome.reached[limit] = waits
+			c.outcome.limitReached[limit] = waits
 			c.shareSlots(c)
 			return !c.pace.Earliest.IsZero()
 		}

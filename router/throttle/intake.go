@@ -57,18 +57,18 @@ func Intake(store inboxstore.Acceptor, consumer string, describe func(*outboxsto
 		// The router observes the handler's use of its transaction, to learn whether the handler has effects besides
 		// the intake. The intake's own statements must not count as such.
 		ctx := txmark.Unobserved(msg.Context())
-		if err := t.apply(ctx, describe, delivery.Of(msg)); err != nil {
+		if err := t.prepareEnvelope(ctx, describe, delivery.Of(msg)); err != nil {
 			return err
 		}
 
 		// The broker delivers in order, but the target keeps no order without an ordering key. Warn once per consumer.
-		if t.ordered && t.envelope.OrderingKey == "" {
+		if t.receivesInOrder && t.envelope.OrderingKey == "" {
 			if _, logged := warned.LoadOrStore(t.opts.Intake.Consumer, true); !logged {
-				logOrderNotKept.Log(t.logger, t.fields())
+				logOrderNotKept.Log(t.logger, t.logFields())
 			}
 		}
 
-		return t.commit(ctx)
+		return t.acceptInIntakeTx(ctx)
 	}
 }
 
@@ -78,7 +78,7 @@ type transfer struct {
 	envelope         outboxstore.Envelope
 	opts             delivery.IntakeOptions // passed to the store's Accept with the envelope
 	effects          *delivery.Effects      // of the handler's run; nil without a delivery
-	ordered          bool                   // the intake receives its broker's messages in order
+	receivesInOrder  bool                   // the intake receives its broker's messages in order
 	earlierTransfers int                    // the number of messages that the delivery has already passed to the same target
 	service          string                 // router.Config.Service, which a scoped idempotency key omits
 	logger           watermill.LoggerAdapter
@@ -87,7 +87,7 @@ type transfer struct {
 // newTransfer returns a transfer whose envelope has a copy of msg, with the identity that the router has given it.
 func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Message) *transfer {
 	ctx := msg.Context()
-	in := identify(msg)
+	in := intakeIdentity(msg)
 	stored := delivery.StoredOf(msg)
 
 	// If the intake has received msg from the inbox, FromMessage also copies its ordering key. The message is copied,
@@ -106,14 +106,14 @@ func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Messag
 			Intake:        in,
 			KafkaValues:   introspect.SaveKafkaValues(ctx),
 			MayBeHooked:   true, // stays true outside a router, where the dead hook is unknown
-			KeepIdentical: keepsIdentical(msg),
+			KeepIdentical: mayBeOrderedRedelivery(msg),
 		},
 	}
 
 	if handler, ok := delivery.RouteIn(ctx).Handler.(throttled.Handler); ok {
 		fromBroker := stored == nil || stored.Broker
 		t.logger = handler.Logger()
-		t.ordered = handler.KeepsOrder() && fromBroker
+		t.receivesInOrder = handler.KeepsOrder() && fromBroker
 		t.service = handler.Service()
 
 		// MayBeHooked makes the store check whether the dead hook has already committed for this message in the
@@ -131,9 +131,9 @@ func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Messag
 	return t
 }
 
-// identify returns the identity by which the router has deduplicated msg. Without one, as when the inbox is off,
+// intakeIdentity returns the identity by which the router has deduplicated msg. Without one, as when the inbox is off,
 // the result has only the handler's name and the message's UUID.
-func identify(msg *message.Message) rowformat.Intake {
+func intakeIdentity(msg *message.Message) rowformat.Intake {
 	in := rowformat.Intake{Consumer: message.HandlerNameFromCtx(msg.Context())}
 
 	// A middleware can split a message by calling the handler several times. Only the first of those calls has the
@@ -158,11 +158,11 @@ func identify(msg *message.Message) rowformat.Intake {
 	return in
 }
 
-// keepsIdentical reports whether msg may be a redelivery from a subscriber that orders by key.
+// mayBeOrderedRedelivery reports whether msg may be a redelivery from a subscriber that orders by key.
 //
 // If the target has an identical dead message, such a redelivery must not replace it. Later messages with its key
 // may have run in the meantime, so it would run out of order.
-func keepsIdentical(msg *message.Message) bool {
+func mayBeOrderedRedelivery(msg *message.Message) bool {
 	d := delivery.Of(msg)
 	if d == nil {
 		return false
@@ -173,16 +173,16 @@ func keepsIdentical(msg *message.Message) bool {
 	return d.KeepIdentical || (d.Stored != nil && d.Stored.AheadOfOffset)
 }
 
-// apply lets describe, the application's function, change the envelope. It then makes the ordering key storable,
-// and notes the transfer in the delivery d, because a handler can pass several messages to intakes. describe and d
-// may be nil.
-func (t *transfer) apply(ctx context.Context, describe func(*outboxstore.Envelope) error, d *delivery.Delivery) error {
+// prepareEnvelope lets describe, the application's function, change the envelope. It then makes the ordering key
+// storable, and notes the transfer in the delivery d, because a handler can pass several messages to intakes. describe
+// and d may be nil.
+func (t *transfer) prepareEnvelope(ctx context.Context, describe func(*outboxstore.Envelope) error, d *delivery.Delivery) error {
 	e := &t.envelope
 	in := &t.opts.Intake
 	topic := t.envelope.Topic
 
 	if describe != nil {
-		if err := t.watchWrites(ctx, func() error { return describe(e) }); err != nil {
+		if err := t.callAndDetectWrites(ctx, func() error { return describe(e) }); err != nil {
 			return err
 		}
 	}
@@ -202,8 +202,8 @@ func (t *transfer) apply(ctx context.Context, describe func(*outboxstore.Envelop
 	return nil
 }
 
-// fields returns the log fields that identify the transfer.
-func (t *transfer) fields() watermill.LogFields {
+// logFields returns the log fields that identify the transfer.
+func (t *transfer) logFields() watermill.LogFields {
 	in := t.opts.Intake
 	return watermill.LogFields{
 		"consumer":     in.Consumer,

@@ -21,27 +21,28 @@ import (
 // received the message from the broker, and describe is the application's function that can change the envelope;
 // see [Intake].
 
-// commit stores the message for the target. It does not commit the handler's transaction. If possible, it uses the
-// transaction that marks the intake's inbox row as processed, and then sets opts.HoldsRow to tell the store so.
+// acceptInIntakeTx stores the message for the target. It does not commit the handler's transaction. If possible, it
+// uses the transaction that marks the intake's inbox row as processed, and then sets opts.HoldsRow to tell the store
+// so.
 //
 // Separate transactions would allow this race. The message is stored, and becomes dead in the target. Its death should
 // delete the intake's inbox row, but that row has not committed yet. The row then commits, and makes the intake skip
 // the message when it is sent again.
-func (t *transfer) commit(ctx context.Context) error {
+func (t *transfer) acceptInIntakeTx(ctx context.Context) error {
 	run := delivery.HandlingIn(ctx)
 	work := t.store.UnitOfWork()
 
 	// In leased mode, a transaction that is open during the handler is the handler's own, and does not mark the row.
 	if optional.InTransaction(ctx, work) {
 		t.opts.HoldsRow = run.Mode != delivery.InLease
-		return classify(t.accept(ctx))
+		return classifyStoreError(t.accept(ctx))
 	}
 
 	// A leased handler gets that transaction only after it has returned, so the message is stored then.
 	if run.Mode == delivery.InLease && run.Work == work {
 		t.opts.HoldsRow = run.Defer(func(ctx context.Context) error {
 			// This error arises after the handler has returned. Blame makes it count as a failed attempt anyway.
-			return pipeline.Blame(classify(t.accept(ctx)))
+			return pipeline.Blame(classifyStoreError(t.accept(ctx)))
 		})
 		if t.opts.HoldsRow { // otherwise the run has already ended
 			return nil
@@ -49,16 +50,16 @@ func (t *transfer) commit(ctx context.Context) error {
 	}
 
 	// No transaction of the intake is available, so insert uses a separate one.
-	return classify(t.accept(ctx))
+	return classifyStoreError(t.accept(ctx))
 }
 
-// classify wraps an error of the store, so that the router's stages react correctly. An invalid envelope and a
-// conflict are permanent, because no retry can fix them.
+// classifyStoreError wraps an error of the store, so that the router's stages react correctly. An invalid envelope and
+// a conflict are permanent, because no retry can fix them.
 //
 // The intake's dead hook compensates for a message that was not processed, but only an invalid envelope proves that
 // the target has not processed it. Other failures therefore become a [delivery.IntakeError], which keeps that hook
 // from running.
-func classify(err error) error {
+func classifyStoreError(err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -111,7 +112,7 @@ func (t *transfer) accept(ctx context.Context) error {
 		Tenant:         in.Tenant,
 		IdempotencyKey: in.IdempotencyKey,
 	}
-	duplicate, err := isDuplicate(ctx, t.store, byKey)
+	duplicate, err := checkDuplicateAndRollBack(ctx, t.store, byKey)
 	if err != nil {
 		return err
 	}
@@ -148,8 +149,8 @@ func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
 
 	// Seq is 0 if the target has an inbox row for the message, but no stored message. The target has then either
 	// processed the original, or leased it directly from a broker. Skipping is safe only in the first case, so
-	// isDuplicate returns an error in the second. If it finds neither, the lease has ended since Accept, and a second
-	// Accept can store the message.
+	// checkDuplicateAndRollBack returns an error in the second. If it finds neither, the lease has ended since Accept,
+	// and a second Accept can store the message.
 	if results[0].Seq == 0 {
 		key := inbox.Key{
 			Consumer:       t.opts.Target,
@@ -157,7 +158,7 @@ func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
 			Tenant:         e.Tenant,
 			IdempotencyKey: e.IdempotencyKey,
 		}
-		duplicate, err := isDuplicate(ctx, t.store, key)
+		duplicate, err := checkDuplicateAndRollBack(ctx, t.store, key)
 		if err != nil {
 			return err
 		}
@@ -179,17 +180,17 @@ func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
 		return delivery.CollisionError{Target: t.opts.Target, Original: e.Message.UUID, Kind: outboxstore.ErrConflict}
 	}
 	if result.Conflict || result.Seq == 0 {
-		fields := t.fields().Add(watermill.LogFields{"first_message_uuid": result.Envelope.Message.UUID})
+		fields := t.logFields().Add(watermill.LogFields{"first_message_uuid": result.Envelope.Message.UUID})
 		logSkippedUnverified.Log(t.logger, fields)
 	}
 
 	return t.retainRowAfterEffects(ctx, e.Message.UUID, result.Outcome)
 }
 
-// isDuplicate reports whether the key's consumer has processed or accepted the message. It returns
+// checkDuplicateAndRollBack reports whether the key's consumer has processed or accepted the message. It returns
 // [inbox.ErrInFlight] if the consumer has leased the message directly from a broker. That delivery may have
 // crashed, so an ack would lose the message.
-func isDuplicate(ctx context.Context, store inboxstore.Acceptor, key inbox.Key) (bool, error) {
+func checkDuplicateAndRollBack(ctx context.Context, store inboxstore.Acceptor, key inbox.Key) (bool, error) {
 	dedup, ok := unwrap.As[middleware.InboxStore](store)
 	if !ok {
 		return false, errors.New("throttle: the intake's store has no TryBegin method; pass the router's inbox")

@@ -16,12 +16,13 @@ import (
 // there, the store normally deletes the intake's inbox row, so that the message can pass the handler again. After a
 // run with effects, that row must be retained instead; see [delivery.Effects].
 
-// watchWrites calls describe, and records an effect if describe writes in the handler's transaction, which is that of ctx.
+// callAndDetectWrites calls describe, and records an effect if describe writes in the handler's transaction, which is
+// that of ctx.
 //
 // Functions often read there, for example to look up a tenant, and only the database can tell a read from a write.
-// watchWrites therefore compares the session's count of writes before the first use of the transaction and after
-// describe. A function that does not use the transaction costs no statement.
-func (t *transfer) watchWrites(ctx context.Context, describe func() error) error {
+// callAndDetectWrites therefore compares the session's count of writes before the first use of the transaction and
+// after describe. A function that does not use the transaction costs no statement.
+func (t *transfer) callAndDetectWrites(ctx context.Context, describe func() error) error {
 	intakes := storeapi.InboxOf(t.store).Intakes
 
 	// Effects matter only if the store supports intakes, and the intake has an inbox row that could be retained.
@@ -65,9 +66,9 @@ func (t *transfer) watchWrites(ctx context.Context, describe func() error) error
 		return describeErr
 	}
 	if beforeErr != nil {
-		return classify(beforeErr)
+		return classifyStoreError(beforeErr)
 	}
-	return classify(afterErr)
+	return classifyStoreError(afterErr)
 }
 
 // retainRowAfterEffects makes sure that the intake's inbox row outlasts the message's death if the handler has
@@ -102,7 +103,7 @@ func (t *transfer) retainRowAfterEffects(ctx context.Context, id string, outcome
 		if pipeline.MayCommitDespite(err) {
 			return nil
 		}
-		return classify(err)
+		return classifyStoreError(err)
 	})
 	return nil
 }

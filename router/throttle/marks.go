@@ -63,8 +63,8 @@ func (m *marks) rewind(due int64) {
 	}
 }
 
-// split makes a range begin at the tenant, and returns its index.
-func (m *marks) split(tenant string) int {
+// ensureRange makes a range begin at the tenant, and returns its index.
+func (m *marks) ensureRange(tenant string) int {
 	i, found := slices.BinarySearchFunc(m.ranges, tenant, func(r tenantRange, name string) int {
 		return cmp.Compare(r.Tenant, name)
 	})
@@ -80,20 +80,20 @@ func (m *marks) split(tenant string) int {
 	return i
 }
 
-// separate makes a range begin at each of the tenants, even if a tenant has no rows. The caller passes the tenants
+// ensureRanges makes a range begin at each of the tenants, even if a tenant has no rows. The caller passes the tenants
 // that started messages last, whose claimed rows have left old index entries. A search jumps over those entries only
 // for the first tenant of a range. It reads the index pages of the range's other tenants.
-func (m *marks) separate(tenants ...string) {
+func (m *marks) ensureRanges(tenants ...string) {
 	for _, tenant := range tenants {
-		m.split(tenant)
+		m.ensureRange(tenant)
 	}
 }
 
-// forTurn returns the position from which to read the rows of a tenant that is about to pick one. It makes a range
+// beginTurn returns the position from which to read the rows of a tenant that is about to pick one. It makes a range
 // begin at the tenant. It also resets Ready, because the tenant may pick the row that Ready describes, and its next
 // row may be blocked.
-func (m *marks) forTurn(tenant string) mark {
-	i := m.split(tenant)
+func (m *marks) beginTurn(tenant string) mark {
+	i := m.ensureRange(tenant)
 	m.ranges[i].Ready = false
 	return m.ranges[i].mark
 }
@@ -110,7 +110,7 @@ func (m *marks) earliest() int64 {
 // rangesFrom returns the argument of the statement tenants_marked: ranges that cover the tenant and all later
 // tenants. It first makes a range begin at the tenant.
 func (m *marks) rangesFrom(tenant string) []tenantRange {
-	first := m.split(tenant)
+	first := m.ensureRange(tenant)
 	end := min(first+maxRanges, len(m.ranges))
 
 	ranges := slices.Clone(m.ranges[first:end])
@@ -130,12 +130,12 @@ func (m *marks) rangesFrom(tenant string) []tenantRange {
 // starting at the name in from. Each tenant in page gets the mark of its first row. The tenants between those had
 // no rows, so their marks move to now. If isLast is set, so do the marks of all later tenants.
 func (m *marks) recordPage(from string, page []tenantEntry, isLast bool, now int64) {
-	first := m.split(from)
+	first := m.ensureRange(from)
 	// The page covers the ranges from first to end. They merge into one range whose marks are at now. The loop below
 	// then splits off the tenants that have rows.
 	end := len(m.ranges)
 	if !isLast {
-		end = m.split(page[len(page)-1].name)
+		end = m.ensureRange(page[len(page)-1].name)
 	}
 
 	if first < end {
@@ -143,7 +143,7 @@ func (m *marks) recordPage(from string, page []tenantEntry, isLast bool, now int
 	}
 
 	for _, e := range page {
-		i := m.split(e.name)
+		i := m.ensureRange(e.name)
 		m.ranges[i].mark = e.mark
 		m.ranges[i].Ready = e.ready
 	}
@@ -160,7 +160,7 @@ func (m *marks) recordDueRows(rows []tenantEntry, now int64) {
 
 	// The rows are listed newest first, so each tenant ends up with the mark of its oldest row.
 	for _, e := range rows {
-		i := m.split(e.name)
+		i := m.ensureRange(e.name)
 
 		// Seq stays 0, so that the mark precedes every row with this due time, in whichever order they were listed.
 		m.ranges[i].mark = mark{Due: e.mark.Due}

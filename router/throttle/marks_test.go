@@ -91,10 +91,10 @@ type replica struct {
 	lease  time.Duration
 }
 
-func (d *markedDB) replica(cfg Config, search budget) *replica {
+func (d *markedDB) replica(cfg Config, search searchBudget) *replica {
 	return &replica{t: d.t, lease: time.Hour, gate: &gate{
-		cfg: cfg, queue: cfg.Consumer, db: sqlrun.New(uow.New(d, dialect.Postgres), "throttle.sql"), budget: search, marksTenants: true,
-		countReached: func(context.Context, string) {}, slotWaiters: new(atomic.Int32), keyCursors: map[string]keyCursor{},
+		cfg: cfg, queue: cfg.Consumer, db: sqlrun.New(uow.New(d, dialect.Postgres), "throttle.sql"), budget: search, sortsLikeGo: true,
+		countReachedLimit: func(context.Context, string) {}, slotWaiters: new(atomic.Int32), keyCursors: map[string]keyCursor{},
 	}}
 }
 
@@ -159,7 +159,7 @@ func TestC8_ThrottledClaimsCostTheSameBesideASnapshot(t *testing.T) {
 
 			cost := func(consumer string, history int) (buffers int) {
 				cfg := Config{Consumer: consumer, Total: rule, PerTenant: func(string) Rule { return rule }}
-				search := budget{tenants: 8, keys: 8, emptyReads: 8}
+				search := searchBudget{tenants: 8, keys: 8, emptyReads: 8}
 				d.insert(consumer, "old", history, c.rows)
 				d.exec(`UPDATE inbox_stored SET state = 'leased', receipt = '', lease_owner = '', lease_until = now() WHERE consumer = '%s'`, consumer)
 				d.finish("true")
@@ -210,7 +210,7 @@ func TestC8_ThrottledClaimsCostTheSameBesideASnapshot(t *testing.T) {
 
 // Two consumers get the same messages. One of them uses marks, and the other runs only full claims.
 func TestB18_MarkedClaimsMatchFullClaims(t *testing.T) {
-	for seed, search := range []budget{defaultBudget, {tenants: 3, keys: 2, emptyReads: 2}} {
+	for seed, search := range []searchBudget{defaultBudget, {tenants: 3, keys: 2, emptyReads: 2}} {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 
@@ -224,7 +224,7 @@ func TestB18_MarkedClaimsMatchFullClaims(t *testing.T) {
 				cfg.Consumer = "full"
 				full[i] = d.replica(cfg, search)
 				marked[i].lease = lease
-				full[i].marksTenants = false
+				full[i].sortsLikeGo = false
 			}
 
 			pick := func(values ...string) string { return values[random.IntN(len(values))] }
@@ -307,7 +307,7 @@ func TestMarksSkipNothingAfterTheLastRangeOfAnArgument(t *testing.T) {
 	m.rewind(0)
 	m.recordPage("", nil, true, 100)
 	for i := range maxRanges {
-		m.separate(fmt.Sprint(1000 + i))
+		m.ensureRanges(fmt.Sprint(1000 + i))
 	}
 	require.Equal(t, tenantRange{Tenant: "1254", mark: mark{Due: 100}}, m.rangesFrom("")[maxRanges-1])
 	require.Equal(t, tenantRange{Tenant: "1255", mark: mark{Due: 100}, Others: 100}, m.rangesFrom("1000")[maxRanges-1])

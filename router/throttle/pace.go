@@ -29,9 +29,9 @@ const (
 var limitNames = [...]string{totalRunning: "running", totalRate: "rate", tenantRunning: "tenant_running", tenantRate: "tenant_rate"}
 
 const (
-	// claimGap is the time for which a gate lets tokens and new messages accumulate, so that one claim starts several
-	// messages.
-	claimGap = 50 * time.Millisecond
+	// accumulationTime is the time for which a gate lets tokens and new messages accumulate, so that one claim starts
+	// several messages.
+	accumulationTime = 50 * time.Millisecond
 	// emptyReadDelay is added to the delay before a search continues, once for each tenant whose rows the search has
 	// read without finding one that can start. Reads that find nothing thus become less frequent.
 	emptyReadDelay = 20 * time.Millisecond
@@ -41,32 +41,36 @@ const (
 	maxWait = 5 * time.Second
 )
 
-// outcome describes why a claim did not start more messages. [outcome.pace] turns it into the time of the next claim.
-type outcome struct {
-	reached [len(limitNames)]bool // by limit
-	// refill is the time until a reached rate has one token, or 0 if the gate waits for no rate. gather is the time for
-	// which the gate lets tokens accumulate. It is at least refill, and up to claimGap if the burst has room for more.
-	refill, gather time.Duration
-	// standby is added to gather while another replica's free workers can use all tokens of the reached rates.
-	standby time.Duration
-	// resume is the delay before the next claim if unfinished is true. If it is 0, that claim follows immediately.
-	resume     time.Duration
-	unfinished bool // a tenant may have a message that no limit holds back
-	seeking    bool // a total limit is reached, and the tenant with the next turn is still unknown
-	onFinish   bool // a finished delivery may allow a start
+// claimOutcome describes why a claim did not start more messages. [claimOutcome.pace] turns it into the time of the
+// next claim.
+type claimOutcome struct {
+	limitReached [len(limitNames)]bool // by limit
+	// untilNextToken is the time until a reached rate has one token, or 0 if the gate waits for no rate. accumulateFor
+	// is the time for which the gate lets tokens accumulate. It is at least untilNextToken, and up to accumulationTime
+	// if the burst has room for more.
+	untilNextToken, accumulateFor time.Duration
+	// standbyDelay is added to accumulateFor while another replica's free workers can use all tokens of the reached
+	// rates.
+	standbyDelay time.Duration
+	// resumeDelay is the delay before the next claim if mayStartMore is true. If it is 0, that claim follows
+	// immediately.
+	resumeDelay       time.Duration
+	mayStartMore      bool // a tenant may have a message that no limit holds back
+	nextTenantUnknown bool // a total limit is reached, and the tenant with the next turn is still unknown
+	claimOnFinish     bool // a finished delivery may allow a start
 }
 
 // outcomeOf returns the outcome of a search whose run method has returned. It does not change s.
-func outcomeOf(s *tenantSearch) (o outcome) {
-	anyWaiting := s.partial // a tenant that the search has not seen may have messages
-	o.unfinished = s.partial
+func outcomeOf(s *tenantSearch) (o claimOutcome) {
+	anyWaiting := s.isPartial // a tenant that the search has not seen may have messages
+	o.mayStartMore = s.isPartial
 	reachedRate := 0.0 // the starts per second of the reached rates
 
 	for _, t := range s.tenants {
 		// When one of the tenant's running messages finishes, it frees a slot or an ordering key. The tenant has a
 		// token left, so another of its messages may then start.
-		if t.running > 0 && t.tokens() > 0 {
-			o.onFinish = true
+		if t.running > 0 && t.freeTokens() > 0 {
+			o.claimOnFinish = true
 		}
 		if !t.mayStart {
 			continue
@@ -74,71 +78,71 @@ func outcomeOf(s *tenantSearch) (o outcome) {
 
 		anyWaiting = true
 		switch {
-		case t.tokens() == 0:
-			o.reach(tenantRate, &t.usage)
+		case t.freeTokens() == 0:
+			o.recordExhaustedRate(tenantRate, &t.usage)
 			reachedRate += t.rule.perSecond()
-		case t.slots() == 0:
-			o.reached[tenantRunning] = true
+		case t.freeSlots() == 0:
+			o.limitReached[tenantRunning] = true
 		default:
-			o.unfinished = true
+			o.mayStartMore = true
 		}
 	}
 
 	// A total limit stops every tenant, so it replaces the timing that the tenants' limits have set.
 	switch {
-	case anyWaiting && s.total.tokens() == 0:
-		o = outcome{reached: o.reached}
-		o.reach(totalRate, &s.total)
-		reachedRate = s.total.rule.perSecond()
-	case anyWaiting && s.total.slots() == 0:
-		o = outcome{reached: o.reached, onFinish: true}
-		o.reached[totalRunning] = true
-	case s.total.started == 0 && !s.productive && s.endsCycle():
+	case anyWaiting && s.totalUsage.freeTokens() == 0:
+		o = claimOutcome{limitReached: o.limitReached}
+		o.recordExhaustedRate(totalRate, &s.totalUsage)
+		reachedRate = s.totalUsage.rule.perSecond()
+	case anyWaiting && s.totalUsage.freeSlots() == 0:
+		o = claimOutcome{limitReached: o.limitReached, claimOnFinish: true}
+		o.limitReached[totalRunning] = true
+	case s.totalUsage.started == 0 && !s.startedThisCycle && s.endsCycle():
 		// A whole cycle through the tenants has started nothing, so an immediate search would probably find nothing
 		// either.
-		o.resume = takeoverTime
-	case s.room() > 0:
-		// The claim could have started more messages. If the search is unfinished, it has therefore stopped at its
-		// [budget], which limits the reads of one claim.
-		o.resume = claimGap + time.Duration(s.emptyReads)*emptyReadDelay
+		o.resumeDelay = takeoverTime
+	case s.allowedStarts() > 0:
+		// The claim could have started more messages. If a tenant may still have a message, the search has therefore
+		// stopped at its [searchBudget], which limits the reads of one claim.
+		o.resumeDelay = accumulationTime + time.Duration(s.emptyReads)*emptyReadDelay
 	}
 
 	// While a total limit is reached, nothing can start, but further claims can already find the tenant whose turn
 	// is next. If recent searches have started nothing, these claims would probably lock the consumer's row in vain.
-	o.seeking = s.partial && !s.foundNext && s.total.room() == 0 && s.productive
+	o.nextTenantUnknown = s.isPartial && !s.foundNextTenant && s.totalUsage.allowedStarts() == 0 && s.startedThisCycle
 
-	// s.startedAt is the time of the consumer's last start as this gate's previous claim saw it, and s.row.startedAt
-	// is the current value. If they differ, another gate has used the tokens since, and competing for them would only
-	// add empty claims. This gate then stands by: it delays its claim for as long as the other replica's spare workers
-	// can use the rate.
+	// s.seenLastStartAt is the time of the consumer's last start as this gate's previous claim saw it, and
+	// s.row.lastStartAt is the current value. If they differ, another gate has used the tokens since, and competing for
+	// them would only add empty claims. This gate then stands by: it delays its claim for as long as the other
+	// replica's spare workers can use the rate.
 	//
 	// The gate that has started the latest message never stands by. Neither does the gate of the retry queue, because
 	// the main queue, that of accepted messages, would then take every token.
-	overtaken := s.total.started == 0 && s.row.startedAt != s.startedAt
-	if overtaken && reachedRate > 0 && s.isMain() {
+	overtaken := s.totalUsage.started == 0 && s.row.lastStartAt != s.seenLastStartAt
+	if overtaken && reachedRate > 0 && s.isMainQueue() {
 		seconds := min(float64(s.row.spareWorkers)/reachedRate, takeoverTime.Seconds())
-		o.standby = time.Duration(seconds * float64(time.Second))
+		o.standbyDelay = time.Duration(seconds * float64(time.Second))
 	}
 
 	return o
 }
 
-// reach records that the rate of u has no token left. limit is totalRate or tenantRate. If several tenants have
-// reached their rates, the shortest waits apply, so that the next claim is late for none of them.
-func (o *outcome) reach(limit int, u *usage) {
-	refill := u.until(1)
+// recordExhaustedRate records that the rate of u has no token left. limit is totalRate or tenantRate. If several
+// tenants have reached their rates, the shortest waits apply, so that the next claim is late for none of them.
+func (o *claimOutcome) recordExhaustedRate(limit int, u *usage) {
+	refill := u.timeUntilTokens(1)
 
 	// Waiting for several tokens lets one claim start several messages. The wait ends when the bucket is half full,
 	// because a full bucket gains no more tokens, and a late claim would then lower the rate.
-	halfBurst := u.until((1 + u.rule.burst()) / 2)
-	gather := max(refill, min(halfBurst, claimGap))
+	halfBurst := u.timeUntilTokens((1 + u.rule.burst()) / 2)
+	gather := max(refill, min(halfBurst, accumulationTime))
 
-	o.reached[limit] = true
-	if o.refill == 0 || refill < o.refill {
-		o.refill = refill
+	o.limitReached[limit] = true
+	if o.untilNextToken == 0 || refill < o.untilNextToken {
+		o.untilNextToken = refill
 	}
-	if o.gather == 0 || gather < o.gather {
-		o.gather = gather
+	if o.accumulateFor == 0 || gather < o.accumulateFor {
+		o.accumulateFor = gather
 	}
 }
 
@@ -147,35 +151,35 @@ func (o *outcome) reach(limit int, u *usage) {
 //
 // locked is the local time at which the claim locked the consumer's row. The usage of the rates was computed for that
 // moment, so their waits count from it.
-func (o *outcome) pace(locked, now time.Time) storage.Pace {
+func (o *claimOutcome) pace(locked, now time.Time) storage.Pace {
 	// Nothing is held back, so the queue's usual poll and wakeups are enough.
-	if !o.unfinished && !slices.Contains(o.reached[:], true) {
+	if !o.mayStartMore && !slices.Contains(o.limitReached[:], true) {
 		return storage.Pace{}
 	}
 
 	wait := maxWait
-	if o.refill > 0 {
-		wait = min(wait, o.gather+o.standby-now.Sub(locked))
+	if o.untilNextToken > 0 {
+		wait = min(wait, o.accumulateFor+o.standbyDelay-now.Sub(locked))
 	}
-	if o.seeking {
-		wait = min(wait, claimGap)
+	if o.nextTenantUnknown {
+		wait = min(wait, accumulationTime)
 	}
 
-	if o.reached[totalRate] { // nothing can start sooner
+	if o.limitReached[totalRate] { // nothing can start sooner
 		return storage.Pace{Earliest: now.Add(wait), Latest: now.Add(wait)}
 	}
 
 	// Another replica can free a slot without this gate's noticing.
-	if o.reached[totalRunning] || o.reached[tenantRunning] {
+	if o.limitReached[totalRunning] || o.limitReached[tenantRunning] {
 		wait = min(wait, takeoverTime)
 	}
-	if o.unfinished {
-		wait = min(wait, o.resume)
+	if o.mayStartMore {
+		wait = min(wait, o.resumeDelay)
 	}
 
 	return storage.Pace{
-		Earliest: now.Add(min(wait, claimGap)),
+		Earliest: now.Add(min(wait, accumulationTime)),
 		Latest:   now.Add(wait),
-		OnFinish: o.onFinish,
+		OnFinish: o.claimOnFinish,
 	}
 }

@@ -11,29 +11,31 @@ import (
 
 func TestPace(t *testing.T) {
 	const ms = time.Millisecond
-	exhausted := usage{rule: Rule{Starts: 20}, used: 3}
+	exhausted := usage{rule: Rule{Starts: 20}, usedTokens: 3}
 	for name, c := range map[string]struct {
 		prepare          func(*tenantSearch, *tenant)
 		earliest, latest time.Duration
 		onFinish         bool
 	}{
-		"total rate":  {func(s *tenantSearch, _ *tenant) { s.total = exhausted }, 50 * ms, 50 * ms, false},
-		"tenant rate": {func(_ *tenantSearch, a *tenant) { a.usage = usage{rule: Rule{Starts: 1, Burst: 1}, used: 1} }, claimGap, time.Second, false},
-		"slow rate":   {func(s *tenantSearch, _ *tenant) { s.total = usage{rule: Rule{Starts: 1, Per: time.Hour}, used: 1} }, maxWait, maxWait, false},
-		"running":     {func(s *tenantSearch, _ *tenant) { s.total = usage{rule: Rule{Running: 1}, running: 1} }, claimGap, takeoverTime, true},
+		"total rate":  {func(s *tenantSearch, _ *tenant) { s.totalUsage = exhausted }, 50 * ms, 50 * ms, false},
+		"tenant rate": {func(_ *tenantSearch, a *tenant) { a.usage = usage{rule: Rule{Starts: 1, Burst: 1}, usedTokens: 1} }, accumulationTime, time.Second, false},
+		"slow rate": {func(s *tenantSearch, _ *tenant) {
+			s.totalUsage = usage{rule: Rule{Starts: 1, Per: time.Hour}, usedTokens: 1}
+		}, maxWait, maxWait, false},
+		"running": {func(s *tenantSearch, _ *tenant) { s.totalUsage = usage{rule: Rule{Running: 1}, running: 1} }, accumulationTime, takeoverTime, true},
 		"another replica has free workers": {func(s *tenantSearch, _ *tenant) {
-			s.total = exhausted
-			s.row = consumerRow{startedAt: 1, spareWorkers: 10}
+			s.totalUsage = exhausted
+			s.row = consumerRow{lastStartAt: 1, spareWorkers: 10}
 		}, 550 * ms, 550 * ms, false},
 		"another replica is full": {func(s *tenantSearch, _ *tenant) {
-			s.total = exhausted
-			s.row.startedAt = 1
+			s.totalUsage = exhausted
+			s.row.lastStartAt = 1
 		}, 50 * ms, 50 * ms, false},
-		"more tenants": {func(s *tenantSearch, _ *tenant) { s.partial = true }, claimGap, claimGap, false},
+		"more tenants": {func(s *tenantSearch, _ *tenant) { s.isPartial = true }, accumulationTime, accumulationTime, false},
 		"cycle without a start": {func(s *tenantSearch, _ *tenant) {
-			s.partial = true
-			s.wrapped = true
-		}, claimGap, takeoverTime, false},
+			s.isPartial = true
+			s.passedLastTenant = true
+		}, accumulationTime, takeoverTime, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &tenantSearch{gatedClaim: &gatedClaim{gate: &gate{}, request: storage.GateClaim{Workers: 16}, tenants: map[string]*tenant{"a": {mayStart: true}}}}

@@ -57,15 +57,15 @@ func (r Rule) burst() float64 {
 	return 1 + r.perSecond()/10 // the starts of 100 milliseconds
 }
 
-// excess returns the part of stored that exceeds the burst. stored is the saved number of starts that the rate has
-// not refilled. It can exceed the burst if a replica with another version of the rule has saved it; see
+// tokensBeyondBurst returns the part of stored that exceeds the burst. stored is the saved number of starts that the
+// rate has not refilled. It can exceed the burst if a replica with another version of the rule has saved it; see
 // [usage.restore].
 //
 // If the excess is above one start, stored is rounded up to whole starts first. For example, a replica with a burst of
 // 1 finds a stored value of 9.6. With an excess of 8.6, it would count a whole start as used, and wait for all of it
 // to refill. With an excess of 9, it counts only 0.6. Without the rounding, each claim would lose such a fraction of a
 // start, and with it up to half the rate.
-func (r Rule) excess(stored float64) float64 {
+func (r Rule) tokensBeyondBurst(stored float64) float64 {
 	const roundingError = 1e-6 // keeps a floating-point error from rounding a whole number up
 	if excess := math.Ceil(stored-roundingError) - r.burst(); excess > 1 {
 		return excess
@@ -79,85 +79,85 @@ func (r Rule) excess(stored float64) float64 {
 // The database stores the number of tokens that are missing from the bucket, with the time of that count. It stores no
 // time for the next start, so a changed rule applies immediately.
 type usage struct {
-	rule    Rule
-	running int     // leased rows
-	used    float64 // starts that the rate has not refilled, up to the burst
-	excess  float64 // further such starts, which a version of the rule with a larger burst has allowed
-	started int     // by this claim
-	rewound bool    // the clock has gone back, so the stored time must be replaced
+	rule          Rule
+	running       int     // leased rows
+	usedTokens    float64 // starts that the rate has not refilled, up to the burst
+	excessTokens  float64 // further such starts, which a version of the rule with a larger burst has allowed
+	started       int     // by this claim
+	clockWentBack bool    // the clock has gone back, so the stored time must be replaced
 }
 
-// restore sets u.used and u.excess from stored, the missing tokens that a claim saved elapsed microseconds ago. It
-// subtracts the tokens that the rate has refilled since then. If elapsed is negative, it sets u.rewound, so that the
-// claim saves the current time. Nothing would otherwise refill until the clock had caught up.
+// restore sets u.usedTokens and u.excessTokens from stored, the missing tokens that a claim saved elapsed microseconds
+// ago. It subtracts the tokens that the rate has refilled since then. If elapsed is negative, it sets u.clockWentBack,
+// so that the claim saves the current time. Nothing would otherwise refill until the clock had caught up.
 //
 // During a deployment, replicas can have different versions of a rule, so stored can exceed this version's burst. That
-// excess goes to u.excess, where it does not delay this rule, and the claim saves it again. Suppose that a replica
-// with a burst of 100 has saved 100, and that this replica has a burst of 10. If this replica dropped the excess, it
-// would save at most 10, and the other replica could immediately start 90 more messages.
+// excess goes to u.excessTokens, where it does not delay this rule, and the claim saves it again. Suppose that a
+// replica with a burst of 100 has saved 100, and that this replica has a burst of 10. If this replica dropped the
+// excess, it would save at most 10, and the other replica could immediately start 90 more messages.
 func (u *usage) restore(stored float64, elapsed int64) {
-	u.rewound = elapsed < 0
+	u.clockWentBack = elapsed < 0
 
 	elapsedSeconds := float64(max(0, elapsed)) / 1e6
 	left := stored - elapsedSeconds*u.rule.perSecond()
 	if left <= 0 || u.rule.Starts == 0 {
-		u.used = 0
-		u.excess = 0
+		u.usedTokens = 0
+		u.excessTokens = 0
 		return
 	}
 
-	excess := u.rule.excess(stored)
-	// The refilled tokens go to u.used first. Only what remains after that reduces the excess, and only in whole
+	excess := u.rule.tokensBeyondBurst(stored)
+	// The refilled tokens go to u.usedTokens first. Only what remains after that reduces the excess, and only in whole
 	// starts, because the next claim would credit a fraction to this rule.
 	refilled := math.Floor(max(0, excess-left))
-	u.used = max(0, left-excess)
-	u.excess = excess - refilled
+	u.usedTokens = max(0, left-excess)
+	u.excessTokens = excess - refilled
 }
 
-// stored returns the value from which the next claim restores the usage.
-func (u *usage) stored() float64 { return u.used + u.excess }
+// tokensToSave returns the value from which the next claim restores the usage.
+func (u *usage) tokensToSave() float64 { return u.usedTokens + u.excessTokens }
 
-// changed reports whether the claim must save the usage.
-func (u *usage) changed() bool { return u.started > 0 || u.rewound }
+// needsSaving reports whether the claim must save the usage.
+func (u *usage) needsSaving() bool { return u.started > 0 || u.clockWentBack }
 
-// add counts n starts. A negative n undoes them.
-func (u *usage) add(n int) {
+// addStarts counts n starts. A negative n undoes them.
+func (u *usage) addStarts(n int) {
 	u.running += n
 	u.started += n
 	if u.rule.Starts > 0 {
-		u.used += float64(n)
+		u.usedTokens += float64(n)
 	}
 }
 
-// slots returns how many messages Running allows to start.
-func (u *usage) slots() int {
+// freeSlots returns how many messages Running allows to start.
+func (u *usage) freeSlots() int {
 	limit := cmp.Or(u.rule.Running, math.MaxInt)
 	return max(0, limit-u.running)
 }
 
-// tokens returns how many messages the rate allows to start.
+// freeTokens returns how many messages the rate allows to start.
 //
 // The result is rounded down. The small addition keeps a floating-point error from costing a whole start.
-func (u *usage) tokens() int {
+func (u *usage) freeTokens() int {
 	if u.rule.Starts == 0 {
 		return math.MaxInt
 	}
 
 	const roundingError = 1e-9
-	return int(min(u.rule.burst()-u.used+roundingError, math.MaxInt32))
+	return int(min(u.rule.burst()-u.usedTokens+roundingError, math.MaxInt32))
 }
 
-// room returns how many messages the whole rule allows to start.
-func (u *usage) room() int { return min(u.slots(), u.tokens()) }
+// allowedStarts returns how many messages the whole rule allows to start.
+func (u *usage) allowedStarts() int { return min(u.freeSlots(), u.freeTokens()) }
 
-// until returns the time until an exhausted rate allows the given number of starts.
-func (u *usage) until(starts float64) time.Duration {
+// timeUntilTokens returns the time until an exhausted rate allows the given number of starts.
+func (u *usage) timeUntilTokens(starts float64) time.Duration {
 	const century = 100 * maxPer // keeps the result within a Duration
 
-	missing := u.used + starts - u.rule.burst()
+	missing := u.usedTokens + starts - u.rule.burst()
 	seconds := missing / u.rule.perSecond()
 	nanoseconds := math.Round(min(seconds*1e9, float64(century)))
 
-	// The result is never 0, because 0 in outcome.refill means that no rate is exhausted.
+	// The result is never 0, because 0 in claimOutcome.untilNextToken means that no rate is exhausted.
 	return max(time.Nanosecond, time.Duration(nanoseconds))
 }

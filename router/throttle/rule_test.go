@@ -20,9 +20,9 @@ func (b *bucket) claim(rule Rule, wait time.Duration, wanted int) int {
 	b.elapsed += wait
 	u := usage{rule: rule}
 	u.restore(b.used, b.elapsed.Microseconds())
-	u.add(min(wanted, u.tokens()))
-	if u.changed() {
-		*b = bucket{used: u.stored()}
+	u.addStarts(min(wanted, u.freeTokens()))
+	if u.needsSaving() {
+		*b = bucket{used: u.tokensToSave()}
 	}
 	return u.started
 }
@@ -57,8 +57,8 @@ func TestMixedRulesStayWithinTheMoreGenerous(t *testing.T) {
 func TestRaisedRateIsReachedAfterALargerBurst(t *testing.T) {
 	b := bucket{used: 10_000}
 	starts := 0
-	for range 10 * time.Second / claimGap {
-		starts += b.claim(Rule{Starts: 35}, claimGap, maxStarts)
+	for range 10 * time.Second / accumulationTime {
+		starts += b.claim(Rule{Starts: 35}, accumulationTime, maxStartsPerClaim)
 	}
 	require.Equal(t, 350, starts)
 }

@@ -9,29 +9,29 @@ import (
 
 // This file chooses the messages that one claim of a throttled queue starts. Tenants take turns, so that one
 // tenant's backlog cannot delay the others. In its turn, a tenant picks one row, and the picked rows are then
-// leased together. A tenant's room is the number of further starts that its rule allows.
+// leased together.
 //
 // A row can start if it is due, and no earlier row blocks its ordering key. A tenant is ready if it may have such a
-// row. A shortcut is a tenant that gets a turn outside the order of names; see [tenantSearch]. The recent tenants, in
-// s.recent, are those whose messages this gate has started last. The SQL statements are in dialect/*/throttle.sql.
+// row. The recent tenants are those whose messages this gate has started last. The SQL statements are in
+// dialect/*/throttle.sql.
 
-// budget limits the work of a search. The next claim continues where it has stopped.
-type budget struct {
+// searchBudget limits the work of a search. The next claim continues where it has stopped.
+type searchBudget struct {
 	tenants    int // listed by one statement
 	keys       int // of one tenant
 	emptyReads int // tenants whose rows were read without finding any that can start
 }
 
 var (
-	defaultBudget   = budget{tenants: 128, keys: 64, emptyReads: 16}
-	unlimitedBudget = budget{tenants: math.MaxInt32, keys: math.MaxInt32, emptyReads: math.MaxInt32}
+	defaultBudget   = searchBudget{tenants: 128, keys: 64, emptyReads: 16}
+	unlimitedBudget = searchBudget{tenants: math.MaxInt32, keys: math.MaxInt32, emptyReads: math.MaxInt32}
 )
 
 const (
-	maxStarts = 64 // per claim
-	spareRows = 16 // read beyond the wanted rows, because some may be blocked or locked
-	maxNewest = 8  // the shortcuts to tenants of the newest messages; see [tenantSearch]
-	maxRecent = 32 // the shortcuts to tenants that started last
+	maxStartsPerClaim = 64 // per claim
+	spareRows         = 16 // read beyond the wanted rows, because some may be blocked or locked
+	maxNewestTenants  = 8  // in tenantSearch.outOfTurn
+	maxRecentTenants  = 32
 )
 
 // tenant is the state of a tenant during one claim.
@@ -39,7 +39,7 @@ type tenant struct {
 	usage
 	name string
 
-	listed   bool // the search has it in next or shortcuts
+	listed   bool // the search has it in turnOrder or outOfTurn
 	hadTurn  bool
 	mayStart bool // it has a valid rule, and may have a message that can start
 
@@ -49,18 +49,18 @@ type tenant struct {
 
 	// To save work, the statement oldest_marked checks only as many ordering keys as the claim needs.
 	hasUncheckedRows bool // rows may lack spare rows that can start
-	contended        bool // the claim has failed to lease a picked row, so the next read checks all spare rows
+	leaseFailed      bool // the claim has failed to lease a picked row, so the next read checks all spare rows
 }
 
 // undoPick is called for a picked row that could not be leased. It frees the slot and the token that the pick took
-// from the tenant's rule, and sets t.contended.
+// from the tenant's rule, and sets t.leaseFailed.
 //
 // The search then needs a replacement from the spare rows, which are those read beyond the wanted number. If the last
 // read did not check the ordering keys of all spare rows, undoPick discards t.rows, so that the tenant's next turn
 // reads and checks them again.
 func (t *tenant) undoPick() {
-	t.add(-1)
-	t.contended = true
+	t.addStarts(-1)
+	t.leaseFailed = true
 
 	if t.hasUncheckedRows {
 		t.rowsLoaded = false
@@ -72,20 +72,20 @@ func (t *tenant) undoPick() {
 // start each. A tenant's oldest message goes first.
 //
 // With thousands of tenants that cannot start, a round takes many claims. The starts that a claim has left
-// therefore go to two kinds of shortcuts: the tenants of the newest messages, and those that started last.
+// therefore go to two kinds of tenants out of turn: those of the newest messages, and those that started last.
 type tenantSearch struct {
 	*gatedClaim
-	turn *string // the tenant that had the last turn
+	lastTurn *string // the tenant that had the last turn
 
-	next          []*tenant // in the order of their turns
-	shortcuts     []*tenant
-	lastStarted   string      // the tenant of the last leased row
-	emptyReads    int         // counts toward the budget
-	partial       bool        // the search has not seen all tenants
-	wrapped       bool        // it has passed the last tenant
-	longestCursor keyCursor   // the cursor that has read the most pages
-	foundNext     bool        // it has stopped before a tenant that may start a message
-	picked        []pickedRow // the rows to lease next
+	turnOrder        []*tenant // in the order of their turns
+	outOfTurn        []*tenant
+	lastStarted      string      // the tenant of the last leased row
+	emptyReads       int         // counts toward the budget
+	isPartial        bool        // the search has not seen all tenants
+	passedLastTenant bool        // it has passed the last tenant
+	longestCursor    keyCursor   // the cursor that has read the most pages
+	foundNextTenant  bool        // it has stopped before a tenant that may start a message
+	picked           []pickedRow // the rows to lease next
 }
 
 // pickedRow is a row that the search has chosen, and has counted toward the limits, but has not leased yet.
@@ -98,8 +98,8 @@ type pickedRow struct {
 func (s *tenantSearch) run(ctx context.Context) error {
 	// Only SQLite has this statement; elsewhere, the call does nothing. Another program can write a due time as text,
 	// which SQLite sorts after all numbers, so the row would never become due. The statement converts such times to
-	// microseconds. maxStarts limits how many it converts in one claim.
-	if _, err := s.db.Exec(ctx, s.db.Choose("convert_times"), s.queue, maxStarts); err != nil {
+	// microseconds. maxStartsPerClaim limits how many it converts in one claim.
+	if _, err := s.db.Exec(ctx, s.db.Choose("convert_times"), s.queue, maxStartsPerClaim); err != nil {
 		return err
 	}
 
@@ -107,10 +107,10 @@ func (s *tenantSearch) run(ctx context.Context) error {
 		return err
 	}
 
-	if err := s.readRates(ctx, slices.Concat(s.next, s.shortcuts)); err != nil {
+	if err := s.restoreTenantRates(ctx, slices.Concat(s.turnOrder, s.outOfTurn)); err != nil {
 		return err
 	}
-	defer s.moveTurn()
+	defer s.advanceLastTurn()
 
 	// Another transaction may have locked or changed a picked row. A further round then picks a replacement from
 	// the spare rows, whose number also limits the rounds.
@@ -131,7 +131,7 @@ func (s *tenantSearch) run(ctx context.Context) error {
 	return nil
 }
 
-// listTenants sets next and shortcuts. A statement that returns less than a full page has found every tenant with
+// listTenants sets turnOrder and outOfTurn. A statement that returns less than a full page has found every tenant with
 // a due row. If no statement does, the search is partial.
 func (s *tenantSearch) listTenants(ctx context.Context) error {
 	pageSize := s.budget.tenants
@@ -159,7 +159,7 @@ func (s *tenantSearch) listTenants(ctx context.Context) error {
 		return nil
 	}
 
-	// Many tenants have rows, but few of those rows may be due. This check is exact, because listShortcuts may choose
+	// Many tenants have rows, but few of those rows may be due. This check is exact, because listOutOfTurn may choose
 	// its few tenants from the result, and a blocked tenant would waste a place.
 	newest, err := s.readNewest(ctx, exactCheck)
 	if err != nil {
@@ -171,64 +171,64 @@ func (s *tenantSearch) listTenants(ctx context.Context) error {
 	}
 
 	// There are too many due rows and tenants to list. Continue with the page of tenants at the last turn.
-	page, err := s.readTenants(ctx, *s.turn)
+	page, err := s.readTenants(ctx, *s.lastTurn)
 	if err != nil {
 		return err
 	}
 
 	s.listPage(page, firstPage)
-	s.listShortcuts(newest)
-	s.partial = true
+	s.listOutOfTurn(newest)
+	s.isPartial = true
 
 	return nil
 }
 
-// listPage sets next from page, which begins at the last turn. At the last tenant, the turns wrap around
+// listPage sets turnOrder from page, which begins at the last turn. At the last tenant, the turns wrap around
 // to firstPage.
 func (s *tenantSearch) listPage(page, firstPage []tenantEntry) {
 	page = append(page, firstPage...)[:s.budget.tenants]
-	if page[0].name == *s.turn { // this tenant has just had its turn
+	if page[0].name == *s.lastTurn { // this tenant has just had its turn
 		page = page[1:]
 	}
 
 	for _, e := range page {
-		s.next = s.add(s.next, e)
+		s.turnOrder = s.appendTenant(s.turnOrder, e)
 	}
 }
 
-// listShortcuts sets shortcuts to the ready tenants of the newest rows, and then the recent tenants. The recent
-// tenants get a shortcut anyway, so they do not use up maxNewest. No statement has checked them, so they count as
+// listOutOfTurn sets outOfTurn to the ready tenants of the newest rows, and then the recent tenants. The recent
+// tenants are listed anyway, so they do not use up maxNewestTenants. No statement has checked them, so they count as
 // ready.
-func (s *tenantSearch) listShortcuts(newest []tenantEntry) {
+func (s *tenantSearch) listOutOfTurn(newest []tenantEntry) {
 	for _, e := range newest {
-		if e.ready && len(s.shortcuts) < maxNewest && !slices.Contains(s.recent, e.name) {
-			s.shortcuts = s.add(s.shortcuts, e)
+		if e.ready && len(s.outOfTurn) < maxNewestTenants && !slices.Contains(s.recentTenants, e.name) {
+			s.outOfTurn = s.appendTenant(s.outOfTurn, e)
 		}
 	}
 
-	for _, name := range s.recent {
-		s.shortcuts = s.add(s.shortcuts, tenantEntry{name: name, ready: true})
+	for _, name := range s.recentTenants {
+		s.outOfTurn = s.appendTenant(s.outOfTurn, tenantEntry{name: name, ready: true})
 	}
 }
 
-// listAll sets next from a list that has every tenant with a due row.
+// listAll sets turnOrder from a list that has every tenant with a due row.
 func (s *tenantSearch) listAll(all []tenantEntry) {
 	slices.SortFunc(all, func(a, b tenantEntry) int { return cmp.Compare(a.name, b.name) })
 
 	// The turns begin after the tenant that had the last one, and wrap around.
-	start := max(0, slices.IndexFunc(all, func(e tenantEntry) bool { return e.name > *s.turn }))
+	start := max(0, slices.IndexFunc(all, func(e tenantEntry) bool { return e.name > *s.lastTurn }))
 	for _, e := range slices.Concat(all[start:], all[:start]) {
 		if e.ready {
-			s.next = s.add(s.next, e)
+			s.turnOrder = s.appendTenant(s.turnOrder, e)
 		}
 	}
 }
 
-// add appends a tenant to list, unless it is already in next or shortcuts. For a ready tenant, it also calls
-// Config.PerTenant through ruleOf, and sets the tenant's rule and mayStart. Any other tenant is listed only so that
-// moveTurn can move past it.
-func (s *tenantSearch) add(list []*tenant, e tenantEntry) []*tenant {
-	t := s.tenant(e.name)
+// appendTenant appends a tenant to list, unless it is already in turnOrder or outOfTurn. For a ready tenant, it also
+// calls Config.PerTenant through ruleOf, and sets the tenant's rule and mayStart. Any other tenant is listed only so
+// that advanceLastTurn can move past it.
+func (s *tenantSearch) appendTenant(list []*tenant, e tenantEntry) []*tenant {
+	t := s.ensureTenant(e.name)
 	if t.listed {
 		return list
 	}
@@ -241,25 +241,27 @@ func (s *tenantSearch) add(list []*tenant, e tenantEntry) []*tenant {
 	return append(list, t)
 }
 
-// takeTurns picks one row of each tenant, round after round, until the claim has no room or a round picks nothing.
+// takeTurns picks one row of each tenant, round after round, until the claim can start no more, or a round picks
+// nothing.
 func (s *tenantSearch) takeTurns(ctx context.Context) error {
-	all := slices.Concat(s.next, s.shortcuts)
+	all := slices.Concat(s.turnOrder, s.outOfTurn)
 
 	for {
 		pickedBefore := len(s.picked)
 
 		for i, t := range all {
-			if s.room() == 0 {
+			if s.allowedStarts() == 0 {
 				return nil
 			}
 
-			// Once the budget is spent, the tenants that still lack a turn are left to the next claim. The shortcuts
-			// are exempt, because their purpose is to start messages while many other tenants cannot. So is a recent
-			// tenant in s.next, which add has left out of the shortcuts only because it was already listed.
+			// Once the budget is spent, the tenants that still lack a turn are left to the next claim. Those in
+			// s.outOfTurn are exempt, because their purpose is to start messages while many other tenants cannot. So is
+			// a recent tenant in s.turnOrder, which appendTenant has left out of s.outOfTurn only because it was
+			// already listed.
 			overBudget := !t.hadTurn && s.emptyReads >= s.budget.emptyReads
-			isShortcut := i >= len(s.next)
-			if overBudget && !isShortcut && !slices.Contains(s.recent, t.name) {
-				s.partial = true
+			isOutOfTurn := i >= len(s.turnOrder)
+			if overBudget && !isOutOfTurn && !slices.Contains(s.recentTenants, t.name) {
+				s.isPartial = true
 				continue
 			}
 
@@ -274,31 +276,31 @@ func (s *tenantSearch) takeTurns(ctx context.Context) error {
 	}
 }
 
-// moveTurn sets *s.turn, after which the next search begins. A search that has seen all tenants resumes after its
-// last start. A partial search resumes at the first tenant that may start a message and has not had its turn.
+// advanceLastTurn sets *s.lastTurn, after which the next search begins. A search that has seen all tenants resumes
+// after its last start. A partial search resumes at the first tenant that may start a message and has not had its turn.
 //
-// It also sets wrapped and foundNext, from which outcomeOf times the next claim.
-func (s *tenantSearch) moveTurn() {
-	if !s.partial {
-		s.wrapped = true
-		if s.total.started > 0 {
-			*s.turn = s.lastStarted
+// It also sets passedLastTenant and foundNextTenant, from which outcomeOf times the next claim.
+func (s *tenantSearch) advanceLastTurn() {
+	if !s.isPartial {
+		s.passedLastTenant = true
+		if s.totalUsage.started > 0 {
+			*s.lastTurn = s.lastStarted
 		}
 		return
 	}
 
-	s.wrapped = false
-	for _, t := range s.next {
-		if !t.hadTurn && t.mayStart && t.room() > 0 {
-			s.foundNext = true
+	s.passedLastTenant = false
+	for _, t := range s.turnOrder {
+		if !t.hadTurn && t.mayStart && t.allowedStarts() > 0 {
+			s.foundNextTenant = true
 			return
 		}
 
 		// The names ascend, except where the list wraps around.
-		if t.name <= *s.turn {
-			s.wrapped = true
+		if t.name <= *s.lastTurn {
+			s.passedLastTenant = true
 		}
-		*s.turn = t.name
+		*s.lastTurn = t.name
 	}
 }
 
@@ -306,14 +308,14 @@ func (s *tenantSearch) moveTurn() {
 //
 // A cycle is one pass over all tenants and keys, and can take many claims. After a cycle without any start, the
 // gate delays its next search.
-func (s *tenantSearch) endsCycle() bool { return s.wrapped && s.longestCursor.next == "" }
+func (s *tenantSearch) endsCycle() bool { return s.passedLastTenant && s.longestCursor.nextPage == "" }
 
 // takeTurn picks the tenant's oldest row that can start, if its rule allows another start. It moves the row from
 // t.rows to s.picked, and counts it toward the tenant's and the total limits. It clears t.mayStart when the tenant has
 // no further rows.
 func (s *tenantSearch) takeTurn(ctx context.Context, t *tenant) error {
 	t.hadTurn = true
-	if !t.mayStart || t.room() == 0 {
+	if !t.mayStart || t.allowedStarts() == 0 {
 		return nil
 	}
 
@@ -332,8 +334,8 @@ func (s *tenantSearch) takeTurn(ctx context.Context, t *tenant) error {
 	if len(t.rows) > 0 {
 		s.picked = append(s.picked, pickedRow{tenant: t, seq: t.rows[0]})
 		t.rows = t.rows[1:]
-		t.add(1)
-		s.total.add(1)
+		t.addStarts(1)
+		s.totalUsage.addStarts(1)
 	}
 
 	t.mayStart = len(t.rows) > 0 || t.hasMoreRows
@@ -351,16 +353,16 @@ func (s *tenantSearch) leasePicked(ctx context.Context) (all bool, err error) {
 	}
 
 	// "accepted" is the state that a row must still have: that of an unclaimed row, in either queue.
-	// The loop runs even after an error, because the deferred moveTurn still reads the resulting counts.
+	// The loop runs even after an error, because the deferred advanceLastTurn still reads the resulting counts.
 	leased, err := s.lease(ctx, "accepted", seqs)
 	for _, p := range s.picked {
 		if slices.Contains(leased, p.seq) {
 			s.leased = append(s.leased, p.seq)
 			s.lastStarted = p.tenant.name
-			s.remember(p.tenant.name)
+			s.addRecentTenant(p.tenant.name)
 		} else {
 			p.tenant.undoPick()
-			s.total.add(-1)
+			s.totalUsage.addStarts(-1)
 		}
 	}
 

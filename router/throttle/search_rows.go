@@ -13,7 +13,7 @@ import (
 //
 // A mark is the position from which a statement reads a tenant's rows, so that it skips old index entries; see
 // [marks]. A dialect has each statement either with marks, as NAME_marked, or without them. The two forms have
-// different arguments and columns. The results move the marks only if s.marksTenants is set, because the ranges of
+// different arguments and columns. The results move the marks only if s.sortsLikeGo is set, because the ranges of
 // tenants are valid only if the database sorts names as Go does.
 
 // tenantEntry is a result row of the statements tenants and newest.
@@ -41,7 +41,7 @@ func (s *tenantSearch) readEntries(ctx context.Context, statement string, marked
 // readTenants returns a page of the tenants with unclaimed rows, in the order of their names. The page begins at
 // the name in from. readTenants also moves the tenants' marks to the rows that it has found.
 func (s *tenantSearch) readTenants(ctx context.Context, from string) ([]tenantEntry, error) {
-	statement, marked := s.statement("tenants")
+	statement, marked := s.chooseStatement("tenants")
 	if !marked {
 		return s.readEntries(ctx, statement, marked, from, s.budget.tenants)
 	}
@@ -51,13 +51,13 @@ func (s *tenantSearch) readTenants(ctx context.Context, from string) ([]tenantEn
 		return page, err
 	}
 
-	if s.marksTenants {
+	if s.sortsLikeGo {
 		isLastPage := len(page) < s.budget.tenants
 		s.marks.recordPage(from, page, isLastPage, s.now)
 
 		// recordPage has merged the tenants without rows into shared ranges. The tenants that started messages last
 		// have old index entries to skip, which requires a separate range for each.
-		s.marks.separate(s.recent...)
+		s.marks.ensureRanges(s.recentTenants...)
 	}
 
 	return page, nil
@@ -73,7 +73,7 @@ const (
 // appear several times. A page that is not full has every due row, so readNewest then also moves the marks to those
 // rows.
 func (s *tenantSearch) readNewest(ctx context.Context, roughly bool) ([]tenantEntry, error) {
-	statement, marked := s.statement("newest")
+	statement, marked := s.chooseStatement("newest")
 	if !marked {
 		return s.readEntries(ctx, statement, marked, s.budget.tenants)
 	}
@@ -84,7 +84,7 @@ func (s *tenantSearch) readNewest(ctx context.Context, roughly bool) ([]tenantEn
 	}
 
 	hasAllDueRows := len(newest) < s.budget.tenants
-	if s.marksTenants && hasAllDueRows {
+	if s.sortsLikeGo && hasAllDueRows {
 		s.marks.recordDueRows(newest, s.now)
 	}
 
@@ -95,22 +95,22 @@ func (s *tenantSearch) readNewest(ctx context.Context, roughly bool) ([]tenantEn
 // If the tenant has no due row, it removes the tenant from the gate's recent tenants. It also resets the flag Ready of
 // the tenant's mark, and can move the tenant's key cursor through readKeys.
 func (s *tenantSearch) readRows(ctx context.Context, t *tenant) error {
-	want := min(t.room(), s.room())
+	want := min(t.allowedStarts(), s.allowedStarts())
 	limit := want + spareRows
 	args := []any{s.queue, s.now, t.name, limit}
 
 	// To check an ordering key, the database reads the index entries of that key's finished rows. The statement with
 	// marks therefore stops checking when it has found as many ready rows with a key as the argument checked says, and
-	// reports the rest as blocked. If the claim has already failed to lease one of the tenant's rows (t.contended), it
-	// needs the spare rows as replacements, so all rows are checked.
+	// reports the rest as blocked. If the claim has already failed to lease one of the tenant's rows (t.leaseFailed),
+	// it needs the spare rows as replacements, so all rows are checked.
 	checked := limit
-	statement, marked := s.statement("oldest")
+	statement, marked := s.chooseStatement("oldest")
 	if marked {
-		if !t.contended {
+		if !t.leaseFailed {
 			checked = want + 1 // the extra row shows that the tenant still waits
 		}
 
-		from := s.marks.forTurn(t.name)
+		from := s.marks.beginTurn(t.name)
 		args = append(args, from.Due, from.Seq, checked)
 	}
 
@@ -129,8 +129,8 @@ func (s *tenantSearch) readRows(ctx context.Context, t *tenant) error {
 		}
 		return nil
 	})
-	if found == 0 { // the tenant no longer needs a shortcut
-		s.forget(t.name)
+	if found == 0 { // the tenant no longer needs to be served out of turn
+		s.removeRecentTenant(t.name)
 	}
 	if err != nil {
 		return err
@@ -151,14 +151,14 @@ func (s *tenantSearch) readRows(ctx context.Context, t *tenant) error {
 // keyCursor is the position of the search for a tenant's unblocked ordering keys. A page is named by the
 // key after which it begins.
 type keyCursor struct {
-	next       string    // "" after the last page
-	productive string    // the page that last had an unblocked key
-	pages      int       // read since the first page
-	moved      time.Time // when a search last used the cursor
+	nextPage      string    // "" after the last page
+	unblockedPage string    // the page that last had an unblocked key
+	pagesRead     int       // read since the first page
+	lastUsed      time.Time // when a search last used the cursor
 }
 
-// keepKeyCursors is how long a gate retains an unused cursor.
-const keepKeyCursors = 24 * time.Hour
+// keyCursorRetention is how long a gate retains an unused cursor.
+const keyCursorRetention = 24 * time.Hour
 
 // readKeys finds rows behind a tenant's blocked rows, adds them to t.rows, and updates t.hasMoreRows. It advances by
 // one page of the tenant's ordering keys per call, and stores the position in the gate's keyCursors for the next
@@ -168,12 +168,12 @@ const keepKeyCursors = 24 * time.Hour
 // none had one. An active key there would otherwise wait until the cursor has passed all other pages.
 func (s *tenantSearch) readKeys(ctx context.Context, t *tenant) error {
 	cursor := s.keyCursors[t.name]
-	page := cursor.next
+	page := cursor.nextPage
 	isFirstPage := page == ""
 
 	t.hasMoreRows = !isFirstPage // the earlier pages may have rows too
 	if isFirstPage {
-		cursor.pages = 0
+		cursor.pagesRead = 0
 	}
 
 	next, found, err := s.readKeyPage(ctx, t, page)
@@ -188,23 +188,23 @@ func (s *tenantSearch) readKeys(ctx context.Context, t *tenant) error {
 	}
 
 	if found {
-		cursor.productive = page
+		cursor.unblockedPage = page
 	}
-	cursor.next = next
-	cursor.pages++
-	cursor.moved = time.Now()
+	cursor.nextPage = next
+	cursor.pagesRead++
+	cursor.lastUsed = time.Now()
 	s.keyCursors[t.name] = cursor
 
 	// The tenant with the most pages decides when the search has seen all keys; see endsCycle.
-	if cursor.pages > s.longestCursor.pages {
+	if cursor.pagesRead > s.longestCursor.pagesRead {
 		s.longestCursor = cursor
 	}
 
-	if cursor.productive == page {
+	if cursor.unblockedPage == page {
 		return nil
 	}
 
-	_, _, err = s.readKeyPage(ctx, t, cursor.productive)
+	_, _, err = s.readKeyPage(ctx, t, cursor.unblockedPage)
 	return err
 }
 
@@ -213,9 +213,9 @@ func (s *tenantSearch) readKeys(ctx context.Context, t *tenant) error {
 // an unblocked key.
 func (s *tenantSearch) readKeyPage(ctx context.Context, t *tenant, page string) (next string, found bool, err error) {
 	args := []any{s.queue, s.now, t.name, s.budget.keys, page}
-	statement, marked := s.statement("heads")
+	statement, marked := s.chooseStatement("heads")
 	if marked {
-		from := s.marks.forTurn(t.name)
+		from := s.marks.beginTurn(t.name)
 		args = append(args, from.Due, from.Seq)
 	}
 

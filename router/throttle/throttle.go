@@ -119,7 +119,7 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 		return nil, err
 	}
 
-	marksTenants, err := s.sortsAsUTF8(ctx)
+	sortsLikeGo, err := s.sortsAsUTF8(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -146,16 +146,16 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 	count := telemetry.NewThrottled(settings.MeterProvider, s.cfg.Consumer, limitNames[:]...)
 	newGate := func(queue string) storage.Gate {
 		return &gate{
-			cfg:          s.cfg,
-			queue:        queue,
-			db:           s.db,
-			budget:       searchBudget,
-			logger:       settings.Logger,
-			countReached: count,
-			marksTenants: marksTenants,
-			slotWaiters:  &slotWaiters,
-			keyCursors:   map[string]keyCursor{},
-			logged:       map[string]bool{},
+			cfg:               s.cfg,
+			queue:             queue,
+			db:                s.db,
+			budget:            searchBudget,
+			logger:            settings.Logger,
+			countReachedLimit: count,
+			sortsLikeGo:       sortsLikeGo,
+			slotWaiters:       &slotWaiters,
+			keyCursors:        map[string]keyCursor{},
+			loggedTenants:     map[string]bool{},
 		}
 	}
 

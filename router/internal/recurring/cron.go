@@ -17,9 +17,9 @@ import (
 // Package gronx parses the expression and matches its fields. The search for the next tick is in
 // next.go, because gronx does not implement Vixie cron's rules for daylight saving time.
 type Cron struct {
-	fields   []string // the six fields in gronx's normalized form, by position
-	location *time.Location
-	values   [weekday + 1]uint64 // by position, bit n is set if n matches; 0 for day and weekday
+	fields         []string // the six fields in gronx's normalized form, by position
+	location       *time.Location
+	matchingValues [weekday + 1]uint64 // by position, bit n is set if n matches; 0 for day and weekday
 }
 
 // The positions of the fields, as gronx numbers them.
@@ -99,7 +99,7 @@ func ParseCron(expression string, location *time.Location) (*Cron, error) {
 		}
 	}
 
-	c.computeValues()
+	c.setMatchingValues()
 
 	if c.Next(time.Now()).IsZero() {
 		return nil, errors.New("never fires; choose a date and time that exist")
@@ -154,17 +154,17 @@ func shortenNames(words []string) error {
 	return nil
 }
 
-// computeValues sets c.values, so that the search for a tick can test a bit instead of calling gronx. gronx matches
-// only whole times, so each value is tested with a sample time. The 60 samples cover every second, minute, hour and
-// month, because time.Date normalizes a month that is out of range.
-func (c *Cron) computeValues() {
+// setMatchingValues sets c.matchingValues, so that the search for a tick can test a bit instead of calling gronx. gronx
+// matches only whole times, so each value is tested with a sample time. The 60 samples cover every second, minute, hour
+// and month, because time.Date normalizes a month that is out of range.
+func (c *Cron) setMatchingValues() {
 	for n := range 60 {
 		at := time.Date(2000, time.Month(n), 1, n%24, n, n, 0, time.UTC)
 		valueByField := map[int]int{second: n, minute: n, hour: at.Hour(), month: int(at.Month())}
 
 		for field, value := range valueByField {
 			if c.matches(field, at) {
-				c.values[field] |= 1 << value
+				c.matchingValues[field] |= 1 << value
 			}
 		}
 	}
@@ -211,9 +211,9 @@ func (c *Cron) matches(field int, at time.Time) bool {
 	return due
 }
 
-// wildcard reports whether the field starts with "*", as "*/5" also does. The rules for clock changes and for the two
-// day fields depend on that; see Next and matchesDay.
-func (c *Cron) wildcard(field int) bool { return strings.HasPrefix(c.fields[field], "*") }
+// startsWithWildcard reports whether the field starts with "*", as "*/5" also does. The rules for clock changes and for
+// the two day fields depend on that; see Next and matchesDay.
+func (c *Cron) startsWithWildcard(field int) bool { return strings.HasPrefix(c.fields[field], "*") }
 
 var (
 	yearField       = regexp.MustCompile(`^(\*|\d{4})`)       // a field that can be a year

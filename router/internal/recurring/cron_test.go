@@ -77,7 +77,7 @@ func TestF4_QuestionMarkIsStoredAsAWildcard(t *testing.T) {
 	for _, expression := range []string{"0 12 * * ?", "0 12 ? * *", "0 0 12 ? * *", "0 0 12 * * ?", "0 12 * ? *", "0 0 12 * ? ?"} {
 		cron, err := ParseCron(expression, nil)
 		require.NoError(t, err, expression)
-		assert.Equal(t, "0 0 12 * * *", (&Schedule{Cron: cron}).definition().cron, expression)
+		assert.Equal(t, "0 0 12 * * *", (&Schedule{Cron: cron}).newDefinition().cron, expression)
 	}
 }
 
@@ -187,7 +187,7 @@ func TestF4_NextMatchesBruteForce(t *testing.T) {
 			continue
 		}
 
-		require.Equal(t, want, append([]time.Time{}, cron.last(len(want)+1, from, until)...), "%q in %s around %s", expression, location, around)
+		require.Equal(t, want, append([]time.Time{}, cron.lastTicks(len(want)+1, from, until)...), "%q in %s around %s", expression, location, around)
 		compared += len(want)
 	}
 

@@ -18,11 +18,11 @@ import (
 // definition is the stored description of a schedule, as one service last ran it. Its format must
 // not change, because a different value means that the schedule has changed.
 type definition struct {
-	name                 string // the name of the service's progress
-	cron                 string // six fields
-	zone, topic, payload string // digests of the zone's offsets, the topic and the payload
-	// since is the time at which the expression replaced another, or zero. Only later ticks are sent.
-	since time.Time
+	progressName                           string // the name of the service's progress
+	cron                                   string // six fields
+	zoneDigest, topicDigest, payloadDigest string // digests of the zone's offsets, the topic and the payload
+	// changedAt is the time at which the expression replaced another, or zero. Only later ticks are sent.
+	changedAt time.Time
 }
 
 // Expressions and time zones are compared by their effect from sampleFrom until sampleUntil, so that
@@ -33,24 +33,24 @@ var (
 	sampleUntil = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
 )
 
-// definition describes the schedule as it is configured now. It identifies the time zone by its UTC offset on each
+// newDefinition describes the schedule as it is configured now. It identifies the time zone by its UTC offset on each
 // day from sampleFrom until sampleUntil, so that two names for one zone are equal.
-func (s *Schedule) definition() definition {
+func (s *Schedule) newDefinition() definition {
 	var offsets []byte
 	for t := sampleFrom; t.Before(sampleUntil); t = t.AddDate(0, 0, 1) {
-		offsets = fmt.Appendln(offsets, int(s.Cron.offset(t).Seconds()))
+		offsets = fmt.Appendln(offsets, int(s.Cron.utcOffset(t).Seconds()))
 	}
 
 	d := definition{
-		name:    s.Name,
-		cron:    strings.Join(s.Cron.fields, " "),
-		zone:    digest(offsets),
-		topic:   digest([]byte(s.Topic)),
-		payload: digest(s.Payload),
+		progressName:  s.Name,
+		cron:          strings.Join(s.Cron.fields, " "),
+		zoneDigest:    digest(offsets),
+		topicDigest:   digest([]byte(s.Topic)),
+		payloadDigest: digest(s.Payload),
 	}
 
 	if s.Service != "" {
-		d.name = s.Service + "/" + s.Name
+		d.progressName = s.Service + "/" + s.Name
 	}
 
 	return d
@@ -65,10 +65,10 @@ func digest(data []byte) string {
 // cronOf returns the expression of d. It returns nil if that is invalid or has another time zone, because only a
 // digest of the zone is stored, from which no ticks can be computed.
 func (s *Schedule) cronOf(d definition) *Cron {
-	if d.zone != s.own.zone {
+	if d.zoneDigest != s.configured.zoneDigest {
 		return nil
 	}
-	if d.cron == s.own.cron {
+	if d.cron == s.configured.cron {
 		return s.Cron
 	}
 
@@ -79,7 +79,7 @@ func (s *Schedule) cronOf(d definition) *Cron {
 // hasTicksOf reports whether the schedule fires at the same times as d.
 func (s *Schedule) hasTicksOf(d definition) bool {
 	other := s.cronOf(d)
-	if other == nil || other.values != s.Cron.values {
+	if other == nil || other.matchingValues != s.Cron.matchingValues {
 		return false
 	}
 
@@ -88,7 +88,7 @@ func (s *Schedule) hasTicksOf(d definition) bool {
 		return true
 	}
 
-	// Cron.values covers neither the day of the month nor the weekday, so compare those on every sample day.
+	// Cron.matchingValues covers neither the day of the month nor the weekday, so compare those on every sample day.
 	for t := sampleFrom; t.Before(sampleUntil); t = t.AddDate(0, 0, 1) {
 		if other.matchesDay(t) != s.Cron.matchesDay(t) {
 			return false
@@ -105,25 +105,25 @@ func (s *Schedule) hasTicksOf(d definition) bool {
 // therefore an alias if it has the same topic, and the same payload or times. If both of those differ, d is the
 // schedule of another service.
 func (s *Schedule) isAlias(d definition) bool {
-	if d.name == s.own.name || d.topic != s.own.topic {
+	if d.progressName == s.configured.progressName || d.topicDigest != s.configured.topicDigest {
 		return false
 	}
 
-	return d.payload == s.own.payload || s.hasTicksOf(d)
+	return d.payloadDigest == s.configured.payloadDigest || s.hasTicksOf(d)
 }
 
-// follow starts the schedule as the successor of previous, at the time now. If the ticks have changed, it logs
-// that, and sets s.own.since to now, so that the new expression does not send past ticks.
+// takeOverFrom starts the schedule as the successor of previous, at the time now. If the ticks have changed, it logs
+// that, and sets s.configured.changedAt to now, so that the new expression does not send past ticks.
 //
-// That would also drop a tick that both expressions have, and that became due during the restart. follow lists such
-// ticks in s.carriedTicks, which are still sent.
-func (s *Schedule) follow(previous definition, now time.Time) {
-	s.own.since = previous.since
+// That would also drop a tick that both expressions have, and that became due during the restart. takeOverFrom lists
+// such ticks in s.carriedTicks, which are still sent.
+func (s *Schedule) takeOverFrom(previous definition, now time.Time) {
+	s.configured.changedAt = previous.changedAt
 	if s.hasTicksOf(previous) {
 		return
 	}
 
-	s.own.since = now
+	s.configured.changedAt = now
 	s.carriedTicks = nil
 	logChanged.Log(s.Logger, watermill.LogFields{"previous": previous.cron, "since": now.Format(time.RFC3339)})
 
@@ -132,7 +132,7 @@ func (s *Schedule) follow(previous definition, now time.Time) {
 		return
 	}
 
-	for _, tick := range s.recentTicks(previous.since, now) {
+	for _, tick := range s.recentTicks(previous.changedAt, now) {
 		if old.firesAt(tick) {
 			s.carriedTicks = append(s.carriedTicks, tick)
 		}

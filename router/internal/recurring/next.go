@@ -18,7 +18,7 @@ const horizonYears = 41
 // shows a matching time. For any other expression, the times that a clock change skips fire once at
 // the change, and repeated times fire only the first time.
 func (c *Cron) Next(after time.Time) time.Time {
-	fixedTime := !c.wildcard(minute) && !c.wildcard(hour)
+	fixedTime := !c.startsWithWildcard(minute) && !c.startsWithWildcard(hour)
 	limit := after.AddDate(horizonYears, 0, 0)
 
 	// Each iteration searches one period with a constant UTC offset. Wall-clock times are
@@ -33,7 +33,7 @@ func (c *Cron) Next(after time.Time) time.Time {
 			end = t.Add(time.Hour)
 		}
 
-		offset := c.offset(t)
+		offset := c.utcOffset(t)
 		from := t.Add(offset)
 
 		// An expression with a fixed time must fire exactly once across a clock change. reached is the wall-clock
@@ -45,14 +45,14 @@ func (c *Cron) Next(after time.Time) time.Time {
 		// If the clock was set back from 03:00 to 02:00, reached is later than from. Searching from 03:00 keeps 02:30
 		// from firing again.
 		if fixedTime && !start.IsZero() {
-			previousOffset := c.offset(start.Add(-time.Second))
+			previousOffset := c.utcOffset(start.Add(-time.Second))
 			reached := start.UTC().Add(previousOffset)
 			if t.Equal(start) || reached.After(from) {
 				from = reached
 			}
 		}
 
-		if wall, found := c.nextWall(from, end.UTC().Add(offset)); found {
+		if wall, found := c.nextWallTime(from, end.UTC().Add(offset)); found {
 			return latest(t, wall.Add(-offset)) // a time that the clock change has skipped fires at t
 		}
 
@@ -67,15 +67,15 @@ func (c *Cron) firesAt(t time.Time) bool {
 	return c.Next(t.Add(-time.Second)).Equal(t)
 }
 
-// offset returns the UTC offset of the expression's time zone at t.
-func (c *Cron) offset(t time.Time) time.Duration {
+// utcOffset returns the UTC offset of the expression's time zone at t.
+func (c *Cron) utcOffset(t time.Time) time.Duration {
 	_, seconds := t.In(c.location).Zone()
 	return time.Duration(seconds) * time.Second
 }
 
-// nextWall returns the first matching wall-clock time in [from, until).
-func (c *Cron) nextWall(from, until time.Time) (wall time.Time, found bool) {
-	has := func(field, value int) bool { return c.values[field]&(1<<value) != 0 }
+// nextWallTime returns the first matching wall-clock time in [from, until).
+func (c *Cron) nextWallTime(from, until time.Time) (wall time.Time, found bool) {
+	has := func(field, value int) bool { return c.matchingValues[field]&(1<<value) != 0 }
 	var dayEnd time.Time // the end of the last checked day; matchesDay is costly, so it runs once per day
 
 	// Each case skips to the start of the next month, day, hour, minute or second.
@@ -104,16 +104,16 @@ func (c *Cron) nextWall(from, until time.Time) (wall time.Time, found bool) {
 
 // matchesDay applies cron's rule that one of the day fields suffices if neither starts with "*".
 func (c *Cron) matchesDay(t time.Time) bool {
-	if c.wildcard(day) || c.wildcard(weekday) {
+	if c.startsWithWildcard(day) || c.startsWithWildcard(weekday) {
 		return c.matches(day, t) && c.matches(weekday, t)
 	}
 	return c.matches(day, t) || c.matches(weekday, t)
 }
 
-// last returns the latest n ticks in the interval (after, until], oldest first. Next can only search forward, so
-// last searches windows that grow backward from the end. After a long outage of a frequent schedule, it thus need
+// lastTicks returns the latest n ticks in the interval (after, until], oldest first. Next can only search forward, so
+// lastTicks searches windows that grow backward from the end. After a long outage of a frequent schedule, it thus need
 // not compute every missed tick.
-func (c *Cron) last(n int, after, until time.Time) (ticks []time.Time) {
+func (c *Cron) lastTicks(n int, after, until time.Time) (ticks []time.Time) {
 	const maxWindow = 365 * 24 * time.Hour
 
 	window := time.Minute

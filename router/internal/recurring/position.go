@@ -18,39 +18,39 @@ import (
 
 // position is the state of a schedule in its store.
 type position struct {
-	now  time.Time // on the store's clock
-	done time.Time // the ticks up to this time are sent or skipped, except Schedule.carriedTicks
-	// names lists the progress of this service and of the schedule's aliases. They advance together,
+	now       time.Time // on the store's clock
+	doneUntil time.Time // the ticks up to this time are sent or skipped, except Schedule.carriedTicks
+	// progressNames lists the progress of this service and of the schedule's aliases. They advance together,
 	// so that a return to an earlier service name repeats no tick.
-	names []string
-	// others lists the aliases with other times. They keep their own progress, because they may be
+	progressNames []string
+	// independentAliases lists the aliases with other times. They keep their own progress, because they may be
 	// other services.
-	others []otherProgress
+	independentAliases []aliasProgress
 }
 
-// otherProgress is the progress of an alias with other times. That alias has passed the ticks of cron from
-// since to done.
-type otherProgress struct {
-	cron        *Cron
-	since, done time.Time
+// aliasProgress is the progress of an alias with other times. That alias has passed the ticks of cron from changedAt to
+// doneUntil.
+type aliasProgress struct {
+	cron                 *Cron
+	changedAt, doneUntil time.Time
 }
 
-// isSent reports whether an alias in p.others also fires at tick, and has already passed it. A tick's ID does not
-// depend on the service, so both would send the same message.
-func (p position) isSent(tick time.Time) bool {
-	return slices.ContainsFunc(p.others, func(o otherProgress) bool {
-		return !tick.Before(o.since) && !tick.After(o.done) && o.cron.firesAt(tick)
+// wasSentByAlias reports whether an alias in p.independentAliases also fires at tick, and has already passed it. A
+// tick's ID does not depend on the service, so both would send the same message.
+func (p position) wasSentByAlias(tick time.Time) bool {
+	return slices.ContainsFunc(p.independentAliases, func(o aliasProgress) bool {
+		return !tick.Before(o.changedAt) && !tick.After(o.doneUntil) && o.cron.firesAt(tick)
 	})
 }
 
-// readPosition returns the schedule's position. It also stores the progress if that is missing, and the definition
+// syncPosition returns the schedule's position. It also stores the progress if that is missing, and the definition
 // if that is missing or outdated.
 //
-// The first call sets s.own. Until s.running is set, a call also checks whether the expression has changed; see
-// [Schedule.follow]. Every call removes the ticks that have been sent from s.carriedTicks.
-func (s *Schedule) readPosition(ctx context.Context) (p position, err error) {
-	if s.own.name == "" { // the first call
-		s.own = s.definition()
+// The first call sets s.configured. Until s.changeChecked is set, a call also checks whether the expression has
+// changed; see [Schedule.takeOverFrom]. Every call removes the ticks that have been sent from s.carriedTicks.
+func (s *Schedule) syncPosition(ctx context.Context) (p position, err error) {
+	if s.configured.progressName == "" { // the first call
+		s.configured = s.newDefinition()
 	}
 
 	// Without the table of definitions, the schedule still runs, but cannot detect changes.
@@ -59,8 +59,8 @@ func (s *Schedule) readPosition(ctx context.Context) (p position, err error) {
 		return p, defineErr
 	}
 
-	p.names = []string{s.own.name}
-	p.now, p.done, err = s.Store.progress(ctx, s.own.name)
+	p.progressNames = []string{s.configured.progressName}
+	p.now, p.doneUntil, err = s.Store.progress(ctx, s.configured.progressName)
 	if err != nil {
 		return p, err
 	}
@@ -70,44 +70,44 @@ func (s *Schedule) readPosition(ctx context.Context) (p position, err error) {
 		return p, err
 	}
 
-	// Store the definition before start stores the progress, so that no replica finds a new progress without its
+	// Store the definition before initProgress stores the progress, so that no replica finds a new progress without its
 	// definition.
 	if defineErr == nil {
-		defineErr = s.define(ctx, stored, p)
+		defineErr = s.saveDefinition(ctx, stored, p)
 	}
 	if defineErr != nil {
 		if !errors.Is(defineErr, errors.ErrUnsupported) {
 			return p, defineErr
 		}
-		if !s.running {
+		if !s.changeChecked {
 			logNoDefinitions.Log(s.Logger, watermill.LogFields{"err": defineErr.Error()})
 		}
 	}
-	s.running = true
+	s.changeChecked = true
 
 	// Predecessors may be other services, so their progress must not advance with this one.
-	p.names = slices.DeleteFunc(p.names, func(name string) bool { return slices.Contains(predecessors, name) })
+	p.progressNames = slices.DeleteFunc(p.progressNames, func(name string) bool { return slices.Contains(predecessors, name) })
 
-	if p.done.IsZero() {
-		p.now, p.done, err = s.start(ctx, p.now, aliasDone)
+	if p.doneUntil.IsZero() {
+		p.now, p.doneUntil, err = s.initProgress(ctx, p.now, aliasDone)
 		if err != nil {
 			return p, err
 		}
 	}
 
-	// The order of these steps matters. The carried ticks precede s.own.since, the time at which the expression
-	// changed. If p.done moved up to that time first, all of them would count as sent.
-	p.done = latest(p.done, aliasDone)
-	s.carriedTicks = slices.DeleteFunc(s.carriedTicks, func(tick time.Time) bool { return !tick.After(p.done) })
-	p.done = latest(p.done, s.own.since)
+	// The order of these steps matters. The carried ticks precede s.configured.changedAt, the time at which the
+	// expression changed. If p.doneUntil moved up to that time first, all of them would count as sent.
+	p.doneUntil = latest(p.doneUntil, aliasDone)
+	s.carriedTicks = slices.DeleteFunc(s.carriedTicks, func(tick time.Time) bool { return !tick.After(p.doneUntil) })
+	p.doneUntil = latest(p.doneUntil, s.configured.changedAt)
 
 	return p, nil
 }
 
-// addAliases adds the schedule's aliases among stored to p.names or p.others. It returns the latest progress
-// of those in p.names.
+// addAliases adds the schedule's aliases among stored to p.progressNames or p.independentAliases. It returns the latest
+// progress of those in p.progressNames.
 //
-// If the service has no progress yet, p.names also gets the aliases with other times. Those are returned as
+// If the service has no progress yet, p.progressNames also gets the aliases with other times. Those are returned as
 // predecessors, and only give the new name its start.
 func (s *Schedule) addAliases(
 	ctx context.Context, p *position, stored []definition,
@@ -117,7 +117,7 @@ func (s *Schedule) addAliases(
 			continue
 		}
 
-		_, done, err := s.Store.progress(ctx, d.name)
+		_, done, err := s.Store.progress(ctx, d.progressName)
 		if err != nil {
 			return time.Time{}, nil, err
 		}
@@ -126,28 +126,28 @@ func (s *Schedule) addAliases(
 		}
 
 		sameTicks := s.hasTicksOf(d)
-		if !sameTicks && !p.done.IsZero() {
+		if !sameTicks && !p.doneUntil.IsZero() {
 			if cron := s.cronOf(d); cron != nil {
-				p.others = append(p.others, otherProgress{cron: cron, since: d.since, done: done})
+				p.independentAliases = append(p.independentAliases, aliasProgress{cron: cron, changedAt: d.changedAt, doneUntil: done})
 			}
 			continue
 		}
 
-		p.names = append(p.names, d.name)
+		p.progressNames = append(p.progressNames, d.progressName)
 		aliasDone = latest(aliasDone, done)
 		s.warnOfPayload(d)
 		if !sameTicks {
-			predecessors = append(predecessors, d.name)
+			predecessors = append(predecessors, d.progressName)
 		}
 	}
 
 	return aliasDone, predecessors, nil
 }
 
-// start stores the service's first progress, and returns it with the store's clock. It continues from aliasDone,
+// initProgress stores the service's first progress, and returns it with the store's clock. It continues from aliasDone,
 // the latest progress of the schedule's aliases. Without an alias, it continues from the progress under the bare
 // schedule name, which the service used before Config.Service was set.
-func (s *Schedule) start(ctx context.Context, now, aliasDone time.Time) (_, done time.Time, err error) {
+func (s *Schedule) initProgress(ctx context.Context, now, aliasDone time.Time) (_, done time.Time, err error) {
 	done = aliasDone
 	if done.IsZero() && s.Service != "" {
 		_, done, err = s.Store.progress(ctx, s.Name)
@@ -162,12 +162,12 @@ func (s *Schedule) start(ctx context.Context, now, aliasDone time.Time) (_, done
 		done = now.Truncate(time.Second)
 	}
 
-	if err := s.Store.start(ctx, s.own.name, done); err != nil {
+	if err := s.Store.initProgress(ctx, s.configured.progressName, done); err != nil {
 		return now, done, err
 	}
 
 	// Read the progress back, because another replica may have stored it first.
-	now, done, err = s.Store.progress(ctx, s.own.name)
+	now, done, err = s.Store.progress(ctx, s.configured.progressName)
 	if err != nil {
 		return now, done, err
 	}
@@ -178,35 +178,35 @@ func (s *Schedule) start(ctx context.Context, now, aliasDone time.Time) (_, done
 	return now, done, nil
 }
 
-// define stores s.own as the service's definition, unless the stored one is equal. In a starting replica, it first
-// calls follow, which can change s.own.since and s.carriedTicks.
+// saveDefinition stores s.configured as the service's definition, unless the stored one is equal. In a starting
+// replica, it first calls takeOverFrom, which can change s.configured.changedAt and s.carriedTicks.
 //
 // During a deployment, replicas with different expressions overwrite each other's definition. If running replicas
-// took that for a change, they would keep resetting since, and drop each other's ticks. Only a starting replica
+// took that for a change, they would keep resetting changedAt, and drop each other's ticks. Only a starting replica
 // therefore checks for a changed expression.
-func (s *Schedule) define(ctx context.Context, stored []definition, p position) error {
-	own := slices.IndexFunc(stored, func(d definition) bool { return d.name == s.own.name })
+func (s *Schedule) saveDefinition(ctx context.Context, stored []definition, p position) error {
+	own := slices.IndexFunc(stored, func(d definition) bool { return d.progressName == s.configured.progressName })
 
-	if !s.running {
+	if !s.changeChecked {
 		if previous := s.previousDefinition(stored, own, p); previous != nil {
-			s.follow(*previous, p.now)
+			s.takeOverFrom(*previous, p.now)
 		}
 	}
 
-	// Skip the write if nothing has changed. Copying since into d makes == ignore that field. A running replica
+	// Skip the write if nothing has changed. Copying changedAt into d makes == ignore that field. A running replica
 	// always ignores it. A starting one first compares it with Equal, because == on times also compares their
 	// representation.
 	if own >= 0 {
 		d := stored[own]
-		if s.running || d.since.Equal(s.own.since) {
-			d.since = s.own.since
+		if s.changeChecked || d.changedAt.Equal(s.configured.changedAt) {
+			d.changedAt = s.configured.changedAt
 		}
-		if d == s.own {
+		if d == s.configured {
 			return nil
 		}
 	}
 
-	return s.Store.define(ctx, s.Name, s.own)
+	return s.Store.saveDefinition(ctx, s.Name, s.configured)
 }
 
 // previousDefinition returns the definition that a starting replica succeeds, or nil. Of those whose progress
@@ -214,17 +214,17 @@ func (s *Schedule) define(ctx context.Context, stored []definition, p position) 
 //
 // own is the index of this service's definition in stored, or -1.
 func (s *Schedule) previousDefinition(stored []definition, own int, p position) *definition {
-	// Without a progress or an alias, start continues from the time when the service had no name.
-	continuesUnnamed := p.done.IsZero() && len(p.names) == 1 && !s.NewService
+	// Without a progress or an alias, initProgress continues from the time when the service had no name.
+	continuesUnnamed := p.doneUntil.IsZero() && len(p.progressNames) == 1 && !s.NewService
 
 	var previous *definition
 	for i, d := range stored {
-		continued := slices.Contains(p.names, d.name) || (continuesUnnamed && d.name == s.Name)
+		continued := slices.Contains(p.progressNames, d.progressName) || (continuesUnnamed && d.progressName == s.Name)
 		if !continued {
 			continue
 		}
 
-		if previous == nil || d.since.After(previous.since) || (i == own && d.since.Equal(previous.since)) {
+		if previous == nil || d.changedAt.After(previous.changedAt) || (i == own && d.changedAt.Equal(previous.changedAt)) {
 			previous = &stored[i]
 		}
 	}
@@ -234,10 +234,10 @@ func (s *Schedule) previousDefinition(stored []definition, own int, p position) 
 
 // warnOfPayload warns once if an alias has another payload, because it may belong to another service.
 func (s *Schedule) warnOfPayload(alias definition) {
-	if alias.payload != s.own.payload && !s.warnedOfPayload {
+	if alias.payloadDigest != s.configured.payloadDigest && !s.warnedOfPayload {
 		s.warnedOfPayload = true
 		logConflict.Log(s.Logger, watermill.LogFields{
-			"cause": "the schedule " + alias.name + " has the same topic and times, but another payload",
+			"cause": "the schedule " + alias.progressName + " has the same topic and times, but another payload",
 		})
 	}
 }

@@ -19,8 +19,8 @@ import (
 type Store interface {
 	// progress returns the store's clock and a progress, which is zero if it has not been started.
 	progress(ctx context.Context, name string) (now, done time.Time, err error)
-	// start sets a progress, unless it has been started.
-	start(ctx context.Context, name string, done time.Time) error
+	// initProgress sets a progress, unless it has been started.
+	initProgress(ctx context.Context, name string, done time.Time) error
 	// advance sets the progress of all names to the tick last, and calls fn in the same transaction. It does
 	// nothing and returns false if any of them has already reached the tick first. Of several replicas that find
 	// the same ticks due, only one therefore calls fn, which appends them to the outbox.
@@ -28,8 +28,8 @@ type Store interface {
 	// definitions returns how each service defines a schedule. It returns [errors.ErrUnsupported] if
 	// the store cannot hold definitions.
 	definitions(ctx context.Context, schedule string) ([]definition, error)
-	// define stores or replaces a definition.
-	define(ctx context.Context, schedule string, d definition) error
+	// saveDefinition stores or replaces a definition.
+	saveDefinition(ctx context.Context, schedule string, d definition) error
 }
 
 // InTables returns the store in the tables outbox_messages_schedules and outbox_messages_recurring.
@@ -57,9 +57,9 @@ func (t tableStore) progress(ctx context.Context, name string) (now, done time.T
 	return now, done, err
 }
 
-// start inserts the progress row, unless it exists. The statement returns a row if it has inserted one, so it runs as
-// a query.
-func (t tableStore) start(ctx context.Context, name string, done time.Time) error {
+// initProgress inserts the progress row, unless it exists. The statement returns a row if it has inserted one, so it
+// runs as a query.
+func (t tableStore) initProgress(ctx context.Context, name string, done time.Time) error {
 	return t.schedules.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		_, err := tx.Row(ctx, "start", []any{name, done.UnixMicro()}, new(string)) // the result is unused
 		return err
@@ -106,17 +106,17 @@ func (t tableStore) definitions(ctx context.Context, schedule string) ([]definit
 // scanDefinition reads a row of the statement definitions, in dialect/*/recurring_definitions.sql.
 func scanDefinition(scan sqlrun.Scan) (d definition, err error) {
 	var since storage.Time
-	err = scan(&d.name, &d.cron, &d.zone, &d.topic, &d.payload, &since)
-	d.since = since.UTC()
+	err = scan(&d.progressName, &d.cron, &d.zoneDigest, &d.topicDigest, &d.payloadDigest, &since)
+	d.changedAt = since.UTC()
 	return d, err
 }
 
-func (t tableStore) define(ctx context.Context, schedule string, d definition) error {
+func (t tableStore) saveDefinition(ctx context.Context, schedule string, d definition) error {
 	var since any // NULL if the expression has never changed
-	if !d.since.IsZero() {
-		since = d.since.UnixMicro()
+	if !d.changedAt.IsZero() {
+		since = d.changedAt.UnixMicro()
 	}
 
-	args := []any{schedule, d.name, d.cron, d.zone, d.topic, d.payload, since}
+	args := []any{schedule, d.progressName, d.cron, d.zoneDigest, d.topicDigest, d.payloadDigest, since}
 	return t.recurring.Exec(ctx, "define", args, uow.At(sql.LevelReadCommitted))
 }

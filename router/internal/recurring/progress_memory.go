@@ -11,9 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// memories holds the schedules of in-memory outboxes, by memoryKey. An entry lives as long as its
+// memoryStates holds the schedules of in-memory outboxes, by memoryKey. An entry lives as long as its
 // unit of work, so that routers on the same outbox behave like replicas.
-var memories sync.Map
+var memoryStates sync.Map
 
 type memoryKey struct {
 	work     weak.Pointer[uow.UnitOfWork]
@@ -23,11 +23,11 @@ type memoryKey struct {
 // InMemory returns the store of one schedule whose outbox is in memory.
 func InMemory(work *uow.UnitOfWork, schedule string) Store {
 	key := memoryKey{work: weak.Make(work), schedule: schedule}
-	m, loaded := memories.LoadOrStore(key, newMemory(time.Now))
+	m, loaded := memoryStates.LoadOrStore(key, newMemoryState(time.Now))
 
 	// The key refers to the unit of work only weakly, so the entry can be deleted when that is collected.
 	if !loaded {
-		runtime.AddCleanup(work, func(key memoryKey) { memories.Delete(key) }, key)
+		runtime.AddCleanup(work, func(key memoryKey) { memoryStates.Delete(key) }, key)
 	}
 
 	return memoryStore{memoryState: m.(*memoryState), work: work}
@@ -38,17 +38,17 @@ func InMemory(work *uow.UnitOfWork, schedule string) Store {
 type memoryState struct {
 	clock func() time.Time
 
-	lock    chan struct{}        // guards done and defined; a channel, so that a wait can be canceled
-	done    map[string]time.Time // the progress, by name
-	defined []definition
+	lock             chan struct{}        // guards the fields below; a channel, so that a wait can be canceled
+	doneUntil        map[string]time.Time // the progress, by name
+	savedDefinitions []definition
 }
 
-func newMemory(clock func() time.Time) *memoryState {
-	return &memoryState{clock: clock, lock: make(chan struct{}, 1), done: map[string]time.Time{}}
+func newMemoryState(clock func() time.Time) *memoryState {
+	return &memoryState{clock: clock, lock: make(chan struct{}, 1), doneUntil: map[string]time.Time{}}
 }
 
-// locked calls fn with the lock held. It returns an error if ctx is canceled while it waits for the lock.
-func (m *memoryState) locked(ctx context.Context, fn func()) error {
+// withLock calls fn with the lock held. It returns an error if ctx is canceled while it waits for the lock.
+func (m *memoryState) withLock(ctx context.Context, fn func()) error {
 	select {
 	case m.lock <- struct{}{}:
 		defer func() { <-m.lock }()
@@ -66,17 +66,17 @@ type memoryStore struct {
 }
 
 func (m memoryStore) progress(ctx context.Context, name string) (now, done time.Time, err error) {
-	err = m.locked(ctx, func() {
+	err = m.withLock(ctx, func() {
 		now = m.clock().UTC()
-		done = m.done[name]
+		done = m.doneUntil[name]
 	})
 	return now, done, err
 }
 
-func (m memoryStore) start(ctx context.Context, name string, done time.Time) error {
-	return m.locked(ctx, func() {
-		if m.done[name].IsZero() {
-			m.done[name] = done
+func (m memoryStore) initProgress(ctx context.Context, name string, done time.Time) error {
+	return m.withLock(ctx, func() {
+		if m.doneUntil[name].IsZero() {
+			m.doneUntil[name] = done
 		}
 	})
 }
@@ -86,8 +86,8 @@ func (m memoryStore) start(ctx context.Context, name string, done time.Time) err
 func (m memoryStore) advance(
 	ctx context.Context, names []string, first, last time.Time, fn func(context.Context) error,
 ) (advanced bool, err error) {
-	lockErr := m.locked(ctx, func() {
-		overtaken := slices.ContainsFunc(names, func(name string) bool { return !m.done[name].Before(first) })
+	lockErr := m.withLock(ctx, func() {
+		overtaken := slices.ContainsFunc(names, func(name string) bool { return !m.doneUntil[name].Before(first) })
 		if overtaken {
 			return
 		}
@@ -98,7 +98,7 @@ func (m memoryStore) advance(
 		}
 
 		for _, name := range names {
-			m.done[name] = last
+			m.doneUntil[name] = last
 		}
 		advanced = true
 	})
@@ -109,15 +109,15 @@ func (m memoryStore) advance(
 	return advanced, err
 }
 
-// definitions ignores the schedule's name, as define does, because a memoryState belongs to one schedule.
+// definitions ignores the schedule's name, as saveDefinition does, because a memoryState belongs to one schedule.
 func (m memoryStore) definitions(ctx context.Context, _ string) (all []definition, err error) {
-	err = m.locked(ctx, func() { all = slices.Clone(m.defined) })
+	err = m.withLock(ctx, func() { all = slices.Clone(m.savedDefinitions) })
 	return all, err
 }
 
-func (m memoryStore) define(ctx context.Context, _ string, d definition) error {
-	return m.locked(ctx, func() {
-		m.defined = slices.DeleteFunc(m.defined, func(old definition) bool { return old.name == d.name })
-		m.defined = append(m.defined, d)
+func (m memoryStore) saveDefinition(ctx context.Context, _ string, d definition) error {
+	return m.withLock(ctx, func() {
+		m.savedDefinitions = slices.DeleteFunc(m.savedDefinitions, func(old definition) bool { return old.progressName == d.progressName })
+		m.savedDefinitions = append(m.savedDefinitions, d)
 	})
 }

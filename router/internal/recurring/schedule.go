@@ -38,8 +38,8 @@ const (
 	minBackoff = 250 * time.Millisecond
 	// maxBackoff is well below gracePeriod, so that the backoff does not turn a late tick into a missed one.
 	maxBackoff = 5 * time.Second
-	// stepTimeout limits the database work for one check of a schedule.
-	stepTimeout = 30 * time.Second
+	// sendTimeout limits the database work for one check of a schedule.
+	sendTimeout = 30 * time.Second
 )
 
 // Outbox is the part of an outbox store that a [Schedule] uses.
@@ -63,9 +63,9 @@ type Schedule struct {
 	Store  Store
 	Logger watermill.LoggerAdapter
 
-	own             definition  // the schedule as it is configured now; set by the first readPosition
-	carriedTicks    []time.Time // unsent ticks of both the previous and the current expression; see follow
-	running         bool        // the check for a changed expression is done
+	configured      definition  // the schedule as it is configured now; set by the first syncPosition
+	carriedTicks    []time.Time // unsent ticks of both the previous and the current expression; see takeOverFrom
+	changeChecked   bool        // the check for a changed expression is done
 	warnedOfPayload bool        // an alias with another payload has been logged
 
 	idPrefix string // makes the message IDs differ from those of other simulations; set only by Simulate
@@ -90,14 +90,14 @@ func (s *Schedule) Message(ctx context.Context, tick time.Time) *message.Message
 // Run sends the schedule's ticks until ctx is canceled. It retries after errors.
 func (s *Schedule) Run(ctx context.Context) {
 	var (
-		backoff       time.Duration // 0 unless the last step failed
+		backoff       time.Duration // 0 unless the last call of sendDueTicks failed
 		failureLogged time.Time     // when logFailed was last logged
 		unsupported   bool          // at the last failure, the table could not be used
 		ahead         bool          // at the last success, the progress was ahead of the database's clock
 	)
 
 	for ctx.Err() == nil {
-		now, done, err := s.step(ctx)
+		now, done, err := s.sendDueTicks(ctx)
 		if err != nil {
 			wasUnsupported := unsupported && backoff > 0
 			unsupported = errors.Is(err, errors.ErrUnsupported)
@@ -128,15 +128,15 @@ func (s *Schedule) Run(ctx context.Context) {
 			logAhead.Log(s.Logger, watermill.LogFields{"done_until": done.Format(time.RFC3339)})
 		}
 
-		timeutil.Sleep(ctx, s.wait(now, done))
+		timeutil.Sleep(ctx, s.untilNextCheck(now, done))
 	}
 }
 
-// wait returns the time from now until the schedule must be checked again.
+// untilNextCheck returns the time from now until the schedule must be checked again.
 //
 // done is the time up to which all ticks are sent or skipped. The result is at least a millisecond, so that Run
 // does not spin if the next tick is already due.
-func (s *Schedule) wait(now, done time.Time) time.Duration {
+func (s *Schedule) untilNextCheck(now, done time.Time) time.Duration {
 	next := s.Cron.Next(done)
 	if next.IsZero() {
 		return recheckInterval
@@ -144,22 +144,22 @@ func (s *Schedule) wait(now, done time.Time) time.Duration {
 	return min(max(next.Sub(now), time.Millisecond), recheckInterval)
 }
 
-// step appends the ticks that are due, and advances the stored progress. It returns the current time on the
+// sendDueTicks appends the ticks that are due, and advances the stored progress. It returns the current time on the
 // database's clock. Unless it fails, done is the time up to which it knows that all ticks are sent or skipped.
-func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+func (s *Schedule) sendDueTicks(ctx context.Context) (now, done time.Time, err error) {
+	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
 
-	p, err := s.readPosition(ctx)
+	p, err := s.syncPosition(ctx)
 	if err != nil {
-		return p.now, p.done, err
+		return p.now, p.doneUntil, err
 	}
 
 	// The database's clock keeps running while the ticks are appended.
 	readAt := time.Now()
 	databaseTime := func() time.Time { return p.now.Add(time.Since(readAt)) }
 
-	ticks := slices.Concat(s.carriedTicks, s.due(p.now, p.done))
+	ticks := slices.Concat(s.carriedTicks, s.dueTicks(p.now, p.doneUntil))
 	if len(ticks) == 0 {
 		// No tick is due, but move the progress anyway, in case definitions cannot be stored. Suppose that a yearly
 		// schedule becomes daily, and the change goes unnoticed. If the progress were still at the last yearly tick,
@@ -168,15 +168,15 @@ func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
 		// The progress stays gracePeriod behind, so that replicas that already have the changed expression can still
 		// send its recent ticks.
 		until := p.now.Add(-gracePeriod).Truncate(time.Second)
-		if until.After(p.done) {
-			_, err = s.Store.advance(ctx, p.names, until, until, func(context.Context) error { return nil })
+		if until.After(p.doneUntil) {
+			_, err = s.Store.advance(ctx, p.progressNames, until, until, func(context.Context) error { return nil })
 		}
-		return databaseTime(), p.done, err
+		return databaseTime(), p.doneUntil, err
 	}
 
 	first := ticks[0]
 	last := ticks[len(ticks)-1]
-	advanced, err := s.Store.advance(ctx, p.names, first, last, func(ctx context.Context) error {
+	advanced, err := s.Store.advance(ctx, p.progressNames, first, last, func(ctx context.Context) error {
 		return s.appendTicks(ctx, p, ticks)
 	})
 	if err != nil {
@@ -186,8 +186,8 @@ func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
 		return databaseTime(), first, nil
 	}
 
-	// If the first tick after the old progress precedes the first one sent, due has left out missed ticks.
-	if skipped := s.Cron.Next(p.done); skipped.Before(first) {
+	// If the first tick after the old progress precedes the first one sent, dueTicks has left out missed ticks.
+	if skipped := s.Cron.Next(p.doneUntil); skipped.Before(first) {
 		logSkipped.Log(s.Logger, watermill.LogFields{
 			"first_skipped": skipped.Format(time.RFC3339),
 			"first_sent":    first.Format(time.RFC3339),
@@ -202,7 +202,7 @@ func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
 func (s *Schedule) appendTicks(ctx context.Context, p position, ticks []time.Time) error {
 	var messages []*message.Message
 	for _, tick := range ticks {
-		if !p.isSent(tick) {
+		if !p.wasSentByAlias(tick) {
 			messages = append(messages, s.Message(ctx, tick))
 		}
 	}
@@ -219,19 +219,19 @@ func (s *Schedule) appendTicks(ctx context.Context, p position, ticks []time.Tim
 	return err
 }
 
-// due returns the ticks to send: all that are less than gracePeriod late, or the last CatchUp ticks if
+// dueTicks returns the ticks to send: all that are less than gracePeriod late, or the last CatchUp ticks if
 // those are more.
-func (s *Schedule) due(now, done time.Time) []time.Time {
+func (s *Schedule) dueTicks(now, done time.Time) []time.Time {
 	recent := s.recentTicks(done, now)
 	if len(recent) >= s.CatchUp {
 		return recent
 	}
 
-	return s.Cron.last(s.CatchUp, done, now)
+	return s.Cron.lastTicks(s.CatchUp, done, now)
 }
 
 // recentTicks returns the ticks in (after, now] that are less than gracePeriod late.
 func (s *Schedule) recentTicks(after, now time.Time) []time.Time {
 	const all = int(gracePeriod / time.Second) // there is at most one tick per second
-	return s.Cron.last(all, latest(after, now.Add(-gracePeriod)), now)
+	return s.Cron.lastTicks(all, latest(after, now.Add(-gracePeriod)), now)
 }

@@ -16,12 +16,12 @@ import (
 // caller's Store stays unchanged.
 func (s Schedule) Simulate(work *uow.UnitOfWork) func(ctx context.Context, now time.Time) (next time.Time, err error) {
 	var clock time.Time
-	s.Store = memoryStore{memoryState: newMemory(func() time.Time { return clock }), work: work}
+	s.Store = memoryStore{memoryState: newMemoryState(func() time.Time { return clock }), work: work}
 	s.idPrefix = rand.Text()
 
 	return func(ctx context.Context, now time.Time) (time.Time, error) {
 		clock = now
-		_, done, err := s.step(ctx)
+		_, done, err := s.sendDueTicks(ctx)
 		return s.Cron.Next(done), err
 	}
 }
