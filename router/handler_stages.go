@@ -37,74 +37,35 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 			None:  !introspect.HasMiddlewares(embeddedRouter(h.router), p.spec.name),
 			Probe: p.spec.cfg.ProbeMiddlewares,
 		},
-		Requeue:     p.transport.Requeue,
 		CustomID:    p.spec.cfg.MessageID != nil,
 		Redelivered: p.spec.cfg.Redelivered,
-		// Discards means that a plain nack may lose the message, so every nack must be a requeue, with or without a
-		// backoff.
-		//
-		// nackRemovesMessage is wider: it is also true if a nack moves the message to the broker's dead-letter queue.
-		// That is acceptable if the router does not back off, because the broker then handles failed messages. If the
-		// router backs off, it nacks a held message at the hold limit, and the next delivery waits out the rest of the
-		// backoff. That nack must be a requeue, or the message would be dead-lettered before its retry.
-		RequeueAll:  p.transport.Discards || (p.backsOff() && p.nackRemovesMessage()),
-		Telemetry:   middleware.Telemetry(inboxConfig),
-		Interrupted: middleware.Interrupted,
-		Retry: middleware.Retry(middleware.RetryConfig{
-			Tries:             p.retry.Tries,
-			Interval:          p.retry.Interval,
-			MaxInterval:       p.retry.MaxInterval,
-			Permanent:         p.retry.Permanent,
-			LongPausesOutside: p.backsOff() && p.onFailure != failTopic,
-		}, inboxConfig),
+
+		Telemetry: middleware.Telemetry(inboxConfig),
+		Pause:     h.pauseStages(),
+		Outages:   &h.router.outages,
+
+		Retry:            middleware.Retry(p.immediateRetryConfig(), inboxConfig),
+		Interrupted:      middleware.Interrupted,
 		ShortErrors:      middleware.ShortErrors,
 		Recover:          middleware.Recover,
 		RejectUnreadable: h.rejectUnreadable,
-		Pause:            h.pauseStages(),
-		Redelivery:       h.localRedelivery(),
-		Outages:          &h.router.outages,
 	}
-
-	// If the subscriber cannot requeue a single message, closing its connection makes the broker requeue all unacked
-	// ones.
-	if s.Requeue == nil && p.transport.Disconnect != nil {
-		s.Requeue = h.requeueByDisconnect
+	if s.Redelivered == nil {
+		s.Redelivered = p.transport.Redelivered
 	}
 
 	if limit := h.concurrencyLimit(); limit > 0 {
 		s.Limit = (&limiter{limit: limit}).stage
 	}
 
-	if s.Redelivered == nil {
-		s.Redelivered = p.transport.Redelivered
-	}
-
-	// Abandoned and SubscriberTx concern a subscriber with a separate transaction, such as watermill-sql. If
-	// PlainContext is set, the subscriber is known to put no transaction in its messages' contexts.
-	if h.mayJoin() {
-		s.Abandoned = middleware.Abandoned
-	}
-	h.subscriberTx.Joiner = p.spec.cfg.Joiner
-	h.subscriberTx.OnUse = h.joinOrHalt
-	h.subscriberTx.OnMissing = h.warnOfMissingSubscriberTx
-	if p.hasInbox && !p.transport.PlainContext {
-		s.SubscriberTx = &h.subscriberTx
-	}
+	h.addRequeueStages(&s)
+	h.addSubscriberTxStages(&s)
 
 	// Only an inbox can count and store failures.
 	if p.hasInbox {
-		s.Attempts = newAttempts(cfg.Inbox, h.attemptsConfig(), s.Application)
-		s.SkipStored = s.Attempts.SkipStored
-		if s.CustomID {
-			s.AmbiguousID = s.Attempts.ReportAmbiguousID
-		}
+		h.addAttemptsStages(&s)
 	}
 	h.warnOfSkippedDeadHook()
-
-	// If the subscriber can decode a stored message, store what a replay of an unreadable one needs; see decodeAgain.
-	if p.hasInbox && h.decoder.Load() != nil {
-		s.MarkUnreadable = markUnreadable
-	}
 
 	// Under its new name, the consumer has no inbox row for a message that it processed before the rename. Only
 	// this lookup finds such a duplicate, so it runs for every message, and not only for known redeliveries.
@@ -124,6 +85,69 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	}
 
 	return s, err
+}
+
+// immediateRetryConfig returns the settings of the retries within one delivery.
+func (p *plan) immediateRetryConfig() middleware.RetryConfig {
+	return middleware.RetryConfig{
+		Tries:             p.retry.Tries,
+		Interval:          p.retry.Interval,
+		MaxInterval:       p.retry.MaxInterval,
+		Permanent:         p.retry.Permanent,
+		LongPausesOutside: p.backsOff() && p.onFailure != failTopic,
+	}
+}
+
+// addRequeueStages sets how and when the stages return a failed message to the broker's queue.
+func (h *handler) addRequeueStages(s *pipeline.Stages) {
+	p := &h.plan
+	s.Redelivery = h.localRedelivery()
+
+	// If the subscriber cannot requeue a single message, closing its connection makes the broker requeue all unacked
+	// ones.
+	s.Requeue = p.transport.Requeue
+	if p.requeuesByDisconnect() {
+		s.Requeue = h.requeueByDisconnect
+	}
+
+	// A nack that dead-letters the message is acceptable if the router does not back off, because the broker then
+	// handles failed messages. A router that backs off nacks a held message at the hold limit, and the next delivery
+	// waits out the rest of the backoff. That nack must not dead-letter the message before its retry.
+	nackMayLoseMessage := p.transport.Discards
+	nackWouldCancelRetry := p.backsOff() && p.nackRemovesMessage()
+	s.RequeueAll = nackMayLoseMessage || nackWouldCancelRetry
+}
+
+// addSubscriberTxStages configures h.subscriberTx, and adds the stages for a subscriber that has a separate
+// transaction, such as watermill-sql.
+func (h *handler) addSubscriberTxStages(s *pipeline.Stages) {
+	p := &h.plan
+	h.subscriberTx.Joiner = p.spec.cfg.Joiner
+	h.subscriberTx.OnUse = h.joinOrHalt
+	h.subscriberTx.OnMissing = h.warnOfMissingSubscriberTx
+
+	if h.mayJoin() {
+		s.Abandoned = middleware.Abandoned
+	}
+
+	contextMayCarryTx := !p.transport.PlainContext
+	if p.hasInbox && contextMayCarryTx {
+		s.SubscriberTx = &h.subscriberTx
+	}
+}
+
+// addAttemptsStages adds the stages that count failures, and store failed messages in the inbox.
+func (h *handler) addAttemptsStages(s *pipeline.Stages) {
+	s.Attempts = newAttempts(h.router.cfg.Inbox, h.attemptsConfig(), s.Application)
+	s.SkipStored = s.Attempts.SkipStored
+	if s.CustomID {
+		s.AmbiguousID = s.Attempts.ReportAmbiguousID
+	}
+
+	// If the subscriber can decode a stored message, store what a replay of an unreadable one needs; see decodeAgain.
+	if h.decoder.Load() != nil {
+		s.MarkUnreadable = markUnreadable
+	}
 }
 
 // detectUnpublishableOutput protects a handler that returns messages, but has no publisher for them. Watermill
