@@ -73,29 +73,9 @@ func (h *handler) setUp(ctx context.Context, spec handlerSpec) (err error) {
 	r := h.router
 	p := &h.plan
 
-	spec.inboxConsumer = h.inboxQueueConsumer()
-	spec.setRequeuerMessageID()
-	h.logger = spec.cfg.warningPolicy(r.warningPolicy).Attach(r.logger)
-	h.plan = resolve(r.cfg, r.store, spec, spec.subscriberTraits())
-
-	// Several subscriptions to a queue compete for its messages, so a key's order is kept only if there is exactly
-	// one. The subscriber of package kafka, for which Records is set, always keeps that order.
-	p.ordersByKey = p.transport.Records || h.keyOrderedSubscriptions.Load() == 1
-
-	// The name that resolve takes for a throttled consumer's former name can be that of its intake instead. Only the
-	// inbox's rows can tell the two apart.
-	if spec.throttledName != "" {
-		p.formerName, err = h.throttledFormerName(ctx)
-		if err != nil {
-			if r.isClosing() {
-				return errClosedWhileSubscribing
-			}
-			return fmt.Errorf("router: check the former name of consumer %q: %w", spec.throttledName, err)
-		}
+	if err := h.resolvePlan(ctx, spec); err != nil {
+		return err
 	}
-
-	// The subscriber's goroutines may read the plan from here on.
-	h.planResolved.Store(true)
 
 	if p.hasInbox && p.formerName != "" && r.store.renames != nil {
 		h.formerLookup = &formerNameLookup{
@@ -144,6 +124,37 @@ func (h *handler) setUp(ctx context.Context, spec handlerSpec) (err error) {
 	}
 
 	return r.recordOrDeferName(ctx, h)
+}
+
+// resolvePlan sets h.logger and h.plan, from spec and from what the subscriber has reported during Subscribe.
+func (h *handler) resolvePlan(ctx context.Context, spec handlerSpec) (err error) {
+	r := h.router
+	p := &h.plan
+
+	spec.inboxConsumer = h.inboxQueueConsumer()
+	spec.setRequeuerMessageID()
+	h.logger = spec.cfg.warningPolicy(r.warningPolicy).Attach(r.logger)
+	h.plan = resolve(r.cfg, r.store, spec, spec.subscriberTraits())
+
+	// Several subscriptions to a queue compete for its messages, so a key's order is kept only if there is exactly
+	// one. The subscriber of package kafka, for which Records is set, always keeps that order.
+	p.ordersByKey = p.transport.Records || h.keyOrderedSubscriptions.Load() == 1
+
+	// The name that resolve takes for a throttled consumer's former name can be that of its intake instead. Only the
+	// inbox's rows can tell the two apart.
+	if spec.throttledName != "" {
+		p.formerName, err = h.throttledFormerName(ctx)
+		if err != nil {
+			if r.isClosing() {
+				return errClosedWhileSubscribing
+			}
+			return fmt.Errorf("router: check the former name of consumer %q: %w", spec.throttledName, err)
+		}
+	}
+
+	// The subscriber's goroutines may read the plan from here on.
+	h.planResolved.Store(true)
+	return nil
 }
 
 // retryPolicy returns the retry policy for msg. The policy depends on whether msg comes from the

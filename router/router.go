@@ -195,7 +195,7 @@ func (r *Router) Run(ctx context.Context) error {
 	// Watermill's router also returns when every subscription has ended, so the shutdown may not have been signaled
 	// yet. Close r.closing and r.embeddedClosing, and then wait until no subscription passes messages to a handler.
 	r.beginClosing()
-	r.embeddedClosingOnce.Do(func() { close(r.embeddedClosing) })
+	r.signalEmbeddedClosing()
 	r.pumps.Wait()
 
 	// The forwarders stop before the subscribers are closed, because one object, such as a GoChannel,

@@ -144,6 +144,12 @@ func (r *Router) beginClosing() {
 	}
 }
 
+// signalEmbeddedClosing tells the subscriptions that Watermill's router is closing, so that they may stop their
+// handlers. It can be called more than once.
+func (r *Router) signalEmbeddedClosing() {
+	r.embeddedClosingOnce.Do(func() { close(r.embeddedClosing) })
+}
+
 // isClosing reports whether the shutdown has begun, or the context of Run was canceled.
 func (r *Router) isClosing() bool { return isClosed(r.closing) || isClosed(r.runCanceled) }
 

@@ -63,29 +63,7 @@ func (s *subscription) run(ctx context.Context) {
 	r := s.router
 	s.pump(ctx)
 
-	// Stop taking new work. finishRescue, awaitSettled and awaitKafkaHandlers share one close timeout.
-	timeout := time.After(r.cfg.CloseTimeout)
-	s.finishRescue()
-	r.health.removeBroker(s.brokerCheck)
-	close(s.ending)
-
-	// Stored messages that are still on their way to the handler return to the inbox.
-	s.cancelStored()
-	if s.storedIn != nil {
-		r.goroutines.Go(func() { s.requeueUntilClosed(s.storedIn) })
-	}
-
-	// Let the running handlers finish.
-	settledInTime := s.awaitSettled(timeout)
-	close(s.handlersAwaited)
-
-	// Canceling a Kafka subscription makes it leave its consumer group. That starts a rebalance, which would cancel
-	// the router's other Kafka handlers, so wait for them first. If awaitSettled has timed out, no time is left, and
-	// the timer would not fire again.
-	isGroupMember := s.plan.transport.Records || s.plan.transport.Partitioned
-	if settledInTime && isGroupMember && r.isClosing() {
-		r.awaitKafkaHandlers(timeout)
-	}
+	settledInTime := s.stopAndAwaitHandlers()
 
 	// With a Joiner, the handler runs in the subscriber's transaction, which the subscriber commits
 	// after the ack. Canceling the subscriber's context would abort that commit, so a graceful
@@ -128,6 +106,37 @@ func (s *subscription) run(ctx context.Context) {
 	// Let the handler's function be garbage collected.
 	r.replaceSubscriberToClose(s.subscriber, s.request.spec.subscriber())
 	s.releaseHandlerFunction()
+}
+
+// stopAndAwaitHandlers stops taking new work, and waits for the running handlers. It reports whether they have
+// settled their messages within the close timeout.
+func (s *subscription) stopAndAwaitHandlers() (settledInTime bool) {
+	r := s.router
+
+	// finishRescue, awaitSettled and awaitKafkaHandlers share one close timeout.
+	timeout := time.After(r.cfg.CloseTimeout)
+	s.finishRescue()
+	r.health.removeBroker(s.brokerCheck)
+	close(s.ending)
+
+	// Stored messages that are still on their way to the handler return to the inbox.
+	s.cancelStored()
+	if s.storedIn != nil {
+		r.goroutines.Go(func() { s.requeueUntilClosed(s.storedIn) })
+	}
+
+	settledInTime = s.awaitSettled(timeout)
+	close(s.handlersAwaited)
+
+	// Canceling a Kafka subscription makes it leave its consumer group. That starts a rebalance, which would cancel
+	// the router's other Kafka handlers, so wait for them first. If awaitSettled has timed out, no time is left, and
+	// the timer would not fire again.
+	isGroupMember := s.plan.transport.Records || s.plan.transport.Partitioned
+	if settledInTime && isGroupMember && r.isClosing() {
+		r.awaitKafkaHandlers(timeout)
+	}
+
+	return settledInTime
 }
 
 // interruptContext returns the context that is canceled when the router stops waiting for running handlers. A

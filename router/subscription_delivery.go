@@ -68,28 +68,7 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 	sharesDeadline := !fromInbox && !traits.PlainContext && s.resends.SharesDeadline(msg)
 
 	if !fromInbox {
-		p.Hold = s.holdFor(msg)
-		p.Rescue = s.needsRescue(msg)
-		p.CancelsAtDeadline = traits.CancelsAtDeadline
-
-		// A broker can redeliver a message that the inbox has already stored. Later messages with its key may have run
-		// since then, so KeepIdentical keeps the handler from running the redelivery out of order.
-		p.KeepIdentical = s.plan.ordersByKey &&
-			(transport.IsMarkedRedelivered(msg) || delivery.ReceiptIn(msg.Context()).MayRepeat)
-
-		// SkipsStored tells the stages that this handler never receives stored messages.
-		p.SkipsStored = !s.plan.receivesStored
-
-		// If a redelivered message is also the first retry of its key, it could run in place of that retry. KeepFirst
-		// acks it instead, so that the retry waits for its full backoff.
-		p.KeepFirst = s.plan.ordersByKey || s.plan.ordering == transport.Ordered
-
-		// A nack would discard the message, so the stages must know after which errors it is needed again.
-		if traits.CannotRequeue() {
-			p.Discards = s.expectsRedelivery
-		}
-
-		p.AckDeadline = traits.TimeLimit(msg.Context())
+		s.addBrokerSettings(&p, msg)
 		s.limitToAckDeadline(msg)
 	}
 
@@ -119,6 +98,34 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 	d.Shortened.Store(sharesDeadline)
 
 	s.decodeAgain(msg, d.Stored)
+}
+
+// addBrokerSettings sets the fields of p that apply only to a message from the broker.
+func (s *subscription) addBrokerSettings(p *delivery.Pipeline, msg *message.Message) {
+	traits := &s.plan.transport
+
+	p.Hold = s.holdFor(msg)
+	p.Rescue = s.needsRescue(msg)
+	p.CancelsAtDeadline = traits.CancelsAtDeadline
+
+	// A broker can redeliver a message that the inbox has already stored. Later messages with its key may have run
+	// since then, so KeepIdentical keeps the handler from running the redelivery out of order.
+	p.KeepIdentical = s.plan.ordersByKey &&
+		(transport.IsMarkedRedelivered(msg) || delivery.ReceiptIn(msg.Context()).MayRepeat)
+
+	// SkipsStored tells the stages that this handler never receives stored messages.
+	p.SkipsStored = !s.plan.receivesStored
+
+	// If a redelivered message is also the first retry of its key, it could run in place of that retry. KeepFirst
+	// acks it instead, so that the retry waits for its full backoff.
+	p.KeepFirst = s.plan.ordersByKey || s.plan.ordering == transport.Ordered
+
+	// A nack would discard the message, so the stages must know after which errors it is needed again.
+	if traits.CannotRequeue() {
+		p.Discards = s.expectsRedelivery
+	}
+
+	p.AckDeadline = traits.TimeLimit(msg.Context())
 }
 
 // send sends a message to the handler, and tracks it as in flight. If ctx is canceled or abort is closed first, it

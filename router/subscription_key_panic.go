@@ -25,7 +25,9 @@ import (
 // become dead.
 //
 // A subscriber can call callOrderingKey before the plan is resolved, so the topic and the function are arguments.
-func (h *handler) callOrderingKey(msg *message.Message, topic string, orderingKey transport.KeyFunc) (key string, ok bool) {
+func (h *handler) callOrderingKey(
+	msg *message.Message, topic string, orderingKey transport.KeyFunc,
+) (key string, ok bool) {
 	defer func() {
 		if p := recover(); p != nil {
 			h.logKeyPanic(msg, topic, p)

@@ -338,7 +338,7 @@ func (g *guard) Close() error {
 
 	// [subscription.run] waits for embeddedClosing before it calls Done on pumps, so that channel must be closed before
 	// the wait.
-	g.router.embeddedClosingOnce.Do(func() { close(g.router.embeddedClosing) })
+	g.router.signalEmbeddedClosing()
 	g.router.pumps.Wait()
 	return nil
 }

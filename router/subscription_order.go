@@ -124,6 +124,11 @@ func partitionKey(topic string, partition int32) string {
 	return rowformat.StorableKey(rowformat.ImplicitOrderingKey(name))
 }
 
+// wholeTopicKey returns the generated ordering key for all messages of a topic.
+func wholeTopicKey(topic string) string {
+	return rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic " + topic))
+}
+
 // topicKey returns [delivery.Hold.TopicKey], or "" if the subscription uses no ordering keys. ordered is the result of
 // orderedHold.
 //
@@ -140,7 +145,7 @@ func (p *plan) topicKey(ordered delivery.Hold) string {
 		// OrderingKey; see fallbackKey.
 		return unknownKey(p.spec.topic)
 	case hasGeneratedKey, hasOrderingKey:
-		return cmp.Or(ordered.Key, rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic "+p.spec.topic)))
+		return cmp.Or(ordered.Key, wholeTopicKey(p.spec.topic))
 	default:
 		return ""
 	}
@@ -236,7 +241,7 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 		// The topic is not known to be a single sequence (Flat), so one key for it could block unrelated messages.
 		return delivery.Hold{}
 	default:
-		key = rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic " + p.spec.topic))
+		key = wholeTopicKey(p.spec.topic)
 	}
 
 	// A failed message stays unacked in the broker instead of being stored in two cases. First, the

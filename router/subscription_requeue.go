@@ -104,8 +104,13 @@ func (s *subscription) registerAsDiscarding() {
 	defer r.mu.Unlock()
 
 	// Drop the subscriptions that have ended, so that the list does not grow with each stopped handler.
-	r.discardingSubscriptions = slices.DeleteFunc(r.discardingSubscriptions, func(d discardingSubscription) bool { return isClosed(d.drained) })
-	r.discardingSubscriptions = append(r.discardingSubscriptions, discardingSubscription{drained: s.subscriberDrained, disconnect: s.plan.transport.Disconnect})
+	hasEnded := func(d discardingSubscription) bool { return isClosed(d.drained) }
+	r.discardingSubscriptions = slices.DeleteFunc(r.discardingSubscriptions, hasEnded)
+
+	r.discardingSubscriptions = append(r.discardingSubscriptions, discardingSubscription{
+		drained:    s.subscriberDrained,
+		disconnect: s.plan.transport.Disconnect,
+	})
 }
 
 // awaitDiscarding must be called before the subscribers are closed. It waits until the discarding

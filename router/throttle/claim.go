@@ -197,7 +197,7 @@ func (c *gatedClaim) countRunningAndTakeOverExpired(ctx context.Context) error {
 		return err
 	}
 
-	c.leased, err = c.lease(ctx, "leased", slices.Collect(maps.Keys(c.expiredLeases)))
+	c.leased, err = c.lease(ctx, stateLeased, slices.Collect(maps.Keys(c.expiredLeases)))
 	if err != nil {
 		return err
 	}
@@ -219,10 +219,15 @@ func (c *gatedClaim) allowedStarts() int {
 	return min(c.totalUsage.allowedStarts(), min(c.request.Workers, maxStartsPerClaim)-c.totalUsage.started)
 }
 
+// The states in which a claim leases a row, in either queue.
+const (
+	stateUnclaimed = "accepted" // the row starts
+	stateLeased    = "leased"   // its expired lease is taken over
+)
+
 // lease leases those of the rows in seqs that still have the given state, and that no other transaction has locked.
 //
-// state is "accepted" for rows that start, and "leased" for expired leases that are taken over. lease returns the
-// rows that it got, and passes the content of each to request.Read.
+// It returns the rows that it got, and passes the content of each to request.Read.
 func (c *gatedClaim) lease(ctx context.Context, state string, seqs []int64) ([]int64, error) {
 	if len(seqs) == 0 {
 		return nil, nil

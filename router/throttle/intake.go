@@ -176,7 +176,9 @@ func mayBeOrderedRedelivery(msg *message.Message) bool {
 // prepareEnvelope lets describe, the application's function, change the envelope. It then makes the ordering key
 // storable, and notes the transfer in the delivery d, because a handler can pass several messages to intakes. describe
 // and d may be nil.
-func (t *transfer) prepareEnvelope(ctx context.Context, describe func(*outboxstore.Envelope) error, d *delivery.Delivery) error {
+func (t *transfer) prepareEnvelope(
+	ctx context.Context, describe func(*outboxstore.Envelope) error, d *delivery.Delivery,
+) error {
 	e := &t.envelope
 	in := &t.opts.Intake
 	topic := t.envelope.Topic

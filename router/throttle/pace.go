@@ -111,20 +111,25 @@ func outcomeOf(s *tenantSearch) (o claimOutcome) {
 	// is next. If recent searches have started nothing, these claims would probably lock the consumer's row in vain.
 	o.nextTenantUnknown = s.isPartial && !s.foundNextTenant && s.totalUsage.allowedStarts() == 0 && s.startedThisCycle
 
-	// s.seenLastStartAt is the time of the consumer's last start as this gate's previous claim saw it, and
-	// s.row.lastStartAt is the current value. If they differ, another gate has used the tokens since, and competing for
-	// them would only add empty claims. This gate then stands by: it delays its claim for as long as the other
-	// replica's spare workers can use the rate.
-	//
-	// The gate that has started the latest message never stands by. Neither does the gate of the retry queue, because
-	// the main queue, that of accepted messages, would then take every token.
-	overtaken := s.totalUsage.started == 0 && s.row.lastStartAt != s.seenLastStartAt
-	if overtaken && reachedRate > 0 && s.isMainQueue() {
-		seconds := min(float64(s.row.spareWorkers)/reachedRate, takeoverTime.Seconds())
-		o.standbyDelay = time.Duration(seconds * float64(time.Second))
+	o.standbyDelay = standbyDelayOf(s, reachedRate)
+	return o
+}
+
+// standbyDelayOf returns how long the gate leaves the tokens to another gate that has used them since this gate's
+// previous claim. Competing for them would only add empty claims. The delay lasts for as long as the other replica's
+// spare workers can use reachedRate, which is in starts per second.
+//
+// The gate that has started the latest message never stands by. Neither does the gate of the retry queue, because
+// the main queue, that of accepted messages, would then take every token.
+func standbyDelayOf(s *tenantSearch, reachedRate float64) time.Duration {
+	otherGateStarted := s.totalUsage.started == 0 && s.row.lastStartAt != s.seenLastStartAt
+	standsBy := otherGateStarted && reachedRate > 0 && s.isMainQueue()
+	if !standsBy {
+		return 0
 	}
 
-	return o
+	seconds := min(float64(s.row.spareWorkers)/reachedRate, takeoverTime.Seconds())
+	return time.Duration(seconds * float64(time.Second))
 }
 
 // recordExhaustedRate records that the rate of u has no token left. limit is totalRate or tenantRate. If several

@@ -352,9 +352,8 @@ func (s *tenantSearch) leasePicked(ctx context.Context) (all bool, err error) {
 		seqs[i] = p.seq
 	}
 
-	// "accepted" is the state that a row must still have: that of an unclaimed row, in either queue.
 	// The loop runs even after an error, because the deferred advanceLastTurn still reads the resulting counts.
-	leased, err := s.lease(ctx, "accepted", seqs)
+	leased, err := s.lease(ctx, stateUnclaimed, seqs)
 	for _, p := range s.picked {
 		if slices.Contains(leased, p.seq) {
 			s.leased = append(s.leased, p.seq)

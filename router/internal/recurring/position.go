@@ -86,7 +86,8 @@ func (s *Schedule) syncPosition(ctx context.Context) (p position, err error) {
 	s.changeChecked = true
 
 	// Predecessors may be other services, so their progress must not advance with this one.
-	p.progressNames = slices.DeleteFunc(p.progressNames, func(name string) bool { return slices.Contains(predecessors, name) })
+	isPredecessor := func(name string) bool { return slices.Contains(predecessors, name) }
+	p.progressNames = slices.DeleteFunc(p.progressNames, isPredecessor)
 
 	if p.doneUntil.IsZero() {
 		p.now, p.doneUntil, err = s.initProgress(ctx, p.now, aliasDone)
@@ -128,7 +129,8 @@ func (s *Schedule) addAliases(
 		sameTicks := s.hasTicksOf(d)
 		if !sameTicks && !p.doneUntil.IsZero() {
 			if cron := s.cronOf(d); cron != nil {
-				p.independentAliases = append(p.independentAliases, aliasProgress{cron: cron, changedAt: d.changedAt, doneUntil: done})
+				alias := aliasProgress{cron: cron, changedAt: d.changedAt, doneUntil: done}
+				p.independentAliases = append(p.independentAliases, alias)
 			}
 			continue
 		}

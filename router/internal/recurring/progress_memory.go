@@ -117,7 +117,8 @@ func (m memoryStore) definitions(ctx context.Context, _ string) (all []definitio
 
 func (m memoryStore) saveDefinition(ctx context.Context, _ string, d definition) error {
 	return m.withLock(ctx, func() {
-		m.savedDefinitions = slices.DeleteFunc(m.savedDefinitions, func(old definition) bool { return old.progressName == d.progressName })
+		isReplaced := func(old definition) bool { return old.progressName == d.progressName }
+		m.savedDefinitions = slices.DeleteFunc(m.savedDefinitions, isReplaced)
 		m.savedDefinitions = append(m.savedDefinitions, d)
 	})
 }
