@@ -164,8 +164,7 @@ func (h *handler) recordName(ctx context.Context) error {
 	}
 
 	if h.formerLookup != nil {
-		// Despite its name, recordRenameAndCheckRows writes: its first successful call records the rename. Its error
-		// can be dropped, because the first delivery calls it again.
+		// The error can be dropped, because the first delivery repeats the call.
 		_, _ = h.formerLookup.recordRenameAndCheckRows(ctx)
 		return nil
 	}
@@ -200,7 +199,7 @@ type formerNameLookup struct {
 // Seen reports whether the message was processed under its consumer's former name. It implements
 // middleware.Seer.
 //
-// The first call can record the rename; see recordRenameAndCheckRows.
+// The first call can record the rename.
 func (f *formerNameLookup) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	r := f.router
 

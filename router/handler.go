@@ -27,7 +27,7 @@ import (
 // shutdown. The handler's subscription embeds it, and each delivery refers to it.
 type handler struct {
 	router        *Router
-	warningPolicy *logline.Policy                   // collects the warnings about the handler's settings; see warningPolicyForNewHandler
+	warningPolicy *logline.Policy                   // collects the warnings about the handler's settings
 	inboxQueues   []queueAddress                    // the stored messages that it receives; guarded by router.mu
 	addedLate     bool                              // it was added to the running embedded router; see addInnerStagesLate
 	decoder       atomic.Pointer[transport.Decoder] // set if the subscriber delivers unreadable messages
@@ -67,8 +67,8 @@ type handler struct {
 }
 
 // setUp prepares the handler for its first message. It resolves, validates and logs the settings, adds the handler to
-// the router's running handlers, and builds the stages. It can also wrap the handler's publisher
-// (detectUnpublishableOutput), and record the consumer's rename in the inbox (recordOrDeferName).
+// the router's running handlers, and builds the stages. It can also wrap the handler's publisher, and record the
+// consumer's rename in the inbox.
 func (h *handler) setUp(ctx context.Context, spec handlerSpec) (err error) {
 	r := h.router
 	p := &h.plan
@@ -269,7 +269,6 @@ func (h *handler) requeue(msg *message.Message) {
 	msg.Nack()
 }
 
-// logFields returns the log fields that identify the handler.
 func (h *handler) logFields() watermill.LogFields {
 	return watermill.LogFields{"consumer": h.plan.name, "topic": h.plan.spec.topic}
 }

@@ -290,7 +290,6 @@ func (p *plan) mayReorderByDefault() bool {
 	return mayBeOrdered && usesDefaults
 }
 
-// hasOneInFlightPerPartition reports whether the subscriber has only one message in flight per partition.
 func (p *plan) hasOneInFlightPerPartition() bool {
 	return p.transport.Partitioned || (p.transport.Records && p.ordersPartitions())
 }

@@ -65,7 +65,7 @@ func (r *Router) checkSetup(parent context.Context) error {
 	unsupported := r.warnOfDatabase(ctx)
 
 	if r.store.pauses != nil {
-		// refreshPauses fills the cache of pauses before any handler subscribes, so that a paused consumer does not
+		// Fill the cache of pauses before any handler subscribes, so that a paused consumer does not
 		// begin to consume. Unsupported is set if pauses are unavailable, which is only logged.
 		if err := r.refreshPauses(ctx).Unsupported; err != nil {
 			logPausesUnavailable.Log(r.logger, watermill.LogFields{"err": err.Error()})

@@ -215,7 +215,6 @@ func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 	return loops
 }
 
-// purgeAges returns the ages at which rows are purged.
 func (r Retention) purgeAges() purge.Retention {
 	return purge.Retention{Processed: r.Processed, Stored: r.Stored, Forwarded: r.Forwarded, Dead: r.Dead}
 }

@@ -46,10 +46,10 @@ type subscription struct {
 	partitionKeys map[int32]string // caches the ordering key of each partition
 
 	previousMessage         *message.Message       // the last message that detectConcurrency has seen
-	inFlight                []sentMessage          // can include settled messages, which are those that were acked or nacked
+	inFlight                []sentMessage          // can include settled messages
 	inFlightAfterCompaction int                    // the length of inFlight after its last compaction
 	sweepTimer              <-chan time.Time       // not nil while inFlight has messages; see sweepSettled
-	unsent                  []*message.Message     // received during shutdown, and impossible to requeue; see requeueOrRetain
+	unsent                  []*message.Message     // received during shutdown, and impossible to requeue
 	position                uint64                 // the number of deliveries so far; see delivery.Route.Position
 	emptyMessages           transport.EmptyCounter // counts messages without any content; see acceptEmptyMessage
 	resends                 transport.Resends      // recognizes a message that is sent again with its old ack deadline
@@ -99,11 +99,10 @@ func (s *subscription) run(ctx context.Context) {
 		defer cancelTimer.Stop()
 	}
 
-	// Requeue whatever the subscriber still sends, until it closes its channel.
+	// The subscriber may still send messages.
 	s.requeueUntilClosed(s.in)
 	s.cancel()
 
-	// Let the handler's function be garbage collected.
 	r.replaceSubscriberToClose(s.subscriber, s.request.spec.subscriber())
 	s.releaseHandlerFunction()
 }
@@ -167,7 +166,7 @@ func (s *subscription) pump(ctx context.Context) {
 		s.awaitStrictStartup()
 	})
 
-	// A nil channel disables its case. Stored messages are received only after the start.
+	// A nil channel disables its case. Stored messages are received only once delivery is allowed.
 	started := s.deliveryAllowed
 	var stored <-chan *message.Message
 
@@ -202,7 +201,7 @@ func (s *subscription) pump(ctx context.Context) {
 				return
 			}
 
-			// Before the start, only a message that needs a rescue may pass. Any other message waits here.
+			// Until delivery is allowed, only a message that needs a rescue may pass. Any other message waits here.
 			if started != nil && !s.needsRescue(msg) {
 				awaitAll(ctx, s.router.closing, started)
 			}

@@ -111,5 +111,4 @@ func (s *subscription) logInterrupted() {
 		s.logFields().Add(watermill.LogFields{"messages": s.inFlightAfterCompaction, "message_uuid": strings.Join(ids, ", ")}))
 }
 
-// isSettled reports whether m was acked or nacked.
 func isSettled(m *message.Message) bool { return isClosed(m.Acked()) || isClosed(m.Nacked()) }

@@ -108,7 +108,6 @@ func (s *subscription) recordKeys(record *introspect.Record) delivery.RecordKeys
 	}
 }
 
-// cachedPartitionKey caches the results of partitionKey.
 func (s *subscription) cachedPartitionKey(partition int32) string {
 	key, ok := s.partitionKeys[partition]
 	if !ok {

@@ -29,7 +29,7 @@ func (r *Router) deferPublisherClose(publisher message.Publisher) (message.Publi
 // deferredPublisher is a handler's publisher whose Close only tells the router to close it at shutdown.
 type deferredPublisher struct {
 	original message.Publisher  // the publisher to close at shutdown
-	current  *message.Publisher // the publisher to call: original, unless detectUnpublishableOutput replaces it before the first message
+	current  *message.Publisher // original, unless detectUnpublishableOutput has replaced it
 	router   *Router
 }
 

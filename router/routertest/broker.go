@@ -136,7 +136,6 @@ func (b *broker) published(topic string) (messages []*message.Message) {
 	return messages
 }
 
-// openSubscriptions returns the subscriptions that have not ended.
 func (b *broker) openSubscriptions() []*subscription {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -160,7 +159,6 @@ func (b *broker) topics() (topics []string) {
 	return slices.Compact(topics)
 }
 
-// handlerName returns the name of the subscription's handler.
 func (s *subscription) handlerName() string {
 	name, _ := s.handler.Describe()
 	return name

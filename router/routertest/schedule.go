@@ -104,7 +104,7 @@ func (h *Harness) runUntilIdle() error {
 		maxRounds, h.outcomes.lastMessage)
 }
 
-// checkDeliveryLimitAndSync runs after each step, and has two jobs. It fails if the call has exceeded maxDeliveries,
+// checkDeliveryLimitAndSync runs after each step. It fails if the call has exceeded maxDeliveries,
 // which stops an endless loop even in the middle of a round. It then syncs the clock: it reads the unfinished rows, and
 // rewrites their due_at so that a claim finds exactly the rows that are due on the harness's clock.
 func (h *Harness) checkDeliveryLimitAndSync() error {

@@ -46,7 +46,7 @@ type gatedClaim struct {
 type consumerRow struct {
 	usedTokens             float64 // the starts that the total rate had not refilled at lastStartAt
 	lastStartAt, limitedAt int64   // the times of the last start, and of the last recorded limit
-	spareWorkers           int     // the free workers that the replica with the last start had left; see outcomeOf
+	spareWorkers           int     // the free workers that the replica with the last start had left; see standbyDelayOf
 	lastTenant, limitName  string  // the tenant that had the last turn, and the limit that was reached
 }
 
@@ -60,7 +60,6 @@ func (c *gatedClaim) run(ctx context.Context) error {
 	stored := c.row
 	c.rewindMarks(ctx)
 
-	// About once a minute, this deletes the state of inactive tenants.
 	if err := c.purgeInactiveTenants(ctx, c.rateTime); err != nil {
 		return err
 	}
@@ -169,7 +168,7 @@ func (c *gatedClaim) leasesQuery() (statement string, args []any) {
 // countRunningAndTakeOverExpired adds the leased rows of both queues to c.runningRows, and to the usage of the total
 // rule and of their tenants.
 //
-// It also writes: it takes over this queue's expired leases, and lists them in c.expiredLeases and c.leased, so that
+// It takes over this queue's expired leases, and lists them in c.expiredLeases and c.leased, so that
 // the subscriber can end them without a delivery. Those rows still count as running in this claim. Their owner can
 // renew a lease until it is taken over, so an expired lease does not prove that its slot is free.
 func (c *gatedClaim) countRunningAndTakeOverExpired(ctx context.Context) error {
@@ -206,7 +205,6 @@ func (c *gatedClaim) countRunningAndTakeOverExpired(ctx context.Context) error {
 	return nil
 }
 
-// ensureTenant returns the claim's state for the named tenant, and creates it on first use.
 func (c *gatedClaim) ensureTenant(name string) *tenant {
 	if c.tenants[name] == nil {
 		c.tenants[name] = &tenant{name: name}

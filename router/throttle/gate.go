@@ -32,7 +32,7 @@ type gate struct {
 	logger            watermill.LoggerAdapter
 	countReachedLimit func(ctx context.Context, limit string) // adds a reached limit to the metric
 
-	sortsLikeGo bool          // the database sorts names as Go does, which marks requires; see sorts_as_utf8 in throttle.sql
+	sortsLikeGo bool          // the database sorts names as Go does, which marks requires
 	slotWaiters *atomic.Int32 // shared by both gates; see shareSlots
 
 	// These describe the previous claim; see [gatedClaim.leasesQuery].
@@ -42,7 +42,7 @@ type gate struct {
 
 	// No limit depends on the remaining fields, so they may differ between replicas.
 	pace             storage.Pace         // when the queue should claim next
-	lastTenant       string               // the tenant with the retry queue's last turn; the consumer's row has that of the main queue
+	lastTenant       string               // had the retry queue's last turn; see consumerRow for the main queue
 	recentTenants    []string             // the tenants that started last, oldest first
 	keyCursors       map[string]keyCursor // where the search of each tenant's ordering keys resumes
 	loggedTenants    map[string]bool      // the tenants whose rule has failed since the last cleanup
@@ -207,7 +207,6 @@ func (g *gate) addRecentTenant(tenant string) {
 	g.recentTenants = append(g.recentTenants[dropped:], tenant)
 }
 
-// removeRecentTenant removes a tenant from the recent tenants.
 func (g *gate) removeRecentTenant(tenant string) {
 	g.recentTenants = slices.DeleteFunc(g.recentTenants, func(name string) bool { return name == tenant })
 }

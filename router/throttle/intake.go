@@ -204,7 +204,6 @@ func (t *transfer) prepareEnvelope(
 	return nil
 }
 
-// logFields returns the log fields that identify the transfer.
 func (t *transfer) logFields() watermill.LogFields {
 	in := t.opts.Intake
 	return watermill.LogFields{

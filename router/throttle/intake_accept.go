@@ -21,7 +21,7 @@ import (
 // received the message from the broker, and describe is the application's function that can change the envelope;
 // see [Intake].
 
-// acceptInIntakeTx stores the message for the target. It does not commit the handler's transaction. If possible, it
+// acceptInIntakeTx stores the message for the target. If possible, it
 // uses the transaction that marks the intake's inbox row as processed, and then sets opts.HoldsRow to tell the store
 // so.
 //

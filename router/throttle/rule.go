@@ -117,7 +117,6 @@ func (u *usage) restore(stored float64, elapsed int64) {
 // tokensToSave returns the value from which the next claim restores the usage.
 func (u *usage) tokensToSave() float64 { return u.usedTokens + u.excessTokens }
 
-// needsSaving reports whether the claim must save the usage.
 func (u *usage) needsSaving() bool { return u.started > 0 || u.clockWentBack }
 
 // addStarts counts n starts. A negative n undoes them.

@@ -67,7 +67,6 @@ func (c *Cron) firesAt(t time.Time) bool {
 	return c.Next(t.Add(-time.Second)).Equal(t)
 }
 
-// utcOffset returns the UTC offset of the expression's time zone at t.
 func (c *Cron) utcOffset(t time.Time) time.Duration {
 	_, seconds := t.In(c.location).Zone()
 	return time.Duration(seconds) * time.Second
