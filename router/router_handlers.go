@@ -51,9 +51,10 @@ func (r *Router) AddHandler(
 }
 
 // withInnerStages wraps a handler's function in the stages that run inside the application's middlewares: the
-// transaction, the inbox and the outbox. The argument of innerStages selects the handlers that get the stages, and here
-// selects all.
-var withInnerStages = innerStages(func(*handler) bool { return true })
+// transaction, the inbox and the outbox.
+var withInnerStages = innerStages(everyHandler)
+
+func everyHandler(*handler) bool { return true }
 
 // AddConsumerHandler adds a handler that returns no messages, like Watermill's AddConsumerHandler.
 func (r *Router) AddConsumerHandler(

@@ -111,7 +111,9 @@ func (s handlerSpec) subscriber() message.Subscriber {
 // subscriber has a [configuredSubscriber] wrapper, which the router needs to inspect it and to deliver retries.
 //
 // If the decorator's unexported fields cannot be read, the decorator stays in place.
-func bypassWatermillDecorator(decorated message.Subscriber) (_ message.Subscriber, addHandlerValues func(*message.Message)) {
+func bypassWatermillDecorator(
+	decorated message.Subscriber,
+) (_ message.Subscriber, addHandlerValues func(*message.Message)) {
 	inner, transform := transport.Split(decorated)
 	if inner == nil || transform == nil {
 		return decorated, func(*message.Message) {}

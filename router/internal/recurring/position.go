@@ -226,7 +226,8 @@ func (s *Schedule) previousDefinition(stored []definition, own int, p position) 
 			continue
 		}
 
-		if previous == nil || d.changedAt.After(previous.changedAt) || (i == own && d.changedAt.Equal(previous.changedAt)) {
+		winsTie := previous != nil && i == own && d.changedAt.Equal(previous.changedAt)
+		if previous == nil || d.changedAt.After(previous.changedAt) || winsTie {
 			previous = &stored[i]
 		}
 	}
