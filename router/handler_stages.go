@@ -87,7 +87,6 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	return s, err
 }
 
-// immediateRetryConfig returns the settings of the retries within one delivery.
 func (p *plan) immediateRetryConfig() middleware.RetryConfig {
 	return middleware.RetryConfig{
 		Tries:             p.retry.Tries,
@@ -330,7 +329,6 @@ func (h *handler) inboxConfig() middleware.InboxConfig {
 	}
 }
 
-// unitOfWorkConfig returns the settings of the handler's transactions.
 func (h *handler) unitOfWorkConfig() middleware.UnitOfWorkConfig {
 	cfg := middleware.UnitOfWorkConfig{
 		Closing:          h.router.closing,
@@ -362,7 +360,6 @@ func (h *handler) SpareConnections() int { return h.router.cfg.SpareConnections 
 // [delivery.HookedHandler].
 func (h *handler) Isolation() sql.IsolationLevel { return h.plan.isolation }
 
-// attemptsConfig returns the settings of the handler's Attempts middleware.
 func (h *handler) attemptsConfig() middleware.AttemptsConfig {
 	cfg := middleware.AttemptsConfig{
 		InboxConfig: h.inboxConfig(),

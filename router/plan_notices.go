@@ -339,8 +339,6 @@ func (p *plan) fewInFlightFields() watermill.LogFields {
 
 // couldShareTransactions reports whether the handler could process several messages in one transaction for
 // higher throughput, but has not set SubscriberConfig.Batch.
-//
-// The router uses it to suggest that setting at startup.
 func (p *plan) couldShareTransactions() bool {
 	allowsBatch := p.mode == execTransactional && p.hasInbox && p.spec.cfg.Joiner == nil && !p.retry.CountBeforeStart
 	return p.spec.cfg.Batch == 0 && allowsBatch && p.transport.Concurrent

@@ -78,8 +78,7 @@ type Router struct {
 	deferredNames   []*handler           // those whose new names are recorded at the end of startup
 	subscribers     []message.Subscriber // closed at shutdown
 
-	// closePublishers are called at shutdown.
-	closePublishers []func() error
+	closePublishers []func() error // called at shutdown
 
 	// Each channel is closed when a subscriber has finished its rescue, which moves the messages that are near the
 	// broker's delivery limit into the inbox. The handlers wait for that; see awaitSubscriptionsAndRescues.

@@ -228,7 +228,6 @@ func (r *Router) addRunningHandler(h *handler) error {
 			return err
 		}
 
-		// plan.consumer is the name under which the inbox deduplicates.
 		if h.hasConsumer() && other.plan.hasInbox && other.plan.consumer == p.consumer {
 			return fmt.Errorf("router: the consumer name %q of topic %q is already used by a handler of topic %q, so the handlers would skip each other's messages; give each handler a unique SubscriberConfig.Consumer",
 				p.consumer, p.spec.topic, other.plan.spec.topic)

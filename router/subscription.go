@@ -22,7 +22,7 @@ import (
 type subscription struct {
 	*handler
 	subscriber       message.Subscriber
-	addHandlerValues func(*message.Message) // adds the handler's name and topics; must be called for each received message
+	addHandlerValues func(*message.Message) // adds the handler's name and topics to each received message
 	request          *subscribeRequest      // collects the handler's settings during Subscribe
 
 	ctx          context.Context    // the subscriber's context, which Watermill cannot cancel
@@ -99,7 +99,6 @@ func (s *subscription) run(ctx context.Context) {
 		defer cancelTimer.Stop()
 	}
 
-	// The subscriber may still send messages.
 	s.requeueUntilClosed(s.in)
 	s.cancel()
 

@@ -113,7 +113,6 @@ func (s *subscription) addBrokerSettings(p *delivery.Pipeline, msg *message.Mess
 	p.KeepIdentical = s.plan.ordersByKey &&
 		(transport.IsMarkedRedelivered(msg) || delivery.ReceiptIn(msg.Context()).MayRepeat)
 
-	// SkipsStored tells the stages that this handler never receives stored messages.
 	p.SkipsStored = !s.plan.receivesStored
 
 	// If a redelivered message is also the first retry of its key, it could run in place of that retry. KeepFirst

@@ -270,7 +270,6 @@ func (h *Harness) startRouter() error {
 	return nil
 }
 
-// stopRouter closes the router, and waits until Run has returned.
 func (h *Harness) stopRouter() {
 	if h.timedOut { // Close would wait for the blocked handler again
 		go func() { _ = h.Router.Close() }()

@@ -87,7 +87,6 @@ func (r row) String() string {
 	return fmt.Sprintf("the message %q of consumer %q", r.messageID, rowformat.Consumer(r.queue))
 }
 
-// timeSQL returns the SQL for times in the database's dialect.
 func (t tables) timeSQL() timeSQL { return timeSQLOf[t.work.Dialect().Name] }
 
 // readUnfinished returns the database's time and the unfinished rows, which are those that wait for a claim or are

@@ -36,7 +36,7 @@ type gatedClaim struct {
 	totalUsage    usage              // of Config.Total
 	tenants       map[string]*tenant // by name
 	runningRows   []int64            // the rows that were leased before the claim
-	expiredLeases map[int64]bool     // the rows with an expired lease, and whether the start of their delivery was recorded
+	expiredLeases map[int64]bool     // by row: whether the start of its delivery was recorded
 
 	leased  []int64      // the rows that this claim has leased
 	outcome claimOutcome // the limits that were reached, and what follows for the time of the next claim
@@ -75,7 +75,6 @@ func (c *gatedClaim) run(ctx context.Context) error {
 		s.lastTurn = &c.row.lastTenant
 	}
 
-	// The search leases the rows that can start, adds them to c.leased, and counts them in the usage.
 	if err := s.run(ctx); err != nil {
 		return err
 	}
@@ -212,7 +211,6 @@ func (c *gatedClaim) ensureTenant(name string) *tenant {
 	return c.tenants[name]
 }
 
-// allowedStarts returns how many more messages the claim can start.
 func (c *gatedClaim) allowedStarts() int {
 	return min(c.totalUsage.allowedStarts(), min(c.request.Workers, maxStartsPerClaim)-c.totalUsage.started)
 }
@@ -300,7 +298,6 @@ func (c *gatedClaim) saveUsage(ctx context.Context, stored consumerRow) error {
 	return c.saveRates(ctx)
 }
 
-// saveRates writes the usage of each tenant whose rate the claim has changed.
 func (c *gatedClaim) saveRates(ctx context.Context) error {
 	type rate struct {
 		Tenant  string  `json:"tenant"`

@@ -43,7 +43,6 @@ func (r Rule) validate(name string) error {
 	return nil
 }
 
-// perSecond returns the rate in starts per second.
 func (r Rule) perSecond() float64 {
 	period := cmp.Or(r.Per, time.Second)
 	return float64(r.Starts) / period.Seconds()
