@@ -10,7 +10,7 @@ import (
 )
 
 // Gate limits the handler transactions on one pool. Each transaction holds a slot. The consumers
-// share the slots fairly; see [shares].
+// share the slots fairly; see [fairShares].
 //
 // Nesting is an exception to the limit. An in-process broker can deliver a message with the context
 // of the publishing handler, which may hold a slot while it waits for the ack. Such nested requests
@@ -28,29 +28,29 @@ type Gate struct {
 	// pool and not in the handler's transaction.
 	DryRun atomic.Bool
 
-	sites sync.Map     // the call sites that have been logged; see FirstAt
-	stats func() Stats // the statistics of the pool, without the Lost connections
-	size  func() int   // returns stats().Size
-	fixed bool         // the pool's size never changes, and its statistics are costly
+	loggedCallSites sync.Map     // the call sites that have been logged; see FirstAt
+	poolStats       func() Stats // the statistics of the pool, without the Lost connections
+	poolSize        func() int   // returns poolStats().Size
+	hasFixedSize    bool         // the pool's size never changes, and its statistics are costly
 
-	mu     sync.Mutex
-	open   map[*Request]struct{} // admitted and not yet released
-	shares shares                // the open and waiting requests that are subject to the limit
-	excess []*Request            // open requests that were admitted above the limit, outermost first
-	nested list.List             // the waiting requests that have parents
-	stalls stallDetector
+	mu                 sync.Mutex
+	admitted           map[*Request]struct{} // admitted and not yet released
+	shares             fairShares            // the open and waiting requests that are subject to the limit
+	admittedAboveLimit []*Request            // open requests that were admitted above the limit, outermost first
+	waitingNested      list.List             // the waiting requests that have parents
+	stalls             stallDetector
 }
 
 // newGate returns a gate for the pool whose statistics stats returns. If fixed is true, the gate reads the pool's size
 // only once.
 func newGate(fixed bool, stats func() Stats) *Gate {
 	g := &Gate{
-		fixed:  fixed,
-		open:   map[*Request]struct{}{},
-		shares: shares{held: map[string]int{}, queues: map[string]*list.List{}},
+		hasFixedSize: fixed,
+		admitted:     map[*Request]struct{}{},
+		shares:       fairShares{heldByConsumer: map[string]int{}, queues: map[string]*list.List{}},
 	}
 
-	g.stats = func() Stats {
+	g.poolStats = func() Stats {
 		s := stats()
 
 		// Leave out the lost connections, unless they are the whole pool, because a size of 0 would mean unlimited.
@@ -61,9 +61,9 @@ func newGate(fixed bool, stats func() Stats) *Gate {
 		return s
 	}
 
-	g.size = func() int { return g.stats().Size }
+	g.poolSize = func() int { return g.poolStats().Size }
 	if fixed {
-		g.size = sync.OnceValue(g.size)
+		g.poolSize = sync.OnceValue(g.poolSize)
 	}
 
 	return g
@@ -85,11 +85,11 @@ func (g *Gate) Acquire(r *Request) error {
 		r.gate = g
 	}
 
-	size := g.size()
+	size := g.poolSize()
 	g.mu.Lock()
-	g.shares.noteConsumer(r)
+	g.shares.recordConsumer(r)
 
-	// While other requests wait, r joins the queue even if there is room, so that dispatch decides who is next.
+	// While other requests wait, r joins the queue even if there is room, so that admitWaiting decides who is next.
 	slotIsFree := g.shares.waiting == 0 && g.shares.hasRoom(r, size)
 	if r.isExempt() || slotIsFree {
 		g.admit(r)
@@ -101,20 +101,20 @@ func (g *Gate) Acquire(r *Request) error {
 	r.ready = ready
 	g.shares.enqueue(r)
 
-	// A request with parents is also listed in g.nested, from which dispatch can admit it above the limit.
+	// A request with parents is also listed in g.nested, from which admitWaiting can admit it above the limit.
 	r.parents = g.parentsOf(r)
 	if len(r.parents) > 0 {
-		r.nested = g.nested.PushBack(r)
+		r.nestedEntry = g.waitingNested.PushBack(r)
 	}
 
-	g.dispatch()
+	g.admitWaiting()
 	g.mu.Unlock()
-	return g.wait(r, ready)
+	return g.awaitAdmission(r, ready)
 }
 
-// wait blocks until the queued request r is admitted, or until its context or one of r.Members is canceled. After a
-// cancellation, it removes r from the queue and admits any requests that r was holding up.
-func (g *Gate) wait(r *Request, ready <-chan struct{}) error {
+// awaitAdmission blocks until the queued request r is admitted, or until its context or one of r.Members is canceled.
+// After a cancellation, it removes r from the queue and admits any requests that r was holding up.
+func (g *Gate) awaitAdmission(r *Request, ready <-chan struct{}) error {
 	ctx := r.Context
 	if len(r.Members) > 0 {
 		var cancel context.CancelFunc
@@ -135,12 +135,12 @@ func (g *Gate) wait(r *Request, ready <-chan struct{}) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	if r.queued == nil { // admitted in the meantime
+	if r.queueEntry == nil { // admitted in the meantime
 		return nil
 	}
 
 	g.dequeue(r)
-	g.dispatch()
+	g.admitWaiting()
 	return ctx.Err()
 }
 
@@ -157,15 +157,15 @@ func (r *Request) Began() {
 	// The statistics of a fixed pool are too costly to read for every transaction. The next check for a stall fills in
 	// the count instead.
 	waits := int64(waitsUnread)
-	if !g.fixed {
-		waits = g.stats().Waits
+	if !g.hasFixedSize {
+		waits = g.poolStats().Waits
 	}
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	r.began = now
-	r.waits = waits
+	r.beganAt = now
+	r.poolWaitsAtBegin = waits
 	g.stalls.lastProgress = now
 }
 
@@ -179,67 +179,67 @@ func (r *Request) Release() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	if !g.isOpen(r) {
+	if !g.isAdmitted(r) {
 		return
 	}
 
-	delete(g.open, r)
-	g.shares.hold(r, -1)
+	delete(g.admitted, r)
+	g.shares.adjustHeld(r, -1)
 
-	if i := slices.Index(g.excess, r); i >= 0 {
-		g.excess = slices.Delete(g.excess, i, i+1)
+	if i := slices.Index(g.admittedAboveLimit, r); i >= 0 {
+		g.admittedAboveLimit = slices.Delete(g.admittedAboveLimit, i, i+1)
 	}
 
-	if !r.began.IsZero() { // giving up the wait for a connection is not progress
-		r.began = time.Time{}
+	if !r.beganAt.IsZero() { // giving up the wait for a connection is not progress
+		r.beganAt = time.Time{}
 		g.stalls.lastProgress = time.Now()
 	}
 
-	g.dispatch()
-	if len(g.open) == 0 {
+	g.admitWaiting()
+	if len(g.admitted) == 0 {
 		g.stopStallTimer()
 	}
 }
 
 // The caller of each of the following methods holds g.mu.
 
-// isOpen reports whether r has been admitted and not yet released. The caller holds g.mu.
-func (g *Gate) isOpen(r *Request) bool {
-	_, open := g.open[r]
+// isAdmitted reports whether r has been admitted and not yet released. The caller holds g.mu.
+func (g *Gate) isAdmitted(r *Request) bool {
+	_, open := g.admitted[r]
 	return open
 }
 
 // admit gives r a slot, and starts the checks for a stall unless they are running.
 func (g *Gate) admit(r *Request) {
-	g.open[r] = struct{}{}
-	g.shares.hold(r, 1)
+	g.admitted[r] = struct{}{}
+	g.shares.adjustHeld(r, 1)
 	g.startStallTimer()
 }
 
-// dispatch admits the waiting requests for which there is room.
-func (g *Gate) dispatch() {
+// admitWaiting admits the waiting requests for which there is room.
+func (g *Gate) admitWaiting() {
 	if g.shares.waiting == 0 {
 		return
 	}
 
-	size := g.size() // it can change at any time, unless the pool is fixed
-	for r := g.shares.next(size); r != nil; r = g.shares.next(size) {
-		g.wake(r)
+	size := g.poolSize() // it can change at any time, unless the pool is fixed
+	for r := g.shares.nextToAdmit(size); r != nil; r = g.shares.nextToAdmit(size) {
+		g.admitAndWake(r)
 	}
 
 	// A parent may be waiting for the ack of a nested request's message. The parent would then never release its slot,
 	// so admit one nested request above the limit.
-	for e := g.nested.Front(); e != nil; e = e.Next() {
-		if r := e.Value.(*Request); g.mayExceed(r) {
-			g.excess = append(g.excess, r)
-			g.wake(r)
+	for e := g.waitingNested.Front(); e != nil; e = e.Next() {
+		if r := e.Value.(*Request); g.mayExceedLimit(r) {
+			g.admittedAboveLimit = append(g.admittedAboveLimit, r)
+			g.admitAndWake(r)
 			return
 		}
 	}
 }
 
-// wake admits the waiting request r, and ends its call of wait.
-func (g *Gate) wake(r *Request) {
+// admitAndWake admits the waiting request r, and ends its call of awaitAdmission.
+func (g *Gate) admitAndWake(r *Request) {
 	g.dequeue(r)
 	g.admit(r)
 	close(r.ready)
@@ -248,28 +248,28 @@ func (g *Gate) wake(r *Request) {
 // dequeue removes the waiting request r from its consumer's queue and from g.nested.
 func (g *Gate) dequeue(r *Request) {
 	g.shares.dequeue(r)
-	if r.nested != nil {
-		g.nested.Remove(r.nested)
+	if r.nestedEntry != nil {
+		g.waitingNested.Remove(r.nestedEntry)
 	}
-	r.nested = nil
+	r.nestedEntry = nil
 	r.parents = nil
 }
 
-// mayExceed reports whether the nested request r can be admitted above the limit. The first such request only needs a
-// parent that is still open. Each further one must be nested in the latest request in g.excess, so the excess grows
-// only with the depth of nesting.
-func (g *Gate) mayExceed(r *Request) bool {
-	if len(g.excess) > 0 {
-		return slices.Contains(r.parents, g.excess[len(g.excess)-1])
+// mayExceedLimit reports whether the nested request r can be admitted above the limit. The first such request only
+// needs a parent that is still open. Each further one must be nested in the latest request in g.admittedAboveLimit, so
+// the excess grows only with the depth of nesting.
+func (g *Gate) mayExceedLimit(r *Request) bool {
+	if len(g.admittedAboveLimit) > 0 {
+		return slices.Contains(r.parents, g.admittedAboveLimit[len(g.admittedAboveLimit)-1])
 	}
-	return slices.ContainsFunc(r.parents, g.isOpen)
+	return slices.ContainsFunc(r.parents, g.isAdmitted)
 }
 
 // parentsOf returns the open transactions whose handlers passed their context on to r's messages.
 func (g *Gate) parentsOf(r *Request) (parents []*Request) {
 	for _, ctx := range append([]context.Context{r.Context}, r.Members...) {
 		for p := requestIn(ctx); p != nil; p = requestIn(p.Context) {
-			if g.isOpen(p) {
+			if g.isAdmitted(p) {
 				parents = append(parents, p)
 			}
 		}

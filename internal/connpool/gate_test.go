@@ -103,7 +103,7 @@ func TestA24_Limit(t *testing.T) {
 		{0, 0, 0}, {0, 3, 0}, {1, 0, 1}, {2, 0, 1}, {4, 0, 3}, {19, 0, 18}, {20, 0, 18}, {100, 0, 90},
 		{20, 5, 15}, {20, 20, 1}, {20, 99, 1}, {20, -1, 0},
 	} {
-		require.Equal(t, c.want, (&Request{Spare: c.spare}).limit(c.size), "%+v", c)
+		require.Equal(t, c.want, (&Request{Spare: c.spare}).limitForPoolSize(c.size), "%+v", c)
 	}
 }
 
@@ -141,7 +141,7 @@ func TestA24_LimitFollowsThePoolSize(t *testing.T) {
 		c := p.begin(t, ctx, 0)
 		p.size.Store(3)
 
-		p.after(checkEvery)
+		p.after(stallCheckInterval)
 		requireAdmitted(t, "yy-", a, b, c)
 
 		p.size.Store(2)
@@ -207,7 +207,7 @@ func TestA24_CancellationLeaksNoSlot(t *testing.T) {
 
 	all.Wait()
 	require.Zero(t, exceeded.Load())
-	require.Zero(t, g.shares.slots+len(g.open)+g.shares.waiting)
+	require.Zero(t, g.shares.totalHeld+len(g.admitted)+g.shares.waiting)
 	require.Nil(t, g.stalls.timer)
 }
 
@@ -227,14 +227,14 @@ func TestA24_StallsAreClassifiedAndRateLimited(t *testing.T) {
 			p.waits.Add(1)
 			require.Empty(t, p.after(exhaustedAfter/2))
 			p.inUse.Store(3)
-			require.Empty(t, p.after(checkEvery))
+			require.Empty(t, p.after(stallCheckInterval))
 		}
 
 		p.inUse.Store(4)
-		stalls := p.after(reportEvery)
+		stalls := p.after(minReportInterval)
 		require.Len(t, stalls, 1)
 		require.True(t, stalls[0].Exhausted)
-		require.Len(t, p.after(reportEvery), 1)
+		require.Len(t, p.after(minReportInterval), 1)
 	})
 }
 
@@ -304,7 +304,7 @@ func TestFixedPoolIsReadOnlyByTheStallCheck(t *testing.T) {
 			require.Equal(t, 1, r.Limit())
 			require.EqualValues(t, 1, reads.Load())
 
-			require.Empty(t, p.after(checkEvery))
+			require.Empty(t, p.after(stallCheckInterval))
 
 			p.waits.Add(waits)
 			require.Len(t, p.after(exhaustedAfter), int(waits), "only a wait during the transaction shows exhaustion")

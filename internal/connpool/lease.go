@@ -28,6 +28,6 @@ func (g *Gate) LeaseWait(ctx context.Context) (wait time.Duration, limited bool)
 	if !limited {
 		return 0, false
 	}
-	pool := g.stats()
+	pool := g.poolStats()
 	return wait, pool.Size > 0 && pool.InUse >= pool.Size
 }

@@ -12,7 +12,7 @@ func (g *Gate) Reporter() Reporter {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	for r := range g.open {
+	for r := range g.admitted {
 		return r.Reporter
 	}
 
@@ -22,6 +22,6 @@ func (g *Gate) Reporter() Reporter {
 // FirstAt records site, the place in the application's code that causes a warning, and reports whether it is new. The
 // caller logs only then, so each warning appears once per pool and call site.
 func (g *Gate) FirstAt(site string) bool {
-	_, seen := g.sites.LoadOrStore(site, nil)
+	_, seen := g.loggedCallSites.LoadOrStore(site, nil)
 	return !seen
 }

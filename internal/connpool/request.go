@@ -35,12 +35,12 @@ type Request struct {
 	gate *Gate // set before the handler first runs
 
 	// gate.mu guards these fields.
-	parents        []*Request    // the open transactions in whose handlers this request is nested
-	ready          chan struct{} // closed when the waiting request is admitted
-	queued, nested *list.Element // its entries in the consumer's queue and in Gate.nested, while it waits
-	arrival        int64         // orders the waiting requests
-	began          time.Time     // zero until the transaction has a connection
-	waits          int64         // Stats.Waits at that time, or waitsUnread
+	parents                 []*Request    // the open transactions in whose handlers this request is nested
+	ready                   chan struct{} // closed when the waiting request is admitted
+	queueEntry, nestedEntry *list.Element // its entries in the consumer's queue and in Gate.waitingNested, while it waits
+	arrival                 int64         // orders the waiting requests
+	beganAt                 time.Time     // zero until the transaction has a connection
+	poolWaitsAtBegin        int64         // Stats.Waits at that time, or waitsUnread
 }
 
 // Reporter logs the problems of a handler transaction.
@@ -95,7 +95,7 @@ func requestIn(ctx context.Context) *Request {
 // The caller must then not begin a second transaction, which would wait for the handler's own connection.
 func HoldsOnlyConnection(ctx context.Context) bool {
 	r := requestIn(ctx)
-	return r != nil && r.gate != nil && r.gate.size() == 1
+	return r != nil && r.gate != nil && r.gate.poolSize() == 1
 }
 
 // Limit returns how many transactions like r can be open on the pool. It returns 0 if there is no
@@ -104,12 +104,12 @@ func (r *Request) Limit() int {
 	if r.gate == nil {
 		return 0
 	}
-	return r.limit(r.gate.size())
+	return r.limitForPoolSize(r.gate.poolSize())
 }
 
-// limit returns the number of slots in a pool of the given size, or 0 if there is no limit. A pool has at least one
-// slot, even if that leaves fewer connections free than r.Spare asks for.
-func (r *Request) limit(size int) int {
+// limitForPoolSize returns the number of slots in a pool of the given size, or 0 if there is no limit. A pool has at
+// least one slot, even if that leaves fewer connections free than r.Spare asks for.
+func (r *Request) limitForPoolSize(size int) int {
 	if size <= 0 || r.isExempt() {
 		return 0
 	}

@@ -106,7 +106,7 @@ func TestA30_RandomRequests(t *testing.T) {
 		for size := 3; size <= 24; size += 3 {
 			p := newPool(int64(size))
 			random := rand.New(rand.NewPCG(1, uint64(size)))
-			limit := new(Request).limit(size)
+			limit := new(Request).limitForPoolSize(size)
 			p.ask(t, "idle", 1)[0].Release()
 
 			var requests []*pending

@@ -8,13 +8,13 @@ import (
 // This file detects periods in which no handler transaction begins or ends, and reports them.
 
 const (
-	checkEvery = time.Second
+	stallCheckInterval = time.Second
 	// exhaustedAfter is how long a pool must be full, without progress, to count as exhausted.
 	exhaustedAfter = 10 * time.Second
 	// stalledAfter applies to all other stalls. It is longer, because the handlers may only be slow.
 	stalledAfter = 30 * time.Second
-	// reportEvery is the minimum time between two reports of the same severity for one pool.
-	reportEvery = 5 * time.Minute
+	// minReportInterval is the minimum time between two reports of the same severity for one pool.
+	minReportInterval = 5 * time.Minute
 	// waitsUnread stands for a value of Stats.Waits that the next check reads; see ForFixed.
 	waitsUnread = -1
 )
@@ -42,8 +42,8 @@ type stallDetector struct {
 	lastProgress time.Time // when a transaction last began or ended
 	fullSince    time.Time // since when every check has found the pool full, or zero
 
-	// When any stall, and when an exhausted pool, was last reported; see reportEvery.
-	reportedStall, reportedExhausted time.Time
+	// When any stall, and when an exhausted pool, was last reported; see minReportInterval.
+	lastStallReport, lastExhaustionReport time.Time
 }
 
 // startStallTimer starts the periodic checks unless they are running. The caller holds g.mu.
@@ -51,7 +51,7 @@ func (g *Gate) startStallTimer() {
 	if g.stalls.timer == nil {
 		// Each busy period gets a new timer. In a test, a timer belongs to the testing/synctest bubble that created
 		// it, and the gate can outlive that bubble.
-		g.stalls.timer = time.AfterFunc(checkEvery, g.checkForStall)
+		g.stalls.timer = time.AfterFunc(stallCheckInterval, g.checkForStall)
 	}
 }
 
@@ -74,8 +74,8 @@ func (g *Gate) checkForStall() {
 		return
 	}
 
-	g.stalls.timer.Reset(checkEvery)
-	g.dispatch()
+	g.stalls.timer.Reset(stallCheckInterval)
+	g.admitWaiting()
 	stall, oldest := g.takeDueStall(time.Now())
 	g.mu.Unlock()
 
@@ -85,11 +85,11 @@ func (g *Gate) checkForStall() {
 }
 
 // takeDueStall records whether the pool is full. If a report is due, it returns the stall and its oldest transaction,
-// and records the report's time, which suppresses the next ones for reportEvery. Otherwise oldest is nil. The caller
-// holds g.mu.
+// and records the report's time, which suppresses the next ones for minReportInterval. Otherwise oldest is nil. The
+// caller holds g.mu.
 func (g *Gate) takeDueStall(now time.Time) (s Stall, oldest *Request) {
 	w := &g.stalls
-	s = Stall{Duration: now.Sub(w.lastProgress), Pool: g.stats(), Waiting: g.shares.waiting}
+	s = Stall{Duration: now.Sub(w.lastProgress), Pool: g.poolStats(), Waiting: g.shares.waiting}
 
 	poolIsFull := s.Pool.Size != 0 && s.Pool.InUse >= s.Pool.Size
 	if !poolIsFull {
@@ -99,9 +99,9 @@ func (g *Gate) takeDueStall(now time.Time) (s Stall, oldest *Request) {
 	}
 
 	// On a fixed pool, a transaction does not read the costly statistics when it begins, so supply them now.
-	for r := range g.open {
-		if r.waits == waitsUnread {
-			r.waits = s.Pool.Waits
+	for r := range g.admitted {
+		if r.poolWaitsAtBegin == waitsUnread {
+			r.poolWaitsAtBegin = s.Pool.Waits
 		}
 	}
 
@@ -110,8 +110,8 @@ func (g *Gate) takeDueStall(now time.Time) (s Stall, oldest *Request) {
 		return s, nil
 	}
 
-	for r := range g.open {
-		if r.began.IsZero() { // it has a slot, but no connection yet
+	for r := range g.admitted {
+		if r.beganAt.IsZero() { // it has a slot, but no connection yet
 			s.Waiting++
 			continue
 		}
@@ -119,7 +119,7 @@ func (g *Gate) takeDueStall(now time.Time) (s Stall, oldest *Request) {
 		s.Open++
 		s.Consumers = append(s.Consumers, r.Consumer)
 
-		if oldest == nil || r.began.Before(oldest.began) {
+		if oldest == nil || r.beganAt.Before(oldest.beganAt) {
 			oldest = r
 		}
 	}
@@ -131,17 +131,17 @@ func (g *Gate) takeDueStall(now time.Time) (s Stall, oldest *Request) {
 	// A full pool is exhausted only if callers wait for it. One sign is that the pool's count of waits has grown since
 	// the oldest transaction began. pgxpool does not count a wait until it ends, so a waiting handler transaction is a
 	// sign too. On a pool of one, neither proves anything, because background work waits there for any slow handler.
-	hasWaiters := s.Pool.Size > 1 && (s.Pool.Waits > oldest.waits || s.Waiting > 0)
+	hasWaiters := s.Pool.Size > 1 && (s.Pool.Waits > oldest.poolWaitsAtBegin || s.Waiting > 0)
 	stayedFull := !w.fullSince.IsZero() && now.Sub(w.fullSince) >= exhaustedAfter
 	s.Exhausted = hasWaiters && stayedFull
 
 	switch {
 	// Exhaustion is the more severe report. It suppresses the next reports of an ordinary stall, but not vice versa.
-	case s.Exhausted && now.Sub(w.reportedExhausted) >= reportEvery:
-		w.reportedExhausted = now
-		w.reportedStall = now
-	case !s.Exhausted && s.Duration >= stalledAfter && now.Sub(w.reportedStall) >= reportEvery:
-		w.reportedStall = now
+	case s.Exhausted && now.Sub(w.lastExhaustionReport) >= minReportInterval:
+		w.lastExhaustionReport = now
+		w.lastStallReport = now
+	case !s.Exhausted && s.Duration >= stalledAfter && now.Sub(w.lastStallReport) >= minReportInterval:
+		w.lastStallReport = now
 	default:
 		return s, nil
 	}

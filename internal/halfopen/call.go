@@ -6,7 +6,7 @@ import (
 )
 
 // This file decides whether a call that has had no response is only slow, or is on a half-open connection.
-// While the call waits, its [Watch] checks the server once per [Interval], and passes each result to observe.
+// While the call waits, its [Watch] checks the server once per [Interval], and passes each result to addCheck.
 
 // Kind describes what is known about the calls on a connection, and so how much evidence proves it half open. A
 // half-open connection accepts statements, but never responds. Finding one is called a fault.
@@ -24,26 +24,26 @@ const (
 
 // overdueCall holds the facts about an overdue call, and decides when to end it.
 type overdueCall struct {
-	kind            Kind
-	besideFault     bool          // a connection of the pool was found half open after this connection's checkout
-	waited, timeout time.Duration // the time without a response so far, and its limit once the call is half open
-	canceledChecks  int           // checks since the caller's context was canceled
+	kind              Kind
+	poolHadFault      bool          // a connection of the pool was found half open after this connection's checkout
+	waited, timeout   time.Duration // the time without a response so far, and its limit once the call is half open
+	checksSinceCancel int           // checks since the caller's context was canceled
 
-	responses   int  // checks that the server has answered
-	unavailable bool // the server did not answer the latest check
+	answeredChecks    int  // checks that the server has answered
+	serverUnavailable bool // the server did not answer the latest check
 	// candidates holds the sessions that every check has listed, or is nil if there was no list. The
 	// call's own session cannot be identified, because poolers hide it.
-	candidates   Sessions
-	absentChecks int // consecutive lists in which no session could be running the call
-	emptyChecks  int // lists after which no candidate was left
+	candidates              Sessions
+	checksWithoutCall       int // consecutive lists in which no session could be running the call
+	checksWithoutCandidates int // lists after which no candidate was left
 }
 
-// observe adds the result of a check. It narrows down the sessions that could be running the call.
+// addCheck adds the result of a check. It narrows down the sessions that could be running the call.
 // held is the time since the connection's checkout.
-func (c *overdueCall) observe(s snapshot, held time.Duration) {
-	c.unavailable = !s.responded
+func (c *overdueCall) addCheck(s serverCheck, held time.Duration) {
+	c.serverUnavailable = !s.responded
 	if s.responded {
-		c.responses++
+		c.answeredChecks++
 	}
 
 	if s.sessions == nil {
@@ -58,52 +58,53 @@ func (c *overdueCall) observe(s snapshot, held time.Duration) {
 		maps.DeleteFunc(c.candidates, func(_ string, s Session) bool { return s.Age > held+rounding })
 	} else {
 		// A session that runs the call appears in every list, so one that is missing from this list is ruled out.
-		c.candidates.retain(s.sessions)
+		c.candidates.intersectWith(s.sessions)
 	}
 
 	// Count this list as one without the call. The loop below resets the count if a candidate may be running it.
-	c.absentChecks++
+	c.checksWithoutCall++
 	if len(c.candidates) == 0 {
-		c.emptyChecks++
+		c.checksWithoutCandidates++
 	}
 
 	// An Opaque call can be running although no session shows it as running. Any remaining candidate therefore gets
 	// the benefit of the doubt, unless another connection of the pool has been found half open.
-	anyCandidateCounts := c.kind == Opaque && !c.besideFault
+	anyCandidateCounts := c.kind == Opaque && !c.poolHadFault
 	for _, s := range c.candidates {
 		if s.Running || anyCandidateCounts {
-			c.absentChecks = 0
+			c.checksWithoutCall = 0
 		}
 	}
 }
 
-// halfOpen reports whether the server works, but not on this call. That takes two checks, because the
+// isHalfOpen reports whether the server works, but not on this call. That takes two checks, because the
 // response may have been on its way during the first.
-func (c *overdueCall) halfOpen() bool {
+func (c *overdueCall) isHalfOpen() bool {
 	switch {
-	case c.responses < 2:
+	case c.answeredChecks < 2:
 		return false
 	case c.kind == Instant:
 		return true
 	case c.candidates == nil: // without a list of sessions, only another connection's fault is evidence
-		return c.besideFault
+		return c.poolHadFault
 	}
 
-	return c.absentChecks >= 2
+	return c.checksWithoutCall >= 2
 }
 
-// isEvidence reports whether the call would be judged half open even without besideFault. Only such a call is reported
-// to the monitor as a fault. Otherwise a slow call that was judged by an earlier fault would count as a new fault, by
-// which the next slow call would be judged, and so on indefinitely.
-func (c *overdueCall) isEvidence() bool {
+// isHalfOpenOnOwnEvidence reports whether the call would be judged half open even without poolHadFault. Only such a
+// call is reported to the monitor as a fault. Otherwise a slow call that was judged by an earlier fault would count as
+// a new fault, by which the next slow call would be judged, and so on indefinitely.
+func (c *overdueCall) isHalfOpenOnOwnEvidence() bool {
 	alone := *c
-	alone.besideFault = false
+	alone.poolHadFault = false
 
-	// observe may have counted absentChecks under besideFault. Without it, only checks that left no candidate count.
+	// addCheck may have counted checksWithoutCall under poolHadFault. Without it, only checks that left no candidate
+	// count.
 	if c.kind == Opaque {
-		alone.absentChecks = c.emptyChecks
+		alone.checksWithoutCall = c.checksWithoutCandidates
 	}
-	return alone.halfOpen()
+	return alone.isHalfOpen()
 }
 
 // failsReadiness reports whether the router's readiness check must fail because of this call. It must if the call is
@@ -111,23 +112,23 @@ func (c *overdueCall) isEvidence() bool {
 // open. The signs of that are a candidate that waits for a lock, a fault on another connection, and a long wait.
 func (c *overdueCall) failsReadiness() bool {
 	for _, s := range c.candidates {
-		if s.Locked && c.besideFault && c.waited >= defaultTimeout() {
+		if s.Locked && c.poolHadFault && c.waited >= defaultCallTimeout() {
 			return true
 		}
 	}
-	return c.halfOpen()
+	return c.isHalfOpen()
 }
 
-// expired reports whether to close the socket. Normally that requires a half-open connection and, unless the call is
-// Instant, the end of its timeout.
+// mustCloseSocket reports whether to close the socket. Normally that requires a half-open connection and, unless the
+// call is Instant, the end of its timeout.
 //
 // If the caller has canceled its context and the driver ignores that, no result is wanted any longer. The socket is
 // then closed as soon as the server is unavailable or the connection is half open. On a working connection, it is
 // closed after maxCanceledChecks, which take about 30 seconds.
-func (c *overdueCall) expired() bool {
+func (c *overdueCall) mustCloseSocket() bool {
 	const maxCanceledChecks = 6
-	if c.canceledChecks > 1 { // the driver has had an interval to react
-		return c.unavailable || c.halfOpen() || c.canceledChecks >= maxCanceledChecks
+	if c.checksSinceCancel > 1 { // the driver has had an interval to react
+		return c.serverUnavailable || c.isHalfOpen() || c.checksSinceCancel >= maxCanceledChecks
 	}
-	return c.halfOpen() && (c.kind == Instant || c.waited >= c.timeout)
+	return c.isHalfOpen() && (c.kind == Instant || c.waited >= c.timeout)
 }

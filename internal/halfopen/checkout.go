@@ -23,10 +23,11 @@ func Acquire[C any](ctx context.Context, m *Monitor, checkOut func(context.Conte
 		began := time.Now()
 		limited, cancel := context.WithCancel(ctx)
 
-		// The second half of the timeout is spent in awaitStandstill, which extends it while the pool's queue moves.
+		// The second half of the timeout is spent in waitWhileQueueMoves, which extends it while the pool's queue
+		// moves.
 		timer := time.AfterFunc(timeout/2, func() {
 			defer cancel()
-			m.awaitStandstill(limited, timeout/2)
+			m.waitWhileQueueMoves(limited, timeout/2)
 		})
 
 		conn, err := checkOut(limited)
@@ -48,7 +49,7 @@ func Acquire[C any](ctx context.Context, m *Monitor, checkOut func(context.Conte
 			return conn, err
 		}
 
-		m.noteStarved(began)
+		m.recordCheckoutTimeout(began)
 		if ctx.Err() != nil {
 			return conn, err
 		}
@@ -67,9 +68,9 @@ func pastDeadline(ctx context.Context) bool {
 	return ok && !time.Now().Before(deadline)
 }
 
-// awaitStandstill delays the timeout of a checkout: it waits for one period, and for further periods while
+// waitWhileQueueMoves delays the timeout of a checkout: it waits for one period, and for further periods while
 // the pool's queue moves. A checkout that is canceled and retried would lose its place in that queue.
-func (m *Monitor) awaitStandstill(ctx context.Context, period time.Duration) {
+func (m *Monitor) waitWhileQueueMoves(ctx context.Context, period time.Duration) {
 	// The number of periods is limited. This checkout may have left the queue and hang in a ping, while the
 	// checkouts of other callers keep the queue moving.
 	for range 12 {
@@ -88,14 +89,14 @@ func (m *Monitor) awaitStandstill(ctx context.Context, period time.Duration) {
 var errStarved = errors.New("uow: the pool has no free connection, although the server has no long transaction; " +
 	"check for stuck queries on the pool, and set connect_timeout in the connection string")
 
-// noteStarved records that a checkout, which started at began, has timed out. Once checkouts have been timing out for
-// defaultTimeout, it starts judgeStarvation in the background. That detects a pool whose connections are all stuck in
-// calls that have no watch, such as connection attempts.
-func (m *Monitor) noteStarved(began time.Time) {
+// recordCheckoutTimeout records that a checkout, which started at began, has timed out. Once checkouts have been timing
+// out for defaultCallTimeout, it starts diagnoseStarvation in the background. That detects a pool whose connections are
+// all stuck in calls that have no watch, such as connection attempts.
+func (m *Monitor) recordCheckoutTimeout(began time.Time) {
 	// The pool is called starved while every checkout times out. Only the first timeout sets the start of that period.
 	m.starvedSince.CompareAndSwap(nil, &began)
 	since := m.starvedSince.Load()
-	if since == nil || time.Since(*since) < defaultTimeout() {
+	if since == nil || time.Since(*since) < defaultCallTimeout() {
 		return
 	}
 
@@ -106,18 +107,18 @@ func (m *Monitor) noteStarved(began time.Time) {
 		return
 	}
 
-	go m.judgeStarvation(since)
+	go m.diagnoseStarvation(since)
 }
 
-// judgeStarvation asks the server whether a long transaction explains why checkouts have been timing out. If one does,
-// the pool is only busy, and the period of starvation starts again. Otherwise judgeStarvation marks the pool as stuck,
-// which fails readiness, and closes the connections whose server process has ended. Without a list of sessions, it
-// changes nothing.
+// diagnoseStarvation asks the server whether a long transaction explains why checkouts have been timing out. If one
+// does, the pool is only busy, and the period of starvation starts again. Otherwise diagnoseStarvation marks the pool
+// as stuck, which fails readiness, and closes the connections whose server process has ended. Without a list of
+// sessions, it changes nothing.
 //
 // since is the value of m.starvedSince that is being judged. [Monitor.Err] compares the pointers, so the verdict
 // lapses as soon as a checkout succeeds.
-func (m *Monitor) judgeStarvation(since *time.Time) {
-	sessions := m.snapshot().sessions
+func (m *Monitor) diagnoseStarvation(since *time.Time) {
+	sessions := m.recentServerCheck().sessions
 	if sessions == nil {
 		return
 	}

@@ -52,7 +52,7 @@ func TestA19_VerdictDoesNotRenewItsEvidence(t *testing.T) {
 				time.Sleep(8 * Interval)
 				require.ErrorIs(t, m.Err(), ErrUnresponsive)
 				require.True(t, w.Closed())
-				require.Equal(t, test.renews, m.faultSince(fault))
+				require.Equal(t, test.renews, m.hadFaultSince(fault))
 			})
 		})
 	}

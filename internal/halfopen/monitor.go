@@ -68,16 +68,16 @@ type Monitored interface {
 
 // Monitor holds the state that the watches of one pool share.
 type Monitor struct {
-	pool         Pool
-	server       Server
-	blockedCalls atomic.Int32              // calls that are waiting on a half-open connection
-	watches      atomic.Int32              // connections that have a watch
-	starvedSince atomic.Pointer[time.Time] // since when every checkout has timed out, or nil
-	stuckSince   atomic.Pointer[time.Time] // the value of starvedSince for which the server showed no cause
-	discarding   atomic.Bool               // Report is closing the idle connections
+	pool             Pool
+	server           Server
+	blockedCalls     atomic.Int32              // calls that are waiting on a half-open connection
+	watches          atomic.Int32              // connections that have a watch
+	starvedSince     atomic.Pointer[time.Time] // since when every checkout has timed out, or nil
+	stuckSince       atomic.Pointer[time.Time] // the value of starvedSince for which the server showed no cause
+	isDiscardingIdle atomic.Bool               // Report is closing the idle connections
 
-	checking sync.Mutex // guards latest, and is held during its query
-	latest   snapshot
+	checkMu     sync.Mutex // guards latestCheck, and is held during its query
+	latestCheck serverCheck
 
 	mu               sync.Mutex
 	lastFault        time.Time     // when a connection was last found half open
@@ -128,12 +128,12 @@ func (m *Monitor) Report(kind Kind) {
 	m.mu.Unlock()
 
 	// Many watches can report the same failover, and one running DiscardIdle serves them all.
-	if m.discarding.CompareAndSwap(false, true) {
+	if m.isDiscardingIdle.CompareAndSwap(false, true) {
 		// Discard in the background, because database/sql may be holding the pool's lock in a call on
 		// a half-open connection.
 		go func() {
 			m.pool.DiscardIdle()
-			m.discarding.Store(false)
+			m.isDiscardingIdle.Store(false)
 		}()
 	}
 
@@ -151,33 +151,33 @@ func (m *Monitor) Suspect() {
 	m.lastFault = time.Now()
 }
 
-// faultSince reports whether Report or Suspect has recorded a fault after t.
-func (m *Monitor) faultSince(t time.Time) bool {
+// hadFaultSince reports whether Report or Suspect has recorded a fault after t.
+func (m *Monitor) hadFaultSince(t time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.lastFault.After(t)
 }
 
-// defaultTimeout is the result of [Monitor.timeout] without an extension: 30 seconds.
-func defaultTimeout() time.Duration { return 6 * Interval }
+// defaultCallTimeout is the result of [Monitor.callTimeout] without an extension: 30 seconds.
+func defaultCallTimeout() time.Duration { return 6 * Interval }
 
-// timeout returns how long to wait for a statement that the server does not list.
-func (m *Monitor) timeout() time.Duration {
+// callTimeout returns how long to wait for a statement that the server does not list.
+func (m *Monitor) callTimeout() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if time.Now().Before(m.extendedUntil) {
 		return m.extendedTimeout
 	}
-	return defaultTimeout()
+	return defaultCallTimeout()
 }
 
-// extend sets the pool's timeout to twice expired for the next hour. expired is the timeout that has just ended a call,
-// and checkout is when that call's connection was checked out.
+// extendCallTimeout sets the pool's timeout to twice expired for the next hour. expired is the timeout that has just
+// ended a call, and checkout is when that call's connection was checked out.
 //
 // The call may only have been slow: a proxy can send the check to another server, which does not list the statement. A
 // retry would then be ended in the same way, unless it gets more time. If an Instant call has confirmed a fault since
-// the checkout, there is no such doubt, and extend does nothing.
-func (m *Monitor) extend(expired time.Duration, checkout time.Time) {
+// the checkout, there is no such doubt, and extendCallTimeout does nothing.
+func (m *Monitor) extendCallTimeout(expired time.Duration, checkout time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.lastInstantFault.Before(checkout) {

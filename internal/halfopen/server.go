@@ -96,7 +96,7 @@ func listMySQL(query Query) Sessions {
 		if next == nil {
 			return nil
 		}
-		busy.retain(next)
+		busy.intersectWith(next)
 	}
 
 	return busy
@@ -152,8 +152,8 @@ func parseSessions(rows []string, err error) Sessions {
 	return sessions
 }
 
-// retain removes the sessions that are not in newer, and updates the others.
-func (s Sessions) retain(newer Sessions) {
+// intersectWith removes the sessions that are not in newer, and updates the others.
+func (s Sessions) intersectWith(newer Sessions) {
 	for id := range s {
 		if session, found := newer[id]; found {
 			s[id] = session

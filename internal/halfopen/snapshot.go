@@ -9,46 +9,46 @@ import (
 
 // This file queries the server over a temporary connection, because the pool's connections may all be half open.
 
-// snapshot is the result of one check of the server.
-type snapshot struct {
+// serverCheck is the result of one check of the server.
+type serverCheck struct {
 	began     time.Time
 	responded bool
 	sessions  Sessions // nil if unknown
 }
 
-// snapshot queries the server, which can take up to Interval, and stores the result in m.latest. It returns the stored
-// result instead if that is recent, so concurrent watches need only one connection.
-func (m *Monitor) snapshot() snapshot {
+// recentServerCheck queries the server, which can take up to Interval, and stores the result in m.latestCheck. It
+// returns the stored result instead if that is recent, so concurrent watches need only one connection.
+func (m *Monitor) recentServerCheck() serverCheck {
 	// A watch waits for Interval between its checks. A stored check that is younger than most of an Interval is
 	// therefore not the one that this caller has already seen, and can be reused.
 	oldest := time.Now().Add(-Interval * 4 / 5)
-	m.checking.Lock()
-	defer m.checking.Unlock()
+	m.checkMu.Lock()
+	defer m.checkMu.Unlock()
 
-	if m.latest.began.After(oldest) {
-		return m.latest
+	if m.latestCheck.began.After(oldest) {
+		return m.latestCheck
 	}
 
 	ctx, cancel := context.WithTimeout(context.Background(), Interval)
 	defer cancel()
 
 	// If the check times out, this value remains, and says that the server has not responded.
-	m.latest = snapshot{began: time.Now()}
+	m.latestCheck = serverCheck{began: time.Now()}
 
 	// The check runs in a goroutine, because lib/pq may ignore ctx.
-	result := make(chan snapshot, 1)
-	go m.checkServer(ctx, m.latest, result)
+	result := make(chan serverCheck, 1)
+	go m.queryServer(ctx, m.latestCheck, result)
 
 	select {
-	case m.latest = <-result:
+	case m.latestCheck = <-result:
 	case <-ctx.Done():
 	}
 
-	return m.latest
+	return m.latestCheck
 }
 
-// checkServer completes s over a temporary connection, and sends it to result.
-func (m *Monitor) checkServer(ctx context.Context, s snapshot, result chan<- snapshot) {
+// queryServer completes s over a temporary connection, and sends it to result.
+func (m *Monitor) queryServer(ctx context.Context, s serverCheck, result chan<- serverCheck) {
 	defer func() {
 		// The application's driver hooks run in this goroutine, and a panic in one must not end the process.
 		_ = recover()

@@ -17,7 +17,7 @@ type SocketConn struct{ Socket net.Conn }
 
 // AwaitResponse implements [Conn]. Without a socket, it returns immediately, so no call is ever seen as overdue.
 func (c SocketConn) AwaitResponse() {
-	raw := c.raw()
+	raw := c.rawConn()
 	if raw == nil {
 		return
 	}
@@ -29,8 +29,8 @@ func (c SocketConn) AwaitResponse() {
 	_ = raw.Read(nothing)
 }
 
-// raw returns nil if a custom dialer's connection has no socket.
-func (c SocketConn) raw() (raw syscall.RawConn) {
+// rawConn returns nil if a custom dialer's connection has no socket.
+func (c SocketConn) rawConn() (raw syscall.RawConn) {
 	if socket, ok := introspect.InnermostConn(c.Socket).(syscall.Conn); ok {
 		raw, _ = socket.SyscallConn()
 	}
@@ -39,7 +39,7 @@ func (c SocketConn) raw() (raw syscall.RawConn) {
 
 // IsOpen reports whether the socket is known to be open.
 func (c SocketConn) IsOpen() bool {
-	raw := c.raw()
+	raw := c.rawConn()
 
 	// Control fails on a closed socket, and does not wait for the driver's read or write.
 	return raw != nil && raw.Control(func(uintptr) {}) == nil

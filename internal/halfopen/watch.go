@@ -27,16 +27,16 @@ type Watch struct {
 	timer        *time.Timer  // starts run after a second
 	kind         atomic.Int32 // the Kind of the current call
 
-	mu              sync.Mutex
-	stopped, closed bool               // Stop has been called; the watch has closed the socket
-	stopRun         context.CancelFunc // ends run; nil until it starts
-	lastCallCtx     context.Context    // set by OnCancel
-	interrupt       func()             // called when lastCallCtx is canceled
-	disarmInterrupt func() bool        // undoes armInterrupt
+	mu                    sync.Mutex
+	stopped, closedSocket bool               // Stop has been called; the watch has closed the socket
+	stopRun               context.CancelFunc // ends run; nil until it starts
+	lastCallCtx           context.Context    // set by OnCancel
+	interrupt             func()             // called when lastCallCtx is canceled
+	disarmInterrupt       func() bool        // undoes armInterrupt
 }
 
 // Watch starts watching conn. The caller must call [Watch.Stop]. If ctx is canceled and the driver keeps waiting for
-// the server, the watch eventually closes the socket; see [overdueCall.expired].
+// the server, the watch eventually closes the socket; see [overdueCall.mustCloseSocket].
 func (m *Monitor) Watch(ctx context.Context, conn Conn) *Watch {
 	m.watches.Add(1)
 	w := &Watch{monitor: m, ctx: ctx, conn: conn, checkedOutAt: time.Now()}
@@ -110,7 +110,7 @@ func (w *Watch) Stop() {
 func (w *Watch) Closed() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.closed
+	return w.closedSocket
 }
 
 // Explain replaces an error with [ErrUnresponsive] if the watch has closed the socket. The driver's own error would
@@ -134,14 +134,14 @@ func (w *Watch) run() {
 	w.mu.Unlock()
 
 	for running {
-		w.follow(held)
+		w.watchCurrentCall(held)
 		running = timeutil.Sleep(held, Interval/5)
 	}
 }
 
-// follow checks the server once per interval until the current call is answered or held is canceled.
+// watchCurrentCall checks the server once per interval until the current call is answered or held is canceled.
 // As the evidence grows, it fails readiness, reports the fault to the monitor, and closes the socket.
-func (w *Watch) follow(held context.Context) {
+func (w *Watch) watchCurrentCall(held context.Context) {
 	pending, answered := context.WithCancel(held)
 	go func() {
 		defer answered()
@@ -150,7 +150,7 @@ func (w *Watch) follow(held context.Context) {
 
 	m := w.monitor
 	began := time.Now()
-	c := overdueCall{timeout: m.timeout()}
+	c := overdueCall{timeout: m.callTimeout()}
 	blocked := false  // the call counts in m.blockedCalls, which fails readiness
 	reported := false // the call's fault has been passed to m.Report
 
@@ -162,10 +162,10 @@ func (w *Watch) follow(held context.Context) {
 
 	for timeutil.Sleep(pending, Interval) {
 		if w.ctx.Err() != nil {
-			c.canceledChecks++
+			c.checksSinceCancel++
 		}
 
-		s := m.snapshot()
+		s := m.recentServerCheck()
 
 		// The response arrived during the check, so the server's list says nothing about this call.
 		if pending.Err() != nil {
@@ -173,30 +173,30 @@ func (w *Watch) follow(held context.Context) {
 		}
 
 		c.kind = Kind(w.kind.Load())
-		c.besideFault = m.faultSince(w.checkedOutAt)
+		c.poolHadFault = m.hadFaultSince(w.checkedOutAt)
 		c.waited = time.Since(began)
 
 		// The pool's timeout can change during the call. A shorter one applies, because the monitor has confirmed a
 		// fault or its extension has lapsed. A longer one is meant for retries, so it does not apply.
-		c.timeout = min(c.timeout, m.timeout())
-		c.observe(s, time.Since(w.checkedOutAt))
+		c.timeout = min(c.timeout, m.callTimeout())
+		c.addCheck(s, time.Since(w.checkedOutAt))
 
 		if c.failsReadiness() && !blocked {
 			blocked = true
 			m.blockedCalls.Add(1)
 		}
 
-		if c.isEvidence() && !reported {
+		if c.isHalfOpenOnOwnEvidence() && !reported {
 			reported = true
 			m.Report(c.kind)
 		}
 
 		// Report sleeps, so check again that the call is unanswered. Closing the socket makes AwaitResponse return,
 		// which ends the loop.
-		if c.expired() && pending.Err() == nil {
+		if c.mustCloseSocket() && pending.Err() == nil {
 			// If the caller has not canceled, the call may only have been slow, so give its retry more time.
-			if c.canceledChecks == 0 {
-				m.extend(c.timeout, w.checkedOutAt)
+			if c.checksSinceCancel == 0 {
+				m.extendCallTimeout(c.timeout, w.checkedOutAt)
 			}
 			w.closeSocket()
 		}
@@ -207,7 +207,7 @@ func (w *Watch) follow(held context.Context) {
 func (w *Watch) closeSocket() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.stopped && !w.closed {
-		w.closed = w.conn.CloseSocket()
+	if !w.stopped && !w.closedSocket {
+		w.closedSocket = w.conn.CloseSocket()
 	}
 }

@@ -30,13 +30,13 @@ const (
 type coalescer struct {
 	// flush receives the context of the latest add, and the distinct tokens. It receives no tokens if
 	// there were more than maxTokens.
-	flush   func(ctx context.Context, tokens []string)
-	running sync.WaitGroup // lets the owner wait for the goroutine
+	flush     func(ctx context.Context, tokens []string)
+	goroutine sync.WaitGroup // lets the owner wait for the goroutine
 
-	mu      sync.Mutex
-	ctx     context.Context // from the latest add; nil while idle, so that it retains no message
-	pending map[string]int  // how many more flushes include each token
-	flushed chan struct{}   // closed after the next flush; nil while no goroutine runs
+	mu          sync.Mutex
+	ctx         context.Context // from the latest add; nil while idle, so that it retains no message
+	flushesLeft map[string]int  // how many more flushes include each token
+	flushed     chan struct{}   // closed after the next flush; nil while no goroutine runs
 }
 
 // add includes each token in the next flushes, as many as times, and starts the goroutine if none runs. The returned
@@ -47,17 +47,17 @@ func (c *coalescer) add(ctx context.Context, times int, tokens ...string) <-chan
 	defer c.mu.Unlock()
 
 	if c.flushed == nil {
-		c.pending = map[string]int{}
+		c.flushesLeft = map[string]int{}
 		c.flushed = make(chan struct{})
-		c.running.Go(c.run)
+		c.goroutine.Go(c.run)
 	}
 
 	c.ctx = ctx
 	for _, token := range tokens {
 		// One token beyond the limit is stored, by which run recognizes the overflow.
-		left, known := c.pending[token]
-		if known || len(c.pending) <= maxTokens {
-			c.pending[token] = max(left, times)
+		left, known := c.flushesLeft[token]
+		if known || len(c.flushesLeft) <= maxTokens {
+			c.flushesLeft[token] = max(left, times)
 		}
 	}
 
@@ -67,7 +67,7 @@ func (c *coalescer) add(ctx context.Context, times int, tokens ...string) <-chan
 // run flushes until no tokens are pending.
 func (c *coalescer) run() {
 	for pause := minFlushDelay; ; pause = min(2*pause, maxFlushDelay) {
-		ctx, tokens, flushed := c.take()
+		ctx, tokens, flushed := c.takeNextFlush()
 		if flushed == nil {
 			return
 		}
@@ -83,24 +83,24 @@ func (c *coalescer) run() {
 	}
 }
 
-// take returns the arguments of the next flush, and the channel to close after it. It counts that flush for each
-// token, and removes the tokens that need no more. If there are no tokens, it marks the goroutine as stopped and
+// takeNextFlush returns the arguments of the next flush, and the channel to close after it. It counts that flush for
+// each token, and removes the tokens that need no more. If there are no tokens, it marks the goroutine as stopped and
 // returns a nil channel, and the caller must exit.
-func (c *coalescer) take() (ctx context.Context, tokens []string, flushed chan struct{}) {
+func (c *coalescer) takeNextFlush() (ctx context.Context, tokens []string, flushed chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if len(c.pending) == 0 {
+	if len(c.flushesLeft) == 0 {
 		c.ctx = nil
 		c.flushed = nil
 		return nil, nil, nil
 	}
 
-	for token := range c.pending {
+	for token := range c.flushesLeft {
 		tokens = append(tokens, token)
-		c.pending[token]--
-		if c.pending[token] == 0 {
-			delete(c.pending, token)
+		c.flushesLeft[token]--
+		if c.flushesLeft[token] == 0 {
+			delete(c.flushesLeft, token)
 		}
 	}
 

@@ -104,8 +104,8 @@ func fromPQ(c *introspect.PostgresConn) Conn {
 	}
 }
 
-// maxMessage is far above the size of any message that the server sends to an idle connection.
-const maxMessage = 1 << 20
+// maxMessageSize is far above the size of any message that the server sends to an idle connection.
+const maxMessageSize = 1 << 20
 
 // These constants describe PostgreSQL's wire protocol.
 const (
@@ -124,7 +124,7 @@ func readNotification(r io.Reader) (string, error) {
 		}
 
 		size := binary.BigEndian.Uint32(header[1:]) - lengthSize
-		if size > maxMessage {
+		if size > maxMessageSize {
 			return "", fmt.Errorf("read a notification: the server sent a message of %d bytes", size)
 		}
 

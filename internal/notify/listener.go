@@ -28,8 +28,8 @@ const (
 const maxSilence = 2 * time.Minute
 
 var (
-	errPooler = fmt.Errorf("%w through a connection pooler", errors.ErrUnsupported)
-	errSilent = errors.New("no notification arrived")
+	errBehindPooler = fmt.Errorf("%w through a connection pooler", errors.ErrUnsupported)
+	errSilent       = errors.New("no notification arrived")
 )
 
 // A listener keeps one connection listening, and passes its notifications to the watchers.
@@ -48,7 +48,7 @@ type listener struct {
 
 func newListener(cfg Config) *listener {
 	l := &listener{cfg: cfg, done: make(chan struct{}), watchers: map[string][]*Watcher{}}
-	l.incoming.flush = func(_ context.Context, tokens []string) { l.wake(tokens) }
+	l.incoming.flush = func(_ context.Context, tokens []string) { l.wakeWatchers(tokens) }
 	return l
 }
 
@@ -77,7 +77,7 @@ func (l *listener) start(ctx context.Context) {
 	go func() {
 		defer close(l.done)
 		l.run(ctx)
-		l.incoming.running.Wait()
+		l.incoming.goroutine.Wait()
 	}()
 }
 
@@ -89,7 +89,7 @@ func (l *listener) run(ctx context.Context) {
 		// connection works.
 		connecting, cancel := context.WithTimeout(ctx, maxSilence)
 		err := l.cfg.Driver.Dedicated(connecting, func(conn Conn) error {
-			if err := l.listen(ctx, conn); err != nil {
+			if err := l.execListen(ctx, conn); err != nil {
 				return err
 			}
 
@@ -99,8 +99,8 @@ func (l *listener) run(ctx context.Context) {
 
 			interrupted = false
 			backoff = minBackoff
-			l.wake(nil) // for the rows that were committed while no connection was listening
-			return l.receive(ctx, conn)
+			l.wakeWatchers(nil) // for the rows that were committed while no connection was listening
+			return l.receiveLoop(ctx, conn)
 		})
 		cancel()
 
@@ -132,10 +132,10 @@ func (l *listener) run(ctx context.Context) {
 	}
 }
 
-// listen runs LISTEN on conn, unless conn leads to a connection pooler. A pooler in transaction mode would pass the
+// execListen runs LISTEN on conn, unless conn leads to a connection pooler. A pooler in transaction mode would pass the
 // notifications to its other clients, and pgx buffers those without limit. The test for a pooler is skipped if
 // cfg.Direct assures that the connection keeps its server session.
-func (l *listener) listen(ctx context.Context, conn Conn) error {
+func (l *listener) execListen(ctx context.Context, conn Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
 
@@ -147,11 +147,11 @@ func (l *listener) listen(ctx context.Context, conn Conn) error {
 			return markUnsupported(err)
 		}
 		if matches == 0 {
-			return errPooler
+			return errBehindPooler
 		}
 	}
 
-	_, err := conn.Exec(ctx, "LISTEN "+channel)
+	_, err := conn.Exec(ctx, "LISTEN "+channelName)
 	return markUnsupported(err)
 }
 
@@ -164,8 +164,8 @@ func markUnsupported(err error) error {
 	return err
 }
 
-// receive passes on notifications until the connection fails or stays silent, or ctx is canceled.
-func (l *listener) receive(ctx context.Context, conn Conn) error {
+// receiveLoop passes on notifications until the connection fails or stays silent, or ctx is canceled.
+func (l *listener) receiveLoop(ctx context.Context, conn Conn) error {
 	waiting, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
@@ -190,7 +190,7 @@ func (l *listener) receive(ctx context.Context, conn Conn) error {
 			continue
 		}
 
-		tokens = l.filterTokens(tokens)
+		tokens = l.deliverReportsAndFilter(tokens)
 		if len(tokens) > 0 {
 			l.incoming.add(ctx, flushOnce, tokens...)
 		}
@@ -201,14 +201,14 @@ func (l *listener) receive(ctx context.Context, conn Conn) error {
 // watchers poll.
 const anyQueue = ""
 
-// filterTokens returns the tokens that have a watcher in this process. Other services can share the channel, and their
-// tokens would raise the coalescer's delay for ours.
+// deliverReportsAndFilter returns the tokens that have a watcher in this process. Other services can share the channel,
+// and their tokens would raise the coalescer's delay for ours.
 //
 // A payload can also hold reports, with which replicas tell each other who is claiming; see [Standby]. A report is a
-// queue's token, reportSeparator and a text. filterTokens passes that text to the Standby of the queue's watchers
-// immediately, because the coalescer would lose the order of reports. The result omits the reports, and reuses the
-// memory of tokens.
-func (l *listener) filterTokens(tokens []string) []string {
+// queue's token, reportSeparator and a text. deliverReportsAndFilter passes that text to the Standby of the queue's
+// watchers immediately, because the coalescer would lose the order of reports. The result omits the reports, and reuses
+// the memory of tokens.
+func (l *listener) deliverReportsAndFilter(tokens []string) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -216,7 +216,7 @@ func (l *listener) filterTokens(tokens []string) []string {
 		if queue, report, ok := strings.Cut(token, reportSeparator); ok {
 			for _, w := range l.watchers[queue] {
 				if w.Standby != nil {
-					w.Standby.receive(report)
+					w.Standby.receiveReport(report)
 				}
 			}
 		}
@@ -224,9 +224,9 @@ func (l *listener) filterTokens(tokens []string) []string {
 	})
 }
 
-// wake calls Wake on the watchers of the tokens. If tokens is empty or contains anyQueue, any queue may have new rows,
-// so it also calls Poll on all watchers.
-func (l *listener) wake(tokens []string) {
+// wakeWatchers calls Wake on the watchers of the tokens. If tokens is empty or contains anyQueue, any queue may have
+// new rows, so it also calls Poll on all watchers.
+func (l *listener) wakeWatchers(tokens []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 

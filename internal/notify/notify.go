@@ -23,18 +23,18 @@ const (
 	// Outbox is the queue name of the outbox. No inbox queue has an empty name.
 	Outbox = ""
 
-	// channel and the payload format are shared with other releases, so they must not change. A
+	// channelName and the payload format are shared with other releases, so they must not change. A
 	// payload is a space-separated list of queue tokens. An empty payload means all queues. Receivers
 	// ignore unknown tokens, such as the reports of a [Standby] in earlier releases.
-	channel = "watermill_inbox"
+	channelName = "watermill_inbox"
 
 	statementTimeout = 5 * time.Second
-	// firstWait is the period, from a Notifier's first announcement, in which Announce may wait until its notification
-	// is sent. It serves short-lived programs, and keeps a service from paying for that wait later.
-	firstWait = 250 * time.Millisecond
-	// repeats is the number of notifications that AnnounceUncommitted sends. The growing delays between them spread
-	// them over at least 75 ms.
-	repeats = 5
+	// startupWaitPeriod is the period, from a Notifier's first announcement, in which Announce may wait until its
+	// notification is sent. It serves short-lived programs, and keeps a service from paying for that wait later.
+	startupWaitPeriod = 250 * time.Millisecond
+	// uncommittedRepeats is the number of notifications that AnnounceUncommitted sends. The growing delays between them
+	// spread them over at least 75 ms.
+	uncommittedRepeats = 5
 )
 
 // Driver is implemented by the driver adapters that support notifications.
@@ -72,21 +72,21 @@ type Config struct {
 
 // A Notifier sends and receives the notifications of one unit of work. A nil Notifier does nothing.
 type Notifier struct {
-	cfg         Config
-	outgoing    coalescer   // merges the tokens of announced queues
-	reports     coalescer   // merges the reports of each [Standby]; separate, so that they never delay an announcement
-	unsupported atomic.Bool // the server has no NOTIFY, or this role may not use it
+	cfg           Config
+	announcements coalescer   // merges the tokens of announced queues
+	reports       coalescer   // merges the reports of each [Standby]; separate, so that they never delay an announcement
+	unsupported   atomic.Bool // the server has no NOTIFY, or this role may not use it
 
-	mu        sync.RWMutex
-	local     map[<-chan struct{}]int // the number of watchers by Watcher.Local
-	waitUntil time.Time               // the end of firstWait
-	awaited   map[string]bool         // the tokens for which a caller has waited
+	mu             sync.RWMutex
+	localWatchers  map[<-chan struct{}]int // the number of watchers by Watcher.Local
+	startupWaitEnd time.Time               // the end of startupWaitPeriod
+	awaitedTokens  map[string]bool         // the tokens for which a caller has waited
 }
 
 // New returns a notifier. It does not connect to the database.
 func New(cfg Config) *Notifier {
-	n := &Notifier{cfg: cfg, local: map[<-chan struct{}]int{}}
-	n.outgoing.flush = n.send
+	n := &Notifier{cfg: cfg, localWatchers: map[<-chan struct{}]int{}}
+	n.announcements.flush = n.send
 	n.reports.flush = n.sendReports
 	return n
 }
@@ -94,7 +94,7 @@ func New(cfg Config) *Notifier {
 // Announce notifies the watchers of the queues in the background. Call it after the commit: NOTIFY
 // inside a transaction takes a server-wide lock until that transaction has committed.
 //
-// During [firstWait], the first call for each queue waits for its notification, so that a program
+// During [startupWaitPeriod], the first call for each queue waits for its notification, so that a program
 // that exits right after its commit still wakes the receivers.
 //
 // The notification keeps the values of ctx, because the pool's hooks may require them. Canceling ctx
@@ -114,27 +114,27 @@ func (n *Notifier) Announce(ctx context.Context, queues ...string) {
 	}
 
 	ctx = context.WithoutCancel(ctx)
-	flushed := n.outgoing.add(ctx, flushOnce, tokens...)
-	if limit := n.takeFirstWait(tokens); limit > 0 {
+	flushed := n.announcements.add(ctx, flushOnce, tokens...)
+	if limit := n.takeStartupWait(tokens); limit > 0 {
 		timeutil.Sleep(ctx, limit, flushed)
 	}
 }
 
-// takeFirstWait returns how long Announce may wait for the notification of the tokens. Each token allows one wait,
-// which this call uses up. The first call also starts the period firstWait, after which the result is always 0.
-func (n *Notifier) takeFirstWait(tokens []string) (limit time.Duration) {
+// takeStartupWait returns how long Announce may wait for the notification of the tokens. Each token allows one wait,
+// which this call uses up. The first call also starts the period startupWaitPeriod, after which the result is always 0.
+func (n *Notifier) takeStartupWait(tokens []string) (limit time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
-	if n.awaited == nil {
-		n.waitUntil = time.Now().Add(firstWait)
-		n.awaited = map[string]bool{}
+	if n.awaitedTokens == nil {
+		n.startupWaitEnd = time.Now().Add(startupWaitPeriod)
+		n.awaitedTokens = map[string]bool{}
 	}
 
-	left := time.Until(n.waitUntil)
+	left := time.Until(n.startupWaitEnd)
 	for _, token := range tokens {
-		if left > 0 && !n.awaited[token] {
-			n.awaited[token] = true
+		if left > 0 && !n.awaitedTokens[token] {
+			n.awaitedTokens[token] = true
 			limit = left
 		}
 	}
@@ -154,7 +154,7 @@ func (n *Notifier) AnnounceUnlessLocal(ctx context.Context, queue string, local 
 	}
 
 	n.mu.RLock()
-	served := n.local[local] > 0
+	served := n.localWatchers[local] > 0
 	n.mu.RUnlock()
 
 	if !served {
@@ -169,7 +169,7 @@ func (n *Notifier) AnnounceUncommitted(ctx context.Context, queues ...string) {
 		return
 	}
 	for _, queue := range queues {
-		n.outgoing.add(context.WithoutCancel(ctx), repeats, n.token(queue))
+		n.announcements.add(context.WithoutCancel(ctx), uncommittedRepeats, n.token(queue))
 	}
 }
 
@@ -203,7 +203,7 @@ func (n *Notifier) send(ctx context.Context, tokens []string) {
 	// Tokens and reports contain no quotes, so the payload needs no escaping. Without tokens it is empty, which means
 	// all queues.
 	payload := strings.Join(tokens, " ")
-	err := n.cfg.Driver.ExecOnPool(ctx, "NOTIFY "+channel+", '"+payload+"'")
+	err := n.cfg.Driver.ExecOnPool(ctx, "NOTIFY "+channelName+", '"+payload+"'")
 	if isPermanentRejection(err) {
 		n.unsupported.Store(true)
 	}

@@ -97,7 +97,7 @@ func TestC14_NotificationsAreCoalesced(t *testing.T) {
 		require.Contains(t, sent[len(sent)-1], n.token("last"))
 
 		n.AnnounceUncommitted(t.Context(), "billing")
-		require.Len(t, s.drain(), repeats)
+		require.Len(t, s.drain(), uncommittedRepeats)
 
 		var queues []string
 		for i := range 2 * maxTokens {

@@ -11,17 +11,17 @@ import (
 )
 
 const (
-	// standbyAfter is the number of notifications that a watcher answers without getting a row before
+	// missesBeforeStandby is the number of notifications that a watcher answers without getting a row before
 	// it goes on standby.
-	standbyAfter = 4
+	missesBeforeStandby = 4
 	// On standby, a watcher answers one notification in a random interval between these limits.
-	minStandby = time.Second
-	maxStandby = 3 * time.Second
+	minSkipPeriod = time.Second
+	maxSkipPeriod = 3 * time.Second
 
-	// reportEvery is the minimum time between two reports of the same kind from one watcher.
-	reportEvery = time.Second
-	// busyFor is how long no watcher is on standby after one has reported that it is busy.
-	busyFor = 10 * time.Second
+	// minReportInterval is the minimum time between two reports of the same kind from one watcher.
+	minReportInterval = time.Second
+	// busyReportDuration is how long no watcher is on standby after one has reported that it is busy.
+	busyReportDuration = 10 * time.Second
 
 	// A report is a word in a notification's payload, of the form "TOKEN/GROUP/SENDER". TOKEN identifies the queue.
 	// SENDER is the ID of a watcher that has claimed rows, or busySender if that watcher needs help.
@@ -41,13 +41,13 @@ const (
 type Standby struct {
 	group, id string // the hash that peers share, and this watcher's random ID
 
-	mu           sync.Mutex
-	send         func(report string) // nil if notifications are off
-	misses       int                 // notifications since the last claim with rows
-	peerIsActive bool                // the latest report came from another watcher
+	mu               sync.Mutex
+	sendReport       func(report string) // nil if notifications are off
+	misses           int                 // notifications since the last claim with rows
+	peerReportedLast bool                // the latest report came from another watcher
 
-	busyUntil, skipUntil   time.Time // the end of a peer's busy report, and of this watcher's skipping
-	reported, reportedBusy time.Time // when this watcher last sent each kind of report
+	busyUntil, skipUntil            time.Time // the end of a peer's busy report, and of this watcher's skipping
+	lastClaimReport, lastBusyReport time.Time // when this watcher last sent each kind of report
 }
 
 // NewStandby returns the state for one [Watcher]. Watchers of a queue are peers if they have the same
@@ -56,11 +56,11 @@ func NewStandby(group string) *Standby {
 	return &Standby{group: hash(group), id: fmt.Sprintf("%016x", rand.Uint64())}
 }
 
-// join makes s send its reports through n, for the queue with the given token.
-func (s *Standby) join(ctx context.Context, n *Notifier, token string) {
+// sendReportsThrough makes s send its reports through n, for the queue with the given token.
+func (s *Standby) sendReportsThrough(ctx context.Context, n *Notifier, token string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.send = func(report string) {
+	s.sendReport = func(report string) {
 		if !n.unsupported.Load() {
 			n.reports.add(ctx, flushOnce, token+reportSeparator+report)
 		}
@@ -86,19 +86,19 @@ func (s *Standby) Notified() (claim bool) {
 	// Every notification counts as a miss until Claimed reports rows and resets the count.
 	s.misses++
 
-	onStandby := s.misses > standbyAfter && s.peerIsActive && now.After(s.busyUntil)
+	onStandby := s.misses > missesBeforeStandby && s.peerReportedLast && now.After(s.busyUntil)
 	if onStandby && now.Before(s.skipUntil) {
 		return false
 	}
 
 	// The watcher claims now. If it is on standby, or goes on standby soon, it skips notifications until this time.
-	s.skipUntil = now.Add(minStandby + rand.N(maxStandby-minStandby))
+	s.skipUntil = now.Add(minSkipPeriod + rand.N(maxSkipPeriod-minSkipPeriod))
 	return true
 }
 
 // Claimed records a claim that returned rows, which ends this watcher's standby. If a notification preceded the claim,
-// it also reports to the peers, at most once per reportEvery. busy is true if some of the rows must wait for a worker;
-// the report then asks all peers to leave standby and help.
+// it also reports to the peers, at most once per minReportInterval. busy is true if some of the rows must wait for a
+// worker; the report then asks all peers to leave standby and help.
 func (s *Standby) Claimed(busy bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -106,27 +106,27 @@ func (s *Standby) Claimed(busy bool) {
 	notified := s.misses > 0
 	s.misses = 0
 
-	if !notified || s.send == nil {
+	if !notified || s.sendReport == nil {
 		return
 	}
 
 	sender := s.id
-	last := &s.reported
+	last := &s.lastClaimReport
 	if busy {
 		sender = busySender
-		last = &s.reportedBusy
+		last = &s.lastBusyReport
 	}
 
-	if time.Since(*last) >= reportEvery {
+	if time.Since(*last) >= minReportInterval {
 		*last = time.Now()
-		s.send(s.group + reportSeparator + sender)
+		s.sendReport(s.group + reportSeparator + sender)
 	}
 }
 
-// receive records a report of the form "GROUP/SENDER", from which the listener has removed the token. It ignores the
-// reports of other groups. PostgreSQL delivers notifications in the same order to every listener, including the
+// receiveReport records a report of the form "GROUP/SENDER", from which the listener has removed the token. It ignores
+// the reports of other groups. PostgreSQL delivers notifications in the same order to every listener, including the
 // sender's. The watchers therefore agree on the latest sender, which stays off standby.
-func (s *Standby) receive(report string) {
+func (s *Standby) receiveReport(report string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -136,8 +136,8 @@ func (s *Standby) receive(report string) {
 	}
 
 	if sender == busySender {
-		s.busyUntil = time.Now().Add(busyFor)
+		s.busyUntil = time.Now().Add(busyReportDuration)
 		return
 	}
-	s.peerIsActive = sender != s.id
+	s.peerReportedLast = sender != s.id
 }

@@ -23,7 +23,7 @@ func watchInGroups(t *testing.T, groups ...string) (_ *server, all []*Standby) {
 func (s *Standby) win(busy bool) {
 	s.Notified()
 	s.Claimed(busy)
-	time.Sleep(reportEvery)
+	time.Sleep(minReportInterval)
 }
 
 // answers returns how many of 100 simultaneous notifications the watcher answers.
@@ -47,12 +47,12 @@ func TestC14_OnlyWatchersWithAnActivePeerGoOnStandby(t *testing.T) {
 		a.win(false)
 		require.Equal(t, 100, a.answers(), "it has sent the latest report")
 		require.Equal(t, 100, alone.answers(), "it claims other rows")
-		require.Equal(t, standbyAfter, b.answers())
-		time.Sleep(maxStandby)
+		require.Equal(t, missesBeforeStandby, b.answers())
+		time.Sleep(maxSkipPeriod)
 		require.Equal(t, 1, b.answers())
 
 		b.win(false)
-		time.Sleep(maxStandby)
+		time.Sleep(maxSkipPeriod)
 		require.Equal(t, 100, b.answers())
 		require.Equal(t, 1, a.answers())
 	})
@@ -64,13 +64,13 @@ func TestC14_BusyWatcherEndsTheStandby(t *testing.T) {
 		a := all[0]
 		b := all[1]
 		a.win(false)
-		require.Equal(t, standbyAfter, b.answers())
+		require.Equal(t, missesBeforeStandby, b.answers())
 
 		a.win(true)
 		a.win(false)
 		require.Equal(t, 100, b.answers())
 
-		time.Sleep(busyFor)
+		time.Sleep(busyReportDuration)
 		require.Equal(t, 1, b.answers())
 	})
 }
@@ -79,7 +79,7 @@ func TestC14_ReportsAreRare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, all := watchInGroups(t, "")
 		sent := func() int {
-			time.Sleep(reportEvery)
+			time.Sleep(minReportInterval)
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			return len(s.sent)
@@ -91,7 +91,7 @@ func TestC14_ReportsAreRare(t *testing.T) {
 		for range 30 {
 			all[0].Notified()
 			all[0].Claimed(false)
-			time.Sleep(reportEvery / 10)
+			time.Sleep(minReportInterval / 10)
 		}
 
 		require.Equal(t, 3, sent())

@@ -10,9 +10,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 )
 
-// closeWait limits how long the last watcher waits for the connection to close. Some drivers cannot
+// closeTimeout limits how long the last watcher waits for the connection to close. Some drivers cannot
 // interrupt a connection attempt.
-const closeWait = time.Second
+const closeTimeout = time.Second
 
 // A Watcher receives the notifications for one queue. Its functions must not block.
 type Watcher struct {
@@ -53,7 +53,7 @@ func (n *Notifier) Watch(ctx context.Context, w Watcher) (stop func()) {
 
 	key := poolKey{pool: n.cfg.Driver.Pool(), direct: n.cfg.Direct}
 	token := n.token(w.Queue)
-	n.countLocal(w.Local, 1)
+	n.adjustLocalWatchers(w.Local, 1)
 
 	listeners.Lock()
 	defer listeners.Unlock()
@@ -66,7 +66,7 @@ func (n *Notifier) Watch(ctx context.Context, w Watcher) (stop func()) {
 
 	l.add(token, &w)
 	if w.Standby != nil {
-		w.Standby.join(ctx, n, token)
+		w.Standby.sendReportsThrough(ctx, n, token)
 	}
 
 	// Start only after w was added, so that the listener's first poll and log lines reach it.
@@ -75,7 +75,7 @@ func (n *Notifier) Watch(ctx context.Context, w Watcher) (stop func()) {
 	}
 
 	return func() {
-		n.countLocal(w.Local, -1)
+		n.adjustLocalWatchers(w.Local, -1)
 		listeners.Lock()
 		last := l.remove(token, &w)
 		if last {
@@ -87,13 +87,13 @@ func (n *Notifier) Watch(ctx context.Context, w Watcher) (stop func()) {
 			// Wait for the connection to close, after releasing the lock that all pools share. Sleep returns when
 			// l.done is closed.
 			l.cancel()
-			timeutil.Sleep(context.Background(), closeWait, l.done)
+			timeutil.Sleep(context.Background(), closeTimeout, l.done)
 		}
 	}
 }
 
-// countLocal adjusts the number of watchers that receive from local, which AnnounceUnlessLocal consults.
-func (n *Notifier) countLocal(local <-chan struct{}, delta int) {
+// adjustLocalWatchers adjusts the number of watchers that receive from local, which AnnounceUnlessLocal consults.
+func (n *Notifier) adjustLocalWatchers(local <-chan struct{}, delta int) {
 	if local == nil {
 		return
 	}
@@ -101,8 +101,8 @@ func (n *Notifier) countLocal(local <-chan struct{}, delta int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
-	n.local[local] += delta
-	if n.local[local] == 0 {
-		delete(n.local, local)
+	n.localWatchers[local] += delta
+	if n.localWatchers[local] == 0 {
+		delete(n.localWatchers, local)
 	}
 }

@@ -64,18 +64,18 @@ func defaultOptions(brokers []string) []kgo.Opt {
 }
 
 const (
-	// firstBrokerWait is how long askAny waits for one broker before it asks all others.
+	// firstBrokerWait is how long requestFromAnyBroker waits for one broker before it asks all others.
 	firstBrokerWait = 250 * time.Millisecond
-	// askTimeout limits each request of askAny.
-	askTimeout = 30 * time.Second
+	// brokerRequestTimeout limits each request of requestFromAnyBroker.
+	brokerRequestTimeout = 30 * time.Second
 )
 
-// askAny sends a metadata request, and returns the first response and the index of its sender in brokers, which
-// must not be empty. If all brokers fail, it returns the first error.
+// requestFromAnyBroker sends a metadata request, and returns the first response and the index of its sender in brokers,
+// which must not be empty. If all brokers fail, it returns the first error.
 //
 // The client's own Request method tries one broker after another, so a single broker that hangs would use up the
-// timeout and look like an outage. askAny asks the other brokers concurrently instead.
-func askAny(
+// timeout and look like an outage. requestFromAnyBroker asks the other brokers concurrently instead.
+func requestFromAnyBroker(
 	ctx context.Context,
 	brokers []*kgo.Broker,
 	request kmsg.MetadataRequest,
@@ -89,7 +89,7 @@ func askAny(
 	results := make(chan result, len(brokers))
 	ask := func(i int) {
 		// A slow request outlives the call, because canceling it would close a shared connection.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), brokerRequestTimeout)
 		defer cancel()
 
 		own := request // a copy, because the client sets the request's version
@@ -139,7 +139,7 @@ func allBrokers(client *kgo.Client) []*kgo.Broker {
 	return append(client.DiscoveredBrokers(), client.SeedBrokers()...)
 }
 
-// noTopics requests only the cluster's metadata. A nil list would request all topics.
-func noTopics() kmsg.MetadataRequest {
+// clusterMetadataRequest requests only the cluster's metadata. A nil list would request all topics.
+func clusterMetadataRequest() kmsg.MetadataRequest {
 	return kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}
 }

@@ -25,14 +25,14 @@ import (
 //   - [outboxstore.ErrBusy]: a broker responds, but the topic or partition does not accept records.
 //   - [outboxstore.ErrUnavailable]: no broker responds, or the publisher is closed.
 type Publisher struct {
-	cfg       PublisherConfig
-	logger    watermill.LoggerAdapter
-	calls     sync.WaitGroup // Close waits for them
-	closeOnce sync.Once
+	cfg         PublisherConfig
+	logger      watermill.LoggerAdapter
+	activeCalls sync.WaitGroup // Close waits for them
+	closeOnce   sync.Once
 
 	mu     sync.Mutex
-	client *kgo.Client // replaced if it cannot recover from an error
-	seeds  *seedChoice // belongs to client, and is replaced with it
+	client *kgo.Client   // replaced if it cannot recover from an error
+	seeds  *seedSelector // belongs to client, and is replaced with it
 	topics map[string]*topicState
 	closed bool
 }
@@ -73,7 +73,7 @@ func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publish
 		cfg:    cfg,
 		logger: logger,
 		client: client,
-		seeds:  newSeedChoice(client, cfg.Timeout),
+		seeds:  newSeedSelector(client, cfg.Timeout),
 		topics: map[string]*topicState{},
 	}, nil
 }
@@ -96,14 +96,14 @@ func (p *Publisher) Publish(topic string, messages ...*message.Message) error {
 // Messages with the same record key are sent one at a time. If one of them fails, the later ones fail without
 // being sent, so that a retry keeps their order. All other messages are sent together and fail independently.
 func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []error {
-	if !p.enter() {
+	if !p.registerCall() {
 		return slices.Repeat([]error{outboxstore.Unavailable(ErrClosed)}, len(messages))
 	}
-	defer p.calls.Done()
+	defer p.activeCalls.Done()
 
 	publications := make([]publication, len(messages))
 	for i, msg := range messages {
-		publications[i] = p.marshal(topic, msg)
+		publications[i] = p.newPublication(topic, msg)
 	}
 
 	// The messages with the same key form a chain. Send the first message of each chain now, and
@@ -111,7 +111,7 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 	var chains sync.WaitGroup
 	deadline := time.Now().Add(p.cfg.Timeout)
 	for _, first := range chainByKey(publications) {
-		p.send(first, deadline)
+		p.produce(first, deadline)
 		if len(messages) == 1 {
 			p.finishChain(first)
 		} else {
@@ -120,7 +120,7 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 	}
 
 	chains.Wait()
-	return p.classify(publications)
+	return p.classifyErrors(publications)
 }
 
 // Ping returns an error unless at least one broker responds.
@@ -138,27 +138,27 @@ func (p *Publisher) Ping(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.Timeout)
 	defer cancel()
 
-	// The first call limits the client to the configured address that answers first; see [seedChoice]. If no broker
-	// answers later, that address may be gone, so restore gives the client all addresses again.
-	seeds.await(ctx)
-	if _, _, err := askAny(ctx, allBrokers(client), noTopics()); err != nil {
-		seeds.restore()
+	// The first call limits the client to the configured address that answers first; see [seedSelector]. If no broker
+	// answers later, that address may be gone, so restoreAllSeeds gives the client all addresses again.
+	seeds.awaitSelection(ctx)
+	if _, _, err := requestFromAnyBroker(ctx, allBrokers(client), clusterMetadataRequest()); err != nil {
+		seeds.restoreAllSeeds()
 		return fmt.Errorf("kafka: no broker is available: %w", err)
 	}
 
 	return nil
 }
 
-// currentSeeds returns the seed choice of the current client.
-func (p *Publisher) currentSeeds() *seedChoice {
+// currentSeeds returns the seed selector of the current client.
+func (p *Publisher) currentSeeds() *seedSelector {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	return p.seeds
 }
 
-// enter registers a call that Close must wait for. It returns false if the publisher is closed.
-func (p *Publisher) enter() bool {
+// registerCall registers a call that Close must wait for. It returns false if the publisher is closed.
+func (p *Publisher) registerCall() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -166,7 +166,7 @@ func (p *Publisher) enter() bool {
 		return false
 	}
 
-	p.calls.Add(1)
+	p.activeCalls.Add(1)
 	return true
 }
 
@@ -183,7 +183,7 @@ func (p *Publisher) Close() error {
 		timer := time.AfterFunc(p.cfg.Timeout, closeClient)
 		defer timer.Stop()
 
-		p.calls.Wait()
+		p.activeCalls.Wait()
 		closeClient()
 	})
 
@@ -210,7 +210,7 @@ func (p *Publisher) replaceClient(old *kgo.Client, cause error) {
 	client, err := p.cfg.newClient(p.logger)
 	if err == nil {
 		p.client = client
-		p.seeds = newSeedChoice(client, p.cfg.Timeout)
+		p.seeds = newSeedSelector(client, p.cfg.Timeout)
 	}
 
 	logPublisherRestarted.Log(p.logger, watermill.LogFields{"cause": errors.Join(cause, err)})

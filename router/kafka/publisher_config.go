@@ -62,13 +62,13 @@ func (c PublisherConfig) newClient(logger watermill.LoggerAdapter) (*kgo.Client,
 	}
 
 	// NewClient fails if Options lowers the required acknowledgments or enables transactions, because franz-go
-	// cannot combine those with idempotence and the defaults above. checkPublisherOptions need not check them.
+	// cannot combine those with idempotence and the defaults above. validatePublisherOptions need not check them.
 	client, err := kgo.NewClient(options...)
 	if err != nil {
 		return nil, fmt.Errorf("kafka: PublisherConfig.Brokers or Options is invalid for an idempotent publisher without transactions: %w", err)
 	}
 
-	if err := checkPublisherOptions(client); err != nil {
+	if err := validatePublisherOptions(client); err != nil {
 		client.Close()
 		return nil, err
 	}
@@ -76,11 +76,11 @@ func (c PublisherConfig) newClient(logger watermill.LoggerAdapter) (*kgo.Client,
 	return client, nil
 }
 
-// checkPublisherOptions returns an error for each option that franz-go accepts, but the publisher does not.
+// validatePublisherOptions returns an error for each option that franz-go accepts, but the publisher does not.
 //
 // A kgo.Opt cannot be inspected, so the values are read from the client. Its OptValue method takes the option's
 // constructor function as the key.
-func checkPublisherOptions(client *kgo.Client) error {
+func validatePublisherOptions(client *kgo.Client) error {
 	forbidden := []struct {
 		name string
 		key  any

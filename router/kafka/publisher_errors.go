@@ -27,9 +27,9 @@ var errEarlierFailed = outboxstore.Busy(errors.New("an earlier message with the 
 // outageCheckTimeout limits the ping that distinguishes an unavailable partition from an outage.
 const outageCheckTimeout = 2 * time.Second
 
-// classify returns the publications' errors, with their classes for the forwarder. Only a defect of the
+// classifyErrors returns the publications' errors, with their classes for the forwarder. Only a defect of the
 // message counts as a rejection, so a missing topic or permission never makes a message dead.
-func (p *Publisher) classify(publications []publication) []error {
+func (p *Publisher) classifyErrors(publications []publication) []error {
 	// All failures of a call share one ping.
 	checkOutage := sync.OnceValue(func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), outageCheckTimeout)
@@ -56,7 +56,7 @@ func (p *Publisher) classify(publications []publication) []error {
 // responds.
 //
 // Whenever classifyFailure finds or assumes an outage, the client gets all configured addresses again; see
-// [seedChoice].
+// [seedSelector].
 func (p *Publisher) classifyFailure(pub *publication, checkOutage func() error) error {
 	err := pub.err
 	if isClassified(err) {
@@ -67,7 +67,7 @@ func (p *Publisher) classifyFailure(pub *publication, checkOutage func() error) 
 	if errors.Is(err, kerr.InvalidRecord) && pub.record.Key == nil {
 		return outboxstore.Rejected(fmt.Errorf("the record has no key, which a compacted topic requires; call outboxstore.SetOrderingKey: %w", err))
 	}
-	if rejectsBatch(err) || errors.Is(err, kerr.InvalidTopicException) {
+	if isBatchRejection(err) || errors.Is(err, kerr.InvalidTopicException) {
 		return outboxstore.Rejected(err)
 	}
 
@@ -79,7 +79,7 @@ func (p *Publisher) classifyFailure(pub *publication, checkOutage func() error) 
 		}
 
 		// The client may be limited to one configured address, whose broker may be the one that is down.
-		p.currentSeeds().restore()
+		p.currentSeeds().restoreAllSeeds()
 		return outboxstore.Unavailable(ctxErr)
 	}
 
@@ -98,16 +98,16 @@ func (p *Publisher) classifyFailure(pub *publication, checkOutage func() error) 
 	return outboxstore.Busy(err)
 }
 
-// marshalError treats a Marshaler's error as a rejection, unless the Marshaler has classified it.
-func marshalError(err error) error {
+// classifyMarshalError treats a Marshaler's error as a rejection, unless the Marshaler has classified it.
+func classifyMarshalError(err error) error {
 	if isClassified(err) {
 		return err
 	}
 	return outboxstore.Rejected(err)
 }
 
-// rejectsBatch reports whether err is caused by the content of a record batch.
-func rejectsBatch(err error) bool {
+// isBatchRejection reports whether err is caused by the content of a record batch.
+func isBatchRejection(err error) bool {
 	return matchesAny(err,
 		kerr.MessageTooLarge,
 		kerr.RecordListTooLarge,

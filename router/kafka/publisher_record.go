@@ -26,23 +26,23 @@ import (
 type publication struct {
 	msg                     *message.Message
 	record                  kgo.Record
-	next                    *publication // the call's next message with the same key
-	needsOwnBatch           bool         // whether the record must have a separate batch
+	nextWithKey             *publication // the call's next message with the same key
+	needsSeparateBatch      bool         // whether the record must have a separate batch
 	resentAfterUnknownTopic bool         // whether it was sent again after UNKNOWN_TOPIC_OR_PARTITION
 	waitedForTopic          bool         // whether it has waited for its topic to appear
 	err                     error
 
 	// These fields describe the latest attempt.
-	client    *kgo.Client
-	topic     *topicState
-	partition atomic.Value // an int32, or nil until the client has chosen
-	deadline  time.Time
-	result    chan error
-	abandon   context.CancelFunc // stops the client's retries, but not a request in flight
+	client        *kgo.Client
+	topic         *topicState
+	partition     atomic.Value // an int32, or nil until the client has chosen
+	deadline      time.Time
+	result        chan error
+	cancelRetries context.CancelFunc // stops the client's retries, but not a request in flight
 }
 
-// marshal returns the publication for msg. If the message is invalid, the publication has an error.
-func (p *Publisher) marshal(topic string, msg *message.Message) publication {
+// newPublication returns the publication for msg. If the message is invalid, the publication has an error.
+func (p *Publisher) newPublication(topic string, msg *message.Message) publication {
 	pub := publication{msg: msg, record: kgo.Record{Topic: topic}}
 	pub.err = p.fillRecord(&pub.record, topic, msg)
 
@@ -59,7 +59,7 @@ func (p *Publisher) marshal(topic string, msg *message.Message) publication {
 func (p *Publisher) fillRecord(record *kgo.Record, topic string, msg *message.Message) error {
 	marshaled, err := p.cfg.Marshaler.Marshal(topic, msg)
 	if err != nil {
-		return marshalError(err)
+		return classifyMarshalError(err)
 	}
 	if marshaled == nil {
 		return outboxstore.Rejected(errors.New("the Marshaler returned neither a record nor an error"))
@@ -85,7 +85,7 @@ func chainByKey(publications []publication) (starts []*publication) {
 			previous := last[key]
 			last[key] = pub
 			if previous != nil {
-				previous.next = pub
+				previous.nextWithKey = pub
 				continue
 			}
 		}
@@ -98,25 +98,25 @@ func chainByKey(publications []publication) (starts []*publication) {
 
 // finishChain waits for pub, which has been sent, and then publishes the rest of its chain.
 func (p *Publisher) finishChain(pub *publication) {
-	p.await(pub)
+	p.awaitAndRetry(pub)
 
-	for pub.next != nil {
-		next := pub.next
+	for pub.nextWithKey != nil {
+		next := pub.nextWithKey
 		if pub.err != nil {
 			next.err = errEarlierFailed
 		} else {
 			// Each message of a chain gets the full Timeout, because it could not be sent earlier.
-			p.send(next, time.Now().Add(p.cfg.Timeout))
-			p.await(next)
+			p.produce(next, time.Now().Add(p.cfg.Timeout))
+			p.awaitAndRetry(next)
 		}
 		pub = next
 	}
 }
 
-// send passes a record to the client, and sets the fields of pub that describe the latest attempt. The client's
-// result arrives on pub.result. If the record cannot be passed on, send sets pub.err. It does nothing if pub has
+// produce passes a record to the client, and sets the fields of pub that describe the latest attempt. The client's
+// result arrives on pub.result. If the record cannot be passed on, produce sets pub.err. It does nothing if pub has
 // already failed.
-func (p *Publisher) send(pub *publication, deadline time.Time) {
+func (p *Publisher) produce(pub *publication, deadline time.Time) {
 	if pub.err != nil {
 		return
 	}
@@ -132,7 +132,7 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 	// A record that needs a separate batch takes the whole semaphore, so that no other record of the
 	// topic is in flight with it.
 	units := int64(1)
-	if pub.needsOwnBatch {
+	if pub.needsSeparateBatch {
 		units = math.MaxInt64
 	}
 
@@ -140,11 +140,11 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 	// therefore cancels ctx only during the two waits below, and stop cuts that link before Produce. From then on,
 	// ctx ends only at the deadline.
 	//
-	// To stop the retries of a single record, pub.abandon cancels the record's own context instead. The client
+	// To stop the retries of a single record, pub.cancelRetries cancels the record's own context instead. The client
 	// checks that context only between requests.
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(pub.msg.Context()), deadline)
 	stop := context.AfterFunc(pub.msg.Context(), cancel)
-	p.currentSeeds().await(ctx)
+	p.currentSeeds().awaitSelection(ctx)
 
 	err := topic.inFlight.Acquire(ctx, units)
 	stop()
@@ -157,7 +157,7 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 	// Each attempt gives the client a copy, because the client modifies the record.
 	record := pub.record
 	result := make(chan error, 1)
-	record.Context, pub.abandon = context.WithCancel(withPartitionReport(ctx, pub))
+	record.Context, pub.cancelRetries = context.WithCancel(withPartitionReport(ctx, pub))
 	pub.deadline = deadline
 	pub.result = result
 
@@ -165,8 +165,8 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 		if err == nil {
 			// A success proves that the partition works and the topic exists, so later messages get the full
 			// timeout.
-			topic.stalled.Delete(r.Partition)
-			topic.missing.Store(false)
+			topic.unresponsiveUntil.Delete(r.Partition)
+			topic.isMissing.Store(false)
 		}
 		topic.inFlight.Release(units)
 		cancel()
@@ -174,11 +174,11 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 	})
 }
 
-// await waits for the result of a record that has been sent, and sets pub.err if it fails.
+// awaitAndRetry waits for the result of a record that has been sent, and sets pub.err if it fails.
 //
 // It sends the record again as long as prepareRetry allows, within the original deadline, and always ends with
 // finishRecord.
-func (p *Publisher) await(pub *publication) {
+func (p *Publisher) awaitAndRetry(pub *publication) {
 	timedOut := false
 	defer func() { p.finishRecord(pub, timedOut) }()
 
@@ -186,8 +186,8 @@ func (p *Publisher) await(pub *publication) {
 	for pub.err == nil {
 		// A partition that has recently timed out gets only a fraction of the timeout.
 		wait := time.Until(pub.deadline)
-		if pub.topic.isStalled(pub.partition.Load()) {
-			stalledTimeout := p.cfg.Timeout / stalledDivisor
+		if pub.topic.isUnresponsive(pub.partition.Load()) {
+			stalledTimeout := p.cfg.Timeout / unresponsiveWaitDivisor
 			wait = min(wait, stalledTimeout-time.Since(began))
 		}
 
@@ -202,7 +202,7 @@ func (p *Publisher) await(pub *publication) {
 				pub.err = err
 				return
 			}
-			p.send(pub, pub.deadline)
+			p.produce(pub, pub.deadline)
 
 		case <-pub.msg.Context().Done():
 			pub.err = pub.msg.Context().Err()
@@ -215,15 +215,15 @@ func (p *Publisher) await(pub *publication) {
 }
 
 // finishRecord stops the client's retries of a record. If the record has waited in vain, it marks the topic as
-// missing or the partition as stalled, so that later messages fail sooner. For a missing topic, it also replaces
+// missing or the partition as unresponsive, so that later messages fail sooner. For a missing topic, it also replaces
 // pub.err with that cause.
 //
-// timedOut is set if await's timer has fired. For a stalled partition, that happens before pub.deadline.
+// timedOut is set if awaitAndRetry's timer has fired. For an unresponsive partition, that happens before pub.deadline.
 func (p *Publisher) finishRecord(pub *publication, timedOut bool) {
 	// After a failure, the outbox can publish the message and its successors from another process. If this client
 	// kept retrying, its copy of the record could arrive after those successors and break their order.
-	if pub.abandon != nil {
-		pub.abandon()
+	if pub.cancelRetries != nil {
+		pub.cancelRetries()
 	}
 
 	if pub.err == nil {
@@ -239,10 +239,10 @@ func (p *Publisher) finishRecord(pub *publication, timedOut bool) {
 
 	switch {
 	case gaveUp && partition == nil && pub.waitedForTopic:
-		pub.topic.missing.Store(true)
+		pub.topic.isMissing.Store(true)
 		pub.err = kerr.UnknownTopicOrPartition
 	case timedOut && partition != nil:
-		pub.topic.stalled.Store(partition, time.Now().Add(stalledTimeouts*p.cfg.Timeout))
+		pub.topic.unresponsiveUntil.Store(partition, time.Now().Add(unresponsiveForTimeouts*p.cfg.Timeout))
 	}
 }
 
@@ -253,19 +253,19 @@ func (p *Publisher) finishRecord(pub *publication, timedOut bool) {
 // or prevents a second retry for the same reason.
 func (p *Publisher) prepareRetry(pub *publication, err error) bool {
 	switch {
-	case rejectsBatch(err):
+	case isBatchRejection(err):
 		// The cause can be another record of the batch, so retry once in a separate batch.
-		hadSharedBatch := !pub.needsOwnBatch
-		pub.needsOwnBatch = true
+		hadSharedBatch := !pub.needsSeparateBatch
+		pub.needsSeparateBatch = true
 		return hadSharedBatch
 
 	case pub.client.Context().Err() != nil:
 		// The client is closed. Another call may have replaced it.
-		return p.isReplaced(pub.client)
+		return p.wasClientReplaced(pub.client)
 
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		// When a record expires or is abandoned, the client also fails the later records of its partition with
-		// that error. If this record's own time is up, await notices that separately.
+		// When a record expires or is canceled, the client also fails the later records of its partition with
+		// that error. If this record's own time is up, awaitAndRetry notices that separately.
 		return true
 
 	case errors.Is(err, kerr.UnknownTopicID):
@@ -273,13 +273,13 @@ func (p *Publisher) prepareRetry(pub *publication, err error) bool {
 		// client would restart its sequence numbers under the same producer ID. Kafka could then discard new records
 		// as duplicates. A new client gets a new producer ID.
 		p.replaceClient(pub.client, err)
-		return p.isReplaced(pub.client)
+		return p.wasClientReplaced(pub.client)
 
 	case errors.Is(err, kerr.UnknownTopicOrPartition) && pub.partition.Load() == nil:
 		// The client has not found the topic yet. It gives up after about a second, but a busy broker needs longer
 		// to create a topic. Keep trying, unless an earlier message has already waited for the topic in vain.
 		pub.waitedForTopic = true
-		return !pub.topic.missing.Load()
+		return !pub.topic.isMissing.Load()
 
 	case errors.Is(err, kerr.UnknownTopicOrPartition) && !pub.resentAfterUnknownTopic:
 		// The client tolerates only a few of these errors, and resets its count at the partition's next success. If
@@ -302,8 +302,8 @@ func (p *Publisher) prepareRetry(pub *publication, err error) bool {
 	}
 }
 
-// isReplaced reports whether the publisher now uses another client.
-func (p *Publisher) isReplaced(client *kgo.Client) bool {
+// wasClientReplaced reports whether the publisher now uses another client.
+func (p *Publisher) wasClientReplaced(client *kgo.Client) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 

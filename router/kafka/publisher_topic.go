@@ -16,27 +16,27 @@ type topicState struct {
 	// inFlight works like a read-write lock whose wait can be canceled. Each record in flight holds one unit. A
 	// record that must have a separate batch holds all units, so that no other record can join its batch.
 	inFlight *semaphore.Weighted
-	// stalled maps a partition's number (int32) to the time until which it counts as stalled (time.Time). A
-	// partition is stalled if a record has timed out on it, and it has acknowledged none since.
-	stalled sync.Map
-	// missing is set if the topic did not appear while a message waited. Later messages do not wait for it.
-	missing atomic.Bool
+	// unresponsiveUntil maps a partition's number (int32) to the time until which it counts as unresponsive
+	// (time.Time). A partition is unresponsive if a record has timed out on it, and it has acknowledged none since.
+	unresponsiveUntil sync.Map
+	// isMissing is set if the topic did not appear while a message waited. Later messages do not wait for it.
+	isMissing atomic.Bool
 }
 
 const (
-	// stalledDivisor shortens the wait for a stalled partition to this fraction of Timeout. Otherwise that
-	// partition's messages would occupy all of a forwarder's workers.
-	stalledDivisor = 40
-	// stalledTimeouts is how long a partition counts as stalled after its last timeout, as a multiple of Timeout.
-	// The state must expire, because after an outage the shortened wait may not suffice to connect, and the success
-	// that would end the state might never come.
-	stalledTimeouts = 5
+	// unresponsiveWaitDivisor shortens the wait for an unresponsive partition to this fraction of Timeout. Otherwise
+	// that partition's messages would occupy all of a forwarder's workers.
+	unresponsiveWaitDivisor = 40
+	// unresponsiveForTimeouts is how long a partition counts as unresponsive after its last timeout, as a multiple of
+	// Timeout. The state must expire, because after an outage the shortened wait may not suffice to connect, and the
+	// success that would end the state might never come.
+	unresponsiveForTimeouts = 5
 )
 
-// isStalled reports whether the partition has recently timed out, and has acknowledged no record since.
+// isUnresponsive reports whether the partition has recently timed out, and has acknowledged no record since.
 // partition is an int32, or nil if the client has not chosen one yet.
-func (t *topicState) isStalled(partition any) bool {
-	expiry, ok := t.stalled.Load(partition)
+func (t *topicState) isUnresponsive(partition any) bool {
+	expiry, ok := t.unresponsiveUntil.Load(partition)
 	return ok && time.Now().Before(expiry.(time.Time))
 }
 
@@ -52,8 +52,8 @@ func (p *Publisher) clientAndTopic(name string) (*kgo.Client, *topicState) {
 }
 
 // partitionHook tells a publication which partition the client has chosen for its record. The client's result would
-// reveal that too late: the publisher needs the partition while it waits, to shorten the wait for a stalled
-// partition, and after a timeout, to mark the partition as stalled.
+// reveal that too late: the publisher needs the partition while it waits, to shorten the wait for an unresponsive
+// partition, and after a timeout, to mark the partition as unresponsive.
 //
 // The record's context is the only way to pass the publication to a hook. The type also serves as the context key.
 type partitionHook struct{}

@@ -33,7 +33,7 @@ import (
 // than under watermill-kafka. The router then logs kafka_id_ambiguous. With Strict, it also stores the
 // record as dead: correct the function, and replay the record.
 type Subscriber struct {
-	self
+	selfDescription
 
 	cfg           SubscriberConfig
 	logger        watermill.LoggerAdapter
@@ -44,9 +44,9 @@ type Subscriber struct {
 	options          optionValues
 }
 
-// self tells the router that TransportProperties states all properties of the subscriber, so that the router infers
-// nothing from the type's name. It is an alias, so that the field that Subscriber embeds is not exported.
-type self = modapi.Described
+// selfDescription tells the router that TransportProperties states all properties of the subscriber, so that the router
+// infers nothing from the type's name. It is an alias, so that the field that Subscriber embeds is not exported.
+type selfDescription = modapi.Described
 
 // subscriptionSet holds the running subscriptions of a subscriber, for Close and Ping.
 type subscriptionSet struct {
@@ -81,7 +81,7 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 		options:       options,
 		subscriptions: &subscriptionSet{all: map[*subscription]bool{}},
 	}
-	s.self = modapi.Describe(s)
+	s.selfDescription = modapi.Describe(s)
 	return s, nil
 }
 
@@ -166,7 +166,7 @@ func (s *Subscriber) Ping(ctx context.Context) error {
 	}
 
 	if len(all) == 0 {
-		_, err := s.contact(ctx, noTopics())
+		_, err := s.discoverCluster(ctx, clusterMetadataRequest())
 		return err
 	}
 
@@ -193,38 +193,38 @@ func (q *subscription) pingMember(ctx context.Context) error {
 	return m.ping(ctx)
 }
 
-// bootstrap is the result of the first contact with a cluster. The seeds are the configured broker addresses. The
+// clusterInfo is the result of the first contact with a cluster. The seeds are the configured broker addresses. The
 // cluster's ID becomes part of each commit's metadata.
-type bootstrap struct {
-	cluster   string // the cluster's ID
-	seeds     []string
-	answering string // the seed that answered first
+type clusterInfo struct {
+	clusterID   string // the cluster's ID
+	seeds       []string
+	fastestSeed string // the seed that answered first
 }
 
-// contact sends a request to the seed brokers, with a client that does not join the group.
+// discoverCluster sends a request to the seed brokers, with a client that does not join the group.
 //
-// The client is temporary. contact returns the cluster's ID and the seed that has answered, and discards the rest
-// of the response.
-func (s *Subscriber) contact(ctx context.Context, request kmsg.MetadataRequest) (b bootstrap, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+// The client is temporary. discoverCluster returns the cluster's ID and the seed that has answered, and discards the
+// rest of the response.
+func (s *Subscriber) discoverCluster(ctx context.Context, request kmsg.MetadataRequest) (b clusterInfo, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, brokerRequestTimeout)
 	defer cancel()
 
-	client, err := s.cfg.idleClient(ctx)
+	client, err := s.cfg.newMetadataClient(ctx)
 	if err != nil {
 		return b, err
 	}
 	defer client.Close()
 
-	response, sender, err := askAny(ctx, client.SeedBrokers(), request)
+	response, sender, err := requestFromAnyBroker(ctx, client.SeedBrokers(), request)
 	if err != nil {
 		return b, fmt.Errorf("no broker answers: %w; check Brokers, and the TLS and SASL settings in Options", err)
 	}
 
 	b.seeds = client.OptValue(kgo.SeedBrokers).([]string)
-	b.answering = b.seeds[sender]
+	b.fastestSeed = b.seeds[sender]
 
 	if response.ClusterID != nil {
-		b.cluster = *response.ClusterID
+		b.clusterID = *response.ClusterID
 	}
 
 	return b, nil
@@ -234,21 +234,21 @@ func (s *Subscriber) contact(ctx context.Context, request kmsg.MetadataRequest) 
 func (s *Subscriber) TransportProperties(string) transport.Properties {
 	return transport.Properties{
 		Ordering: transport.OrderedByGroup,
-		InFlight: s.inFlight(),
+		InFlight: s.inFlightLimit(),
 		Nack:     transport.NackRequeues,
 	}
 }
 
-// inFlight returns the in-flight limit: SubscriberConfig.InFlight, or its default.
-func (s *Subscriber) inFlight() int { return cmp.Or(s.cfg.InFlight, defaultInFlight) }
+// inFlightLimit returns the in-flight limit: SubscriberConfig.InFlight, or its default.
+func (s *Subscriber) inFlightLimit() int { return cmp.Or(s.cfg.InFlight, defaultInFlight) }
 
 // WithInFlight returns a subscriber like s with an in-flight limit of n. router.Parallel calls it.
 // Closing either subscriber closes both.
 func (s *Subscriber) WithInFlight(n int) message.Subscriber {
 	sized := *s
 
-	// The copy's self still describes s, so replace it.
-	sized.self = modapi.Describe(&sized)
+	// The copy's selfDescription still describes s, so replace it.
+	sized.selfDescription = modapi.Describe(&sized)
 	sized.cfg.InFlight = min(max(n, 1), maxInFlight)
 	sized.forBatches = false
 	sized.limitFromBatches = false

@@ -30,9 +30,9 @@ type pendingAck struct {
 	polls         int                // how often the poller has checked it
 }
 
-// watch passes a delivery to a watcher, or to the poller if maxWatchers are busy. Only a subscription for batches has
-// a poller; otherwise q.toPoller is nil. watch does not block.
-func (q *subscription) watch(d pendingAck) {
+// watchForAck passes a delivery to a watcher, or to the poller if maxWatchers are busy. Only a subscription for batches
+// has a poller; otherwise q.toPoller is nil. watchForAck does not block.
+func (q *subscription) watchForAck(d pendingAck) {
 	if q.busyWatchers.Load() >= maxWatchers {
 		select {
 		case q.toPoller <- d:
@@ -41,17 +41,17 @@ func (q *subscription) watch(d pendingAck) {
 		}
 	}
 
-	q.startWatcher(d)
+	q.assignToWatcher(d)
 }
 
-// startWatcher passes a delivery to an idle watcher, or else to a new one. The watcher counts in q.busyWatchers until
-// it has the delivery's result.
-func (q *subscription) startWatcher(d pendingAck) {
+// assignToWatcher passes a delivery to an idle watcher, or else to a new one. The watcher counts in q.busyWatchers
+// until it has the delivery's result.
+func (q *subscription) assignToWatcher(d pendingAck) {
 	q.busyWatchers.Add(1)
 	select {
 	case q.toWatcher <- d:
 	default:
-		q.deliveries.Go(func() { q.runWatcher(d) })
+		q.goroutines.Go(func() { q.runWatcher(d) })
 	}
 }
 
@@ -63,7 +63,7 @@ func (q *subscription) pollAcks() {
 			select {
 			case d := <-q.toPoller:
 				pending = append(pending, d)
-			case <-q.ended:
+			case <-q.lastCommitDone:
 				return
 			}
 		}
@@ -88,7 +88,7 @@ func (q *subscription) pollOnce(pending []pendingAck) []pendingAck {
 
 		if isClosed(d.acked) {
 			d.cancel()
-			q.scheduler.finish(d.record)
+			q.scheduler.finishAcked(d.record)
 			continue
 		}
 
@@ -97,7 +97,7 @@ func (q *subscription) pollOnce(pending []pendingAck) []pendingAck {
 		slow := d.polls == maxAckPolls
 		nacked := d.polls%pollsPerNackCheck == 0 && isClosed(d.nacked)
 		if ending || slow || nacked {
-			q.startWatcher(d)
+			q.assignToWatcher(d)
 			continue
 		}
 
@@ -120,11 +120,11 @@ func (q *subscription) runWatcher(d pendingAck) {
 		d.cancel()
 
 		if !acked {
-			q.redeliver(d.record)
+			q.scheduleRedelivery(d.record)
 			return
 		}
 
-		q.scheduler.finish(d.record)
+		q.scheduler.finishAcked(d.record)
 
 		// With that many busy watchers, a subscription for batches polls its further deliveries.
 		surplus := otherWatchers >= maxWatchers && q.forBatches
@@ -134,7 +134,7 @@ func (q *subscription) runWatcher(d pendingAck) {
 
 		select {
 		case d = <-q.toWatcher:
-		case <-q.ended:
+		case <-q.lastCommitDone:
 			return
 		}
 	}
@@ -149,27 +149,27 @@ func (q *subscription) awaitAck(d pendingAck) (acked bool) {
 	case <-d.acked:
 		return true
 	case <-d.nacked:
-	case <-q.ended:
+	case <-q.lastCommitDone:
 	}
 	return false
 }
 
-// redeliver frees the slot of a record that was not acked, and lets the record start again after a delay. The record
-// blocks its key meanwhile. If the partition's context is canceled first, the record does not start again.
+// scheduleRedelivery frees the slot of a record that was not acked, and lets the record start again after a delay. The
+// record blocks its key meanwhile. If the partition's context is canceled first, the record does not start again.
 //
-// redeliver also counts the nack in r.nacks, which marks the next delivery as a redelivery.
-func (q *subscription) redeliver(r *record) {
-	q.scheduler.fail(r)
+// scheduleRedelivery also counts the nack in r.nacks, which marks the next delivery as a redelivery.
+func (q *subscription) scheduleRedelivery(r *record) {
+	q.scheduler.endWithoutAck(r)
 
 	othersWaiting := q.awaitingRedelivery.Add(1) - 1
 	defer q.awaitingRedelivery.Add(-1)
 
 	// Each further InFlight waiting records add one nackDelay. With a fixed delay, many failing records would
 	// occupy all slots with their redeliveries.
-	delay := nackDelay * time.Duration(1+othersWaiting/int64(q.inFlight()))
+	delay := nackDelay * time.Duration(1+othersWaiting/int64(q.inFlightLimit()))
 	r.nacks++
 
 	if sleep(r.partition.ctx, delay) {
-		q.scheduler.retry(r)
+		q.scheduler.requeue(r)
 	}
 }

@@ -68,7 +68,7 @@ func (c SubscriberConfig) inspectOptions() (values optionValues, _ error) {
 	offline, cancel := context.WithCancel(context.Background())
 	cancel()
 
-	client, err := c.idleClient(offline)
+	client, err := c.newMetadataClient(offline)
 	if err != nil {
 		return values, fmt.Errorf("kafka: Brokers or Options are invalid: %w", err)
 	}
@@ -87,8 +87,8 @@ func (c SubscriberConfig) inspectOptions() (values optionValues, _ error) {
 
 	values.instanceID, _ = client.OptValue(kgo.InstanceID).(string)
 	values.decompressor = client.OptValue(kgo.WithDecompressor).(kgo.Decompressor)
-	values.fetchBytes = client.OptValue(kgo.FetchMaxBytes).(int32)
-	values.partitionBytes = client.OptValue(kgo.FetchMaxPartitionBytes).(int32)
+	values.maxFetchBytes = client.OptValue(kgo.FetchMaxBytes).(int32)
+	values.maxPartitionFetchBytes = client.OptValue(kgo.FetchMaxPartitionBytes).(int32)
 	return values, nil
 }
 
@@ -97,12 +97,12 @@ type optionValues struct {
 	instanceID   string           // kgo.InstanceID, or ""
 	decompressor kgo.Decompressor // enforces kgo.MaxDecompressBatchBytes
 
-	fetchBytes, partitionBytes int32 // kgo.FetchMaxBytes and kgo.FetchMaxPartitionBytes
+	maxFetchBytes, maxPartitionFetchBytes int32 // kgo.FetchMaxBytes and kgo.FetchMaxPartitionBytes
 }
 
-// idleClient returns a client that does not join the group, for reading the options and for metadata requests. It
-// still names the group, so that franz-go validates the application's options as those of a group consumer.
-func (c SubscriberConfig) idleClient(ctx context.Context) (*kgo.Client, error) {
+// newMetadataClient returns a client that does not join the group, for reading the options and for metadata requests.
+// It still names the group, so that franz-go validates the application's options as those of a group consumer.
+func (c SubscriberConfig) newMetadataClient(ctx context.Context) (*kgo.Client, error) {
 	options := append(c.clientOptions(),
 		kgo.ConsumerGroup(c.ConsumerGroup),
 		kgo.ConsumeTopics(), // without topics, the client does not join

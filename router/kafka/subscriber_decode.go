@@ -25,7 +25,7 @@ func (q *subscription) decode(fetched *kgo.Record) *record {
 	// that derive a message ID or an ordering key. In the common case, none of those runs, so decode builds no
 	// message.
 	id := idHeader(fetched)
-	isCommonCase := len(id) > 0 && q.cfg.Unmarshaler == (DefaultMarshaler{}) && q.rules.KeyOf == nil
+	isCommonCase := len(id) > 0 && q.cfg.Unmarshaler == (DefaultMarshaler{}) && q.routerRules.KeyOf == nil
 	if isCommonCase {
 		r.decodeDefault(fetched, id)
 	} else {
@@ -72,27 +72,27 @@ func (r *record) setMessage(msg *message.Message) {
 	}
 }
 
-// decodeMessage fills r through the Unmarshaler and rules.KeyOf, the router's function for ordering keys. Without
+// decodeMessage fills r through the Unmarshaler and routerRules.KeyOf, the router's function for ordering keys. Without
 // that function, the record's key is the ordering key.
 //
 // If the Unmarshaler fails, r is marked as unreadable and is decoded in the default format instead, so that the
-// router has a message to store as dead. Without an ID header, that message gets the ID from recordID.
+// router has a message to store as dead. Without an ID header, that message gets the ID from deriveID.
 func (q *subscription) decodeMessage(r *record, fetched *kgo.Record) {
 	r.Record = describeRecord(fetched)
 	r.orderingKey = string(fetched.Key)
 
 	msg, err := q.unmarshal(fetched)
 	if err != nil {
-		r.unreadable = &modapi.Unreadable{Err: err, Original: encodeOriginal(fetched), Position: recordID(fetched)}
+		r.unreadable = &modapi.Unreadable{Err: err, Original: encodeOriginal(fetched), Position: deriveID(fetched)}
 
 		// The default format accepts every record.
 		msg, _ = DefaultMarshaler{}.Unmarshal(cloneRecord(fetched))
 		msg.UUID = cmp.Or(msg.UUID, r.unreadable.Position)
 	}
 
-	if q.rules.KeyOf != nil {
+	if q.routerRules.KeyOf != nil {
 		msg.SetContext(modapi.WithRecord(q.ctx, r.Record))
-		r.orderingKey = q.rules.KeyOf(msg)
+		r.orderingKey = q.routerRules.KeyOf(msg)
 
 		// The router warns if a message's ordering key differs from the one computed here. The key of an unreadable
 		// record comes from the substitute message, so it is exempt from that comparison.
@@ -106,7 +106,7 @@ func (q *subscription) decodeMessage(r *record, fetched *kgo.Record) {
 // After a success, r holds the decoded message and is no longer unreadable. Its ordering key stays the same,
 // because the scheduler has already queued the record under that key.
 func (q *subscription) retryDecoding(r *record) {
-	msg, err := q.decodeAgain(r.payload, r.unreadable.Original)
+	msg, err := q.decodeFromOriginal(r.payload, r.unreadable.Original)
 	if err != nil {
 		return // the record keeps its first error
 	}
@@ -136,7 +136,7 @@ func (q *subscription) unmarshal(r *kgo.Record) (msg *message.Message, err error
 	}
 
 	if msg.UUID == "" {
-		q.setID(msg, r)
+		q.setDerivedID(msg, r)
 	}
 
 	return msg, nil

@@ -31,7 +31,7 @@ func TestEachDeliveryHasTheUnmarshalersResult(t *testing.T) {
 
 				var earlier context.Context
 				for range 2 {
-					r := q.scheduler.start()
+					r := q.scheduler.startNextDelivery()
 					msg, cancel := r.newMessage()
 					require.Equal(t, "id", msg.UUID)
 					require.Equal(t, value, []byte(msg.Payload))
@@ -49,8 +49,8 @@ func TestEachDeliveryHasTheUnmarshalersResult(t *testing.T) {
 					clear(msg.Payload)
 					_ = append(got.Key, 'x')
 					cancel()
-					q.scheduler.fail(r)
-					q.scheduler.retry(r)
+					q.scheduler.endWithoutAck(r)
+					q.scheduler.requeue(r)
 				}
 			}
 		}

@@ -16,46 +16,46 @@ const decompressedFetchBytes = maxDecompressedBytes / 4
 
 var errBufferFull = errors.New("the buffer of decompressed records is full")
 
-// decompressor rejects batches while the buffer is full. franz-go then keeps the partition's earlier
+// limitedDecompressor rejects batches while the buffer is full. franz-go then keeps the partition's earlier
 // batches, and fetches the others again.
 //
 // It wraps the configured decompressor, inner. Rejecting is only the last resort: [member.poll] also lowers the
-// size of the fetches with nextFetchSize, so that the buffer rarely fills.
-type decompressor struct {
+// size of the fetches with takeFetchSize, so that the buffer rarely fills.
+type limitedDecompressor struct {
 	inner kgo.Decompressor
 
 	mu                             sync.Mutex
-	buffered                       int   // an estimate, because franz-go does not report the records that it discards
+	bufferedBytes                  int   // an estimate, because franz-go does not report the records that it discards
 	hasRejected                    bool  // a batch was rejected since the last poll
-	compressedBytes, expandedBytes int64 // the bytes before and after decompression since the last result of nextFetchSize
+	compressedBytes, expandedBytes int64 // the bytes before and after decompression since the last result of takeFetchSize
 }
 
 // Decompress is called by the client for each compressed batch that it has fetched. It returns errBufferFull if the
-// buffer is full. Otherwise it adds the batch to the estimate of the buffer and to the counts for nextFetchSize.
-func (d *decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+// buffer is full. Otherwise it adds the batch to the estimate of the buffer and to the counts for takeFetchSize.
+func (d *limitedDecompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if d.buffered >= maxDecompressedBytes {
+	if d.bufferedBytes >= maxDecompressedBytes {
 		d.hasRejected = true
 		return nil, errBufferFull
 	}
 
 	batch, err := d.inner.Decompress(src, codec)
-	d.buffered += len(batch)
+	d.bufferedBytes += len(batch)
 	d.compressedBytes += int64(len(src))
 	d.expandedBytes += int64(len(batch))
 
 	return batch, err
 }
 
-// nextFetchSize returns a fetch size, in compressed bytes and at most limit, that suits the compression ratio of
+// takeFetchSize returns a fetch size, in compressed bytes and at most limit, that suits the compression ratio of
 // the latest batches. It then resets the counts for the next measurement. It returns false, and keeps counting, if
 // too few bytes were decompressed to measure the ratio.
 //
 // Smaller fetches are fairer than rejected batches. A broker serves the partitions of a limited fetch in turn,
 // whereas rejections always affect the last partitions of a response.
-func (d *decompressor) nextFetchSize(limit int32) (size int32, ok bool) {
+func (d *limitedDecompressor) takeFetchSize(limit int32) (size int32, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
@@ -73,19 +73,19 @@ func (d *decompressor) nextFetchSize(limit int32) (size int32, ok bool) {
 	return size, true
 }
 
-// notePoll updates d.buffered, the estimate of the client's buffer, after a poll. taken is the size of the polled
-// records, and left is the size that the client reports for its buffer, both in bytes.
-func (d *decompressor) notePoll(taken, left int) {
+// updateAfterPoll updates d.bufferedBytes, the estimate of the client's buffer, after a poll. taken is the size of the
+// polled records, and left is the size that the client reports for its buffer, both in bytes.
+func (d *limitedDecompressor) updateAfterPoll(taken, left int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	d.buffered = max(d.buffered-taken, 0)
+	d.bufferedBytes = max(d.bufferedBytes-taken, 0)
 
 	// The estimate can stay too high, because records that the client discards are never polled. Without a
 	// correction, Decompress could then reject every batch. left cannot always replace the estimate, because it omits
 	// a fetch that is still being decompressed. A rejection ends that decompression, so left is used only after one.
 	if d.hasRejected {
-		d.buffered = left
+		d.bufferedBytes = left
 		d.hasRejected = false
 	}
 }

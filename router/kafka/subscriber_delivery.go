@@ -21,13 +21,13 @@ func (q *subscription) dispatch() {
 			continue
 		}
 
-		if r := q.scheduler.start(); r != nil {
+		if r := q.scheduler.startNextDelivery(); r != nil {
 			q.deliver(r)
 			continue
 		}
 
 		select {
-		case <-q.scheduler.startable:
+		case <-q.scheduler.wakeDispatcher:
 		case <-q.ctx.Done():
 		}
 	}
@@ -40,35 +40,36 @@ func (q *subscription) dispatch() {
 // the other records.
 func (q *subscription) deliver(r *record) {
 	if r.unreadable != nil && r.nacks > 0 {
-		q.deliveries.Go(func() {
+		q.goroutines.Go(func() {
 			q.retryDecoding(r)
-			q.send(r)
+			q.sendToHandler(r)
 		})
 		return
 	}
-	q.send(r)
+	q.sendToHandler(r)
 }
 
-// send passes a copy of the record's message to the handler. It then calls watch, which awaits the ack or nack in the
-// background. If the partition stops or the subscription ends first, send only frees the record's slot.
-func (q *subscription) send(r *record) {
+// sendToHandler passes a copy of the record's message to the handler. It then calls watchForAck, which awaits the ack
+// or nack in the background. If the partition stops or the subscription ends first, sendToHandler only frees the
+// record's slot.
+func (q *subscription) sendToHandler(r *record) {
 	// The router normally receives an unreadable record, and stores it as dead. If no router can do that, the record
 	// is not sent. It is retried after a delay like a nacked record, and blocks its key until the Unmarshaler
 	// succeeds.
-	if r.unreadable != nil && !q.keepsUnreadable {
+	if r.unreadable != nil && !q.routerStoresUnreadable {
 		if q.member.Load().shouldLog(logUnmarshalFailed.Event, r.unreadable.Err) {
 			fields := q.logFields().Add(watermill.LogFields{"partition": r.Partition, "offset": r.Offset})
 			logUnmarshalFailed.Log(q.logger, r.unreadable.Err, fields)
 		}
 
-		q.deliveries.Go(func() { q.redeliver(r) })
+		q.goroutines.Go(func() { q.scheduleRedelivery(r) })
 		return
 	}
 
 	msg, cancel := r.newMessage()
 	select {
 	case q.out <- msg:
-		q.watch(pendingAck{record: r, acked: msg.Acked(), nacked: msg.Nacked(), cancel: cancel})
+		q.watchForAck(pendingAck{record: r, acked: msg.Acked(), nacked: msg.Nacked(), cancel: cancel})
 		return
 	case <-r.partition.stopped:
 	case <-q.ctx.Done():
@@ -76,7 +77,7 @@ func (q *subscription) send(r *record) {
 
 	// The handler has not received the message. It stays unfinished, so its offset is not committed.
 	cancel()
-	q.scheduler.fail(r)
+	q.scheduler.endWithoutAck(r)
 }
 
 // deliveredMessage is a message with the layers of its context. It is a field of slot, which saves allocations.
@@ -98,10 +99,10 @@ func (r *record) newMessage() (*message.Message, context.CancelFunc) {
 		Unreadable:  r.unreadable,
 		Keyed:       r.hasRouterKey,
 		OrderingKey: r.orderingKey,
-		MayRepeat:   r.mayRepeat || r.nacks > 0,
+		MayRepeat:   r.mayBeRedelivery || r.nacks > 0,
 		Nacked:      r.nacks > 0,
 		Slot:        r.slot,
-		Arrived:     r.arrived,
+		Arrived:     r.arrivedAt,
 	})
 
 	d.msg = *message.NewMessageWithContext(ctx, r.uuid, bytes.Clone(r.payload))

@@ -14,21 +14,21 @@ import (
 // A record from a producer that does not use Watermill has no message ID, but the inbox needs one. This
 // file derives an ID from the record. Under watermill-kafka, such a message had an empty UUID.
 
-// setID sets the UUID of a message that has none to the ID that is derived from its record.
+// setDerivedID sets the UUID of a message that has none to the ID that is derived from its record.
 //
 // The exception is an application whose MessageID function substitutes another value, such as a header, for an
 // empty UUID. Under watermill-kafka, the inbox has stored the message under that value. A derived UUID would change
-// the ID and hide duplicates, so setID leaves the UUID empty.
-func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
+// the ID and hide duplicates, so setDerivedID leaves the UUID empty.
+func (q *subscription) setDerivedID(msg *message.Message, r *kgo.Record) {
 	// needed is true if the message has no usable ID without the derived UUID. replaced is true in the exception
 	// above. Without a MessageID function, the UUID is the ID. Otherwise UUIDUse calls that function to find out.
 	needed := true
 	replaced := false
-	msg.UUID = recordID(r)
+	msg.UUID = deriveID(r)
 
-	if q.rules.MessageID != nil {
+	if q.routerRules.MessageID != nil {
 		msg.SetContext(modapi.WithRecord(q.ctx, describeRecord(r)))
-		needed, replaced = modapi.UUIDUse(q.rules.MessageID, msg)
+		needed, replaced = modapi.UUIDUse(q.routerRules.MessageID, msg)
 	}
 
 	if replaced {
@@ -38,30 +38,30 @@ func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
 
 	q.logDerivedOnce.Do(func() { logIDDerived.Log(q.logger, q.logFields()) })
 
-	// The derived UUID can also change IDs in a way that setID cannot prevent:
+	// The derived UUID can also change IDs in a way that setDerivedID cannot prevent:
 	//   - Under watermill-kafka, the UUID was empty, and a middleware of the application filled it in.
 	//   - The application switches to this package, which sets the derived UUID.
 	//   - The middleware leaves that UUID alone, so the inbox does not recognize a message from before the switch.
 	//
 	// Leaving every UUID empty is no solution. If a middleware only adds a prefix, all such messages would get the
 	// same ID and be lost as duplicates. To tell the two kinds of middleware apart, the router would have to run them
-	// twice, which is unsafe if they have side effects. setID therefore only logs an error, once.
+	// twice, which is unsafe if they have side effects. setDerivedID therefore only logs an error, once.
 	//
 	// The sign of a switch is an offset that another client has committed. A reset of the group's offsets leaves the
 	// same sign, so even Config.Strict does not reject the record.
-	if needed && q.switchedClients.Load() {
-		alreadyReported := q.switchReported.Swap(true)
+	if needed && q.sawForeignCommit.Load() {
+		alreadyReported := q.loggedIDsChanged.Swap(true)
 		if !alreadyReported {
-			logIDsChanged.Log(modapi.LoggerOrDefault(q.logger), errSwitched, q.logFields())
+			logIDsChanged.Log(modapi.LoggerOrDefault(q.logger), errForeignCommit, q.logFields())
 		}
 	}
 }
 
-var errSwitched = errors.New("the group has used another client before, or its offsets were reset")
+var errForeignCommit = errors.New("the group has used another client before, or its offsets were reset")
 
-// recordID returns the ID of a record that has none. The digest distinguishes records that have the
+// deriveID returns the ID of a record that has none. The digest distinguishes records that have the
 // same offset because their topic was recreated or truncated. Inbox rows contain it, so it must not change.
-func recordID(r *kgo.Record) string {
+func deriveID(r *kgo.Record) string {
 	digest := sha256.New()
 	digest.Write(fmt.Appendf(nil, "%s %d %x ", r.Topic, r.Timestamp.UnixMilli(), r.Key))
 	digest.Write(r.Value)

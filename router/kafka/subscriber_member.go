@@ -24,8 +24,8 @@ import (
 // after its last fetched record.
 
 const (
-	commitInterval  = time.Second
-	monitorInterval = 5 * time.Second
+	commitInterval = time.Second
+	healthInterval = 5 * time.Second
 	// maxStepTimeout limits a request to the brokers, and each of the four waits of a revocation: for the
 	// running handlers, for the canceled handlers, for an earlier commit and for the last commit.
 	maxStepTimeout = 5 * time.Second
@@ -35,39 +35,39 @@ const (
 // for the scheduler and commits their offsets.
 type member struct {
 	*subscription
-	client      *kgo.Client
-	abort       context.CancelFunc // fails the client's requests
-	created     chan struct{}      // closed once client and stepTimeout are set; callbacks can run before that
-	stepTimeout time.Duration      // maxStepTimeout, or less with a short rebalance timeout
+	client       *kgo.Client
+	cancelClient context.CancelFunc // fails the client's requests
+	clientReady  chan struct{}      // closed once client and stepTimeout are set; callbacks can run before that
+	stepTimeout  time.Duration      // maxStepTimeout, or less with a short rebalance timeout
 
-	decompressor decompressor
+	decompressor limitedDecompressor
 
-	releasing    sync.Mutex  // serializes release, which must stop each partition only once
-	committing   sync.Mutex  // held from reading the positions to the broker's response
-	topicDeleted atomic.Bool // set by checkTopic for a recreated topic; ends the member without a commit
+	releaseMu    sync.Mutex  // serializes releasePartitions, which must stop each partition only once
+	commitMu     sync.Mutex  // held from reading the positions to the broker's response
+	topicDeleted atomic.Bool // set by stopIfTopicRecreated for a recreated topic; ends the member without a commit
 	reseedOnce   sync.Once   // gives the client all seed brokers after the first failure
 
-	mu            sync.Mutex
-	assigned      map[int32]*assignment
-	topicID       topicID              // from the first fetch; written into each commit's metadata
-	listedTopicID topicID              // from the first metadata (Kafka 2.8 and later); for checkTopic
-	joined        bool                 // the group has sent an assignment, which can be empty
-	groupErr      error                // why the member cannot join; cleared by the next assignment
-	commitErr     error                // the result of the latest commit
-	failedCommits int                  // in a row
-	loggedAt      map[string]time.Time // by event and error, to limit repeated log lines
+	mu                   sync.Mutex
+	assigned             map[int32]*assignment
+	topicID              topicID              // from the first fetch; written into each commit's metadata
+	firstMetadataTopicID topicID              // from the first metadata (Kafka 2.8 and later); for stopIfTopicRecreated
+	joined               bool                 // the group has sent an assignment, which can be empty
+	groupErr             error                // why the member cannot join; cleared by the next assignment
+	commitErr            error                // the result of the latest commit
+	failedCommits        int                  // in a row
+	loggedAt             map[string]time.Time // by event and error, to limit repeated log lines
 }
 
 // assignment is an assigned partition. The member's mutex guards its own fields.
 type assignment struct {
 	*partition
-	committed         int64  // the group's offset at the broker, or unknownOffset
-	commitMetadata    string // the metadata string of the commit from which fetching has started
-	startedFromCommit bool   // fetching has started from a commit
-	oldest            int64  // the partition's first offset; read only while the position is unknown
-	end               int64  // the high watermark, or unknownOffset
-	backlogEnd        int64  // the end at the first fetch; earlier records may have been delivered before
-	fetchErr          error  // why fetching fails
+	committedOffset       int64  // the group's offset at the broker, or unknownOffset
+	commitMetadata        string // the metadata string of the commit from which fetching has started
+	startedFromCommit     bool   // fetching has started from a commit
+	logStartOffset        int64  // the partition's first offset; read only while the position is unknown
+	highWatermark         int64  // the high watermark, or unknownOffset
+	watermarkAtFirstFetch int64  // the end at the first fetch; earlier records may have been delivered before
+	fetchErr              error  // why fetching fails
 
 	nextRecommit time.Time // when recommitPeriodically repeats the commit of a quiet partition
 }
@@ -78,16 +78,16 @@ type topicID [16]byte
 // isKnown reports whether id is set. The zero ID does not identify a topic.
 func (id topicID) isKnown() bool { return id != topicID{} }
 
-// join creates a member with a new client, which joins the group in the background, and stores it in q.member. The
-// client discovers the cluster through the addresses in seeds. If those are only some of the configured addresses,
-// [member.findTopic] adds the others when no broker answers.
-func (q *subscription) join(seeds ...string) error {
+// startMember creates a member with a new client, which joins the group in the background, and stores it in q.member.
+// The client discovers the cluster through the addresses in seeds. If those are only some of the configured addresses,
+// [member.refreshTopic] adds the others when no broker answers.
+func (q *subscription) startMember(seeds ...string) error {
 	// The client's context is separate, because the last commit follows the end of the subscription.
 	ctx, abort := context.WithCancel(context.Background())
 	m := &member{
 		subscription: q,
-		abort:        abort,
-		created:      make(chan struct{}),
+		cancelClient: abort,
+		clientReady:  make(chan struct{}),
 		assigned:     map[int32]*assignment{},
 		loggedAt:     map[string]time.Time{},
 	}
@@ -130,7 +130,7 @@ func (q *subscription) join(seeds ...string) error {
 	rebalanceTimeout := client.OptValue(kgo.RebalanceTimeout).(time.Duration)
 	m.stepTimeout = min(maxStepTimeout, rebalanceTimeout/revocationWaits)
 	m.client = client
-	close(m.created)
+	close(m.clientReady)
 
 	q.member.Store(m)
 	return nil
@@ -142,7 +142,7 @@ func (m *member) run() {
 
 	var background sync.WaitGroup
 	background.Go(func() { m.commitPeriodically(ctx) })
-	background.Go(func() { m.monitorPeriodically(ctx) })
+	background.Go(func() { m.refreshHealthPeriodically(ctx) })
 
 	// Under the group protocol of KIP-848, an offset's retention starts at its last commit. The offset of a partition
 	// without new records could thus expire during a short restart, unless the member repeats the commit.
@@ -150,17 +150,17 @@ func (m *member) run() {
 		background.Go(func() { m.recommitPeriodically(ctx) })
 	}
 
-	m.fetch()
+	m.fetchLoop()
 	cancel()
 
 	// The brokers may be unavailable, so limit the time for the last commit and for leaving the group.
-	defer m.abort()
-	timer := time.AfterFunc(maxStepTimeout, m.abort)
+	defer m.cancelClient()
+	timer := time.AfterFunc(maxStepTimeout, m.cancelClient)
 	defer timer.Stop()
 
 	// A grace period would be useless: either the end of the subscription has already canceled the deliveries, or
 	// their topic is gone.
-	m.release(m.assignedNumbers(), noGrace, withCommit)
+	m.releasePartitions(m.assignedNumbers(), noGrace, withCommit)
 	m.client.CloseAllowingRebalance()
 	background.Wait()
 }
@@ -171,15 +171,15 @@ func (m *member) commitPeriodically(ctx context.Context) {
 	}
 }
 
-// monitorPeriodically runs the health check until ctx is canceled. It first looks the topic up, so that the topic's
-// original ID is known before the topic can be recreated.
-func (m *member) monitorPeriodically(ctx context.Context) {
-	_, _ = m.findTopic(ctx) // notes the topic's ID; monitor reports errors
+// refreshHealthPeriodically runs the health check until ctx is canceled. It first looks the topic up, so that the
+// topic's original ID is known before the topic can be recreated.
+func (m *member) refreshHealthPeriodically(ctx context.Context) {
+	_, _ = m.refreshTopic(ctx) // notes the topic's ID; refreshHealth reports errors
 
 	wait := commitInterval // only before the first check
 	for sleep(ctx, wait) {
-		m.monitor(ctx)
-		wait = monitorInterval
+		m.refreshHealth(ctx)
+		wait = healthInterval
 	}
 }
 
@@ -217,7 +217,7 @@ func (m *member) onAssigned(_ context.Context, client *kgo.Client, added map[str
 }
 
 // newAssignment returns the state of a newly assigned partition. The client does not fetch the
-// partition while the scheduler reports it as full.
+// partition while its unfinished records are at the scheduler's limits.
 func (m *member) newAssignment(client *kgo.Client, number int32) *assignment {
 	thisPartition := map[string][]int32{m.topic: {number}}
 	setFull := func(full bool) {
@@ -229,9 +229,9 @@ func (m *member) newAssignment(client *kgo.Client, number int32) *assignment {
 	}
 
 	return &assignment{
-		partition: newPartition(m.ctx, setFull),
-		committed: unknownOffset,
-		end:       unknownOffset,
+		partition:       newPartition(m.ctx, setFull),
+		committedOffset: unknownOffset,
+		highWatermark:   unknownOffset,
 	}
 }
 
@@ -240,7 +240,7 @@ func (m *member) newAssignment(client *kgo.Client, number int32) *assignment {
 //
 // It stores the commit's offset and metadata in the assignment, and makes that offset the partition's position. The
 // offset is -1 if the group has no commit. The first fetch uses the metadata to recognize a commit of another client
-// or for a deleted topic; see [member.noteFetch].
+// or for a deleted topic; see [member.updateFromFetch].
 func (m *member) onOffsetsFetched(_ context.Context, _ *kgo.Client, response *kmsg.OffsetFetchResponse) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -257,7 +257,7 @@ func (m *member) onOffsetsFetched(_ context.Context, _ *kgo.Client, response *km
 				continue
 			}
 
-			a.committed = p.Offset
+			a.committedOffset = p.Offset
 			a.startedFromCommit = p.Offset >= 0
 			if p.Metadata != nil {
 				a.commitMetadata = *p.Metadata
@@ -272,7 +272,7 @@ func (m *member) onOffsetsFetched(_ context.Context, _ *kgo.Client, response *km
 // onRevoked is the client's callback for partitions that are about to move to another member. Their
 // running handlers get time to finish, and their offsets are committed.
 func (m *member) onRevoked(_ context.Context, _ *kgo.Client, revoked map[string][]int32) {
-	<-m.created
+	<-m.clientReady
 
 	// While an operator has paused the handler, its deliveries wait for the end of the pause. They would not finish
 	// within the grace period, so they are canceled immediately.
@@ -281,14 +281,14 @@ func (m *member) onRevoked(_ context.Context, _ *kgo.Client, revoked map[string]
 		grace = noGrace
 	}
 
-	m.release(revoked[m.topic], grace, withCommit)
+	m.releasePartitions(revoked[m.topic], grace, withCommit)
 }
 
 // onLost is the client's callback for a member that the group has removed. Other members may already
 // own its partitions, so it cancels their deliveries immediately and commits nothing.
 func (m *member) onLost(context.Context, *kgo.Client, map[string][]int32) {
-	<-m.created
-	m.release(m.assignedNumbers(), noGrace, withoutCommit)
+	<-m.clientReady
+	m.releasePartitions(m.assignedNumbers(), noGrace, withoutCommit)
 }
 
 // OnGroupManageError is called by the client when it fails to join the group or to stay in it. It logs the error,
@@ -302,21 +302,21 @@ func (m *member) OnGroupManageError(err error) {
 	m.groupErr = err
 	m.mu.Unlock()
 
-	m.logFailure(err)
+	m.logConsumeFailure(err)
 }
 
-// These are arguments of [member.release].
+// These are arguments of [member.releasePartitions].
 const (
 	noGrace       = 0
 	withCommit    = true
 	withoutCommit = false
 )
 
-// release gives up partitions. It stops their records, and cancels the deliveries that are still
+// releasePartitions gives up partitions. It stops their records, and cancels the deliveries that are still
 // running after grace. If commit is set, it then commits the offsets of the acked records.
-func (m *member) release(numbers []int32, grace time.Duration, commit bool) {
-	m.releasing.Lock()
-	defer m.releasing.Unlock()
+func (m *member) releasePartitions(numbers []int32, grace time.Duration, commit bool) {
+	m.releaseMu.Lock()
+	defer m.releaseMu.Unlock()
 
 	released := m.assignments()
 	maps.DeleteFunc(released, func(number int32, _ *assignment) bool {
@@ -328,10 +328,10 @@ func (m *member) release(numbers []int32, grace time.Duration, commit bool) {
 
 	// Start no further records, and let the running handlers finish.
 	for _, a := range released {
-		m.scheduler.stop(a.partition)
+		m.scheduler.stopPartition(a.partition)
 	}
 	if grace > 0 {
-		finished := awaitIdle(m.ctx, released, grace)
+		finished := awaitDeliveriesEnd(m.ctx, released, grace)
 		if !finished {
 			logRevocationCanceled.Log(m.logger, m.logFields())
 		}
@@ -344,7 +344,7 @@ func (m *member) release(numbers []int32, grace time.Duration, commit bool) {
 
 	// A handler may ignore the cancellation, so the result does not matter. Its record then stays unfinished, and the
 	// commit below does not pass it. The wait and the commit do not use m.ctx, which is already canceled at shutdown.
-	awaitIdle(context.Background(), released, m.stepTimeout/5)
+	awaitDeliveriesEnd(context.Background(), released, m.stepTimeout/5)
 
 	if commit {
 		m.commit(context.Background())
@@ -352,8 +352,8 @@ func (m *member) release(numbers []int32, grace time.Duration, commit bool) {
 
 	// Wait for a commit in progress. It expects its partitions to stay in m.assigned, and must not continue under
 	// the next assignment.
-	m.committing.Lock()
-	defer m.committing.Unlock()
+	m.commitMu.Lock()
+	defer m.commitMu.Unlock()
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -363,15 +363,15 @@ func (m *member) release(numbers []int32, grace time.Duration, commit bool) {
 	}
 }
 
-// awaitIdle waits until the stopped partitions have no running delivery. It returns false if the
+// awaitDeliveriesEnd waits until the stopped partitions have no running delivery. It returns false if the
 // timeout expires or ctx is canceled first.
-func awaitIdle(ctx context.Context, stopped map[int32]*assignment, timeout time.Duration) bool {
+func awaitDeliveriesEnd(ctx context.Context, stopped map[int32]*assignment, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	for _, a := range stopped {
 		select {
-		case <-a.idle:
+		case <-a.deliveriesEnded:
 		case <-ctx.Done():
 			return false
 		}

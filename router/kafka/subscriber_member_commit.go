@@ -18,11 +18,11 @@ import (
 const (
 	commitPrefix = "cluster "
 
-	// switchedPrefix makes this package's own commits look foreign. After a switch from another client, setID logs
-	// an error at the first record without a message ID. If the process restarted before that record, its commits
-	// would have overwritten the foreign commit, which is the only sign of the switch. Commits therefore have this
-	// prefix until the error is logged.
-	switchedPrefix = "switched "
+	// foreignCommitPrefix makes this package's own commits look foreign. After a switch from another client,
+	// setDerivedID logs an error at the first record without a message ID. If the process restarted before that record,
+	// its commits would have overwritten the foreign commit, which is the only sign of the switch. Commits therefore
+	// have this prefix until the error is logged.
+	foreignCommitPrefix = "switched "
 )
 
 // commitMetadata returns the metadata for the member's commits, which identifies the topic by its ID. Most brokers
@@ -34,8 +34,8 @@ func (m *member) commitMetadata() string {
 		return ""
 	}
 
-	if m.switchedClients.Load() && !m.switchReported.Load() {
-		return switchedPrefix + m.topicMetadata()
+	if m.sawForeignCommit.Load() && !m.loggedIDsChanged.Load() {
+		return foreignCommitPrefix + m.topicMetadata()
 	}
 
 	return m.topicMetadata()
@@ -48,7 +48,7 @@ func (m *member) topicMetadata() string {
 
 // metadataPrefix is the part of topicMetadata that all topics of the cluster share.
 func (m *member) metadataPrefix() string {
-	return commitPrefix + m.cluster + " topic "
+	return commitPrefix + m.clusterID + " topic "
 }
 
 // isForDeletedTopic reports whether a commit's metadata names this cluster but another topic ID, which means that the
@@ -59,13 +59,13 @@ func (m *member) isForDeletedTopic(metadata string) bool {
 		return false
 	}
 
-	metadata = strings.TrimPrefix(metadata, switchedPrefix)
+	metadata = strings.TrimPrefix(metadata, foreignCommitPrefix)
 	sameCluster := strings.HasPrefix(metadata, m.metadataPrefix())
 	return sameCluster && metadata != m.topicMetadata()
 }
 
 // startedFromForeignCommit reports whether the partition's fetching has started from the commit of another client,
-// such as watermill-kafka, or from a commit with switchedPrefix. The caller holds m.mu.
+// such as watermill-kafka, or from a commit with foreignCommitPrefix. The caller holds m.mu.
 func (m *member) startedFromForeignCommit(a *assignment) bool {
 	// Without a topic ID, this package's own commits have no metadata either.
 	if !a.startedFromCommit || !m.topicID.isKnown() {
@@ -76,8 +76,8 @@ func (m *member) startedFromForeignCommit(a *assignment) bool {
 
 // commit commits the positions that have changed. It logs a failure, and counts it for Ping.
 func (m *member) commit(ctx context.Context) {
-	m.committing.Lock()
-	defer m.committing.Unlock()
+	m.commitMu.Lock()
+	defer m.commitMu.Unlock()
 
 	if m.topicDeleted.Load() {
 		return
@@ -105,7 +105,7 @@ func (m *member) commit(ctx context.Context) {
 }
 
 // commitPositions sends one commit with the partitions whose positions differ from their committed
-// offsets. The caller holds m.committing.
+// offsets. The caller holds m.commitMu.
 //
 // It records the accepted offsets as committed. A position is the offset of a partition's oldest unacked record, or
 // else the offset after its last fetched record.
@@ -114,8 +114,8 @@ func (m *member) commitPositions(ctx context.Context) error {
 
 	m.mu.Lock()
 	for number, a := range m.assigned {
-		position := m.scheduler.position(a.partition)
-		if position.Offset >= 0 && position.Offset != a.committed {
+		position := m.scheduler.commitPosition(a.partition)
+		if position.Offset >= 0 && position.Offset != a.committedOffset {
 			positions[number] = position
 		}
 	}
@@ -130,7 +130,7 @@ func (m *member) commitPositions(ctx context.Context) error {
 	defer cancel()
 
 	// The offsets of a deleted topic must not be committed for its successor.
-	if err := m.checkTopic(ctx); err != nil {
+	if err := m.stopIfTopicRecreated(ctx); err != nil {
 		return err
 	}
 	if m.topicDeleted.Load() {
@@ -143,36 +143,36 @@ func (m *member) commitPositions(ctx context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	// The partitions are still in m.assigned, because member.release needs m.committing to remove them.
+	// The partitions are still in m.assigned, because member.releasePartitions needs m.commitMu to remove them.
 	for _, number := range accepted {
-		m.assigned[number].committed = positions[number].Offset
+		m.assigned[number].committedOffset = positions[number].Offset
 	}
 
 	return err
 }
 
-var errTopicReplaced = errors.New("the topic has a new ID, or the group's committed offsets are gone")
+var errTopicRecreated = errors.New("the topic has a new ID, or the group's committed offsets are gone")
 
-// checkTopic ends the member if its topic was recreated on a broker before Kafka 3.1. Such a broker serves
-// fetches at the old offsets without an error. The caller holds m.committing.
+// stopIfTopicRecreated ends the member if its topic was recreated on a broker before Kafka 3.1. Such a broker serves
+// fetches at the old offsets without an error. The caller holds m.commitMu.
 //
-// checkTopic only sets m.topicDeleted and logs the deletion. The fetch loop then stops, and the subscription starts
-// a new member. Newer brokers need no check, because they fail a fetch for the old topic ID.
-func (m *member) checkTopic(ctx context.Context) error {
-	if !m.withoutTopicIDs.Load() || m.topicDeleted.Load() {
+// stopIfTopicRecreated only sets m.topicDeleted and logs the deletion. The fetch loop then stops, and the subscription
+// starts a new member. Newer brokers need no check, because they fail a fetch for the old topic ID.
+func (m *member) stopIfTopicRecreated(ctx context.Context) error {
+	if !m.brokerLacksTopicIDs.Load() || m.topicDeleted.Load() {
 		return nil
 	}
 
-	id, err := m.findTopic(ctx)
+	id, err := m.refreshTopic(ctx)
 	if err != nil {
 		return err
 	}
 
 	m.mu.Lock()
-	replaced := id.isKnown() && id != m.listedTopicID
+	replaced := id.isKnown() && id != m.firstMetadataTopicID
 	var committed []int32
 	for number, a := range m.assigned {
-		if a.committed >= 0 {
+		if a.committedOffset >= 0 {
 			committed = append(committed, number)
 		}
 	}
@@ -188,7 +188,7 @@ func (m *member) checkTopic(ctx context.Context) error {
 
 	if replaced {
 		m.topicDeleted.Store(true)
-		logTopicDeleted.Log(modapi.LoggerOrDefault(m.logger), errTopicReplaced, m.logFields())
+		logTopicDeleted.Log(modapi.LoggerOrDefault(m.logger), errTopicRecreated, m.logFields())
 	}
 
 	return nil

@@ -18,8 +18,8 @@ import (
 // are acked. It also handles fetches that show a deleted topic or an offset that the broker no longer has. A
 // partition's position is the offset that the member would commit now.
 
-// fetch passes records to the scheduler until the subscription ends or the topic is deleted.
-func (m *member) fetch() {
+// fetchLoop passes records to the scheduler until the subscription ends or the topic is deleted.
+func (m *member) fetchLoop() {
 	for m.ctx.Err() == nil && !m.topicDeleted.Load() {
 		if m.suspension.Active() {
 			m.waitOutPause()
@@ -29,7 +29,7 @@ func (m *member) fetch() {
 		// Enough records are waiting. The scheduler signals when that changes, but a pause sends no signal, so the
 		// wait also has a timeout.
 		if !m.scheduler.needsRecords() {
-			sleepOrWake(m.ctx, modapi.SuspensionTick, m.scheduler.drained)
+			sleepOrWake(m.ctx, modapi.SuspensionTick, m.scheduler.wakeFetcher)
 			continue
 		}
 
@@ -55,11 +55,11 @@ type fetchedBatch struct {
 	records []*kgo.Record
 }
 
-// poll takes up to pollRecords records from the client and passes them to the scheduler. It returns
+// poll takes up to maxPollRecords records from the client and passes them to the scheduler. It returns
 // false if the topic was deleted.
 //
-// Through receive, it also updates each partition's state and can move its position. Afterwards it adjusts the
-// client's fetch size, which limits the memory for decompressed records.
+// Through handleFetchResult, it also updates each partition's state and can move its position. Afterwards it adjusts
+// the client's fetch size, which limits the memory for decompressed records.
 func (m *member) poll() (exists bool) {
 	ctx, cancel := context.WithTimeout(m.ctx, modapi.SuspensionTick) // to notice a pause
 	defer cancel()
@@ -67,13 +67,13 @@ func (m *member) poll() (exists bool) {
 	// The client blocks rebalances from PollRecords to AllowRebalance, so the records are matched with
 	// the assignment under which they were fetched.
 	var batches []fetchedBatch
-	for _, fetch := range m.client.PollRecords(ctx, pollRecords) {
+	for _, fetch := range m.client.PollRecords(ctx, maxPollRecords) {
 		for _, topic := range fetch.Topics {
 			for _, p := range topic.Partitions {
-				// isDeleted needs the ID that the client has been fetching. m.topicID is zero until the first fetch
-				// has set it, so the ID in this response stands in for it. Only this goroutine writes m.topicID, so
-				// it needs no mutex here.
-				if errors.Is(p.Err, kerr.UnknownTopicID) && m.isDeleted(cmp.Or(m.topicID, topic.TopicID)) {
+				// brokerConfirmsDeletion needs the ID that the client has been fetching. m.topicID is zero until the
+				// first fetch has set it, so the ID in this response stands in for it. Only this goroutine writes
+				// m.topicID, so it needs no mutex here.
+				if errors.Is(p.Err, kerr.UnknownTopicID) && m.brokerConfirmsDeletion(cmp.Or(m.topicID, topic.TopicID)) {
 					m.client.AllowRebalance()
 					logTopicDeleted.Log(modapi.LoggerOrDefault(m.logger), p.Err, m.logFields())
 					return false
@@ -89,7 +89,7 @@ func (m *member) poll() (exists bool) {
 					continue
 				}
 
-				a := m.receive(topic.TopicID, &p)
+				a := m.handleFetchResult(topic.TopicID, &p)
 				if a != nil && len(p.Records) > 0 {
 					batches = append(batches, fetchedBatch{assignment: a, records: p.Records})
 				}
@@ -102,28 +102,28 @@ func (m *member) poll() (exists bool) {
 
 	taken := 0
 	for _, batch := range batches {
-		taken += m.schedule(batch)
+		taken += m.decodeAndSchedule(batch)
 	}
 
 	// Adapt the size of the next fetches to how much the latest records have expanded.
-	m.decompressor.notePoll(taken, int(m.client.BufferedFetchBytes()))
-	if size, ok := m.decompressor.nextFetchSize(m.options.fetchBytes); ok {
+	m.decompressor.updateAfterPoll(taken, int(m.client.BufferedFetchBytes()))
+	if size, ok := m.decompressor.takeFetchSize(m.options.maxFetchBytes); ok {
 		const partitionsPerFetch = 4 // as with the default sizes
-		partitionSize := min(1+size/partitionsPerFetch, m.options.partitionBytes)
+		partitionSize := min(1+size/partitionsPerFetch, m.options.maxPartitionFetchBytes)
 		m.client.UpdateFetchMaxBytes(size, partitionSize)
 	}
 
 	return true
 }
 
-// isDeleted asks a broker whether the topic with this ID was really deleted. A fetch's UNKNOWN_TOPIC_ID does not
-// prove that, because a broker also returns it until it has learned of a new topic. If no broker answers, isDeleted
-// returns false, and the next failed fetch repeats the check.
-func (m *member) isDeleted(id topicID) bool {
+// brokerConfirmsDeletion asks a broker whether the topic with this ID was really deleted. A fetch's UNKNOWN_TOPIC_ID
+// does not prove that, because a broker also returns it until it has learned of a new topic. If no broker answers,
+// brokerConfirmsDeletion returns false, and the next failed fetch repeats the check.
+func (m *member) brokerConfirmsDeletion(id topicID) bool {
 	ctx, cancel := context.WithTimeout(m.ctx, m.stepTimeout)
 	defer cancel()
 
-	current, err := m.findTopic(ctx)
+	current, err := m.refreshTopic(ctx)
 	if err != nil {
 		return errors.Is(err, kerr.UnknownTopicOrPartition)
 	}
@@ -131,24 +131,24 @@ func (m *member) isDeleted(id topicID) bool {
 	return current != id // the topic was recreated
 }
 
-// receive records the state of a polled partition, and moves its position if the broker no longer has
+// handleFetchResult records the state of a polled partition, and moves its position if the broker no longer has
 // that offset. It returns the partition's assignment, or nil if the records must be ignored.
 //
 // It also stores the fetch's error for Ping, and notes a broker whose fetches have no topic ID, which enables
-// [member.checkTopic]. If the records follow a commit for a deleted topic, it removes them from p.
-func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
+// [member.stopIfTopicRecreated]. If the records follow a commit for a deleted topic, it removes them from p.
+func (m *member) handleFetchResult(id topicID, p *kgo.FetchPartition) *assignment {
 	err := p.Err
 
 	// If fetching has started from a commit for a deleted topic, it has skipped the first records of
 	// the new topic. Drop the fetched records, and start over at the oldest offset.
-	a, startedFromStaleCommit := m.noteFetch(id, p)
+	a, startedFromStaleCommit := m.updateFromFetch(id, p)
 	if startedFromStaleCommit {
 		err = kerr.OffsetOutOfRange
 		p.Records = nil
 	}
 
 	if len(p.Records) > 0 && !id.isKnown() {
-		alreadyLogged := m.withoutTopicIDs.Swap(true)
+		alreadyLogged := m.brokerLacksTopicIDs.Swap(true)
 		if !alreadyLogged {
 			logBrokerTooOld.Log(m.logger, m.logFields())
 		}
@@ -158,8 +158,8 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 	var truncated *kgo.ErrDataLoss
 	isTruncated := errors.As(err, &truncated)
 
-	// Either the partition is no longer assigned, or the entry stands for an error of the whole topic, which monitor
-	// reports. There is no position to move, but a loss of records is still logged.
+	// Either the partition is no longer assigned, or the entry stands for an error of the whole topic, which
+	// refreshHealth reports. There is no position to move, but a loss of records is still logged.
 	if a == nil {
 		if isTruncated {
 			fields := m.logFields().Add(watermill.LogFields{"partition": p.Partition})
@@ -173,7 +173,7 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 		// ResetTo is the offset at which the client would continue. The error can stem from an earlier assignment of
 		// the partition, so ResetTo can be beyond the current position. Seeking there would skip records, so the
 		// lower offset is used. An unknown position (-1) counts as 0.
-		position := max(m.scheduler.position(a.partition).Offset, 0)
+		position := max(m.scheduler.commitPosition(a.partition).Offset, 0)
 		m.seekAfterLoss(p.Partition, a, min(truncated.ResetTo, position), err)
 		err = nil
 	case errors.Is(err, kerr.OffsetOutOfRange):
@@ -181,7 +181,7 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 	}
 	if err != nil {
 		err = fmt.Errorf("partition %d: %w", p.Partition, err)
-		m.logFailure(err)
+		m.logConsumeFailure(err)
 	}
 
 	m.mu.Lock()
@@ -191,13 +191,13 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 	return a
 }
 
-// noteFetch records the topic's ID and the partition's end. It returns the partition's assignment, or
+// updateFromFetch records the topic's ID and the partition's high watermark. It returns the partition's assignment, or
 // nil, and reports whether the records follow a commit that belongs to a deleted topic.
 //
-// The end at the first fetch is retained as backlogEnd, because a previous owner may have delivered the records
-// before it. If the partition has started from another client's commit, noteFetch also sets m.switchedClients, so
-// that setID can warn of changed message IDs.
-func (m *member) noteFetch(id topicID, p *kgo.FetchPartition) (a *assignment, stale bool) {
+// The first watermark is retained, because a previous owner may have delivered the records
+// before it. If the partition has started from another client's commit, updateFromFetch also sets m.sawForeignCommit,
+// so that setDerivedID can warn of changed message IDs.
+func (m *member) updateFromFetch(id topicID, p *kgo.FetchPartition) (a *assignment, stale bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -210,13 +210,13 @@ func (m *member) noteFetch(id topicID, p *kgo.FetchPartition) (a *assignment, st
 		return a, false
 	}
 
-	a.end = p.HighWatermark
-	if a.backlogEnd == 0 {
-		a.backlogEnd = p.HighWatermark
+	a.highWatermark = p.HighWatermark
+	if a.watermarkAtFirstFetch == 0 {
+		a.watermarkAtFirstFetch = p.HighWatermark
 	}
 
 	if m.startedFromForeignCommit(a) {
-		m.switchedClients.Store(true)
+		m.sawForeignCommit.Store(true)
 	}
 
 	return a, m.isForDeletedTopic(a.commitMetadata)
@@ -241,7 +241,7 @@ func (m *member) seekOldest(number int32, a *assignment) error {
 func (m *member) seekAfterLoss(number int32, a *assignment, offset int64, cause error) {
 	logOutOfRange.Log(modapi.LoggerOrDefault(m.logger), cause, m.logFields().Add(watermill.LogFields{
 		"partition":     number,
-		"offset":        m.scheduler.position(a.partition).Offset,
+		"offset":        m.scheduler.commitPosition(a.partition).Offset,
 		"resume_offset": offset,
 	}))
 
@@ -255,13 +255,13 @@ func (m *member) seekAfterLoss(number int32, a *assignment, offset int64, cause 
 	// The partition no longer continues from its commit.
 	a.commitMetadata = ""
 	a.startedFromCommit = false
-	a.committed = unknownOffset
-	a.backlogEnd = 0 // noteFetch sets it again at the next fetch
+	a.committedOffset = unknownOffset
+	a.watermarkAtFirstFetch = 0 // updateFromFetch sets it again at the next fetch
 }
 
-// schedule decodes the records and adds them to the scheduler. It returns the size of the decoded records in bytes.
-// If the partition is released meanwhile, it adds none, because the next owner fetches them again.
-func (m *member) schedule(batch fetchedBatch) (size int) {
+// decodeAndSchedule decodes the records and adds them to the scheduler. It returns the size of the decoded records in
+// bytes. If the partition is released meanwhile, it adds none, because the next owner fetches them again.
+func (m *member) decodeAndSchedule(batch fetchedBatch) (size int) {
 	now := time.Now()
 	records := make([]*record, 0, len(batch.records))
 	for _, f := range batch.records {
@@ -279,9 +279,9 @@ func (m *member) schedule(batch fetchedBatch) (size int) {
 
 		// The record existed when fetching began, so a previous owner may have handled it without committing. Kafka
 		// has no flag for a redelivery, so the router gets this hint instead.
-		r.mayRepeat = f.Offset < batch.backlogEnd
+		r.mayBeRedelivery = f.Offset < batch.watermarkAtFirstFetch
 		r.position = kgo.EpochOffset{Epoch: f.LeaderEpoch, Offset: f.Offset}
-		r.arrived = now
+		r.arrivedAt = now
 
 		size += r.size
 		records = append(records, r)

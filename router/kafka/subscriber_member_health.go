@@ -11,45 +11,45 @@ import (
 
 // This file observes a member for the readiness check, the lag metric and the log.
 
-// monitor logs an outage, which franz-go retries silently. It also reads the ends of the partitions,
+// refreshHealth logs an outage, which franz-go retries silently. It also reads the ends of the partitions,
 // which fetches do not show during a pause.
 //
 // It clears the fetch errors of partitions that have recovered, and ends the member if its topic was recreated on a
 // broker before Kafka 3.1.
-func (m *member) monitor(ctx context.Context) {
+func (m *member) refreshHealth(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, maxStepTimeout)
 	defer cancel()
 
-	if _, err := m.findTopic(ctx); err != nil {
-		m.logFailure(err)
+	if _, err := m.refreshTopic(ctx); err != nil {
+		m.logConsumeFailure(err)
 		return
 	}
 
 	// Commits also check whether the topic was recreated, but an idle member commits nothing.
-	if m.withoutTopicIDs.Load() {
-		m.committing.Lock()
-		_ = m.checkTopic(ctx) // the next commit repeats the check, and reports its error
-		m.committing.Unlock()
+	if m.brokerLacksTopicIDs.Load() {
+		m.commitMu.Lock()
+		_ = m.stopIfTopicRecreated(ctx) // the next commit repeats the check, and reports its error
+		m.commitMu.Unlock()
 	}
 
 	assigned := m.assignments()
-	failing := m.refreshEnds(ctx, assigned)
-	m.clearRecovered(ctx, assigned, failing)
+	failing := m.refreshLagOffsets(ctx, assigned)
+	m.clearRecoveredFetchErrors(ctx, assigned, failing)
 }
 
-// refreshEnds reads the offsets from which the lag is computed, and stores them in the assignments: each
+// refreshLagOffsets reads the offsets from which the lag is computed, and stores them in the assignments: each
 // partition's end, and its oldest offset if it has no position yet. It returns the partitions that have answered,
-// but whose last fetch has failed, as candidates for clearRecovered.
-func (m *member) refreshEnds(ctx context.Context, assigned map[int32]*assignment) (failing []int32) {
+// but whose last fetch has failed, as candidates for clearRecoveredFetchErrors.
+func (m *member) refreshLagOffsets(ctx context.Context, assigned map[int32]*assignment) (failing []int32) {
 	ends, err := listOffsets(ctx, m.client, m.topic, slices.Collect(maps.Keys(assigned)), highWatermark)
 	if err != nil {
-		m.logFailure(err) // ends still has the partitions that have answered
+		m.logConsumeFailure(err) // ends still has the partitions that have answered
 	}
 
 	// The lag of a partition without a position counts from its oldest record.
 	var unread []int32
 	for number := range ends {
-		if m.scheduler.position(assigned[number].partition).Offset < 0 {
+		if m.scheduler.commitPosition(assigned[number].partition).Offset < 0 {
 			unread = append(unread, number)
 		}
 	}
@@ -60,8 +60,8 @@ func (m *member) refreshEnds(ctx context.Context, assigned map[int32]*assignment
 
 	for number, end := range ends {
 		a := assigned[number]
-		a.end = end
-		a.oldest = oldest[number]
+		a.highWatermark = end
+		a.logStartOffset = oldest[number]
 
 		if a.fetchErr != nil {
 			failing = append(failing, number)
@@ -71,11 +71,11 @@ func (m *member) refreshEnds(ctx context.Context, assigned map[int32]*assignment
 	return failing
 }
 
-// clearRecovered clears the fetch error of each failing partition that answers and has nothing left to read.
+// clearRecoveredFetchErrors clears the fetch error of each failing partition that answers and has nothing left to read.
 //
 // The error is normally cleared by the partition's next successful poll. An empty fetch does not show a recovery,
 // however, so a partition without new records would make Ping fail indefinitely.
-func (m *member) clearRecovered(ctx context.Context, assigned map[int32]*assignment, failing []int32) {
+func (m *member) clearRecoveredFetchErrors(ctx context.Context, assigned map[int32]*assignment, failing []int32) {
 	// The stable offset ends before any open transaction, whose records the member cannot read yet. A partition
 	// that does not answer is missing from the result, and keeps its error.
 	readable, _ := listOffsets(ctx, m.client, m.topic, failing, stableOffset)
@@ -98,8 +98,8 @@ func (m *member) lag() map[int32]int64 {
 
 	lags := map[int32]int64{}
 	for number, a := range m.assigned {
-		if a.end >= 0 {
-			lags[number] = m.lagBehind(a, a.end)
+		if a.highWatermark >= 0 {
+			lags[number] = m.lagBehind(a, a.highWatermark)
 		}
 	}
 
@@ -110,7 +110,7 @@ func (m *member) lag() map[int32]int64 {
 // member would commit now. While it is unknown (-1), the count starts at the partition's oldest offset. The caller
 // holds m.mu.
 func (m *member) lagBehind(a *assignment, end int64) int64 {
-	from := max(m.scheduler.position(a.partition).Offset, a.oldest)
+	from := max(m.scheduler.commitPosition(a.partition).Offset, a.logStartOffset)
 	return max(end-from, 0)
 }
 
@@ -131,7 +131,7 @@ func (m *member) ping(ctx context.Context) error {
 	}
 
 	// Check the topic first, because the client does not join while the topic is missing.
-	if _, err := m.findTopic(ctx); err != nil {
+	if _, err := m.refreshTopic(ctx); err != nil {
 		return err
 	}
 	if !joined {
@@ -162,9 +162,9 @@ func (m *member) recordedFailure() error {
 	return nil
 }
 
-// logFailure logs that the topic cannot be consumed, at most once per minute for each error. It
+// logConsumeFailure logs that the topic cannot be consumed, at most once per minute for each error. It
 // ignores cancellations, and all errors once the subscription is ending.
-func (m *member) logFailure(err error) {
+func (m *member) logConsumeFailure(err error) {
 	if m.ctx.Err() != nil || errors.Is(err, context.Canceled) {
 		return
 	}

@@ -46,10 +46,11 @@ func (m *member) recommitPeriodically(ctx context.Context) {
 
 // recommit repeats the commits that are due, each with its leader epoch and metadata.
 func (m *member) recommit(ctx context.Context) error {
-	// member.release, which gives up partitions in a rebalance, waits for this lock. The member therefore cannot
-	// hand a partition over or rejoin the group during a recommit, which could overwrite the next owner's commit.
-	m.committing.Lock()
-	defer m.committing.Unlock()
+	// member.releasePartitions, which gives up partitions in a rebalance, waits for this lock. The member therefore
+	// cannot hand a partition over or rejoin the group during a recommit, which could overwrite the next owner's
+	// commit.
+	m.commitMu.Lock()
+	defer m.commitMu.Unlock()
 
 	due := m.takeDueRecommits(time.Now())
 	if len(due) == 0 {
@@ -72,7 +73,7 @@ func (m *member) recommit(ctx context.Context) error {
 	m.mu.Lock()
 	for number, a := range due {
 		commit, exists := stored[number]
-		if exists && commit.position.Offset == a.committed && m.isQuiet(a) {
+		if exists && commit.position.Offset == a.committedOffset && m.hasNothingToCommit(a) {
 			positions[number] = commit.position
 		}
 	}
@@ -96,7 +97,7 @@ func (m *member) takeDueRecommits(now time.Time) map[int32]*assignment {
 
 	due := map[int32]*assignment{}
 	for number, a := range m.assigned {
-		if m.isQuiet(a) && !now.Before(a.nextRecommit) {
+		if m.hasNothingToCommit(a) && !now.Before(a.nextRecommit) {
 			due[number] = a
 			a.nextRecommit = now.Add(recommitInterval)
 		}
@@ -104,13 +105,13 @@ func (m *member) takeDueRecommits(now time.Time) map[int32]*assignment {
 	return due
 }
 
-// isQuiet reports whether the member still consumes the partition, and its position is the committed offset.
+// hasNothingToCommit reports whether the member still consumes the partition, and its position is the committed offset.
 // A partition stops as soon as it is revoked or lost. The caller holds the mutex.
-func (m *member) isQuiet(a *assignment) bool {
-	if a.isStopped() || a.committed < 0 {
+func (m *member) hasNothingToCommit(a *assignment) bool {
+	if a.isStopped() || a.committedOffset < 0 {
 		return false
 	}
-	return m.scheduler.position(a.partition).Offset == a.committed
+	return m.scheduler.commitPosition(a.partition).Offset == a.committedOffset
 }
 
 // isMembershipChange reports whether the group has rejected a commit because it has rebalanced or removed the member.

@@ -25,11 +25,11 @@ func TestB16_OnlyAQuietPartitionIsDueForARecommit(t *testing.T) {
 		withoutCommit: {committed: -1, position: -1},
 		releasing:     {committed: 5, position: 5},
 	} {
-		a := &assignment{partition: newPartition(t.Context(), nil), committed: offsets.committed}
+		a := &assignment{partition: newPartition(t.Context(), nil), committedOffset: offsets.committed}
 		m.scheduler.seek(a.partition, kgo.EpochOffset{Offset: offsets.position})
 		m.assigned[number] = a
 	}
-	m.scheduler.stop(m.assigned[releasing].partition)
+	m.scheduler.stopPartition(m.assigned[releasing].partition)
 
 	start := time.Now()
 	dueAfter := func(elapsed time.Duration) []int32 {

@@ -18,7 +18,7 @@ func TestB16_LateTruncationReportSkipsNoRecord(t *testing.T) {
 	offline, cancel := context.WithCancel(t.Context())
 	cancel()
 	m := &member{subscription: newSubscription(t.Context(), s, "t"), assigned: map[int32]*assignment{}}
-	m.client, err = s.cfg.idleClient(offline)
+	m.client, err = s.cfg.newMetadataClient(offline)
 	require.NoError(t, err)
 	defer m.client.Close()
 
@@ -27,8 +27,8 @@ func TestB16_LateTruncationReportSkipsNoRecord(t *testing.T) {
 	m.scheduler.seek(p, kgo.EpochOffset{Offset: 5})
 
 	truncate := func(to int64) int64 {
-		m.receive(topicID{}, &kgo.FetchPartition{Err: &kgo.ErrDataLoss{ResetTo: to}})
-		return m.scheduler.position(p).Offset
+		m.handleFetchResult(topicID{}, &kgo.FetchPartition{Err: &kgo.ErrDataLoss{ResetTo: to}})
+		return m.scheduler.commitPosition(p).Offset
 	}
 
 	require.EqualValues(t, 5, truncate(9))
@@ -38,7 +38,7 @@ func TestB16_LateTruncationReportSkipsNoRecord(t *testing.T) {
 
 func TestB16_OnlyACommitForADeletedTopicIsStale(t *testing.T) {
 	of := func(cluster string, id byte) *member {
-		return &member{subscription: &subscription{bootstrap: bootstrap{cluster: cluster}}, topicID: topicID{id}}
+		return &member{subscription: &subscription{clusterInfo: clusterInfo{clusterID: cluster}}, topicID: topicID{id}}
 	}
 	m := of("a", 1)
 	require.Equal(t, "cluster a topic 01000000000000000000000000000000", m.commitMetadata())

@@ -23,8 +23,8 @@ type originalRecord struct {
 	Headers   [][2][]byte `json:"headers"`
 }
 
-// encodeOriginal returns the record as JSON for decodeAgain. It omits the value, which is stored as the message's
-// payload. Header names are encoded as bytes, because JSON strings cannot hold invalid UTF-8.
+// encodeOriginal returns the record as JSON for decodeFromOriginal. It omits the value, which is stored as the
+// message's payload. Header names are encoded as bytes, because JSON strings cannot hold invalid UTF-8.
 func encodeOriginal(r *kgo.Record) string {
 	o := originalRecord{
 		Topic:     r.Topic,
@@ -40,8 +40,8 @@ func encodeOriginal(r *kgo.Record) string {
 	return string(encoded)
 }
 
-// decodeAgain decodes an unreadable record from its value and the result of encodeOriginal.
-func (q *subscription) decodeAgain(payload []byte, encoded string) (*message.Message, error) {
+// decodeFromOriginal decodes an unreadable record from its value and the result of encodeOriginal.
+func (q *subscription) decodeFromOriginal(payload []byte, encoded string) (*message.Message, error) {
 	var o originalRecord
 	if err := json.Unmarshal([]byte(encoded), &o); err != nil {
 		return nil, fmt.Errorf("the message does not come from a Kafka record: %w", err)

@@ -11,20 +11,21 @@ import (
 
 // This file holds the subscriber's requests for topics and offsets.
 
-// findTopic requests the topic's metadata, and returns the topic's current ID. It fails unless a broker answers and
+// refreshTopic requests the topic's metadata, and returns the topic's current ID. It fails unless a broker answers and
 // the topic exists, so it also serves as the member's health check. It has these side effects:
 //
 //   - The request lets the broker create the topic, unless the topic is known to have existed.
-//   - If the topic exists, findTopic sets m.topicExisted, so that a later request does not recreate a deleted
+//   - If the topic exists, refreshTopic sets m.topicExisted, so that a later request does not recreate a deleted
 //     topic.
-//   - It stores the first ID in m.listedTopicID, from which [member.checkTopic] recognizes a recreated topic.
+//   - It stores the first ID in m.firstMetadataTopicID, from which [member.stopIfTopicRecreated] recognizes a recreated
+//     topic.
 //   - The first time that no broker answers, it gives the client all configured broker addresses (the seeds).
-func (m *member) findTopic(ctx context.Context) (id topicID, err error) {
-	response, _, err := askAny(ctx, allBrokers(m.client), m.topicRequest())
+func (m *member) refreshTopic(ctx context.Context) (id topicID, err error) {
+	response, _, err := requestFromAnyBroker(ctx, allBrokers(m.client), m.topicRequest())
 	if err != nil {
 		// A subscription's first client starts with only the seed that answered during Subscribe, and that broker
 		// may be gone now. UpdateSeedBrokers fails only for a malformed address. Its error is ignored, because
-		// [Subscriber.contact] has created a temporary client from the same addresses during Subscribe.
+		// [Subscriber.discoverCluster] has created a temporary client from the same addresses during Subscribe.
 		m.reseedOnce.Do(func() {
 			_ = m.client.UpdateSeedBrokers(m.seeds...)
 		})
@@ -44,8 +45,8 @@ func (m *member) findTopic(ctx context.Context) (id topicID, err error) {
 	defer m.mu.Unlock()
 
 	// Retain the first ID, so that a recreated topic can be recognized.
-	if !m.listedTopicID.isKnown() {
-		m.listedTopicID = id
+	if !m.firstMetadataTopicID.isKnown() {
+		m.firstMetadataTopicID = id
 	}
 
 	return id, err
@@ -159,8 +160,8 @@ func acceptedPartitions(response *kmsg.OffsetCommitResponse) (accepted []int32, 
 
 // lacksCommit reports whether the group has no committed offset for at least one of the partitions.
 //
-// [member.checkTopic] passes partitions that had a commit. Kafka deletes commits with their topic, so a missing one
-// shows that the topic was deleted.
+// [member.stopIfTopicRecreated] passes partitions that had a commit. Kafka deletes commits with their topic, so a
+// missing one shows that the topic was deleted.
 func lacksCommit(ctx context.Context, client *kgo.Client, group, topic string, partitions []int32) (lacks bool, err error) {
 	if len(partitions) == 0 {
 		return false, nil

@@ -50,19 +50,19 @@ type readyHeap []readyRecord
 
 // readyRecord repeats a record's arrival, because reading the records would miss the CPU's cache.
 type readyRecord struct {
-	arrival uint64
-	record  *record
+	arrivalNumber uint64
+	record        *record
 }
 
 func (h *readyHeap) Len() int { return len(*h) }
 
-func (h *readyHeap) Less(i, j int) bool { return (*h)[i].arrival < (*h)[j].arrival }
+func (h *readyHeap) Less(i, j int) bool { return (*h)[i].arrivalNumber < (*h)[j].arrivalNumber }
 
 func (h *readyHeap) Swap(i, j int) { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
 
 func (h *readyHeap) Push(element any) {
 	r := element.(*record)
-	*h = append(*h, readyRecord{arrival: r.arrival, record: r})
+	*h = append(*h, readyRecord{arrivalNumber: r.arrivalNumber, record: r})
 }
 
 func (h *readyHeap) Pop() any {

@@ -8,13 +8,13 @@ import (
 // slot is one delivery's place in the in-flight limit. It implements [modapi.Slot], with which the
 // router lets other records run while a message waits unacked.
 //
-// A slot embeds the scheduler, so mu, running and resuming in its methods are the scheduler's fields. Each delivery
-// of a record has a new slot.
+// A slot embeds the scheduler, so mu, usedSlots and awaitingSlot in its methods are the scheduler's fields. Each
+// delivery of a record has a new slot.
 type slot struct {
 	*scheduler
-	record  *record
-	held    bool          // the delivery counts toward the in-flight limit
-	granted chan struct{} // closed when the delivery may continue after Resume
+	record     *record
+	isOccupied bool          // the delivery counts toward the in-flight limit
+	granted    chan struct{} // closed when the delivery may continue after Resume
 
 	delivered deliveredMessage // the delivery's message, which shares the slot's allocation
 }
@@ -24,13 +24,13 @@ type slot struct {
 func (l *slot) Yield() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.release()
+	l.vacate()
 }
 
 // Resume waits for a free slot after Yield. It returns false if the partition stops or ctx is canceled first.
 func (l *slot) Resume(ctx context.Context) bool {
 	select {
-	case <-l.request():
+	case <-l.requestSlot():
 		return true
 	case <-l.record.partition.stopped:
 	case <-ctx.Done():
@@ -38,14 +38,14 @@ func (l *slot) Resume(ctx context.Context) bool {
 	return false
 }
 
-// request asks for the slot again after Yield. The returned channel is closed when the delivery may continue.
-func (l *slot) request() (granted <-chan struct{}) {
+// requestSlot asks for the slot again after Yield. The returned channel is closed when the delivery may continue.
+func (l *slot) requestSlot() (granted <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	// A middleware can split a message into several, which share the slot and can each call Resume. They all wait
 	// for the same grant.
-	if slices.Contains(l.resuming, l) {
+	if slices.Contains(l.awaitingSlot, l) {
 		return l.granted
 	}
 
@@ -54,16 +54,16 @@ func (l *slot) request() (granted <-chan struct{}) {
 	deliveryEnded := l.record.slot != l
 
 	// A delivery that still holds its slot can continue immediately. So can a delivery that was already acked or
-	// nacked: it must not take a slot, because nothing would release that slot again.
-	if l.held || deliveryEnded {
+	// nacked: it must not take a slot, because nothing would vacate that slot again.
+	if l.isOccupied || deliveryEnded {
 		close(l.granted)
 		return l.granted
 	}
 
 	// A stopped partition gets no slot. Its channel stays open, and Resume returns false.
 	if !l.record.partition.isStopped() {
-		l.resuming = append(l.resuming, l)
-		l.grant()
+		l.awaitingSlot = append(l.awaitingSlot, l)
+		l.grantFreeSlot()
 	}
 
 	return l.granted
@@ -85,48 +85,49 @@ func (l *slot) Stall() bool {
 	}
 
 	p.stalledBy = l
-	l.release()
+	l.vacate()
 	return true
 }
 
-// take counts the delivery toward the in-flight limit. The caller holds the mutex.
-func (l *slot) take() {
-	l.held = true
-	l.running++
-	l.record.partition.running++
+// occupy counts the delivery toward the in-flight limit. The caller holds the mutex.
+func (l *slot) occupy() {
+	l.isOccupied = true
+	l.usedSlots++
+	l.record.partition.usedSlots++
 }
 
-// release reverses take, if the slot is held. A delivery that waits to resume gets the slot before a
+// vacate reverses occupy, if the slot is occupied. A delivery that waits to resume gets the slot before a
 // new record does. The caller holds the mutex.
-func (l *slot) release() {
-	if !l.held {
+func (l *slot) vacate() {
+	if !l.isOccupied {
 		return
 	}
 
-	l.held = false
-	l.running--
+	l.isOccupied = false
+	l.usedSlots--
 
 	p := l.record.partition
-	p.running--
+	p.usedSlots--
 
-	// member.release waits for idle before it commits the partition's offset and gives the partition up.
-	if p.running == 0 && p.isStopped() {
-		close(p.idle)
+	// member.releasePartitions waits for deliveriesEnded before it commits the partition's offset and gives the
+	// partition up.
+	if p.usedSlots == 0 && p.isStopped() {
+		close(p.deliveriesEnded)
 	}
 
-	l.grant()
-	l.signalStartable()
+	l.grantFreeSlot()
+	l.wakeDispatcherIfReady()
 }
 
-// grant gives a free slot to the delivery that has waited longest to resume, if any. The caller holds
+// grantFreeSlot gives a free slot to the delivery that has waited longest to resume, if any. The caller holds
 // the mutex.
-func (s *scheduler) grant() {
-	if len(s.resuming) == 0 || s.running >= s.inFlight {
+func (s *scheduler) grantFreeSlot() {
+	if len(s.awaitingSlot) == 0 || s.usedSlots >= s.maxSlots {
 		return
 	}
 
-	first := s.resuming[0]
-	first.take()
+	first := s.awaitingSlot[0]
+	first.occupy()
 	close(first.granted)
-	s.resuming = slices.Delete(s.resuming, 0, 1)
+	s.awaitingSlot = slices.Delete(s.awaitingSlot, 0, 1)
 }

@@ -78,19 +78,19 @@ func TestB16_SchedulerMatchesModel(t *testing.T) {
 
 			case op < 24:
 				r := next()
-				require.Same(t, r, s.start(), "seed %d", seed)
+				require.Same(t, r, s.startNextDelivery(), "seed %d", seed)
 				states[r] = running
 
 			case op < 32:
 				withAny(in(running, stalling), func(r *record) {
-					s.finish(r)
+					s.finishAcked(r)
 					unfinished = slices.DeleteFunc(unfinished, func(other *record) bool { return other == r })
 				})
 
 			case op < 34:
-				withAny(in(running, stalling), func(r *record) { s.fail(r); states[r] = failed })
+				withAny(in(running, stalling), func(r *record) { s.endWithoutAck(r); states[r] = failed })
 			case op < 37:
-				withAny(in(failed), func(r *record) { s.retry(r); states[r] = waiting })
+				withAny(in(failed), func(r *record) { s.requeue(r); states[r] = waiting })
 
 			case op < 39:
 				withAny(in(running), func(r *record) {
@@ -102,7 +102,7 @@ func TestB16_SchedulerMatchesModel(t *testing.T) {
 				})
 
 			default:
-				s.stop(p)
+				s.stopPartition(p)
 				partitions[i] = assign()
 			}
 
@@ -110,7 +110,7 @@ func TestB16_SchedulerMatchesModel(t *testing.T) {
 				if i := slices.IndexFunc(unfinished, func(r *record) bool { return r.partition == p }); i >= 0 {
 					want = unfinished[i].Offset
 				}
-				require.Equal(t, want, s.position(p).Offset, "seed %d", seed)
+				require.Equal(t, want, s.commitPosition(p).Offset, "seed %d", seed)
 			}
 		}
 	}
@@ -123,20 +123,20 @@ func TestB16_YieldedSlotIsRegainedWithinTheLimit(t *testing.T) {
 		addRecord(s, p, int64(offset), key, 1)
 	}
 
-	a := s.start()
+	a := s.startNextDelivery()
 	a.slot.Yield()
-	b := s.start()
+	b := s.startNextDelivery()
 	require.Equal(t, "b", b.orderingKey)
 
-	granted := a.slot.request()
-	require.False(t, a.slot.held)
+	granted := a.slot.requestSlot()
+	require.False(t, a.slot.isOccupied)
 
-	s.finish(b)
+	s.finishAcked(b)
 	<-granted
-	require.Nil(t, s.start())
+	require.Nil(t, s.startNextDelivery())
 
 	a.slot.Yield()
-	s.stop(p)
+	s.stopPartition(p)
 	require.False(t, a.slot.Resume(t.Context()))
 }
 
@@ -152,7 +152,7 @@ func TestB16_PartitionIsFullAtEitherLimit(t *testing.T) {
 
 		for range limit / 2 {
 			require.True(t, full)
-			s.finish(s.start())
+			s.finishAcked(s.startNextDelivery())
 		}
 
 		require.False(t, full)
@@ -168,9 +168,9 @@ func TestB16_AllPartitionsShareALimitInBytes(t *testing.T) {
 	addRecord(s, newPartition(t.Context(), func(bool) {}), 0, "b", maxSubscriptionBytes/2)
 	require.False(t, s.needsRecords())
 
-	running := s.start()
-	s.stop(p)
-	s.finish(running)
+	running := s.startNextDelivery()
+	s.stopPartition(p)
+	s.finishAcked(running)
 	require.Equal(t, maxSubscriptionBytes/2, s.unfinishedBytes)
 }
 
@@ -179,7 +179,7 @@ func TestB16_TruncatedRecordDoesNotCommitPastItsReplacement(t *testing.T) {
 	p := newPartition(t.Context(), func(bool) {})
 	addRecord(s, p, 10, "a", 1)
 	addRecord(s, p, 5, "b", 1)
-	require.EqualValues(t, 5, s.position(p).Offset)
+	require.EqualValues(t, 5, s.commitPosition(p).Offset)
 }
 
 func TestStoredFormats(t *testing.T) {
@@ -188,13 +188,13 @@ func TestStoredFormats(t *testing.T) {
 		Headers: []kgo.RecordHeader{{Key: "h", Value: []byte{0xff}}},
 	}
 
-	require.Equal(t, "orders/2/41/0607660e66df8cc5", recordID(r))
+	require.Equal(t, "orders/2/41/0607660e66df8cc5", deriveID(r))
 	require.JSONEq(t, `{"topic":"orders","partition":2,"offset":41,"timestamp_ms":1000,"key":"aw==","headers":[["aA==","/w=="]]}`, encodeOriginal(r))
 
 	r.Topic = strings.Repeat("t", 249)
 	r.Partition = 1<<31 - 1
 	r.Offset = 1<<63 - 1
-	require.LessOrEqual(t, len(recordID(r)), 255)
+	require.LessOrEqual(t, len(deriveID(r)), 255)
 }
 
 func TestInvalidSubscriberConfig(t *testing.T) {

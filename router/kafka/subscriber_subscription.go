@@ -23,16 +23,16 @@ type subscription struct {
 	ctx    context.Context       // parent of the message contexts
 	cancel context.CancelFunc
 
-	bootstrap
-	rules           modapi.RecordRules // the router's functions for ordering keys and message IDs
-	keepsUnreadable bool               // the router stores records that cannot be decoded
-	suspension      modapi.Suspension  // active while an operator has paused the handler
+	clusterInfo
+	routerRules            modapi.RecordRules // the router's functions for ordering keys and message IDs
+	routerStoresUnreadable bool               // the router stores records that cannot be decoded
+	suspension             modapi.Suspension  // active while an operator has paused the handler
 
-	topicExisted    atomic.Bool // if the topic is missing now, it was deleted
-	withoutTopicIDs atomic.Bool // the broker is older than Kafka 3.1
-	logDerivedOnce  sync.Once   // for the first record without an ID
-	switchedClients atomic.Bool // a partition has started from a commit of another client, such as watermill-kafka
-	switchReported  atomic.Bool // logIDsChanged has been logged
+	topicExisted        atomic.Bool // if the topic is missing now, it was deleted
+	brokerLacksTopicIDs atomic.Bool // the broker is older than Kafka 3.1
+	logDerivedOnce      sync.Once   // for the first record without an ID
+	sawForeignCommit    atomic.Bool // a partition has started from a commit of another client, such as watermill-kafka
+	loggedIDsChanged    atomic.Bool // logIDsChanged has been logged
 
 	scheduler          *scheduler
 	member             atomic.Pointer[member] // nil until connect has succeeded
@@ -40,20 +40,20 @@ type subscription struct {
 	toWatcher          chan pendingAck        // received by idle calls of runWatcher
 	busyWatchers       atomic.Int64           // the calls of runWatcher that wait for an ack
 	toPoller           chan pendingAck        // received by pollAcks; nil unless the subscription fills batches
-	deliveries         sync.WaitGroup         // the goroutines that deliver records or await their acks
-	ended              chan struct{}          // closed when acks can no longer be committed
+	goroutines         sync.WaitGroup         // the goroutines that deliver records or await their acks
+	lastCommitDone     chan struct{}          // closed when acks can no longer be committed
 }
 
 // newSubscription returns a subscription that does not consume yet. If ctx comes from package router,
 // the calls of package modapi agree with the router on the features that the subscription uses.
 func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscription {
 	q := &subscription{
-		Subscriber: s,
-		topic:      topic,
-		out:        make(chan *message.Message),
-		toWatcher:  make(chan pendingAck),
-		ended:      make(chan struct{}),
-		scheduler:  newScheduler(s.inFlight()),
+		Subscriber:     s,
+		topic:          topic,
+		out:            make(chan *message.Message),
+		toWatcher:      make(chan pendingAck),
+		lastCommitDone: make(chan struct{}),
+		scheduler:      newScheduler(s.inFlightLimit()),
 	}
 
 	// Each Offer call tells the router that the subscriber has a feature, and returns the router's part of it.
@@ -63,10 +63,11 @@ func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscrip
 	// subscriptions that divide the same records. The brokers are sorted, so that their order makes no difference.
 	brokers := slices.Sorted(slices.Values(s.cfg.Brokers))
 	source := fmt.Sprintf("topic %q in group %q at %v", topic, s.cfg.ConsumerGroup, brokers)
-	q.rules = modapi.OfferRecordOrder(ctx, source)
+	q.routerRules = modapi.OfferRecordOrder(ctx, source)
 
-	// With decodeAgain, the router can store a record that the Unmarshaler has failed on, and decode it at a replay.
-	q.keepsUnreadable = modapi.OfferDecoder(ctx, q.decodeAgain)
+	// With decodeFromOriginal, the router can store a record that the Unmarshaler has failed on, and decode it at a
+	// replay.
+	q.routerStoresUnreadable = modapi.OfferDecoder(ctx, q.decodeFromOriginal)
 
 	// The suspension tells the subscription when to stop fetching, so that a paused handler's backlog stays in Kafka.
 	ctx, q.suspension = modapi.OfferSuspension(ctx)
@@ -80,18 +81,18 @@ func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscrip
 	return q
 }
 
-// connect finds a broker that answers, and stores the result in q.bootstrap. Its request lets the broker create a
+// connect finds a broker that answers, and stores the result in q.clusterInfo. Its request lets the broker create a
 // missing topic. It then creates the subscription's first member of the consumer group.
 func (q *subscription) connect() error {
 	var err error
-	q.bootstrap, err = q.contact(q.ctx, q.topicRequest())
+	q.clusterInfo, err = q.discoverCluster(q.ctx, q.topicRequest())
 	if err != nil {
 		return err
 	}
 
 	// The seeds are the configured broker addresses. Pass only the seed that has answered, because the client would
 	// wait 10 s whenever it chose one that does not answer.
-	return q.join(q.answering)
+	return q.startMember(q.fastestSeed)
 }
 
 // topicRequest requests the topic's metadata. As in watermill-kafka, the broker may create a missing topic. A
@@ -114,11 +115,11 @@ func (q *subscription) run() {
 	// A batch handler leaves many messages unacked together. pollAcks checks those in one goroutine, which saves a
 	// waiting goroutine for each message.
 	if q.forBatches {
-		q.toPoller = make(chan pendingAck, q.inFlight())
-		q.deliveries.Go(q.pollAcks)
+		q.toPoller = make(chan pendingAck, q.inFlightLimit())
+		q.goroutines.Go(q.pollAcks)
 	}
 
-	q.deliveries.Go(q.dispatch)
+	q.goroutines.Go(q.dispatch)
 
 	for {
 		q.member.Load().run()
@@ -128,7 +129,7 @@ func (q *subscription) run() {
 
 		// The member has ended because the topic was deleted. A franz-go client does not follow a
 		// topic that is recreated, so a new member takes over.
-		if err := q.join(q.seeds...); err != nil {
+		if err := q.startMember(q.seeds...); err != nil {
 			logConsumeFailed.Log(q.logger, err, q.logFields())
 			break
 		}
@@ -137,8 +138,8 @@ func (q *subscription) run() {
 	q.cancel()
 
 	// The last member has made its final commit, so the goroutines that wait for acks can give up.
-	close(q.ended)
-	q.deliveries.Wait()
+	close(q.lastCommitDone)
+	q.goroutines.Wait()
 }
 
 func (q *subscription) logFields() watermill.LogFields {

@@ -16,8 +16,8 @@ import (
 // This file parses Connection.AmqpURI, which can list several nodes of a cluster. It also keeps the passwords in
 // those addresses out of logs and errors.
 
-// mask replaces a password, as in [url.URL.Redacted].
-const mask = "xxxxx"
+// passwordMask replaces a password, as in [url.URL.Redacted].
+const passwordMask = "xxxxx"
 
 // node is the address of one broker node.
 type node struct {
@@ -100,17 +100,17 @@ func invalidAddressError(addresses []string, i int) error {
 }
 
 // String returns the node's URL without its password.
-func (n node) String() string { return redacted(n.address) }
+func (n node) String() string { return redactURL(n.address) }
 
-// redacted returns a broker URL with its passwords masked. It omits the query, which can contain
+// redactURL returns a broker URL with its passwords masked. It omits the query, which can contain
 // the password of a key file.
-func redacted(address string) string {
+func redactURL(address string) string {
 	u, _ := url.Parse(address) // validate has checked the address
 	shown := u.Redacted()
 
 	// Everything before the last @ may be part of a password.
 	if hasStrayAt(address) {
-		shown = u.Scheme + "://" + mask + shown[strings.LastIndex(shown, "@"):]
+		shown = u.Scheme + "://" + passwordMask + shown[strings.LastIndex(shown, "@"):]
 	}
 	shown, _, _ = strings.Cut(shown, "?")
 	return shown
@@ -139,11 +139,11 @@ func (n node) redactError(err error) error {
 
 	// The default virtual host, "/", is no secret, and replacing it would garble every slash in the text.
 	if n.uri.Vhost != "/" {
-		text = strings.ReplaceAll(text, n.uri.Vhost, mask)
+		text = strings.ReplaceAll(text, n.uri.Vhost, passwordMask)
 	}
 
 	port := ":" + strconv.Itoa(n.uri.Port)
-	text = strings.NewReplacer(n.uri.Host, mask, port, ":"+mask).Replace(text)
+	text = strings.NewReplacer(n.uri.Host, passwordMask, port, ":"+passwordMask).Replace(text)
 
 	return redactedError{text: text, err: err}
 }

@@ -105,12 +105,12 @@ func TestD6_MisplacedPasswordIsRedacted(t *testing.T) {
 		"amqp://shop:12/secret@a/", "amqp://shop:12#secret@a/", "amqp://shop:x@secret/y@a/", "amqp:shop:secret@a",
 		"amqps://a/?password=secret",
 	} {
-		require.NotContains(t, redacted(address), "secret")
+		require.NotContains(t, redactURL(address), "secret")
 		uri, err := amqp.ParseURI(address)
 		require.NoError(t, err)
 		err = node{address: address, uri: uri}.redactError(fmt.Errorf("lookup %s; vhost %s not found", uri.Host, uri.Vhost))
 		require.NotContains(t, err.Error(), "secret")
 	}
 
-	require.Equal(t, "amqp://shop:xxxxx@a:5672/v", redacted("amqp://shop:secret@a:5672/v"))
+	require.Equal(t, "amqp://shop:xxxxx@a:5672/v", redactURL("amqp://shop:secret@a:5672/v"))
 }

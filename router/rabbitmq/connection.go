@@ -16,43 +16,43 @@ import (
 
 // This file manages the AMQP connection of a publisher or subscriber. "The driver" is amqp091-go. Most of its calls
 // take no context, so the only way to interrupt one is to close the TCP connection underneath, which is called the
-// wire (connection_wire.go). The timeouts in this file all work that way.
+// socket (connection_socket.go). The timeouts in this file all work that way.
 
-// redialAfter is the delay after a failed dial. Callers get that dial's error until the delay ends,
+// minRedialDelay is the delay after a failed dial. Callers get that dial's error until the delay ends,
 // so that they do not each dial an unavailable broker.
 //
-// With Connection.Reconnect, the delay can grow up to about slowestRedial. That limit is low,
+// With Connection.Reconnect, the delay can grow up to about maxRedialDelay. That limit is low,
 // because publishing fails throughout the delay.
 const (
-	redialAfter   = 100 * time.Millisecond
-	slowestRedial = time.Second
+	minRedialDelay = 100 * time.Millisecond
+	maxRedialDelay = time.Second
 )
 
 // connection is a connection to the broker. It is opened on first use and reopened after it is
 // lost.
 type connection struct {
-	cfg         wmamqp.ConnectionConfig
-	credentials credentialsFunc
-	nodes       []node // in the order in which the next dial tries them; only one dial runs at a time
-	clustered   bool   // there are several nodes
-	logger      watermill.LoggerAdapter
+	cfg             wmamqp.ConnectionConfig
+	credentials     credentialsFunc
+	nodes           []node // in the order in which the next dial tries them; only one dial runs at a time
+	hasSeveralNodes bool   // there are several nodes
+	logger          watermill.LoggerAdapter
 	// writeTimeout limits each write. A broker that blocks publishers stops reading, and the
 	// driver's writes cannot be canceled with a context.
 	writeTimeout time.Duration
-	dialing      context.Context // canceled by stopDialing during Close
+	dialCtx      context.Context // canceled by stopDialing during Close
 	stopDialing  context.CancelFunc
 
 	mu                sync.Mutex
 	conn              *amqp.Connection
-	wire              *wire           // the network connection of conn
-	attempt           *dialAttempt    // the latest dial
+	socket            *socket         // the network connection of conn
+	latestDial        *dialAttempt    // the latest dial
 	redialBackOff     backoff.BackOff // backoff between dials; only one dial runs at a time
 	closed            bool
 	goroutines        sync.WaitGroup // close waits for them
-	watched           chan struct{}  // closed when watch has finished with conn, and has counted its loss
+	watcherDone       chan struct{}  // closed when watchNotifications has finished with conn, and has counted its loss
 	undecodableLosses atomic.Int64   // connections lost to an undecodable message; see subscriber_isolate.go
 
-	blocked atomic.Bool // the broker has blocked publishers, because it is low on memory or disk space
+	publishersBlocked atomic.Bool // the broker has blocked publishers, because it is low on memory or disk space
 }
 
 // dialAttempt is a single dial, which tries each node once. Several callers can wait for its result.
@@ -72,33 +72,33 @@ func newConnection(
 ) *connection {
 	nodes, _ := parseNodes(cfg) // validate has checked the addresses
 	c := &connection{
-		cfg:           cfg,
-		credentials:   credentials,
-		nodes:         nodes,
-		clustered:     len(nodes) > 1,
-		writeTimeout:  writeTimeout,
-		logger:        logger,
-		redialBackOff: backoff.NewConstantBackOff(redialAfter),
+		cfg:             cfg,
+		credentials:     credentials,
+		nodes:           nodes,
+		hasSeveralNodes: len(nodes) > 1,
+		writeTimeout:    writeTimeout,
+		logger:          logger,
+		redialBackOff:   backoff.NewConstantBackOff(minRedialDelay),
 	}
 
-	// Connection.Reconnect selects an exponential backoff. Its intervals are limited to the range from redialAfter to
-	// slowestRedial, and its multiplier cannot shorten them.
+	// Connection.Reconnect selects an exponential backoff. Its intervals are limited to the range from minRedialDelay
+	// to maxRedialDelay, and its multiplier cannot shorten them.
 	if r := cfg.Reconnect; r != nil {
 		c.redialBackOff = newBackOff(wmamqp.ReconnectConfig{
-			BackoffInitialInterval:     min(max(r.BackoffInitialInterval, redialAfter), slowestRedial),
-			BackoffMaxInterval:         slowestRedial,
+			BackoffInitialInterval:     min(max(r.BackoffInitialInterval, minRedialDelay), maxRedialDelay),
+			BackoffMaxInterval:         maxRedialDelay,
 			BackoffMultiplier:          max(r.BackoffMultiplier, 1),
 			BackoffRandomizationFactor: r.BackoffRandomizationFactor,
 		})
 	}
 
-	c.dialing, c.stopDialing = context.WithCancel(context.Background())
+	c.dialCtx, c.stopDialing = context.WithCancel(context.Background())
 	return c
 }
 
 // openChannel opens a channel, and connects first if necessary. It does not retry.
 func (c *connection) openChannel(ctx context.Context) (*amqp.Channel, error) {
-	conn, err := c.open(ctx)
+	conn, err := c.ensureOpen(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -128,10 +128,10 @@ func (c *connection) serverVersion() string {
 	return version
 }
 
-// whyClosed returns the reason why an AMQP channel was closed. The argument is the Go channel that was registered
-// with that channel's NotifyClose. The call consumes the reason, so later calls return amqp.ErrClosed, as does a
-// call after a graceful close.
-func whyClosed(closing <-chan *amqp.Error) error {
+// receiveCloseReason returns the reason why an AMQP channel was closed. The argument is the Go channel that was
+// registered with that channel's NotifyClose. The call consumes the reason, so later calls return amqp.ErrClosed, as
+// does a call after a graceful close.
+func receiveCloseReason(closing <-chan *amqp.Error) error {
 	select {
 	case amqpErr := <-closing:
 		if amqpErr != nil {
@@ -142,8 +142,8 @@ func whyClosed(closing <-chan *amqp.Error) error {
 	return amqp.ErrClosed
 }
 
-// open returns the connection. If there is none, it waits for a dial that all callers share.
-func (c *connection) open(ctx context.Context) (*amqp.Connection, error) {
+// ensureOpen returns the connection. If there is none, it waits for a dial that all callers share.
+func (c *connection) ensureOpen(ctx context.Context) (*amqp.Connection, error) {
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()
@@ -155,10 +155,10 @@ func (c *connection) open(ctx context.Context) (*amqp.Connection, error) {
 		return c.conn, nil
 	}
 
-	a := c.attempt
+	a := c.latestDial
 	if a == nil || a.isExpired() {
 		a = &dialAttempt{done: make(chan struct{})}
-		c.attempt = a
+		c.latestDial = a
 		c.goroutines.Go(func() { c.dial(a) })
 	}
 	c.mu.Unlock()
@@ -173,7 +173,7 @@ func (c *connection) open(ctx context.Context) (*amqp.Connection, error) {
 
 // isExpired reports whether the dial has finished and its result should no longer be reused.
 //
-// open asks only when it has no usable connection, so the connection of a successful dial has been lost by then.
+// ensureOpen asks only when it has no usable connection, so the connection of a successful dial has been lost by then.
 // The error of a failed dial is reused until retryAt.
 func (a *dialAttempt) isExpired() bool {
 	select {
@@ -184,9 +184,9 @@ func (a *dialAttempt) isExpired() bool {
 	}
 }
 
-// dial connects to the broker, and stores the result in the attempt that the callers of open wait for. After a
-// success, it makes the new connection the current one, resets the backoff and starts [connection.watch]. After a
-// failure, it sets the earliest time of the next dial.
+// dial connects to the broker, and stores the result in the attempt that the callers of ensureOpen wait for. After a
+// success, it makes the new connection the current one, resets the backoff and starts [connection.watchNotifications].
+// After a failure, it sets the earliest time of the next dial.
 func (c *connection) dial(a *dialAttempt) {
 	defer close(a.done)
 
@@ -208,49 +208,49 @@ func (c *connection) dial(a *dialAttempt) {
 	}
 
 	c.conn = conn
-	c.wire = w
+	c.socket = w
 	a.conn = conn
-	c.blocked.Store(false)
+	c.publishersBlocked.Store(false)
 
 	// Register both listeners before any caller can use the connection.
 	blockings := conn.NotifyBlocked(make(chan amqp.Blocking, 1))
 	closing := conn.NotifyClose(make(chan *amqp.Error, 1))
 	watched := make(chan struct{})
-	c.watched = watched
+	c.watcherDone = watched
 
 	c.goroutines.Go(func() {
 		defer close(watched)
-		c.watch(w.broker, blockings, closing)
+		c.watchNotifications(w.brokerURL, blockings, closing)
 	})
 	c.mu.Unlock()
 
-	logConnected.Log(c.logger, watermill.LogFields{"broker": w.broker})
+	logConnected.Log(c.logger, watermill.LogFields{"broker": w.brokerURL})
 }
 
 // startCallTimeout starts a timeout for driver calls that take no context, such as opening a channel or
 // declaring an exchange. If end is not called within writeTimeout, the network connection is
 // closed. This detects a frozen broker much sooner than heartbeats do.
 func (c *connection) startCallTimeout() (end func()) {
-	w := c.currentWire()
+	w := c.currentSocket()
 	if w == nil {
 		return func() {}
 	}
-	return c.closeWireAfter(w, c.writeTimeout)
+	return c.closeSocketAfter(w, c.writeTimeout)
 }
 
-// currentWire returns the network connection that was opened last, or nil before the first.
-func (c *connection) currentWire() *wire {
+// currentSocket returns the network connection that was opened last, or nil before the first.
+func (c *connection) currentSocket() *socket {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.wire
+	return c.socket
 }
 
-// closeWireAfter closes w after d, unless stop is called first. A read deadline would not work: the
+// closeSocketAfter closes w after d, unless stop is called first. A read deadline would not work: the
 // driver extends the deadline at each heartbeat, and a broker that has stopped reading can still
 // send heartbeats.
-func (c *connection) closeWireAfter(w *wire, d time.Duration) (stop func()) {
+func (c *connection) closeSocketAfter(w *socket, d time.Duration) (stop func()) {
 	timer := time.AfterFunc(d, func() {
-		logTimeout.Log(c.logger, watermill.LogFields{"waited": d.String(), "broker": w.broker})
+		logTimeout.Log(c.logger, watermill.LogFields{"waited": d.String(), "broker": w.brokerURL})
 		_ = w.Close()
 	})
 	return func() { timer.Stop() }
@@ -264,8 +264,8 @@ const closeGrace = 500 * time.Millisecond
 func (c *connection) startCloseTimeout(d time.Duration) (end func()) {
 	timer := time.AfterFunc(d+closeGrace, func() {
 		c.stopDialing()
-		if w := c.currentWire(); w != nil {
-			logCloseTimeout.Log(c.logger, watermill.LogFields{"waited": d.String(), "broker": w.broker})
+		if w := c.currentSocket(); w != nil {
+			logCloseTimeout.Log(c.logger, watermill.LogFields{"waited": d.String(), "broker": w.brokerURL})
 			_ = w.Close()
 		}
 	})
@@ -279,12 +279,12 @@ const disconnectTimeout = 2 * time.Second
 
 // disconnect closes a connection gracefully, or forcibly if the broker does not respond in time. A
 // blocked connection is closed forcibly without waiting, because the broker does not read from it.
-func (c *connection) disconnect(conn *amqp.Connection, w *wire) error {
-	if c.blocked.Load() {
+func (c *connection) disconnect(conn *amqp.Connection, w *socket) error {
+	if c.publishersBlocked.Load() {
 		_ = w.Close()
 	}
 
-	stopTimeout := c.closeWireAfter(w, min(disconnectTimeout, c.writeTimeout))
+	stopTimeout := c.closeSocketAfter(w, min(disconnectTimeout, c.writeTimeout))
 	defer stopTimeout()
 
 	return conn.Close()
@@ -309,14 +309,14 @@ func (c *connection) maxFrameSize() int {
 	return c.conn.Config.FrameSize
 }
 
-// watch follows one connection until it ends. It sets c.blocked while the broker blocks publishers, so that Publish
-// fails immediately instead of waiting for its timeout. When the connection is lost, watch logs that unless Close
-// caused it. It also counts a loss that an undecodable message has caused, from which a starting subscription
-// learns that it needs a dedicated connection.
-func (c *connection) watch(broker string, blockings <-chan amqp.Blocking, closing <-chan *amqp.Error) {
+// watchNotifications follows one connection until it ends. It sets c.publishersBlocked while the broker blocks
+// publishers, so that Publish fails immediately instead of waiting for its timeout. When the connection is lost,
+// watchNotifications logs that unless Close caused it. It also counts a loss that an undecodable message has caused,
+// from which a starting subscription learns that it needs a dedicated connection.
+func (c *connection) watchNotifications(broker string, blockings <-chan amqp.Blocking, closing <-chan *amqp.Error) {
 	// The driver closes blockings when the connection ends.
 	for b := range blockings {
-		c.blocked.Store(b.Active)
+		c.publishersBlocked.Store(b.Active)
 
 		if b.Active {
 			logBlocked.Log(c.logger, errors.New(b.Reason), watermill.LogFields{"reason": b.Reason, "broker": broker})
@@ -324,7 +324,7 @@ func (c *connection) watch(broker string, blockings <-chan amqp.Blocking, closin
 			logUnblocked.Log(c.logger, watermill.LogFields{"broker": broker})
 		}
 	}
-	c.blocked.Store(false)
+	c.publishersBlocked.Store(false)
 
 	// After a graceful close, the driver sends no error.
 	err, lost := <-closing
@@ -352,7 +352,7 @@ func (c *connection) close() {
 	c.mu.Lock()
 	c.closed = true
 	conn := c.conn
-	w := c.wire
+	w := c.socket
 	c.conn = nil
 	c.mu.Unlock()
 
@@ -361,7 +361,7 @@ func (c *connection) close() {
 	if conn != nil {
 		// The error is harmless: Publish calls have returned, and unacked messages are redelivered.
 		if err := c.disconnect(conn, w); err != nil {
-			logConnectionCloseFailed.Log(c.logger, watermill.LogFields{"reason": err.Error(), "broker": w.broker})
+			logConnectionCloseFailed.Log(c.logger, watermill.LogFields{"reason": err.Error(), "broker": w.brokerURL})
 		}
 	}
 

@@ -17,7 +17,7 @@ import (
 )
 
 // This file supports the application's Credentials function, which supplies the user and password for each dial,
-// so that they can be rotated. A wire is the TCP connection underneath an AMQP connection. It remembers the login
+// so that they can be rotated. A socket is the TCP connection underneath an AMQP connection. It remembers the login
 // with which it was opened, and closing it makes the next caller dial again.
 
 // credentialsFunc is the type of the Credentials field of the publisher and subscriber.
@@ -57,7 +57,7 @@ func (c *connection) fetchLogin() (*login, error) {
 		return nil, nil //nolint:nilnil // a nil login selects the credentials in the URL
 	}
 
-	ctx, cancel := context.WithTimeout(c.dialing, credentialsTimeout)
+	ctx, cancel := context.WithTimeout(c.dialCtx, credentialsTimeout)
 	defer cancel()
 
 	// The function runs in a goroutine, because it may ignore its context.
@@ -95,12 +95,12 @@ func (e credentialsError) Is(target error) bool {
 	return !errors.Is(target, outboxstore.ErrRejected) && errors.Is(e.err, target)
 }
 
-// mayHaveExpired reports whether cause is a denial that expired credentials from the Credentials
+// credentialsMayHaveExpired reports whether cause is a denial that expired credentials from the Credentials
 // function could explain.
 //
 // That is the broker's ACCESS_REFUSED on an open connection. A failed dial (ErrConnection) does not count, because
 // each dial fetches new credentials anyway.
-func (c *connection) mayHaveExpired(cause error) bool {
+func (c *connection) credentialsMayHaveExpired(cause error) bool {
 	if c.credentials == nil || errors.Is(cause, ErrConnection) {
 		return false
 	}
@@ -109,7 +109,7 @@ func (c *connection) mayHaveExpired(cause error) bool {
 	return errors.As(cause, &amqpErr) && amqpErr.Server && amqpErr.Code == amqp.AccessRefused
 }
 
-// renewIfDenied closes w if the broker denied an operation and the Credentials function now returns
+// closeIfCredentialsChanged closes w if the broker denied an operation and the Credentials function now returns
 // other credentials than those of w. The broker can keep a connection open after its token has
 // expired, and only a new connection gets new credentials. Reconnecting with the same credentials
 // would only interrupt the other users of the connection.
@@ -118,8 +118,8 @@ func (c *connection) mayHaveExpired(cause error) bool {
 //
 // The event rabbitmq_access_denied is logged only if the credentials have changed. A user who merely lacks a
 // permission therefore does not cause that event, unless Credentials keeps returning new values.
-func (c *connection) renewIfDenied(w *wire, cause error) (changed bool, err error) {
-	if !c.mayHaveExpired(cause) {
+func (c *connection) closeIfCredentialsChanged(w *socket, cause error) (changed bool, err error) {
+	if !c.credentialsMayHaveExpired(cause) {
 		return false, nil
 	}
 
@@ -128,14 +128,14 @@ func (c *connection) renewIfDenied(w *wire, cause error) (changed bool, err erro
 		return false, credentialsError{err: err}
 	}
 
-	// Both logins exist, because mayHaveExpired is true only with a Credentials function.
+	// Both logins exist, because credentialsMayHaveExpired is true only with a Credentials function.
 	if *current == *w.login {
 		return false, nil
 	}
 
 	// Several channels can be denied. Only the first Close succeeds, so the line is logged once.
 	if err := w.Close(); err == nil {
-		logAccessDenied.Log(c.logger, watermill.LogFields{"broker": w.broker, "reason": cause.Error()})
+		logAccessDenied.Log(c.logger, watermill.LogFields{"broker": w.brokerURL, "reason": cause.Error()})
 	}
 
 	return true, nil

@@ -28,10 +28,10 @@ var errSlowNode = errors.New("the node did not respond before another node conne
 
 // dialResult is the result of dialing one node.
 type dialResult struct {
-	index int // of the node in this round
-	conn  *amqp.Connection
-	wire  *wire
-	err   error
+	index  int // of the node in this round
+	conn   *amqp.Connection
+	socket *socket
+	err    error
 }
 
 // dialNodes makes one round of the nodes and returns the first connection that opens. It dials the
@@ -44,13 +44,13 @@ type dialResult struct {
 //
 // dialNodes calls the Credentials function once for the whole round, and reorders c.nodes after a success. It needs
 // no mutex for that, because only one round runs at a time.
-func (c *connection) dialNodes() (*amqp.Connection, *wire, error) {
+func (c *connection) dialNodes() (*amqp.Connection, *socket, error) {
 	l, err := c.fetchLogin()
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrConnection, credentialsError{err: err})
 	}
 
-	ctx, cancel := context.WithCancel(c.dialing)
+	ctx, cancel := context.WithCancel(c.dialCtx)
 	defer cancel()
 
 	nodes := c.nodes
@@ -60,13 +60,13 @@ func (c *connection) dialNodes() (*amqp.Connection, *wire, error) {
 
 	dial := func(index int) {
 		r := dialResult{index: index}
-		r.conn, r.wire, r.err = c.dialNode(ctx, nodes[index], l)
+		r.conn, r.socket, r.err = c.dialNode(ctx, nodes[index], l)
 
 		select {
 		case results <- r:
 		case <-roundOver:
 			if r.err == nil { // another node was faster
-				_ = r.wire.Close()
+				_ = r.socket.Close()
 			}
 		}
 	}
@@ -102,7 +102,7 @@ func (c *connection) dialNodes() (*amqp.Connection, *wire, error) {
 
 			// Rotate the list, so that the next round tries this node last.
 			c.nodes = slices.Concat(nodes[r.index+1:], nodes[:r.index+1])
-			return r.conn, r.wire, nil
+			return r.conn, r.socket, nil
 		}
 	}
 
@@ -120,7 +120,7 @@ func allNodesError(nodes []node, errs []error) error {
 
 // dialNode opens a connection to one node. Canceling ctx interrupts the TLS and AMQP handshakes by
 // closing the network connection.
-func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Connection, *wire, error) {
+func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Connection, *socket, error) {
 	cfg := c.driverConfig()
 	customDial := cfg.Dial
 	if timeout := c.dialTimeout(n, customDial != nil); timeout > 0 {
@@ -132,10 +132,10 @@ func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Conn
 	}
 
 	// The driver calls cfg.Dial and then performs the handshakes, which take no context. The function below therefore
-	// wraps the network connection in a wire, and arranges to close it when ctx is canceled. stop cancels that
+	// wraps the network connection in a socket, and arranges to close it when ctx is canceled. stop cancels that
 	// arrangement, and returns false if it is too late. The initial stop serves a dial that fails before it has a
 	// network connection.
-	var w *wire
+	var w *socket
 	stop := func() bool { return true }
 	cfg.Dial = func(network, address string) (conn net.Conn, err error) {
 		if customDial != nil {
@@ -147,7 +147,7 @@ func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Conn
 			return nil, err
 		}
 
-		w = &wire{Conn: conn, timeout: c.writeTimeout, broker: n.String(), login: l}
+		w = &socket{Conn: conn, writeTimeout: c.writeTimeout, brokerURL: n.String(), login: l}
 		stop = context.AfterFunc(ctx, func() { _ = w.Close() })
 		return w, nil
 	}
@@ -170,11 +170,11 @@ func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Conn
 // are other nodes to try, and otherwise the write timeout.
 func (c *connection) dialTimeout(n node, customDial bool) time.Duration {
 	switch {
-	case customDial && !c.clustered:
+	case customDial && !c.hasSeveralNodes:
 		return 0 // the function may try several nodes itself
 	case n.uri.ConnectionTimeout > 0:
 		return time.Duration(n.uri.ConnectionTimeout) * time.Millisecond
-	case c.clustered:
+	case c.hasSeveralNodes:
 		return nodeTimeout
 	}
 

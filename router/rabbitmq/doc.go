@@ -39,7 +39,7 @@ package rabbitmq
 //
 //   - The subscriber has three levels: a Subscriber (subscriber.go) has a subscription for each call
 //     of Subscribe (subscriber_subscription.go), which runs one AMQP consumer after another
-//     (subscriber_consumer.go). Follow a message from consumer.pass to consumer.await
+//     (subscriber_consumer.go). Follow a message from consumer.dispatch to consumer.awaitAndAcknowledge
 //     (subscriber_settle.go). The other subscriber_*.go files each add one feature to that path.
 //   - The publisher starts at Publisher.PublishEach (publisher.go). It divides the messages into
 //     batches (publisher_batch.go) and sends them on one channel (publisher_channel.go).

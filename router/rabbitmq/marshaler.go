@@ -105,16 +105,16 @@ func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 		p.MessageId = msg.UUID
 	}
 
-	if err := checkHeaderLimits(p.Headers); err != nil {
+	if err := validateHeaderLimits(p.Headers); err != nil {
 		return amqp.Publishing{}, err
 	}
 
 	return p, nil
 }
 
-// checkHeaderLimits returns an error for headers that would make the driver or the broker close the
+// validateHeaderLimits returns an error for headers that would make the driver or the broker close the
 // connection.
-func checkHeaderLimits(headers amqp.Table) error {
+func validateHeaderLimits(headers amqp.Table) error {
 	for key := range headers {
 		if len(key) > maxShortString {
 			return fmt.Errorf("%w: a metadata key has %d bytes, but the limit is %d; shorten the key",
@@ -169,14 +169,14 @@ func headerFrameSize(p amqp.Publishing) int {
 	return size + headersSize(p.Headers)
 }
 
-// checkLimits checks the properties and headers from a custom marshaler against the AMQP limits.
-func checkLimits(p amqp.Publishing) error {
+// validateAMQPLimits checks the properties and headers from a custom marshaler against the AMQP limits.
+func validateAMQPLimits(p amqp.Publishing) error {
 	for key, value := range stringProperties(&p) {
 		if len(*value) > maxShortString {
 			return fmt.Errorf("%w: %s has %d bytes, but the limit is %d", ErrInvalid, key, len(*value), maxShortString)
 		}
 	}
-	return checkHeaderLimits(p.Headers)
+	return validateHeaderLimits(p.Headers)
 }
 
 // Unmarshal converts an AMQP delivery to a Watermill message. It never fails.

@@ -6,13 +6,13 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// marshalerOf returns the marshaler to use for cfg. A custom marshaler is returned unchanged.
+// chooseMarshaler returns the marshaler to use for cfg. A custom marshaler is returned unchanged.
 //
 // For the built-in marshalers of watermill-amqp, this package's [Marshaler] does the unmarshaling,
 // because they fail on non-string headers, such as a quorum queue's delivery count. It also
 // replaces DefaultMarshaler for marshaling, with the same settings, unless PostprocessPublishing is
 // set.
-func marshalerOf(cfg wmamqp.Config) wmamqp.Marshaler {
+func chooseMarshaler(cfg wmamqp.Config) wmamqp.Marshaler {
 	switch m := cfg.Marshaler.(type) {
 	case nil:
 		return Marshaler{}
@@ -23,14 +23,14 @@ func marshalerOf(cfg wmamqp.Config) wmamqp.Marshaler {
 
 		// Treat the pointer like the value, which has its own case below.
 		cfg.Marshaler = *m
-		return marshalerOf(cfg)
+		return chooseMarshaler(cfg)
 	case *wmamqp.CorrelatingMarshaler:
 		if m == nil {
 			return Marshaler{}
 		}
-		return tolerant{Marshaler: *m, correlated: true}
+		return tolerant{Marshaler: *m, idInCorrelationID: true}
 	case wmamqp.CorrelatingMarshaler:
-		return tolerant{Marshaler: m, correlated: true}
+		return tolerant{Marshaler: m, idInCorrelationID: true}
 	case wmamqp.DefaultMarshaler:
 		own := Marshaler{Transient: m.NotPersistentDeliveryMode, UUIDHeader: m.MessageUUIDHeaderKey}
 		if m.PostprocessPublishing == nil {
@@ -49,8 +49,8 @@ func marshalerOf(cfg wmamqp.Config) wmamqp.Marshaler {
 // headers of every type. Package introspect recognizes this type by its name.
 type tolerant struct {
 	wmamqp.Marshaler
-	unmarshaler Marshaler
-	correlated  bool // the message ID is in the correlation-id property
+	unmarshaler       Marshaler
+	idInCorrelationID bool // the message ID is in the correlation-id property
 }
 
 // deliveryMetadataKeys holds the metadata keys under which Unmarshal stores AMQP properties and delivery
@@ -96,7 +96,7 @@ func (t tolerant) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 
 	// watermill-amqp's CorrelatingMarshaler sends the UUID in the correlation-id property, which [Marshaler] does not
 	// read as an ID.
-	if t.correlated && d.CorrelationId != "" {
+	if t.idInCorrelationID && d.CorrelationId != "" {
 		msg.UUID = storableText(d.CorrelationId)
 	}
 

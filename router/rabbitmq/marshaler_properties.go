@@ -75,9 +75,9 @@ var historyHeaders = map[string]bool{
 // routingHeaders are the headers that RabbitMQ interprets as additional routing keys.
 var routingHeaders = map[string]bool{"CC": true, "BCC": true}
 
-// metadataName is the key under which Watermill's cqrs marshalers store the name of an event or
+// cqrsNameKey is the key under which Watermill's cqrs marshalers store the name of an event or
 // command.
-const metadataName = "name"
+const cqrsNameKey = "name"
 
 // propertyDefaults maps the metadata key of an AMQP property to the metadata key that supplies its
 // default. For example, amqp.type defaults to the value of "name".
@@ -85,7 +85,7 @@ var propertyDefaults = map[string]string{
 	MetadataContentType: outboxstore.MetadataContentType,
 	MetadataAppID:       outboxstore.MetadataSource,
 	MetadataTimestamp:   outboxstore.MetadataOccurredAt,
-	MetadataType:        metadataName,
+	MetadataType:        cqrsNameKey,
 }
 
 // Redelivered reports whether the broker has delivered the message before. It reads

@@ -38,20 +38,20 @@ import (
 // second. Messages are persistent unless the marshaler makes them transient, as that of a
 // non-durable watermill-amqp configuration does.
 type Publisher struct {
-	cfg        PublisherConfig
-	logger     watermill.LoggerAdapter
-	connection *connection
-	slots      *semaphore.Weighted // one slot per message in flight
-	exclusive  sync.RWMutex        // write-locked while one of the suspects is in flight, otherwise read-locked
-	opening    chan struct{}       // held by the caller that opens the channel
+	cfg              PublisherConfig
+	logger           watermill.LoggerAdapter
+	connection       *connection
+	inFlightSlots    *semaphore.Weighted // one slot per message in flight
+	suspectLock      sync.RWMutex        // write-locked while one of the suspects is in flight, otherwise read-locked
+	channelSetupLock chan struct{}       // held by the caller that opens the channel
 
-	mu          sync.Mutex
-	channel     *confirmChannel
-	declared    map[string]bool                // exchanges declared since the channel was opened
-	unsupported map[string]unsupportedExchange // exchanges whose type the broker does not support
-	suspects    map[returnKey]bool             // messages that may have caused a channel to close
-	closed      bool
-	calls       sync.WaitGroup // the calls that Close waits for
+	mu                   sync.Mutex
+	channel              *confirmChannel
+	declaredExchanges    map[string]bool                // exchanges declared since the channel was opened
+	unsupportedExchanges map[string]unsupportedExchange // exchanges whose type the broker does not support
+	suspects             map[returnKey]bool             // messages that may have caused a channel to close
+	closed               bool
+	activeCalls          sync.WaitGroup // the calls that Close waits for
 }
 
 // NewPublisher returns a publisher. It does not connect to the broker. If the configuration is
@@ -68,13 +68,13 @@ func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publish
 	}
 
 	return &Publisher{
-		cfg:         cfg,
-		logger:      logger,
-		connection:  newConnection(cfg.Connection, cfg.Credentials, cfg.ConfirmTimeout, logger),
-		slots:       semaphore.NewWeighted(int64(cfg.MaxInFlight)),
-		opening:     make(chan struct{}, 1),
-		suspects:    map[returnKey]bool{},
-		unsupported: map[string]unsupportedExchange{},
+		cfg:                  cfg,
+		logger:               logger,
+		connection:           newConnection(cfg.Connection, cfg.Credentials, cfg.ConfirmTimeout, logger),
+		inFlightSlots:        semaphore.NewWeighted(int64(cfg.MaxInFlight)),
+		channelSetupLock:     make(chan struct{}, 1),
+		suspects:             map[returnKey]bool{},
+		unsupportedExchanges: map[string]unsupportedExchange{},
 	}, nil
 }
 
@@ -106,10 +106,10 @@ func (p *Publisher) Publish(topic string, messages ...*message.Message) error {
 // PublishEach is like [Publisher.Publish], but returns one error per message. The error of a
 // published message is nil.
 func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []error {
-	if !p.enter() {
+	if !p.registerCall() {
 		return slices.Repeat([]error{outboxstore.Unavailable(ErrClosed)}, len(messages))
 	}
-	defer p.calls.Done()
+	defer p.activeCalls.Done()
 
 	// Each batch writes its messages' results into errs. The batches are sent in the order of the messages, and a batch
 	// does not have to be confirmed before the next one is sent.
@@ -117,14 +117,14 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 	var waits sync.WaitGroup
 	for next := 0; next < len(messages); {
 		b := p.nextBatch(topic, messages[next:], errs[next:])
-		unsent := p.send(b)
+		unsent := p.sendBatch(b)
 
-		// The messages that send has left out begin the next batch.
-		next += b.taken - unsent
+		// The messages that sendBatch has left out begin the next batch.
+		next += b.inputCount - unsent
 		if next < len(messages) {
-			waits.Go(b.wait) // the next batch may need the slots that this batch holds
+			waits.Go(b.awaitResults) // the next batch may need the slots that this batch holds
 		} else {
-			b.wait()
+			b.awaitResults()
 		}
 	}
 
@@ -132,42 +132,43 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 	return errs
 }
 
-// send publishes a batch without waiting for its confirmations. It first opens the channel and declares
+// sendBatch publishes a batch without waiting for its confirmations. It first opens the channel and declares
 // the exchange if necessary. A failure becomes the result of the batch's messages.
 //
 // It returns the number of messages at the end of the batch that the caller must send in the next
 // batch, because a message with the same ID and destination is still in flight.
-func (p *Publisher) send(b *batch) (unsent int) {
+func (p *Publisher) sendBatch(b *batch) (unsent int) {
 	if len(b.publications) == 0 {
 		return 0
 	}
 
 	n := int64(len(b.publications))
-	if err := p.slots.Acquire(b.ctx, n); err != nil {
-		b.fail(b.unconfirmedError())
+	if err := p.inFlightSlots.Acquire(b.ctx, n); err != nil {
+		b.failAll(b.unconfirmedError())
 		return 0
 	}
-	releaseSlots := func() { p.slots.Release(n) }
+	releaseSlots := func() { p.inFlightSlots.Release(n) }
 
-	// A suspect must be the only message in flight. admit therefore makes a suspect wait for all other batches, and
-	// makes other batches wait for a suspect. The batch holds its admission and its slots until b.wait has the results.
-	endAdmission := p.admit(b)
+	// A suspect must be the only message in flight. acquireSuspectLock therefore makes a suspect wait for all other
+	// batches, and makes other batches wait for a suspect. The batch holds that lock and its slots until b.awaitResults
+	// has the results.
+	endAdmission := p.acquireSuspectLock(b)
 	b.cleanups = append(b.cleanups, releaseSlots, endAdmission)
 
 	// A broker that is low on memory or disk space stops reading from publishers. Fail now, instead of waiting for
 	// ConfirmTimeout.
-	if p.connection.blocked.Load() {
-		b.fail(outboxstore.Unavailable(ErrBlocked))
+	if p.connection.publishersBlocked.Load() {
+		b.failAll(outboxstore.Unavailable(ErrBlocked))
 		return 0
 	}
 
 	channel, err := p.prepareChannel(b)
 	if err != nil {
-		b.fail(err)
+		b.failAll(err)
 		return 0
 	}
 
-	b.dropOversized(channel.maxFrameSize)
+	b.rejectOversized(channel.maxFrameSize)
 	if len(b.publications) == 0 {
 		return 0
 	}
@@ -181,17 +182,17 @@ func (p *Publisher) send(b *batch) (unsent int) {
 // prepareChannel returns the channel, after opening it and declaring the batch's exchange if necessary. Only
 // one caller at a time does either.
 //
-// A new channel replaces p.channel and resets p.declared. The broker may have closed the previous channel because an
-// exchange was missing, so every exchange is declared again.
+// A new channel replaces p.channel and resets p.declaredExchanges. The broker may have closed the previous channel
+// because an exchange was missing, so every exchange is declared again.
 func (p *Publisher) prepareChannel(b *batch) (*confirmChannel, error) {
 	if channel := p.readyChannel(b.exchange); channel != nil {
 		return channel, nil
 	}
 
 	select {
-	// p.opening serves as a mutex whose wait can be canceled, because a dial can outlast the batch's context.
-	case p.opening <- struct{}{}:
-		defer func() { <-p.opening }()
+	// p.channelSetupLock serves as a mutex whose wait can be canceled, because a dial can outlast the batch's context.
+	case p.channelSetupLock <- struct{}{}:
+		defer func() { <-p.channelSetupLock }()
 	case <-b.ctx.Done():
 		return nil, b.unconfirmedError()
 	}
@@ -214,12 +215,12 @@ func (p *Publisher) prepareChannel(b *batch) (*confirmChannel, error) {
 
 		p.mu.Lock()
 		p.channel = channel
-		p.declared = map[string]bool{"": true} // the default exchange always exists
+		p.declaredExchanges = map[string]bool{"": true} // the default exchange always exists
 		p.mu.Unlock()
 	}
 
 	if b.exchange != "" {
-		if err := p.declare(b); err != nil {
+		if err := p.declareExchange(b); err != nil {
 			return nil, err
 		}
 	}
@@ -232,7 +233,7 @@ func (p *Publisher) readyChannel(exchange string) *confirmChannel {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if p.channel == nil || p.channel.IsClosed() || !p.declared[exchange] {
+	if p.channel == nil || p.channel.IsClosed() || !p.declaredExchanges[exchange] {
 		return nil
 	}
 	return p.channel
@@ -244,24 +245,24 @@ func (p *Publisher) readyChannel(exchange string) *confirmChannel {
 // RabbitMQ reports a memory or disk alarm only to connections that have published. Ping therefore
 // cannot detect an alarm before the first Publish.
 func (p *Publisher) Ping(ctx context.Context) error {
-	if _, err := p.connection.open(ctx); err != nil {
+	if _, err := p.connection.ensureOpen(ctx); err != nil {
 		return err
 	}
-	if p.connection.blocked.Load() {
+	if p.connection.publishersBlocked.Load() {
 		return ErrBlocked
 	}
 	return nil
 }
 
-// enter registers a call that Close must wait for. It returns false if the publisher is closed.
-func (p *Publisher) enter() bool {
+// registerCall registers a call that Close must wait for. It returns false if the publisher is closed.
+func (p *Publisher) registerCall() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	if p.closed {
 		return false
 	}
-	p.calls.Add(1)
+	p.activeCalls.Add(1)
 	return true
 }
 
@@ -276,7 +277,7 @@ func (p *Publisher) Close() error {
 	stopTimeout := p.connection.startCloseTimeout(p.cfg.ConfirmTimeout)
 	defer stopTimeout()
 
-	p.calls.Wait()
+	p.activeCalls.Wait()
 	p.connection.close()
 	return nil
 }

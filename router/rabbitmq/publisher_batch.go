@@ -15,24 +15,24 @@ import (
 // batch is a group of messages from one Publish call that are sent together. They share the overhead of sending and of
 // waiting for confirmations.
 //
-// [Publisher.nextBatch] builds a batch, [Publisher.send] sends it, and [batch.wait] stores the results and releases its
-// resources. Each error is classified for the outbox forwarder: Rejected blames the message, Busy its destination, and
-// Unavailable the broker or the connection.
+// [Publisher.nextBatch] builds a batch, [Publisher.sendBatch] sends it, and [batch.awaitResults] stores the results and
+// releases its resources. Each error is classified for the outbox forwarder: Rejected blames the message, Busy its
+// destination, and Unavailable the broker or the connection.
 type batch struct {
 	publisher            *Publisher
 	ctx                  context.Context // the messages' context, limited by ConfirmTimeout
 	exchange, routingKey string
 	publications         []*publication
-	taken                int             // how many of the call's messages nextBatch has used, including invalid ones
-	exclusive            bool            // the batch is a single suspect: a message that may have closed a channel before
+	inputCount           int             // how many of the call's messages nextBatch has used, including invalid ones
+	isSuspect            bool            // the batch is a single suspect: a message that may have closed a channel before
 	channel              *confirmChannel // nil until the batch is sent
-	cleanups             []func()        // run by finish
+	cleanups             []func()        // run by releaseResources
 }
 
 // publication is one message of a publish call.
 type publication struct {
 	returnKey
-	index        int // of the message among those that nextBatch has received
+	inputIndex   int // of the message among those that nextBatch has received
 	publishing   amqp.Publishing
 	result       *error                     // the message's element in the result of PublishEach
 	confirmation *amqp.DeferredConfirmation // nil until sent; guarded by confirmChannel.mu
@@ -44,16 +44,16 @@ type publication struct {
 // one of them.
 type returnKey struct{ id, exchange, routingKey string }
 
-// maxBatch is the maximum number of messages in a batch. Larger batches are barely more efficient.
-const maxBatch = 64
+// maxBatchSize is the maximum number of messages in a batch. Larger batches are barely more efficient.
+const maxBatchSize = 64
 
 // nextBatch builds a batch from the leading messages, and stores encoding errors in results. The
 // batch ends at the size limit, or before a message whose context has a different Done channel. A
 // message that may have made the broker close an AMQP channel earlier gets a batch to itself.
 //
 // results[i] receives the result of messages[i]. nextBatch also starts the batch's ConfirmTimeout, and removes the
-// suspect that it takes from p.suspects. The caller must call wait on the batch to release its resources, even if
-// the batch is empty.
+// suspect that it takes from p.suspects. The caller must call awaitResults on the batch to release its resources, even
+// if the batch is empty.
 func (p *Publisher) nextBatch(topic string, messages []*message.Message, results []error) *batch {
 	b := &batch{
 		publisher:  p,
@@ -68,7 +68,7 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 	// A batch acquires its slots of MaxInFlight together, and holds them until its last confirmation. With at most
 	// a quarter of the slots each, several batches can be in flight.
 	quarterOfSlots := max(1, p.cfg.MaxInFlight/4)
-	size := min(len(messages), maxBatch, quarterOfSlots)
+	size := min(len(messages), maxBatchSize, quarterOfSlots)
 	b.publications = make([]*publication, 0, size)
 
 	for i, msg := range messages {
@@ -84,7 +84,7 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 		publishing, err := p.marshal(b, msg)
 		if err != nil {
 			results[i] = outboxstore.Rejected(err)
-			b.taken++
+			b.inputCount++
 			continue
 		}
 
@@ -100,14 +100,14 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 
 		b.publications = append(b.publications, &publication{
 			returnKey:  k,
-			index:      i,
+			inputIndex: i,
 			publishing: publishing,
 			result:     &results[i],
 		})
-		b.taken++
+		b.inputCount++
 
 		if suspected {
-			b.exclusive = true
+			b.isSuspect = true
 			break
 		}
 	}
@@ -135,7 +135,7 @@ func (p *Publisher) marshal(b *batch, msg *message.Message) (amqp.Publishing, er
 
 	// This package's Marshaler has already checked the limits.
 	if _, checked := p.cfg.Marshaler.(Marshaler); !checked {
-		if err := checkLimits(publishing); err != nil {
+		if err := validateAMQPLimits(publishing); err != nil {
 			return amqp.Publishing{}, err
 		}
 	}
@@ -147,10 +147,10 @@ func (p *Publisher) marshal(b *batch, msg *message.Message) (amqp.Publishing, er
 	return publishing, nil
 }
 
-// dropOversized removes the messages whose headers and properties exceed the negotiated frame size from the batch, and
-// sets their results to a rejection. The broker would close the connection if it received such a message. marshal
+// rejectOversized removes the messages whose headers and properties exceed the negotiated frame size from the batch,
+// and sets their results to a rejection. The broker would close the connection if it received such a message. marshal
 // cannot check this limit, because it is known only once the connection is open.
-func (b *batch) dropOversized(maxFrameSize int) {
+func (b *batch) rejectOversized(maxFrameSize int) {
 	if maxFrameSize <= 0 || maxFrameSize >= maxHeaderBytes+maxPropertyBytes { // no limit, or every valid message fits
 		return
 	}
@@ -168,10 +168,11 @@ func (b *batch) dropOversized(maxFrameSize int) {
 	})
 }
 
-// wait blocks until the broker has acked or nacked every message, or the batch's context is done. It then stores the
-// results and releases the batch's resources. A message without a confirmation was not sent, and already has its error.
-func (b *batch) wait() {
-	defer b.finish()
+// awaitResults blocks until the broker has acked or nacked every message, or the batch's context is done. It then
+// stores the results and releases the batch's resources. A message without a confirmation was not sent, and already has
+// its error.
+func (b *batch) awaitResults() {
+	defer b.releaseResources()
 	if b.channel == nil {
 		return // the batch was not sent
 	}
@@ -188,38 +189,38 @@ func (b *batch) wait() {
 	}
 
 	// The broker returns an unroutable message before it confirms it, but another goroutine records the returns. That
-	// goroutine sends on returnsRead only between two returns, so after this receive, hasReturned is accurate for every
-	// confirmed message.
-	<-b.channel.returnsRead
+	// goroutine sends on returnsBarrier only between two returns, so after this receive, wasReturned is accurate for
+	// every confirmed message.
+	<-b.channel.returnsBarrier
 
 	for _, m := range b.publications {
 		if m.confirmation != nil {
-			*m.result = b.outcome(m)
+			*m.result = b.resolveResult(m)
 		}
 	}
 }
 
-// outcome returns the result of a message that was sent, classified for the outbox forwarder. It does not wait, but it
-// has side effects in two cases:
+// resolveResult returns the result of a message that was sent, classified for the outbox forwarder. It does not wait,
+// but it has side effects in two cases:
 //
-//   - If the confirmation is still missing, outcome adds it to the channel's unawaited list. The message can still
-//     make the broker close the channel, and another message must not be blamed for that.
-//   - If the channel has closed, [confirmChannel.closeError] can record the message as a suspect, or close the
+//   - If the confirmation is still missing, resolveResult adds it to the channel's abandonedConfirms. The message can
+//     still make the broker close the channel, and another message must not be blamed for that.
+//   - If the channel has closed, [confirmChannel.handleClose] can record the message as a suspect, or close the
 //     connection to renew its credentials.
-func (b *batch) outcome(m *publication) error {
+func (b *batch) resolveResult(m *publication) error {
 	select {
 	case <-m.confirmation.Done():
 	default:
-		b.channel.keepUnawaited(m.confirmation)
+		b.channel.trackAbandonedConfirm(m.confirmation)
 		return b.unconfirmedError()
 	}
 
 	switch {
 	case !m.confirmation.Acked() && b.channel.IsClosed(): // the driver nacks all unconfirmed messages on close
-		return b.channel.closeError(b, m)
+		return b.channel.handleClose(b, m)
 	case !m.confirmation.Acked():
 		return outboxstore.Busy(fmt.Errorf("%w: %s", ErrNacked, b))
-	case b.channel.hasReturned(m):
+	case b.channel.wasReturned(m):
 		return outboxstore.Rejected(fmt.Errorf("%w: %s; bind a queue, or set AllowUnroutable; to let an outbox message wait longer for its queue, raise ForwarderConfig.MaxRejections",
 			ErrUnroutable, b))
 	}
@@ -227,15 +228,15 @@ func (b *batch) outcome(m *publication) error {
 	return nil
 }
 
-// fail sets err as the result of every message.
-func (b *batch) fail(err error) {
+// failAll sets err as the result of every message.
+func (b *batch) failAll(err error) {
 	for _, m := range b.publications {
 		*m.result = err
 	}
 }
 
-// finish releases the batch's resources in reverse order of acquisition.
-func (b *batch) finish() {
+// releaseResources releases the batch's resources in reverse order of acquisition.
+func (b *batch) releaseResources() {
 	for _, release := range slices.Backward(b.cleanups) {
 		release()
 	}

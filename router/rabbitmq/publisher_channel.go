@@ -19,27 +19,27 @@ import (
 // confirmChannel is a channel in confirm mode, with the messages that are in flight on it.
 type confirmChannel struct {
 	*amqp.Channel
-	wire         *wire
+	socket       *socket
 	maxFrameSize int // the connection's maximum frame size in bytes; 0 means no limit
 	closeReason  chan *amqp.Error
-	// returnsRead synchronizes with the readReturns goroutine. The broker returns an unroutable
-	// message before it confirms that message. After a confirmation, a receive from returnsRead
-	// guarantees that any such return has been recorded. returnsRead is closed when the AMQP
+	// returnsBarrier synchronizes with the readReturns goroutine. The broker returns an unroutable
+	// message before it confirms that message. After a confirmation, a receive from returnsBarrier
+	// guarantees that any such return has been recorded. returnsBarrier is closed when the AMQP
 	// channel closes.
-	returnsRead chan struct{}
+	returnsBarrier chan struct{}
 
-	mu          sync.Mutex
-	inFlight    map[returnKey]*publication
-	freed       *sync.Cond                   // signaled when messages leave inFlight
-	unawaited   []*amqp.DeferredConfirmation // confirmations that callers stopped waiting for
-	cause       error                        // why the channel was closed
-	unconfirmed int                          // unconfirmed messages when the channel was closed
+	mu                 sync.Mutex
+	inFlight           map[returnKey]*publication
+	inFlightShrank     *sync.Cond                   // signaled when messages leave inFlight
+	abandonedConfirms  []*amqp.DeferredConfirmation // confirmations that callers stopped waiting for
+	closeCause         error                        // why the channel was closed
+	unconfirmedAtClose int                          // unconfirmed messages when the channel was closed
 
-	// If the broker closes the channel, [connection.renewIfDenied] checks for new credentials. It
+	// If the broker closes the channel, [connection.closeIfCredentialsChanged] checks for new credentials. It
 	// runs once, and all messages in flight share the result in these fields.
-	renewal    sync.Once
-	renewed    bool
-	renewalErr error
+	credentialsOnce    sync.Once
+	credentialsChanged bool
+	credentialsErr     error
 }
 
 // newConfirmChannel opens a channel, enables publisher confirms and starts reading returned messages.
@@ -59,18 +59,18 @@ func newConfirmChannel(ctx context.Context, conn *connection) (*confirmChannel, 
 	}
 
 	c := &confirmChannel{
-		Channel:      channel,
-		wire:         conn.currentWire(),
-		maxFrameSize: conn.maxFrameSize(),
-		inFlight:     map[returnKey]*publication{},
-		returnsRead:  make(chan struct{}),
-		closeReason:  channel.NotifyClose(make(chan *amqp.Error, 1)),
+		Channel:        channel,
+		socket:         conn.currentSocket(),
+		maxFrameSize:   conn.maxFrameSize(),
+		inFlight:       map[returnKey]*publication{},
+		returnsBarrier: make(chan struct{}),
+		closeReason:    channel.NotifyClose(make(chan *amqp.Error, 1)),
 	}
 
-	c.freed = sync.NewCond(&c.mu)
+	c.inFlightShrank = sync.NewCond(&c.mu)
 
 	// This Go channel must be unbuffered. The driver then processes a confirmation only after readReturns has received
-	// the preceding return, and returnsRead relies on that order.
+	// the preceding return, and returnsBarrier relies on that order.
 	returns := channel.NotifyReturn(make(chan amqp.Return))
 	conn.goroutines.Go(func() { c.readReturns(returns) })
 	return c, nil
@@ -81,13 +81,13 @@ func newConfirmChannel(ctx context.Context, conn *connection) (*confirmChannel, 
 // returned one as unroutable. It returns the number of messages left for the next batch.
 //
 // publish does not wait for the broker. It sets b.channel, and gives each message either a pending confirmation for
-// [batch.wait], or an error as its result. With mandatory, the broker returns a message that no queue receives.
+// [batch.awaitResults], or an error as its result. With mandatory, the broker returns a message that no queue receives.
 func (c *confirmChannel) publish(b *batch, mandatory bool) (unsent int) {
 	b.channel = c
 	unsent = c.addInFlight(b)
 
 	// Send the whole batch in as few network writes as possible.
-	flush := c.wire.bufferWrites()
+	flush := c.socket.bufferWrites()
 	defer flush()
 
 	const immediate = false
@@ -119,14 +119,14 @@ func (c *confirmChannel) addInFlight(b *batch) (unsent int) {
 	// Only the first message may wait, because the batch has no entries in c.inFlight yet. If a later message waited,
 	// it could wait for an entry of its own batch, which is removed only after that batch has been sent.
 	for c.inFlight[b.publications[0].returnKey] != nil {
-		c.freed.Wait()
+		c.inFlightShrank.Wait()
 	}
 
 	for i, m := range b.publications {
 		if c.inFlight[m.returnKey] != nil {
-			// The caller resumes at this message. b.taken and m.index both count the invalid messages that nextBatch
-			// has left out of b.publications, whereas i does not.
-			unsent = b.taken - m.index
+			// The caller resumes at this message. b.inputCount and m.inputIndex both count the invalid messages that
+			// nextBatch has left out of b.publications, whereas i does not.
+			unsent = b.inputCount - m.inputIndex
 			b.publications = b.publications[:i]
 			break
 		}
@@ -146,7 +146,7 @@ func (c *confirmChannel) removeInFlight(publications []*publication) {
 	for _, m := range publications {
 		delete(c.inFlight, m.returnKey)
 	}
-	c.freed.Broadcast()
+	c.inFlightShrank.Broadcast()
 }
 
 // readReturns marks the publications that the broker returns as unroutable, until the channel
@@ -155,7 +155,7 @@ func (c *confirmChannel) removeInFlight(publications []*publication) {
 // readReturns must not block for long. The driver drops a return after five seconds, and the
 // message would then count as published.
 func (c *confirmChannel) readReturns(returns <-chan amqp.Return) {
-	defer close(c.returnsRead)
+	defer close(c.returnsBarrier)
 
 	for {
 		select {
@@ -173,56 +173,56 @@ func (c *confirmChannel) readReturns(returns <-chan amqp.Return) {
 
 		// This send is possible only between two returns, so its receiver knows that all earlier returns are
 		// recorded.
-		case c.returnsRead <- struct{}{}:
+		case c.returnsBarrier <- struct{}{}:
 		}
 	}
 }
 
-// hasReturned reports whether the broker returned the message as unroutable. The caller must first
-// receive from returnsRead.
-func (c *confirmChannel) hasReturned(m *publication) bool {
+// wasReturned reports whether the broker returned the message as unroutable. The caller must first
+// receive from returnsBarrier.
+func (c *confirmChannel) wasReturned(m *publication) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return m.returned
 }
 
-// keepUnawaited remembers an unconfirmed message whose Publish call has timed out or was canceled.
+// trackAbandonedConfirm remembers an unconfirmed message whose Publish call has timed out or was canceled.
 // That message can still make the broker close the channel, and the close must not be blamed on
 // another message.
 //
-// [confirmChannel.whyClosed] therefore counts these messages as unconfirmed. keepUnawaited also drops the
+// [confirmChannel.recordClose] therefore counts these messages as unconfirmed. trackAbandonedConfirm also drops the
 // remembered messages that the broker has acked since, so that the list does not grow indefinitely.
-func (c *confirmChannel) keepUnawaited(confirmed *amqp.DeferredConfirmation) {
+func (c *confirmChannel) trackAbandonedConfirm(confirmed *amqp.DeferredConfirmation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	c.unawaited = slices.DeleteFunc(c.unawaited, (*amqp.DeferredConfirmation).Acked)
-	c.unawaited = append(c.unawaited, confirmed)
+	c.abandonedConfirms = slices.DeleteFunc(c.abandonedConfirms, (*amqp.DeferredConfirmation).Acked)
+	c.abandonedConfirms = append(c.abandonedConfirms, confirmed)
 }
 
-// whyClosed returns the number of messages that were unconfirmed when the channel closed, and the
+// recordClose returns the number of messages that were unconfirmed when the channel closed, and the
 // reason why it closed. The number includes messages whose callers had stopped waiting.
 //
-// [confirmChannel.closeError] needs the number: if only one message was unconfirmed, no other can be the cause.
-func (c *confirmChannel) whyClosed() (unconfirmed int, cause error) {
+// [confirmChannel.handleClose] needs the number: if only one message was unconfirmed, no other can be the cause.
+func (c *confirmChannel) recordClose() (unconfirmed int, cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	// The first caller records the result for all, because the driver reports the reason only once.
-	if c.cause == nil {
-		c.cause = whyClosed(c.closeReason)
+	if c.closeCause == nil {
+		c.closeCause = receiveCloseReason(c.closeReason)
 		for _, m := range c.inFlight {
 			if m.confirmation == nil || !m.confirmation.Acked() {
-				c.unconfirmed++
+				c.unconfirmedAtClose++
 			}
 		}
 
-		for _, confirmed := range c.unawaited {
+		for _, confirmed := range c.abandonedConfirms {
 			if !confirmed.Acked() {
-				c.unconfirmed++
+				c.unconfirmedAtClose++
 			}
 		}
 	}
 
-	return c.unconfirmed, c.cause
+	return c.unconfirmedAtClose, c.closeCause
 }

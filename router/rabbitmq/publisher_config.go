@@ -48,9 +48,10 @@ const (
 	defaultMaxInFlight    = 1000
 )
 
-// setDefaults fills in the unset fields. It also replaces c.Marshaler with the marshaler that [marshalerOf] selects.
+// setDefaults fills in the unset fields. It also replaces c.Marshaler with the marshaler that [chooseMarshaler]
+// selects.
 func (c *PublisherConfig) setDefaults() {
-	c.Marshaler = marshalerOf(c.Config)
+	c.Marshaler = chooseMarshaler(c.Config)
 	c.ConfirmTimeout = cmp.Or(c.ConfirmTimeout, defaultConfirmTimeout)
 	c.MaxInFlight = cmp.Or(c.MaxInFlight, defaultMaxInFlight)
 

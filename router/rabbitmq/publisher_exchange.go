@@ -11,14 +11,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// declare declares the batch's exchange, and records that in p.declared so that later batches skip the step. It
-// uses a separate channel, because the broker closes the channel if the declaration fails. Its errors are
+// declareExchange declares the batch's exchange, and records that in p.declaredExchanges so that later batches skip the
+// step. It uses a separate channel, because the broker closes the channel if the declaration fails. Its errors are
 // classified for the outbox forwarder.
 //
-// The caller holds p.opening, and has opened the publishing channel, which creates p.declared.
-func (p *Publisher) declare(b *batch) error {
+// The caller holds p.channelSetupLock, and has opened the publishing channel, which creates p.declaredExchanges.
+func (p *Publisher) declareExchange(b *batch) error {
 	p.mu.Lock()
-	cached := p.unsupported[b.exchange]
+	cached := p.unsupportedExchanges[b.exchange]
 	p.mu.Unlock()
 
 	// The broker has recently rejected this exchange's type. Another attempt would make it close the connection
@@ -43,7 +43,7 @@ func (p *Publisher) declare(b *batch) error {
 	}
 
 	p.mu.Lock()
-	p.declared[b.exchange] = true
+	p.declaredExchanges[b.exchange] = true
 	p.mu.Unlock()
 
 	return nil
@@ -53,9 +53,9 @@ func (p *Publisher) declare(b *batch) error {
 // the credentials have expired, and caches the error if the exchange's type is unsupported.
 func (p *Publisher) handleDeclareError(exchange string, err error) error {
 	// The broker can deny access on an open connection whose token has expired. If Credentials now returns other
-	// values, renewIfDenied closes the connection, so that the next publish logs in with them. This batch fails either
-	// way.
-	_, renewalErr := p.connection.renewIfDenied(p.connection.currentWire(), err)
+	// values, closeIfCredentialsChanged closes the connection, so that the next publish logs in with them. This batch
+	// fails either way.
+	_, renewalErr := p.connection.closeIfCredentialsChanged(p.connection.currentSocket(), err)
 	err = errors.Join(err, renewalErr)
 
 	name := inbox.Clean(exchange, maxShortString)
@@ -72,7 +72,7 @@ func (p *Publisher) handleDeclareError(exchange string, err error) error {
 
 	if isUnsupportedType(err) {
 		p.mu.Lock()
-		p.unsupported[exchange] = unsupportedExchange{err: busy, until: time.Now().Add(unsupportedRetryDelay)}
+		p.unsupportedExchanges[exchange] = unsupportedExchange{err: busy, until: time.Now().Add(unsupportedRetryDelay)}
 		p.mu.Unlock()
 	}
 

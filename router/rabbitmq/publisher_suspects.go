@@ -20,18 +20,19 @@ import (
 // flight becomes a suspect. A suspect is next published with no other message in flight, so a
 // second close identifies the cause.
 
-// closeError returns the error for a message that was in flight when the channel closed.
+// handleClose returns the error for a message that was in flight when the channel closed.
 //
-// If the cause remains unclear, closeError records the message as a suspect. The first call for a channel can also
+// If the cause remains unclear, handleClose records the message as a suspect. The first call for a channel can also
 // close the connection, to replace expired credentials.
-func (c *confirmChannel) closeError(b *batch, m *publication) error {
-	unconfirmed, cause := c.whyClosed()
+func (c *confirmChannel) handleClose(b *batch, m *publication) error {
+	unconfirmed, cause := c.recordClose()
 	wasAlone := unconfirmed == 1
 
-	// If the broker has denied access and Credentials now returns other values, renewIfDenied closes the connection, so
-	// that the next dial uses them. All messages of the channel share one check, whose result rejectionError reads.
-	c.renewal.Do(func() {
-		c.renewed, c.renewalErr = b.publisher.connection.renewIfDenied(c.wire, cause)
+	// If the broker has denied access and Credentials now returns other values, closeIfCredentialsChanged closes the
+	// connection, so that the next dial uses them. All messages of the channel share one check, whose result
+	// rejectionError reads.
+	c.credentialsOnce.Do(func() {
+		c.credentialsChanged, c.credentialsErr = b.publisher.connection.closeIfCredentialsChanged(c.socket, cause)
 	})
 
 	if isConnectionException(cause) {
@@ -53,12 +54,12 @@ func (c *confirmChannel) closeError(b *batch, m *publication) error {
 	}
 
 	// The broker has rejected one of the messages in flight.
-	if isAbout(cause.Error(), m) || wasAlone {
+	if reasonMatches(cause.Error(), m) || wasAlone {
 		return c.rejectionError(b, m, cause)
 	}
 
 	// If the broker's text identifies other messages, this one is not the cause and need not be published alone.
-	if !identifiesMessages(cause.Error()) {
+	if !reasonIdentifiesMessages(cause.Error()) {
 		b.publisher.addSuspect(m.returnKey)
 	}
 
@@ -73,13 +74,13 @@ func (c *confirmChannel) rejectionError(b *batch, m *publication, cause error) e
 
 	// The Credentials function has returned new credentials, or has failed. The denial may then be due to expired
 	// credentials instead of the message, so it must not count as a rejection.
-	if c.renewed || c.renewalErr != nil {
-		return outboxstore.Busy(errors.Join(err, c.renewalErr))
+	if c.credentialsChanged || c.credentialsErr != nil {
+		return outboxstore.Busy(errors.Join(err, c.credentialsErr))
 	}
 
 	// The broker has denied access, and Credentials still returns the same values. Either the user lacks the
 	// permission, or the token has expired and has not been replaced yet. The two cases look the same here.
-	if b.publisher.connection.mayHaveExpired(cause) {
+	if b.publisher.connection.credentialsMayHaveExpired(cause) {
 		return err // unclassified, so that the forwarder retries the message for hours
 	}
 
@@ -89,31 +90,31 @@ func (c *confirmChannel) rejectionError(b *batch, m *publication, cause error) e
 // These patterns match the broker's reasons for closing a channel. A reason names the routing key
 // and the exchange, only the exchange, or the message size and its limit.
 var (
-	aboutTopic    = regexp.MustCompile(`topic '([^']*)' in exchange '([^']*)' in vhost`)
-	aboutExchange = regexp.MustCompile(`exchange '([^']*)' in vhost`)
-	aboutSize     = regexp.MustCompile(`message size (\d+) is larger than (?:configured )?max(?:imum)? size (\d+)`)
+	topicReason    = regexp.MustCompile(`topic '([^']*)' in exchange '([^']*)' in vhost`)
+	exchangeReason = regexp.MustCompile(`exchange '([^']*)' in vhost`)
+	sizeReason     = regexp.MustCompile(`message size (\d+) is larger than (?:configured )?max(?:imum)? size (\d+)`)
 )
 
-// identifiesMessages reports whether the broker's error text names an exchange or a size limit. isAbout can then tell
-// for each message whether it is affected. aboutExchange also matches every text that aboutTopic matches.
-func identifiesMessages(reason string) bool {
-	return aboutExchange.MatchString(reason) || aboutSize.MatchString(reason)
+// reasonIdentifiesMessages reports whether the broker's error text names an exchange or a size limit. reasonMatches can
+// then tell for each message whether it is affected. exchangeReason also matches every text that topicReason matches.
+func reasonIdentifiesMessages(reason string) bool {
+	return exchangeReason.MatchString(reason) || sizeReason.MatchString(reason)
 }
 
-// isAbout reports whether the broker's error text refers to m.
-func isAbout(reason string, m *publication) bool {
+// reasonMatches reports whether the broker's error text refers to m.
+func reasonMatches(reason string, m *publication) bool {
 	exchange := cmp.Or(m.exchange, "amq.default") // the broker's name for the default exchange
 
-	// Try the most specific pattern first, because aboutExchange matches the same text but ignores the routing key.
-	if match := aboutTopic.FindStringSubmatch(reason); match != nil {
+	// Try the most specific pattern first, because exchangeReason matches the same text but ignores the routing key.
+	if match := topicReason.FindStringSubmatch(reason); match != nil {
 		return match[1] == m.routingKey && match[2] == exchange
 	}
 
-	if match := aboutExchange.FindStringSubmatch(reason); match != nil {
+	if match := exchangeReason.FindStringSubmatch(reason); match != nil {
 		return match[1] == exchange
 	}
 
-	if match := aboutSize.FindStringSubmatch(reason); match != nil {
+	if match := sizeReason.FindStringSubmatch(reason); match != nil {
 		limit, err := strconv.Atoi(match[2])
 		if err != nil {
 			return false
@@ -153,16 +154,16 @@ func (p *Publisher) checkSuspect(k returnKey, remove bool) bool {
 	return suspected
 }
 
-// admit waits until a batch may be published. Batches normally run concurrently. A message that may
+// acquireSuspectLock waits until a batch may be published. Batches normally run concurrently. A message that may
 // have caused an earlier channel close is published with no other message in flight, so that
 // another close can be attributed to it. Call end when the broker has responded.
-func (p *Publisher) admit(b *batch) (end func()) {
-	if b.exclusive {
-		p.exclusive.Lock()
-		return p.exclusive.Unlock
+func (p *Publisher) acquireSuspectLock(b *batch) (end func()) {
+	if b.isSuspect {
+		p.suspectLock.Lock()
+		return p.suspectLock.Unlock
 	}
-	p.exclusive.RLock()
-	return p.exclusive.RUnlock
+	p.suspectLock.RLock()
+	return p.suspectLock.RUnlock
 }
 
 // isChannelException reports whether err is a channel exception: the broker rejected an operation, and the

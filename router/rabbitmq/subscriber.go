@@ -25,19 +25,19 @@ import (
 // its consumer because the queue was deleted or has moved. RabbitMQ streams are not supported.
 // IsMessageRedelivered of watermill-amqp v3 works for its messages.
 type Subscriber struct {
-	inherited
+	inheritedProperties
 
 	cfg              SubscriberConfig
 	hasExplicitLimit bool // the application has set the in-flight limit, so WithBatches keeps it
 	logger           watermill.LoggerAdapter
 	connection       *connection
 
-	mu            sync.Mutex
-	closed        bool
-	closing       chan struct{}
-	subscriptions sync.WaitGroup
-	dedicated     []*connection                   // each serves one subscription after an undecodable message
-	consumers     map[*subscription]consumerState // for Ping
+	mu                   sync.Mutex
+	closed               bool
+	closing              chan struct{}
+	operations           sync.WaitGroup
+	dedicatedConnections []*connection               // each serves one subscription after an undecodable message
+	consumerStates       map[*subscription]pingState // for Ping
 }
 
 // NewSubscriber returns a subscriber. It does not connect to the broker. If the configuration is
@@ -62,16 +62,16 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 		logger:           logger,
 		connection:       newSubscriberConnection(cfg, logger),
 		closing:          make(chan struct{}),
-		consumers:        map[*subscription]consumerState{},
+		consumerStates:   map[*subscription]pingState{},
 	}
-	s.inherited = transport.Inherit(s.TransportProperties(""))
+	s.inheritedProperties = transport.Inherit(s.TransportProperties(""))
 	return s, nil
 }
 
-// inherited holds the subscriber's transport properties. The router reads them through an application's wrapper
-// that embeds the subscriber, to tell the properties that the wrapper states from those that it only inherits. It
-// is an alias, so that the field that Subscriber embeds is not exported.
-type inherited = transport.Inherited
+// inheritedProperties holds the subscriber's transport properties. The router reads them through an application's
+// wrapper that embeds the subscriber, to tell the properties that the wrapper states from those that it only inherits.
+// It is an alias, so that the field that Subscriber embeds is not exported.
+type inheritedProperties = transport.Inherited
 
 var _ message.SubscribeInitializer = (*Subscriber)(nil)
 
@@ -85,10 +85,10 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 }
 
 // subscribe implements Subscribe for the given in-flight limit. It logs the warnings about the setup, starts the first
-// AMQP consumer, and leaves the subscription to a goroutine. Close waits for that goroutine through s.subscriptions,
-// which enter has incremented.
+// AMQP consumer, and leaves the subscription to a goroutine. Close waits for that goroutine through s.operations,
+// which registerOperation has incremented.
 func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) (<-chan *message.Message, error) {
-	if !s.enter() {
+	if !s.registerOperation() {
 		return nil, fmt.Errorf("%w; a router closes its subscribers at shutdown, so create a new subscriber for each router", ErrClosed)
 	}
 
@@ -106,8 +106,8 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 			q.endScan()
 
 			// Close the dedicated connection that startFirstConsumer may have opened.
-			q.useSharedConnection()
-			s.subscriptions.Done()
+			q.closeDedicatedConnection()
+			s.operations.Done()
 		}
 	}()
 
@@ -137,16 +137,16 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	}
 
 	running = true
-	q.reportState(first, ErrConnection) // first is nil after an undecodable message; Ping fails only then
+	q.setPingState(first, ErrConnection) // first is nil after an undecodable message; Ping fails only then
 
 	go func() {
-		defer s.subscriptions.Done()
+		defer s.operations.Done()
 		defer close(q.out)
-		defer q.removeState()
+		defer q.removePingState()
 		defer q.cancel()
 
 		// This closes the subscription's dedicated connection, if it has one.
-		defer q.useSharedConnection()
+		defer q.closeDedicatedConnection()
 
 		q.run(first)
 	}()
@@ -163,31 +163,31 @@ const initializeTimeout = 30 * time.Second
 // It does not consume messages. Declaring early is also safer: a single RabbitMQ 4.2.5 node that is
 // killed a second after declaring a quorum queue can fail to recover that queue.
 func (s *Subscriber) SubscribeInitialize(topic string) error {
-	if !s.enter() {
+	if !s.registerOperation() {
 		return ErrClosed
 	}
-	defer s.subscriptions.Done()
+	defer s.operations.Done()
 
 	ctx, cancel := context.WithTimeout(context.Background(), initializeTimeout)
 	defer cancel()
 
-	if err := s.declare(ctx, s.connection, topic, s.cfg.Queue.GenerateName(topic)); err != nil {
+	if err := s.declareTopology(ctx, s.connection, topic, s.cfg.Queue.GenerateName(topic)); err != nil {
 		return fmt.Errorf("rabbitmq: declare topic %q: %w", topic, err)
 	}
 
 	return nil
 }
 
-// enter registers an operation that Close must wait for. It returns false if the subscriber is
+// registerOperation registers an operation that Close must wait for. It returns false if the subscriber is
 // closed.
-func (s *Subscriber) enter() bool {
+func (s *Subscriber) registerOperation() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if s.closed {
 		return false
 	}
-	s.subscriptions.Add(1)
+	s.operations.Add(1)
 	return true
 }
 
@@ -199,7 +199,7 @@ func (s *Subscriber) Close() error {
 		s.closed = true
 		close(s.closing)
 	}
-	connections := append([]*connection{s.connection}, s.dedicated...)
+	connections := append([]*connection{s.connection}, s.dedicatedConnections...)
 	s.mu.Unlock()
 
 	// The subscriptions still need their connections for the last acks. The timeout keeps an
@@ -210,7 +210,7 @@ func (s *Subscriber) Close() error {
 		defer stopTimeout()
 	}
 
-	s.subscriptions.Wait()
+	s.operations.Wait()
 
 	for _, c := range connections {
 		c.close()

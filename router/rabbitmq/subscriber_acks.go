@@ -10,8 +10,8 @@ import (
 // cover them all.
 const maxAckDelay = 20 * time.Millisecond
 
-// settler holds the methods of an AMQP channel that ack, nack or reject a delivery.
-type settler interface {
+// acknowledger holds the methods of an AMQP channel that ack, nack or reject a delivery.
+type acknowledger interface {
 	Ack(tag uint64, multiple bool) error
 	Nack(tag uint64, multiple, requeue bool) error
 	Reject(tag uint64, requeue bool) error
@@ -27,17 +27,17 @@ type settler interface {
 // Send errors are ignored. They mean that the channel is closed, so the broker redelivers the
 // messages.
 type ackBatcher struct {
-	channel       settler
+	channel       acknowledger
 	inFlightLimit int
 	stop          chan struct{} // closed to end run
-	wake          chan struct{} // tells run that a message was settled
+	wake          chan struct{} // tells run that a message has finished
 	stopped       chan struct{} // closed when run has returned
 
-	sending sync.Mutex // held during a flush, and while acks are withheld
+	sendMu sync.Mutex // held during a flush, and while acks are withheld
 
-	mu        sync.Mutex
-	unsettled map[uint64]struct{} // tags of messages that are being handled
-	queued    []uint64            // tags waiting to be acked
+	mu         sync.Mutex
+	unfinished map[uint64]struct{} // tags of messages that are being handled
+	queued     []uint64            // tags waiting to be acked
 }
 
 // These are the values of the multiple flag of an AMQP ack or nack.
@@ -47,11 +47,11 @@ const (
 )
 
 // newAckBatcher starts the goroutine that sends the acks. The caller must call close to end it.
-func newAckBatcher(channel settler, inFlightLimit int) *ackBatcher {
+func newAckBatcher(channel acknowledger, inFlightLimit int) *ackBatcher {
 	a := &ackBatcher{
 		channel:       channel,
 		inFlightLimit: inFlightLimit,
-		unsettled:     map[uint64]struct{}{},
+		unfinished:    map[uint64]struct{}{},
 		stop:          make(chan struct{}),
 		wake:          make(chan struct{}, 1),
 		stopped:       make(chan struct{}),
@@ -65,13 +65,13 @@ func newAckBatcher(channel settler, inFlightLimit int) *ackBatcher {
 func (a *ackBatcher) track(tag uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.unsettled[tag] = struct{}{}
+	a.unfinished[tag] = struct{}{}
 }
 
 // ack queues the ack for a message that was handled.
 func (a *ackBatcher) ack(tag uint64) {
 	a.mu.Lock()
-	delete(a.unsettled, tag)
+	delete(a.unfinished, tag)
 	a.queued = append(a.queued, tag)
 	a.mu.Unlock()
 
@@ -83,22 +83,22 @@ func (a *ackBatcher) ack(tag uint64) {
 // (https://www.rabbitmq.com/docs/4.3/nack).
 func (a *ackBatcher) reject(tag uint64, requeue bool) {
 	_ = a.channel.Reject(tag, requeue)
-	a.forget(tag)
+	a.untrack(tag)
 }
 
 // requeue immediately requeues a message that has not failed.
 func (a *ackBatcher) requeue(tag uint64) {
 	const requeue = true
 	_ = a.channel.Nack(tag, onlyThisTag, requeue)
-	a.forget(tag)
+	a.untrack(tag)
 }
 
-// forget stops tracking a message that was nacked or rejected, and wakes run, because one ack may now cover the
+// untrack stops tracking a message that was nacked or rejected, and wakes run, because one ack may now cover the
 // queued acks of later messages. Call it only after the nack is sent. Otherwise such an ack could overtake the
 // nack, and the broker would treat the message as handled.
-func (a *ackBatcher) forget(tag uint64) {
+func (a *ackBatcher) untrack(tag uint64) {
 	a.mu.Lock()
-	delete(a.unsettled, tag)
+	delete(a.unfinished, tag)
 	a.mu.Unlock()
 
 	a.wakeSender()
@@ -113,8 +113,8 @@ func (a *ackBatcher) wakeSender() {
 }
 
 // run sends the queued acks whenever it is woken. Acks that are queued during a send are combined in the next send. If
-// an ack has to wait behind an unsettled message, run starts a timer of maxAckDelay, and sends all queued acks when the
-// timer fires.
+// an ack has to wait behind an unfinished message, run starts a timer of maxAckDelay, and sends all queued acks when
+// the timer fires.
 func (a *ackBatcher) run() {
 	defer close(a.stopped)
 
@@ -148,8 +148,8 @@ func (a *ackBatcher) run() {
 // unless sendAll is true or their number reaches half of the in-flight limit. They are then acked
 // individually.
 func (a *ackBatcher) flush(sendAll bool) (hasDelayed bool) {
-	a.sending.Lock()
-	defer a.sending.Unlock()
+	a.sendMu.Lock()
+	defer a.sendMu.Unlock()
 
 	upTo, single, hasDelayed := a.takeDue(sendAll)
 	if upTo > 0 {
@@ -164,14 +164,14 @@ func (a *ackBatcher) flush(sendAll bool) (hasDelayed bool) {
 }
 
 // takeDue removes the acks that flush must send from a.queued. One ack covers all tags up to upTo, which is 0 if there
-// are none. The tags in single are higher than that of an unsettled message, so each needs a separate ack. hasDelayed
+// are none. The tags in single are higher than that of an unfinished message, so each needs a separate ack. hasDelayed
 // reports whether any acks remain queued.
 func (a *ackBatcher) takeDue(sendAll bool) (upTo uint64, single []uint64, hasDelayed bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
 	oldestUnsettled := uint64(math.MaxUint64)
-	for tag := range a.unsettled {
+	for tag := range a.unfinished {
 		oldestUnsettled = min(oldestUnsettled, tag)
 	}
 
@@ -194,23 +194,23 @@ func (a *ackBatcher) takeDue(sendAll bool) (upTo uint64, single []uint64, hasDel
 	return upTo, nil, len(behind) > 0
 }
 
-// allSettled reports whether every tracked message has been acked or nacked.
-func (a *ackBatcher) allSettled() bool {
+// allFinished reports whether every tracked message has been acked or nacked.
+func (a *ackBatcher) allFinished() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(a.unsettled) == 0
+	return len(a.unfinished) == 0
 }
 
-// withhold stops sending acks until release is called, by holding the lock that flush needs. It returns the number of
-// messages that were passed to track and that the broker still counts as unacked.
+// withholdAcks stops sending acks until release is called, by holding the lock that flush needs. It returns the number
+// of messages that were passed to track and that the broker still counts as unacked.
 //
-// [consumer.suspend] uses it before it cancels a consumer. Without acks, the broker reaches the prefetch count and
-// sends nothing more, so no message is in transit during the cancel.
-func (a *ackBatcher) withhold() (unacked int, release func()) {
-	a.sending.Lock()
+// [consumer.cancelIfPaused] uses it before it cancels a consumer. Without acks, the broker reaches the prefetch count
+// and sends nothing more, so no message is in transit during the cancel.
+func (a *ackBatcher) withholdAcks() (unacked int, release func()) {
+	a.sendMu.Lock()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(a.unsettled) + len(a.queued), a.sending.Unlock
+	return len(a.unfinished) + len(a.queued), a.sendMu.Unlock
 }
 
 // close sends the remaining acks and stops run.

@@ -133,7 +133,7 @@ func TestA4_AcksSpareWhatIsBeingHandled(t *testing.T) {
 // Consecutive acks are sent in one frame.
 func TestAcksAreBatched(t *testing.T) {
 	b := newBroker(1000)
-	a := &ackBatcher{channel: b, inFlightLimit: 1000, unsettled: map[uint64]struct{}{}, wake: make(chan struct{}, 1)}
+	a := &ackBatcher{channel: b, inFlightLimit: 1000, unfinished: map[uint64]struct{}{}, wake: make(chan struct{}, 1)}
 	handOver(a, 1000)
 
 	for _, tag := range tags(1000) {

@@ -47,9 +47,10 @@ const (
 	defaultCloseTimeout = 5 * time.Second
 )
 
-// setDefaults fills in the unset fields. It also replaces c.Marshaler with the marshaler that [marshalerOf] selects.
+// setDefaults fills in the unset fields. It also replaces c.Marshaler with the marshaler that [chooseMarshaler]
+// selects.
 func (c *SubscriberConfig) setDefaults() {
-	c.Marshaler = marshalerOf(c.Config)
+	c.Marshaler = chooseMarshaler(c.Config)
 
 	if c.InFlight == 0 {
 		c.InFlight = defaultInFlight

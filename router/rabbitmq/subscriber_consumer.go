@@ -17,8 +17,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 )
 
-// This file receives messages from the broker and delivers them to the handler. A message is settled
-// when it is acked or nacked; subscriber_settle.go reports that to the broker.
+// This file receives messages from the broker and delivers them to the handler. subscriber_settle.go reports the
+// handler's ack or nack to the broker.
 //
 // A tag is the number that the broker gives each delivery on a channel. The prefetch count is how many unacked
 // messages the broker sends ahead, and a slot is one place in the subscription's limit of concurrent handlers.
@@ -28,17 +28,17 @@ import (
 //   - Ordering by key: a message waits for the previous message with its key (subscriber_keys.go).
 //   - Rescues: the router stores a message in the inbox, without handling it, if the broker is about
 //     to drop it at the queue's delivery limit (subscriber_limit.go).
-//   - Suspension: consuming stops while an operator has paused the handler (subscriber_suspend.go).
+//   - Pauses: consuming stops while an operator has paused the handler (subscriber_suspend.go).
 
 // maxPrefetch is the highest prefetch count that AMQP allows.
 const maxPrefetch = 65535
 
-// cancellationGrace is how long [consumer.stop] waits beyond CloseTimeout before it reports unacked
+// cancellationGrace is how long [consumer.shutDown] waits beyond CloseTimeout before it reports unacked
 // messages. It covers handlers that return as soon as their contexts are canceled.
 const cancellationGrace = 50 * time.Millisecond
 
-// errCancelled is returned when the broker cancels a consumer.
-var errCancelled = errors.New("rabbitmq: the broker canceled the consumer, usually because its queue was deleted or has moved, or because a message exceeded the consumer timeout")
+// errCanceledByBroker is returned when the broker cancels a consumer.
+var errCanceledByBroker = errors.New("rabbitmq: the broker canceled the consumer, usually because its queue was deleted or has moved, or because a message exceeded the consumer timeout")
 
 // consumer is an AMQP consumer on one channel. It runs until the channel closes or the subscription
 // ends.
@@ -50,39 +50,39 @@ type consumer struct {
 	deliveries  <-chan amqp.Delivery // closed by the driver when the consumer or the channel ends
 	closeReason chan *amqp.Error     // receives the error that has closed the channel
 
-	acks            *ackBatcher
-	unsettled       sync.WaitGroup // delivered messages that are not yet acked or nacked
-	undeliveredTags []uint64       // received, but not delivered when the subscription ended
+	acks             *ackBatcher
+	activeDeliveries sync.WaitGroup // delivered messages that are not yet acked or nacked
+	undeliveredTags  []uint64       // received, but not delivered when the subscription ended
 
-	canceledAtStop chan struct{} // closed when stop has canceled the consumer, or has skipped that step
-	channelGone    chan struct{} // closed when the channel is lost or about to be closed
+	shutdownCancelDone chan struct{} // closed when shutDown has canceled the consumer, or has skipped that step
+	channelUnusable    chan struct{} // closed when the channel is lost or about to be closed
 
-	// halted is canceled when the messages that wait for their ordering key must no longer start.
-	halted context.Context
-	halt   context.CancelFunc
+	// keyQueuesCtx is canceled when the messages that wait for their ordering key must no longer start.
+	keyQueuesCtx  context.Context
+	stopKeyQueues context.CancelFunc
 
-	suspended       atomic.Bool // the consumer is canceled, or not yet started, because it must wait
-	closedToSuspend atomic.Bool // the channel was closed on purpose, because of a pause
+	waitsToConsume atomic.Bool // the consumer is canceled, or not yet started, because it must wait
+	closedForPause atomic.Bool // the channel was closed on purpose, because of a pause
 
 	consumerTimeout time.Duration // how long a message may stay unacked, or 0 to leave that to the broker
 	timedOut        atomic.Bool   // the channel was closed because of consumerTimeout
 
-	readyMessages   int  // the length of the queue at startup, which limits the search for rescues
+	messagesToScan  int  // the length of the queue at startup, which limits the search for rescues
 	loggedNearLimit bool // a message near the delivery limit has been logged
 
-	rescuesWaiting sync.WaitGroup // rescues that wait for an in-flight slot; later messages go after them
+	rescuesAwaitingSlot sync.WaitGroup // rescues that wait for an in-flight slot; later messages go after them
 
-	// rescueUpTo is the highest tag that needs a rescue, if the subscription orders by key. Earlier
+	// rescueUpToTag is the highest tag that needs a rescue, if the subscription orders by key. Earlier
 	// messages are rescued too, because that message may wait for them.
-	rescueUpTo atomic.Uint64
+	rescueUpToTag atomic.Uint64
 }
 
-// consume declares the topology and starts a consumer.
+// newConsumer declares the topology and starts a consumer.
 //
 // During a pause, or while the broker may still hold messages for the consumer of a lost connection, the result has
 // a channel but does not receive yet. Its run method starts receiving when the wait is over.
-func (q *subscription) consume(ctx context.Context) (*consumer, error) {
-	if err := q.subscriber.declare(ctx, q.connection, q.topic, q.queue); err != nil {
+func (q *subscription) newConsumer(ctx context.Context) (*consumer, error) {
+	if err := q.subscriber.declareTopology(ctx, q.connection, q.topic, q.queue); err != nil {
 		return nil, err
 	}
 
@@ -94,49 +94,49 @@ func (q *subscription) consume(ctx context.Context) (*consumer, error) {
 	}
 
 	c := &consumer{
-		subscription:    q,
-		channel:         channel,
-		consumerTimeout: q.enforcedTimeout(),
-		canceledAtStop:  make(chan struct{}),
-		channelGone:     make(chan struct{}),
+		subscription:       q,
+		channel:            channel,
+		consumerTimeout:    q.enforcedTimeout(),
+		shutdownCancelDone: make(chan struct{}),
+		channelUnusable:    make(chan struct{}),
 	}
 	c.closeReason = channel.NotifyClose(make(chan *amqp.Error, 1))
 
 	// Count before consuming starts, because the broker's count omits the messages that it has already sent to a
 	// consumer. The count tells the startup scan how many deliveries to expect.
-	c.readyMessages, err = c.countReady()
+	c.messagesToScan, err = c.countMessagesToScan()
 	if err != nil {
 		_ = channel.Close()
 		return nil, err
 	}
 
-	if err := c.startUnlessSuspended(); err != nil {
+	if err := c.startConsumingOrDefer(); err != nil {
 		_ = channel.Close()
 		return nil, err
 	}
 
 	c.acks = newAckBatcher(channel, cap(q.slots))
-	c.halted, c.halt = context.WithCancel(q.ctx)
+	c.keyQueuesCtx, c.stopKeyQueues = context.WithCancel(q.ctx)
 	return c, nil
 }
 
-// prefetch returns the channel's prefetch count. It is twice the in-flight limit, so that handlers
+// prefetchCount returns the channel's prefetch count. It is twice the in-flight limit, so that handlers
 // are not idle while acks travel to the broker. With a limit of 1 it is 1, because a prefetched
 // message would overtake a requeued message. It is higher with ordering keys, because the messages
 // that wait for their key are unacked too.
-func (q *subscription) prefetch() int {
-	if q.inOrder() {
+func (q *subscription) prefetchCount() int {
+	if q.deliversOneAtATime() {
 		return 1
 	}
 	if q.ordersByKey() {
-		return min(keyedPrefetch*cap(q.slots), maxPrefetch)
+		return min(keyedPrefetchPerSlot*cap(q.slots), maxPrefetch)
 	}
 	return min(2*cap(q.slots), maxPrefetch)
 }
 
-// start sets the prefetch count and registers the consumer at the broker, which then sends messages
+// startConsuming sets the prefetch count and registers the consumer at the broker, which then sends messages
 // to c.deliveries.
-func (c *consumer) start() (err error) {
+func (c *consumer) startConsuming() (err error) {
 	stopTimeout := c.connection.startCallTimeout()
 	defer stopTimeout()
 
@@ -144,7 +144,7 @@ func (c *consumer) start() (err error) {
 
 	// Fetch one message at a time if the queue holds a message that the driver cannot decode. Each
 	// attempt to receive it ends the connection, which counts as a delivery of every prefetched message.
-	prefetch := c.prefetch()
+	prefetch := c.prefetchCount()
 	if c.singleFetchesLeft > 0 {
 		prefetch = 1
 	}
@@ -167,31 +167,31 @@ func (c *consumer) start() (err error) {
 
 // run delivers messages until the consumer is lost, the channel must be replaced or the subscription ends. It then
 // closes the channel, and the broker redelivers all unacked messages. run returns nil if the subscription has ended,
-// and otherwise the error of passDeliveries.
+// and otherwise the error of receiveLoop.
 func (c *consumer) run() error {
-	awaitWatcher := c.watchTimeout()
-	why := c.passDeliveries()
+	awaitWatcher := c.enforceConsumerTimeout()
+	why := c.receiveLoop()
 
-	// After c.halt, the messages that wait for their ordering key no longer start, and are left for the broker to
-	// redeliver. The broker could drop those near its delivery limit instead, so let the router store them first.
+	// After c.stopKeyQueues, the messages that wait for their ordering key no longer start, and are left for the broker
+	// to redeliver. The broker could drop those near its delivery limit instead, so let the router store them first.
 	if why != nil && c.ordersByKey() {
-		c.awaitRescued()
+		c.awaitPendingRescues()
 	}
-	c.halt()
+	c.stopKeyQueues()
 
 	// If the subscription is ending or the channel is being replaced on purpose, the channel can still carry acks. Give
 	// the running handlers up to CloseTimeout to finish.
 	if why == nil {
-		c.stop()
-	} else if errors.Is(why, errSuspended) {
-		c.finishRunning()
+		c.shutDown()
+	} else if errors.Is(why, errReplaceChannel) {
+		c.awaitRunningHandlers()
 	}
 
-	// Closing channelGone ends the timeout watcher, and makes each delivered message leave c.unsettled even if its
+	// Closing channelUnusable ends the timeout watcher, and makes each delivered message leave c.unsettled even if its
 	// handler is still running. The queued acks are then sent before the channel closes.
-	close(c.channelGone)
+	close(c.channelUnusable)
 	awaitWatcher()
-	c.unsettled.Wait()
+	c.activeDeliveries.Wait()
 	c.acks.close()
 
 	stopTimeout := c.connection.startCallTimeout()
@@ -209,15 +209,15 @@ func (c *consumer) run() error {
 	return why
 }
 
-// passDeliveries passes the broker's deliveries to the Go channel that Subscribe returned. It returns
-// nil when the subscription ends, and errSuspended if the AMQP channel must close because of a pause.
+// receiveLoop passes the broker's deliveries to the Go channel that Subscribe returned. It returns
+// nil when the subscription ends, and errReplaceChannel if the AMQP channel must close because of a pause.
 // It returns another error if the broker cancels the consumer or the AMQP channel is lost.
-func (c *consumer) passDeliveries() error {
+func (c *consumer) receiveLoop() error {
 	// A subscription's first consumer begins with a scan: it reads the head of the queue, and has the messages near
 	// the delivery limit stored before any handler runs. The other messages that it has read are delivered next.
-	if !c.scanned {
-		others := c.scan()
-		if !c.passAll(others) {
+	if !c.scanDone {
+		others := c.scanForRescues()
+		if !c.dispatchAll(others) {
 			return nil
 		}
 	}
@@ -227,23 +227,24 @@ func (c *consumer) passDeliveries() error {
 	defer pauseCheck.Stop()
 
 	for {
-		// During a pause, suspend cancels an unordered consumer. It returns false only if the subscription has ended.
-		if !c.suspend() {
+		// During a pause, cancelIfPaused cancels an unordered consumer. It returns false only if the subscription has
+		// ended.
+		if !c.cancelIfPaused() {
 			return nil
 		}
 
 		// A paused consumer that may not be canceled closes its channel instead.
 		deliveries := c.deliveries
-		if c.mustCloseToSuspend() && !c.channel.IsClosed() {
-			// Close the channel once every message is settled. A subscription that orders by key cannot wait for that,
-			// because its waiting messages return to the broker only when the channel closes. run gives its running
-			// handlers time to finish instead.
-			if c.ordersByKey() || c.acks.allSettled() {
+		if c.mustCloseForPause() && !c.channel.IsClosed() {
+			// Close the channel once every message is acked or nacked. A subscription that orders by key cannot wait
+			// for that, because its waiting messages return to the broker only when the channel closes. run gives its
+			// running handlers time to finish instead.
+			if c.ordersByKey() || c.acks.allFinished() {
 				// Forget that this was the queue's only consumer. After the pause, another replica may resume first.
-				// mayHaveFormerConsumer would mistake that replica for this subscription's lost consumer, and would
+				// pollFormerConsumer would mistake that replica for this subscription's lost consumer, and would
 				// wait for it to disappear.
 				c.formerConsumer = formerConsumerCheck{}
-				return errSuspended
+				return errReplaceChannel
 			}
 
 			// Closing now would make the broker repeat the messages in flight. Receive no further
@@ -255,10 +256,10 @@ func (c *consumer) passDeliveries() error {
 		case <-pauseCheck.C:
 
 		case d, open := <-deliveries:
-			// The deliveries of a suspended consumer have ended on purpose. resume blocks until the consumer may
+			// The deliveries of a waiting consumer have ended on purpose. The call below blocks until the consumer may
 			// receive again, and then replaces c.deliveries.
-			if !open && c.suspended.Load() {
-				resumed, err := c.resume()
+			if !open && c.waitsToConsume.Load() {
+				resumed, err := c.awaitAndStartConsuming()
 				if err != nil {
 					return err
 				}
@@ -271,7 +272,7 @@ func (c *consumer) passDeliveries() error {
 				return c.whyDeliveriesEnded()
 			}
 
-			if !c.pass(d) {
+			if !c.dispatch(d) {
 				return nil
 			}
 			if err := c.countSingleFetch(); err != nil {
@@ -287,26 +288,26 @@ func (c *consumer) passDeliveries() error {
 }
 
 // countSingleFetch decrements c.singleFetchesLeft, and restores the normal prefetch count when that reaches 0. The
-// counter is positive only after a message that the driver could not decode; see [subscription.isolate]. Messages are
-// then fetched one at a time, so that the next lost connection counts as a delivery of as few as possible.
+// counter is positive only after a message that the driver could not decode; see [subscription.isolateUndecodable].
+// Messages are then fetched one at a time, so that the next lost connection counts as a delivery of as few as possible.
 func (c *consumer) countSingleFetch() error {
 	if c.singleFetchesLeft == 0 {
 		return nil
 	}
 
 	c.singleFetchesLeft--
-	if c.singleFetchesLeft > 0 || c.inOrder() { // an ordered subscription always prefetches 1
+	if c.singleFetchesLeft > 0 || c.deliversOneAtATime() { // an ordered subscription always prefetches 1
 		return nil
 	}
 
 	return c.restorePrefetch()
 }
 
-// passAll calls pass for each delivery. It returns false if the subscription ends first, and then adds the
-// remaining deliveries to c.undeliveredTags, so that stop can requeue them.
-func (c *consumer) passAll(deliveries []amqp.Delivery) bool {
+// dispatchAll calls dispatch for each delivery. It returns false if the subscription ends first, and then adds the
+// remaining deliveries to c.undeliveredTags, so that shutDown can requeue them.
+func (c *consumer) dispatchAll(deliveries []amqp.Delivery) bool {
 	for i, d := range deliveries {
-		if !c.pass(d) {
+		if !c.dispatch(d) {
 			for _, rest := range deliveries[i+1:] {
 				c.undeliveredTags = append(c.undeliveredTags, rest.DeliveryTag)
 			}
@@ -321,20 +322,20 @@ func (c *consumer) passAll(deliveries []amqp.Delivery) bool {
 // applies a new prefetch count only to new consumers, so restorePrefetch cancels the consumer, requeues its prefetched
 // messages and starts it again.
 //
-// If the consumer may not be canceled, restorePrefetch returns errSuspended. No pause is involved: that error makes the
-// subscription replace the channel without a backoff.
+// If the consumer may not be canceled, restorePrefetch returns errReplaceChannel. No pause is involved: that error
+// makes the subscription replace the channel without a backoff.
 func (c *consumer) restorePrefetch() error {
-	if !c.mayCancel() {
-		return errSuspended
+	if !c.mayCancelConsumer() {
+		return errReplaceChannel
 	}
 
 	for _, tag := range c.cancelAndCollectTags() {
 		c.acks.requeue(tag)
 	}
 
-	err := c.start()
+	err := c.startConsuming()
 	if err != nil && c.channel.IsClosed() {
-		return whyClosed(c.closeReason)
+		return receiveCloseReason(c.closeReason)
 	}
 
 	return err
@@ -345,30 +346,30 @@ func (c *consumer) restorePrefetch() error {
 // The consumer's own reasons come first, because the driver reports no cause for a channel that was closed on
 // purpose. If the AMQP channel is still open, the broker has canceled the consumer.
 func (c *consumer) whyDeliveriesEnded() error {
-	if c.closedToSuspend.Load() {
-		return errSuspended
+	if c.closedForPause.Load() {
+		return errReplaceChannel
 	}
 	if c.timedOut.Load() {
 		return errConsumerTimeout
 	}
 	if !c.channel.IsClosed() {
-		return errCancelled
+		return errCanceledByBroker
 	}
 
-	return whyClosed(c.closeReason)
+	return receiveCloseReason(c.closeReason)
 }
 
-// pass unmarshals a delivery and sends it to the handler once the in-flight limit allows. It
+// dispatch unmarshals a delivery and sends it to the handler once the in-flight limit allows. It
 // returns false if the subscription ends first.
 //
 // It does not wait for the handler: a goroutine reports the ack or nack to the broker. If the subscription orders
-// by key, pass only queues the message behind its key. A message that cannot be unmarshaled is delivered with that
+// by key, dispatch only queues the message behind its key. A message that cannot be unmarshaled is delivered with that
 // error, so that the router can store it, or is rejected if the router does not accept such messages.
-func (c *consumer) pass(d amqp.Delivery) bool {
+func (c *consumer) dispatch(d amqp.Delivery) bool {
 	var unreadable *delivery.Unreadable
 	msg, err := c.subscriber.cfg.Marshaler.Unmarshal(d)
 	if err != nil {
-		if !c.keepsUnreadable {
+		if !c.routerStoresUnreadable {
 			c.rejectUnreadable(d, err)
 			return true
 		}
@@ -379,15 +380,15 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 	}
 
 	if c.ordersByKey() {
-		c.enqueue(d, msg, unreadable)
+		c.enqueueByKey(d, msg, unreadable)
 		return true
 	}
 
 	ctx, cancel := context.WithCancel(c.ctx)
 	p := &unkeyedDelivery{msg: msg, tag: d.DeliveryTag, headers: d.Headers, cancel: cancel}
-	rescue := c.needsRescue(d)
+	rescue := c.decideRescue(d)
 	transport.MarkRedelivered(msg, d.Redelivered)
-	msg.SetContext(p.attach(ctx, delivery.Receipt{Unreadable: unreadable, Rescue: rescue}))
+	msg.SetContext(p.initContext(ctx, delivery.Receipt{Unreadable: unreadable, Rescue: rescue}))
 
 	// Track the tag before the message is sent, so that the combined ack of later messages cannot cover it.
 	c.acks.track(p.tag)
@@ -398,15 +399,15 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 	}
 
 	// Rescues get the free slots first, because the broker may soon drop their messages.
-	c.rescuesWaiting.Wait()
+	c.rescuesAwaitingSlot.Wait()
 	if !c.sendToHandler(msg) {
 		p.cancel()
 		c.undeliveredTags = append(c.undeliveredTags, p.tag)
 		return false
 	}
 
-	c.unsettled.Add(1)
-	go c.await(p)
+	c.activeDeliveries.Add(1)
+	go c.awaitAndAcknowledge(p)
 	return true
 }
 
@@ -414,31 +415,31 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 // Blocking would leave later rescues in the driver's buffer, which is discarded if the channel is lost.
 func (c *consumer) sendRescue(p *unkeyedDelivery) {
 	c.trackRescue(p.msg)
-	c.unsettled.Add(1)
-	c.rescuesWaiting.Add(1)
+	c.activeDeliveries.Add(1)
+	c.rescuesAwaitingSlot.Add(1)
 
 	go func() {
 		sent := c.sendToHandler(p.msg)
-		c.rescuesWaiting.Done()
+		c.rescuesAwaitingSlot.Done()
 
 		if sent {
-			c.await(p)
+			c.awaitAndAcknowledge(p)
 			return
 		}
 
 		// The subscription has ended first. Requeue the message once that cannot bring it back to
 		// this consumer.
-		defer c.unsettled.Done()
+		defer c.activeDeliveries.Done()
 
-		// With a delay of 0, delayRequeue waits only until stop has canceled the consumer or the channel is gone.
+		// With a delay of 0, delayRequeue waits only until shutDown has canceled the consumer or the channel is gone.
 		c.delayRequeue(0)
-		if !c.requeuesByClosing() {
+		if !c.mustRequeueByClosing() {
 			c.acks.requeue(p.tag)
 		}
 	}()
 }
 
-// sendToHandler takes an in-flight slot, and then sends msg to the handler. await frees the slot.
+// sendToHandler takes an in-flight slot, and then sends msg to the handler. awaitAndAcknowledge frees the slot.
 // It returns false, without a slot, if the subscription ends first.
 func (c *consumer) sendToHandler(msg *message.Message) bool {
 	select {
@@ -464,10 +465,10 @@ func (c *consumer) sendToHandler(msg *message.Message) bool {
 	return false
 }
 
-// stop winds the consumer down when the subscription ends. If cancelsAtStop allows it, stop cancels the consumer and
-// requeues the messages that it has not delivered. It then cancels the handlers' contexts, and waits up to CloseTimeout
-// for the delivered messages to be acked or nacked.
-func (c *consumer) stop() {
+// shutDown winds the consumer down when the subscription ends. If cancelsAtShutdown allows it, shutDown cancels the
+// consumer and requeues the messages that it has not delivered. It then cancels the handlers' contexts, and waits up to
+// CloseTimeout for the delivered messages to be acked or nacked.
+func (c *consumer) shutDown() {
 	closeTimeout := time.After(c.subscriber.cfg.CloseTimeout)
 
 	// Cancel the consumer before requeuing its prefetched messages. Otherwise the broker would immediately redeliver
@@ -476,7 +477,7 @@ func (c *consumer) stop() {
 	// A consumer that keeps an order or may not be canceled skips the cancel and the requeues, and run's close of the
 	// channel does both atomically. On a queue with a single active consumer, canceling first would let the standby
 	// consumer receive the next message before the current one is requeued.
-	if c.cancelsAtStop() {
+	if c.cancelsAtShutdown() {
 		prefetched := c.cancelAndCollectTags()
 		for _, tag := range append(c.undeliveredTags, prefetched...) {
 			c.acks.requeue(tag)
@@ -484,10 +485,10 @@ func (c *consumer) stop() {
 	}
 
 	// Let the nacks that wait in delayRequeue proceed.
-	close(c.canceledAtStop)
+	close(c.shutdownCancelDone)
 	c.cancel() // Close must also cancel the handlers' contexts
 
-	settled := c.notifySettled()
+	settled := c.notifyDeliveriesDone()
 	select {
 	case <-settled:
 		return
@@ -501,21 +502,21 @@ func (c *consumer) stop() {
 	}
 }
 
-// notifySettled returns a Go channel that is closed when every delivered message is acked or nacked.
+// notifyDeliveriesDone returns a Go channel that is closed when every delivered message is acked or nacked.
 // Its goroutine does not leak: the wait ends when the handlers return, or when run gives up on them.
-func (c *consumer) notifySettled() <-chan struct{} {
+func (c *consumer) notifyDeliveriesDone() <-chan struct{} {
 	settled := make(chan struct{})
 	go func() {
-		c.unsettled.Wait()
+		c.activeDeliveries.Wait()
 		close(settled)
 	}()
 	return settled
 }
 
-// cancelsAtStop reports whether [consumer.stop] cancels the consumer and requeues its messages individually.
-// Otherwise stop leaves both to the channel's close, which keeps the order of the messages.
-func (c *consumer) cancelsAtStop() bool {
-	return !c.inOrder() && c.mayCancel()
+// cancelsAtShutdown reports whether [consumer.shutDown] cancels the consumer and requeues its messages individually.
+// Otherwise shutDown leaves both to the channel's close, which keeps the order of the messages.
+func (c *consumer) cancelsAtShutdown() bool {
+	return !c.deliversOneAtATime() && c.mayCancelConsumer()
 }
 
 // cancelAndCollectTags cancels the consumer at the broker and returns the tags of the prefetched messages.

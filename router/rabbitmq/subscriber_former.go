@@ -10,15 +10,15 @@ import "time"
 // in which the broker detects missing heartbeats at the default interval of 10 seconds.
 const formerConsumerTimeout = time.Minute
 
-// formerConsumerCheck is what [consumer.mayHaveFormerConsumer] remembers from one consumer to the next.
+// formerConsumerCheck is what [consumer.pollFormerConsumer] remembers from one consumer to the next.
 type formerConsumerCheck struct {
 	wasOnlyConsumer bool      // the queue had no other consumer when the previous consumer started
 	waitUntil       time.Time // zero unless the subscription is waiting
 }
 
-// mayHaveFormerConsumer reports whether a subscription that orders by key must not consume yet, because the broker may
-// still count the consumer of a lost connection. It does not block; [consumer.resume] calls it repeatedly. It updates
-// c.formerConsumer, which belongs to the subscription and so survives a reconnect.
+// pollFormerConsumer reports whether a subscription that orders by key must not consume yet, because the broker may
+// still count the consumer of a lost connection. It does not block; [consumer.awaitAndStartConsuming] calls it
+// repeatedly. It updates c.formerConsumer, which belongs to the subscription and so survives a reconnect.
 //
 // The broker reports only the number of consumers, so the check has three steps:
 //
@@ -30,7 +30,7 @@ type formerConsumerCheck struct {
 //
 // A restarted process has no record, and does not wait. A queue with a single active consumer needs no check, because
 // the broker makes the new consumer wait. A queue with several consumers has no order to keep.
-func (c *consumer) mayHaveFormerConsumer() (bool, error) {
+func (c *consumer) pollFormerConsumer() (bool, error) {
 	if !c.ordersByKey() || c.subscriber.cfg.Queue.Arguments["x-single-active-consumer"] == true {
 		return false, nil
 	}

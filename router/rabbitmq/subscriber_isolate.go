@@ -29,41 +29,41 @@ func isUndecodable(why error) bool {
 	return false
 }
 
-// countUndecodableLosses returns how often the connection was lost because the driver could not decode a message.
+// awaitUndecodableLossCount returns how often the connection was lost because the driver could not decode a message.
 // [subscription.startFirstConsumer] compares the counts before and after a failed start, because the error of the
 // interrupted call need not show that cause.
-func (c *connection) countUndecodableLosses() int64 {
+func (c *connection) awaitUndecodableLossCount() int64 {
 	c.mu.Lock()
 	conn := c.conn
-	watched := c.watched
+	watched := c.watcherDone
 	c.mu.Unlock()
 
-	// [connection.watch] counts a loss in another goroutine, and watched is closed when it has finished. If the
-	// connection is already closed, wait for that, so that the result includes this loss.
+	// [connection.watchNotifications] counts a loss in another goroutine, and watcherDone is closed when it has
+	// finished. If the connection is already closed, wait for that, so that the result includes this loss.
 	if conn != nil && conn.IsClosed() {
 		<-watched
 	}
 	return c.undecodableLosses.Load()
 }
 
-// isolate handles a connection that the AMQP driver closed because it could not decode a message.
+// isolateUndecodable handles a connection that the AMQP driver closed because it could not decode a message.
 //
 //   - On the shared connection, the message can be in any subscription's queue. The subscription
 //     moves to a dedicated connection, so that the next loss affects only the queue with the
 //     message.
-//   - On a dedicated connection, the message is in this subscription's queue. isolate logs that
+//   - On a dedicated connection, the message is in this subscription's queue. isolateUndecodable logs that
 //     and, where possible, lowers the prefetch count to 1.
-func (q *subscription) isolate(why error) {
+func (q *subscription) isolateUndecodable(why error) {
 	s := q.subscriber
 	if q.connection != s.connection {
 		// Fetch the next messages one at a time. Each lost connection counts as a delivery of every prefetched message,
 		// which could exhaust the queue's delivery limit. The undecodable message was among the prefetched ones, so
-		// q.prefetch() single fetches are enough to reach it.
+		// q.prefetchCount() single fetches are enough to reach it.
 		//
 		// Auto-delete and exclusive queues keep their prefetch count, because restoring it later requires canceling the
 		// consumer, which could delete such a queue.
 		if !s.cfg.Queue.AutoDelete && !s.cfg.Queue.Exclusive {
-			q.singleFetchesLeft = q.prefetch()
+			q.singleFetchesLeft = q.prefetchCount()
 		}
 		logQueueBlocked.Log(s.logger, why, q.logFields())
 		return
@@ -76,13 +76,13 @@ func (q *subscription) isolate(why error) {
 	// If s.closed is set, Close has already collected the connections that it must close, and would miss a new one.
 	if !s.closed {
 		q.connection = newSubscriberConnection(s.cfg, s.logger)
-		s.dedicated = append(s.dedicated, q.connection)
+		s.dedicatedConnections = append(s.dedicatedConnections, q.connection)
 	}
 }
 
-// useSharedConnection closes the subscription's dedicated connection, if any, and returns to the shared
+// closeDedicatedConnection closes the subscription's dedicated connection, if any, and returns to the shared
 // connection.
-func (q *subscription) useSharedConnection() {
+func (q *subscription) closeDedicatedConnection() {
 	s := q.subscriber
 	if q.connection == s.connection {
 		return
@@ -95,5 +95,5 @@ func (q *subscription) useSharedConnection() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.dedicated = slices.DeleteFunc(s.dedicated, func(c *connection) bool { return c == own })
+	s.dedicatedConnections = slices.DeleteFunc(s.dedicatedConnections, func(c *connection) bool { return c == own })
 }

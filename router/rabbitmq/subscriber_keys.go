@@ -16,22 +16,22 @@ import (
 // If the handler has ordering keys and the in-flight limit is above 1, a subscription delivers
 // different keys concurrently and each key in queue order. Three rules keep that order:
 //
-//   - A message waits in its lane, the in-memory queue of its key, until the previous message is acked.
+//   - A message waits in its key queue, which is in memory, until the previous message is acked.
 //   - A nacked message is delivered again from the process. If it were requeued, the prefetched
 //     messages with its key would overtake it. See [consumer.handleFailure] for the exceptions.
 //   - Waiting messages return to the broker only when the channel closes. That requeues them in
-//     order, before a standby consumer becomes active. See [consumer.watchTimeout].
+//     order, before a standby consumer becomes active. See [consumer.enforceConsumerTimeout].
 
 const (
-	// keyedPrefetch is the prefetch count per in-flight slot. Messages that wait for their key use up
+	// keyedPrefetchPerSlot is the prefetch count per in-flight slot. Messages that wait for their key use up
 	// the prefetch count, so it is higher than without keys.
-	keyedPrefetch = 4
+	keyedPrefetchPerSlot = 4
 	// nackDelay keeps a message that fails repeatedly from causing a busy loop.
 	nackDelay = 100 * time.Millisecond
-	// maxLaneWait is the age from which a message is stored in the inbox instead of being handled. The
+	// maxKeyQueueWait is the age from which a message is stored in the inbox instead of being handled. The
 	// router can hold a delivery for another 15 minutes, and the sum must stay below RabbitMQ's consumer
 	// timeout of 30 minutes.
-	maxLaneWait = 10 * time.Minute
+	maxKeyQueueWait = 10 * time.Minute
 )
 
 // ordersByKey reports whether the subscription delivers concurrently and keeps the order of each key.
@@ -40,103 +40,103 @@ func (q *subscription) ordersByKey() bool { return q.keyOf != nil }
 // keyedMessage is a message of a subscription that orders by key, from its arrival to its ack.
 //
 // Two terms recur below. A rescue is a delivery that asks the router to store the message in the inbox without
-// handling it, because the broker could soon drop it. A consumer is halted once its waiting messages must no longer
-// start, because its channel is lost or about to close.
+// handling it, because the broker could soon drop it. The key queues are stopped when the consumer's channel is lost or
+// about to close, and their messages then no longer start.
 type keyedMessage struct {
 	// template is copied for each delivery. No handler receives it. It is nacked only as a signal to
-	// [subscription.awaitRescued] that the first delivery has ended.
-	template      *message.Message
-	tag           uint64
-	key           string
-	arrived       time.Time
-	unreadable    *delivery.Unreadable
-	deliveryCount int64 // the delivery count that the broker has reported
-	failures      int64 // failed deliveries from the process, which the broker has not counted
-	wasNacked     bool  // an earlier delivery from the process was nacked
-	detached      bool  // the consumer no longer waits for this message
+	// [subscription.awaitPendingRescues] that the first delivery has ended.
+	template            *message.Message
+	tag                 uint64
+	key                 string
+	arrivedAt           time.Time
+	unreadable          *delivery.Unreadable
+	brokerDeliveryCount int64 // the delivery count that the broker has reported
+	localFailures       int64 // failed deliveries from the process, which the broker has not counted
+	wasNacked           bool  // an earlier delivery from the process was nacked
+	isInactive          bool  // the consumer no longer waits for this message
 }
 
-// detach removes the message from those that the consumer waits for before it closes its channel. It
+// markInactive removes the message from those that the consumer waits for before it closes its channel. It
 // is idempotent. Only the message's goroutine calls it.
-func (c *consumer) detach(k *keyedMessage) {
-	if !k.detached {
-		k.detached = true
-		c.unsettled.Done()
+func (c *consumer) markInactive(k *keyedMessage) {
+	if !k.isInactive {
+		k.isInactive = true
+		c.activeDeliveries.Done()
 	}
 }
 
-// enqueue adds a message to its lane, and starts a goroutine that delivers it when its turn comes. The prefetch
-// count limits the number of waiting messages.
+// enqueueByKey adds a message to its key queue, and starts a goroutine that delivers it when its turn comes. The
+// prefetch count limits the number of waiting messages.
 //
-// If the message needs a rescue, enqueue marks all earlier messages for a rescue too, because the message may wait
-// behind them. For any other message, enqueue blocks until the pending rescues have ended, and halts the consumer
-// if the channel was lost meanwhile.
-func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unreadable *delivery.Unreadable) {
+// If the message needs a rescue, enqueueByKey marks all earlier messages for a rescue too, because the message may wait
+// behind them. For any other message, enqueueByKey blocks until the pending rescues have ended, and stops the key
+// queues if the channel was lost meanwhile.
+func (c *consumer) enqueueByKey(d amqp.Delivery, msg *message.Message, unreadable *delivery.Unreadable) {
 	transport.MarkRedelivered(msg, d.Redelivered)
 	k := &keyedMessage{
-		template:      msg,
-		tag:           d.DeliveryTag,
-		arrived:       time.Now(),
-		unreadable:    unreadable,
-		deliveryCount: deliveryCount(d),
+		template:            msg,
+		tag:                 d.DeliveryTag,
+		arrivedAt:           time.Now(),
+		unreadable:          unreadable,
+		brokerDeliveryCount: deliveryCount(d),
 	}
 
 	// The key function is not called for an undecodable message, which keeps the empty key.
 	if unreadable == nil {
 		k.key = c.keyOf(msg)
 	}
-	if c.needsRescue(d) {
-		c.rescueUpTo.Store(max(c.rescueUpTo.Load(), k.tag))
+	if c.decideRescue(d) {
+		c.rescueUpToTag.Store(max(c.rescueUpToTag.Load(), k.tag))
 	}
 
-	// Rescues go first. While they wait in their lanes, a later message could take the free slots, or its handler could
-	// crash the process, which would cost each rescue another delivery. trackRescue makes awaitRescued wait until msg,
-	// the template, is nacked.
-	if k.tag <= c.rescueUpTo.Load() {
+	// Rescues go first. While they wait in their key queues, a later message could take the free slots, or its handler
+	// could crash the process, which would cost each rescue another delivery. trackRescue makes awaitPendingRescues
+	// wait until msg, the template, is nacked.
+	if k.tag <= c.rescueUpToTag.Load() {
 		c.trackRescue(msg)
 	} else {
-		c.awaitRescued()
+		c.awaitPendingRescues()
 
 		// If the channel was lost meanwhile, the broker redelivers the waiting messages.
 		if c.channel.IsClosed() {
-			c.halt()
+			c.stopKeyQueues()
 		}
 	}
 
 	c.acks.track(k.tag)
-	c.unsettled.Add(1)
+	c.activeDeliveries.Add(1)
 
-	// turn becomes ready when the earlier messages with this key have left the lane. Join runs before the goroutine
-	// starts, so that the lane has the order in which the broker has delivered the messages.
-	turn, leave := c.lanes.Join(k.key)
+	// turn becomes ready when the earlier messages with this key have left the key queue. Join runs before the
+	// goroutine starts, so that the key queue has the order in which the broker has delivered the messages.
+	turn, leave := c.keyQueues.Join(k.key)
 	go func() {
-		// A message leaves its lane unsettled only if the consumer is halted or the subscription is ending. The
-		// consumer halts before it closes c.channelGone, so that case is included. deliverOnce starts no successor in
-		// either state, so the order holds.
-		defer c.detach(k)
+		// A message leaves its key queue unfinished only if the key queues are stopped or the subscription is ending.
+		// The consumer stops them before it closes c.channelUnusable, so that case is included. deliverOnce starts no
+		// successor in either state, so the order holds.
+		defer c.markInactive(k)
 		defer leave()
-		defer msg.Nack() // the template: ends a wait in awaitRescued
+		defer msg.Nack() // the template: ends a wait in awaitPendingRescues
 
 		select {
 		case <-turn:
-			c.deliverUntilSettled(k)
-		case <-c.halted.Done():
+			c.deliverUntilFinished(k)
+		case <-c.keyQueuesCtx.Done():
 		}
 	}()
 }
 
-// deliverUntilSettled delivers a message until it is acked or rejected, or the consumer is halted.
-func (c *consumer) deliverUntilSettled(k *keyedMessage) {
+// deliverUntilFinished delivers a message until it is acked or rejected, or the key queues are stopped.
+func (c *consumer) deliverUntilFinished(k *keyedMessage) {
 	for {
 		delay, again := c.deliverOnce(k)
 
-		// This nack does not reach the broker. It tells awaitRescued that the first delivery has ended.
+		// This nack does not reach the broker. It tells awaitPendingRescues that the first delivery has ended.
 		k.template.Nack()
 		if !again {
 			return
 		}
 
-		if !timeutil.Sleep(c.halted, delay) {
+		if !timeutil.Sleep(c.keyQueuesCtx, delay) {
 			return
 		}
 		k.wasNacked = true
@@ -154,7 +154,7 @@ func (c *consumer) deliverOnce(k *keyedMessage) (delay time.Duration, again bool
 	select {
 	case c.slots <- struct{}{}:
 		defer func() { <-c.slots }()
-	case <-c.halted.Done():
+	case <-c.keyQueuesCtx.Done():
 		return 0, false
 	}
 
@@ -163,14 +163,14 @@ func (c *consumer) deliverOnce(k *keyedMessage) (delay time.Duration, again bool
 
 	msg, r := c.copyForDelivery(ctx, k)
 
-	// Check first: select picks randomly among ready cases, and could deliver after a halt.
-	if c.halted.Err() != nil || c.isEnding() {
+	// Check first: select picks randomly among ready cases, and could deliver after the key queues have stopped.
+	if c.keyQueuesCtx.Err() != nil || c.isEnding() {
 		return 0, false
 	}
 
 	select {
 	case c.out <- msg:
-	case <-c.halted.Done():
+	case <-c.keyQueuesCtx.Done():
 		return 0, false
 	}
 
@@ -184,11 +184,11 @@ func (c *consumer) deliverOnce(k *keyedMessage) (delay time.Duration, again bool
 		}
 		return nackDelay, c.handleFailure(k)
 
-	case <-c.channelGone:
-		// The channel is lost or about to close, so the broker redelivers the message. detach lets the consumer end
-		// without this handler. The goroutine still holds its slot and its place in the lane until the handler ends.
-		// The lanes outlive the consumer, so the redelivery cannot run at the same time.
-		c.detach(k)
+	case <-c.channelUnusable:
+		// The channel is lost or about to close, so the broker redelivers the message. markInactive lets the consumer
+		// end without this handler. The goroutine still holds its slot and its place in the key queue until the handler
+		// ends. The key queues outlive the consumer, so the redelivery cannot run at the same time.
+		c.markInactive(k)
 		c.awaitHandler(msg)
 	}
 
@@ -205,11 +205,11 @@ func (c *consumer) handleFailure(k *keyedMessage) (again bool) {
 	)
 	cfg := c.subscriber.cfg
 
-	k.failures++
+	k.localFailures++
 
 	// Only a quorum queue reports a delivery count, so a positive count shows that the default limit applies.
-	limit, limited := cfg.failureLimit(k.deliveryCount > 0)
-	exhausted := limited && k.deliveryCount+k.failures > limit
+	limit, limited := cfg.failureLimit(k.brokerDeliveryCount > 0)
+	exhausted := limited && k.brokerDeliveryCount+k.localFailures > limit
 
 	// The router marks an unreadable message as rejected if it has no place to store it. A reject without requeue makes
 	// the broker dead-letter the message, or drop it if the queue has no dead-letter exchange.
@@ -236,7 +236,7 @@ func (c *consumer) handleFailure(k *keyedMessage) (again bool) {
 	// here, it would block its key until a consumer timeout closed the channel. Each such close counts as a
 	// delivery of all prefetched messages, so the broker would finally drop those too. Later messages with the key can
 	// overtake the returned one.
-	if exhausted && !c.mustStore(k) {
+	if exhausted && !c.mustRescue(k) {
 		c.acks.reject(k.tag, requeue)
 		return false
 	}
@@ -244,26 +244,26 @@ func (c *consumer) handleFailure(k *keyedMessage) (again bool) {
 	return true
 }
 
-// mustStore reports whether the router must store the message in the inbox instead of handling it. That is so if
-// enqueue or the startup scan has marked it for a rescue. If the handler has an inbox that can store messages, it
+// mustRescue reports whether the router must store the message in the inbox instead of handling it. That is so if
+// enqueueByKey or the startup scan has marked it for a rescue. If the handler has an inbox that can store messages, it
 // is also so in two more cases:
 //
-//   - The message has been unacked for maxLaneWait, so it risks the broker's consumer timeout. This applies even if
+//   - The message has been unacked for maxKeyQueueWait, so it risks the broker's consumer timeout. This applies even if
 //     Retry.Aside is off.
 //   - Deliveries and failures have used half of the delivery limit, and the queue has no dead-letter exchange. The
 //     limit must be known, for example from the queue's declared type or from DeliveryLimit.
-func (c *consumer) mustStore(k *keyedMessage) bool {
-	if k.tag <= c.rescueUpTo.Load() {
+func (c *consumer) mustRescue(k *keyedMessage) bool {
+	if k.tag <= c.rescueUpToTag.Load() {
 		return true
 	}
 
 	cfg := c.subscriber.cfg
-	_, limited := cfg.failureLimit(k.deliveryCount > 0)
+	_, limited := cfg.failureLimit(k.brokerDeliveryCount > 0)
 	threshold := cfg.rescueThreshold()
-	nearLimit := limited && threshold > 0 && k.deliveryCount+k.failures >= threshold
+	nearLimit := limited && threshold > 0 && k.brokerDeliveryCount+k.localFailures >= threshold
 
-	atRisk := nearLimit || time.Since(k.arrived) > maxLaneWait
-	return atRisk && c.rescue != nil && c.rescue.Possible(c.ctx)
+	atRisk := nearLimit || time.Since(k.arrivedAt) > maxKeyQueueWait
+	return atRisk && c.rescuer != nil && c.rescuer.Possible(c.ctx)
 }
 
 // copyForDelivery returns the message for one delivery. A handler can modify it without affecting the next.
@@ -282,9 +282,9 @@ func (c *consumer) copyForDelivery(ctx context.Context, k *keyedMessage) (*messa
 	}
 
 	r := new(deliveryState)
-	msg.SetContext(r.attach(ctx, delivery.Receipt{
+	msg.SetContext(r.initContext(ctx, delivery.Receipt{
 		Unreadable:  k.unreadable,
-		Rescue:      c.mustStore(k),
+		Rescue:      c.mustRescue(k),
 		Keyed:       true,
 		OrderingKey: k.key,
 		Payload:     k.template.Payload,
@@ -292,11 +292,11 @@ func (c *consumer) copyForDelivery(ctx context.Context, k *keyedMessage) (*messa
 	return msg, r
 }
 
-// finishRunning gives the running handlers of a halted consumer up to CloseTimeout, so that their
-// acks are sent before the channel closes. A slower handler continues, and its message is redelivered.
-func (c *consumer) finishRunning() {
-	c.reportState(nil, nil) // the closed channel is not an outage
+// awaitRunningHandlers gives the running handlers of a consumer that is being replaced up to CloseTimeout, so that
+// their acks are sent before the channel closes. A slower handler continues, and its message is redelivered.
+func (c *consumer) awaitRunningHandlers() {
+	c.setPingState(nil, nil) // the closed channel is not an outage
 
-	settled := c.notifySettled()
+	settled := c.notifyDeliveriesDone()
 	timeutil.Sleep(context.Background(), c.subscriber.cfg.CloseTimeout, settled)
 }

@@ -14,12 +14,12 @@ import (
 
 func TestB15_MessageIsStoredBeforeTheConsumerTimeout(t *testing.T) {
 	for _, stores := range []bool{true, false} {
-		c := &consumer{subscription: &subscription{subscriber: &Subscriber{}, rescue: &transport.Rescue{Possible: func(context.Context) bool { return stores }}}}
-		k := &keyedMessage{tag: 1, template: message.NewMessage("m", nil), arrived: time.Now()}
+		c := &consumer{subscription: &subscription{subscriber: &Subscriber{}, rescuer: &transport.Rescue{Possible: func(context.Context) bool { return stores }}}}
+		k := &keyedMessage{tag: 1, template: message.NewMessage("m", nil), arrivedAt: time.Now()}
 		msg, _ := c.copyForDelivery(t.Context(), k)
 		require.False(t, delivery.ReceiptIn(msg.Context()).Rescue)
 
-		k.arrived = k.arrived.Add(-maxLaneWait - time.Second)
+		k.arrivedAt = k.arrivedAt.Add(-maxKeyQueueWait - time.Second)
 		msg, _ = c.copyForDelivery(t.Context(), k)
 		require.Equal(t, stores, delivery.ReceiptIn(msg.Context()).Rescue)
 	}

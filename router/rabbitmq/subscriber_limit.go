@@ -19,7 +19,7 @@ import (
 
 const (
 	defaultDeliveryLimit = 20 // since RabbitMQ 4.0
-	// scanTimeout is how long [consumer.scan] waits for the next message. An expected message may
+	// scanTimeout is how long [consumer.scanForRescues] waits for the next message. An expected message may
 	// never arrive, because another consumer can take it.
 	scanTimeout = time.Second
 )
@@ -93,13 +93,13 @@ func deliveryCount(d amqp.Delivery) int64 {
 	return count
 }
 
-// needsRescue reports whether the router must store the delivery in the inbox instead of handling
+// decideRescue reports whether the router must store the delivery in the inbox instead of handling
 // it now. That is so if the message has used half of its delivery limit and the handler has an
 // inbox that can store it.
 //
-// For the consumer's first message near the limit, needsRescue also logs a warning, which says whether such
+// For the consumer's first message near the limit, decideRescue also logs a warning, which says whether such
 // messages are stored or may be dropped. The call can block until the router has set the handler up.
-func (c *consumer) needsRescue(d amqp.Delivery) bool {
+func (c *consumer) decideRescue(d amqp.Delivery) bool {
 	count := deliveryCount(d)
 	if count == 0 {
 		return false
@@ -110,7 +110,7 @@ func (c *consumer) needsRescue(d amqp.Delivery) bool {
 		return false
 	}
 
-	possible := c.rescue != nil && c.rescue.Possible(c.ctx)
+	possible := c.rescuer != nil && c.rescuer.Possible(c.ctx)
 
 	if !c.loggedNearLimit {
 		c.loggedNearLimit = true
@@ -125,11 +125,11 @@ func (c *consumer) needsRescue(d amqp.Delivery) bool {
 	return possible
 }
 
-// countReady returns the number of ready messages in the queue, which limits how many
-// [consumer.scan] reads. It returns 0 if no scan is needed. Only the first consumer of a
+// countMessagesToScan returns the number of ready messages in the queue, which limits how many
+// [consumer.scanForRescues] reads. It returns 0 if no scan is needed. Only the first consumer of a
 // subscription scans the queue.
-func (c *consumer) countReady() (int, error) {
-	if c.rescue == nil || c.scanned || c.subscriber.cfg.rescueThreshold() == 0 {
+func (c *consumer) countMessagesToScan() (int, error) {
+	if c.rescuer == nil || c.scanDone || c.subscriber.cfg.rescueThreshold() == 0 {
 		return 0, nil
 	}
 
@@ -140,18 +140,18 @@ func (c *consumer) countReady() (int, error) {
 	return queue.Messages, err
 }
 
-// scan reads the head of the queue at startup. It passes messages near the delivery limit to the
+// scanForRescues reads the head of the queue at startup. It passes messages near the delivery limit to the
 // router, and waits until the router has stored them in the inbox. It returns the other deliveries
 // that it has received. A queue delivers requeued messages first, so the scan ends at the first
 // message that is not a redelivery. Since RabbitMQ 4.3, a redelivery can have a delivery count of 0.
-func (c *consumer) scan() (others []amqp.Delivery) {
+func (c *consumer) scanForRescues() (others []amqp.Delivery) {
 	defer c.endScan()
 
-	left := c.readyMessages
+	left := c.messagesToScan
 
 	// The other deliveries stay unacked during the scan, so the broker sends nothing once they fill the prefetch
 	// count.
-	for left > 0 && len(others) < c.prefetch() {
+	for left > 0 && len(others) < c.prefetchCount() {
 		select {
 		case d, open := <-c.deliveries:
 			if !open {
@@ -160,7 +160,7 @@ func (c *consumer) scan() (others []amqp.Delivery) {
 
 			left--
 
-			if !c.needsRescue(d) {
+			if !c.decideRescue(d) {
 				c.acks.track(d.DeliveryTag) // keeps the acks of later messages from covering it
 				others = append(others, d)
 				if !d.Redelivered {
@@ -171,21 +171,21 @@ func (c *consumer) scan() (others []amqp.Delivery) {
 
 			if c.ordersByKey() { // store the earlier messages too, because d must not overtake them
 
-				// Every message up to this tag now counts as a rescue. The result of passAll can be ignored, because
-				// pass always succeeds in a subscription that orders by key.
-				c.rescueUpTo.Store(d.DeliveryTag)
-				c.passAll(others)
+				// Every message up to this tag now counts as a rescue. The result of dispatchAll can be ignored,
+				// because dispatch always succeeds in a subscription that orders by key.
+				c.rescueUpToTag.Store(d.DeliveryTag)
+				c.dispatchAll(others)
 				others = nil
 			}
 
-			if !c.pass(d) {
+			if !c.dispatch(d) {
 				return others
 			}
 
 		case <-time.After(scanTimeout):
 			// Unacked rescues can have filled the prefetch window. Their acks then make room for
 			// more deliveries, so the scan continues.
-			hadRescues := c.awaitRescued()
+			hadRescues := c.awaitPendingRescues()
 			if !hadRescues {
 				return others
 			}
@@ -200,25 +200,25 @@ func (c *consumer) scan() (others []amqp.Delivery) {
 	return others
 }
 
-// endScan sets q.scanned, so that later consumers of the subscription do not scan. It waits for the rescues, and then
+// endScan sets q.scanDone, so that later consumers of the subscription do not scan. It waits for the rescues, and then
 // tells the router that the scan is over. The router delays the handlers until then, because a handler could crash the
 // process before the messages are stored.
 func (q *subscription) endScan() {
-	q.scanned = true
-	if q.rescue != nil {
-		q.awaitRescued()
-		q.rescue.Done()
+	q.scanDone = true
+	if q.rescuer != nil {
+		q.awaitPendingRescues()
+		q.rescuer.Done()
 	}
 }
 
-// awaitRescued waits until the router has acked or nacked all messages that it was asked to store
+// awaitPendingRescues waits until the router has acked or nacked all messages that it was asked to store
 // because of the delivery limit, or until the subscription ends. It reports whether there were any
 // such messages.
 //
-// It empties q.rescuing, so each message is awaited only once.
-func (q *subscription) awaitRescued() bool {
-	messages := q.rescuing
-	q.rescuing = nil
+// It empties q.pendingRescues, so each message is awaited only once.
+func (q *subscription) awaitPendingRescues() bool {
+	messages := q.pendingRescues
+	q.pendingRescues = nil
 
 	for _, msg := range messages {
 		select {
@@ -232,15 +232,15 @@ func (q *subscription) awaitRescued() bool {
 	return len(messages) > 0
 }
 
-// trackRescue adds msg to the messages that awaitRescued waits for. It also drops the finished messages from that
-// list, which would otherwise grow until the next call of awaitRescued.
+// trackRescue adds msg to the messages that awaitPendingRescues waits for. It also drops the finished messages from
+// that list, which would otherwise grow until the next call of awaitPendingRescues.
 func (q *subscription) trackRescue(msg *message.Message) {
-	q.rescuing = slices.DeleteFunc(q.rescuing, isSettled)
-	q.rescuing = append(q.rescuing, msg)
+	q.pendingRescues = slices.DeleteFunc(q.pendingRescues, isAckedOrNacked)
+	q.pendingRescues = append(q.pendingRescues, msg)
 }
 
-// isSettled reports whether msg is acked or nacked.
-func isSettled(msg *message.Message) bool {
+// isAckedOrNacked reports whether msg is acked or nacked.
+func isAckedOrNacked(msg *message.Message) bool {
 	select {
 	case <-msg.Acked():
 		return true

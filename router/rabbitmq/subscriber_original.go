@@ -27,8 +27,8 @@ func init() {
 	}
 }
 
-// encodeOriginal encodes an AMQP delivery, without its payload, as a string. [Subscriber.unmarshalAgain] uses the
-// string to unmarshal the message again when it is replayed.
+// encodeOriginal encodes an AMQP delivery, without its payload, as a string. [Subscriber.unmarshalFromOriginal] uses
+// the string to unmarshal the message again when it is replayed.
 func encodeOriginal(d amqp.Delivery) string {
 	// The Acknowledger is the live AMQP channel, and the row stores the payload separately.
 	d.Acknowledger = nil
@@ -85,10 +85,10 @@ func replaceNested(in, from, to any) any {
 	return in
 }
 
-// unmarshalAgain rebuilds a delivery that could not be unmarshaled, and passes it to the configured marshaler again.
-// original is the result of encodeOriginal. The router calls the function when such a message is replayed, by which
-// time the marshaler may have been fixed.
-func (s *Subscriber) unmarshalAgain(payload []byte, original string) (*message.Message, error) {
+// unmarshalFromOriginal rebuilds a delivery that could not be unmarshaled, and passes it to the configured marshaler
+// again. original is the result of encodeOriginal. The router calls the function when such a message is replayed, by
+// which time the marshaler may have been fixed.
+func (s *Subscriber) unmarshalFromOriginal(payload []byte, original string) (*message.Message, error) {
 	d, err := decodeOriginal(original)
 	if err != nil {
 		return nil, fmt.Errorf("the stored AMQP headers are missing or truncated: %w", err)

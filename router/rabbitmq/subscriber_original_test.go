@@ -40,12 +40,12 @@ func TestD6_RereadAsItCame(t *testing.T) {
 	s, err := NewSubscriber(SubscriberConfig{Config: cfg}, nil)
 	require.NoError(t, err)
 
-	msg, err := s.unmarshalAgain(came.Body, encodeOriginal(came))
+	msg, err := s.unmarshalFromOriginal(came.Body, encodeOriginal(came))
 	require.NoError(t, err)
 	require.Equal(t, "m", msg.UUID)
 	require.Equal(t, came, seen)
 
-	_, err = s.unmarshalAgain(nil, "unknown")
+	_, err = s.unmarshalFromOriginal(nil, "unknown")
 	require.Error(t, err)
 	require.NoError(t, s.Close())
 }

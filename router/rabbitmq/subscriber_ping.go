@@ -13,7 +13,7 @@ import (
 //
 // The router's readiness check calls Ping.
 func (s *Subscriber) Ping(ctx context.Context) error {
-	subscribed, err := s.checkConsumers()
+	subscribed, err := s.consumersStatus()
 	if err != nil {
 		return err
 	}
@@ -21,20 +21,20 @@ func (s *Subscriber) Ping(ctx context.Context) error {
 		return nil
 	}
 
-	_, err = s.connection.open(ctx)
+	_, err = s.connection.ensureOpen(ctx)
 	return err
 }
 
-// consumerState holds the channel on which a subscription consumes, or the reason why it has none. Both fields are nil
+// pingState holds the channel on which a subscription consumes, or the reason why it has none. Both fields are nil
 // while the subscription replaces its channel on purpose, as for a pause.
-type consumerState struct {
+type pingState struct {
 	channel *amqp.Channel
 	err     error
 }
 
-// checkConsumers returns an error if a subscription is not consuming its queue. It reports whether
+// consumersStatus returns an error if a subscription is not consuming its queue. It reports whether
 // there is any subscription.
-func (s *Subscriber) checkConsumers() (subscribed bool, err error) {
+func (s *Subscriber) consumersStatus() (subscribed bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -42,7 +42,7 @@ func (s *Subscriber) checkConsumers() (subscribed bool, err error) {
 		return false, ErrClosed
 	}
 
-	for q, state := range s.consumers {
+	for q, state := range s.consumerStates {
 		// The recorded state can be outdated: a consumer that waits for a slow handler does not notice that its channel
 		// has closed. state is a copy, so the assignment does not change the record.
 		if state.channel != nil && state.channel.IsClosed() {
@@ -53,27 +53,27 @@ func (s *Subscriber) checkConsumers() (subscribed bool, err error) {
 		}
 	}
 
-	return len(s.consumers) > 0, nil
+	return len(s.consumerStates) > 0, nil
 }
 
-// reportState records for Ping that c is consuming. If c is nil, it records err as the reason. If both
+// setPingState records for Ping that c is consuming. If c is nil, it records err as the reason. If both
 // are nil, the subscription has no channel on purpose, and Ping succeeds.
-func (q *subscription) reportState(c *consumer, err error) {
-	state := consumerState{err: err}
+func (q *subscription) setPingState(c *consumer, err error) {
+	state := pingState{err: err}
 	if c != nil {
-		state = consumerState{channel: c.channel}
+		state = pingState{channel: c.channel}
 	}
 
 	s := q.subscriber
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.consumers[q] = state
+	s.consumerStates[q] = state
 }
 
-// removeState removes an ended subscription from those that Ping checks.
-func (q *subscription) removeState() {
+// removePingState removes an ended subscription from those that Ping checks.
+func (q *subscription) removePingState() {
 	s := q.subscriber
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.consumers, q)
+	delete(s.consumerStates, q)
 }

@@ -25,10 +25,10 @@ type deliveryState struct {
 	givenBack atomic.Bool // the nack comes from GiveBack, and is not a failure
 }
 
-// attach returns the context for the delivery's message. The context carries info to the router, along with a
-// pointer to r.givenBack, through which [Subscriber.GiveBack] marks its nack. attach must be called only once,
+// initContext returns the context for the delivery's message. The context carries info to the router, along with a
+// pointer to r.givenBack, through which [Subscriber.GiveBack] marks its nack. initContext must be called only once,
 // because the context is stored in r.
-func (r *deliveryState) attach(ctx context.Context, info delivery.Receipt) context.Context {
+func (r *deliveryState) initContext(ctx context.Context, info delivery.Receipt) context.Context {
 	info.GivenBack = &r.givenBack
 	r.ctx = delivery.ReceiptContext{Context: ctx, Receipt: info}
 	return &r.ctx
@@ -43,42 +43,42 @@ type unkeyedDelivery struct {
 	cancel  context.CancelFunc
 }
 
-// await waits for the handler's ack or nack and sends it to the broker. It then frees the message's in-flight slot and
-// cancels its context.
+// awaitAndAcknowledge waits for the handler's ack or nack and sends it to the broker. It then frees the message's
+// in-flight slot and cancels its context.
 //
 // The caller has taken that slot and has added the message to c.unsettled, for which the consumer waits before it
 // closes its channel. Each case below calls Done once the message no longer needs the channel.
-func (c *consumer) await(p *unkeyedDelivery) {
+func (c *consumer) awaitAndAcknowledge(p *unkeyedDelivery) {
 	defer p.cancel()
 
 	select {
 	case <-p.msg.Acked():
 		// During a pause, a consumer with an in-flight limit of 1 must be canceled now, because the ack would let the
 		// broker send the next message.
-		c.suspendBeforeAck()
+		c.cancelBeforeAckIfPaused()
 		c.acks.ack(p.tag)
-		c.unsettled.Done()
+		c.activeDeliveries.Done()
 
 	case <-p.msg.Nacked():
 		if p.givenBack.Load() {
 			// The delay runs in a goroutine, so that the message's slot is freed.
 			go func() {
-				defer c.unsettled.Done()
+				defer c.activeDeliveries.Done()
 				c.requeueUnhandled(p)
 			}()
 		} else {
 			// The router rejects an unreadable message if it has no place to store it.
 			requeue := !c.subscriber.cfg.Consume.NoRequeueOnNack && !p.ctx.Receipt.Unreadable.Rejected()
 			c.rejectFailed(p.tag, requeue)
-			c.unsettled.Done()
+			c.activeDeliveries.Done()
 		}
 
-	case <-c.channelGone:
+	case <-c.channelUnusable:
 		// The channel is closed or CloseTimeout has expired, so the broker redelivers the message.
 		// The handler may still commit, which makes the redelivery a duplicate. The message counts
 		// toward the in-flight limit until its handler finishes, so that a reconnect does not start
 		// more handlers than the limit allows.
-		c.unsettled.Done()
+		c.activeDeliveries.Done()
 		c.awaitHandler(p.msg)
 	}
 
@@ -100,13 +100,13 @@ func (c *consumer) requeueUnhandled(p *unkeyedDelivery) {
 
 	// The subscription is ending, but its consumer is still registered and would receive a nacked message again. The
 	// channel's close requeues the message instead.
-	if c.requeuesByClosing() {
+	if c.mustRequeueByClosing() {
 		return
 	}
 
 	// During a pause, a consumer with an in-flight limit of 1 closes its channel here. That requeues the message and
 	// cancels the consumer in one step, so no later message can overtake this one.
-	if c.suspendByClosing() {
+	if c.closeChannelIfPaused() {
 		return
 	}
 
@@ -140,16 +140,16 @@ func redeliveryDelay(headers amqp.Table) time.Duration {
 func (c *consumer) delayRequeue(d time.Duration) {
 	select {
 	case <-time.After(d):
-	case <-c.canceledAtStop:
+	case <-c.shutdownCancelDone:
 		return
-	case <-c.channelGone:
+	case <-c.channelUnusable:
 		return
 	}
 
 	if c.isEnding() {
 		select {
-		case <-c.canceledAtStop:
-		case <-c.channelGone:
+		case <-c.shutdownCancelDone:
+		case <-c.channelUnusable:
 		}
 	}
 }
@@ -175,17 +175,17 @@ func (c *consumer) rejectFailed(tag uint64, requeue bool) {
 		// If the subscription is ending, wait until the AMQP consumer is canceled. The broker could otherwise send
 		// the message straight back to this consumer. At other times, the call does not wait.
 		c.delayRequeue(0)
-		if c.requeuesByClosing() {
+		if c.mustRequeueByClosing() {
 			return
 		}
 	}
 	c.acks.reject(tag, requeue)
 }
 
-// requeuesByClosing reports whether a message must be left for the channel's close to requeue. A
+// mustRequeueByClosing reports whether a message must be left for the channel's close to requeue. A
 // consumer that is not canceled when it stops would receive a nacked message again.
-func (c *consumer) requeuesByClosing() bool {
-	return !c.cancelsAtStop() && c.isEnding()
+func (c *consumer) mustRequeueByClosing() bool {
+	return !c.cancelsAtShutdown() && c.isEnding()
 }
 
 // rejectUnreadable rejects a message that a custom marshaler cannot decode, when there is no router to store

@@ -30,20 +30,20 @@ type subscription struct {
 	riskLogger watermill.LoggerAdapter // the subscriber's logger with the router's policy for warnings
 
 	keyOf          transport.KeyFunc // nil unless the subscription orders by key
-	lanes          transport.Lanes   // one queue per key; outlives a consumer, as its running handlers do
+	keyQueues      transport.Lanes   // one queue per key; outlives a consumer, as its running handlers do
 	formerConsumer formerConsumerCheck
 
 	mustCheckCompetitors bool // the handler has ordering keys, and warnOfCompetingConsumers has not run yet
 	sharesQueue          bool // an earlier subscription in this process consumes the queue
 
-	singleFetchesLeft int  // messages still to be fetched one at a time after an undecodable message
-	keepsUnreadable   bool // the router accepts messages that the marshaler cannot decode
+	singleFetchesLeft      int  // messages still to be fetched one at a time after an undecodable message
+	routerStoresUnreadable bool // the router accepts messages that the marshaler cannot decode
 
 	// A rescue is a message that the router stores in the inbox, because it is near the queue's
 	// delivery limit. The first consumer scans the head of the queue for such messages.
-	rescue   *transport.Rescue  // nil without a router
-	rescuing []*message.Message // delivered for a rescue; can include acked and nacked messages
-	scanned  bool               // the first consumer's scan has ended
+	rescuer        *transport.Rescue  // nil without a router
+	pendingRescues []*message.Message // delivered for a rescue; can include acked and nacked messages
+	scanDone       bool               // the first consumer's scan has ended
 }
 
 // newSubscription returns a subscription that does not consume yet. If ctx comes from package router,
@@ -63,10 +63,10 @@ func (s *Subscriber) newSubscription(ctx context.Context, topic string, inFlight
 	//   - OfferSuspension lets q.suspension report pauses. The message contexts must derive from its result.
 	//   - OfferRescue makes the router delay its handlers until endScan is called, so every path must call that.
 	//   - OfferKeyOrder returns the handler's key function, if it has one.
-	q.keepsUnreadable = transport.OfferDecoder(ctx, s.unmarshalAgain)
-	q.suspension = &transport.Suspension{Safe: s.cfg.keepsBacklog(), Requeue: s.GiveBack}
+	q.routerStoresUnreadable = transport.OfferDecoder(ctx, s.unmarshalFromOriginal)
+	q.suspension = &transport.Suspension{Safe: s.cfg.queueRetainsBacklog(), Requeue: s.GiveBack}
 	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
-	q.rescue = transport.OfferRescue(ctx)
+	q.rescuer = transport.OfferRescue(ctx)
 	q.mustCheckCompetitors = transport.HasOrderingKey(ctx)
 
 	// If the application has not chosen the limit, the router need not count messages from the inbox toward it.
@@ -75,15 +75,15 @@ func (s *Subscriber) newSubscription(ctx context.Context, topic string, inFlight
 	}
 
 	// A subscription with a single slot keeps the order of all messages, so it needs no keys.
-	if !q.inOrder() {
+	if !q.deliversOneAtATime() {
 		q.keyOf = transport.OfferKeyOrder(ctx)
 	}
 
 	return q
 }
 
-// inOrder reports whether the subscription delivers one message at a time.
-func (q *subscription) inOrder() bool { return cap(q.slots) == 1 }
+// deliversOneAtATime reports whether the subscription delivers one message at a time.
+func (q *subscription) deliversOneAtATime() bool { return cap(q.slots) == 1 }
 
 // startFirstConsumer starts consuming for Subscribe. If a message that the AMQP driver cannot decode closes the shared
 // connection meanwhile, it moves the subscription to a dedicated connection and retries once.
@@ -92,25 +92,25 @@ func (q *subscription) inOrder() bool { return cap(q.slots) == 1 }
 // succeeds, and [subscription.run] keeps retrying.
 func (q *subscription) startFirstConsumer() (*consumer, error) {
 	// The error of an interrupted call need not show why the connection was lost, so compare the counts instead.
-	lossesBefore := q.connection.countUndecodableLosses()
-	first, err := q.consume(q.ctx)
+	lossesBefore := q.connection.awaitUndecodableLossCount()
+	first, err := q.newConsumer(q.ctx)
 	if err == nil {
 		return first, nil
 	}
 
-	lostToMessage := q.connection.countUndecodableLosses() > lossesBefore
+	lostToMessage := q.connection.awaitUndecodableLossCount() > lossesBefore
 	if !lostToMessage {
 		return nil, err
 	}
 
 	// An undecodable message has ended the shared connection, but it can be in another
 	// subscription's queue. Retry on a dedicated connection.
-	q.isolate(err)
+	q.isolateUndecodable(err)
 
-	first, err = q.consume(q.ctx)
+	first, err = q.newConsumer(q.ctx)
 	if err != nil {
 		// q.connection is now the new, dedicated connection, whose count has started at 0.
-		if q.connection.countUndecodableLosses() > 0 { // the message is in this queue
+		if q.connection.awaitUndecodableLossCount() > 0 { // the message is in this queue
 			return nil, nil
 		}
 		return nil, err
@@ -123,7 +123,7 @@ func (q *subscription) startFirstConsumer() (*consumer, error) {
 // to wait for a scan. When the subscription ends, it cleans up and closes the Go channel that Subscribe has
 // returned.
 func (q *subscription) idleUntilEnd() {
-	defer q.subscriber.subscriptions.Done()
+	defer q.subscriber.operations.Done()
 	q.endScan()
 
 	select {
@@ -131,7 +131,7 @@ func (q *subscription) idleUntilEnd() {
 	case <-q.subscriber.closing:
 	}
 
-	q.useSharedConnection()
+	q.closeDedicatedConnection()
 	q.cancel()
 	close(q.out)
 }
@@ -147,7 +147,7 @@ func (q *subscription) run(c *consumer) {
 	// Subscribe could not start a consumer. The router's handlers must not wait for its scan.
 	if c == nil {
 		q.endScan()
-		c = q.consumeAgain(delays)
+		c = q.newConsumerWithBackoff(delays)
 	}
 
 	for c != nil {
@@ -159,28 +159,28 @@ func (q *subscription) run(c *consumer) {
 
 		// The consumer has closed its channel on purpose, so its successor needs no backoff. If the successor fails to
 		// start, its error replaces why and is handled below like a lost consumer.
-		if errors.Is(why, errSuspended) {
-			c, why = q.consume(q.ctx)
+		if errors.Is(why, errReplaceChannel) {
+			c, why = q.newConsumer(q.ctx)
 			if why == nil {
-				q.reportState(c, nil)
+				q.setPingState(c, nil)
 				continue
 			}
 		}
 
-		q.reportState(nil, why)
+		q.setPingState(nil, why)
 		if time.Since(began) > backOffResetAfter {
 			delays.Reset()
 		}
 
 		if isUndecodable(why) {
 			// A message has made the driver close the connection. Keep it from affecting other queues.
-			q.isolate(why)
+			q.isolateUndecodable(why)
 		} else {
 			// If the subscription has a dedicated connection and has lost it, it must reconnect anyway, and returns to
 			// the shared connection. It stays isolated while it fetches messages one at a time, because its queue may
 			// still hold the undecodable message.
 			if q.singleFetchesLeft == 0 && q.connection.isLost() {
-				q.useSharedConnection()
+				q.closeDedicatedConnection()
 			}
 			logConsumerStopped.Log(q.subscriber.logger, why, q.logFields())
 		}
@@ -188,18 +188,18 @@ func (q *subscription) run(c *consumer) {
 		// Before consuming again, wait until the router has stored the messages near the delivery
 		// limit. Otherwise, during a database outage, each new consumer would receive them, exceed
 		// the broker's consumer timeout and return them, until the broker drops them.
-		q.awaitRescued()
-		c = q.consumeAgain(delays)
+		q.awaitPendingRescues()
+		c = q.newConsumerWithBackoff(delays)
 	}
 }
 
-// consumeAgain retries with backoff until it has started a new consumer. It returns nil if the
+// newConsumerWithBackoff retries with backoff until it has started a new consumer. It returns nil if the
 // subscription ends first.
-func (q *subscription) consumeAgain(delays *backoff.ExponentialBackOff) *consumer {
+func (q *subscription) newConsumerWithBackoff(delays *backoff.ExponentialBackOff) *consumer {
 	var lastRenewal time.Time
 	for q.sleep(delays.NextBackOff()) {
-		c, err := q.consume(q.ctx)
-		q.reportState(c, err)
+		c, err := q.newConsumer(q.ctx)
+		q.setPingState(c, err)
 
 		if err == nil {
 			logConsumerResumed.Log(q.subscriber.logger, q.logFields())
@@ -212,11 +212,11 @@ func (q *subscription) consumeAgain(delays *backoff.ExponentialBackOff) *consume
 			continue
 		}
 
-		// If the broker has denied access and Credentials now returns other values, renewIfDenied closes the
-		// connection, so that the next attempt logs in with them. Allow that at most once per minute: it interrupts the
-		// other subscriptions on the connection, and Credentials may return a new token on every call.
+		// If the broker has denied access and Credentials now returns other values, closeIfCredentialsChanged closes
+		// the connection, so that the next attempt logs in with them. Allow that at most once per minute: it interrupts
+		// the other subscriptions on the connection, and Credentials may return a new token on every call.
 		if time.Since(lastRenewal) > time.Minute {
-			changed, renewalErr := q.connection.renewIfDenied(q.connection.currentWire(), err)
+			changed, renewalErr := q.connection.closeIfCredentialsChanged(q.connection.currentSocket(), err)
 			err = errors.Join(err, renewalErr)
 			if changed {
 				lastRenewal = time.Now()

@@ -9,31 +9,31 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 )
 
-// An operator can pause a handler. Meanwhile, its subscription is suspended: it has a channel but no AMQP
+// An operator can pause a handler. Meanwhile, its subscription has a channel but no AMQP
 // consumer. The backlog then stays in the queue.
 //
 // How the AMQP consumer ends depends on the order that the subscription must keep. An ordered consumer has an
 // in-flight limit of 1. A standby is a consumer that the broker activates when a single active consumer ends.
 //
-//   - An unordered consumer is canceled between two deliveries (suspend).
-//   - An ordered consumer is canceled just before an ack (suspendBeforeAck). If the router returns its
-//     message unhandled, it closes its channel (suspendByClosing).
-//   - A consumer that may not be canceled closes its channel (mustCloseToSuspend).
+//   - An unordered consumer is canceled between two deliveries (cancelIfPaused).
+//   - An ordered consumer is canceled just before an ack (cancelBeforeAckIfPaused). If the router returns its
+//     message unhandled, it closes its channel (closeChannelIfPaused).
+//   - A consumer that may not be canceled closes its channel (mustCloseForPause).
 
-// fillTimeout limits the wait for a full prefetch window before a cancel, because a short queue never fills the
+// prefetchFillTimeout limits the wait for a full prefetch window before a cancel, because a short queue never fills the
 // window. The cancel then proceeds with room in the window. If a message is published at that moment, a quorum
 // queue can take it back and count one delivery for it.
-const fillTimeout = time.Second
+const prefetchFillTimeout = time.Second
 
-// errSuspended ends a consumer that closes its channel to return its messages in order, usually
+// errReplaceChannel ends a consumer that closes its channel to return its messages in order, usually
 // because of a pause. A new consumer replaces it immediately.
-var errSuspended = errors.New("rabbitmq: the subscription is suspended")
+var errReplaceChannel = errors.New("rabbitmq: the subscription is suspended")
 
-// keepsBacklog reports whether the queue is known to keep its messages while nothing consumes it.
+// queueRetainsBacklog reports whether the queue is known to keep its messages while nothing consumes it.
 //
 // The result becomes Suspension.Safe, which tells the router whether stopping the consumer during a pause could
 // lose messages.
-func (c SubscriberConfig) keepsBacklog() bool {
+func (c SubscriberConfig) queueRetainsBacklog() bool {
 	has := func(argument string) bool { return c.Queue.Arguments[argument] != nil }
 
 	queueMayDisappear := c.Queue.AutoDelete || c.Queue.Exclusive || has("x-expires")
@@ -46,83 +46,83 @@ func (c SubscriberConfig) keepsBacklog() bool {
 	return !queueMayDisappear && !messagesExpire && !dropsOverflow
 }
 
-// mayCancel reports whether the subscription may cancel its AMQP consumer. Otherwise it must close
+// mayCancelConsumer reports whether the subscription may cancel its AMQP consumer. Otherwise it must close
 // the channel, which counts as a delivery of each prefetched message.
 //
 // After a cancel, a classic queue of RabbitMQ 3.10 activates the standby of a single active consumer
 // without sending it the backlog, and crashes at the next publish. An ordered subscription is likely
 // to have a standby, even if a custom topology builder hides the queue's arguments.
-func (q *subscription) mayCancel() bool {
+func (q *subscription) mayCancelConsumer() bool {
 	// The messages that wait for their ordering key return in order only if the channel closes.
 	if q.ordersByKey() {
 		return false
 	}
 
 	arguments := q.subscriber.cfg.Queue.Arguments
-	mayHaveStandby := q.inOrder() || arguments["x-single-active-consumer"] == true
+	mayHaveStandby := q.deliversOneAtATime() || arguments["x-single-active-consumer"] == true
 	return !mayHaveStandby || arguments["x-queue-type"] == "quorum"
 }
 
-// mustCloseToSuspend reports whether c is still consuming during a pause, and can stop only by closing its channel
+// mustCloseForPause reports whether c is still consuming during a pause, and can stop only by closing its channel
 // because it may not be canceled.
-func (c *consumer) mustCloseToSuspend() bool {
-	return !c.mayCancel() && !c.suspended.Load() && c.suspension.Active()
+func (c *consumer) mustCloseForPause() bool {
+	return !c.mayCancelConsumer() && !c.waitsToConsume.Load() && c.suspension.Active()
 }
 
-// mustWait reports whether c must not start consuming yet. That is so during a pause, and while the
+// mustDeferConsuming reports whether c must not start consuming yet. That is so during a pause, and while the
 // broker may still hold earlier messages for the consumer of a lost connection.
-func (c *consumer) mustWait() (bool, error) {
+func (c *consumer) mustDeferConsuming() (bool, error) {
 	if c.suspension.Active() {
 		return true, nil
 	}
-	return c.mayHaveFormerConsumer()
+	return c.pollFormerConsumer()
 }
 
-// startUnlessSuspended starts consuming, unless c must wait. [consumer.resume] then starts it.
-func (c *consumer) startUnlessSuspended() error {
-	wait, err := c.mustWait()
+// startConsumingOrDefer starts consuming, unless c must wait. [consumer.awaitAndStartConsuming] then starts it.
+func (c *consumer) startConsumingOrDefer() error {
+	wait, err := c.mustDeferConsuming()
 	if err != nil {
 		return err
 	}
 	if !wait {
-		return c.start()
+		return c.startConsuming()
 	}
 
 	// Take on the state of a consumer that a pause has canceled: its deliveries have ended.
 	none := make(chan amqp.Delivery)
 	close(none)
 	c.deliveries = none
-	c.suspended.Store(true)
+	c.waitsToConsume.Store(true)
 
 	return nil
 }
 
-// suspend cancels an unordered consumer if the handler is paused, and sets c.suspended. Otherwise it does nothing. It
-// returns false only if the subscription ends meanwhile.
+// cancelIfPaused cancels an unordered consumer if the handler is paused, and sets c.waitsToConsume. Otherwise it does
+// nothing. It returns false only if the subscription ends meanwhile.
 //
 // The prefetched messages are delivered to the router, because a requeue can count toward their delivery limit.
-func (c *consumer) suspend() bool {
-	cancelsForPause := !c.inOrder() && c.mayCancel()
-	if !cancelsForPause || c.suspended.Load() || !c.suspension.Active() {
+func (c *consumer) cancelIfPaused() bool {
+	cancelsForPause := !c.deliversOneAtATime() && c.mayCancelConsumer()
+	if !cancelsForPause || c.waitsToConsume.Load() || !c.suspension.Active() {
 		return true
 	}
 
-	c.suspended.Store(true)
+	c.waitsToConsume.Store(true)
 
 	// At a cancel, a quorum queue takes back the messages that are on their way to the consumer, and
 	// counts a delivery for each. No message is on its way while the prefetch window is full, so
 	// withhold the acks and let the window fill first.
-	unacked, release := c.acks.withhold()
-	prefetched := c.receiveUpTo(c.prefetch() - unacked)
+	unacked, release := c.acks.withholdAcks()
+	prefetched := c.receiveUpTo(c.prefetchCount() - unacked)
 	prefetched = append(prefetched, c.cancelConsumer()...)
 	release()
 
-	return c.passAll(prefetched)
+	return c.dispatchAll(prefetched)
 }
 
-// receiveUpTo returns the next n deliveries, or those that arrive within fillTimeout.
+// receiveUpTo returns the next n deliveries, or those that arrive within prefetchFillTimeout.
 func (c *consumer) receiveUpTo(n int) (received []amqp.Delivery) {
-	timeout := time.After(fillTimeout)
+	timeout := time.After(prefetchFillTimeout)
 	for len(received) < n {
 		select {
 		case d, open := <-c.deliveries:
@@ -138,11 +138,11 @@ func (c *consumer) receiveUpTo(n int) (received []amqp.Delivery) {
 	return received
 }
 
-// suspendBeforeAck cancels an ordered consumer if the subscription is suspended. The moment before
+// cancelBeforeAckIfPaused cancels an ordered consumer if the handler is paused. The moment before
 // an ack is the only safe one: the unacked message is finished, and it keeps the broker from sending
 // another. At any other time, a standby consumer could overtake a message that was sent to c.
-func (c *consumer) suspendBeforeAck() {
-	cancelsBeforeAck := c.inOrder() && c.mayCancel()
+func (c *consumer) cancelBeforeAckIfPaused() {
+	cancelsBeforeAck := c.deliversOneAtATime() && c.mayCancelConsumer()
 	if !cancelsBeforeAck || !c.suspension.Active() {
 		return
 	}
@@ -152,37 +152,37 @@ func (c *consumer) suspendBeforeAck() {
 
 	const noWait = false
 
-	// The cancel closes c.deliveries. Set the flag first, so that passDeliveries waits for the end of the pause instead
+	// The cancel closes c.deliveries. Set the flag first, so that receiveLoop waits for the end of the pause instead
 	// of reporting a lost consumer.
-	c.suspended.Store(true)
+	c.waitsToConsume.Store(true)
 	_ = c.channel.Cancel(c.consumerTag, noWait) // fails only if the channel is closed
 }
 
-// suspendByClosing closes the channel of an ordered consumer if the subscription is suspended, and
+// closeChannelIfPaused closes the channel of an ordered consumer if the handler is paused, and
 // reports whether it did. That requeues the unhandled message and cancels the consumer atomically.
-func (c *consumer) suspendByClosing() bool {
-	if !c.inOrder() || !c.suspension.Active() {
+func (c *consumer) closeChannelIfPaused() bool {
+	if !c.deliversOneAtATime() || !c.suspension.Active() {
 		return false
 	}
 
 	stopTimeout := c.connection.startCallTimeout()
 	defer stopTimeout()
 
-	// Set the flag before the close, so that whyDeliveriesEnded returns errSuspended instead of a lost channel.
-	c.closedToSuspend.Store(true)
-	c.reportState(nil, nil) // the closed channel is not an outage
+	// Set the flag before the close, so that whyDeliveriesEnded returns errReplaceChannel instead of a lost channel.
+	c.closedForPause.Store(true)
+	c.setPingState(nil, nil) // the closed channel is not an outage
 	_ = c.channel.Close()
 	return true
 }
 
-// resume waits until c may consume, clears c.suspended and starts consuming again. It polls, because neither the end of
-// a pause nor the removal of a former consumer sends a signal.
+// awaitAndStartConsuming waits until c may consume, clears c.waitsToConsume and starts consuming again. It polls,
+// because neither the end of a pause nor the removal of a former consumer sends a signal.
 //
 // It returns false without an error if the subscription ends first. It returns an error if the channel is closed or a
 // request to the broker fails.
-func (c *consumer) resume() (bool, error) {
+func (c *consumer) awaitAndStartConsuming() (bool, error) {
 	for !c.channel.IsClosed() {
-		wait, err := c.mustWait()
+		wait, err := c.mustDeferConsuming()
 		if err != nil {
 			return false, err
 		}
@@ -199,8 +199,8 @@ func (c *consumer) resume() (bool, error) {
 		return false, c.whyDeliveriesEnded()
 	}
 
-	c.suspended.Store(false)
-	if err := c.start(); err != nil {
+	c.waitsToConsume.Store(false)
+	if err := c.startConsuming(); err != nil {
 		return false, err
 	}
 

@@ -34,15 +34,15 @@ const (
 var errConsumerTimeout = errors.New("rabbitmq: a message was unacked for almost the consumer timeout, so the channel was closed to requeue all messages in order; " +
 	"check the handler and the database, or raise x-consumer-timeout in Consume.Arguments")
 
-// timeoutReorders reports whether the broker's consumer timeout could change the order of a key.
+// brokerTimeoutCanReorder reports whether the broker's consumer timeout could change the order of a key.
 //
 // That requires ordering by key, a queue that may be a quorum queue, and RabbitMQ 4.3 or later. An unknown version
 // counts as a later one. The version comes from the open connection.
-func (q *subscription) timeoutReorders() bool {
+func (q *subscription) brokerTimeoutCanReorder() bool {
 	if !q.ordersByKey() || q.subscriber.cfg.Queue.Arguments["x-queue-type"] == "classic" {
 		return false
 	}
-	return !closesAtTimeout(q.connection.serverVersion())
+	return !brokerClosesChannelAtTimeout(q.connection.serverVersion())
 }
 
 // enforcedTimeout returns the consumer timeout that the subscription must apply in place of the broker, or 0 for
@@ -52,7 +52,7 @@ func (q *subscription) timeoutReorders() bool {
 // needless close would count toward the delivery limit of all unacked messages.
 func (q *subscription) enforcedTimeout() time.Duration {
 	cfg := q.subscriber.cfg
-	if !q.timeoutReorders() {
+	if !q.brokerTimeoutCanReorder() {
 		return 0
 	}
 
@@ -65,8 +65,9 @@ func (q *subscription) enforcedTimeout() time.Duration {
 	return 0
 }
 
-// closesAtTimeout reports whether a version of RabbitMQ is known to close the channel at a consumer timeout.
-func closesAtTimeout(version string) bool {
+// brokerClosesChannelAtTimeout reports whether a version of RabbitMQ is known to close the channel at a consumer
+// timeout.
+func brokerClosesChannelAtTimeout(version string) bool {
 	var major, minor int
 	if _, err := fmt.Sscanf(version, "%d.%d", &major, &minor); err != nil {
 		return false
@@ -82,7 +83,7 @@ func closesAtTimeout(version string) bool {
 func (c *consumer) consumeArguments() amqp.Table {
 	cfg := c.subscriber.cfg
 	quorum := cfg.Queue.Arguments["x-queue-type"] == "quorum" || cfg.Consume.Arguments[timeoutArgument] != nil
-	if !quorum || !c.timeoutReorders() {
+	if !quorum || !c.brokerTimeoutCanReorder() {
 		return cfg.Consume.Arguments
 	}
 
@@ -92,18 +93,18 @@ func (c *consumer) consumeArguments() amqp.Table {
 	return arguments
 }
 
-// watchTimeout closes the channel when a message is overdue, until c.channelGone is closed. It needs a
-// separate goroutine, because [consumer.passDeliveries] blocks while a rescue waits for the database.
+// enforceConsumerTimeout closes the channel when a message is overdue, until c.channelUnusable is closed. It needs a
+// separate goroutine, because [consumer.receiveLoop] blocks while a rescue waits for the database.
 //
 // The returned function waits for that goroutine to end.
-func (c *consumer) watchTimeout() (wait func()) {
+func (c *consumer) enforceConsumerTimeout() (wait func()) {
 	if c.consumerTimeout == 0 {
 		return func() {}
 	}
 
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		overdue := c.acks.awaitOverdue(c.consumerTimeout, c.channelGone)
+		overdue := c.acks.awaitOverdue(c.consumerTimeout, c.channelUnusable)
 		if !overdue {
 			return
 		}
@@ -133,10 +134,10 @@ func (a *ackBatcher) awaitOverdue(timeout time.Duration, stop <-chan struct{}) b
 			return false
 		}
 
-		// history[i] is the newest tag that was unsettled overdueSamples ticks ago. Tags increase, so a message with
-		// that tag or a lower one has been unsettled for at least that long. Tags start at 1, so an entry of 0, which
-		// is unused or had no unsettled message, never matches.
-		oldest, newest := a.unsettledRange()
+		// history[i] is the newest tag that was unfinished overdueSamples ticks ago. Tags increase, so a message with
+		// that tag or a lower one has been unfinished for at least that long. Tags start at 1, so an entry of 0, which
+		// is unused or had no unfinished message, never matches.
+		oldest, newest := a.unfinishedRange()
 		if oldest <= history[i] {
 			return true
 		}
@@ -145,13 +146,13 @@ func (a *ackBatcher) awaitOverdue(timeout time.Duration, stop <-chan struct{}) b
 	}
 }
 
-// unsettledRange returns the lowest and the highest unsettled tag, or math.MaxUint64 and 0 if there is none.
-func (a *ackBatcher) unsettledRange() (oldest, newest uint64) {
+// unfinishedRange returns the lowest and the highest unfinished tag, or math.MaxUint64 and 0 if there is none.
+func (a *ackBatcher) unfinishedRange() (oldest, newest uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
 	oldest = math.MaxUint64
-	for tag := range a.unsettled {
+	for tag := range a.unfinished {
 		oldest = min(oldest, tag)
 		newest = max(newest, tag)
 	}

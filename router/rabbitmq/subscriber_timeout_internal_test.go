@@ -53,15 +53,15 @@ func TestB15_ConsumerTimeoutSettings(t *testing.T) {
 
 func TestB15_OnlyAnOverdueMessageTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &ackBatcher{unsettled: map[uint64]struct{}{}}
+		a := &ackBatcher{unfinished: map[uint64]struct{}{}}
 		overdue := make(chan bool, 1)
 		go func() { overdue <- a.awaitOverdue(30*time.Minute, t.Context().Done()) }()
 		time.Sleep(time.Hour)
 
 		for tag := range uint64(10) {
 			a.track(tag + 1)
-			a.forget(tag)
-			time.Sleep(25 * time.Minute) // the longest regular wait; see maxLaneWait
+			a.untrack(tag)
+			time.Sleep(25 * time.Minute) // the longest regular wait; see maxKeyQueueWait
 			require.Empty(t, overdue)
 		}
 
@@ -82,9 +82,9 @@ func TestA23_ScanContinuesPastAnUncountedRedelivery(t *testing.T) {
 
 		c := &consumer{
 			subscription: &subscription{subscriber: &Subscriber{}, ctx: t.Context(), slots: make(chan struct{}, 4)},
-			deliveries:   deliveries, readyMessages: 4, acks: &ackBatcher{unsettled: map[uint64]struct{}{}},
+			deliveries:   deliveries, messagesToScan: 4, acks: &ackBatcher{unfinished: map[uint64]struct{}{}},
 		}
 
-		require.Len(t, c.scan(), 3)
+		require.Len(t, c.scanForRescues(), 3)
 	})
 }

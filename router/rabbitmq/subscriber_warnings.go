@@ -182,13 +182,13 @@ func (q *subscription) warnOfSettings() {
 	hasDefaultLimit := !limitConfigured && cfg.Queue.Arguments["x-queue-type"] == "quorum"
 	if hasDefaultLimit && !cfg.hasDeadLetterExchange() {
 		// Under Strict, this fails startup only if no inbox can store the messages near the limit.
-		cannotRescue := q.rescue == nil || !q.rescue.Planned
+		cannotRescue := q.rescuer == nil || !q.rescuer.Planned
 		logDefaultDeliveryLimit.If(cannotRescue).Log(q.riskLogger, q.logFields())
 	}
 
 	// An ordered subscription needs a requeued message to be delivered before later ones. A quorum queue without a
 	// delivery limit puts it at the end instead, and a queue that delays retries delivers later messages meanwhile.
-	ordered := q.inOrder() || q.ordersByKey()
+	ordered := q.deliversOneAtATime() || q.ordersByKey()
 
 	limit, _ := integerArgument(cfg.Queue.Arguments["x-delivery-limit"])
 	if ordered && limit < 0 {

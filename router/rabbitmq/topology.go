@@ -52,9 +52,9 @@ func (ExistingTopology) BuildTopology(*amqp.Channel, string, string, wmamqp.Conf
 // ExchangeDeclare does nothing.
 func (ExistingTopology) ExchangeDeclare(*amqp.Channel, string, wmamqp.Config) error { return nil }
 
-// declare builds the topology. It uses a separate channel, because the broker closes the channel if
+// declareTopology builds the topology. It uses a separate channel, because the broker closes the channel if
 // a declaration fails.
-func (s *Subscriber) declare(ctx context.Context, c *connection, topic, queue string) error {
+func (s *Subscriber) declareTopology(ctx context.Context, c *connection, topic, queue string) error {
 	exchange := s.cfg.Exchange.GenerateName(topic)
 
 	// The default builder calls GenerateRoutingKey to bind the queue to a named exchange, and would panic if it

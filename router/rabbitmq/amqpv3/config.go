@@ -58,7 +58,7 @@ func Config(cfg v3.Config) v2.Config {
 		},
 
 		// The adapter described above. It wraps the default builder of v3 if cfg has no builder.
-		TopologyBuilder: newTopology(cfg),
+		TopologyBuilder: newBuilderAdapter(cfg),
 	}
 }
 

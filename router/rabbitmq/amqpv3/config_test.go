@@ -145,7 +145,7 @@ func TestA14_TopologyBuilderOfV3(t *testing.T) {
 	converted := Config(cfg)
 	converted.Queue.Arguments = amqp.Table{"x-queue-type": "quorum"}
 	converted.Connection.Reconnect = &v2.ReconnectConfig{BackoffMaxInterval: time.Minute}
-	builder := converted.TopologyBuilder.(topology)
+	builder := converted.TopologyBuilder.(builderAdapter)
 	require.NoError(t, builder.BuildTopicTopology(nil, "orders.#", "queue", "exchange", converted, nil))
 	require.NoError(t, builder.ExchangeDeclare(nil, "exchange", converted))
 	require.Equal(t, v3.BuildTopologyParams{Topic: "orders.#", QueueName: "queue", ExchangeName: "exchange", RoutingKey: "orders.#"}, own.params)

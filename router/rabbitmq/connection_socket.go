@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// wire is the network connection that the driver uses. It adds a write timeout. It can also buffer
+// socket is the network connection that the driver uses. It adds a write timeout. It can also buffer
 // small writes and send them together, because the overhead of a write exceeds the cost of a small
 // message, for both client and broker.
-type wire struct {
+type socket struct {
 	net.Conn
-	timeout time.Duration
-	broker  string // the URL of the node, without its password
-	login   *login // the credentials of this connection; nil without a Credentials function
+	writeTimeout time.Duration
+	brokerURL    string // the URL of the node, without its password
+	login        *login // the credentials of this connection; nil without a Credentials function
 
 	mu          sync.Mutex
 	bufferUsers int // calls of bufferWrites that have not flushed yet
@@ -23,14 +23,14 @@ type wire struct {
 // maxBuffered is the number of buffered bytes at which the buffer is flushed.
 const maxBuffered = 32 << 10
 
-// Write sends p to the broker, or buffers it if [wire.bufferWrites] has turned buffering on.
-func (w *wire) Write(p []byte) (int, error) {
+// Write sends p to the broker, or buffers it if [socket.bufferWrites] has turned buffering on.
+func (w *socket) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
 	// A direct write requires an empty buffer, because p must not overtake bytes that were written earlier.
 	if w.bufferUsers == 0 && len(w.buffer) == 0 {
-		return w.send(p)
+		return w.writeWithTimeout(p)
 	}
 
 	w.buffer = append(w.buffer, p...)
@@ -46,7 +46,7 @@ func (w *wire) Write(p []byte) (int, error) {
 // The publisher uses it to send a batch of messages together. Calls may overlap, and buffering ends with the last.
 //
 // The caller must not wait for the broker in between, because the request may still be in the buffer.
-func (w *wire) bufferWrites() (flush func()) {
+func (w *socket) bufferWrites() (flush func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
@@ -63,18 +63,18 @@ func (w *wire) bufferWrites() (flush func()) {
 }
 
 // flush sends the buffer. The caller holds w.mu.
-func (w *wire) flush() error {
+func (w *socket) flush() error {
 	if len(w.buffer) == 0 {
 		return nil
 	}
-	_, err := w.send(w.buffer)
+	_, err := w.writeWithTimeout(w.buffer)
 	w.buffer = w.buffer[:0]
 	return err
 }
 
-// send writes p to the network within the write timeout. The caller holds w.mu.
-func (w *wire) send(p []byte) (int, error) {
-	if err := w.SetWriteDeadline(time.Now().Add(w.timeout)); err != nil {
+// writeWithTimeout writes p to the network within the write timeout. The caller holds w.mu.
+func (w *socket) writeWithTimeout(p []byte) (int, error) {
+	if err := w.SetWriteDeadline(time.Now().Add(w.writeTimeout)); err != nil {
 		return 0, err
 	}
 	return w.Conn.Write(p)
