@@ -88,14 +88,14 @@ func (g *Gate) checkForStall() {
 // and records the report's time, which suppresses the next ones for minReportInterval. Otherwise oldest is nil. The
 // caller holds g.mu.
 func (g *Gate) takeDueStall(now time.Time) (s Stall, oldest *Request) {
-	w := &g.stalls
-	s = Stall{Duration: now.Sub(w.lastProgress), Pool: g.poolStats(), Waiting: g.shares.waiting}
+	detector := &g.stalls
+	s = Stall{Duration: now.Sub(detector.lastProgress), Pool: g.poolStats(), Waiting: g.shares.waiting}
 
 	poolIsFull := s.Pool.Size != 0 && s.Pool.InUse >= s.Pool.Size
 	if !poolIsFull {
-		w.fullSince = time.Time{}
-	} else if w.fullSince.IsZero() {
-		w.fullSince = now
+		detector.fullSince = time.Time{}
+	} else if detector.fullSince.IsZero() {
+		detector.fullSince = now
 	}
 
 	// On a fixed pool, a transaction does not read the costly statistics when it begins, so supply them now.
@@ -132,16 +132,16 @@ func (g *Gate) takeDueStall(now time.Time) (s Stall, oldest *Request) {
 	// the oldest transaction began. pgxpool does not count a wait until it ends, so a waiting handler transaction is a
 	// sign too. On a pool of one, neither proves anything, because background work waits there for any slow handler.
 	hasWaiters := s.Pool.Size > 1 && (s.Pool.Waits > oldest.poolWaitsAtBegin || s.Waiting > 0)
-	stayedFull := !w.fullSince.IsZero() && now.Sub(w.fullSince) >= exhaustedAfter
+	stayedFull := !detector.fullSince.IsZero() && now.Sub(detector.fullSince) >= exhaustedAfter
 	s.Exhausted = hasWaiters && stayedFull
 
 	switch {
 	// Exhaustion is the more severe report. It suppresses the next reports of an ordinary stall, but not vice versa.
-	case s.Exhausted && now.Sub(w.lastExhaustionReport) >= minReportInterval:
-		w.lastExhaustionReport = now
-		w.lastStallReport = now
-	case !s.Exhausted && s.Duration >= stalledAfter && now.Sub(w.lastStallReport) >= minReportInterval:
-		w.lastStallReport = now
+	case s.Exhausted && now.Sub(detector.lastExhaustionReport) >= minReportInterval:
+		detector.lastExhaustionReport = now
+		detector.lastStallReport = now
+	case !s.Exhausted && s.Duration >= stalledAfter && now.Sub(detector.lastStallReport) >= minReportInterval:
+		detector.lastStallReport = now
 	default:
 		return s, nil
 	}

@@ -39,8 +39,8 @@ type overdueCall struct {
 }
 
 // addCheck adds the result of a check. It narrows down the sessions that could be running the call.
-// held is the time since the connection's checkout.
-func (c *overdueCall) addCheck(s serverCheck, held time.Duration) {
+// sinceCheckout is the time since the connection's checkout.
+func (c *overdueCall) addCheck(s serverCheck, sinceCheckout time.Duration) {
 	c.serverUnavailable = !s.responded
 	if s.responded {
 		c.answeredChecks++
@@ -55,7 +55,7 @@ func (c *overdueCall) addCheck(s serverCheck, held time.Duration) {
 		// the call's.
 		const rounding = 2 * time.Second // MySQL reports whole seconds
 		c.candidates = maps.Clone(s.sessions)
-		maps.DeleteFunc(c.candidates, func(_ string, s Session) bool { return s.Age > held+rounding })
+		maps.DeleteFunc(c.candidates, func(_ string, s Session) bool { return s.Age > sinceCheckout+rounding })
 	} else {
 		// A session that runs the call appears in every list, so one that is missing from this list is ruled out.
 		c.candidates.intersectWith(s.sessions)

@@ -21,17 +21,17 @@ func Acquire[C any](ctx context.Context, m *Monitor, checkOut func(context.Conte
 	// The timeout doubles, so that a connection attempt that is only slow eventually gets enough time.
 	for timeout := 2 * Interval; ; timeout = min(2*timeout, 12*Interval) {
 		began := time.Now()
-		limited, cancel := context.WithCancel(ctx)
+		attemptCtx, cancel := context.WithCancel(ctx)
 
 		// The second half of the timeout is spent in waitWhileQueueMoves, which extends it while the pool's queue
 		// moves.
 		timer := time.AfterFunc(timeout/2, func() {
 			defer cancel()
-			m.waitWhileQueueMoves(limited, timeout/2)
+			m.waitWhileQueueMoves(attemptCtx, timeout/2)
 		})
 
-		conn, err := checkOut(limited)
-		timedOut := limited.Err() != nil
+		conn, err := checkOut(attemptCtx)
+		timedOut := attemptCtx.Err() != nil
 		timer.Stop()
 		cancel()
 

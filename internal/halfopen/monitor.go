@@ -171,17 +171,17 @@ func (m *Monitor) callTimeout() time.Duration {
 	return defaultCallTimeout()
 }
 
-// extendCallTimeout sets the pool's timeout to twice expired for the next hour. expired is the timeout that has just
-// ended a call, and checkout is when that call's connection was checked out.
+// extendCallTimeout sets the pool's timeout to twice lastTimeout for the next hour. lastTimeout is the timeout that has
+// just ended a call, and checkedOutAt is when that call's connection was checked out.
 //
 // The call may only have been slow: a proxy can send the check to another server, which does not list the statement. A
 // retry would then be ended in the same way, unless it gets more time. If an Instant call has confirmed a fault since
 // the checkout, there is no such doubt, and extendCallTimeout does nothing.
-func (m *Monitor) extendCallTimeout(expired time.Duration, checkout time.Time) {
+func (m *Monitor) extendCallTimeout(lastTimeout time.Duration, checkedOutAt time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.lastInstantFault.Before(checkout) {
-		m.extendedTimeout = 2 * expired
+	if m.lastInstantFault.Before(checkedOutAt) {
+		m.extendedTimeout = 2 * lastTimeout
 		m.extendedUntil = time.Now().Add(time.Hour)
 	}
 }

@@ -124,7 +124,7 @@ func (w *Watch) Explain(err error) error {
 
 // run starts when the connection has been held for a while. It follows one call after another until Stop.
 func (w *Watch) run() {
-	held, stop := context.WithCancel(context.Background())
+	watching, stop := context.WithCancel(context.Background())
 	defer stop()
 
 	w.mu.Lock()
@@ -134,33 +134,33 @@ func (w *Watch) run() {
 	w.mu.Unlock()
 
 	for running {
-		w.watchCurrentCall(held)
-		running = timeutil.Sleep(held, Interval/5)
+		w.watchCurrentCall(watching)
+		running = timeutil.Sleep(watching, Interval/5)
 	}
 }
 
-// watchCurrentCall checks the server once per interval until the current call is answered or held is canceled.
+// watchCurrentCall checks the server once per interval until the current call is answered or watching is canceled.
 // As the evidence grows, it fails readiness, reports the fault to the monitor, and closes the socket.
-func (w *Watch) watchCurrentCall(held context.Context) {
-	pending, answered := context.WithCancel(held)
+func (w *Watch) watchCurrentCall(watching context.Context) {
+	unanswered, markAnswered := context.WithCancel(watching)
 	go func() {
-		defer answered()
+		defer markAnswered()
 		w.conn.AwaitResponse()
 	}()
 
 	m := w.monitor
 	began := time.Now()
 	c := overdueCall{timeout: m.callTimeout()}
-	blocked := false  // the call counts in m.blockedCalls, which fails readiness
-	reported := false // the call's fault has been passed to m.Report
+	countsAsBlocked := false // the call counts in m.blockedCalls, which fails readiness
+	faultReported := false   // the call's fault has been passed to m.Report
 
 	defer func() {
-		if blocked {
+		if countsAsBlocked {
 			m.blockedCalls.Add(-1)
 		}
 	}()
 
-	for timeutil.Sleep(pending, Interval) {
+	for timeutil.Sleep(unanswered, Interval) {
 		if w.ctx.Err() != nil {
 			c.checksSinceCancel++
 		}
@@ -168,7 +168,7 @@ func (w *Watch) watchCurrentCall(held context.Context) {
 		s := m.recentServerCheck()
 
 		// The response arrived during the check, so the server's list says nothing about this call.
-		if pending.Err() != nil {
+		if unanswered.Err() != nil {
 			return
 		}
 
@@ -181,19 +181,19 @@ func (w *Watch) watchCurrentCall(held context.Context) {
 		c.timeout = min(c.timeout, m.callTimeout())
 		c.addCheck(s, time.Since(w.checkedOutAt))
 
-		if c.failsReadiness() && !blocked {
-			blocked = true
+		if c.failsReadiness() && !countsAsBlocked {
+			countsAsBlocked = true
 			m.blockedCalls.Add(1)
 		}
 
-		if c.isHalfOpenOnOwnEvidence() && !reported {
-			reported = true
+		if c.isHalfOpenOnOwnEvidence() && !faultReported {
+			faultReported = true
 			m.Report(c.kind)
 		}
 
 		// Report sleeps, so check again that the call is unanswered. Closing the socket makes AwaitResponse return,
 		// which ends the loop.
-		if c.mustCloseSocket() && pending.Err() == nil {
+		if c.mustCloseSocket() && unanswered.Err() == nil {
 			// If the caller has not canceled, the call may only have been slow, so give its retry more time.
 			if c.checksSinceCancel == 0 {
 				m.extendCallTimeout(c.timeout, w.checkedOutAt)

@@ -66,7 +66,7 @@ func (c *coalescer) add(ctx context.Context, times int, tokens ...string) <-chan
 
 // run flushes until no tokens are pending.
 func (c *coalescer) run() {
-	for pause := minFlushDelay; ; pause = min(2*pause, maxFlushDelay) {
+	for delay := minFlushDelay; ; delay = min(2*delay, maxFlushDelay) {
 		ctx, tokens, flushed := c.takeNextFlush()
 		if flushed == nil {
 			return
@@ -79,7 +79,7 @@ func (c *coalescer) run() {
 
 		c.flush(ctx, tokens)
 		close(flushed)
-		timeutil.Sleep(ctx, pause)
+		timeutil.Sleep(ctx, delay)
 	}
 }
 

@@ -83,7 +83,7 @@ func (l *listener) start(ctx context.Context) {
 
 // run reconnects with backoff until ctx is canceled, or until listening proves to be unsupported.
 func (l *listener) run(ctx context.Context) {
-	interrupted := false // an outage has been logged, and has not ended
+	outageLogged := false
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		// This timeout limits only the connection attempt. The callback uses ctx, and runs for as long as the
 		// connection works.
@@ -93,11 +93,11 @@ func (l *listener) run(ctx context.Context) {
 				return err
 			}
 
-			if interrupted {
+			if outageLogged {
 				logResumed.Log(l.logger(), nil)
 			}
 
-			interrupted = false
+			outageLogged = false
 			backoff = minBackoff
 			l.wakeWatchers(nil) // for the rows that were committed while no connection was listening
 			return l.receiveLoop(ctx, conn)
@@ -120,8 +120,8 @@ func (l *listener) run(ctx context.Context) {
 			return
 		}
 
-		if !interrupted {
-			interrupted = true
+		if !outageLogged {
+			outageLogged = true
 			logInterrupted.Log(l.logger(), watermill.LogFields{"cause": err.Error()})
 		}
 

@@ -116,27 +116,27 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 }
 
 // add registers a subscription that Close must end and wait for. It returns false if the subscriber is closed.
-func (o *subscriptionSet) add(q *subscription) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (set *subscriptionSet) add(q *subscription) bool {
+	set.mu.Lock()
+	defer set.mu.Unlock()
 
-	if o.closed {
+	if set.closed {
 		return false
 	}
 
-	o.all[q] = true
-	o.running.Add(1)
+	set.all[q] = true
+	set.running.Add(1)
 	return true
 }
 
 // remove cancels a subscription, and ends Close's wait for it.
-func (o *subscriptionSet) remove(q *subscription) {
+func (set *subscriptionSet) remove(q *subscription) {
 	q.cancel()
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	set.mu.Lock()
+	defer set.mu.Unlock()
 
-	delete(o.all, q)
-	o.running.Done()
+	delete(set.all, q)
+	set.running.Done()
 }
 
 // Close ends all subscriptions as if their contexts were canceled: each cancels its deliveries,
@@ -205,29 +205,29 @@ type clusterInfo struct {
 //
 // The client is temporary. discoverCluster returns the cluster's ID and the seed that has answered, and discards the
 // rest of the response.
-func (s *Subscriber) discoverCluster(ctx context.Context, request kmsg.MetadataRequest) (b clusterInfo, _ error) {
+func (s *Subscriber) discoverCluster(ctx context.Context, request kmsg.MetadataRequest) (info clusterInfo, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, brokerRequestTimeout)
 	defer cancel()
 
 	client, err := s.cfg.newMetadataClient(ctx)
 	if err != nil {
-		return b, err
+		return info, err
 	}
 	defer client.Close()
 
 	response, sender, err := requestFromAnyBroker(ctx, client.SeedBrokers(), request)
 	if err != nil {
-		return b, fmt.Errorf("no broker answers: %w; check Brokers, and the TLS and SASL settings in Options", err)
+		return info, fmt.Errorf("no broker answers: %w; check Brokers, and the TLS and SASL settings in Options", err)
 	}
 
-	b.seeds = client.OptValue(kgo.SeedBrokers).([]string)
-	b.fastestSeed = b.seeds[sender]
+	info.seeds = client.OptValue(kgo.SeedBrokers).([]string)
+	info.fastestSeed = info.seeds[sender]
 
 	if response.ClusterID != nil {
-		b.clusterID = *response.ClusterID
+		info.clusterID = *response.ClusterID
 	}
 
-	return b, nil
+	return info, nil
 }
 
 // TransportProperties implements [transport.Describer].

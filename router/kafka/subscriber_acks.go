@@ -80,7 +80,7 @@ func (q *subscription) pollAcks() {
 // pollOnce finishes the acked deliveries, and passes nacked and slow ones to a watcher. It returns
 // the others, in the same array.
 func (q *subscription) pollOnce(pending []pendingAck) []pendingAck {
-	kept := pending[:0]
+	stillPending := pending[:0]
 	ending := q.ctx.Err() != nil
 
 	for _, d := range pending {
@@ -101,11 +101,11 @@ func (q *subscription) pollOnce(pending []pendingAck) []pendingAck {
 			continue
 		}
 
-		kept = append(kept, d)
+		stillPending = append(stillPending, d)
 	}
 
-	clear(pending[len(kept):]) // the array must not keep finished records in memory
-	return kept
+	clear(pending[len(stillPending):]) // the array must not keep finished records in memory
+	return stillPending
 }
 
 // runWatcher is the body of a watcher. It waits for the result of d and reports it to the scheduler. After an ack,

@@ -73,19 +73,20 @@ func (d *limitedDecompressor) takeFetchSize(limit int32) (size int32, ok bool) {
 	return size, true
 }
 
-// updateAfterPoll updates d.bufferedBytes, the estimate of the client's buffer, after a poll. taken is the size of the
-// polled records, and left is the size that the client reports for its buffer, both in bytes.
-func (d *limitedDecompressor) updateAfterPoll(taken, left int) {
+// updateAfterPoll updates d.bufferedBytes, the estimate of the client's buffer, after a poll. polledBytes is the size
+// of the polled records, and clientBufferBytes is the size that the client reports for its buffer, both in bytes.
+func (d *limitedDecompressor) updateAfterPoll(polledBytes, clientBufferBytes int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	d.bufferedBytes = max(d.bufferedBytes-taken, 0)
+	d.bufferedBytes = max(d.bufferedBytes-polledBytes, 0)
 
 	// The estimate can stay too high, because records that the client discards are never polled. Without a
-	// correction, Decompress could then reject every batch. left cannot always replace the estimate, because it omits
-	// a fetch that is still being decompressed. A rejection ends that decompression, so left is used only after one.
+	// correction, Decompress could then reject every batch. clientBufferBytes cannot always replace the estimate,
+	// because it omits a fetch that is still being decompressed. A rejection ends that decompression, so
+	// clientBufferBytes is used only after one.
 	if d.hasRejected {
-		d.bufferedBytes = left
+		d.bufferedBytes = clientBufferBytes
 		d.hasRejected = false
 	}
 }

@@ -20,18 +20,19 @@ import (
 // empty UUID. Under watermill-kafka, the inbox has stored the message under that value. A derived UUID would change
 // the ID and hide duplicates, so setDerivedID leaves the UUID empty.
 func (q *subscription) setDerivedID(msg *message.Message, r *kgo.Record) {
-	// needed is true if the message has no usable ID without the derived UUID. replaced is true in the exception
-	// above. Without a MessageID function, the UUID is the ID. Otherwise UUIDUse calls that function to find out.
-	needed := true
-	replaced := false
+	// needsDerivedID is true if the message has no usable ID without the derived UUID. hasFallbackID is true in the
+	// exception above. Without a MessageID function, the UUID is the ID. Otherwise UUIDUse calls that function to find
+	// out.
+	needsDerivedID := true
+	hasFallbackID := false
 	msg.UUID = deriveID(r)
 
 	if q.routerRules.MessageID != nil {
 		msg.SetContext(modapi.WithRecord(q.ctx, describeRecord(r)))
-		needed, replaced = modapi.UUIDUse(q.routerRules.MessageID, msg)
+		needsDerivedID, hasFallbackID = modapi.UUIDUse(q.routerRules.MessageID, msg)
 	}
 
-	if replaced {
+	if hasFallbackID {
 		msg.UUID = ""
 		return
 	}
@@ -49,7 +50,7 @@ func (q *subscription) setDerivedID(msg *message.Message, r *kgo.Record) {
 	//
 	// The sign of a switch is an offset that another client has committed. A reset of the group's offsets leaves the
 	// same sign, so even Config.Strict does not reject the record.
-	if needed && q.sawForeignCommit.Load() {
+	if needsDerivedID && q.sawForeignCommit.Load() {
 		alreadyReported := q.loggedIDsChanged.Swap(true)
 		if !alreadyReported {
 			logIDsChanged.Log(modapi.LoggerOrDefault(q.logger), errForeignCommit, q.logFields())

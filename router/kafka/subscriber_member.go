@@ -83,10 +83,10 @@ func (id topicID) isKnown() bool { return id != topicID{} }
 // [member.refreshTopic] adds the others when no broker answers.
 func (q *subscription) startMember(seeds ...string) error {
 	// The client's context is separate, because the last commit follows the end of the subscription.
-	ctx, abort := context.WithCancel(context.Background())
+	ctx, cancelClient := context.WithCancel(context.Background())
 	m := &member{
 		subscription: q,
-		cancelClient: abort,
+		cancelClient: cancelClient,
 		clientReady:  make(chan struct{}),
 		assigned:     map[int32]*assignment{},
 		loggedAt:     map[string]time.Time{},
@@ -121,7 +121,7 @@ func (q *subscription) startMember(seeds ...string) error {
 
 	client, err := kgo.NewClient(options...)
 	if err != nil {
-		abort()
+		cancelClient()
 		return err
 	}
 
@@ -220,8 +220,8 @@ func (m *member) onAssigned(_ context.Context, client *kgo.Client, added map[str
 // partition while its unfinished records are at the scheduler's limits.
 func (m *member) newAssignment(client *kgo.Client, number int32) *assignment {
 	thisPartition := map[string][]int32{m.topic: {number}}
-	setFull := func(full bool) {
-		if full {
+	setFetchPaused := func(paused bool) {
+		if paused {
 			client.PauseFetchPartitions(thisPartition)
 		} else {
 			client.ResumeFetchPartitions(thisPartition)
@@ -229,7 +229,7 @@ func (m *member) newAssignment(client *kgo.Client, number int32) *assignment {
 	}
 
 	return &assignment{
-		partition:       newPartition(m.ctx, setFull),
+		partition:       newPartition(m.ctx, setFetchPaused),
 		committedOffset: unknownOffset,
 		highWatermark:   unknownOffset,
 	}

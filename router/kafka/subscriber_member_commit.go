@@ -169,7 +169,7 @@ func (m *member) stopIfTopicRecreated(ctx context.Context) error {
 	}
 
 	m.mu.Lock()
-	replaced := id.isKnown() && id != m.firstMetadataTopicID
+	recreated := id.isKnown() && id != m.firstMetadataTopicID
 	var committed []int32
 	for number, a := range m.assigned {
 		if a.committedOffset >= 0 {
@@ -179,14 +179,14 @@ func (m *member) stopIfTopicRecreated(ctx context.Context) error {
 	m.mu.Unlock()
 
 	// Kafka deletes a group's offsets with their topic, which is the only sign before version 2.8.
-	if !replaced {
-		replaced, err = lacksCommit(ctx, m.client, m.cfg.ConsumerGroup, m.topic, committed)
+	if !recreated {
+		recreated, err = lacksCommit(ctx, m.client, m.cfg.ConsumerGroup, m.topic, committed)
 		if err != nil {
 			return err
 		}
 	}
 
-	if replaced {
+	if recreated {
 		m.topicDeleted.Store(true)
 		logTopicDeleted.Log(modapi.LoggerOrDefault(m.logger), errTopicRecreated, m.logFields())
 	}

@@ -100,13 +100,13 @@ func (m *member) poll() (exists bool) {
 	// Decoding runs the application's code, which must not hold up a rebalance.
 	m.client.AllowRebalance()
 
-	taken := 0
+	polledBytes := 0
 	for _, batch := range batches {
-		taken += m.decodeAndSchedule(batch)
+		polledBytes += m.decodeAndSchedule(batch)
 	}
 
 	// Adapt the size of the next fetches to how much the latest records have expanded.
-	m.decompressor.updateAfterPoll(taken, int(m.client.BufferedFetchBytes()))
+	m.decompressor.updateAfterPoll(polledBytes, int(m.client.BufferedFetchBytes()))
 	if size, ok := m.decompressor.takeFetchSize(m.options.maxFetchBytes); ok {
 		const partitionsPerFetch = 4 // as with the default sizes
 		partitionSize := min(1+size/partitionsPerFetch, m.options.maxPartitionFetchBytes)

@@ -366,8 +366,8 @@ func (s *scheduler) endDelivery(r *record) {
 	r.slot.vacate()
 
 	if p := r.partition; p.stalledBy == r.slot {
-		for _, parked := range p.heldByStall {
-			s.makeReady(parked)
+		for _, held := range p.heldByStall {
+			s.makeReady(held)
 		}
 		p.stalledBy = nil
 		p.heldByStall = nil

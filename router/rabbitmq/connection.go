@@ -190,7 +190,7 @@ func (a *dialAttempt) isExpired() bool {
 func (c *connection) dial(a *dialAttempt) {
 	defer close(a.done)
 
-	conn, w, err := c.dialNodes()
+	conn, sock, err := c.dialNodes()
 	if err != nil {
 		a.retryAt = time.Now().Add(c.redialBackOff.NextBackOff())
 		a.err = err
@@ -202,40 +202,40 @@ func (c *connection) dial(a *dialAttempt) {
 	c.mu.Lock()
 	if c.closed { // close was called during the dial
 		c.mu.Unlock()
-		_ = c.disconnect(conn, w)
+		_ = c.disconnect(conn, sock)
 		a.err = ErrClosed
 		return
 	}
 
 	c.conn = conn
-	c.socket = w
+	c.socket = sock
 	a.conn = conn
 	c.publishersBlocked.Store(false)
 
 	// Register both listeners before any caller can use the connection.
 	blockings := conn.NotifyBlocked(make(chan amqp.Blocking, 1))
 	closing := conn.NotifyClose(make(chan *amqp.Error, 1))
-	watched := make(chan struct{})
-	c.watcherDone = watched
+	watcherDone := make(chan struct{})
+	c.watcherDone = watcherDone
 
 	c.goroutines.Go(func() {
-		defer close(watched)
-		c.watchNotifications(w.brokerURL, blockings, closing)
+		defer close(watcherDone)
+		c.watchNotifications(sock.brokerURL, blockings, closing)
 	})
 	c.mu.Unlock()
 
-	logConnected.Log(c.logger, watermill.LogFields{"broker": w.brokerURL})
+	logConnected.Log(c.logger, watermill.LogFields{"broker": sock.brokerURL})
 }
 
 // startCallTimeout starts a timeout for driver calls that take no context, such as opening a channel or
 // declaring an exchange. If end is not called within writeTimeout, the network connection is
 // closed. This detects a frozen broker much sooner than heartbeats do.
 func (c *connection) startCallTimeout() (end func()) {
-	w := c.currentSocket()
-	if w == nil {
+	sock := c.currentSocket()
+	if sock == nil {
 		return func() {}
 	}
-	return c.closeSocketAfter(w, c.writeTimeout)
+	return c.closeSocketAfter(sock, c.writeTimeout)
 }
 
 // currentSocket returns the network connection that was opened last, or nil before the first.
@@ -245,13 +245,13 @@ func (c *connection) currentSocket() *socket {
 	return c.socket
 }
 
-// closeSocketAfter closes w after d, unless stop is called first. A read deadline would not work: the
+// closeSocketAfter closes sock after d, unless stop is called first. A read deadline would not work: the
 // driver extends the deadline at each heartbeat, and a broker that has stopped reading can still
 // send heartbeats.
-func (c *connection) closeSocketAfter(w *socket, d time.Duration) (stop func()) {
+func (c *connection) closeSocketAfter(sock *socket, d time.Duration) (stop func()) {
 	timer := time.AfterFunc(d, func() {
-		logTimeout.Log(c.logger, watermill.LogFields{"waited": d.String(), "broker": w.brokerURL})
-		_ = w.Close()
+		logTimeout.Log(c.logger, watermill.LogFields{"waited": d.String(), "broker": sock.brokerURL})
+		_ = sock.Close()
 	})
 	return func() { timer.Stop() }
 }
@@ -264,9 +264,9 @@ const closeGrace = 500 * time.Millisecond
 func (c *connection) startCloseTimeout(d time.Duration) (end func()) {
 	timer := time.AfterFunc(d+closeGrace, func() {
 		c.stopDialing()
-		if w := c.currentSocket(); w != nil {
-			logCloseTimeout.Log(c.logger, watermill.LogFields{"waited": d.String(), "broker": w.brokerURL})
-			_ = w.Close()
+		if sock := c.currentSocket(); sock != nil {
+			logCloseTimeout.Log(c.logger, watermill.LogFields{"waited": d.String(), "broker": sock.brokerURL})
+			_ = sock.Close()
 		}
 	})
 
@@ -279,12 +279,12 @@ const disconnectTimeout = 2 * time.Second
 
 // disconnect closes a connection gracefully, or forcibly if the broker does not respond in time. A
 // blocked connection is closed forcibly without waiting, because the broker does not read from it.
-func (c *connection) disconnect(conn *amqp.Connection, w *socket) error {
+func (c *connection) disconnect(conn *amqp.Connection, sock *socket) error {
 	if c.publishersBlocked.Load() {
-		_ = w.Close()
+		_ = sock.Close()
 	}
 
-	stopTimeout := c.closeSocketAfter(w, min(disconnectTimeout, c.writeTimeout))
+	stopTimeout := c.closeSocketAfter(sock, min(disconnectTimeout, c.writeTimeout))
 	defer stopTimeout()
 
 	return conn.Close()
@@ -352,7 +352,7 @@ func (c *connection) close() {
 	c.mu.Lock()
 	c.closed = true
 	conn := c.conn
-	w := c.socket
+	sock := c.socket
 	c.conn = nil
 	c.mu.Unlock()
 
@@ -360,8 +360,8 @@ func (c *connection) close() {
 
 	if conn != nil {
 		// The error is harmless: Publish calls have returned, and unacked messages are redelivered.
-		if err := c.disconnect(conn, w); err != nil {
-			logConnectionCloseFailed.Log(c.logger, watermill.LogFields{"reason": err.Error(), "broker": w.brokerURL})
+		if err := c.disconnect(conn, sock); err != nil {
+			logConnectionCloseFailed.Log(c.logger, watermill.LogFields{"reason": err.Error(), "broker": sock.brokerURL})
 		}
 	}
 

@@ -109,8 +109,8 @@ func (c *connection) credentialsMayHaveExpired(cause error) bool {
 	return errors.As(cause, &amqpErr) && amqpErr.Server && amqpErr.Code == amqp.AccessRefused
 }
 
-// closeIfCredentialsChanged closes w if the broker denied an operation and the Credentials function now returns
-// other credentials than those of w. The broker can keep a connection open after its token has
+// closeIfCredentialsChanged closes sock if the broker denied an operation and the Credentials function now returns
+// other credentials than those of sock. The broker can keep a connection open after its token has
 // expired, and only a new connection gets new credentials. Reconnecting with the same credentials
 // would only interrupt the other users of the connection.
 //
@@ -118,7 +118,7 @@ func (c *connection) credentialsMayHaveExpired(cause error) bool {
 //
 // The event rabbitmq_access_denied is logged only if the credentials have changed. A user who merely lacks a
 // permission therefore does not cause that event, unless Credentials keeps returning new values.
-func (c *connection) closeIfCredentialsChanged(w *socket, cause error) (changed bool, err error) {
+func (c *connection) closeIfCredentialsChanged(sock *socket, cause error) (changed bool, err error) {
 	if !c.credentialsMayHaveExpired(cause) {
 		return false, nil
 	}
@@ -129,13 +129,13 @@ func (c *connection) closeIfCredentialsChanged(w *socket, cause error) (changed 
 	}
 
 	// Both logins exist, because credentialsMayHaveExpired is true only with a Credentials function.
-	if *current == *w.login {
+	if *current == *sock.login {
 		return false, nil
 	}
 
 	// Several channels can be denied. Only the first Close succeeds, so the line is logged once.
-	if err := w.Close(); err == nil {
-		logAccessDenied.Log(c.logger, watermill.LogFields{"broker": w.brokerURL, "reason": cause.Error()})
+	if err := sock.Close(); err == nil {
+		logAccessDenied.Log(c.logger, watermill.LogFields{"broker": sock.brokerURL, "reason": cause.Error()})
 	}
 
 	return true, nil

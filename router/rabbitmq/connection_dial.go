@@ -135,7 +135,7 @@ func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Conn
 	// wraps the network connection in a socket, and arranges to close it when ctx is canceled. stop cancels that
 	// arrangement, and returns false if it is too late. The initial stop serves a dial that fails before it has a
 	// network connection.
-	var w *socket
+	var sock *socket
 	stop := func() bool { return true }
 	cfg.Dial = func(network, address string) (conn net.Conn, err error) {
 		if customDial != nil {
@@ -147,9 +147,9 @@ func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Conn
 			return nil, err
 		}
 
-		w = &socket{Conn: conn, writeTimeout: c.writeTimeout, brokerURL: n.String(), login: l}
-		stop = context.AfterFunc(ctx, func() { _ = w.Close() })
-		return w, nil
+		sock = &socket{Conn: conn, writeTimeout: c.writeTimeout, brokerURL: n.String(), login: l}
+		stop = context.AfterFunc(ctx, func() { _ = sock.Close() })
+		return sock, nil
 	}
 
 	conn, err := amqp.DialConfig(l.urlFor(n), cfg)
@@ -157,11 +157,11 @@ func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Conn
 	if interrupted {
 		err = context.Cause(ctx) // the driver would report the closed socket as a wrong password
 	}
-	if err != nil && w != nil {
-		_ = w.Close() // the driver leaves it open after some errors
+	if err != nil && sock != nil {
+		_ = sock.Close() // the driver leaves it open after some errors
 	}
 
-	return conn, w, err
+	return conn, sock, err
 }
 
 // dialTimeout returns the timeout for connecting to n, including the handshakes. 0 means no limit.

@@ -24,58 +24,58 @@ type socket struct {
 const maxBuffered = 32 << 10
 
 // Write sends p to the broker, or buffers it if [socket.bufferWrites] has turned buffering on.
-func (w *socket) Write(p []byte) (int, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (sock *socket) Write(p []byte) (int, error) {
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
 
 	// A direct write requires an empty buffer, because p must not overtake bytes that were written earlier.
-	if w.bufferUsers == 0 && len(w.buffer) == 0 {
-		return w.writeWithTimeout(p)
+	if sock.bufferUsers == 0 && len(sock.buffer) == 0 {
+		return sock.writeWithTimeout(p)
 	}
 
-	w.buffer = append(w.buffer, p...)
-	if w.bufferUsers > 0 && len(w.buffer) < maxBuffered {
+	sock.buffer = append(sock.buffer, p...)
+	if sock.bufferUsers > 0 && len(sock.buffer) < maxBuffered {
 		return len(p), nil
 	}
 
 	// The buffer has reached maxBuffered, or buffering has ended and p follows bytes that were still waiting.
-	return len(p), w.flush()
+	return len(p), sock.flush()
 }
 
 // bufferWrites buffers the writes of all goroutines until the returned function is called, which sends the buffer.
 // The publisher uses it to send a batch of messages together. Calls may overlap, and buffering ends with the last.
 //
 // The caller must not wait for the broker in between, because the request may still be in the buffer.
-func (w *socket) bufferWrites() (flush func()) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (sock *socket) bufferWrites() (flush func()) {
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
 
-	w.bufferUsers++
+	sock.bufferUsers++
 	return func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
+		sock.mu.Lock()
+		defer sock.mu.Unlock()
 
-		w.bufferUsers--
-		if err := w.flush(); err != nil {
-			_ = w.Close() // Write reported success, so this is how the driver sees the failure
+		sock.bufferUsers--
+		if err := sock.flush(); err != nil {
+			_ = sock.Close() // Write reported success, so this is how the driver sees the failure
 		}
 	}
 }
 
-// flush sends the buffer. The caller holds w.mu.
-func (w *socket) flush() error {
-	if len(w.buffer) == 0 {
+// flush sends the buffer. The caller holds sock.mu.
+func (sock *socket) flush() error {
+	if len(sock.buffer) == 0 {
 		return nil
 	}
-	_, err := w.writeWithTimeout(w.buffer)
-	w.buffer = w.buffer[:0]
+	_, err := sock.writeWithTimeout(sock.buffer)
+	sock.buffer = sock.buffer[:0]
 	return err
 }
 
-// writeWithTimeout writes p to the network within the write timeout. The caller holds w.mu.
-func (w *socket) writeWithTimeout(p []byte) (int, error) {
-	if err := w.SetWriteDeadline(time.Now().Add(w.writeTimeout)); err != nil {
+// writeWithTimeout writes p to the network within the write timeout. The caller holds sock.mu.
+func (sock *socket) writeWithTimeout(p []byte) (int, error) {
+	if err := sock.SetWriteDeadline(time.Now().Add(sock.writeTimeout)); err != nil {
 		return 0, err
 	}
-	return w.Conn.Write(p)
+	return sock.Conn.Write(p)
 }

@@ -155,15 +155,15 @@ func (b *batch) rejectOversized(maxFrameSize int) {
 		return
 	}
 
-	b.publications = slices.DeleteFunc(b.publications, func(m *publication) bool {
-		size := headerFrameSize(m.publishing)
+	b.publications = slices.DeleteFunc(b.publications, func(pub *publication) bool {
+		size := headerFrameSize(pub.publishing)
 		if size <= maxFrameSize {
 			return false
 		}
 
 		err := fmt.Errorf("%w: the metadata needs a frame of %d bytes, but the connection's limit is %d; move data to the payload, or raise the broker's frame_max and Connection.AmqpConfig.FrameSize",
 			ErrInvalid, size, maxFrameSize)
-		*m.result = outboxstore.Rejected(err)
+		*pub.result = outboxstore.Rejected(err)
 		return true
 	})
 }
@@ -179,10 +179,10 @@ func (b *batch) awaitResults() {
 
 	// Start with the last message. Its confirmation usually arrives last, so the loop blocks only
 	// once.
-	for _, m := range slices.Backward(b.publications) {
-		if m.confirmation != nil {
+	for _, pub := range slices.Backward(b.publications) {
+		if pub.confirmation != nil {
 			select {
-			case <-m.confirmation.Done():
+			case <-pub.confirmation.Done():
 			case <-b.ctx.Done():
 			}
 		}
@@ -193,9 +193,9 @@ func (b *batch) awaitResults() {
 	// every confirmed message.
 	<-b.channel.returnsBarrier
 
-	for _, m := range b.publications {
-		if m.confirmation != nil {
-			*m.result = b.resolveResult(m)
+	for _, pub := range b.publications {
+		if pub.confirmation != nil {
+			*pub.result = b.resolveResult(pub)
 		}
 	}
 }
@@ -207,20 +207,20 @@ func (b *batch) awaitResults() {
 //     still make the broker close the channel, and another message must not be blamed for that.
 //   - If the channel has closed, [confirmChannel.handleClose] can record the message as a suspect, or close the
 //     connection to renew its credentials.
-func (b *batch) resolveResult(m *publication) error {
+func (b *batch) resolveResult(pub *publication) error {
 	select {
-	case <-m.confirmation.Done():
+	case <-pub.confirmation.Done():
 	default:
-		b.channel.trackAbandonedConfirm(m.confirmation)
+		b.channel.trackAbandonedConfirm(pub.confirmation)
 		return b.unconfirmedError()
 	}
 
 	switch {
-	case !m.confirmation.Acked() && b.channel.IsClosed(): // the driver nacks all unconfirmed messages on close
-		return b.channel.handleClose(b, m)
-	case !m.confirmation.Acked():
+	case !pub.confirmation.Acked() && b.channel.IsClosed(): // the driver nacks all unconfirmed messages on close
+		return b.channel.handleClose(b, pub)
+	case !pub.confirmation.Acked():
 		return outboxstore.Busy(fmt.Errorf("%w: %s", ErrNacked, b))
-	case b.channel.wasReturned(m):
+	case b.channel.wasReturned(pub):
 		return outboxstore.Rejected(fmt.Errorf("%w: %s; bind a queue, or set AllowUnroutable; to let an outbox message wait longer for its queue, raise ForwarderConfig.MaxRejections",
 			ErrUnroutable, b))
 	}
@@ -230,8 +230,8 @@ func (b *batch) resolveResult(m *publication) error {
 
 // failAll sets err as the result of every message.
 func (b *batch) failAll(err error) {
-	for _, m := range b.publications {
-		*m.result = err
+	for _, pub := range b.publications {
+		*pub.result = err
 	}
 }
 

@@ -91,17 +91,17 @@ func (c *confirmChannel) publish(b *batch, mandatory bool) (unsent int) {
 	defer flush()
 
 	const immediate = false
-	for _, m := range b.publications {
+	for _, pub := range b.publications {
 		confirmed, err := c.PublishWithDeferredConfirmWithContext(
-			b.ctx, b.exchange, b.routingKey, mandatory, immediate, m.publishing,
+			b.ctx, b.exchange, b.routingKey, mandatory, immediate, pub.publishing,
 		)
 		if err != nil {
 			// The message was not sent completely, so it cannot have caused the channel to close.
-			*m.result = outboxstore.Unavailable(fmt.Errorf("%w: %w", ErrConnection, err))
+			*pub.result = outboxstore.Unavailable(fmt.Errorf("%w: %w", ErrConnection, err))
 		}
 
 		c.mu.Lock()
-		m.confirmation = confirmed
+		pub.confirmation = confirmed
 		c.mu.Unlock()
 	}
 
@@ -122,15 +122,15 @@ func (c *confirmChannel) addInFlight(b *batch) (unsent int) {
 		c.inFlightShrank.Wait()
 	}
 
-	for i, m := range b.publications {
-		if c.inFlight[m.returnKey] != nil {
-			// The caller resumes at this message. b.inputCount and m.inputIndex both count the invalid messages that
+	for i, pub := range b.publications {
+		if c.inFlight[pub.returnKey] != nil {
+			// The caller resumes at this message. b.inputCount and pub.inputIndex both count the invalid messages that
 			// nextBatch has left out of b.publications, whereas i does not.
-			unsent = b.inputCount - m.inputIndex
+			unsent = b.inputCount - pub.inputIndex
 			b.publications = b.publications[:i]
 			break
 		}
-		c.inFlight[m.returnKey] = m
+		c.inFlight[pub.returnKey] = pub
 	}
 
 	b.cleanups = append(b.cleanups, func() { c.removeInFlight(b.publications) })
@@ -143,8 +143,8 @@ func (c *confirmChannel) removeInFlight(publications []*publication) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	for _, m := range publications {
-		delete(c.inFlight, m.returnKey)
+	for _, pub := range publications {
+		delete(c.inFlight, pub.returnKey)
 	}
 	c.inFlightShrank.Broadcast()
 }
@@ -166,8 +166,8 @@ func (c *confirmChannel) readReturns(returns <-chan amqp.Return) {
 
 			k := returnKey{id: r.MessageId, exchange: r.Exchange, routingKey: r.RoutingKey}
 			c.mu.Lock()
-			if m := c.inFlight[k]; m != nil {
-				m.returned = true
+			if pub := c.inFlight[k]; pub != nil {
+				pub.returned = true
 			}
 			c.mu.Unlock()
 
@@ -180,10 +180,10 @@ func (c *confirmChannel) readReturns(returns <-chan amqp.Return) {
 
 // wasReturned reports whether the broker returned the message as unroutable. The caller must first
 // receive from returnsBarrier.
-func (c *confirmChannel) wasReturned(m *publication) bool {
+func (c *confirmChannel) wasReturned(pub *publication) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return m.returned
+	return pub.returned
 }
 
 // trackAbandonedConfirm remembers an unconfirmed message whose Publish call has timed out or was canceled.
@@ -211,8 +211,8 @@ func (c *confirmChannel) recordClose() (unconfirmed int, cause error) {
 	// The first caller records the result for all, because the driver reports the reason only once.
 	if c.closeCause == nil {
 		c.closeCause = receiveCloseReason(c.closeReason)
-		for _, m := range c.inFlight {
-			if m.confirmation == nil || !m.confirmation.Acked() {
+		for _, pub := range c.inFlight {
+			if pub.confirmation == nil || !pub.confirmation.Acked() {
 				c.unconfirmedAtClose++
 			}
 		}

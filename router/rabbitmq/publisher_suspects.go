@@ -24,7 +24,7 @@ import (
 //
 // If the cause remains unclear, handleClose records the message as a suspect. The first call for a channel can also
 // close the connection, to replace expired credentials.
-func (c *confirmChannel) handleClose(b *batch, m *publication) error {
+func (c *confirmChannel) handleClose(b *batch, pub *publication) error {
 	unconfirmed, cause := c.recordClose()
 	wasAlone := unconfirmed == 1
 
@@ -41,10 +41,10 @@ func (c *confirmChannel) handleClose(b *batch, m *publication) error {
 		// The outbox forwarder has to determine whether it is a rejection or an outage.
 		if wasAlone {
 			return fmt.Errorf("%w: the broker closed the connection because of either an internal error or this message of %d bytes to %s: %w",
-				ErrConnection, len(m.publishing.Body), b, cause)
+				ErrConnection, len(pub.publishing.Body), b, cause)
 		}
 
-		b.publisher.addSuspect(m.returnKey)
+		b.publisher.addSuspect(pub.returnKey)
 		return outboxstore.Unavailable(fmt.Errorf("%w: %w", ErrConnection, cause))
 	}
 
@@ -54,13 +54,13 @@ func (c *confirmChannel) handleClose(b *batch, m *publication) error {
 	}
 
 	// The broker has rejected one of the messages in flight.
-	if reasonMatches(cause.Error(), m) || wasAlone {
-		return c.rejectionError(b, m, cause)
+	if reasonMatches(cause.Error(), pub) || wasAlone {
+		return c.rejectionError(b, pub, cause)
 	}
 
 	// If the broker's text identifies other messages, this one is not the cause and need not be published alone.
 	if !reasonIdentifiesMessages(cause.Error()) {
-		b.publisher.addSuspect(m.returnKey)
+		b.publisher.addSuspect(pub.returnKey)
 	}
 
 	return outboxstore.Unavailable(fmt.Errorf("%w: the broker closed the channel because of an unconfirmed message, not necessarily this one: %w",
@@ -69,8 +69,8 @@ func (c *confirmChannel) handleClose(b *batch, m *publication) error {
 
 // rejectionError returns the error for the message that made the broker close the channel. It is
 // classified as a rejection unless expired credentials could be the cause.
-func (c *confirmChannel) rejectionError(b *batch, m *publication, cause error) error {
-	err := fmt.Errorf("%w: message of %d bytes to %s: %w", ErrRefused, len(m.publishing.Body), b, cause)
+func (c *confirmChannel) rejectionError(b *batch, pub *publication, cause error) error {
+	err := fmt.Errorf("%w: message of %d bytes to %s: %w", ErrRefused, len(pub.publishing.Body), b, cause)
 
 	// The Credentials function has returned new credentials, or has failed. The denial may then be due to expired
 	// credentials instead of the message, so it must not count as a rejection.
@@ -101,13 +101,13 @@ func reasonIdentifiesMessages(reason string) bool {
 	return exchangeReason.MatchString(reason) || sizeReason.MatchString(reason)
 }
 
-// reasonMatches reports whether the broker's error text refers to m.
-func reasonMatches(reason string, m *publication) bool {
-	exchange := cmp.Or(m.exchange, "amq.default") // the broker's name for the default exchange
+// reasonMatches reports whether the broker's error text refers to pub.
+func reasonMatches(reason string, pub *publication) bool {
+	exchange := cmp.Or(pub.exchange, "amq.default") // the broker's name for the default exchange
 
 	// Try the most specific pattern first, because exchangeReason matches the same text but ignores the routing key.
 	if match := topicReason.FindStringSubmatch(reason); match != nil {
-		return match[1] == m.routingKey && match[2] == exchange
+		return match[1] == pub.routingKey && match[2] == exchange
 	}
 
 	if match := exchangeReason.FindStringSubmatch(reason); match != nil {
@@ -119,7 +119,7 @@ func reasonMatches(reason string, m *publication) bool {
 		if err != nil {
 			return false
 		}
-		return len(m.publishing.Body) > limit
+		return len(pub.publishing.Body) > limit
 	}
 
 	return false

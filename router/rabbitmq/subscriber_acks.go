@@ -170,28 +170,28 @@ func (a *ackBatcher) takeDue(sendAll bool) (upTo uint64, single []uint64, hasDel
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	oldestUnsettled := uint64(math.MaxUint64)
+	oldestUnfinished := uint64(math.MaxUint64)
 	for tag := range a.unfinished {
-		oldestUnsettled = min(oldestUnsettled, tag)
+		oldestUnfinished = min(oldestUnfinished, tag)
 	}
 
-	behind := a.queued[:0]
+	afterUnfinished := a.queued[:0]
 	for _, tag := range a.queued {
-		if tag < oldestUnsettled {
+		if tag < oldestUnfinished {
 			upTo = max(upTo, tag)
 		} else {
-			behind = append(behind, tag)
+			afterUnfinished = append(afterUnfinished, tag)
 		}
 	}
 
 	// Delayed acks occupy the prefetch window. If too many were delayed, the broker would stop sending messages.
-	if sendAll || 2*len(behind) >= a.inFlightLimit {
+	if sendAll || 2*len(afterUnfinished) >= a.inFlightLimit {
 		a.queued = nil
-		return upTo, behind, false
+		return upTo, afterUnfinished, false
 	}
 
-	a.queued = behind
-	return upTo, nil, len(behind) > 0
+	a.queued = afterUnfinished
+	return upTo, nil, len(afterUnfinished) > 0
 }
 
 // allFinished reports whether every tracked message has been acked or nacked.

@@ -170,25 +170,25 @@ func (c *consumer) startConsuming() (err error) {
 // and otherwise the error of receiveLoop.
 func (c *consumer) run() error {
 	awaitWatcher := c.enforceConsumerTimeout()
-	why := c.receiveLoop()
+	stopReason := c.receiveLoop()
 
 	// After c.stopKeyQueues, the messages that wait for their ordering key no longer start, and are left for the broker
 	// to redeliver. The broker could drop those near its delivery limit instead, so let the router store them first.
-	if why != nil && c.ordersByKey() {
+	if stopReason != nil && c.ordersByKey() {
 		c.awaitPendingRescues()
 	}
 	c.stopKeyQueues()
 
 	// If the subscription is ending or the channel is being replaced on purpose, the channel can still carry acks. Give
 	// the running handlers up to CloseTimeout to finish.
-	if why == nil {
+	if stopReason == nil {
 		c.shutDown()
-	} else if errors.Is(why, errReplaceChannel) {
+	} else if errors.Is(stopReason, errReplaceChannel) {
 		c.awaitRunningHandlers()
 	}
 
-	// Closing channelUnusable ends the timeout watcher, and makes each delivered message leave c.unsettled even if its
-	// handler is still running. The queued acks are then sent before the channel closes.
+	// Closing channelUnusable ends the timeout watcher, and makes each delivered message leave c.activeDeliveries even
+	// if its handler is still running. The queued acks are then sent before the channel closes.
 	close(c.channelUnusable)
 	awaitWatcher()
 	c.activeDeliveries.Wait()
@@ -199,14 +199,14 @@ func (c *consumer) run() error {
 
 	err := c.channel.Close()
 
-	// A failed Close is logged only at the end of the subscription. Otherwise the caller handles why, which is the
-	// error that has stopped the consumer.
+	// A failed Close is logged only at the end of the subscription. Otherwise the caller handles stopReason, which is
+	// the error that has stopped the consumer.
 	closeFailed := err != nil && !errors.Is(err, amqp.ErrClosed)
-	if closeFailed && why == nil {
+	if closeFailed && stopReason == nil {
 		logChannelCloseFailed.Log(c.subscriber.logger, err, c.logFields())
 	}
 
-	return why
+	return stopReason
 }
 
 // receiveLoop passes the broker's deliveries to the Go channel that Subscribe returned. It returns
@@ -385,45 +385,45 @@ func (c *consumer) dispatch(d amqp.Delivery) bool {
 	}
 
 	ctx, cancel := context.WithCancel(c.ctx)
-	p := &unkeyedDelivery{msg: msg, tag: d.DeliveryTag, headers: d.Headers, cancel: cancel}
+	unkeyed := &unkeyedDelivery{msg: msg, tag: d.DeliveryTag, headers: d.Headers, cancel: cancel}
 	rescue := c.decideRescue(d)
 	transport.MarkRedelivered(msg, d.Redelivered)
-	msg.SetContext(p.initContext(ctx, delivery.Receipt{Unreadable: unreadable, Rescue: rescue}))
+	msg.SetContext(unkeyed.initContext(ctx, delivery.Receipt{Unreadable: unreadable, Rescue: rescue}))
 
 	// Track the tag before the message is sent, so that the combined ack of later messages cannot cover it.
-	c.acks.track(p.tag)
+	c.acks.track(unkeyed.tag)
 
 	if rescue {
-		c.sendRescue(p)
+		c.sendRescue(unkeyed)
 		return true
 	}
 
 	// Rescues get the free slots first, because the broker may soon drop their messages.
 	c.rescuesAwaitingSlot.Wait()
 	if !c.sendToHandler(msg) {
-		p.cancel()
-		c.undeliveredTags = append(c.undeliveredTags, p.tag)
+		unkeyed.cancel()
+		c.undeliveredTags = append(c.undeliveredTags, unkeyed.tag)
 		return false
 	}
 
 	c.activeDeliveries.Add(1)
-	go c.awaitAndAcknowledge(p)
+	go c.awaitAndAcknowledge(unkeyed)
 	return true
 }
 
 // sendRescue delivers a message that the router must store, and awaits its ack, in the background.
 // Blocking would leave later rescues in the driver's buffer, which is discarded if the channel is lost.
-func (c *consumer) sendRescue(p *unkeyedDelivery) {
-	c.trackRescue(p.msg)
+func (c *consumer) sendRescue(unkeyed *unkeyedDelivery) {
+	c.trackRescue(unkeyed.msg)
 	c.activeDeliveries.Add(1)
 	c.rescuesAwaitingSlot.Add(1)
 
 	go func() {
-		sent := c.sendToHandler(p.msg)
+		sent := c.sendToHandler(unkeyed.msg)
 		c.rescuesAwaitingSlot.Done()
 
 		if sent {
-			c.awaitAndAcknowledge(p)
+			c.awaitAndAcknowledge(unkeyed)
 			return
 		}
 
@@ -434,7 +434,7 @@ func (c *consumer) sendRescue(p *unkeyedDelivery) {
 		// With a delay of 0, delayRequeue waits only until shutDown has canceled the consumer or the channel is gone.
 		c.delayRequeue(0)
 		if !c.mustRequeueByClosing() {
-			c.acks.requeue(p.tag)
+			c.acks.requeue(unkeyed.tag)
 		}
 	}()
 }
@@ -488,15 +488,15 @@ func (c *consumer) shutDown() {
 	close(c.shutdownCancelDone)
 	c.cancel() // Close must also cancel the handlers' contexts
 
-	settled := c.notifyDeliveriesDone()
+	deliveriesDone := c.notifyDeliveriesDone()
 	select {
-	case <-settled:
+	case <-deliveriesDone:
 		return
 	case <-closeTimeout:
 	}
 
 	select {
-	case <-settled: // no handler was running, or it returned on cancellation
+	case <-deliveriesDone: // no handler was running, or it returned on cancellation
 	case <-time.After(cancellationGrace):
 		logEndedWithUnacked.Log(c.subscriber.logger, c.logFields())
 	}
@@ -505,12 +505,12 @@ func (c *consumer) shutDown() {
 // notifyDeliveriesDone returns a Go channel that is closed when every delivered message is acked or nacked.
 // Its goroutine does not leak: the wait ends when the handlers return, or when run gives up on them.
 func (c *consumer) notifyDeliveriesDone() <-chan struct{} {
-	settled := make(chan struct{})
+	deliveriesDone := make(chan struct{})
 	go func() {
 		c.activeDeliveries.Wait()
-		close(settled)
+		close(deliveriesDone)
 	}()
-	return settled
+	return deliveriesDone
 }
 
 // cancelsAtShutdown reports whether [consumer.shutDown] cancels the consumer and requeues its messages individually.

@@ -13,15 +13,15 @@ import (
 
 // isUndecodable reports whether the driver closed the connection because it could not decode data
 // from the broker, such as a message with too many headers.
-func isUndecodable(why error) bool {
+func isUndecodable(cause error) bool {
 	var amqpErr *amqp.Error
-	if !errors.As(why, &amqpErr) || amqpErr.Server {
+	if !errors.As(cause, &amqpErr) || amqpErr.Server {
 		return false
 	}
 
 	// The driver passes on only the text of the cause.
-	for _, cause := range []error{amqp.ErrSyntax, amqp.ErrFrame, amqp.ErrFrameTooLarge, amqp.ErrUnexpectedFrame} {
-		if strings.Contains(amqpErr.Reason, cause.Error()) {
+	for _, decodeErr := range []error{amqp.ErrSyntax, amqp.ErrFrame, amqp.ErrFrameTooLarge, amqp.ErrUnexpectedFrame} {
+		if strings.Contains(amqpErr.Reason, decodeErr.Error()) {
 			return true
 		}
 	}
@@ -35,13 +35,13 @@ func isUndecodable(why error) bool {
 func (c *connection) awaitUndecodableLossCount() int64 {
 	c.mu.Lock()
 	conn := c.conn
-	watched := c.watcherDone
+	watcherDone := c.watcherDone
 	c.mu.Unlock()
 
 	// [connection.watchNotifications] counts a loss in another goroutine, and watcherDone is closed when it has
 	// finished. If the connection is already closed, wait for that, so that the result includes this loss.
 	if conn != nil && conn.IsClosed() {
-		<-watched
+		<-watcherDone
 	}
 	return c.undecodableLosses.Load()
 }
@@ -53,7 +53,7 @@ func (c *connection) awaitUndecodableLossCount() int64 {
 //     message.
 //   - On a dedicated connection, the message is in this subscription's queue. isolateUndecodable logs that
 //     and, where possible, lowers the prefetch count to 1.
-func (q *subscription) isolateUndecodable(why error) {
+func (q *subscription) isolateUndecodable(cause error) {
 	s := q.subscriber
 	if q.connection != s.connection {
 		// Fetch the next messages one at a time. Each lost connection counts as a delivery of every prefetched message,
@@ -65,11 +65,11 @@ func (q *subscription) isolateUndecodable(why error) {
 		if !s.cfg.Queue.AutoDelete && !s.cfg.Queue.Exclusive {
 			q.singleFetchesLeft = q.prefetchCount()
 		}
-		logQueueBlocked.Log(s.logger, why, q.logFields())
+		logQueueBlocked.Log(s.logger, cause, q.logFields())
 		return
 	}
 
-	logUndecodable.Log(s.logger, why, q.logFields())
+	logUndecodable.Log(s.logger, cause, q.logFields())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -88,12 +88,12 @@ func (q *subscription) closeDedicatedConnection() {
 		return
 	}
 
-	own := q.connection
+	dedicated := q.connection
 	q.connection = s.connection
-	own.close()
+	dedicated.close()
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.dedicatedConnections = slices.DeleteFunc(s.dedicatedConnections, func(c *connection) bool { return c == own })
+	s.dedicatedConnections = slices.DeleteFunc(s.dedicatedConnections, func(c *connection) bool { return c == dedicated })
 }

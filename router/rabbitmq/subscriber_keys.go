@@ -128,11 +128,11 @@ func (c *consumer) enqueueByKey(d amqp.Delivery, msg *message.Message, unreadabl
 // deliverUntilFinished delivers a message until it is acked or rejected, or the key queues are stopped.
 func (c *consumer) deliverUntilFinished(k *keyedMessage) {
 	for {
-		delay, again := c.deliverOnce(k)
+		delay, redeliver := c.deliverOnce(k)
 
 		// This nack does not reach the broker. It tells awaitPendingRescues that the first delivery has ended.
 		k.template.Nack()
-		if !again {
+		if !redeliver {
 			return
 		}
 
@@ -150,7 +150,7 @@ func (c *consumer) deliverUntilFinished(k *keyedMessage) {
 //   - If the router has returned the message with [Subscriber.GiveBack], it is delivered again after a second.
 //   - If the handler has failed, handleFailure either rejects the message at the broker, or has it delivered again
 //     after nackDelay.
-func (c *consumer) deliverOnce(k *keyedMessage) (delay time.Duration, again bool) {
+func (c *consumer) deliverOnce(k *keyedMessage) (delay time.Duration, redeliver bool) {
 	select {
 	case c.slots <- struct{}{}:
 		defer func() { <-c.slots }()
@@ -161,7 +161,7 @@ func (c *consumer) deliverOnce(k *keyedMessage) (delay time.Duration, again bool
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 
-	msg, r := c.copyForDelivery(ctx, k)
+	msg, state := c.copyForDelivery(ctx, k)
 
 	// Check first: select picks randomly among ready cases, and could deliver after the key queues have stopped.
 	if c.keyQueuesCtx.Err() != nil || c.isEnding() {
@@ -179,7 +179,7 @@ func (c *consumer) deliverOnce(k *keyedMessage) (delay time.Duration, again bool
 		c.acks.ack(k.tag)
 
 	case <-msg.Nacked():
-		if r.givenBack.Load() { // the router has not handled the message, so this is no failure
+		if state.givenBack.Load() { // the router has not handled the message, so this is no failure
 			return minRedeliveryDelay, true
 		}
 		return nackDelay, c.handleFailure(k)
@@ -198,7 +198,7 @@ func (c *consumer) deliverOnce(k *keyedMessage) (delay time.Duration, again bool
 // handleFailure reports whether a failed message must be delivered again from the process. If not, it
 // rejects the message. The broker cannot count deliveries from the process, so handleFailure applies the
 // queue's delivery limit.
-func (c *consumer) handleFailure(k *keyedMessage) (again bool) {
+func (c *consumer) handleFailure(k *keyedMessage) (redeliver bool) {
 	const (
 		requeue    = true
 		deadLetter = false
@@ -281,15 +281,15 @@ func (c *consumer) copyForDelivery(ctx context.Context, k *keyedMessage) (*messa
 		msg.Metadata[MetadataRedelivered] = "true"
 	}
 
-	r := new(deliveryState)
-	msg.SetContext(r.initContext(ctx, delivery.Receipt{
+	state := new(deliveryState)
+	msg.SetContext(state.initContext(ctx, delivery.Receipt{
 		Unreadable:  k.unreadable,
 		Rescue:      c.mustRescue(k),
 		Keyed:       true,
 		OrderingKey: k.key,
 		Payload:     k.template.Payload,
 	}))
-	return msg, r
+	return msg, state
 }
 
 // awaitRunningHandlers gives the running handlers of a consumer that is being replaced up to CloseTimeout, so that
@@ -297,6 +297,6 @@ func (c *consumer) copyForDelivery(ctx context.Context, k *keyedMessage) (*messa
 func (c *consumer) awaitRunningHandlers() {
 	c.setPingState(nil, nil) // the closed channel is not an outage
 
-	settled := c.notifyDeliveriesDone()
-	timeutil.Sleep(context.Background(), c.subscriber.cfg.CloseTimeout, settled)
+	deliveriesDone := c.notifyDeliveriesDone()
+	timeutil.Sleep(context.Background(), c.subscriber.cfg.CloseTimeout, deliveriesDone)
 }

@@ -25,13 +25,13 @@ type deliveryState struct {
 	givenBack atomic.Bool // the nack comes from GiveBack, and is not a failure
 }
 
-// initContext returns the context for the delivery's message. The context carries info to the router, along with a
-// pointer to r.givenBack, through which [Subscriber.GiveBack] marks its nack. initContext must be called only once,
-// because the context is stored in r.
-func (r *deliveryState) initContext(ctx context.Context, info delivery.Receipt) context.Context {
-	info.GivenBack = &r.givenBack
-	r.ctx = delivery.ReceiptContext{Context: ctx, Receipt: info}
-	return &r.ctx
+// initContext returns the context for the delivery's message. The context carries receipt to the router, along with a
+// pointer to state.givenBack, through which [Subscriber.GiveBack] marks its nack. initContext must be called only once,
+// because the context is stored in state.
+func (state *deliveryState) initContext(ctx context.Context, receipt delivery.Receipt) context.Context {
+	receipt.GivenBack = &state.givenBack
+	state.ctx = delivery.ReceiptContext{Context: ctx, Receipt: receipt}
+	return &state.ctx
 }
 
 // unkeyedDelivery is a delivery of a subscription that does not order by key.
@@ -48,28 +48,28 @@ type unkeyedDelivery struct {
 //
 // The caller has taken that slot and has added the message to c.unsettled, for which the consumer waits before it
 // closes its channel. Each case below calls Done once the message no longer needs the channel.
-func (c *consumer) awaitAndAcknowledge(p *unkeyedDelivery) {
-	defer p.cancel()
+func (c *consumer) awaitAndAcknowledge(unkeyed *unkeyedDelivery) {
+	defer unkeyed.cancel()
 
 	select {
-	case <-p.msg.Acked():
+	case <-unkeyed.msg.Acked():
 		// During a pause, a consumer with an in-flight limit of 1 must be canceled now, because the ack would let the
 		// broker send the next message.
 		c.cancelBeforeAckIfPaused()
-		c.acks.ack(p.tag)
+		c.acks.ack(unkeyed.tag)
 		c.activeDeliveries.Done()
 
-	case <-p.msg.Nacked():
-		if p.givenBack.Load() {
+	case <-unkeyed.msg.Nacked():
+		if unkeyed.givenBack.Load() {
 			// The delay runs in a goroutine, so that the message's slot is freed.
 			go func() {
 				defer c.activeDeliveries.Done()
-				c.requeueUnhandled(p)
+				c.requeueUnhandled(unkeyed)
 			}()
 		} else {
 			// The router rejects an unreadable message if it has no place to store it.
-			requeue := !c.subscriber.cfg.Consume.NoRequeueOnNack && !p.ctx.Receipt.Unreadable.Rejected()
-			c.rejectFailed(p.tag, requeue)
+			requeue := !c.subscriber.cfg.Consume.NoRequeueOnNack && !unkeyed.ctx.Receipt.Unreadable.Rejected()
+			c.rejectFailed(unkeyed.tag, requeue)
 			c.activeDeliveries.Done()
 		}
 
@@ -79,7 +79,7 @@ func (c *consumer) awaitAndAcknowledge(p *unkeyedDelivery) {
 		// toward the in-flight limit until its handler finishes, so that a reconnect does not start
 		// more handlers than the limit allows.
 		c.activeDeliveries.Done()
-		c.awaitHandler(p.msg)
+		c.awaitHandler(unkeyed.msg)
 	}
 
 	<-c.slots
@@ -95,8 +95,8 @@ func (c *consumer) awaitHandler(msg *message.Message) {
 }
 
 // requeueUnhandled returns a message to its queue, after a delay, on behalf of [Subscriber.GiveBack].
-func (c *consumer) requeueUnhandled(p *unkeyedDelivery) {
-	c.delayRequeue(redeliveryDelay(p.headers))
+func (c *consumer) requeueUnhandled(unkeyed *unkeyedDelivery) {
+	c.delayRequeue(redeliveryDelay(unkeyed.headers))
 
 	// The subscription is ending, but its consumer is still registered and would receive a nacked message again. The
 	// channel's close requeues the message instead.
@@ -110,7 +110,7 @@ func (c *consumer) requeueUnhandled(p *unkeyedDelivery) {
 		return
 	}
 
-	c.acks.requeue(p.tag)
+	c.acks.requeue(unkeyed.tag)
 }
 
 // These limits apply to the delay before GiveBack requeues a message. Without a delay, the broker

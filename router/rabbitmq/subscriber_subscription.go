@@ -152,29 +152,29 @@ func (q *subscription) run(c *consumer) {
 
 	for c != nil {
 		began := time.Now()
-		why := c.run()
-		if why == nil {
+		stopReason := c.run()
+		if stopReason == nil {
 			return
 		}
 
 		// The consumer has closed its channel on purpose, so its successor needs no backoff. If the successor fails to
-		// start, its error replaces why and is handled below like a lost consumer.
-		if errors.Is(why, errReplaceChannel) {
-			c, why = q.newConsumer(q.ctx)
-			if why == nil {
+		// start, its error replaces stopReason and is handled below like a lost consumer.
+		if errors.Is(stopReason, errReplaceChannel) {
+			c, stopReason = q.newConsumer(q.ctx)
+			if stopReason == nil {
 				q.setPingState(c, nil)
 				continue
 			}
 		}
 
-		q.setPingState(nil, why)
+		q.setPingState(nil, stopReason)
 		if time.Since(began) > backOffResetAfter {
 			delays.Reset()
 		}
 
-		if isUndecodable(why) {
+		if isUndecodable(stopReason) {
 			// A message has made the driver close the connection. Keep it from affecting other queues.
-			q.isolateUndecodable(why)
+			q.isolateUndecodable(stopReason)
 		} else {
 			// If the subscription has a dedicated connection and has lost it, it must reconnect anyway, and returns to
 			// the shared connection. It stays isolated while it fetches messages one at a time, because its queue may
@@ -182,7 +182,7 @@ func (q *subscription) run(c *consumer) {
 			if q.singleFetchesLeft == 0 && q.connection.isLost() {
 				q.closeDedicatedConnection()
 			}
-			logConsumerStopped.Log(q.subscriber.logger, why, q.logFields())
+			logConsumerStopped.Log(q.subscriber.logger, stopReason, q.logFields())
 		}
 
 		// Before consuming again, wait until the router has stored the messages near the delivery

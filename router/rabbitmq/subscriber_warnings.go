@@ -97,8 +97,8 @@ func (q *subscription) warnOfSharedQueue(policy *logline.Policy) {
 	// handler that does not accept it, so that the result does not depend on the order.
 	event := logQueueShared.Event
 	for _, other := range others {
-		hidden := policy.Accepts(event) && other.policy != nil && !other.policy.Accepts(event)
-		if !hidden {
+		onlyOtherWantsWarning := policy.Accepts(event) && other.policy != nil && !other.policy.Accepts(event)
+		if !onlyOtherWantsWarning {
 			continue
 		}
 
