@@ -57,10 +57,8 @@ func (q *subscription) sendToHandler(r *record) {
 	// is not sent. It is retried after a delay like a nacked record, and blocks its key until the Unmarshaler
 	// succeeds.
 	if r.unreadable != nil && !q.routerStoresUnreadable {
-		if q.member.Load().shouldLog(logUnmarshalFailed.Event, r.unreadable.Err) {
-			fields := q.logFields().Add(watermill.LogFields{"partition": r.Partition, "offset": r.Offset})
-			logUnmarshalFailed.Log(q.logger, r.unreadable.Err, fields)
-		}
+		fields := q.logFields().Add(watermill.LogFields{"partition": r.Partition, "offset": r.Offset})
+		q.member.Load().logOncePerMinute(logUnmarshalFailed, r.unreadable.Err, fields)
 
 		q.goroutines.Go(func() { q.scheduleRedelivery(r) })
 		return

@@ -344,7 +344,8 @@ func (m *member) releasePartitions(numbers []int32, grace time.Duration, commit 
 
 	// A handler may ignore the cancellation, so the result does not matter. Its record then stays unfinished, and the
 	// commit below does not pass it. The wait and the commit do not use m.ctx, which is already canceled at shutdown.
-	awaitDeliveriesEnd(context.Background(), released, m.stepTimeout/5)
+	lateAckWait := m.stepTimeout / 5
+	awaitDeliveriesEnd(context.Background(), released, lateAckWait)
 
 	if commit {
 		m.commit(context.Background())

@@ -99,8 +99,8 @@ func (m *member) commit(ctx context.Context) {
 	}
 	m.mu.Unlock()
 
-	if err != nil && m.shouldLog(logCommitFailed.Event, err) {
-		logCommitFailed.Log(m.logger, err, m.logFields())
+	if err != nil {
+		m.logOncePerMinute(logCommitFailed, err, m.logFields())
 	}
 }
 

@@ -60,7 +60,7 @@ type fetchedBatch struct {
 //
 // Through handleFetchResult, it also updates each partition's state and can move its position. Afterwards it adjusts
 // the client's fetch size, which limits the memory for decompressed records.
-func (m *member) poll() (exists bool) {
+func (m *member) poll() (topicExists bool) {
 	ctx, cancel := context.WithTimeout(m.ctx, modapi.SuspensionTick) // to notice a pause
 	defer cancel()
 
@@ -105,15 +105,21 @@ func (m *member) poll() (exists bool) {
 		polledBytes += m.decodeAndSchedule(batch)
 	}
 
-	// Adapt the size of the next fetches to how much the latest records have expanded.
 	m.decompressor.updateAfterPoll(polledBytes, int(m.client.BufferedFetchBytes()))
-	if size, ok := m.decompressor.takeFetchSize(m.options.maxFetchBytes); ok {
-		const partitionsPerFetch = 4 // as with the default sizes
-		partitionSize := min(1+size/partitionsPerFetch, m.options.maxPartitionFetchBytes)
-		m.client.UpdateFetchMaxBytes(size, partitionSize)
+	m.adaptFetchSize()
+	return true
+}
+
+// adaptFetchSize sizes the client's next fetches by how much the latest records have expanded in decompression.
+func (m *member) adaptFetchSize() {
+	size, measured := m.decompressor.takeFetchSize(m.options.maxFetchBytes)
+	if !measured {
+		return
 	}
 
-	return true
+	const partitionsPerFetch = 4 // as with the default sizes
+	partitionSize := min(1+size/partitionsPerFetch, m.options.maxPartitionFetchBytes)
+	m.client.UpdateFetchMaxBytes(size, partitionSize)
 }
 
 // brokerConfirmsDeletion asks a broker whether the topic with this ID was really deleted. A fetch's UNKNOWN_TOPIC_ID

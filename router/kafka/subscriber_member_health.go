@@ -7,6 +7,10 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 )
 
 // This file observes a member for the readiness check, the lag metric and the log.
@@ -169,14 +173,18 @@ func (m *member) logConsumeFailure(err error) {
 		return
 	}
 
-	if m.shouldLog(logConsumeFailed.Event, err) {
-		logConsumeFailed.Log(m.logger, err, m.logFields())
+	m.logOncePerMinute(logConsumeFailed, err, m.logFields())
+}
+
+// logOncePerMinute logs the line, unless it was logged with the same error within the last minute.
+func (m *member) logOncePerMinute(line modapi.LogError, err error, fields watermill.LogFields) {
+	if m.recordFirstInMinute(line.Event + err.Error()) {
+		line.Log(m.logger, err, fields)
 	}
 }
 
-// shouldLog reports whether the event has not been logged with this error within the last minute.
-// If so, it records that the caller logs it now.
-func (m *member) shouldLog(event string, err error) bool {
+// recordFirstInMinute adds key to m.loggedAt, and returns false if an entry of the last minute was already there.
+func (m *member) recordFirstInMinute(key string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -184,11 +192,10 @@ func (m *member) shouldLog(event string, err error) bool {
 		return time.Since(at) > time.Minute
 	})
 
-	line := event + err.Error()
-	if _, known := m.loggedAt[line]; known {
+	if _, known := m.loggedAt[key]; known {
 		return false
 	}
 
-	m.loggedAt[line] = time.Now()
+	m.loggedAt[key] = time.Now()
 	return true
 }

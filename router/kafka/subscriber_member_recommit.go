@@ -38,9 +38,7 @@ func (m *member) recommitPeriodically(ctx context.Context) {
 
 		// A failure does not affect readiness, because no offset expires while this member is in the group.
 		err = fmt.Errorf("recommit the offsets of quiet partitions: %w", err)
-		if m.shouldLog(logCommitFailed.Event, err) {
-			logCommitFailed.Log(m.logger, err, m.logFields())
-		}
+		m.logOncePerMinute(logCommitFailed, err, m.logFields())
 	}
 }
 

@@ -8,10 +8,9 @@ import (
 // slot is one delivery's place in the in-flight limit. It implements [modapi.Slot], with which the
 // router lets other records run while a message waits unacked.
 //
-// A slot embeds the scheduler, so mu, usedSlots and awaitingSlot in its methods are the scheduler's fields. Each
-// delivery of a record has a new slot.
+// Each delivery of a record has a new slot. The scheduler's mutex guards it.
 type slot struct {
-	*scheduler
+	scheduler  *scheduler
 	record     *record
 	isOccupied bool          // the delivery counts toward the in-flight limit
 	granted    chan struct{} // closed when the delivery may continue after Resume
@@ -22,8 +21,8 @@ type slot struct {
 // Yield stops counting the delivery toward the in-flight limit, so that another record can start while this message
 // waits unacked. The record still blocks its key.
 func (l *slot) Yield() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.scheduler.mu.Lock()
+	defer l.scheduler.mu.Unlock()
 	l.vacate()
 }
 
@@ -40,12 +39,12 @@ func (l *slot) Resume(ctx context.Context) bool {
 
 // requestSlot asks for the slot again after Yield. The returned channel is closed when the delivery may continue.
 func (l *slot) requestSlot() (granted <-chan struct{}) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.scheduler.mu.Lock()
+	defer l.scheduler.mu.Unlock()
 
 	// A middleware can split a message into several, which share the slot and can each call Resume. They all wait
 	// for the same grant.
-	if slices.Contains(l.awaitingSlot, l) {
+	if slices.Contains(l.scheduler.awaitingSlot, l) {
 		return l.granted
 	}
 
@@ -62,8 +61,8 @@ func (l *slot) requestSlot() (granted <-chan struct{}) {
 
 	// A stopped partition gets no slot. Its channel stays open, and Resume returns false.
 	if !l.record.partition.isStopped() {
-		l.awaitingSlot = append(l.awaitingSlot, l)
-		l.grantFreeSlot()
+		l.scheduler.awaitingSlot = append(l.scheduler.awaitingSlot, l)
+		l.scheduler.grantFreeSlot()
 	}
 
 	return l.granted
@@ -75,8 +74,8 @@ func (l *slot) requestSlot() (granted <-chan struct{}) {
 //
 // It thus preserves the order of the whole partition, while the other partitions can use the freed slot.
 func (l *slot) Stall() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.scheduler.mu.Lock()
+	defer l.scheduler.mu.Unlock()
 
 	p := l.record.partition
 	deliveryEnded := l.record.slot != l
@@ -92,7 +91,7 @@ func (l *slot) Stall() bool {
 // occupy counts the delivery toward the in-flight limit. The caller holds the mutex.
 func (l *slot) occupy() {
 	l.isOccupied = true
-	l.usedSlots++
+	l.scheduler.usedSlots++
 	l.record.partition.usedSlots++
 }
 
@@ -104,7 +103,7 @@ func (l *slot) vacate() {
 	}
 
 	l.isOccupied = false
-	l.usedSlots--
+	l.scheduler.usedSlots--
 
 	p := l.record.partition
 	p.usedSlots--
@@ -115,8 +114,8 @@ func (l *slot) vacate() {
 		close(p.deliveriesEnded)
 	}
 
-	l.grantFreeSlot()
-	l.wakeDispatcherIfReady()
+	l.scheduler.grantFreeSlot()
+	l.scheduler.wakeDispatcherIfReady()
 }
 
 // grantFreeSlot gives a free slot to the delivery that has waited longest to resume, if any. The caller holds
