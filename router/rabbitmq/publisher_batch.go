@@ -89,12 +89,11 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 		}
 
 		// A suspect is a message that may have made the broker close a channel. It must be published alone, so that
-		// another close can be attributed to it. If the batch is still empty, the suspect becomes its only message, and
-		// checkSuspect removes it from p.suspects. Otherwise the batch ends here, and the next batch takes the suspect.
+		// another close can be attributed to it. Unless this batch is still empty, it is left to the next one.
 		k := returnKey{id: publishing.MessageId, exchange: b.exchange, routingKey: b.routingKey}
-		isFirst := len(b.publications) == 0
-		suspected := p.checkSuspect(k, isFirst)
-		if suspected && !isFirst {
+		if len(b.publications) == 0 {
+			b.isSuspect = p.takeSuspect(k)
+		} else if p.isSuspect(k) {
 			break
 		}
 
@@ -106,8 +105,7 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 		})
 		b.inputCount++
 
-		if suspected {
-			b.isSuspect = true
+		if b.isSuspect {
 			break
 		}
 	}

@@ -140,18 +140,23 @@ func (p *Publisher) addSuspect(k returnKey) {
 	p.suspects[k] = true
 }
 
-// checkSuspect reports whether the message may have caused an earlier channel or connection close, and
-// must therefore be published with no other message in flight. A caller that is about to do that
-// sets remove, which removes the message from p.suspects.
-func (p *Publisher) checkSuspect(k returnKey, remove bool) bool {
+// isSuspect reports whether the message may have caused an earlier channel or connection close.
+func (p *Publisher) isSuspect(k returnKey) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	suspected := p.suspects[k]
-	if remove {
-		delete(p.suspects, k)
-	}
-	return suspected
+	return p.suspects[k]
+}
+
+// takeSuspect removes the message from p.suspects, and reports whether it was there. If so, the caller must publish
+// it with no other message in flight.
+func (p *Publisher) takeSuspect(k returnKey) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	wasSuspect := p.suspects[k]
+	delete(p.suspects, k)
+	return wasSuspect
 }
 
 // acquireSuspectLock waits until a batch may be published. Batches normally run concurrently. A message that may

@@ -137,7 +137,11 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	}
 
 	running = true
-	q.setPingState(first, ErrConnection) // first is nil after an undecodable message; Ping fails only then
+	if first != nil {
+		q.reportConsuming(first)
+	} else { // an undecodable message has closed the connection
+		q.reportInterrupted(ErrConnection)
+	}
 
 	go func() {
 		defer s.operations.Done()

@@ -431,8 +431,7 @@ func (c *consumer) sendRescue(unkeyed *unkeyedDelivery) {
 		// this consumer.
 		defer c.activeDeliveries.Done()
 
-		// With a delay of 0, delayRequeue waits only until shutDown has canceled the consumer or the channel is gone.
-		c.delayRequeue(0)
+		c.awaitCancelIfEnding()
 		if !c.mustRequeueByClosing() {
 			c.acks.requeue(unkeyed.tag)
 		}

@@ -295,7 +295,7 @@ func (c *consumer) copyForDelivery(ctx context.Context, k *keyedMessage) (*messa
 // awaitRunningHandlers gives the running handlers of a consumer that is being replaced up to CloseTimeout, so that
 // their acks are sent before the channel closes. A slower handler continues, and its message is redelivered.
 func (c *consumer) awaitRunningHandlers() {
-	c.setPingState(nil, nil) // the closed channel is not an outage
+	c.reportReplacingChannel()
 
 	deliveriesDone := c.notifyDeliveriesDone()
 	timeutil.Sleep(context.Background(), c.subscriber.cfg.CloseTimeout, deliveriesDone)

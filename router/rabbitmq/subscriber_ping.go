@@ -56,14 +56,16 @@ func (s *Subscriber) consumersStatus() (subscribed bool, err error) {
 	return len(s.consumerStates) > 0, nil
 }
 
-// setPingState records for Ping that c is consuming. If c is nil, it records err as the reason. If both
-// are nil, the subscription has no channel on purpose, and Ping succeeds.
-func (q *subscription) setPingState(c *consumer, err error) {
-	state := pingState{err: err}
-	if c != nil {
-		state = pingState{channel: c.channel}
-	}
+// reportConsuming makes Ping succeed while the channel of c is open.
+func (q *subscription) reportConsuming(c *consumer) { q.setPingState(pingState{channel: c.channel}) }
 
+// reportInterrupted makes Ping fail with cause.
+func (q *subscription) reportInterrupted(cause error) { q.setPingState(pingState{err: cause}) }
+
+// reportReplacingChannel makes Ping succeed without a channel, because closing one on purpose is not an outage.
+func (q *subscription) reportReplacingChannel() { q.setPingState(pingState{}) }
+
+func (q *subscription) setPingState(state pingState) {
 	s := q.subscriber
 	s.mu.Lock()
 	defer s.mu.Unlock()

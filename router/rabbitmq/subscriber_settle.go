@@ -146,11 +146,19 @@ func (c *consumer) delayRequeue(d time.Duration) {
 		return
 	}
 
-	if c.isEnding() {
-		select {
-		case <-c.shutdownCancelDone:
-		case <-c.channelUnusable:
-		}
+	c.awaitCancelIfEnding()
+}
+
+// awaitCancelIfEnding precedes a requeue. If the subscription is ending, it waits until shutDown has canceled the AMQP
+// consumer, because the broker could otherwise send the message straight back. It returns early if the channel is lost.
+func (c *consumer) awaitCancelIfEnding() {
+	if !c.isEnding() {
+		return
+	}
+
+	select {
+	case <-c.shutdownCancelDone:
+	case <-c.channelUnusable:
 	}
 }
 
@@ -172,9 +180,7 @@ func (c *consumer) isEnding() bool {
 // If the subscription is ending and the channel's close will requeue the message, rejectFailed sends nothing.
 func (c *consumer) rejectFailed(tag uint64, requeue bool) {
 	if requeue {
-		// If the subscription is ending, wait until the AMQP consumer is canceled. The broker could otherwise send
-		// the message straight back to this consumer. At other times, the call does not wait.
-		c.delayRequeue(0)
+		c.awaitCancelIfEnding()
 		if c.mustRequeueByClosing() {
 			return
 		}

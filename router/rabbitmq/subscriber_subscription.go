@@ -162,12 +162,12 @@ func (q *subscription) run(c *consumer) {
 		if errors.Is(stopReason, errReplaceChannel) {
 			c, stopReason = q.newConsumer(q.ctx)
 			if stopReason == nil {
-				q.setPingState(c, nil)
+				q.reportConsuming(c)
 				continue
 			}
 		}
 
-		q.setPingState(nil, stopReason)
+		q.reportInterrupted(stopReason)
 		if time.Since(began) > backOffResetAfter {
 			delays.Reset()
 		}
@@ -199,12 +199,12 @@ func (q *subscription) newConsumerWithBackoff(delays *backoff.ExponentialBackOff
 	var lastRenewal time.Time
 	for q.sleep(delays.NextBackOff()) {
 		c, err := q.newConsumer(q.ctx)
-		q.setPingState(c, err)
-
 		if err == nil {
+			q.reportConsuming(c)
 			logConsumerResumed.Log(q.subscriber.logger, q.logFields())
 			return c
 		}
+		q.reportInterrupted(err)
 
 		// The attempt was interrupted by the end of the subscription, so it is not worth logging. The next sleep
 		// ends the loop.

@@ -170,7 +170,7 @@ func (c *consumer) closeChannelIfPaused() bool {
 
 	// Set the flag before the close, so that whyDeliveriesEnded returns errReplaceChannel instead of a lost channel.
 	c.closedForPause.Store(true)
-	c.setPingState(nil, nil) // the closed channel is not an outage
+	c.reportReplacingChannel()
 	_ = c.channel.Close()
 	return true
 }
