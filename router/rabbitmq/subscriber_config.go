@@ -108,11 +108,21 @@ func (c SubscriberConfig) validate() error {
 	}
 
 	_, hasStreamOffset := c.Consume.Arguments["x-stream-offset"]
-	if hasStreamOffset || c.Queue.Arguments["x-queue-type"] == "stream" {
+	if hasStreamOffset || c.declaresQueueType("stream") {
 		addError("Queue.Arguments or Consume.Arguments select a stream, which never redelivers, so a failed message would be lost; use a quorum queue")
 	}
 
 	return errors.Join(errs...)
+}
+
+// declaresQueueType reports whether Queue.Arguments names this type. A queue that names none can have any type.
+func (c SubscriberConfig) declaresQueueType(queueType string) bool {
+	return c.Queue.Arguments["x-queue-type"] == queueType
+}
+
+// hasSingleActiveConsumer reports whether Queue.Arguments makes the broker deliver to only one consumer at a time.
+func (c SubscriberConfig) hasSingleActiveConsumer() bool {
+	return c.Queue.Arguments["x-single-active-consumer"] == true
 }
 
 // integerArgument converts a queue argument of any built-in integer type to int64. ok is false if the argument is

@@ -227,9 +227,8 @@ func (c *consumer) receiveLoop() error {
 	defer pauseCheck.Stop()
 
 	for {
-		// During a pause, cancelIfPaused cancels an unordered consumer. It returns false only if the subscription has
-		// ended.
-		if !c.cancelIfPaused() {
+		keepReceiving := c.cancelIfPaused()
+		if !keepReceiving {
 			return nil
 		}
 
@@ -305,7 +304,7 @@ func (c *consumer) countSingleFetch() error {
 
 // dispatchAll calls dispatch for each delivery. It returns false if the subscription ends first, and then adds the
 // remaining deliveries to c.undeliveredTags, so that shutDown can requeue them.
-func (c *consumer) dispatchAll(deliveries []amqp.Delivery) bool {
+func (c *consumer) dispatchAll(deliveries []amqp.Delivery) (keepReceiving bool) {
 	for i, d := range deliveries {
 		if !c.dispatch(d) {
 			for _, rest := range deliveries[i+1:] {
@@ -365,7 +364,7 @@ func (c *consumer) whyDeliveriesEnded() error {
 // It does not wait for the handler: a goroutine reports the ack or nack to the broker. If the subscription orders
 // by key, dispatch only queues the message behind its key. A message that cannot be unmarshaled is delivered with that
 // error, so that the router can store it, or is rejected if the router does not accept such messages.
-func (c *consumer) dispatch(d amqp.Delivery) bool {
+func (c *consumer) dispatch(d amqp.Delivery) (keepReceiving bool) {
 	var unreadable *delivery.Unreadable
 	msg, err := c.subscriber.cfg.Marshaler.Unmarshal(d)
 	if err != nil {

@@ -30,8 +30,8 @@ type formerConsumerCheck struct {
 //
 // A restarted process has no record, and does not wait. A queue with a single active consumer needs no check, because
 // the broker makes the new consumer wait. A queue with several consumers has no order to keep.
-func (c *consumer) pollFormerConsumer() (bool, error) {
-	if !c.ordersByKey() || c.subscriber.cfg.Queue.Arguments["x-single-active-consumer"] == true {
+func (c *consumer) pollFormerConsumer() (mustWait bool, _ error) {
+	if !c.ordersByKey() || c.subscriber.cfg.hasSingleActiveConsumer() {
 		return false, nil
 	}
 

@@ -56,6 +56,12 @@ type keyedMessage struct {
 	isInactive          bool  // the consumer no longer waits for this message
 }
 
+// hasDeliveryCount reports whether the broker has counted a return of the message, as only a quorum queue does.
+func (k *keyedMessage) hasDeliveryCount() bool { return k.brokerDeliveryCount > 0 }
+
+// usedDeliveries returns how much of the queue's delivery limit the message has used.
+func (k *keyedMessage) usedDeliveries() int64 { return k.brokerDeliveryCount + k.localFailures }
+
 // markInactive removes the message from those that the consumer waits for before it closes its channel. It
 // is idempotent. Only the message's goroutine calls it.
 func (c *consumer) markInactive(k *keyedMessage) {
@@ -207,9 +213,8 @@ func (c *consumer) handleFailure(k *keyedMessage) (redeliver bool) {
 
 	k.localFailures++
 
-	// Only a quorum queue reports a delivery count, so a positive count shows that the default limit applies.
-	limit, limited := cfg.failureLimit(k.brokerDeliveryCount > 0)
-	exhausted := limited && k.brokerDeliveryCount+k.localFailures > limit
+	limit, limited := cfg.failureLimit(k.hasDeliveryCount())
+	exhausted := limited && k.usedDeliveries() > limit
 
 	// The router marks an unreadable message as rejected if it has no place to store it. A reject without requeue makes
 	// the broker dead-letter the message, or drop it if the queue has no dead-letter exchange.
@@ -258,12 +263,12 @@ func (c *consumer) mustRescue(k *keyedMessage) bool {
 	}
 
 	cfg := c.subscriber.cfg
-	_, limited := cfg.failureLimit(k.brokerDeliveryCount > 0)
+	_, limited := cfg.failureLimit(k.hasDeliveryCount())
 	threshold := cfg.rescueThreshold()
-	nearLimit := limited && threshold > 0 && k.brokerDeliveryCount+k.localFailures >= threshold
+	nearLimit := limited && threshold > 0 && k.usedDeliveries() >= threshold
 
 	atRisk := nearLimit || time.Since(k.arrivedAt) > maxKeyQueueWait
-	return atRisk && c.rescuer != nil && c.rescuer.Possible(c.ctx)
+	return atRisk && c.routerCanRescue()
 }
 
 // copyForDelivery returns the message for one delivery. A handler can modify it without affecting the next.

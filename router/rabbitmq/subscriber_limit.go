@@ -54,7 +54,7 @@ func (c SubscriberConfig) failureLimit(hasDeliveryCount bool) (limit int64, limi
 	if limit, configured := integerArgument(c.Queue.Arguments["x-delivery-limit"]); configured {
 		return limit, limit >= 0
 	}
-	return defaultDeliveryLimit, hasDeliveryCount || c.Queue.Arguments["x-queue-type"] == "quorum"
+	return defaultDeliveryLimit, hasDeliveryCount || c.declaresQueueType("quorum")
 }
 
 // rescueThreshold returns the delivery count at which a message is moved into the inbox: half of the delivery limit.
@@ -71,7 +71,7 @@ func (c SubscriberConfig) rescueThreshold() int64 {
 	if !configured {
 		limit = defaultDeliveryLimit
 	}
-	if limit < 0 || c.hasDeadLetterExchange() || c.Queue.Arguments["x-queue-type"] == "classic" {
+	if limit < 0 || c.hasDeadLetterExchange() || c.declaresQueueType("classic") {
 		return 0
 	}
 	return max(1, limit/2)
@@ -93,12 +93,9 @@ func deliveryCount(d amqp.Delivery) int64 {
 	return count
 }
 
-// decideRescue reports whether the router must store the delivery in the inbox instead of handling
-// it now. That is so if the message has used half of its delivery limit and the handler has an
-// inbox that can store it.
-//
-// For the consumer's first message near the limit, decideRescue also logs a warning, which says whether such
-// messages are stored or may be dropped. The call can block until the router has set the handler up.
+// decideRescue reports whether the router must store the delivery in the inbox instead of handling it now. That is so
+// if the message has used half of its delivery limit and the handler has an inbox. It warns of the first message near
+// the limit in either case.
 func (c *consumer) decideRescue(d amqp.Delivery) bool {
 	count := deliveryCount(d)
 	if count == 0 {
@@ -110,19 +107,29 @@ func (c *consumer) decideRescue(d amqp.Delivery) bool {
 		return false
 	}
 
-	possible := c.rescuer != nil && c.rescuer.Possible(c.ctx)
+	canRescue := c.routerCanRescue()
+	c.warnNearLimitOnce(count, canRescue)
+	return canRescue
+}
 
-	if !c.loggedNearLimit {
-		c.loggedNearLimit = true
+// routerCanRescue reports whether the handler has an inbox that can store messages. It can block until the router has
+// set the handler up.
+func (q *subscription) routerCanRescue() bool {
+	return q.rescuer != nil && q.rescuer.Possible(q.ctx)
+}
 
-		var line logline.Line = logNearDeliveryLimit
-		if possible {
-			line = logRescued
-		}
-		line.Log(c.riskLogger, c.logFields().Add(watermill.LogFields{"delivery_count": count}))
+// warnNearLimitOnce logs, once per consumer, whether messages near the delivery limit are stored or may be dropped.
+func (c *consumer) warnNearLimitOnce(deliveryCount int64, canRescue bool) {
+	if c.loggedNearLimit {
+		return
 	}
+	c.loggedNearLimit = true
 
-	return possible
+	var line logline.Line = logNearDeliveryLimit
+	if canRescue {
+		line = logRescued
+	}
+	line.Log(c.riskLogger, c.logFields().Add(watermill.LogFields{"delivery_count": deliveryCount}))
 }
 
 // countMessagesToScan returns the number of ready messages in the queue, which limits how many

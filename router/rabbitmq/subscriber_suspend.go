@@ -58,9 +58,9 @@ func (q *subscription) mayCancelConsumer() bool {
 		return false
 	}
 
-	arguments := q.subscriber.cfg.Queue.Arguments
-	mayHaveStandby := q.deliversOneAtATime() || arguments["x-single-active-consumer"] == true
-	return !mayHaveStandby || arguments["x-queue-type"] == "quorum"
+	cfg := q.subscriber.cfg
+	mayHaveStandby := q.deliversOneAtATime() || cfg.hasSingleActiveConsumer()
+	return !mayHaveStandby || cfg.declaresQueueType("quorum")
 }
 
 // mustCloseForPause reports whether c is still consuming during a pause, and can stop only by closing its channel
@@ -101,7 +101,7 @@ func (c *consumer) startConsumingOrDefer() error {
 // nothing. It returns false only if the subscription ends meanwhile.
 //
 // The prefetched messages are delivered to the router, because a requeue can count toward their delivery limit.
-func (c *consumer) cancelIfPaused() bool {
+func (c *consumer) cancelIfPaused() (keepReceiving bool) {
 	cancelsForPause := !c.deliversOneAtATime() && c.mayCancelConsumer()
 	if !cancelsForPause || c.waitsToConsume.Load() || !c.suspension.Active() {
 		return true
@@ -180,7 +180,7 @@ func (c *consumer) closeChannelIfPaused() bool {
 //
 // It returns false without an error if the subscription ends first. It returns an error if the channel is closed or a
 // request to the broker fails.
-func (c *consumer) awaitAndStartConsuming() (bool, error) {
+func (c *consumer) awaitAndStartConsuming() (started bool, _ error) {
 	for !c.channel.IsClosed() {
 		wait, err := c.mustDeferConsuming()
 		if err != nil {

@@ -39,7 +39,7 @@ var errConsumerTimeout = errors.New("rabbitmq: a message was unacked for almost 
 // That requires ordering by key, a queue that may be a quorum queue, and RabbitMQ 4.3 or later. An unknown version
 // counts as a later one. The version comes from the open connection.
 func (q *subscription) brokerTimeoutCanReorder() bool {
-	if !q.ordersByKey() || q.subscriber.cfg.Queue.Arguments["x-queue-type"] == "classic" {
+	if !q.ordersByKey() || q.subscriber.cfg.declaresQueueType("classic") {
 		return false
 	}
 	return !brokerClosesChannelAtTimeout(q.connection.serverVersion())
@@ -82,7 +82,7 @@ func brokerClosesChannelAtTimeout(version string) bool {
 // if the application already passes the argument itself.
 func (c *consumer) consumeArguments() amqp.Table {
 	cfg := c.subscriber.cfg
-	quorum := cfg.Queue.Arguments["x-queue-type"] == "quorum" || cfg.Consume.Arguments[timeoutArgument] != nil
+	quorum := cfg.declaresQueueType("quorum") || cfg.Consume.Arguments[timeoutArgument] != nil
 	if !quorum || !c.brokerTimeoutCanReorder() {
 		return cfg.Consume.Arguments
 	}

@@ -124,7 +124,7 @@ const (
 // broker can still count the consumer of the lost connection. It uses a separate channel and ignores errors, so that
 // the check cannot fail the subscription.
 func (q *subscription) warnOfCompetingConsumers(ctx context.Context) {
-	if !q.mustCheckCompetitors || q.subscriber.cfg.Queue.Arguments["x-single-active-consumer"] == true {
+	if !q.mustCheckCompetitors || q.subscriber.cfg.hasSingleActiveConsumer() {
 		return
 	}
 	q.mustCheckCompetitors = false
@@ -179,7 +179,7 @@ func (q *subscription) warnOfSettings() {
 
 	// Since RabbitMQ 4.0, a quorum queue drops a message after 20 deliveries by default.
 	_, limitConfigured := cfg.deliveryLimit()
-	hasDefaultLimit := !limitConfigured && cfg.Queue.Arguments["x-queue-type"] == "quorum"
+	hasDefaultLimit := !limitConfigured && cfg.declaresQueueType("quorum")
 	if hasDefaultLimit && !cfg.hasDeadLetterExchange() {
 		// Under Strict, this fails startup only if no inbox can store the messages near the limit.
 		cannotRescue := q.rescuer == nil || !q.rescuer.Planned
