@@ -91,12 +91,7 @@ func (g *Gate) takeDueStall(now time.Time) (s Stall, oldest *Request) {
 	detector := &g.stalls
 	s = Stall{Duration: now.Sub(detector.lastProgress), Pool: g.poolStats(), Waiting: g.shares.waiting}
 
-	poolIsFull := s.Pool.Size != 0 && s.Pool.InUse >= s.Pool.Size
-	if !poolIsFull {
-		detector.fullSince = time.Time{}
-	} else if detector.fullSince.IsZero() {
-		detector.fullSince = now
-	}
+	detector.recordFullness(s.Pool, now)
 
 	// On a fixed pool, a transaction does not read the costly statistics when it begins, so supply them now.
 	for r := range g.admitted {
@@ -135,18 +130,37 @@ func (g *Gate) takeDueStall(now time.Time) (s Stall, oldest *Request) {
 	stayedFull := !detector.fullSince.IsZero() && now.Sub(detector.fullSince) >= exhaustedAfter
 	s.Exhausted = hasWaiters && stayedFull
 
-	switch {
-	// Exhaustion is the more severe report. It suppresses the next reports of an ordinary stall, but not vice versa.
-	case s.Exhausted && now.Sub(detector.lastExhaustionReport) >= minReportInterval:
-		detector.lastExhaustionReport = now
-		detector.lastStallReport = now
-	case !s.Exhausted && s.Duration >= stalledAfter && now.Sub(detector.lastStallReport) >= minReportInterval:
-		detector.lastStallReport = now
-	default:
+	if !detector.takeReport(s, now) {
 		return s, nil
 	}
 
 	slices.Sort(s.Consumers)
 	s.Consumers = slices.Compact(s.Consumers)
 	return s, oldest
+}
+
+// recordFullness updates d.fullSince.
+func (d *stallDetector) recordFullness(pool Stats, now time.Time) {
+	poolIsFull := pool.Size != 0 && pool.InUse >= pool.Size
+	if !poolIsFull {
+		d.fullSince = time.Time{}
+	} else if d.fullSince.IsZero() {
+		d.fullSince = now
+	}
+}
+
+// takeReport reports whether s is due to be reported, and if so, records now as the time of that report. Exhaustion is
+// the more severe report, so it also suppresses the next reports of an ordinary stall, but not vice versa.
+func (d *stallDetector) takeReport(s Stall, now time.Time) (due bool) {
+	switch {
+	case s.Exhausted && now.Sub(d.lastExhaustionReport) >= minReportInterval:
+		d.lastExhaustionReport = now
+		d.lastStallReport = now
+		return true
+	case !s.Exhausted && s.Duration >= stalledAfter && now.Sub(d.lastStallReport) >= minReportInterval:
+		d.lastStallReport = now
+		return true
+	}
+
+	return false
 }

@@ -80,8 +80,10 @@ func (c *overdueCall) addCheck(s serverCheck, sinceCheckout time.Duration) {
 // isHalfOpen reports whether the server works, but not on this call. That takes two checks, because the
 // response may have been on its way during the first.
 func (c *overdueCall) isHalfOpen() bool {
+	const requiredChecks = 2
+
 	switch {
-	case c.answeredChecks < 2:
+	case c.answeredChecks < requiredChecks:
 		return false
 	case c.kind == Instant:
 		return true
@@ -89,7 +91,7 @@ func (c *overdueCall) isHalfOpen() bool {
 		return c.poolHadFault
 	}
 
-	return c.checksWithoutCall >= 2
+	return c.checksWithoutCall >= requiredChecks
 }
 
 // isHalfOpenOnOwnEvidence reports whether the call would be judged half open even without poolHadFault. Only such a
@@ -127,7 +129,8 @@ func (c *overdueCall) failsReadiness() bool {
 // closed after maxCanceledChecks, which take about 30 seconds.
 func (c *overdueCall) mustCloseSocket() bool {
 	const maxCanceledChecks = 6
-	if c.checksSinceCancel > 1 { // the driver has had an interval to react
+	driverIgnoresCancel := c.checksSinceCancel > 1 // the driver has had an interval to react
+	if driverIgnoresCancel {
 		return c.serverUnavailable || c.isHalfOpen() || c.checksSinceCancel >= maxCanceledChecks
 	}
 	return c.isHalfOpen() && (c.kind == Instant || c.waited >= c.timeout)

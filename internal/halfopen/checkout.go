@@ -19,7 +19,9 @@ import (
 // reports a fault, which closes the pool's idle connections.
 func Acquire[C any](ctx context.Context, m *Monitor, checkOut func(context.Context) (C, error)) (C, error) {
 	// The timeout doubles, so that a connection attempt that is only slow eventually gets enough time.
-	for timeout := 2 * Interval; ; timeout = min(2*timeout, 12*Interval) {
+	firstTimeout := 2 * Interval
+	maxTimeout := 12 * Interval
+	for timeout := firstTimeout; ; timeout = min(2*timeout, maxTimeout) {
 		began := time.Now()
 		attemptCtx, cancel := context.WithCancel(ctx)
 
@@ -71,9 +73,10 @@ func pastDeadline(ctx context.Context) bool {
 // waitWhileQueueMoves delays the timeout of a checkout: it waits for one period, and for further periods while
 // the pool's queue moves. A checkout that is canceled and retried would lose its place in that queue.
 func (m *Monitor) waitWhileQueueMoves(ctx context.Context, period time.Duration) {
-	// The number of periods is limited. This checkout may have left the queue and hang in a ping, while the
-	// checkouts of other callers keep the queue moving.
-	for range 12 {
+	// This checkout may have left the queue and hang in a ping, while the checkouts of other callers keep the queue
+	// moving. The wait therefore needs a limit.
+	const maxPeriods = 12
+	for range maxPeriods {
 		before := m.pool.Served()
 		if !timeutil.Sleep(ctx, period) {
 			return

@@ -35,12 +35,15 @@ type Watch struct {
 	disarmInterrupt       func() bool        // undoes armInterrupt
 }
 
+// callPollInterval is how long a watch waits before it looks for a call, at first and after each call: one second.
+func callPollInterval() time.Duration { return Interval / 5 }
+
 // Watch starts watching conn. The caller must call [Watch.Stop]. If ctx is canceled and the driver keeps waiting for
 // the server, the watch eventually closes the socket; see [overdueCall.mustCloseSocket].
 func (m *Monitor) Watch(ctx context.Context, conn Conn) *Watch {
 	m.watches.Add(1)
 	w := &Watch{monitor: m, ctx: ctx, conn: conn, checkedOutAt: time.Now()}
-	w.timer = time.AfterFunc(Interval/5, w.run)
+	w.timer = time.AfterFunc(callPollInterval(), w.run)
 	return w
 }
 
@@ -135,7 +138,7 @@ func (w *Watch) run() {
 
 	for running {
 		w.watchCurrentCall(watching)
-		running = timeutil.Sleep(watching, Interval/5)
+		running = timeutil.Sleep(watching, callPollInterval())
 	}
 }
 
