@@ -34,7 +34,7 @@ type Gate struct {
 	hasFixedSize    bool         // the pool's size never changes, and its statistics are costly
 
 	mu                 sync.Mutex
-	admitted           map[*Request]struct{} // admitted and not yet released
+	admitted           map[*Request]struct{} // the open requests: admitted and not yet released
 	shares             fairShares            // the open and waiting requests that are subject to the limit
 	admittedAboveLimit []*Request            // open requests that were admitted above the limit, outermost first
 	waitingNested      list.List             // the waiting requests that have parents
@@ -203,7 +203,6 @@ func (r *Request) Release() {
 
 // The caller of each of the following methods holds g.mu.
 
-// isAdmitted reports whether r has been admitted and not yet released. The caller holds g.mu.
 func (g *Gate) isAdmitted(r *Request) bool {
 	_, open := g.admitted[r]
 	return open

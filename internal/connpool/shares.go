@@ -10,7 +10,7 @@ import "container/list"
 //
 // A [Request.Urgent] counts as the oldest request.
 type fairShares struct {
-	totalHeld      int            // held by all consumers
+	totalHeld      int
 	heldByConsumer map[string]int // by consumer, without zeros
 
 	waiting  int                   // the number of requests in all queues

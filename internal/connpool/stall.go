@@ -42,7 +42,6 @@ type stallDetector struct {
 	lastProgress time.Time // when a transaction last began or ended
 	fullSince    time.Time // since when every check has found the pool full, or zero
 
-	// When any stall, and when an exhausted pool, was last reported; see minReportInterval.
 	lastStallReport, lastExhaustionReport time.Time
 }
 

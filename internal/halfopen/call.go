@@ -29,13 +29,13 @@ type overdueCall struct {
 	waited, timeout   time.Duration // the time without a response so far, and its limit once the call is half open
 	checksSinceCancel int           // checks since the caller's context was canceled
 
-	answeredChecks    int  // checks that the server has answered
+	answeredChecks    int
 	serverUnavailable bool // the server did not answer the latest check
 	// candidates holds the sessions that every check has listed, or is nil if there was no list. The
 	// call's own session cannot be identified, because poolers hide it.
 	candidates              Sessions
 	checksWithoutCall       int // consecutive lists in which no session could be running the call
-	checksWithoutCandidates int // lists after which no candidate was left
+	checksWithoutCandidates int
 }
 
 // addCheck adds the result of a check. It narrows down the sessions that could be running the call.

@@ -79,8 +79,8 @@ type Notifier struct {
 
 	mu             sync.RWMutex
 	localWatchers  map[<-chan struct{}]int // the number of watchers by Watcher.Local
-	startupWaitEnd time.Time               // the end of startupWaitPeriod
-	awaitedTokens  map[string]bool         // the tokens for which a caller has waited
+	startupWaitEnd time.Time
+	awaitedTokens  map[string]bool // the tokens for which a caller has waited
 }
 
 // New returns a notifier. It does not connect to the database.

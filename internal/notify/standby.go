@@ -44,10 +44,10 @@ type Standby struct {
 	mu               sync.Mutex
 	sendReport       func(report string) // nil if notifications are off
 	misses           int                 // notifications since the last claim with rows
-	peerReportedLast bool                // the latest report came from another watcher
+	peerReportedLast bool
 
 	busyUntil, skipUntil            time.Time // the end of a peer's busy report, and of this watcher's skipping
-	lastClaimReport, lastBusyReport time.Time // when this watcher last sent each kind of report
+	lastClaimReport, lastBusyReport time.Time
 }
 
 // NewStandby returns the state for one [Watcher]. Watchers of a queue are peers if they have the same

@@ -149,7 +149,6 @@ func (p *Publisher) Ping(ctx context.Context) error {
 	return nil
 }
 
-// currentSeeds returns the seed selector of the current client.
 func (p *Publisher) currentSeeds() *seedSelector {
 	p.mu.Lock()
 	defer p.mu.Unlock()

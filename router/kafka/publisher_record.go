@@ -27,9 +27,9 @@ type publication struct {
 	msg                     *message.Message
 	record                  kgo.Record
 	nextWithKey             *publication // the call's next message with the same key
-	needsSeparateBatch      bool         // whether the record must have a separate batch
-	resentAfterUnknownTopic bool         // whether it was sent again after UNKNOWN_TOPIC_OR_PARTITION
-	waitedForTopic          bool         // whether it has waited for its topic to appear
+	needsSeparateBatch      bool
+	resentAfterUnknownTopic bool // whether it was sent again after UNKNOWN_TOPIC_OR_PARTITION
+	waitedForTopic          bool // whether it has waited for its topic to appear
 	err                     error
 
 	// These fields describe the latest attempt.

@@ -196,7 +196,7 @@ func (q *subscription) pingMember(ctx context.Context) error {
 // clusterInfo is the result of the first contact with a cluster. The seeds are the configured broker addresses. The
 // cluster's ID becomes part of each commit's metadata.
 type clusterInfo struct {
-	clusterID   string // the cluster's ID
+	clusterID   string
 	seeds       []string
 	fastestSeed string // the seed that answered first
 }
@@ -239,7 +239,6 @@ func (s *Subscriber) TransportProperties(string) transport.Properties {
 	}
 }
 
-// inFlightLimit returns the in-flight limit: SubscriberConfig.InFlight, or its default.
 func (s *Subscriber) inFlightLimit() int { return cmp.Or(s.cfg.InFlight, defaultInFlight) }
 
 // WithInFlight returns a subscriber like s with an in-flight limit of n. router.Parallel calls it.

@@ -8,7 +8,8 @@ import (
 )
 
 // maxDecompressedBytes limits the decompressed records that franz-go buffers. Its own limits apply to
-// compressed bytes, which can expand a thousandfold.
+// compressed bytes, which can expand a thousandfold. The limit does not apply if the application passes its own
+// kgo.WithDecompressor in Options, because that replaces the limitedDecompressor.
 const maxDecompressedBytes = 32 << 20
 
 // decompressedFetchBytes is the intended size of one broker's response after decompression.
@@ -19,7 +20,7 @@ var errBufferFull = errors.New("the buffer of decompressed records is full")
 // limitedDecompressor rejects batches while the buffer is full. franz-go then keeps the partition's earlier
 // batches, and fetches the others again.
 //
-// It wraps the configured decompressor, inner. Rejecting is only the last resort: [member.poll] also lowers the
+// It wraps franz-go's default decompressor, inner. Rejecting is only the last resort: [member.poll] also lowers the
 // size of the fetches with takeFetchSize, so that the buffer rarely fills.
 type limitedDecompressor struct {
 	inner kgo.Decompressor

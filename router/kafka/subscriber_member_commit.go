@@ -156,7 +156,7 @@ var errTopicRecreated = errors.New("the topic has a new ID, or the group's commi
 // stopIfTopicRecreated ends the member if its topic was recreated on a broker before Kafka 3.1. Such a broker serves
 // fetches at the old offsets without an error. The caller holds m.commitMu.
 //
-// stopIfTopicRecreated only sets m.topicDeleted and logs the deletion. The fetch loop then stops, and the subscription
+// It only sets m.topicDeleted and logs the deletion. The fetch loop then stops, and the subscription
 // starts a new member. Newer brokers need no check, because they fail a fetch for the old topic ID.
 func (m *member) stopIfTopicRecreated(ctx context.Context) error {
 	if !m.brokerLacksTopicIDs.Load() || m.topicDeleted.Load() {

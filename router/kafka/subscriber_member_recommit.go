@@ -103,8 +103,8 @@ func (m *member) takeDueRecommits(now time.Time) map[int32]*assignment {
 	return due
 }
 
-// hasNothingToCommit reports whether the member still consumes the partition, and its position is the committed offset.
-// A partition stops as soon as it is revoked or lost. The caller holds the mutex.
+// hasNothingToCommit reports whether the partition is quiet: the member still consumes it, and its position is the
+// committed offset. A partition stops as soon as it is revoked or lost. The caller holds the mutex.
 func (m *member) hasNothingToCommit(a *assignment) bool {
 	if a.isStopped() || a.committedOffset < 0 {
 		return false

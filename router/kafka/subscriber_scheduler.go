@@ -46,7 +46,7 @@ const (
 // scheduler holds the unfinished records of a subscription. It decides which record runs next, and
 // which offset may be committed. It is safe for concurrent use.
 type scheduler struct {
-	maxSlots       int           // the number of slots
+	maxSlots       int
 	wakeDispatcher chan struct{} // signals that startNextDelivery may return a record
 	wakeFetcher    chan struct{} // signals that needsRecords may return true
 
@@ -54,9 +54,9 @@ type scheduler struct {
 	keyQueues       modapi.KeyQueues[*record]
 	ready           readyHeap // records that wait only for an in-flight slot
 	awaitingSlot    []*slot   // deliveries that get the next free slots
-	usedSlots       int       // the slots in use
-	unfinishedBytes int       // of the partitions that have not stopped
-	arrivals        uint64    // counts the records, to order them across partitions
+	usedSlots       int
+	unfinishedBytes int    // of the partitions that have not stopped
+	arrivals        uint64 // counts the records, to order them across partitions
 }
 
 // partition is the state of a partition from its assignment to its revocation.

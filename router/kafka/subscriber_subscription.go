@@ -32,7 +32,7 @@ type subscription struct {
 	brokerLacksTopicIDs atomic.Bool // the broker is older than Kafka 3.1
 	logDerivedOnce      sync.Once   // for the first record without an ID
 	sawForeignCommit    atomic.Bool // a partition has started from a commit of another client, such as watermill-kafka
-	loggedIDsChanged    atomic.Bool // logIDsChanged has been logged
+	loggedIDsChanged    atomic.Bool
 
 	scheduler          *scheduler
 	member             atomic.Pointer[member] // nil until connect has succeeded

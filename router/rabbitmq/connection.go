@@ -34,7 +34,7 @@ type connection struct {
 	cfg             wmamqp.ConnectionConfig
 	credentials     credentialsFunc
 	nodes           []node // in the order in which the next dial tries them; only one dial runs at a time
-	hasSeveralNodes bool   // there are several nodes
+	hasSeveralNodes bool
 	logger          watermill.LoggerAdapter
 	// writeTimeout limits each write. A broker that blocks publishers stops reading, and the
 	// driver's writes cannot be canceled with a context.
@@ -44,8 +44,8 @@ type connection struct {
 
 	mu                sync.Mutex
 	conn              *amqp.Connection
-	socket            *socket         // the network connection of conn
-	latestDial        *dialAttempt    // the latest dial
+	socket            *socket
+	latestDial        *dialAttempt
 	redialBackOff     backoff.BackOff // backoff between dials; only one dial runs at a time
 	closed            bool
 	goroutines        sync.WaitGroup // close waits for them

@@ -41,9 +41,9 @@ type Publisher struct {
 	cfg              PublisherConfig
 	logger           watermill.LoggerAdapter
 	connection       *connection
-	inFlightSlots    *semaphore.Weighted // one slot per message in flight
-	suspectLock      sync.RWMutex        // write-locked while one of the suspects is in flight, otherwise read-locked
-	channelSetupLock chan struct{}       // held by the caller that opens the channel
+	inFlightSlots    *semaphore.Weighted
+	suspectLock      sync.RWMutex  // write-locked while one of the suspects is in flight, otherwise read-locked
+	channelSetupLock chan struct{} // held by the caller that opens the channel
 
 	mu                   sync.Mutex
 	channel              *confirmChannel

@@ -30,10 +30,10 @@ type confirmChannel struct {
 
 	mu                 sync.Mutex
 	inFlight           map[returnKey]*publication
-	inFlightShrank     *sync.Cond                   // signaled when messages leave inFlight
+	inFlightShrank     *sync.Cond
 	abandonedConfirms  []*amqp.DeferredConfirmation // confirmations that callers stopped waiting for
-	closeCause         error                        // why the channel was closed
-	unconfirmedAtClose int                          // unconfirmed messages when the channel was closed
+	closeCause         error
+	unconfirmedAtClose int
 
 	// If the broker closes the channel, [connection.closeIfCredentialsChanged] checks for new credentials. It
 	// runs once, and all messages in flight share the result in these fields.

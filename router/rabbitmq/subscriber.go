@@ -36,8 +36,8 @@ type Subscriber struct {
 	closed               bool
 	closing              chan struct{}
 	operations           sync.WaitGroup
-	dedicatedConnections []*connection               // each serves one subscription after an undecodable message
-	consumerStates       map[*subscription]pingState // for Ping
+	dedicatedConnections []*connection // each serves one subscription after an undecodable message
+	consumerStates       map[*subscription]pingState
 }
 
 // NewSubscriber returns a subscriber. It does not connect to the broker. If the configuration is
@@ -105,7 +105,6 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 			// near the delivery limit. That search will not happen, so end the delay.
 			q.endScan()
 
-			// Close the dedicated connection that startFirstConsumer may have opened.
 			q.closeDedicatedConnection()
 			s.operations.Done()
 		}
@@ -148,8 +147,6 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 		defer close(q.out)
 		defer q.removePingState()
 		defer q.cancel()
-
-		// This closes the subscription's dedicated connection, if it has one.
 		defer q.closeDedicatedConnection()
 
 		q.run(first)

@@ -67,8 +67,8 @@ type consumer struct {
 	consumerTimeout time.Duration // how long a message may stay unacked, or 0 to leave that to the broker
 	timedOut        atomic.Bool   // the channel was closed because of consumerTimeout
 
-	messagesToScan  int  // the length of the queue at startup, which limits the search for rescues
-	loggedNearLimit bool // a message near the delivery limit has been logged
+	messagesToScan  int // the length of the queue at startup, which limits the search for rescues
+	loggedNearLimit bool
 
 	rescuesAwaitingSlot sync.WaitGroup // rescues that wait for an in-flight slot; later messages go after them
 
@@ -321,8 +321,8 @@ func (c *consumer) dispatchAll(deliveries []amqp.Delivery) (keepReceiving bool) 
 // applies a new prefetch count only to new consumers, so restorePrefetch cancels the consumer, requeues its prefetched
 // messages and starts it again.
 //
-// If the consumer may not be canceled, restorePrefetch returns errReplaceChannel. No pause is involved: that error
-// makes the subscription replace the channel without a backoff.
+// If the consumer may not be canceled, restorePrefetch returns errReplaceChannel. That error makes the subscription
+// replace the channel without a backoff.
 func (c *consumer) restorePrefetch() error {
 	if !c.mayCancelConsumer() {
 		return errReplaceChannel

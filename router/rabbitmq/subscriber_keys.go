@@ -50,7 +50,7 @@ type keyedMessage struct {
 	key                 string
 	arrivedAt           time.Time
 	unreadable          *delivery.Unreadable
-	brokerDeliveryCount int64 // the delivery count that the broker has reported
+	brokerDeliveryCount int64
 	localFailures       int64 // failed deliveries from the process, which the broker has not counted
 	wasNacked           bool  // an earlier delivery from the process was nacked
 	isInactive          bool  // the consumer no longer waits for this message

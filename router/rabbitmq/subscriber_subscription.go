@@ -173,7 +173,6 @@ func (q *subscription) run(c *consumer) {
 		}
 
 		if isUndecodable(stopReason) {
-			// A message has made the driver close the connection. Keep it from affecting other queues.
 			q.isolateUndecodable(stopReason)
 		} else {
 			// If the subscription has a dedicated connection and has lost it, it must reconnect anyway, and returns to

@@ -25,8 +25,8 @@ import (
 // queue can take it back and count one delivery for it.
 const prefetchFillTimeout = time.Second
 
-// errReplaceChannel ends a consumer that closes its channel to return its messages in order, usually
-// because of a pause. A new consumer replaces it immediately.
+// errReplaceChannel ends a consumer that must stop receiving but may not be canceled: for a pause, or to restore its
+// prefetch count. It also follows a close in closeChannelIfPaused. A new consumer replaces it immediately.
 var errReplaceChannel = errors.New("rabbitmq: the subscription is suspended")
 
 // queueRetainsBacklog reports whether the queue is known to keep its messages while nothing consumes it.
