@@ -46,8 +46,8 @@ type unkeyedDelivery struct {
 // awaitAndAcknowledge waits for the handler's ack or nack and sends it to the broker. It then frees the message's
 // in-flight slot and cancels its context.
 //
-// The caller has taken that slot and has added the message to c.unsettled, for which the consumer waits before it
-// closes its channel. Each case below calls Done once the message no longer needs the channel.
+// The caller has taken that slot and has added the message to c.activeDeliveries, for which the consumer waits before
+// it closes its channel. Each case below calls Done once the message no longer needs the channel.
 func (c *consumer) awaitAndAcknowledge(unkeyed *unkeyedDelivery) {
 	defer unkeyed.cancel()
 
