@@ -101,7 +101,7 @@ func Ambient(work *UnitOfWork, opts ...AmbientOption) *sql.DB {
 		return ambient.Invalid(errDryRunOnSQLite)
 	}
 
-	return ambient.Open(std.db, work.ambientRouter(o))
+	return ambient.Open(std.db, work.registerAmbient(o))
 }
 
 // AmbientOption configures [Ambient], pgxuow.Ambient and pgxuow.Guard.
@@ -115,16 +115,16 @@ type AmbientOption func(*ambient.Options)
 // Fix the logged calls and remove the option. For a service that still writes on the pool, use [DryRun].
 func LogOnly() AmbientOption { return func(o *ambient.Options) { o.LogOnly = true } }
 
-// ambientRouter returns the value that decides where each call of a new ambient database runs. It is unrelated to the
-// router of messages. ambientRouter also records that the database exists, in two places.
+// registerAmbient records that the pool has an ambient database, and returns the value that decides where each of its
+// calls runs. That value is unrelated to the router of messages.
 //
 // It sets txmark.Required for the whole process. Detach then marks every context, so that the database can tell a
 // deliberate call outside the transaction from a lost context.
 //
 // It sets a flag on the gate, which holds the state that all units of work on a pool share. With Ambient, each new
-// transaction gets a session, through which goroutines take turns on its connection. With DryRun, the calls stay on
-// the pool and need no session, but Do still detects lost contexts.
-func (w *UnitOfWork) ambientRouter(o ambient.Options) ambient.Router {
+// transaction gets a session, which lets only one goroutine at a time use its connection. With DryRun, the calls stay
+// on the pool and need no session, but Do still detects lost contexts.
+func (w *UnitOfWork) registerAmbient(o ambient.Options) ambient.Router {
 	txmark.Required.Store(true)
 
 	if w.gate != nil {
@@ -136,7 +136,7 @@ func (w *UnitOfWork) ambientRouter(o ambient.Options) ambient.Router {
 	}
 
 	find := func(ctx context.Context) (ambient.Scope, error) { return w.scopeOf(ctx, o) }
-	return ambient.Router{Options: o, Find: find, Log: w.logger()}
+	return ambient.Router{Options: o, Find: find, Log: w.lostContextLogger()}
 }
 
 var errOtherPool = fmt.Errorf("%w for this database: the transaction in the context is on another pool; pass uow.Detach(ctx) to commit the call separately", ErrNoTransaction)
@@ -169,7 +169,7 @@ func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Sc
 		if onOtherPool := t.work.gate != w.gate; onOtherPool {
 			continue
 		}
-		if t.done.Load() {
+		if t.ended.Load() {
 			return ambient.Scope{}, ambient.Refuse(errUsedAfterEnd)
 		}
 
@@ -178,15 +178,15 @@ func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Sc
 			if !o.LogOnly {
 				return ambient.Scope{}, &ambient.Refusal{Reason: ambient.ErrLostDo, Site: t.lostContextSite}
 			}
-			w.logger().LostContext(ctx, t.lostContextSite) // the call stays in the transaction of that Do
+			w.lostContextLogger().LostContext(ctx, t.lostContextSite) // the call stays in the transaction of that Do
 		}
 
 		if o.DryRun {
 			// Without a session, the call runs on the pool. The observer logs how the call would differ in t.
-			return ambient.Scope{Observer: ambient.NewObserver(ctx, w.logger(), t.dryRunUnit())}, nil
+			return ambient.Scope{Observer: ambient.NewObserver(ctx, w.lostContextLogger(), t.dryRunUnit())}, nil
 		}
 
-		return ambient.Scope{Session: t.startSession(), Tx: sessionTx{t}, Savepoint: c.savepoint}, nil
+		return ambient.Scope{Session: t.ensureSession(), Tx: sessionTx{t}, Savepoint: c.savepoint}, nil
 	}
 
 	if innermost != nil {

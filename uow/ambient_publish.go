@@ -14,27 +14,26 @@ import (
 
 // HasAnyTransaction reports whether ctx has a transaction, even one that has ended or belongs to another unit of
 // work. Unlike [Tx], it does not send a deferred BEGIN, so concurrent calls are safe.
-func (internalAPI) HasAnyTransaction(ctx context.Context) bool { return innermost(ctx) != nil }
+func (internalAPI) HasAnyTransaction(ctx context.Context) bool { return innermostTx(ctx) != nil }
 
 // HasUnusableTransaction reports whether the transaction in ctx has ended or belongs to another unit of work.
 func (a internalAPI) HasUnusableTransaction(ctx context.Context) bool {
-	_, err := a.work.findOpen(ctx)
-	return err != nil && innermost(ctx) != nil
+	_, err := a.work.findOpenTx(ctx)
+	return err != nil && innermostTx(ctx) != nil
 }
 
-// memorySites stands in for the gate of an in-memory unit of work, which has no pool. A gate holds the state of a
-// pool, including the call sites for which context_lost has been logged, so that each is logged once. memorySites is
+// memoryGate stands in for the gate of an in-memory unit of work, which has no pool. A gate holds the state of a
+// pool, including the call sites for which context_lost has been logged, so that each is logged once. memoryGate is
 // used only for that record.
-var memorySites = connpool.Unknown()
+var memoryGate = connpool.Unknown()
 
 // ReportLostPublish logs context_lost for a publish that lacks the context of its transaction. It reports whether the
 // pool has an ambient database with [DryRun], in which case the outbox's publisher commits the message separately
 // instead of failing.
 func (a internalAPI) ReportLostPublish(ctx context.Context, cause error) (dryRun bool) {
-	gate := cmp.Or(a.work.gate, memorySites)
+	gate := cmp.Or(a.work.gate, memoryGate)
 	dryRun = gate.DryRun.Load()
 
-	// Refuse only builds an error with the current call site, and Refusal logs that error.
 	logger := ambient.Logger{Gate: gate}
 	logger.Refusal(ctx, ambient.Refuse(cause), dryRun)
 	return dryRun

@@ -24,8 +24,10 @@ type internalAPI struct{ work *UnitOfWork }
 func (a internalAPI) Beginner() Beginner { return a.work.beginner }
 
 // AmbientRouter returns the value that decides whether each call of an ambient database runs in a transaction or on
-// the pool. It also records, permanently, that the pool has such a database; see [UnitOfWork.ambientRouter].
-func (a internalAPI) AmbientRouter(o ambient.Options) ambient.Router { return a.work.ambientRouter(o) }
+// the pool. It also records, permanently, that the pool has such a database; see [UnitOfWork.registerAmbient].
+func (a internalAPI) AmbientRouter(o ambient.Options) ambient.Router {
+	return a.work.registerAmbient(o)
+}
 
 // Notifier returns nil if notifications are off.
 func (a internalAPI) Notifier() *notify.Notifier {
@@ -61,7 +63,7 @@ func (a internalAPI) CanAutocommit(ctx context.Context) bool {
 // with BEGIN and the first query, and discards its result. DeferSetup reports false, and queues nothing, if ctx has no
 // transaction of this unit of work, if the driver cannot do that, or if BEGIN has been sent.
 func (a internalAPI) DeferSetup(ctx context.Context, statement string) bool {
-	t := a.work.find(ctx)
+	t := a.work.findTx(ctx)
 	if t == nil {
 		return false
 	}
@@ -88,12 +90,12 @@ func (a internalAPI) Monitor() *halfopen.Monitor {
 // found. The router logs that at startup, because half-open connections can then not be closed.
 func (a internalAPI) InspectSocket(ctx context.Context) (unreadable error) {
 	std, _ := a.work.beginner.(stdBeginner)
-	if std.pool == nil { // the pool is not a database/sql pool whose connections this package watches
+	if std.watchedPool == nil { // the pool is not a database/sql pool whose connections this package watches
 		return nil
 	}
 
 	// A failure to connect says nothing about the driver, so it is ignored.
-	_ = std.pool.use(ctx, func(conn *watchedConn) error {
+	_ = std.watchedPool.withConn(ctx, func(conn *watchedConn) error {
 		_, unreadable = introspect.Socket(conn.native)
 		return nil
 	})
@@ -107,7 +109,7 @@ func (a internalAPI) ExplainEngine(ctx context.Context, err error) error {
 }
 
 // Spell rewrites the connection parameters in a remedy for the driver; see [introspect.Driver.Spell].
-func (a internalAPI) Spell(remedy string) string { return a.work.spell(remedy) }
+func (a internalAPI) Spell(remedy string) string { return a.work.respellRemedy(remedy) }
 
 // WaitsForPool reports whether a handler of the consumer is waiting for the pool's limit on transactions.
 //

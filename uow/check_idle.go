@@ -12,19 +12,19 @@ import (
 // connections per second, and at least one per ten transactions. This must last for several
 // periods, because a pool also closes connections when the load drops.
 const (
-	idlePeriod         = 5 * time.Second
-	idlePeriods        = 3 // consecutive periods
-	maxClosedPerSecond = 5 // connections per second
+	idleSamplePeriod             = 5 * time.Second
+	wastefulPeriodsBeforeWarning = 3 // consecutive periods
+	maxClosedPerSecond           = 5 // connections per second
 )
 
 // idleChurnDetector detects a database/sql pool that keeps closing connections and opening new ones.
 type idleChurnDetector struct {
-	db    *sql.DB
-	begun atomic.Int64 // number of transactions begun
+	db      *sql.DB
+	txCount atomic.Int64 // number of transactions begun
 
 	mu              sync.Mutex
 	sampledAt       time.Time // time of the last sample
-	begunAtSample   int64     // begun at that time
+	txCountAtSample int64     // begun at that time
 	closedAtSample  int64     // the pool's MaxIdleClosed at that time
 	wastefulPeriods int       // consecutive periods above the thresholds
 	hasWarned       bool
@@ -46,33 +46,33 @@ func (w *UnitOfWork) IdleWarning() (warning Warning, found bool) {
 	if !ok {
 		return Warning{}, false
 	}
-	return std.idle.sample(time.Now())
+	return std.idleChurn.sample(time.Now())
 }
 
 // sample compares the pool's statistics with those of the previous sample, and stores them for the next. It does
-// nothing until idlePeriod has passed since the previous sample. It returns the warning once, after idlePeriods
-// consecutive periods above the thresholds.
+// nothing until idleSamplePeriod has passed since the previous sample. It returns the warning once, after
+// wastefulPeriodsBeforeWarning consecutive periods above the thresholds.
 func (i *idleChurnDetector) sample(now time.Time) (warning Warning, found bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 
-	took := now.Sub(i.sampledAt)
-	if i.hasWarned || took < idlePeriod {
+	elapsed := now.Sub(i.sampledAt)
+	if i.hasWarned || elapsed < idleSamplePeriod {
 		return Warning{}, false
 	}
 
 	isFirstSample := i.sampledAt.IsZero()
 	stats := i.db.Stats()
-	totalBegun := i.begun.Load()
-	begun := totalBegun - i.begunAtSample
+	txCount := i.txCount.Load()
+	transactions := txCount - i.txCountAtSample
 	closed := stats.MaxIdleClosed - i.closedAtSample
 
 	i.sampledAt = now
-	i.begunAtSample = totalBegun
+	i.txCountAtSample = txCount
 	i.closedAtSample = stats.MaxIdleClosed
 
-	closesOnePerTen := 10*closed >= begun
-	closesOften := float64(closed) > maxClosedPerSecond*took.Seconds()
+	closesOnePerTen := 10*closed >= transactions
+	closesOften := float64(closed) > maxClosedPerSecond*elapsed.Seconds()
 
 	// The first sample has no predecessor, so its counts cover the pool's whole life and prove nothing.
 	if isFirstSample || !closesOnePerTen || !closesOften {
@@ -81,7 +81,7 @@ func (i *idleChurnDetector) sample(now time.Time) (warning Warning, found bool) 
 	}
 
 	i.wastefulPeriods++
-	if i.wastefulPeriods < idlePeriods {
+	if i.wastefulPeriods < wastefulPeriodsBeforeWarning {
 		return Warning{}, false
 	}
 
@@ -92,6 +92,6 @@ func (i *idleChurnDetector) sample(now time.Time) (warning Warning, found bool) 
 	}
 
 	cause := fmt.Sprintf("the pool's idle limit is too low: in the last %s, %d transactions began and %d reusable connections were closed",
-		took.Round(time.Second), begun, closed)
+		elapsed.Round(time.Second), transactions, closed)
 	return Warning{Check: "idle connections", Cause: cause, Remedy: remedy}, true
 }

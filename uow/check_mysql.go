@@ -16,10 +16,10 @@ import (
 // mysqlOpenRemedy is the usual remedy for a misconfigured MySQL or MariaDB connection.
 const mysqlOpenRemedy = "open the pool with mysqluow.Open (it lowers the lock timeout of all its queries from 50 to 5 seconds, unless the connection string sets innodb_lock_wait_timeout)"
 
-// checkSession rejects a MySQL or MariaDB connection that has no default database, the wrong character set or
+// checkMySQLConnection rejects a MySQL or MariaDB connection that has no default database, the wrong character set or
 // isolation level, or a server with a faulty JSON_TABLE. ctx must carry a transaction of w, whose connection the
 // checks examine.
-func (w *UnitOfWork) checkSession(ctx context.Context) error {
+func (w *UnitOfWork) checkMySQLConnection(ctx context.Context) error {
 	if !w.dialect.Stepwise() {
 		return nil
 	}
@@ -41,7 +41,7 @@ func (w *UnitOfWork) checkSession(ctx context.Context) error {
 		return err
 	}
 
-	return w.checkLevel(ctx)
+	return w.checkReadCommitted(ctx)
 }
 
 // checkJSONNull rejects servers whose JSON_TABLE reads a JSON null as the text "null", as MySQL before 8.0.21 does.
@@ -64,10 +64,10 @@ func (w *UnitOfWork) checkJSONNull(ctx context.Context) error {
 	return nil
 }
 
-// checkLevel requires Read Committed, which is not the default of MySQL or MariaDB. At stricter
+// checkReadCommitted requires Read Committed, which is not the default of MySQL or MariaDB. At stricter
 // levels, unrelated messages block each other. A row that another transaction has just committed
 // also causes a duplicate-key error while remaining invisible to queries.
-func (w *UnitOfWork) checkLevel(ctx context.Context) error {
+func (w *UnitOfWork) checkReadCommitted(ctx context.Context) error {
 	if w.isolation == sql.LevelReadCommitted {
 		return nil
 	}
@@ -106,17 +106,17 @@ func (w *UnitOfWork) Unguarded(ctx context.Context) (unguarded bool, err error) 
 
 	err = w.Do(Detach(ctx), func(ctx context.Context) error {
 		return w.scanStoreRow(ctx, unguardedQuery, &unguarded)
-	}, ReadOnly(), Retry(checkRetries))
+	}, ReadOnly(), Retry(startupCheckRetries))
 	return unguarded, err
 }
 
 // unguardedQuery reads a session variable that package mysqluow sets on its connections.
 const unguardedQuery = `SELECT @mysqluow_guards IS NULL`
 
-// driverWarnings returns the warnings about MySQL settings that the dialect's "warnings" query cannot read: those of
+// mysqlWarnings returns the warnings about MySQL settings that the dialect's "warnings" query cannot read: those of
 // the driver, and variables that only some servers have. ctx must carry a transaction of w, so that all queries use
 // the same session.
-func (w *UnitOfWork) driverWarnings(ctx context.Context) (found []Warning, err error) {
+func (w *UnitOfWork) mysqlWarnings(ctx context.Context) (found []Warning, err error) {
 	if !w.dialect.Stepwise() {
 		return nil, nil
 	}

@@ -25,7 +25,7 @@ func (w *UnitOfWork) MixesRows(ctx context.Context) (mixes bool, err error) {
 		return false, nil
 	}
 
-	conn, err := std.pool.acquire(ctx)
+	conn, err := std.watchedPool.acquire(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -35,9 +35,9 @@ func (w *UnitOfWork) MixesRows(ctx context.Context) (mixes bool, err error) {
 		_ = conn.Close()
 	}()
 
-	// The transaction lets both queries reach the same driver connection. linked wraps ctx, so that the driver does
-	// not retain it after Close.
-	tx, err := conn.BeginTx(conn.linked(ctx), nil)
+	// The transaction lets both queries reach the same driver connection. linkContext wraps ctx, so that the driver
+	// does not retain it after Close.
+	tx, err := conn.BeginTx(conn.linkContext(ctx), nil)
 	if err != nil {
 		return false, err
 	}

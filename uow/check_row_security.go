@@ -11,12 +11,12 @@ import (
 // RowSecurity finds the library's tables on which row-level security is active for the role. It uses
 // a savepoint if ctx carries a transaction, and otherwise one round trip where the driver allows that.
 func (a internalAPI) RowSecurity(ctx context.Context) (rowsecurity.Finding, error) {
-	return a.work.rowSecurity(ctx)
+	return a.work.findRowSecurity(ctx)
 }
 
-// rowSecurity implements RowSecurity. A policy can hide the library's rows from its own queries, so the startup checks
-// report the tables that have one. The finding is empty if the dialect has no statement row_security.
-func (w *UnitOfWork) rowSecurity(ctx context.Context) (found rowsecurity.Finding, err error) {
+// findRowSecurity implements RowSecurity. A policy can hide the library's rows from its own queries, so the startup
+// checks report the tables that have one. The finding is empty if the dialect has no statement row_security.
+func (w *UnitOfWork) findRowSecurity(ctx context.Context) (found rowsecurity.Finding, err error) {
 	if w.rowSecurityQuery == "" {
 		return found, nil
 	}
@@ -34,7 +34,7 @@ func (w *UnitOfWork) rowSecurity(ctx context.Context) (found rowsecurity.Finding
 	// Outside a transaction, try Look first, which takes a single round trip. If the driver does not support Look, or
 	// the database is busy, fall back to Do, which retries. Inside a transaction, Do creates a savepoint, so that a
 	// failed check cannot abort the caller's transaction.
-	if w.find(ctx) == nil {
+	if w.findTx(ctx) == nil {
 		err := read(ctx, w.Look)
 		needsTransaction := errors.Is(err, errors.ErrUnsupported) || w.Class(err) == dialect.Retryable
 		if !needsTransaction {
@@ -48,6 +48,6 @@ func (w *UnitOfWork) rowSecurity(ctx context.Context) (found rowsecurity.Finding
 			return err
 		}
 		return read(ctx, conn.Query)
-	}, Retry(checkRetries))
+	}, Retry(startupCheckRetries))
 	return found, err
 }

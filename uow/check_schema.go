@@ -8,8 +8,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
 )
 
-// checkRetries limits the retries of a startup check on a busy database.
-const checkRetries = 5
+// startupCheckRetries limits the retries of a startup check on a busy database.
+const startupCheckRetries = 5
 
 const (
 	migrationRemedy = "run the migrations with migrate.Up, or apply the SQL from migrate.Print"
@@ -39,7 +39,7 @@ func (w *UnitOfWork) CheckSchema(ctx context.Context, query, probe string) error
 // checkSchema implements CheckSchema. It also rejects an unsafe connection pooler and unsuitable MySQL settings.
 func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error {
 	if std, ok := w.beginner.(stdBeginner); ok {
-		if err := std.statements.checkPooler(ctx); err != nil {
+		if err := std.statements.rejectUnsafePooler(ctx); err != nil {
 			return err
 		}
 	}
@@ -47,7 +47,7 @@ func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error
 	// The check uses a separate transaction even if ctx carries one, so that a failed query cannot abort the caller's
 	// transaction. version stays nil if query fails or returns no row.
 	var version *int
-	var sessionErr error
+	var mysqlErr error
 	err := w.Do(Detach(ctx), func(ctx context.Context) error {
 		version = nil // a retry must not keep the result of the previous attempt
 		if err := w.scanStoreRow(ctx, query, &version); err != nil {
@@ -59,9 +59,9 @@ func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error
 		}
 
 		// This error is kept apart, because explainFailedCheck would present it as a problem of the tables.
-		sessionErr = w.checkSession(ctx)
+		mysqlErr = w.checkMySQLConnection(ctx)
 		return nil
-	}, ReadOnly(), Retry(checkRetries))
+	}, ReadOnly(), Retry(startupCheckRetries))
 	if err != nil {
 		return w.explainFailedCheck(ctx, err, version)
 	}
@@ -69,14 +69,14 @@ func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error
 	// The version table exists, but shows no row. A row-level security policy may be hiding that row. The lookup of
 	// policies only improves the error's advice, so its own error is ignored, here and in explainFailedCheck.
 	if version == nil {
-		if active, _ := w.rowSecurity(Detach(ctx)); active.OnVersion { // the migrations would not help
+		if active, _ := w.findRowSecurity(Detach(ctx)); active.OnVersion { // the migrations would not help
 			return fmt.Errorf("the schema version is not visible: %s; %s", active.Cause, active.Remedy)
 		}
 		return fmt.Errorf("the tables have no version; %s", migrationRemedy)
 	}
 
-	if sessionErr != nil {
-		return sessionErr
+	if mysqlErr != nil {
+		return mysqlErr
 	}
 	if *version < dialect.SchemaVersion {
 		return outdatedSchemaError(*version)
@@ -108,7 +108,7 @@ func (w *UnitOfWork) explainFailedCheck(ctx context.Context, err error, version 
 	}
 
 	// A row-level security policy can make a query fail, for example if no tenant is set.
-	if active, _ := w.rowSecurity(Detach(ctx)); active.Found() {
+	if active, _ := w.findRowSecurity(Detach(ctx)); active.Found() {
 		return fmt.Errorf("the tables could not be checked (%w); %s; %s", err, active.Cause, active.Remedy)
 	}
 

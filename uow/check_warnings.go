@@ -39,7 +39,7 @@ func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) 
 
 	// If the check of row-level security fails, the other checks still run, and its error is returned with their
 	// warnings. Here and below, Detach keeps the checks out of any transaction that the caller's context carries.
-	active, rowSecurityErr := w.rowSecurity(Detach(ctx))
+	active, rowSecurityErr := w.findRowSecurity(Detach(ctx))
 	if active.Found() {
 		general = append(general, Warning{Check: rowsecurity.Check, Cause: active.Cause, Remedy: active.Remedy})
 	}
@@ -54,28 +54,27 @@ func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) 
 			return err
 		}
 
-		found, err = w.driverWarnings(ctx)
+		found, err = w.mysqlWarnings(ctx)
 		if err != nil {
 			return err
 		}
 
-		// The dialect's statement "warnings" returns one row for each risky setting of the server. spell rewrites the
-		// connection parameters in a remedy to the names that the pool's driver uses.
+		// The dialect's statement "warnings" returns one row for each risky setting of the server.
 		return forEachRow(ctx, conn, w.warningsQuery, func(rows Rows) error {
 			var one Warning
 			err := rows.Scan(&one.Check, &one.Cause, &one.Remedy)
-			one.Remedy = w.spell(one.Remedy)
+			one.Remedy = w.respellRemedy(one.Remedy)
 
 			// The "schema" warning says that search_path could select the wrong outbox table. It does not apply if
-			// Names.Schema is set, because table names are then qualified. w.tables.query, which looks up the tables
-			// on the search path, is empty in that case.
-			if one.Check != "schema" || w.tables.query != "" {
+			// Names.Schema is set, because table names are then qualified. w.tables.schemasQuery, which looks up the
+			// tables on the search path, is empty in that case.
+			if one.Check != "schema" || w.tables.schemasQuery != "" {
 				found = append(found, one)
 			}
 
 			return err
 		})
-	}, Retry(checkRetries)) // not ReadOnly, because the dialect's query may call nextval to check a sequence
+	}, Retry(startupCheckRetries)) // not ReadOnly, because the dialect's query may call nextval to check a sequence
 
 	found = append(general, found...)
 	if err != nil {

@@ -20,7 +20,7 @@ func TestA8_CommitContextOutlivesItsCaller(t *testing.T) {
 
 		cancel()
 		require.NoError(t, late.Err())
-		time.Sleep(endTimeout)
+		time.Sleep(cleanupTimeout)
 		synctest.Wait()
 		require.ErrorIs(t, late.Err(), context.Canceled)
 	})

@@ -15,7 +15,7 @@ import (
 // This file stores transactions in a context, and finds them there.
 //
 // A transaction has a session if its pool has an ambient database; see [Ambient]. Several goroutines can then use the
-// transaction, and inTurn makes their statements run one at a time. The calls of txmark.NoteUse tell the context's
+// transaction, and serialize makes their statements run one at a time. The calls of txmark.NoteUse tell the context's
 // observer, if it has one, that the handler has used the database.
 
 // contextKey is the key of a context's *carriedTx. After [Detach], the value is a mark of another type.
@@ -29,11 +29,12 @@ type carriedTx struct {
 	savepoint *ambient.Savepoint // of the nested Do or Join, if tx has a session
 }
 
-// savepointOf returns the innermost savepoint of t that the context has entered, or nil. It compares roots, because
-// each handler in a shared transaction has a separate tx value for the same real transaction; see [Lend].
+// savepointOf returns the innermost savepoint of t that the context has entered, or nil. It compares the real
+// transactions, because each handler in a shared transaction has a separate tx value for the same real transaction; see
+// [Lend].
 func (c *carriedTx) savepointOf(t *tx) *ambient.Savepoint {
 	for ; c != nil; c = c.outer {
-		if c.tx.root() == t.root() {
+		if c.tx.realTx() == t.realTx() {
 			return c.savepoint
 		}
 	}
@@ -42,10 +43,10 @@ func (c *carriedTx) savepointOf(t *tx) *ambient.Savepoint {
 
 // Fail records that an ambient database has rejected a call with this context. The innermost transaction then fails
 // when its callback returns, so it cannot commit without that call's write.
-func (c *carriedTx) Fail(refusal *ambient.Refusal) { c.tx.contextRefusal.Store(refusal) }
+func (c *carriedTx) Fail(rejection *ambient.Refusal) { c.tx.rejectedCall.Store(rejection) }
 
 // HasOpen reports whether the innermost transaction has not ended. c is nil in a context from [Attach] without one.
-func (c *carriedTx) HasOpen() bool { return c != nil && !c.tx.done.Load() }
+func (c *carriedTx) HasOpen() bool { return c != nil && !c.tx.ended.Load() }
 
 // carriedBy returns the transactions that ctx carries, or nil.
 func carriedBy(ctx context.Context) *carriedTx {
@@ -67,9 +68,9 @@ func (c *carrierContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// carry returns ctx with t as the innermost transaction. If ctx already has t further out, the new entry inherits the
-// savepoint of that entry, so that calls with the result still belong to that savepoint.
-func carry(ctx context.Context, t *tx) context.Context {
+// withInnermostTx returns ctx with t as the innermost transaction. If ctx already has t further out, the new entry
+// inherits the savepoint of that entry, so that calls with the result still belong to that savepoint.
+func withInnermostTx(ctx context.Context, t *tx) context.Context {
 	outer := carriedBy(ctx)
 	if outer != nil && outer.tx == t {
 		return ctx
@@ -80,16 +81,16 @@ func carry(ctx context.Context, t *tx) context.Context {
 	}
 }
 
-// innermost returns the most recently entered transaction in ctx, of any unit of work, or nil.
-func innermost(ctx context.Context) *tx {
+// innermostTx returns the most recently entered transaction in ctx, of any unit of work, or nil.
+func innermostTx(ctx context.Context) *tx {
 	if c := carriedBy(ctx); c != nil {
 		return c.tx
 	}
 	return nil
 }
 
-// find returns the transaction of this unit of work that ctx carries, or nil.
-func (w *UnitOfWork) find(ctx context.Context) *tx {
+// findTx returns the transaction of this unit of work that ctx carries, or nil.
+func (w *UnitOfWork) findTx(ctx context.Context) *tx {
 	for c := carriedBy(ctx); c != nil; c = c.outer {
 		if c.tx.work == w {
 			return c.tx
@@ -102,7 +103,7 @@ func (w *UnitOfWork) find(ctx context.Context) *tx {
 // Conn qualifies the library's table names with the schemas recorded by [UnitOfWork.KeepTables]. On
 // MySQL, it runs statements that consist of several SQL steps; see [dialect.Dialect.Stepwise].
 func (w *UnitOfWork) StoreConn(ctx context.Context) (Conn, error) {
-	t, err := w.findOpen(ctx)
+	t, err := w.findOpenTx(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -117,31 +118,31 @@ func (w *UnitOfWork) StoreConn(ctx context.Context) (Conn, error) {
 		conn = t.storeConn
 	}
 
-	return t.inTurn(conn, ambient.Write), nil
+	return t.serialize(conn, ambient.Write), nil
 }
 
 // Conn returns the transaction of this unit of work that ctx carries. It returns [ErrNoTransaction]
 // if there is none, even if ctx carries a transaction of another unit of work.
 func (w *UnitOfWork) Conn(ctx context.Context) (Conn, error) {
-	t, err := w.findOpen(ctx)
+	t, err := w.findOpenTx(ctx)
 	if err != nil {
 		return nil, err
 	}
 	txmark.NoteUse(ctx)
 
-	return t.inTurn(t.conn, ambient.Write), nil
+	return t.serialize(t.conn, ambient.Write), nil
 }
 
-// findOpen is like find, but returns an error unless ctx carries a transaction of w that has not ended.
-func (w *UnitOfWork) findOpen(ctx context.Context) (*tx, error) {
-	if t := w.find(ctx); t != nil {
-		if t.done.Load() {
+// findOpenTx is like findTx, but returns an error unless ctx carries a transaction of w that has not ended.
+func (w *UnitOfWork) findOpenTx(ctx context.Context) (*tx, error) {
+	if t := w.findTx(ctx); t != nil {
+		if t.ended.Load() {
 			return nil, errUsedAfterEnd
 		}
 		return t, nil
 	}
 
-	if innermost(ctx) != nil {
+	if innermostTx(ctx) != nil {
 		return nil, fmt.Errorf("%w for this database: the transaction in the context belongs to another unit of work", ErrNoTransaction)
 	}
 
@@ -185,20 +186,20 @@ func Attach(ctx, from context.Context) context.Context {
 // concurrent use, because it may send a deferred BEGIN.
 func Tx[T any](ctx context.Context) (T, error) {
 	var zero T
-	t := innermost(ctx)
+	t := innermostTx(ctx)
 	if t == nil {
 		return zero, errNoTxInContext
 	}
 
 	// A goroutine can call Tx after its handler has returned. An ordinary transaction has ended by then, so the driver
 	// rejects its use. A shared transaction is still open for the next handler, so this check must reject the call.
-	if t.shared != nil && t.done.Load() {
+	if t.sharedTx != nil && t.ended.Load() {
 		return zero, errUsedAfterEnd
 	}
 
 	txmark.NoteUse(ctx)
 
-	native, err := t.native(ctx)
+	native, err := t.nativeTx(ctx)
 	if err != nil {
 		return zero, err
 	}

@@ -8,10 +8,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// begin starts the transaction. If the driver can send BEGIN with the first statement, begin only
+// beginOnPool starts the transaction. If the driver can send BEGIN with the first statement, begin only
 // acquires a connection. Either way, a failure to get a connection is reported here, before Do
 // calls its function.
-func (t *ownTx) begin(ctx context.Context) (Conn, error) {
+func (t *ownTx) beginOnPool(ctx context.Context) (Conn, error) {
 	opts := t.txOptions()
 	p, ok := t.work.beginner.(Pipeliner)
 	if !ok {

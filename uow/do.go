@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 )
 
-// This file has the life of a transaction that Do begins: start, run the callback, then commit or roll back.
+// This file has the life of a transaction that Do begins: begin, run the callback, then commit or roll back.
 //
 // A transaction has a session only if its pool has an ambient database, through which several goroutines can share it;
 // see session.go. The calls on t.session() do nothing without one. Check waits for a running statement, and reports
@@ -19,12 +19,12 @@ import (
 // recorded, which the callback may have dropped.
 //
 // A slot is a handler's share of the pool. The pool's gate limits the slots, so that connections stay free for other
-// queries. Only a handler's transaction has one; the calls on a nil t.slot do nothing.
+// queries. Only a handler's transaction has one; the calls on a nil t.poolSlot do nothing.
 
-// endTimeout limits operations that must run even if the caller's context is canceled, such as a rollback. For a
+// cleanupTimeout limits operations that must run even if the caller's context is canceled, such as a rollback. For a
 // commit, the timeout starts at the cancellation. Only pgx applies the timeout to commits and rollbacks; package
 // halfopen limits those of the other drivers.
-const endTimeout = 5 * time.Second
+const cleanupTimeout = 5 * time.Second
 
 // The outcomes that the hooks of [AfterCommit] and [UnitOfWork.AfterEnd] receive.
 const (
@@ -54,15 +54,15 @@ func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error,
 		return err
 	}
 
-	if t := w.find(ctx); t != nil {
+	if t := w.findTx(ctx); t != nil {
 		return t.doNested(ctx, fn, opts)
 	}
 
 	// A handler that calls Do without its own context begins a separate transaction, probably by mistake.
-	lostAt := w.detectLostContext(ctx)
+	lostContextSite := w.detectLostContext(ctx)
 	for try := 0; ; try++ {
-		t := w.newTx(opts, lostAt)
-		err := t.run(ctx, fn)
+		t := w.newTx(opts, lostContextSite)
+		err := t.runAttempt(ctx, fn)
 		if err == nil {
 			return nil
 		}
@@ -90,9 +90,9 @@ func (t *tx) doNested(ctx context.Context, fn func(context.Context) error, opts 
 		opt(&o)
 	}
 
-	err := t.savepoint(ctx, func(ctx context.Context) error {
+	err := t.runInSavepoint(ctx, func(ctx context.Context) error {
 		if o.hasIsolation {
-			if err := t.checkIsolation(ctx, o.isolation); err != nil {
+			if err := t.reportWeakIsolation(ctx, o.isolation); err != nil {
 				return err
 			}
 		}
@@ -133,12 +133,12 @@ type ownTx struct {
 	callbackCtx carrierContext // the context of Do's function
 	commitCtx   commitContext  // the context of the commit
 
-	overflowed bool // the connection is outside the pool
+	usesOverflowConn bool // the connection is outside the pool
 }
 
 // newTx returns the state for one attempt of Do. lostAt is the call site of a Do that lacks the context of its
 // enclosing unit of work, or "". An ambient database rejects the calls in such a transaction.
-func (w *UnitOfWork) newTx(opts []Option, lostAt string) *ownTx {
+func (w *UnitOfWork) newTx(opts []Option, lostContextSite string) *ownTx {
 	t := new(ownTx)
 	t.options.isolation = w.isolation
 
@@ -148,18 +148,18 @@ func (w *UnitOfWork) newTx(opts []Option, lostAt string) *ownTx {
 
 	t.work = w
 	t.level = t.options.isolation
-	t.lostContextSite = lostAt
+	t.lostContextSite = lostContextSite
 	return t
 }
 
-// run calls fn in the transaction. It rolls back in a deferred call instead of recovering, so a panic
+// runAttempt calls fn in the transaction. It rolls back in a deferred call instead of recovering, so a panic
 // keeps its original stack trace.
-func (t *ownTx) run(ctx context.Context, fn func(context.Context) error) error {
+func (t *ownTx) runAttempt(ctx context.Context, fn func(context.Context) error) error {
 	inCallback := false
 	defer func() {
-		defer t.slot.Release() // in case the transaction does not reach finish
-		if t.overflowed {
-			defer t.work.overflow.leave() // closes the connection outside the pool, unless others still use it
+		defer t.poolSlot.Release() // in case the transaction does not reach finish
+		if t.usesOverflowConn {
+			defer t.work.overflow.removeUser() // closes the connection outside the pool, unless others still use it
 		}
 
 		if inCallback { // fn has panicked or called runtime.Goexit
@@ -168,7 +168,7 @@ func (t *ownTx) run(ctx context.Context, fn func(context.Context) error) error {
 		}
 	}()
 
-	if err := t.start(ctx); err != nil {
+	if err := t.acquireAndBegin(ctx); err != nil {
 		return err
 	}
 
@@ -180,37 +180,37 @@ func (t *ownTx) run(ctx context.Context, fn func(context.Context) error) error {
 	return t.session().Explain(err)
 }
 
-// start begins the transaction, and prepares the context for Do's function. If ctx is a
+// acquireAndBegin begins the transaction, and prepares the context for Do's function. If ctx is a
 // [connpool.Request], which marks a handler's transaction, it first waits for a slot of the pool.
-func (t *ownTx) start(ctx context.Context) (err error) {
+func (t *ownTx) acquireAndBegin(ctx context.Context) (err error) {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 
 	w := t.work
 	if w.hasAmbient() {
-		t.startSession()
+		t.ensureSession()
 	}
 
 	driverCtx := ctx
-	if slot, ok := ctx.(*connpool.Request); ok {
-		if err := w.gate.Acquire(slot); err != nil {
+	if request, ok := ctx.(*connpool.Request); ok {
+		if err := w.gate.Acquire(request); err != nil {
 			return err
 		}
-		t.slot = slot
-		t.request = slot
+		t.poolSlot = request
+		t.handlerRequest = request
 
 		// The driver must not receive the request itself. A hook of the driver, such as a tracer, may pass its context
 		// to another Do. That Do would see a Request, and wait for a second slot as if it began a handler's
 		// transaction.
-		driverCtx = slot.Context
+		driverCtx = request.Context
 	}
 
 	t.conn, err = t.beginOrOverflow(driverCtx)
 	if err != nil {
 		return w.beginError(ctx, err)
 	}
-	t.slot.Began() // the gate's stall detector counts this as progress
+	t.poolSlot.Began() // the gate's stall detector counts this as progress
 
 	t.callbackCtx = carrierContext{Context: ctx, carried: carriedTx{tx: &t.tx, outer: carriedBy(ctx)}}
 	return nil
@@ -234,14 +234,14 @@ func (t *ownTx) commitOrAbort(ctx context.Context, err error) error {
 
 // reasonNotToCommit returns why the transaction must roll back although Do's function has succeeded, or nil. The
 // function may have ignored an error. brokenErr records a failed BEGIN or a failed rollback to a savepoint, and
-// partialErr a store operation of which only some SQL statements were applied. sessionErr is the result of the
+// partialStatementErr a store operation of which only some SQL statements were applied. sessionErr is the result of the
 // session's Check.
 func (t *ownTx) reasonNotToCommit(ctx context.Context, sessionErr error) error {
 	if t.brokenErr != nil {
 		return t.brokenErr
 	}
-	if t.partialErr != nil {
-		return t.partialErr
+	if t.partialStatementErr != nil {
+		return t.partialStatementErr
 	}
 	if err := ctx.Err(); err != nil {
 		return err
@@ -276,7 +276,7 @@ func (t *ownTx) commit(ctx context.Context) error {
 	returned = true
 
 	if errors.Is(err, ErrEnded) { // the callback has ended the transaction directly
-		return t.resolveEndedInside(ctx, nil)
+		return t.resolveEndedByCallback(ctx, nil)
 	}
 	if err != nil {
 		t.finish(notCommitted)
@@ -291,7 +291,7 @@ func (t *ownTx) commit(ctx context.Context) error {
 func (t *tx) abort(ctx context.Context, cause error) error {
 	err := t.rollback(ctx)
 	if errors.Is(err, ErrEnded) { // the callback has ended the transaction directly
-		return t.resolveEndedInside(ctx, cause)
+		return t.resolveEndedByCallback(ctx, cause)
 	}
 
 	t.finish(notCommitted)
@@ -304,30 +304,30 @@ func (t *tx) abort(ctx context.Context, cause error) error {
 
 // rollback sends ROLLBACK, even if ctx is canceled.
 func (t *tx) rollback(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	return t.conn.Rollback(ctx)
 }
 
-// resolveEndedInside determines the result of Do or Join when the callback has committed or rolled back the
+// resolveEndedByCallback determines the result of Do or Join when the callback has committed or rolled back the
 // transaction directly. cause is the error that the callback returned. The result also contains [ErrEnded], unless the
 // function registered with [Confirm] reports a commit.
 //
 // It also marks the transaction as ended and runs its hooks. Without such a confirmation, the hooks are told that the
 // transaction did not commit.
-func (t *tx) resolveEndedInside(ctx context.Context, cause error) error {
-	if t.confirm == nil {
+func (t *tx) resolveEndedByCallback(ctx context.Context, cause error) error {
+	if t.confirmCommit == nil {
 		t.finish(notCommitted)
-		return errors.Join(cause, errEndedInside)
+		return errors.Join(cause, errEndedByCallback)
 	}
 
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(Detach(ctx)), endTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(Detach(ctx)), cleanupTimeout)
 	defer cancel()
 
-	committed, err := t.confirm(ctx)
+	committed, err := t.confirmCommit(ctx)
 	if err != nil {
 		t.finish(notCommitted)
-		return errors.Join(cause, errEndedInside, err)
+		return errors.Join(cause, errEndedByCallback, err)
 	}
 
 	t.finish(committed)
@@ -335,5 +335,5 @@ func (t *tx) resolveEndedInside(ctx context.Context, cause error) error {
 		return cause
 	}
 
-	return errors.Join(cause, fmt.Errorf("%w (it was rolled back)", errEndedInside))
+	return errors.Join(cause, fmt.Errorf("%w (it was rolled back)", errEndedByCallback))
 }

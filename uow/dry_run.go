@@ -26,15 +26,15 @@ func (t *tx) dryRunUnit() ambient.Unit {
 	unit := ambient.Unit{
 		Level:     t.level,
 		MySQL:     t.work.dialect.Stepwise(), // only the dialect of MySQL and MariaDB is stepwise
-		Transfers: &t.transfers,
+		Transfers: &t.openTransfers,
 		Conflicts: sessionTx{t}.Conflicts,
 
-		// Unlike AfterCommit, addHook also works in a joined transaction, where Join runs the hooks after a success.
-		AfterSuccess: func(fn func()) { t.addHook(commitHook(fn)) },
+		// Unlike AfterCommit, appendHook also works in a joined transaction, where Join runs the hooks after a success.
+		AfterSuccess: func(fn func()) { t.appendHook(commitHook(fn)) },
 	}
 
-	if t.request != nil {
-		unit.Reporter = t.request.Reporter
+	if t.handlerRequest != nil {
+		unit.Reporter = t.handlerRequest.Reporter
 	}
 
 	return unit

@@ -40,9 +40,9 @@ var (
 
 // These errors add advice to ErrNoTransaction and ErrEnded.
 var (
-	errNoTxInContext = fmt.Errorf("%w; use the context that Do passes to its callback, or the message context in a handler with the unit of work middleware (leased mode has no transaction)", ErrNoTransaction)
-	errEndedInside   = fmt.Errorf("%w: the callback committed or rolled it back directly; return nil to commit or an error to roll back instead", ErrEnded)
-	errUsedAfterEnd  = fmt.Errorf("%w, but its context is still in use; pass uow.Detach(ctx) to goroutines and to code that runs after the commit, with context.WithoutCancel if they outlive the handler", ErrEnded)
+	errNoTxInContext   = fmt.Errorf("%w; use the context that Do passes to its callback, or the message context in a handler with the unit of work middleware (leased mode has no transaction)", ErrNoTransaction)
+	errEndedByCallback = fmt.Errorf("%w: the callback committed or rolled it back directly; return nil to commit or an error to roll back instead", ErrEnded)
+	errUsedAfterEnd    = fmt.Errorf("%w, but its context is still in use; pass uow.Detach(ctx) to goroutines and to code that runs after the commit, with context.WithoutCancel if they outlive the handler", ErrEnded)
 )
 
 // OpError reports a failure to begin, join, commit or roll back a transaction, as opposed to the
@@ -66,7 +66,7 @@ func (e *OpError) Error() string {
 	}
 
 	// lib/pq and pgx report an aborted transaction in the text of the commit's error. The SQLSTATE comes from
-	// stdConn.failIfAborted, which tests the transaction before the commit.
+	// stdConn.rollBackIfAborted, which tests the transaction before the commit.
 	wasAborted := txmark.FailedCommit.MatchString(text) || sqlState(e.Err) == transactionAborted
 	if wasAborted {
 		text += "; a statement failed but the callback returned nil: " + ambient.ToleratedRemedy

@@ -23,7 +23,7 @@ func (w *UnitOfWork) renewIfReadOnly(ctx context.Context, err error) {
 	}
 
 	// The renewal serves later transactions, so it runs even if this caller's context is canceled.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	renewer.Renew(ctx)
 }

@@ -9,16 +9,16 @@ import (
 // This file has the callbacks that run when a transaction ends.
 
 // hook is a callback of [AfterCommit] or [UnitOfWork.AfterEnd].
-type hook interface{ ended(committed bool) }
+type hook interface{ run(committed bool) }
 
 type (
 	endHook    func(committed bool)
 	commitHook func()
 )
 
-func (h endHook) ended(committed bool) { h(committed) }
+func (h endHook) run(committed bool) { h(committed) }
 
-func (h commitHook) ended(committed bool) {
+func (h commitHook) run(committed bool) {
 	if committed {
 		h()
 	}
@@ -33,7 +33,7 @@ func (h commitHook) ended(committed bool) {
 // AfterCommit returns [ErrJoined] in a joined transaction, and [ErrNoTransaction] if ctx carries no
 // transaction.
 func AfterCommit(ctx context.Context, fn func()) error {
-	return innermost(ctx).afterEnd(ctx, commitHook(fn))
+	return innermostTx(ctx).registerHook(ctx, commitHook(fn))
 }
 
 // AfterEnd registers fn to run once, with true after a commit or with false after a rollback. If
@@ -42,18 +42,19 @@ func AfterCommit(ctx context.Context, fn func()) error {
 // AfterEnd is intended for stores. It uses the transaction of this unit of work, whereas
 // [AfterCommit] uses the innermost transaction. It returns the same errors as AfterCommit.
 func (w *UnitOfWork) AfterEnd(ctx context.Context, fn func(committed bool)) error {
-	return w.find(ctx).afterEnd(ctx, endHook(fn))
+	return w.findTx(ctx).registerHook(ctx, endHook(fn))
 }
 
-// afterEnd registers h to run when t ends. t is nil if the context carries no transaction. afterEnd can block: if the
-// pool has an ambient database, goroutines share t through a session, and afterEnd waits for their savepoints.
-func (t *tx) afterEnd(ctx context.Context, h hook) error {
+// registerHook registers h to run when t ends. t is nil if the context carries no transaction. registerHook can block:
+// if the pool has an ambient database, goroutines share t through a session, and registerHook waits for their
+// savepoints.
+func (t *tx) registerHook(ctx context.Context, h hook) error {
 	switch {
 	case t == nil:
 		return ErrNoTransaction
 	case t.joined:
 		return ErrJoined
-	case t.done.Load():
+	case t.ended.Load():
 		return errUsedAfterEnd
 	}
 
@@ -62,19 +63,19 @@ func (t *tx) afterEnd(ctx context.Context, h hook) error {
 	txmark.NoteEffect(ctx)
 
 	if t.session() == nil {
-		t.addHook(h)
+		t.appendHook(h)
 		return nil
 	}
 
 	// A rollback to a savepoint drops the hooks that were added since it began. Wait for the savepoints
 	// of other goroutines to end, so that their rollback cannot drop h.
-	t.scope(ctx).Await(func() { t.addHook(h) })
+	t.scope(ctx).Await(func() { t.appendHook(h) })
 	return nil
 }
 
-// addHook appends h to the hooks without the checks of afterEnd. The first hook is stored in the array t.oneHook,
-// which saves an allocation.
-func (t *tx) addHook(h hook) {
+// appendHook appends h to the hooks without the checks of registerHook. The first hook is stored in the array
+// t.oneHook, which saves an allocation.
+func (t *tx) appendHook(h hook) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.hooks == nil {
@@ -90,13 +91,13 @@ func (t *tx) addHook(h hook) {
 // Without a registered function, ending the transaction directly is always an error. A later call
 // to Confirm replaces the earlier function.
 func Confirm(ctx context.Context, fn func(ctx context.Context) (committed bool, err error)) error {
-	t := innermost(ctx)
+	t := innermostTx(ctx)
 	if t == nil {
 		return ErrNoTransaction
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.confirm = fn
+	t.confirmCommit = fn
 	return nil
 }
 
@@ -104,29 +105,29 @@ func Confirm(ctx context.Context, fn func(ctx context.Context) (committed bool, 
 //
 // Package lostcontext looks for this method's name on the call stack, to recognize code that runs in a hook.
 func (t *tx) finish(committed bool) {
-	t.done.Store(true)
+	t.ended.Store(true)
 
 	// The slot is freed first, because a hook may wait for another handler that needs it.
-	t.slot.Release()
+	t.poolSlot.Release()
 	t.runHooksFrom(0, committed)
 }
 
 // runHooksFrom removes the hooks from the given index onward, and runs them. The index is 0 for the whole transaction,
 // or the result of hookCount at the start of a savepoint.
-func (t *tx) runHooksFrom(mark int, committed bool) {
-	due := t.takeHooks(mark)
+func (t *tx) runHooksFrom(first int, committed bool) {
+	due := t.takeHooks(first)
 	runHooks(due, committed)
 }
 
 // takeHooks removes and returns the hooks from index mark onward. The caller runs them after t.mu is unlocked.
-func (t *tx) takeHooks(mark int) []hook {
+func (t *tx) takeHooks(first int) []hook {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	mark = min(mark, len(t.hooks)) // the hooks are gone if the transaction ended before a nested Do did
-	due := t.hooks[mark:]
+	first = min(first, len(t.hooks)) // the hooks are gone if the transaction ended before a nested Do did
+	due := t.hooks[first:]
 
 	// Limit the capacity, so that a hook that is added later cannot overwrite one in due.
-	t.hooks = t.hooks[:mark:mark]
+	t.hooks = t.hooks[:first:first]
 	return due
 }
 
@@ -138,7 +139,7 @@ func runHooks(hooks []hook, committed bool) {
 
 	last := len(hooks) - 1
 	defer runHooks(hooks[:last], committed)
-	hooks[last].ended(committed)
+	hooks[last].run(committed)
 }
 
 // hookCount returns the number of hooks. A savepoint records it, so that its rollback affects only later hooks.

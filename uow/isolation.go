@@ -11,10 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 )
 
-// checkIsolation logs an error if a nested Do asks for a stricter level than its transaction has. A savepoint cannot
-// change the level, so that Do would run with less protection than it expects. checkIsolation returns an error if the
-// Do must not run: when the level cannot be read, or when the router has Strict set.
-func (t *tx) checkIsolation(ctx context.Context, asked sql.IsolationLevel) error {
+// reportWeakIsolation logs an error if a nested Do asks for a stricter level than its transaction has. A savepoint
+// cannot change the level, so that Do would run with less protection than it expects. reportWeakIsolation returns an
+// error if the Do must not run: when the level cannot be read, or when the router has Strict set.
+func (t *tx) reportWeakIsolation(ctx context.Context, asked sql.IsolationLevel) error {
 	if asked == sql.LevelSnapshot {
 		asked = sql.LevelRepeatableRead // PostgreSQL's name for it
 	}
@@ -39,8 +39,8 @@ func (t *tx) checkIsolation(ctx context.Context, asked sql.IsolationLevel) error
 	}
 
 	// In a handler, the router logs the problem. Under Strict, it also returns an error.
-	if t.request != nil && t.request.Reporter != nil {
-		return t.request.Reporter.ReportWeakIsolation(t.request.Consumer, asked, got)
+	if t.handlerRequest != nil && t.handlerRequest.Reporter != nil {
+		return t.handlerRequest.Reporter.ReportWeakIsolation(t.handlerRequest.Consumer, asked, got)
 	}
 
 	// Outside a handler, the router's logger is unavailable, so log through slog, once per unit of work.
@@ -70,9 +70,9 @@ func (t *tx) actualLevel(ctx context.Context) (sql.IsolationLevel, error) {
 		return cmp.Or(t.level, sql.LevelReadCommitted), nil // the startup check requires this default
 	}
 
-	// If goroutines share the transaction through an ambient database, inTurn makes the query wait for their
+	// If goroutines share the transaction through an ambient database, serialize makes the query wait for their
 	// statements.
-	rows, err := t.inTurn(t.conn, ambient.Read).Query(ctx, t.work.isolationQuery)
+	rows, err := t.serialize(t.conn, ambient.Read).Query(ctx, t.work.isolationQuery)
 	if err != nil {
 		return 0, err
 	}

@@ -29,9 +29,9 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 		return err
 	}
 
-	// delivered means that a transport, such as watermill-sql, owns the transaction and has delivered a message in it.
-	transport, delivered := native.(Joined)
-	if delivered {
+	// A transport, such as watermill-sql, passes the transaction in which it has delivered a message.
+	transport, ownedByTransport := native.(Joined)
+	if ownedByTransport {
 		native = transport.Tx
 	}
 
@@ -40,38 +40,39 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 		return err
 	}
 
-	t := &tx{work: w, conn: conn, joined: true, ownedByTransport: delivered}
+	t := &tx{work: w, conn: conn, joined: true, ownedByTransport: ownedByTransport}
 
 	// A transport can deliver several messages in one transaction, and an earlier handler may have changed
-	// search_path. lookUpJoined returns the schemas of the library's tables as they were recorded for the first
+	// search_path. loadForTransportTx returns the schemas of the library's tables as they were recorded for the first
 	// message. The stores' connection qualifies the table names with those schemas.
-	if at := w.tables.lookUpJoined(conn.Native()); delivered && at != nil {
-		t.storeConn = &qualifyingConn{Conn: conn, location: at, tables: w.tables}
+	if location := w.tables.loadForTransportTx(conn.Native()); ownedByTransport && location != nil {
+		t.storeConn = &qualifyingConn{Conn: conn, location: location, tables: w.tables}
 	}
 
 	// The transaction stays open for its owner, but fn's context must not reach it after Join returns.
-	defer t.done.Store(true)
+	defer t.ended.Store(true)
 
-	// With an ambient database, several goroutines can use the transaction. A session makes them take turns.
+	// With an ambient database, several goroutines can use the transaction. A session runs their statements one at a
+	// time.
 	if w.hasAmbient() {
-		t.startSession()
+		t.ensureSession()
 	}
 
 	// A Request as the context marks the transaction of a handler. The pool's gate limits and observes those.
-	if slot, ok := ctx.(*connpool.Request); ok {
-		t.request = slot
+	if request, ok := ctx.(*connpool.Request); ok {
+		t.handlerRequest = request
 
 		// The transaction already has its connection, so a negative Spare exempts it from the pool's limit, and
 		// Acquire cannot fail. The gate only watches it for a stall.
-		slot.Spare = -1
-		_ = w.gate.Acquire(slot)
-		defer slot.Release()
-		slot.Began()
+		request.Spare = -1
+		_ = w.gate.Acquire(request)
+		defer request.Release()
+		request.Began()
 	}
 
 	callbackRan := false
 	var callbackErr error
-	err = t.savepoint(carry(ctx, t), func(ctx context.Context) error {
+	err = t.runInSavepoint(withInnermostTx(ctx, t), func(ctx context.Context) error {
 		callbackRan = true
 		callbackErr = t.runCallback(ctx, fn)
 		return callbackErr
@@ -91,7 +92,7 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 func (t *tx) concludeJoin(ctx context.Context, err error, callbackRan bool, callbackErr error) error {
 	// The rollback to the savepoint found that the callback had ended the transaction.
 	if errors.Is(t.brokenErr, ErrEnded) {
-		if err := t.resolveEndedInside(ctx, callbackErr); err != nil {
+		if err := t.resolveEndedByCallback(ctx, callbackErr); err != nil {
 			return &OpError{Op: "join", Err: err, Work: t.work}
 		}
 		return nil

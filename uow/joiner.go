@@ -70,8 +70,8 @@ type Joined struct {
 	Provide func(ctx context.Context) context.Context
 }
 
-// minMargin is the minimum time reserved for a rollback before a deadline.
-const minMargin = time.Second
+// minRollbackMargin is the minimum time reserved for a rollback before a deadline.
+const minRollbackMargin = time.Second
 
 // BeforeDeadline returns a context that expires shortly before ctx does. Use it in a transaction
 // that a transport owns. The transport may commit at the deadline of ctx, so an unfinished handler
@@ -88,7 +88,7 @@ func BeforeDeadline(ctx context.Context) (work context.Context, cancel context.C
 		work, cancel = context.WithCancel(ctx)
 		return work, cancel, time.Time{}
 	}
-	margin := max(minMargin, time.Until(deadline)/10)
+	margin := max(minRollbackMargin, time.Until(deadline)/10)
 	work, cancel = context.WithDeadline(ctx, deadline.Add(-margin))
 	return work, cancel, deadline.Add(-margin / 2)
 }

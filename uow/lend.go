@@ -8,9 +8,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 )
 
-// This file supports shared transactions, in which the handlers of several messages run one after another. Each
-// handler gets its own tx value, called a part, on the same connection. A part has its own hooks and its own end, so a
-// goroutine that outlives one handler cannot get the transaction from its context during the next handler's run.
+// This file supports shared transactions, in which the handlers of several messages run one after another. Each handler
+// is lent a separate tx value on the same connection. That value has its own hooks and its own end, so a goroutine that
+// outlives one handler cannot get the transaction from its context during the next handler's run.
 
 // errNestedStillRunning reports a nested Do that is still running after the handler has returned.
 var errNestedStillRunning = errors.New("uow: a nested unit of work is still running; wait for all goroutines that use the transaction before returning")
@@ -19,9 +19,9 @@ var errNestedStillRunning = errors.New("uow: a nested unit of work is still runn
 //
 // Deprecated: Loan is internal plumbing. It keeps working, but applications should not use it.
 type Loan struct {
-	part           *tx    // the handler's use of the shared transaction; nil if there is no transaction
-	refusalsBefore uint64 // the count of rejected ambient calls when the loan began
-	settleOnce     sync.Once
+	lentTx           *tx    // the handler's use of the shared transaction; nil if there is no transaction
+	rejectionsBefore uint64 // the count of rejected ambient calls when the loan began
+	settleOnce       sync.Once
 }
 
 // Lend returns a context derived from ctx that can use the transaction of from until [Loan.End] is
@@ -30,8 +30,8 @@ type Loan struct {
 //
 // Deprecated: Lend is internal plumbing. It keeps working, but applications should not use it.
 func Lend(ctx, from context.Context) (context.Context, *Loan) {
-	whole := innermost(from)
-	if whole == nil {
+	sharedTx := innermostTx(from)
+	if sharedTx == nil {
 		return Attach(ctx, from), &Loan{}
 	}
 
@@ -43,17 +43,17 @@ func Lend(ctx, from context.Context) (context.Context, *Loan) {
 	})
 
 	l.part = tx{
-		work:      whole.work,
-		conn:      whole.conn,
-		storeConn: whole.storeConn,
-		request:   whole.request,
-		level:     whole.level,
-		shared:    whole.root(),
+		work:           sharedTx.work,
+		conn:           sharedTx.conn,
+		storeConn:      sharedTx.storeConn,
+		handlerRequest: sharedTx.handlerRequest,
+		level:          sharedTx.level,
+		sharedTx:       sharedTx.realTx(),
 	}
 
-	// The part takes the place of the whole transaction in the context's list.
+	// The lent value takes the place of the shared transaction in the context's list.
 	l.ctx = carrierContext{Context: ctx, carried: carriedTx{tx: &l.part, outer: carriedBy(from).outer}}
-	l.loan = Loan{part: &l.part, refusalsBefore: ambient.Refusals()}
+	l.loan = Loan{lentTx: &l.part, rejectionsBefore: ambient.Refusals()}
 
 	return &l.ctx, &l.loan
 }
@@ -67,34 +67,34 @@ func Lend(ctx, from context.Context) (context.Context, *Loan) {
 //   - A store operation that consists of several SQL statements was only partly applied.
 //   - The handler's use of [Ambient] has failed the transaction.
 func (l *Loan) End() error {
-	if l.part == nil {
+	if l.lentTx == nil {
 		return nil
 	}
 
-	l.part.done.Store(true)
+	l.lentTx.ended.Store(true)
 
-	// Another goroutine may be starting a nested Do right now. That Do increments openSavepoints before it reads done,
-	// and End sets done before it reads openSavepoints. Either the Do sees done and fails, or End sees its savepoint.
-	if l.part.openSavepoints.Load() > 0 {
+	// Another goroutine may be starting a nested Do right now. That Do increments openSavepoints before it reads ended,
+	// and End sets ended before it reads openSavepoints. Either the Do sees ended and fails, or End sees its savepoint.
+	if l.lentTx.openSavepoints.Load() > 0 {
 		return errNestedStillRunning
 	}
 
 	// Both calls have effects, so they run before any error is returned. Check waits for a statement that another
-	// goroutine is still running, and keeps the session open for the next handler. takeRefusal returns any call that
-	// an ambient database has rejected during the loan, and clears the goroutine's record of it.
-	sessionErr := l.part.session().Check(keepSession)
-	refusal := l.part.takeRefusal(l.refusalsBefore)
+	// goroutine is still running, and keeps the session open for the next handler. takeRejectedCall returns any call
+	// that an ambient database has rejected during the loan, and clears the goroutine's record of it.
+	sessionErr := l.lentTx.session().Check(keepSession)
+	rejection := l.lentTx.takeRejectedCall(l.rejectionsBefore)
 
-	if l.part.brokenErr != nil { // a rollback to a savepoint has failed
-		return l.part.brokenErr
+	if l.lentTx.brokenErr != nil { // a rollback to a savepoint has failed
+		return l.lentTx.brokenErr
 	}
-	if l.part.partialErr != nil { // a store operation was only partly applied
-		return l.part.partialErr
+	if l.lentTx.partialStatementErr != nil { // a store operation was only partly applied
+		return l.lentTx.partialStatementErr
 	}
-	if refusal != nil {
-		return refusal
+	if rejection != nil {
+		return rejection
 	}
-	return l.part.session().WithConflict(sessionErr)
+	return l.lentTx.session().WithConflict(sessionErr)
 }
 
 // Settle runs the callbacks that were registered on the lent context with [AfterCommit] or
@@ -102,8 +102,8 @@ func (l *Loan) End() error {
 // first call has an effect.
 func (l *Loan) Settle(committed bool) {
 	l.settleOnce.Do(func() {
-		if l.part != nil {
-			l.part.finish(committed)
+		if l.lentTx != nil {
+			l.lentTx.finish(committed)
 		}
 	})
 }

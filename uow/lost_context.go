@@ -39,51 +39,51 @@ func (w *UnitOfWork) detectLostContext(ctx context.Context) (site string) {
 		site = introspect.CallSite()
 	}
 	if inHandler {
-		w.logger().LostContext(ctx, site)
+		w.lostContextLogger().LostContext(ctx, site)
 	}
 
 	return site
 }
 
-// logger returns the logger for lost contexts. It reaches the router's logger through the pool's gate.
-func (w *UnitOfWork) logger() ambient.Logger { return ambient.Logger{Gate: w.gate} }
+// lostContextLogger returns the logger for lost contexts. It reaches the router's logger through the pool's gate.
+func (w *UnitOfWork) lostContextLogger() ambient.Logger { return ambient.Logger{Gate: w.gate} }
 
 // runCallback calls fn, the function of Do or Join, through introspect.CallInUnit. introspect.Enclosing looks for that
-// frame on the call stack, to recognize a call that has lost its context. t.request is set only for a handler.
+// frame on the call stack, to recognize a call that has lost its context. t.handlerRequest is set only for a handler.
 //
-// runCallback fails if an ambient database has rejected a call of fn, even if fn has ignored that error. Such a
-// rejection is called a refusal. The rejected call may have no context that leads to t, so package ambient records the
-// refusal for the goroutine. ambient.Refusals counts those records, which tells new ones from earlier ones.
+// runCallback fails if an ambient database has rejected a call of fn, even if fn has ignored that error. The rejected
+// call may have no context that leads to t, so package ambient records the rejection for the goroutine.
+// ambient.Refusals counts those records, which tells new ones from earlier ones.
 func (t *tx) runCallback(ctx context.Context, fn func(context.Context) error) (err error) {
-	before := ambient.Refusals()
+	rejectionsBefore := ambient.Refusals()
 	returned := false
 	defer func() {
 		// A panic can follow a rejected call, as with sqlx's MustExec. The goroutine's record of the
 		// rejection must still be removed.
 		if !returned {
-			ambient.ForgetRefusals(before)
+			ambient.ForgetRefusals(rejectionsBefore)
 		}
 	}()
 
-	err = introspect.CallInUnit(ctx, t.request != nil, fn)
+	err = introspect.CallInUnit(ctx, t.handlerRequest != nil, fn)
 	returned = true
 
-	if refusal := t.takeRefusal(before); refusal != nil && !errors.Is(err, refusal) {
-		return errors.Join(txmark.Unusable(refusal), err)
+	if rejection := t.takeRejectedCall(rejectionsBefore); rejection != nil && !errors.Is(err, rejection) {
+		return errors.Join(txmark.Unusable(rejection), err)
 	}
 
 	return err
 }
 
-// takeRefusal returns the error of a call that an ambient database has rejected in this goroutine or with the context
-// of t, or nil. It also clears the goroutine's record, unless an enclosing unit of work still needs it. The argument
-// is the result of [ambient.Refusals] from the start of the callback.
-func (t *tx) takeRefusal(before uint64) error {
-	if err := ambient.RefusedSince(before); err != nil {
+// takeRejectedCall returns the error of a call that an ambient database has rejected in this goroutine or with the
+// context of t, or nil. It also clears the goroutine's record, unless an enclosing unit of work still needs it. The
+// argument is the result of [ambient.Refusals] from the start of the callback.
+func (t *tx) takeRejectedCall(rejectionsBefore uint64) error {
+	if err := ambient.RefusedSince(rejectionsBefore); err != nil {
 		return err
 	}
-	if refused := t.contextRefusal.Load(); refused != nil {
-		return refused
+	if rejection := t.rejectedCall.Load(); rejection != nil {
+		return rejection
 	}
 	return nil
 }

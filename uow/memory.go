@@ -55,11 +55,11 @@ func (c *memoryConn) Query(context.Context, string, ...any) (Rows, error) {
 	return nil, errors.New("uow: an in-memory unit of work cannot run SQL")
 }
 
-func (c *memoryConn) Commit(context.Context) error   { return c.finish() }
-func (c *memoryConn) Rollback(context.Context) error { return c.finish() }
+func (c *memoryConn) Commit(context.Context) error   { return c.markEnded() }
+func (c *memoryConn) Rollback(context.Context) error { return c.markEnded() }
 
-// finish marks the transaction as ended. It returns [ErrEnded] if the transaction has already ended.
-func (c *memoryConn) finish() error {
+// markEnded marks the transaction as ended. It returns [ErrEnded] if the transaction has already ended.
+func (c *memoryConn) markEnded() error {
 	if c.ended {
 		return ErrEnded
 	}

@@ -40,7 +40,7 @@ func (w *UnitOfWork) WithNotifications(direct Beginner) *UnitOfWork {
 		c.notifier = newNotifier(direct, w.dialect, knownDirect)
 	}
 
-	c.configErr = c.validate()
+	c.configErr = c.findConfigErrors()
 	return c
 }
 
@@ -56,7 +56,7 @@ func (w *UnitOfWork) WithoutNotifications() *UnitOfWork {
 	c := w.clone()
 	c.notifier = nil
 	c.notifyErr = nil
-	c.configErr = c.validate()
+	c.configErr = c.findConfigErrors()
 	return c
 }
 
@@ -97,7 +97,7 @@ func (b stdBeginner) Pool() any { return b.db }
 // ExecOnPool sends a NOTIFY for package notify, outside any transaction. It uses a watched connection, which is closed
 // if it stops responding. Such a connection would otherwise block all later notifications.
 func (b stdBeginner) ExecOnPool(ctx context.Context, statement string) error {
-	return b.postgresPool().use(ctx, func(conn *watchedConn) error {
+	return b.postgresPool().withConn(ctx, func(conn *watchedConn) error {
 		_, err := conn.ExecContext(ctx, statement)
 		return err
 	})

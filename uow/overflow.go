@@ -11,66 +11,66 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
-// overflow is one connection outside the pool, on which leases are renewed while the pool is full. A renewal that
+// overflowPool is one connection outside the pool, on which leases are renewed while the pool is full. A renewal that
 // waited for the pool could come too late, and another process would then repeat the work.
 //
 // The library limits the number of handler transactions, so that some pooled connections stay free. Renewals cannot
 // rely on those, because the application's own queries take them too. The overflow connection is open only while it is
 // in use.
-type overflow struct {
-	driver overflower
+type overflowPool struct {
+	opener overflowOpener
 
-	mu       sync.Mutex
-	users    int      // transactions that use the connection or wait for it
-	beginner Beginner // the pool of one connection; valid while users > 0
-	close    func()   // closes that pool
+	mu        sync.Mutex
+	users     int      // transactions that use the connection or wait for it
+	beginner  Beginner // the pool of one connection; valid while users > 0
+	closePool func()   // closes that pool
 }
 
-// overflower is implemented by the built-in driver adapters.
-type overflower interface {
+// overflowOpener is implemented by the built-in driver adapters.
+type overflowOpener interface {
 	// Overflow returns a new pool of one connection, with the settings of the adapter's pool. It does not connect.
 	Overflow() (_ Beginner, closePool func(), _ error)
 }
 
-// overflowOf returns the overflow connection for b's pool. It returns nil for a custom adapter, and for
+// newOverflowPool returns the overflow connection for b's pool. It returns nil for a custom adapter, and for
 // SQLite, where a pool's limit often keeps writers from competing for the lock.
-func overflowOf(b Beginner) *overflow {
-	adapter, ok := b.(overflower)
+func newOverflowPool(b Beginner) *overflowPool {
+	adapter, ok := b.(overflowOpener)
 	if !ok {
 		return nil
 	}
 
 	// New gives a database/sql adapter a watched pool only on PostgreSQL and MySQL, so a nil pool stands for SQLite.
-	if std, isStd := b.(stdBeginner); isStd && std.pool == nil {
+	if std, isStd := b.(stdBeginner); isStd && std.watchedPool == nil {
 		return nil
 	}
 
-	return &overflow{driver: adapter}
+	return &overflowPool{opener: adapter}
 }
 
 // begin waits until the overflow connection is free, and begins a transaction on it. If begin succeeds, the caller must
-// call leave after the transaction.
-func (o *overflow) begin(ctx context.Context, opts sql.TxOptions) (Conn, error) {
-	b, err := o.enter()
+// call removeUser after the transaction.
+func (o *overflowPool) begin(ctx context.Context, opts sql.TxOptions) (Conn, error) {
+	b, err := o.addUser()
 	if err != nil {
 		return nil, err
 	}
 
 	conn, err := b.Begin(ctx, opts)
 	if err != nil {
-		o.leave()
+		o.removeUser()
 	}
 
 	return conn, err
 }
 
-// enter adds a user, and returns the pool of one connection. The first user opens that pool.
-func (o *overflow) enter() (_ Beginner, err error) {
+// addUser adds a user, and returns the pool of one connection. The first user opens that pool.
+func (o *overflowPool) addUser() (_ Beginner, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
 	if o.users == 0 {
-		o.beginner, o.close, err = o.driver.Overflow()
+		o.beginner, o.closePool, err = o.opener.Overflow()
 		if err != nil {
 			return nil, err
 		}
@@ -80,44 +80,44 @@ func (o *overflow) enter() (_ Beginner, err error) {
 	return o.beginner, nil
 }
 
-// leave removes a user. The last user closes the pool.
-func (o *overflow) leave() {
+// removeUser removes a user. The last user closes the pool.
+func (o *overflowPool) removeUser() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.users--
 	if o.users == 0 {
-		o.close()
+		o.closePool()
 	}
 }
 
-// beginOrOverflow begins the transaction on the pool, like [ownTx.begin]. If a lease depends on the transaction and the
-// pool is full, it waits only briefly, and then begins on the overflow connection.
+// beginOrOverflow begins the transaction on the pool, like [ownTx.beginOnPool]. If a lease depends on the transaction
+// and the pool is full, it waits only briefly, and then begins on the overflow connection.
 func (t *ownTx) beginOrOverflow(ctx context.Context) (Conn, error) {
 	// Only a handler's transaction has a slot, its share of the pool. It never takes the overflow connection.
-	if t.slot != nil || t.work.overflow == nil {
-		return t.begin(ctx)
+	if t.poolSlot != nil || t.work.overflow == nil {
+		return t.beginOnPool(ctx)
 	}
 
-	// limited is true if ctx comes from connpool.ForLease and every pooled connection is in use. wait is then a small
-	// part of the lease's duration.
-	wait, limited := t.work.gate.LeaseWait(ctx)
-	if !limited {
-		return t.begin(ctx)
+	// A context from connpool.ForLease shows that a lease depends on the transaction. wait is a small part of that
+	// lease's duration.
+	wait, leaseNeedsFullPool := t.work.gate.LeaseWait(ctx)
+	if !leaseNeedsFullPool {
+		return t.beginOnPool(ctx)
 	}
 
 	// The timer limits only the wait for the pool. context.WithTimeout is unsuitable, because the watch that closes
 	// unresponsive connections observes this context until the transaction ends. After a successful Begin, the context
 	// must therefore be canceled only together with ctx.
-	waiting, cancel := context.WithCancel(ctx)
+	waitCtx, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(wait, cancel)
 	defer timer.Stop()
 
-	conn, err := t.work.beginner.Begin(waiting, t.txOptions())
+	conn, err := t.work.beginner.Begin(waitCtx, t.txOptions())
 	if err == nil {
 		return conn, nil
 	}
 
-	poolStayedFull := waiting.Err() != nil && ctx.Err() == nil
+	poolStayedFull := waitCtx.Err() != nil && ctx.Err() == nil
 	if !poolStayedFull {
 		return conn, err
 	}
@@ -125,15 +125,15 @@ func (t *ownTx) beginOrOverflow(ctx context.Context) (Conn, error) {
 	conn, err = t.work.overflow.begin(ctx, t.txOptions())
 	if err != nil {
 		// The server may be at its connection limit, so wait for the pool after all.
-		return t.begin(ctx)
+		return t.beginOnPool(ctx)
 	}
 
-	t.overflowed = true // makes ownTx.run call leave after the transaction
+	t.usesOverflowConn = true // makes ownTx.runAttempt call removeUser after the transaction
 	return conn, nil
 }
 
 // Overflow returns an adapter for a new pool of one connection, and the function that closes that pool. The adapter
-// does not pass through New, so Overflow repeats what forDialect does there. overflowOf excludes SQLite, so the
+// does not pass through New, so Overflow repeats what forDialect does there. newOverflowPool excludes SQLite, so the
 // database is either PostgreSQL or MySQL.
 func (b stdBeginner) Overflow() (Beginner, func(), error) {
 	db, err := openDirect(b.db)
@@ -142,9 +142,9 @@ func (b stdBeginner) Overflow() (Beginner, func(), error) {
 	}
 
 	db.SetMaxOpenConns(1)
-	single := b.reopen(db).(stdBeginner)
+	single := b.withOtherPool(db).(stdBeginner)
 	server := halfopen.Postgres
-	if b.mysql {
+	if b.isMySQL {
 		single = single.forMySQL()
 		server = halfopen.MySQL
 	}

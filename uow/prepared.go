@@ -16,9 +16,9 @@ const (
 	// dialect has over 200 statements, and those in a handler's transaction have another text for each
 	// search path. Beyond the limit, statements run unprepared, which is slower.
 	maxStatements = 512
-	// minIdle is how long a statement must be unused before another replaces it in a full cache.
+	// minIdleBeforeEviction is how long a statement must be unused before another replaces it in a full cache.
 	// Without it, more frequent statements than the cache holds would keep evicting each other.
-	minIdle = time.Minute
+	minIdleBeforeEviction = time.Minute
 )
 
 // SQLOption configures [SQL] and [SQLX].
@@ -36,14 +36,14 @@ func Unprepared() SQLOption { return func(b *stdBeginner) { b.unprepared = true 
 // inside a transaction therefore runs unprepared, and is prepared before the next transaction
 // begins.
 type statementCache struct {
-	db       *sql.DB
-	postgres atomic.Pointer[watchedPool] // set by forDialect; nil unless the database is PostgreSQL
-	probe    poolerProbe                 // whether prepared statements are safe behind the connection pooler, if any
+	db           *sql.DB
+	postgresPool atomic.Pointer[watchedPool] // set by forDialect; nil unless the database is PostgreSQL
+	pooler       poolerProbe                 // whether prepared statements are safe behind the connection pooler, if any
 
-	mu      sync.Mutex
-	ready   map[string]*cachedStatement // the prepared statements, by query
-	wanted  map[string]bool             // queries to prepare before the next transaction
-	evicted []*sql.Stmt                 // closed between transactions, because closing takes round trips
+	mu       sync.Mutex
+	prepared map[string]*cachedStatement // the prepared statements, by query
+	queued   map[string]bool             // queries to prepare before the next transaction
+	evicted  []*sql.Stmt                 // closed between transactions, because closing takes round trips
 }
 
 type cachedStatement struct {
@@ -53,53 +53,53 @@ type cachedStatement struct {
 
 func newStatementCache(db *sql.DB) *statementCache {
 	return &statementCache{
-		db:     db,
-		probe:  poolerProbe{running: make(chan struct{}, 1)},
-		ready:  map[string]*cachedStatement{},
-		wanted: map[string]bool{},
+		db:       db,
+		pooler:   poolerProbe{semaphore: make(chan struct{}, 1)},
+		prepared: map[string]*cachedStatement{},
+		queued:   map[string]bool{},
 	}
 }
 
-// get returns the prepared statement for query, and records its use. If there is none, get returns nil and queues query
-// for the next call of prepare. If the cache is full, it first evicts an idle statement, and queues nothing if it finds
-// none.
+// getOrQueue returns the prepared statement for query, and records its use. If there is none, get returns nil and
+// queues query for the next call of prepareQueued. If the cache is full, it first evicts an idle statement, and queues
+// nothing if it finds none.
 //
-// get always returns nil if the test for a connection pooler has disabled prepared statements. It also ignores
+// It always returns nil if the test for a connection pooler has disabled prepared statements. It also ignores
 // statements without arguments. They take one round trip anyway, and may contain a savepoint name that is used only
 // once.
-func (s *statementCache) get(query string, args []any) *sql.Stmt {
-	if s == nil || len(args) == 0 || s.probe.avoidPrepared.Load() {
+func (s *statementCache) getOrQueue(query string, args []any) *sql.Stmt {
+	if s == nil || len(args) == 0 || s.pooler.avoidPrepared.Load() {
 		return nil
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if c := s.ready[query]; c != nil {
+	if c := s.prepared[query]; c != nil {
 		c.lastUsed = time.Now()
 		return c.stmt
 	}
 
-	if s.wanted[query] {
+	if s.queued[query] {
 		return nil
 	}
 
-	isFull := len(s.ready)+len(s.wanted) >= maxStatements
+	isFull := len(s.prepared)+len(s.queued) >= maxStatements
 	if isFull && !s.evictIdle() {
 		return nil
 	}
 
-	s.wanted[query] = true
+	s.queued[query] = true
 	return nil
 }
 
-// evictIdle moves one statement that has been unused for minIdle to s.evicted, where prepare later closes it. It
-// reports whether it found such a statement. The caller holds s.mu.
+// evictIdle moves one statement that has been unused for minIdleBeforeEviction to s.evicted, where prepareQueued later
+// closes it. It reports whether it found such a statement. The caller holds s.mu.
 func (s *statementCache) evictIdle() bool {
-	cutoff := time.Now().Add(-minIdle)
-	for query, c := range s.ready {
+	cutoff := time.Now().Add(-minIdleBeforeEviction)
+	for query, c := range s.prepared {
 		if c.lastUsed.Before(cutoff) {
-			delete(s.ready, query)
+			delete(s.prepared, query)
 			s.evicted = append(s.evicted, c.stmt)
 			return true
 		}
@@ -108,41 +108,41 @@ func (s *statementCache) evictIdle() bool {
 	return false
 }
 
-// prepare prepares the queued statements, and closes the evicted ones. Begin calls it before it takes a connection.
-// prepare ignores failures: such a statement runs unprepared, and its caller receives any error then.
+// prepareQueued prepares the queued statements, and closes the evicted ones. Begin calls it before it takes a
+// connection. It ignores failures: such a statement runs unprepared, and its caller receives any error then.
 //
-// On PostgreSQL, mayPrepare may first run the test for a connection pooler.
-func (s *statementCache) prepare(ctx context.Context) {
-	if s == nil || !s.hasPendingWork() || !s.mayPrepare(ctx) {
+// On PostgreSQL, probePoolerOnce may first run the test for a connection pooler.
+func (s *statementCache) prepareQueued(ctx context.Context) {
+	if s == nil || !s.hasPendingWork() || !s.probePoolerOnce(ctx) {
 		return
 	}
 
 	// A watch closes a half-open connection, which accepts statements but never responds. The following calls cannot
 	// have one, because database/sql picks their connections. A ping is watched, so let it find half-open connections
 	// first. If it fails, the work stays queued.
-	if p := s.postgres.Load(); p != nil {
+	if p := s.postgresPool.Load(); p != nil {
 		if err := p.ping(ctx); err != nil {
 			return
 		}
 	}
 
-	wanted, evicted := s.takePending()
+	queued, evicted := s.takePending()
 	for _, stmt := range evicted {
-		s.close(stmt)
+		s.closeStatement(stmt)
 	}
 
-	for _, query := range wanted {
+	for _, query := range queued {
 		stmt, err := s.prepareOne(ctx, query)
 
-		// The pool is busy or a connection is unresponsive, so the remaining statements would fare no better. get
-		// queues them again at their next use.
-		if errors.Is(err, errUseWatched) {
+		// The pool is busy or a connection is unresponsive, so the remaining statements would fare no better.
+		// getOrQueue queues them again at their next use.
+		if errors.Is(err, errNeedsWatchedConn) {
 			return
 		}
 		if err != nil {
 			// Behind a pooler, another client may have used the statement's name, so repeat the test for a pooler.
 			if sqlState(err) == statementExists {
-				s.probe.invalidate()
+				s.pooler.invalidate()
 			}
 			continue
 		}
@@ -151,10 +151,10 @@ func (s *statementCache) prepare(ctx context.Context) {
 	}
 }
 
-// prepareOne prepares query on the pool, without caching it. It returns errUseWatched if that takes too long, or if
-// too many calls without a watch for half-open connections are already running.
+// prepareOne prepares query on the pool, without caching it. It returns errNeedsWatchedConn if that takes too long, or
+// if too many calls without a watch for half-open connections are already running.
 func (s *statementCache) prepareOne(ctx context.Context, query string) (*sql.Stmt, error) {
-	stmt, release, err := unwatched(ctx, s.postgres.Load(), func(ctx context.Context) (*sql.Stmt, error) {
+	stmt, release, err := callUnwatched(ctx, s.postgresPool.Load(), func(ctx context.Context) (*sql.Stmt, error) {
 		return s.db.PrepareContext(ctx, query)
 	})
 	if err != nil {
@@ -166,12 +166,12 @@ func (s *statementCache) prepareOne(ctx context.Context, query string) (*sql.Stm
 	return stmt, nil
 }
 
-// look runs query outside a transaction. If query is not prepared yet, look prepares and caches it immediately, even in
-// a full cache. The caller has checked that prepared statements are safe, and that args is not empty.
+// queryOutsideTx runs query outside a transaction. If query is not prepared yet, it prepares and caches it immediately,
+// even in a full cache. The caller has checked that prepared statements are safe, and that args is not empty.
 //
-// look returns errUseWatched if the call takes too long or cannot start; see [unwatched].
-func (s *statementCache) look(ctx context.Context, query string, args []any) (Rows, error) {
-	stmt := s.get(query, args)
+// It returns errNeedsWatchedConn if the call takes too long or cannot start; see [callUnwatched].
+func (s *statementCache) queryOutsideTx(ctx context.Context, query string, args []any) (Rows, error) {
+	stmt := s.getOrQueue(query, args)
 	if stmt == nil {
 		prepared, err := s.prepareOne(ctx, query)
 		if err != nil {
@@ -180,7 +180,7 @@ func (s *statementCache) look(ctx context.Context, query string, args []any) (Ro
 		stmt = s.store(query, prepared)
 	}
 
-	rows, release, err := unwatched(ctx, s.postgres.Load(), func(ctx context.Context) (*sql.Rows, error) { //nolint:rowserrcheck // the caller reads the rows
+	rows, release, err := callUnwatched(ctx, s.postgresPool.Load(), func(ctx context.Context) (*sql.Rows, error) { //nolint:rowserrcheck // the caller reads the rows
 		return stmt.QueryContext(ctx, args...)
 	})
 	s.evictIfInvalid(query, stmt, err)
@@ -195,29 +195,29 @@ func (s *statementCache) look(ctx context.Context, query string, args []any) (Ro
 func (s *statementCache) hasPendingWork() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.wanted)+len(s.evicted) > 0
+	return len(s.queued)+len(s.evicted) > 0
 }
 
 // takePending returns and clears the queued and the evicted statements, so that only one caller handles them.
-func (s *statementCache) takePending() (wanted []string, evicted []*sql.Stmt) {
+func (s *statementCache) takePending() (queued []string, evicted []*sql.Stmt) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	wanted = slices.Collect(maps.Keys(s.wanted))
-	clear(s.wanted)
+	queued = slices.Collect(maps.Keys(s.queued))
+	clear(s.queued)
 	evicted = s.evicted
 	s.evicted = nil
-	return wanted, evicted
+	return queued, evicted
 }
 
 // store caches stmt and returns it. If another goroutine prepared the same query first, store closes
 // stmt and returns the cached statement.
 func (s *statementCache) store(query string, stmt *sql.Stmt) *sql.Stmt {
 	s.mu.Lock()
-	delete(s.wanted, query)
+	delete(s.queued, query)
 
-	first := s.ready[query]
+	first := s.prepared[query]
 	if first == nil {
-		s.ready[query] = &cachedStatement{stmt: stmt, lastUsed: time.Now()}
+		s.prepared[query] = &cachedStatement{stmt: stmt, lastUsed: time.Now()}
 	} else {
 		first.lastUsed = time.Now()
 	}
@@ -236,29 +236,29 @@ func (s *statementCache) store(query string, stmt *sql.Stmt) *sql.Stmt {
 // session. The statement is closed on all connections and prepared again after its next use.
 func (s *statementCache) evictIfInvalid(query string, stmt *sql.Stmt, err error) {
 	switch sqlState(err) {
-	case statementUnknown, statementUnfit: // a pooler may have switched the server session, so test for one again
-		s.probe.invalidate()
+	case statementMissing, wrongArgumentCount: // a pooler may have switched the server session, so test for one again
+		s.pooler.invalidate()
 
 	// A migration has changed the result type. That says nothing about a pooler, so only the statement is evicted.
-	case resultChanged:
+	case resultTypeChanged:
 	default:
 		return
 	}
 
 	s.mu.Lock()
-	if c := s.ready[query]; c != nil && c.stmt == stmt {
-		delete(s.ready, query)
+	if c := s.prepared[query]; c != nil && c.stmt == stmt {
+		delete(s.prepared, query)
 	}
 	s.mu.Unlock()
 
-	s.close(stmt)
+	s.closeStatement(stmt)
 }
 
-// close closes a cached statement. Stmt.Close waits for the statement's running queries, and a query that was abandoned
-// on an unresponsive connection may never return. gate.Lost counts such calls. While there are any, close therefore
-// works in the background.
-func (s *statementCache) close(stmt *sql.Stmt) {
-	if p := s.postgres.Load(); p != nil && p.gate.Lost.Load() > 0 {
+// closeStatement closes a cached statement. Stmt.Close waits for the statement's running queries, and a query that was
+// abandoned on an unresponsive connection may never return. gate.Lost counts such calls. While there are any,
+// closeStatement therefore works in the background.
+func (s *statementCache) closeStatement(stmt *sql.Stmt) {
+	if p := s.postgresPool.Load(); p != nil && p.gate.Lost.Load() > 0 {
 		go func() { _ = stmt.Close() }()
 		return
 	}

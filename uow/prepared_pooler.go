@@ -15,7 +15,7 @@ import (
 )
 
 // This file tests whether prepared statements are safe behind a connection pooler. One run of that test is called a
-// probe. The comment of poolerProbe describes the danger, and mixesStatements is the test itself.
+// probe. The comment of poolerProbe describes the danger, and poolerMixesStatements is the test itself.
 
 // ErrStatementsShared is returned by the stores' startup checks when a connection pooler would mix
 // up the prepared statements of different clients. See [Unprepared].
@@ -49,21 +49,21 @@ type poolerProbe struct {
 
 	foundMixing atomic.Bool // a probe has proved that statements are mixed up
 
-	running chan struct{} // semaphore held during a probe; guards runs
-	runs    int           // probes so far, up to maxProbes
+	semaphore       chan struct{} // held during a probe; guards completedProbes
+	completedProbes int           // probes so far, up to maxProbes
 }
 
-// mayPrepare reports whether statements may be prepared now. On PostgreSQL, that first requires a test,
+// probePoolerOnce reports whether statements may be prepared now. On PostgreSQL, that first requires a test,
 // of about 50 round trips, that no connection pooler mixes up the prepared statements of different
-// clients. mayPrepare runs the test if there is no result yet. If ctx has a deadline, the test runs in
-// the background, and mayPrepare returns false until it finishes.
-func (s *statementCache) mayPrepare(ctx context.Context) bool {
-	if s.postgres.Load() == nil || s.probe.hasResult.Load() {
-		return !s.probe.avoidPrepared.Load()
+// clients. probePoolerOnce runs the test if there is no result yet. If ctx has a deadline, the test runs in
+// the background, and probePoolerOnce returns false until it finishes.
+func (s *statementCache) probePoolerOnce(ctx context.Context) bool {
+	if s.postgresPool.Load() == nil || s.pooler.hasResult.Load() {
+		return !s.pooler.avoidPrepared.Load()
 	}
 
 	select {
-	case s.probe.running <- struct{}{}:
+	case s.pooler.semaphore <- struct{}{}:
 	default: // another goroutine is running the probe
 		return false
 	}
@@ -73,8 +73,8 @@ func (s *statementCache) mayPrepare(ctx context.Context) bool {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeTimeout)
 		defer cancel()
 
-		s.probe.runAndRelease(ctx, s.postgres.Load())
-		return s.probe.foundSafe()
+		s.pooler.probeAndRelease(ctx, s.postgresPool.Load())
+		return s.pooler.foundSafe()
 	}
 
 	// The probe's round trips could use up the caller's deadline.
@@ -85,36 +85,36 @@ func (s *statementCache) mayPrepare(ctx context.Context) bool {
 	return probe()
 }
 
-// awaitMayPrepare is like mayPrepare, and can also start a probe. If a probe is still running, awaitMayPrepare blocks
-// until it finishes or ctx is canceled.
-func (s *statementCache) awaitMayPrepare(ctx context.Context) bool {
-	if s.mayPrepare(ctx) {
+// awaitPoolerProbe is like probePoolerOnce, and can also start a probe. If a probe is still running, awaitPoolerProbe
+// blocks until it finishes or ctx is canceled.
+func (s *statementCache) awaitPoolerProbe(ctx context.Context) bool {
+	if s.probePoolerOnce(ctx) {
 		return true
 	}
 
 	select {
-	case s.probe.running <- struct{}{}: // the running probe has finished
-		<-s.probe.running
+	case s.pooler.semaphore <- struct{}{}: // the running probe has finished
+		<-s.pooler.semaphore
 	case <-ctx.Done():
 	}
 
-	return s.probe.foundSafe()
+	return s.pooler.foundSafe()
 }
 
-// checkPooler tests at startup whether a connection pooler mixes up the prepared statements of different
+// rejectUnsafePooler tests at startup whether a connection pooler mixes up the prepared statements of different
 // clients, and returns ErrStatementsShared if it does.
-func (s *statementCache) checkPooler(ctx context.Context) error {
-	if s == nil || s.postgres.Load() == nil {
+func (s *statementCache) rejectUnsafePooler(ctx context.Context) error {
+	if s == nil || s.postgresPool.Load() == nil {
 		return nil
 	}
 
 	select {
-	case s.probe.running <- struct{}{}:
+	case s.pooler.semaphore <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 
-	if s.probe.runAndRelease(ctx, s.postgres.Load()) {
+	if s.pooler.probeAndRelease(ctx, s.postgresPool.Load()) {
 		return ErrStatementsShared
 	}
 
@@ -125,12 +125,12 @@ func (s *statementCache) checkPooler(ctx context.Context) error {
 // statements are safe to use.
 func (s *poolerProbe) foundSafe() bool { return s.hasResult.Load() && !s.avoidPrepared.Load() }
 
-// runAndRelease runs a probe unless there is a result, and stores the result in s. It reports whether statements are
-// proved to be mixed up. The caller has acquired s.running, which runAndRelease releases. If the pool is busy or a
+// probeAndRelease runs a probe unless there is a result, and stores the result in s. It reports whether statements are
+// proved to be mixed up. The caller has acquired s.semaphore, which probeAndRelease releases. If the pool is busy or a
 // failure may be temporary, it stores no result, so a later call runs another probe.
-func (s *poolerProbe) runAndRelease(ctx context.Context, pool *watchedPool) (proved bool) {
-	defer func() { <-s.running }()
-	if s.runs == maxProbes {
+func (s *poolerProbe) probeAndRelease(ctx context.Context, pool *watchedPool) (mixingProved bool) {
+	defer func() { <-s.semaphore }()
+	if s.completedProbes == maxProbes {
 		s.hasResult.Store(true) // out of probes; keep the last result
 	}
 	if s.hasResult.Load() || tooBusyToProbe(pool.db) {
@@ -151,28 +151,28 @@ func (s *poolerProbe) runAndRelease(ctx context.Context, pool *watchedPool) (pro
 		return false
 	}
 
-	proved, err = mixesStatements(ctx, pool, conn.Conn)
+	mixingProved, err = poolerMixesStatements(ctx, pool, conn.Conn)
 	if errors.Is(err, errPoolBusy) {
 		return false
 	}
 
-	s.runs++
+	s.completedProbes++
 
 	// SQLSTATE classes 42 (syntax or access error) and 0A (unsupported feature) mean that the
 	// server cannot run the pooler test, so repeating it would not help.
-	refused := strings.HasPrefix(sqlState(err), "42") || strings.HasPrefix(sqlState(err), "0A")
-	mayRepeat := err != nil && !refused && !errors.Is(err, errProbeInconclusive) && s.runs != maxProbes
+	serverRejectedSQL := strings.HasPrefix(sqlState(err), "42") || strings.HasPrefix(sqlState(err), "0A")
+	mayRepeat := err != nil && !serverRejectedSQL && !errors.Is(err, errProbeInconclusive) && s.completedProbes != maxProbes
 
 	// Store the final result. An inconclusive test disables prepared statements as a precaution, but only proof fails
 	// startup. A server that rejects the test's SQL keeps them enabled.
 	if !mayRepeat {
-		inconclusive := err != nil && !refused
-		s.foundMixing.Store(proved)
-		s.avoidPrepared.Store(proved || inconclusive)
+		inconclusive := err != nil && !serverRejectedSQL
+		s.foundMixing.Store(mixingProved)
+		s.avoidPrepared.Store(mixingProved || inconclusive)
 		s.hasResult.Store(true)
 	}
 
-	return proved
+	return mixingProved
 }
 
 // tooBusyToProbe reports whether the pool has too few free connections to test for a connection pooler. The
@@ -187,34 +187,35 @@ func tooBusyToProbe(db *sql.DB) bool {
 // has missed. If prepared statements are already disabled, they stay disabled, and the test is not repeated.
 func (s *poolerProbe) invalidate() { s.hasResult.Store(s.avoidPrepared.Load()) }
 
-// mixesStatements reports whether a connection pooler lets clients run each other's prepared statements.
+// poolerMixesStatements reports whether a connection pooler lets clients run each other's prepared statements.
 // That happens if statements are named by number, as with lib/pq, and clients share server
 // connections.
-func mixesStatements(ctx context.Context, pool *watchedPool, conn *sql.Conn) (bool, error) {
-	// mark is a random text that no other client uses. It identifies first this probe's test statement, and then its
+func poolerMixesStatements(ctx context.Context, pool *watchedPool, conn *sql.Conn) (bool, error) {
+	// token is a random text that no other client uses. It identifies first this probe's test statement, and then its
 	// server session.
-	mark := rand.Text()
-	numbered, taken, err := probeStatementNames(ctx, conn, mark)
+	token := rand.Text()
+	namesAreNumbers, nameWasTaken, err := probeStatementNames(ctx, conn, token)
 	if err != nil {
 		return false, err
 	}
 
 	// The test assumes that only names that are plain numbers collide between clients.
-	if !numbered {
+	if !namesAreNumbers {
 		return false, nil
 	}
 
-	// Mark the server session with a variable. If the mark disappears, a pooler has switched server connections.
-	if _, err := queryValue[string](ctx, conn, `SELECT set_config('watermill_inbox.client', '`+mark+`', false)`); err != nil {
+	// Store the token in a variable of the server session. If the token disappears, a pooler has switched server
+	// connections.
+	if _, err := queryValue[string](ctx, conn, `SELECT set_config('watermill_inbox.client', '`+token+`', false)`); err != nil {
 		return false, err
 	}
 
 	for range probeSamples {
-		found, err := queryValue[string](ctx, conn, readMarkQuery)
+		found, err := queryValue[string](ctx, conn, readTokenQuery)
 		if err != nil {
 			return false, err
 		}
-		if found != mark {
+		if found != token {
 			return true, nil
 		}
 	}
@@ -224,21 +225,21 @@ func mixesStatements(ctx context.Context, pool *watchedPool, conn *sql.Conn) (bo
 	// limited to one connection has no second one, and replacing conn could lose the application's
 	// session settings, so skip the check there.
 	if pool.db.Stats().MaxOpenConnections == 1 {
-		// taken means that another client has used this server connection. That suggests a pooler, but does not prove
-		// that the pooler switches connections between transactions.
-		if taken {
+		// Another client has used this server connection. That suggests a pooler, but does not prove that the pooler
+		// switches connections between transactions.
+		if nameWasTaken {
 			return false, errProbeInconclusive
 		}
 		return false, nil
 	}
 
-	return secondConnSeesMark(ctx, pool, mark)
+	return secondConnSeesToken(ctx, pool, token)
 }
 
-// secondConnSeesMark reports whether another connection of the pool reaches the server session whose variable holds
-// mark. That proves that a pooler shares the session between clients. It returns errPoolBusy if it gets no connection
+// secondConnSeesToken reports whether another connection of the pool reaches the server session whose variable holds
+// token. That proves that a pooler shares the session between clients. It returns errPoolBusy if it gets no connection
 // within secondConnTimeout.
-func secondConnSeesMark(ctx context.Context, pool *watchedPool, mark string) (bool, error) {
+func secondConnSeesToken(ctx context.Context, pool *watchedPool, token string) (bool, error) {
 	wait, cancel := context.WithTimeout(ctx, secondConnTimeout)
 	defer cancel()
 
@@ -252,11 +253,11 @@ func secondConnSeesMark(ctx context.Context, pool *watchedPool, mark string) (bo
 	defer func() { _ = second.Close() }()
 
 	for range probeSamples {
-		found, err := queryValue[string](ctx, second.Conn, readMarkQuery)
+		found, err := queryValue[string](ctx, second.Conn, readTokenQuery)
 		if err != nil {
 			return false, err
 		}
-		if found == mark {
+		if found == token {
 			return true, nil
 		}
 	}
@@ -264,38 +265,38 @@ func secondConnSeesMark(ctx context.Context, pool *watchedPool, mark string) (bo
 	return false, nil
 }
 
-// readMarkQuery returns the session variable that mixesStatements sets, or "" in a session that lacks it.
-const readMarkQuery = `SELECT coalesce(current_setting('watermill_inbox.client', true), '')`
+// readTokenQuery returns the session variable that poolerMixesStatements sets, or "" in a session that lacks it.
+const readTokenQuery = `SELECT coalesce(current_setting('watermill_inbox.client', true), '')`
 
 var numericName = regexp.MustCompile(`^[0-9]+$`)
 
 // probeStatementNames prepares a test statement to learn how the driver names statements on the server:
 //
-//   - numbered means that the name is a plain number, as with lib/pq. Such names collide between
+//   - namesAreNumbers means that the name is a plain number, as with lib/pq. Such names collide between
 //     clients.
-//   - taken means that another client had already used the name on this server connection.
+//   - nameWasTaken means that another client had already used the name on this server connection.
 //
 // The test runs in a transaction so that a pooler cannot switch server connections.
-func probeStatementNames(ctx context.Context, conn *sql.Conn, mark string) (numbered, taken bool, err error) {
+func probeStatementNames(ctx context.Context, conn *sql.Conn, token string) (namesAreNumbers, nameWasTaken bool, err error) {
 	if _, err := conn.ExecContext(ctx, `BEGIN`); err != nil {
 		return false, false, err
 	}
 	defer func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
 
 		_, rollbackErr := conn.ExecContext(ctx, `ROLLBACK`)
 		err = errors.Join(err, rollbackErr)
 	}()
 
-	var own driver.Stmt
-	text := `SELECT 1 /* ` + mark + ` */`
+	var testStmt driver.Stmt
+	text := `SELECT 1 /* ` + token + ` */`
 
 	err = conn.Raw(func(native any) (err error) { // database/sql could re-prepare the statement at any time
 		if c, ok := native.(driver.ConnPrepareContext); ok {
-			own, err = c.PrepareContext(ctx, text)
+			testStmt, err = c.PrepareContext(ctx, text)
 		} else {
-			own, err = native.(driver.Conn).Prepare(text)
+			testStmt, err = native.(driver.Conn).Prepare(text)
 		}
 		return err
 	})
@@ -310,7 +311,7 @@ func probeStatementNames(ctx context.Context, conn *sql.Conn, mark string) (numb
 
 	// Drivers do not reveal the name, so ask the server for that of the statement with this unique text.
 	name, err := queryValue[string](ctx, conn, `SELECT coalesce(min(name), '') FROM pg_prepared_statements WHERE statement = '`+text+`'`)
-	closeErr := conn.Raw(func(any) error { return own.Close() })
+	closeErr := conn.Raw(func(any) error { return testStmt.Close() })
 	return numericName.MatchString(name), false, errors.Join(err, closeErr)
 }
 
@@ -323,10 +324,10 @@ func queryValue[T any](ctx context.Context, conn *sql.Conn, query string) (value
 // SQLSTATE codes for prepared statement errors. See
 // https://www.postgresql.org/docs/current/errcodes-appendix.html
 const (
-	statementUnknown = "26000"
-	statementExists  = "42P05"
-	statementUnfit   = "08P01" // wrong number of arguments
-	resultChanged    = "0A000"
+	statementMissing   = "26000"
+	statementExists    = "42P05"
+	wrongArgumentCount = "08P01" // wrong number of arguments
+	resultTypeChanged  = "0A000"
 )
 
 func sqlState(err error) string { return introspect.CodeOf(err).SQLState }

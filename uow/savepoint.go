@@ -9,27 +9,28 @@ import (
 )
 
 // This file runs the callback of a nested Do or a Join in a savepoint. If the pool has an ambient database, several
-// goroutines can share the transaction. It then has a session, which gives each a turn on the connection and manages
-// all savepoints. The calls of Exclusive below take such a turn; without a session, they only call their function.
+// goroutines can share the transaction. It then has a session, which locks the connection for each statement and
+// manages all savepoints. The calls of Exclusive below take that lock; without a session, they only call their
+// function.
 
-// savepoint calls fn between SAVEPOINT and RELEASE. If fn fails, it rolls back to the savepoint.
+// runInSavepoint calls fn between SAVEPOINT and RELEASE. If fn fails, it rolls back to the savepoint.
 // That undoes fn's writes and leaves the transaction usable, even after a failed statement on
 // PostgreSQL. If that rollback fails, the transaction can no longer commit.
-func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err error) {
+func (t *tx) runInSavepoint(ctx context.Context, fn func(context.Context) error) (err error) {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 
 	// In a shared transaction, Loan.End ends one handler's use of it, possibly while another goroutine of that handler
-	// is here. End sets done and then reads openSavepoints. This function counts its savepoint and then reads done, so
-	// at least one of them notices the other. Otherwise the savepoint could include the next handler's writes.
+	// is here. End sets ended and then reads openSavepoints. This function counts its savepoint and then reads ended,
+	// so at least one of them notices the other. Otherwise the savepoint could include the next handler's writes.
 	//
 	// The first savepoint of a joined transaction is that of Join itself. It is the outermost one, which contains every
 	// call, and the session ends with it.
 	outermost := t.openSavepoints.Add(1) == 1 && t.joined
 	defer t.openSavepoints.Add(-1)
 
-	if t.done.Load() {
+	if t.ended.Load() {
 		return errUsedAfterEnd
 	}
 
@@ -41,7 +42,7 @@ func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err
 	returned := false
 	defer func() {
 		if !returned { // fn has panicked or called runtime.Goexit
-			_ = sp.restore(ctx)
+			_ = sp.rollBackAndRecord(ctx)
 		}
 	}()
 
@@ -58,36 +59,36 @@ func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err
 type savepoint struct {
 	t *tx
 
-	// partialErrBefore is the value of t.partialErr when the savepoint began, which a rollback restores. partialErr
-	// prevents the commit after a store's statement of several SQL steps has failed midway.
+	// partialErrBefore is the value of t.partialStatementErr when the savepoint began, which a rollback restores.
+	// partialStatementErr prevents the commit after a store's statement of several SQL steps has failed midway.
 	partialErrBefore error
 
 	// Hooks are callbacks that wait for the transaction's outcome. A rollback to the savepoint removes those that were
 	// registered in it, and runs them as not committed.
 	//
-	// If the transaction has a session, inSession does that and sends the statements. Otherwise the savepoint does both
-	// itself, with its SQL name and with hooksBefore, the number of hooks when it began.
-	inSession   *ambient.Savepoint
-	name        string
-	hooksBefore int
+	// If the transaction has a session, sessionSavepoint does that and sends the statements. Otherwise the savepoint
+	// does both itself, with its SQL name and with hooksBefore, the number of hooks when it began.
+	sessionSavepoint *ambient.Savepoint
+	name             string
+	hooksBefore      int
 }
 
 // beginSavepoint sends SAVEPOINT, and returns the context for the callback that runs in it.
 func (t *tx) beginSavepoint(ctx context.Context, outermost bool) (context.Context, savepoint, error) {
-	sp := savepoint{t: t, partialErrBefore: t.loadPartialErr()}
+	sp := savepoint{t: t, partialErrBefore: t.loadPartialStatementErr()}
 	if t.session() == nil {
 		sp.name = ambient.SavepointName()
 		sp.hooksBefore = t.hookCount()
 		_, err := t.conn.Exec(ctx, "SAVEPOINT "+sp.name)
-		return carry(ctx, t), sp, err
+		return withInnermostTx(ctx, t), sp, err
 	}
 
 	scope, err := t.scope(ctx).Begin(ctx, ambient.SavepointOptions{Callback: true, Outermost: outermost})
-	sp.inSession = scope.Savepoint
+	sp.sessionSavepoint = scope.Savepoint
 
 	// The context names the savepoint, so that the session can tell the callback's statements from those of other
 	// goroutines.
-	inner := &carriedTx{tx: t, outer: carriedBy(ctx), savepoint: sp.inSession}
+	inner := &carriedTx{tx: t, outer: carriedBy(ctx), savepoint: sp.sessionSavepoint}
 	return context.WithValue(ctx, contextKey{}, inner), sp, err
 }
 
@@ -95,7 +96,7 @@ func (t *tx) beginSavepoint(ctx context.Context, outermost bool) (context.Contex
 // statement in it was only partly applied, if ctx is canceled, or if the release fails.
 func (sp savepoint) releaseOrAbort(ctx context.Context) error {
 	// The callback may have ignored the failure of a multi-step statement, which is then only partly applied.
-	if err := sp.t.loadPartialErr(); err != nil && err != sp.partialErrBefore { //nolint:errorlint // only a new failure counts
+	if err := sp.t.loadPartialStatementErr(); err != nil && err != sp.partialErrBefore { //nolint:errorlint // only a new failure counts
 		return sp.abort(ctx, err)
 	}
 	if err := ctx.Err(); err != nil {
@@ -110,7 +111,7 @@ func (sp savepoint) releaseOrAbort(ctx context.Context) error {
 
 // abort rolls back to the savepoint. It returns cause, together with any error of the rollback.
 func (sp savepoint) abort(ctx context.Context, cause error) error {
-	if err := sp.restore(ctx); err != nil {
+	if err := sp.rollBackAndRecord(ctx); err != nil {
 		return errors.Join(cause, err)
 	}
 	return cause
@@ -118,21 +119,22 @@ func (sp savepoint) abort(ctx context.Context, cause error) error {
 
 // release removes the savepoint, and keeps its writes in the enclosing transaction.
 func (sp savepoint) release(ctx context.Context) error {
-	if sp.inSession != nil {
-		return sp.inSession.Release(ctx)
+	if sp.sessionSavepoint != nil {
+		return sp.sessionSavepoint.Release(ctx)
 	}
 	_, err := sp.t.conn.Exec(ctx, "RELEASE SAVEPOINT "+sp.name)
 	return err
 }
 
-// restore rolls back to the savepoint, even if ctx is canceled, and resets t.partialErr to its earlier value. If the
-// rollback fails, restore sets t.brokenErr, which prevents the commit, and rolls back a joined transaction entirely.
-func (sp savepoint) restore(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
+// rollBackAndRecord rolls back to the savepoint, even if ctx is canceled, and resets t.partialStatementErr to its
+// earlier value. If the rollback fails, it sets t.brokenErr, which prevents the commit, and rolls back a joined
+// transaction entirely.
+func (sp savepoint) rollBackAndRecord(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 
 	t := sp.t
-	err := sp.rollBack(ctx)
+	err := sp.sendRollback(ctx)
 
 	// The rollback has succeeded, but has also undone a write that other code made meanwhile. The session has recorded
 	// that and prevents the commit, so the transaction need not be marked as broken.
@@ -154,15 +156,15 @@ func (sp savepoint) restore(ctx context.Context) error {
 	}
 
 	// The rollback has undone any statement that was partly applied in the savepoint.
-	t.session().Exclusive(func() { t.partialErr = sp.partialErrBefore })
+	t.session().Exclusive(func() { t.partialStatementErr = sp.partialErrBefore })
 	return nil
 }
 
-// rollBack sends the rollback, and then releases the savepoint. It removes the hooks that were registered in the
+// sendRollback sends the rollback, and then releases the savepoint. It removes the hooks that were registered in the
 // savepoint, and runs them as not committed.
-func (sp savepoint) rollBack(ctx context.Context) error {
-	if sp.inSession != nil {
-		return sp.inSession.Rollback(ctx)
+func (sp savepoint) sendRollback(ctx context.Context) error {
+	if sp.sessionSavepoint != nil {
+		return sp.sessionSavepoint.Rollback(ctx)
 	}
 	defer sp.t.runHooksFrom(sp.hooksBefore, notCommitted)
 
@@ -174,8 +176,9 @@ func (sp savepoint) rollBack(ctx context.Context) error {
 	return sp.release(ctx)
 }
 
-// loadPartialErr reads t.partialErr in a turn of the session, because a store in another goroutine may be setting it.
-func (t *tx) loadPartialErr() (err error) {
-	t.session().Exclusive(func() { err = t.partialErr })
+// loadPartialStatementErr reads t.partialStatementErr with the session's lock held, because a store in another
+// goroutine may be setting it.
+func (t *tx) loadPartialStatementErr() (err error) {
+	t.session().Exclusive(func() { err = t.partialStatementErr })
 	return err
 }

@@ -24,23 +24,23 @@ import (
 // outbox that no forwarder reads. The stores therefore qualify table names with the schemas found
 // before the handler ran. See [UnitOfWork.KeepTables].
 type tableResolver struct {
-	query    string      // lists the tables and their schemas; "" if Names.Schema is set or the dialect lacks it
-	outbox   string      // quoted name of the outbox table
-	forwards atomic.Bool // this process runs a forwarder; see [UnitOfWork.Forwards]
+	schemasQuery string      // lists the tables and their schemas; "" if Names.Schema is set or the dialect lacks it
+	outboxTable  string      // quoted name of the outbox table
+	hasForwarder atomic.Bool // this process runs a forwarder; see [UnitOfWork.Forwards]
 
-	// marks maps the quoted name of each message table to that of its companion table with the suffix _marks. A row of
-	// the companion refers to a message by its number, so both tables must be in the same schema.
-	marks map[string]string
+	// marksTableOf maps the quoted name of each message table to that of its companion table with the suffix _marks. A
+	// row of the companion refers to a message by its number, so both tables must be in the same schema.
+	marksTableOf map[string]string
 
 	mu           sync.Mutex
 	byPath       map[string]*tableLocation // keyed by search path
 	tooManyPaths bool                      // more than maxSearchPaths paths were seen, which disables byPath permanently
-	// joined holds the table schemas of each transaction that a transport owns. They are recorded
+	// byTransportTx holds the table schemas of each transaction that a transport owns. They are recorded
 	// at its first message, because a handler's change to search_path would affect later messages.
-	joined map[weak.Pointer[byte]]*tableLocation
+	byTransportTx map[weak.Pointer[byte]]*tableLocation
 }
 
-// marksTables returns the value of [tableResolver.marks] for the configured table names.
+// marksTables returns the value of [tableResolver.marksTableOf] for the configured table names.
 func marksTables(names dialect.Names) map[string]string {
 	return map[string]string{
 		names.Rewrite("outbox_messages"): names.Rewrite("outbox_messages_marks"),
@@ -50,9 +50,9 @@ func marksTables(names dialect.Names) map[string]string {
 
 // tableLocation holds the schemas of the tables for one search path.
 type tableLocation struct {
-	schemas map[string]string // keyed by quoted table name
-	qualify *strings.Replacer // prefixes each table name in a statement with its schema
-	expires time.Time         // resolve then queries again, in case a schema that comes first on the path has gained a table
+	schemas  map[string]string // keyed by quoted table name
+	replacer *strings.Replacer // prefixes each table name in a statement with its schema
+	expires  time.Time         // resolve then queries again, in case a schema that comes first on the path has gained a table
 
 	mu         sync.Mutex
 	statements map[string]string // qualified statements by their original text
@@ -61,7 +61,7 @@ type tableLocation struct {
 // newLocation returns a location that retains schemas. It first changes that map, so that each marks table has the
 // schema of its message table, or no schema if the message table has none.
 func (t *tableResolver) newLocation(schemas map[string]string) *tableLocation {
-	for table, marks := range t.marks {
+	for table, marks := range t.marksTableOf {
 		delete(schemas, marks)
 		if schema, pinned := schemas[table]; pinned {
 			schemas[marks] = schema
@@ -75,7 +75,7 @@ func (t *tableResolver) newLocation(schemas map[string]string) *tableLocation {
 
 	return &tableLocation{
 		schemas:    schemas,
-		qualify:    strings.NewReplacer(pairs...),
+		replacer:   strings.NewReplacer(pairs...),
 		expires:    time.Now().Add(locationTTL),
 		statements: map[string]string{},
 	}
@@ -99,7 +99,7 @@ const (
 // Deprecated: Forwards is internal plumbing. It keeps working, but applications should not use it.
 func (w *UnitOfWork) Forwards() {
 	if w.Validate() == nil {
-		w.tables.forwards.Store(true)
+		w.tables.hasForwarder.Store(true)
 	}
 }
 
@@ -118,8 +118,8 @@ func (w *UnitOfWork) Forwards() {
 // current_schemas(false) as path. That call pins the outbox only if [UnitOfWork.Forwards] has been
 // called.
 func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
-	t := w.find(ctx)
-	if t == nil || w.tables.query == "" {
+	t := w.findTx(ctx)
+	if t == nil || w.tables.schemasQuery == "" {
 		return nil
 	}
 
@@ -128,25 +128,26 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 		return nil
 	}
 
-	// With an ambient database, goroutines share the connection, so inTurn makes the query wait for its turn.
-	at, err := w.tables.resolve(ctx, t.inTurn(t.conn, ambient.Read), path)
+	// With an ambient database, goroutines share the connection, so serialize makes the query wait for their
+	// statements.
+	location, err := w.tables.resolve(ctx, t.serialize(t.conn, ambient.Read), path)
 	if err != nil {
 		return err
 	}
 
 	// The pool has too many search paths, so the table names stay unqualified.
-	if at == nil {
+	if location == nil {
 		return nil
 	}
 
 	// If the tables are already pinned to schemas, update only the outbox's schema. The inbox must
 	// keep using the tables in which it recorded the message.
-	if before, ok := t.storeConn.(*qualifyingConn); ok {
-		schemas := maps.Clone(before.location.schemas)
-		delete(schemas, w.tables.outbox)
+	if pinned, ok := t.storeConn.(*qualifyingConn); ok {
+		schemas := maps.Clone(pinned.location.schemas)
+		delete(schemas, w.tables.outboxTable)
 
-		if schema, found := at.schemas[w.tables.outbox]; found {
-			schemas[w.tables.outbox] = schema
+		if schema, found := location.schemas[w.tables.outboxTable]; found {
+			schemas[w.tables.outboxTable] = schema
 		}
 
 		t.storeConn = &qualifyingConn{Conn: t.conn, location: w.tables.newLocation(schemas), tables: w.tables}
@@ -155,11 +156,11 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 
 	// A transport can deliver further messages in this transaction, after the handler has changed search_path.
 	if t.ownedByTransport {
-		w.tables.rememberJoined(t.conn.Native(), at)
+		w.tables.storeForTransportTx(t.conn.Native(), location)
 	}
 
 	// firstStoreConn is only storage inside t, which saves an allocation.
-	t.firstStoreConn = qualifyingConn{Conn: t.conn, location: at, tables: w.tables}
+	t.firstStoreConn = qualifyingConn{Conn: t.conn, location: location, tables: w.tables}
 	t.storeConn = &t.firstStoreConn
 	return nil
 }
@@ -172,16 +173,16 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 // skips the cache and always includes the outbox.
 func (t *tableResolver) resolve(ctx context.Context, conn Conn, path string) (*tableLocation, error) {
 	t.mu.Lock()
-	at := t.byPath[path]
-	many := t.tooManyPaths
+	location := t.byPath[path]
+	cacheDisabled := t.tooManyPaths
 	t.mu.Unlock()
 
-	// The cache has overflowed and stays empty, so at is nil, and the table names remain unqualified.
-	if many && path != "" {
-		return at, nil
+	// The cache has overflowed and stays empty, so location is nil, and the table names remain unqualified.
+	if cacheDisabled && path != "" {
+		return location, nil
 	}
-	if at != nil && time.Now().Before(at.expires) {
-		return at, nil
+	if location != nil && time.Now().Before(location.expires) {
+		return location, nil
 	}
 
 	schemas, err := t.querySchemas(ctx, conn)
@@ -193,29 +194,29 @@ func (t *tableResolver) resolve(ctx context.Context, conn Conn, path string) (*t
 	}
 
 	// Without a local forwarder, the outbox follows search_path, because another process may forward the outbox there.
-	if !t.forwards.Load() {
-		delete(schemas, t.outbox)
+	if !t.hasForwarder.Load() {
+		delete(schemas, t.outboxTable)
 	}
 
-	at = t.newLocation(schemas)
+	location = t.newLocation(schemas)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	t.byPath[path] = at
+	t.byPath[path] = location
 	if len(t.byPath) > maxSearchPaths {
 		clear(t.byPath)
 		t.tooManyPaths = true
 		return nil, nil
 	}
 
-	return at, nil
+	return location, nil
 }
 
 // querySchemas returns the quoted schema of each of the library's tables, by quoted table name. The dialect's
 // statement "tables" returns a row with the name and the schema for each.
 func (t *tableResolver) querySchemas(ctx context.Context, conn Conn) (schemas map[string]string, err error) {
 	schemas = map[string]string{}
-	err = forEachRow(ctx, conn, t.query, func(rows Rows) error {
+	err = forEachRow(ctx, conn, t.schemasQuery, func(rows Rows) error {
 		var table, schema string
 		if err := rows.Scan(&table, &schema); err != nil {
 			return err
@@ -244,9 +245,9 @@ func (t *tableResolver) clearIfUndefinedTable(err error) {
 	clear(t.byPath)
 }
 
-// rememberJoined records the table schemas for the first message in a transport's transaction, so that later
+// storeForTransportTx records the table schemas for the first message in a transport's transaction, so that later
 // messages in it use the same tables.
-func (t *tableResolver) rememberJoined(native any, at *tableLocation) {
+func (t *tableResolver) storeForTransportTx(native any, location *tableLocation) {
 	tx := txAddress(native)
 	if tx == nil {
 		return
@@ -256,26 +257,26 @@ func (t *tableResolver) rememberJoined(native any, at *tableLocation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	t.joined[key] = at
+	t.byTransportTx[key] = location
 
 	// The transport does not report the end of its transaction, so the entry lasts until that is garbage collected.
 	runtime.AddCleanup(tx, func(key weak.Pointer[byte]) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		delete(t.joined, key)
+		delete(t.byTransportTx, key)
 	}, key)
 }
 
-// lookUpJoined returns the table schemas recorded when a transport delivered the first message in the
+// loadForTransportTx returns the table schemas recorded when a transport delivered the first message in the
 // driver transaction that is passed in. It returns nil if none were recorded.
-func (t *tableResolver) lookUpJoined(native any) *tableLocation {
+func (t *tableResolver) loadForTransportTx(native any) *tableLocation {
 	tx := txAddress(native)
 	if tx == nil {
 		return nil
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.joined[weak.Make(tx)]
+	return t.byTransportTx[weak.Make(tx)]
 }
 
 // txAddress returns a pointer that identifies a driver's transaction of any type. It returns nil if
@@ -290,16 +291,16 @@ func txAddress(native any) *byte {
 	return introspect.Address(native)
 }
 
-// statement returns query with schema-qualified table names.
+// qualify returns query with schema-qualified table names.
 //
 // It caches up to maxStatements results, because the stores run the same statements for every message.
-func (p *tableLocation) statement(query string) string {
+func (p *tableLocation) qualify(query string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	qualified, known := p.statements[query]
 	if !known {
-		qualified = p.qualify.Replace(query)
+		qualified = p.replacer.Replace(query)
 		if len(p.statements) < maxStatements {
 			p.statements[query] = qualified
 		}
@@ -317,16 +318,16 @@ type qualifyingConn struct {
 
 // OutboxSchema returns the quoted schema to which the outbox is pinned, or "" if it follows search_path. The outbox
 // store calls it through output.Pinned, because it caches its check of the table for each schema.
-func (l *qualifyingConn) OutboxSchema() string { return l.location.schemas[l.tables.outbox] }
+func (l *qualifyingConn) OutboxSchema() string { return l.location.schemas[l.tables.outboxTable] }
 
 func (l *qualifyingConn) Exec(ctx context.Context, query string, args ...any) (int64, error) {
-	n, err := l.Conn.Exec(ctx, l.location.statement(query), args...)
+	n, err := l.Conn.Exec(ctx, l.location.qualify(query), args...)
 	l.tables.clearIfUndefinedTable(err)
 	return n, err
 }
 
 func (l *qualifyingConn) Query(ctx context.Context, query string, args ...any) (Rows, error) {
-	rows, err := l.Conn.Query(ctx, l.location.statement(query), args...)
+	rows, err := l.Conn.Query(ctx, l.location.qualify(query), args...)
 	l.tables.clearIfUndefinedTable(err)
 	return rows, err
 }

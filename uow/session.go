@@ -11,25 +11,25 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 )
 
-// This file connects a transaction to the session in which [Ambient] and the stores take turns. Only the
-// transactions on a pool with an ambient database have one. A turn is the exclusive use of the transaction's
-// connection, which goroutines would otherwise use concurrently.
+// This file connects a transaction to its session. The session locks the transaction's connection for each statement of
+// [Ambient] and the stores, because goroutines would otherwise use it concurrently. Only the transactions on a pool
+// with an ambient database have one.
 
 // hasAmbient reports whether an ambient database was created for the pool, other than for a dry run. The flag is on the
 // gate, because all units of work on the pool share that.
 func (w *UnitOfWork) hasAmbient() bool { return w.gate != nil && w.gate.Ambient.Load() }
 
-// root returns the real transaction. That is t, unless t is one handler's use of a shared transaction; see [Lend].
-func (t *tx) root() *tx { return cmp.Or(t.shared, t) }
+// realTx returns the real transaction. That is t, unless t is one handler's use of a shared transaction; see [Lend].
+func (t *tx) realTx() *tx { return cmp.Or(t.sharedTx, t) }
 
 // session returns the session of t, or nil.
-func (t *tx) session() *ambient.Session { return t.root().ambientSession.Load() }
+func (t *tx) session() *ambient.Session { return t.realTx().ambientSession.Load() }
 
-// startSession returns the session of t, and creates it if necessary. A transaction that began before the
+// ensureSession returns the session of t, and creates it if necessary. A transaction that began before the
 // call of Ambient has none yet.
-func (t *tx) startSession() *ambient.Session {
+func (t *tx) ensureSession() *ambient.Session {
 	if t.session() == nil {
-		t.root().ambientSession.CompareAndSwap(nil, ambient.NewSession())
+		t.realTx().ambientSession.CompareAndSwap(nil, ambient.NewSession())
 	}
 	return t.session()
 }
@@ -39,11 +39,11 @@ func (t *tx) scope(ctx context.Context) ambient.Scope {
 	return ambient.Scope{Session: t.session(), Tx: sessionTx{t}, Savepoint: carriedBy(ctx).savepointOf(t)}
 }
 
-// native returns the driver's transaction for [Tx], and first sends a deferred BEGIN.
+// nativeTx returns the driver's transaction for [Tx], and first sends a deferred BEGIN.
 //
-// The session cannot see the statements that the application runs on that transaction, so native records a write in
+// The session cannot see the statements that the application runs on that transaction, so nativeTx records a write in
 // advance. The rollback of another goroutine's savepoint then cannot undo such a statement silently.
-func (t *tx) native(ctx context.Context) (native any, err error) {
+func (t *tx) nativeTx(ctx context.Context) (native any, err error) {
 	if t.session() == nil {
 		return sessionTx{t}.Native()
 	}
@@ -59,7 +59,7 @@ func (t *tx) native(ctx context.Context) (native any, err error) {
 type sessionTx struct{ t *tx }
 
 func (s sessionTx) Ended() error {
-	if s.t.done.Load() {
+	if s.t.ended.Load() {
 		return errUsedAfterEnd
 	}
 	return nil
@@ -72,17 +72,17 @@ func (s sessionTx) OnSQLite() bool { return s.t.work.dialect.Name == dialect.SQL
 func (s sessionTx) Conflicts(err error) bool { return s.t.work.Class(err) == dialect.Retryable }
 
 func (s sessionTx) CheckIsolation(ctx context.Context, asked sql.IsolationLevel) error {
-	return s.t.checkIsolation(ctx, asked)
+	return s.t.reportWeakIsolation(ctx, asked)
 }
 
 // Callbacks is called when a savepoint begins. If the savepoint is rolled back, the hooks that were registered in it
-// must run as not committed. The session does that in two steps. During its turn, it calls the returned function, which
-// removes those hooks from the transaction and returns a second function. After the turn, it calls the second function,
-// which runs the hooks. A hook may use the database, and so need a turn itself.
+// must run as not committed. The session does that in two steps. While it holds its lock, it calls the returned
+// function, which removes those hooks from the transaction and returns a second function. After unlocking, it calls the
+// second function, which runs the hooks. A hook may use the database, and so need the lock itself.
 func (s sessionTx) Callbacks() func() func() {
-	mark := s.t.hookCount()
+	hooksBefore := s.t.hookCount()
 	return func() func() {
-		due := s.t.takeHooks(mark)
+		due := s.t.takeHooks(hooksBefore)
 		return func() { runHooks(due, notCommitted) }
 	}
 }
@@ -113,18 +113,18 @@ func (s sessionTx) Exec(ctx context.Context, statement string) error {
 	return err
 }
 
-// inTurn wraps conn, which belongs to t, so that its statements wait for their turn in the session. kind tells the
-// session whether they may write, in which case another savepoint's rollback must not undo them silently. Without a
-// session, inTurn returns conn itself.
-func (t *tx) inTurn(conn Conn, kind ambient.Kind) Conn {
+// serialize wraps conn, which belongs to t, so that its statements wait for the session's lock. kind tells the session
+// whether they may write, in which case another savepoint's rollback must not undo them silently. Without a session,
+// serialize returns conn itself.
+func (t *tx) serialize(conn Conn, kind ambient.Kind) Conn {
 	if t.session() == nil {
 		return conn
 	}
-	return turnConn{Conn: conn, t: t.root(), kind: kind}
+	return serializedConn{Conn: conn, t: t.realTx(), kind: kind}
 }
 
-// turnConn is a Conn whose statements each wait for a turn in the session.
-type turnConn struct {
+// serializedConn is a Conn whose statements each wait for the session's lock.
+type serializedConn struct {
 	Conn
 	t    *tx
 	kind ambient.Kind
@@ -132,20 +132,20 @@ type turnConn struct {
 
 // OutboxSchema forwards the method of [qualifyingConn], which the embedded interface would hide. If no tables are
 // pinned, it returns the schema that the dialect's names configure, or "".
-func (c turnConn) OutboxSchema() string {
+func (c serializedConn) OutboxSchema() string {
 	if l, ok := c.Conn.(*qualifyingConn); ok {
 		return l.OutboxSchema()
 	}
 	return c.t.work.dialect.Names().Schema
 }
 
-// Native takes a turn, because it may send a deferred BEGIN.
-func (c turnConn) Native() (native any) {
+// Native takes the session's lock, because it may send a deferred BEGIN.
+func (c serializedConn) Native() (native any) {
 	c.t.session().Exclusive(func() { native = c.Conn.Native() })
 	return native
 }
 
-func (c turnConn) Exec(ctx context.Context, query string, args ...any) (n int64, err error) {
+func (c serializedConn) Exec(ctx context.Context, query string, args ...any) (n int64, err error) {
 	err = c.t.scope(ctx).Use(ctx, c.kind, func() (_ ambient.Reader, err error) {
 		n, err = c.Conn.Exec(ctx, query, args...)
 		return nil, err
@@ -153,46 +153,46 @@ func (c turnConn) Exec(ctx context.Context, query string, args ...any) (n int64,
 	return n, err
 }
 
-// Query holds its turn only until the query has started. It leaves the rows with the session as an [ambient.Reader], so
-// the next statement waits until they are closed.
-func (c turnConn) Query(ctx context.Context, query string, args ...any) (result Rows, err error) {
+// Query holds the session's lock only until the query has started. It leaves the rows with the session as an
+// [ambient.Reader], so the next statement waits until they are closed.
+func (c serializedConn) Query(ctx context.Context, query string, args ...any) (result Rows, err error) {
 	err = c.t.scope(ctx).Use(ctx, c.kind, func() (ambient.Reader, error) {
 		rows, err := c.Conn.Query(ctx, query, args...)
 		if err != nil {
 			return nil, err
 		}
-		r := &turnRows{Rows: rows, closed: make(chan struct{})}
+		r := &blockingRows{Rows: rows, closed: make(chan struct{})}
 		result = r
 		return r, nil
 	})
 	return result, err
 }
 
-// turnRows makes the session's next statement wait until the rows are closed. They need not be read into
+// blockingRows makes the session's next statement wait until the rows are closed. They need not be read into
 // memory, as the application's rows are, because a store reads its rows without delay.
-type turnRows struct {
+type blockingRows struct {
 	Rows
-	closed chan struct{} // closed by the first Close, which ends the wait of Yield
-	once   sync.Once
-	err    error // for Close, if Next has closed the rows
+	closed   chan struct{} // closed by the first Close, which ends the wait of Yield
+	once     sync.Once
+	closeErr error // for Close, if Next has closed the rows
 }
 
-func (r *turnRows) Next() bool {
+func (r *blockingRows) Next() bool {
 	more := r.Rows.Next()
 
 	// Close after the last row. The caller may run its next statement before a deferred Close, and that statement
 	// would wait for these rows.
 	if !more {
-		r.err = r.Close()
+		r.closeErr = r.Close()
 	}
 	return more
 }
 
 // Close closes the rows once, and lets the session's next statement run. If Next has already closed them, Close returns
 // the error of that call, one time only.
-func (r *turnRows) Close() error {
-	err := r.err
-	r.err = nil
+func (r *blockingRows) Close() error {
+	err := r.closeErr
+	r.closeErr = nil
 	r.once.Do(func() {
 		defer close(r.closed)
 		err = r.Rows.Close()
@@ -202,7 +202,7 @@ func (r *turnRows) Close() error {
 
 // Yield implements [ambient.Reader]. It waits until the rows are closed. It gives up after ambient.StallTimeout,
 // because the goroutine that waits may be the one that has left the rows open.
-func (r *turnRows) Yield(ctx context.Context) error {
+func (r *blockingRows) Yield(ctx context.Context) error {
 	// Check this first, because ctx may already be canceled, and select would then choose at random.
 	select {
 	case <-r.closed:

@@ -36,7 +36,7 @@ func SQL(db *sql.DB, opts ...SQLOption) Beginner {
 	b := newStdBeginner("*sql.DB", db, begin, checkOut, opts)
 
 	// The other pool is the short-lived overflow connection, on which a cache of statements would not pay off.
-	b.reopen = func(other *sql.DB) Beginner { return SQL(other, Unprepared()) }
+	b.withOtherPool = func(other *sql.DB) Beginner { return SQL(other, Unprepared()) }
 	return b
 }
 
@@ -63,7 +63,7 @@ func SQLX(db *sqlx.DB, opts ...SQLOption) Beginner {
 	}
 
 	b := newStdBeginner("*sqlx.DB", db.DB, begin, checkOut, opts)
-	b.reopen = func(other *sql.DB) Beginner {
+	b.withOtherPool = func(other *sql.DB) Beginner {
 		// As in SQL, the other pool is the overflow connection. The copy retains the settings of sqlx.
 		copied := *db
 		copied.DB = other
@@ -86,38 +86,38 @@ type beginFunc func(context.Context, *sql.TxOptions) (tx *sql.Tx, native any, er
 
 // stdBeginner is the [Beginner] for database/sql and sqlx.
 type stdBeginner struct {
-	name       string // the pool's type, for error messages
-	db         *sql.DB
-	begin      beginFunc              // begins on a connection that the pool selects
-	checkOut   checkOutFunc           // takes a connection from the pool, so that it can be watched or held
-	reopen     func(*sql.DB) Beginner // returns an adapter with the same transaction type for another pool
-	pool       *watchedPool           // nil unless New has found the database to be PostgreSQL or MySQL
-	driver     *poolDriver            // the driver's deviations, for which this package compensates
-	unprepared bool                   // set by [Unprepared]
-	pgx        bool                   // the driver is pgx's adapter for database/sql
-	mysql      bool                   // MySQL: statements run unprepared, which is also safe for Look
-	statements *statementCache        // nil if the library does not prepare statements
-	idle       *idleChurnDetector     // warns if the pool keeps closing and reopening connections
+	poolTypeName   string // the pool's type, for error messages
+	db             *sql.DB
+	beginOnAnyConn beginFunc              // begins on a connection that the pool selects
+	checkOut       checkOutFunc           // takes a connection from the pool, so that it can be watched or held
+	withOtherPool  func(*sql.DB) Beginner // returns an adapter with the same transaction type for another pool
+	watchedPool    *watchedPool           // nil unless New has found the database to be PostgreSQL or MySQL
+	driver         *poolDriver            // the driver's deviations, for which this package compensates
+	unprepared     bool                   // set by [Unprepared]
+	isPGX          bool                   // the driver is pgx's adapter for database/sql
+	isMySQL        bool                   // MySQL: statements run unprepared, which is also safe for Look
+	statements     *statementCache        // nil if the library does not prepare statements
+	idleChurn      *idleChurnDetector     // warns if the pool keeps closing and reopening connections
 }
 
 // newStdBeginner returns the adapter for db, without connecting. db may be nil, which Validate reports. The adapter
 // gets a cache of prepared statements, unless an option or the driver rules that out.
 func newStdBeginner(name string, db *sql.DB, begin beginFunc, checkOut checkOutFunc, opts []SQLOption) stdBeginner {
 	b := stdBeginner{
-		name:     name,
-		db:       db,
-		begin:    begin,
-		checkOut: checkOut,
-		driver:   driverOf(db),
-		idle:     &idleChurnDetector{db: db},
+		poolTypeName:   name,
+		db:             db,
+		beginOnAnyConn: begin,
+		checkOut:       checkOut,
+		driver:         driverOf(db),
+		idleChurn:      &idleChurnDetector{db: db},
 	}
 	for _, opt := range opts {
 		opt(&b)
 	}
 
 	if db != nil {
-		b.pgx = introspect.IsPGX(db.Driver()) // pgx manages prepared statements itself
-		if !b.pgx && !b.unprepared && !b.driver.Load().UnsafePrepared {
+		b.isPGX = introspect.IsPGX(db.Driver()) // pgx manages prepared statements itself
+		if !b.isPGX && !b.unprepared && !b.driver.Load().UnsafePrepared {
 			b.statements = newStatementCache(db)
 		}
 	}
@@ -129,51 +129,51 @@ func newStdBeginner(name string, db *sql.DB, begin beginFunc, checkOut checkOutF
 // MySQL and MariaDB do not use the query plans that the dialect relies on.
 func (b stdBeginner) forMySQL() stdBeginner {
 	b.statements = nil
-	b.mysql = true
+	b.isMySQL = true
 	return b
 }
 
 // withWatchedPool returns a copy of b that recovers from half-open connections.
 func (b stdBeginner) withWatchedPool(server halfopen.Server) stdBeginner {
-	b.pool = &watchedPool{
-		db:             b.db,
-		checkOut:       b.checkOut,
-		driver:         b.driver,
-		gate:           b.Gate(),
-		ignoresContext: !b.pgx && !b.mysql, // any other driver may be lib/pq, which keeps waiting after a cancellation
+	b.watchedPool = &watchedPool{
+		db:                  b.db,
+		checkOut:            b.checkOut,
+		driver:              b.driver,
+		gate:                b.Gate(),
+		driverIgnoresCancel: !b.isPGX && !b.isMySQL, // any other driver may be lib/pq
 	}
 
 	// When a response is overdue, the watch checks whether the server's list of sessions shows the statement.
 	// PostgreSQL lists every running statement. MySQL can hide the application's, so it keeps the default kind, Opaque,
 	// for which the watch needs more evidence.
-	if !b.mysql {
-		b.pool.kind = halfopen.Listed
+	if !b.isMySQL {
+		b.watchedPool.statementKind = halfopen.Listed
 	}
-	b.pool.monitor = halfopen.NewMonitor(b.pool, server)
+	b.watchedPool.monitor = halfopen.NewMonitor(b.watchedPool, server)
 	return b
 }
 
-// postgresPool returns the watched pool, for calls that are made only on PostgreSQL. New sets b.pool only if it
+// postgresPool returns the watched pool, for calls that are made only on PostgreSQL. New sets b.watchedPool only if it
 // receives b directly. If a custom adapter embeds b, postgresPool creates a temporary watched pool instead.
 func (b stdBeginner) postgresPool() *watchedPool {
-	if b.pool == nil {
+	if b.watchedPool == nil {
 		b = b.withWatchedPool(halfopen.Postgres)
 	}
-	return b.pool
+	return b.watchedPool
 }
 
 // Monitor returns the monitor of half-open connections, which the router's readiness check consults. It returns nil if
 // the pool is not watched, as on SQLite.
 func (b stdBeginner) Monitor() *halfopen.Monitor {
-	if b.pool == nil {
+	if b.watchedPool == nil {
 		return nil
 	}
-	return b.pool.monitor
+	return b.watchedPool.monitor
 }
 
 func (b stdBeginner) Validate() error {
 	if b.db == nil {
-		return fmt.Errorf("uow: the database is nil; pass an open %s", b.name)
+		return fmt.Errorf("uow: the database is nil; pass an open %s", b.poolTypeName)
 	}
 	if ambient.Is(b.db) {
 		return errors.New("uow: the database comes from uow.Ambient; create the unit of work on the pool itself")
@@ -184,8 +184,8 @@ func (b stdBeginner) Validate() error {
 // Ping uses a watched connection if the pool has those. If ctx asks to bypass the pool, pingSQL opens a temporary
 // connection instead.
 func (b stdBeginner) Ping(ctx context.Context) error {
-	if b.pool != nil && !health.BypassesPool(ctx) {
-		return b.pool.ping(ctx)
+	if b.watchedPool != nil && !health.BypassesPool(ctx) {
+		return b.watchedPool.ping(ctx)
 	}
 	return pingSQL(ctx, b.db)
 }
@@ -194,22 +194,22 @@ func (b stdBeginner) Ping(ctx context.Context) error {
 // afterward. Otherwise database/sql would roll back on cancellation, and a later commit would
 // report "has already been committed or rolled back" instead of the cancellation.
 func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (conn Conn, err error) {
-	b.idle.begun.Add(1) // the detector compares the closed connections with this count
+	b.idleChurn.txCount.Add(1) // the detector compares the closed connections with this count
 
 	// Prepare the statements that earlier transactions have queued. That needs a free connection, so it must precede
 	// this transaction's checkout.
-	b.statements.prepare(ctx)
+	b.statements.prepareQueued(ctx)
 
 	// This SQLite driver leaves the transaction open after a failed commit, and then needs a ROLLBACK on the same
 	// connection.
 	if b.driver.Load().KeepsFailedCommit {
-		return b.beginHeld(ctx, opts)
+		return b.beginOnPinnedConn(ctx, opts)
 	}
-	if b.pool == nil {
+	if b.watchedPool == nil {
 		return b.beginOn(ctx, opts, nil)
 	}
 
-	err = b.pool.start(ctx, func(watched *watchedConn) (err error) {
+	err = b.watchedPool.acquireAndCall(ctx, func(watched *watchedConn) (err error) {
 		conn, err = b.beginOn(ctx, opts, watched)
 		return err
 	})
@@ -223,11 +223,11 @@ func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *w
 
 	// txmark.Set identifies the transaction as that of a unit of work. Package mysqluow rejects statements that would
 	// commit it implicitly, but allows them in other transactions, such as those of a migration tool.
-	if b.mysql {
+	if b.isMySQL {
 		values = txmark.Set(ctx)
 	}
 
-	begin := b.begin
+	begin := b.beginOnAnyConn
 	var txCtx context.Context
 	var cancel context.CancelFunc
 	if watched == nil {
@@ -264,8 +264,8 @@ func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *w
 		native:          native,
 		cancelTxContext: cancel,
 		driver:          b.driver.Load(),
-		pgx:             b.pgx,
-		mysql:           b.mysql,
+		isPGX:           b.isPGX,
+		isMySQL:         b.isMySQL,
 		watched:         watched,
 		statements:      b.statements,
 	}, nil
@@ -277,29 +277,29 @@ func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *w
 // send to different server connections.
 func (b stdBeginner) Look(ctx context.Context, query string, args ...any) (Rows, error) {
 	// UnsafePrepared identifies bun's driver.
-	if b.pgx || b.mysql || b.driver.Load().UnsafePrepared {
+	if b.isPGX || b.isMySQL || b.driver.Load().UnsafePrepared {
 		return b.lookUnprepared(ctx, query, args)
 	}
-	if b.statements == nil || !b.statements.awaitMayPrepare(ctx) {
+	if b.statements == nil || !b.statements.awaitPoolerProbe(ctx) {
 		return nil, fmt.Errorf("uow: look: %w without prepared statements", errors.ErrUnsupported)
 	}
 	if len(args) == 0 { // takes one round trip anyway
 		return b.lookUnprepared(ctx, query, nil)
 	}
 
-	rows, err := b.statements.look(ctx, query, args)
+	rows, err := b.statements.queryOutsideTx(ctx, query, args)
 
 	// The cached statement has timed out or could not start. Prepare the query once more, on a watched connection.
-	if b.pool != nil && errors.Is(err, errUseWatched) {
-		return b.pool.prepareAndQuery(ctx, query, args)
+	if b.watchedPool != nil && errors.Is(err, errNeedsWatchedConn) {
+		return b.watchedPool.prepareAndQuery(ctx, query, args)
 	}
 	return rows, err
 }
 
 // lookUnprepared runs a query outside a transaction, without using the cache of prepared statements.
 func (b stdBeginner) lookUnprepared(ctx context.Context, query string, args []any) (Rows, error) {
-	if b.pool != nil {
-		return b.pool.query(ctx, query, args)
+	if b.watchedPool != nil {
+		return b.watchedPool.query(ctx, query, args)
 	}
 	return stdRows(b.db.QueryContext(ctx, query, args...))
 }

@@ -24,7 +24,7 @@ import (
 // This type therefore stores the socket and the server process, or backend, of each connection. CloseEnded closes the
 // sockets whose process no longer exists, which makes the stuck call return.
 type pqBackends struct {
-	closing sync.Mutex // limits CloseEnded to one query per interval
+	queryThrottle sync.Mutex // limits CloseEnded to one query per interval
 
 	mu      sync.Mutex
 	byConn  map[*byte]pqBackend // keyed by the address of the driver's connection
@@ -86,8 +86,8 @@ func (b *pqBackends) prune() {
 	b.pruneAt = 2*len(b.byConn) + 16
 }
 
-// open forgets the closed connections, and returns the others.
-func (b *pqBackends) open() []pqBackend {
+// pruneAndList forgets the closed connections, and returns the others.
+func (b *pqBackends) pruneAndList() []pqBackend {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.prune()
@@ -100,20 +100,20 @@ func (b *pqBackends) open() []pqBackend {
 func (p *watchedPool) CloseEnded() {
 	// Take the list before the query. A connection that is opened after the query would be missing from its result, and
 	// so would look ended.
-	known := p.backends.open()
+	known := p.backends.pruneAndList()
 	if len(known) == 0 {
 		return
 	}
 
 	// A timer unlocks the mutex below, so that the server is queried at most once per interval.
-	if !p.backends.closing.TryLock() {
+	if !p.backends.queryThrottle.TryLock() {
 		return
 	}
 
 	ctx, cancel := context.WithTimeout(context.Background(), halfopen.Interval)
 	defer cancel()
 
-	time.AfterFunc(halfopen.Interval, p.backends.closing.Unlock)
+	time.AfterFunc(halfopen.Interval, p.backends.queryThrottle.Unlock)
 
 	// The application's driver hooks run below, on a background goroutine, where a panic would end the process.
 	defer func() { _ = recover() }()

@@ -20,28 +20,28 @@ type stdConn struct {
 	native          any                // the value for [Tx]: tx, or the *sqlx.Tx that wraps it
 	cancelTxContext context.CancelFunc // cancels the context that was passed to BeginTx
 	driver          *introspect.Driver // the driver's deviations, for which the methods compensate
-	pgx             bool               // the driver is pgx, which can interrupt a commit or rollback
-	mysql           bool               // the library began the transaction on MySQL, so watched is not nil
-	watched         *watchedConn       // nil for a joined transaction, and on SQLite except after beginHeld
+	isPGX           bool               // the driver is pgx, which can interrupt a commit or rollback
+	isMySQL         bool               // the library began the transaction on MySQL, so watched is not nil
+	watched         *watchedConn       // nil for a joined transaction, and on SQLite except after beginOnPinnedConn
 	statements      *statementCache    // nil for a joined transaction, which may belong to another *sql.DB
 }
 
 func (c *stdConn) Native() any { return c.native }
 
-// Exec runs a statement, prepared if the cache has it. Otherwise get may queue it to be prepared before the next
+// Exec runs a statement, prepared if the cache has it. Otherwise getOrQueue may queue it to be prepared before the next
 // transaction.
 func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, error) {
 	// When a response is overdue, the watch reads the server's list of sessions, and closes the connection if no
 	// session is running the statement. MySQL can hide the application's statements from that list, but it shows the
 	// library's, which IsStatement identifies. Tell the watch that it can rely on the list during this call.
-	if c.mysql && txmark.IsStatement(ctx) {
+	if c.isMySQL && txmark.IsStatement(ctx) {
 		previous := c.watched.watch.SetKind(halfopen.Listed)
 		defer c.watched.watch.SetKind(previous)
 	}
 
 	var res sql.Result
 	var err error
-	if stmt := c.statements.get(query, args); stmt != nil {
+	if stmt := c.statements.getOrQueue(query, args); stmt != nil {
 		res, err = c.tx.StmtContext(ctx, stmt).ExecContext(ctx, args...) //nolint:sqlclosecheck // closed when the transaction ends
 		c.statements.evictIfInvalid(query, stmt, err)
 	} else {
@@ -62,12 +62,12 @@ func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, e
 }
 
 func (c *stdConn) Query(ctx context.Context, query string, args ...any) (Rows, error) {
-	if c.mysql && txmark.IsStatement(ctx) { // as in Exec
+	if c.isMySQL && txmark.IsStatement(ctx) { // as in Exec
 		previous := c.watched.watch.SetKind(halfopen.Listed)
 		defer c.watched.watch.SetKind(previous)
 	}
 
-	if stmt := c.statements.get(query, args); stmt != nil {
+	if stmt := c.statements.getOrQueue(query, args); stmt != nil {
 		rows, err := c.tx.StmtContext(ctx, stmt).QueryContext(ctx, args...) //nolint:sqlclosecheck // closed when the transaction ends
 		c.statements.evictIfInvalid(query, stmt, err)
 		return stdRows(rows, err)
@@ -80,12 +80,12 @@ func (c *stdConn) Query(ctx context.Context, query string, args ...any) (Rows, e
 func (c *stdConn) Commit(ctx context.Context) error {
 	// Such a driver would report the commit of an aborted transaction as a success.
 	if c.driver.HidesAbort {
-		if err := c.failIfAborted(ctx); err != nil {
+		if err := c.rollBackIfAborted(ctx); err != nil {
 			return err
 		}
 	}
 
-	err := c.end(ctx, c.tx.Commit)
+	err := c.endAndRelease(ctx, c.tx.Commit)
 
 	// The driver has stopped waiting for the response, so the server may have committed. Report a broken connection,
 	// which also leaves the outcome unknown.
@@ -98,7 +98,7 @@ func (c *stdConn) Commit(ctx context.Context) error {
 
 // Rollback rolls back the transaction. Canceling ctx interrupts it only with the pgx driver.
 func (c *stdConn) Rollback(ctx context.Context) error {
-	err := c.end(ctx, c.tx.Rollback)
+	err := c.endAndRelease(ctx, c.tx.Rollback)
 
 	// After a timeout, such a driver closes its connection but leaves the statement running on the server. That
 	// statement would keep the transaction's locks, so ask the server to cancel it.
@@ -108,19 +108,19 @@ func (c *stdConn) Rollback(ctx context.Context) error {
 	return mapEnded(mapClosed(err))
 }
 
-// end commits or rolls back by calling send, and returns a watched connection to the pool.
+// endAndRelease commits or rolls back by calling send, and returns a watched connection to the pool.
 //
-// The methods of sql.Tx take no context, but the pgx driver aborts them when the context passed to BeginTx
-// is canceled. With pgx, end therefore cancels that context if ctx is canceled. It leaves that to the
-// connection's watch if it can, which costs a short transaction nothing.
-func (c *stdConn) end(ctx context.Context, send func() error) error {
+// The methods of sql.Tx take no context, but the pgx driver aborts them when the context passed to BeginTx is canceled.
+// With pgx, endAndRelease therefore cancels that context if ctx is canceled. It leaves that to the connection's watch
+// if it can, which costs a short transaction nothing.
+func (c *stdConn) endAndRelease(ctx context.Context, send func() error) error {
 	defer c.cancelTxContext()
 
-	// claimTx takes over the duty to return the connection to the pool, so it succeeds only once. watched is false if
-	// the library holds no connection, as for a joined transaction, or if the application has already ended the
-	// transaction.
-	watched := c.watched.claimTx()
-	if c.pgx {
+	// takeCloseDuty takes over the duty to return the connection to the pool, so it succeeds only once. watched is
+	// false if the library holds no connection, as for a joined transaction, or if the application has already ended
+	// the transaction.
+	watched := c.watched.takeCloseDuty()
+	if c.isPGX {
 		// The watch reacts only after its first second, so a context that is already canceled cannot be left to it.
 		if watched && ctx.Err() == nil {
 			c.watched.watch.OnCancel(ctx, c.cancelTxContext)
@@ -136,10 +136,10 @@ func (c *stdConn) end(ctx context.Context, send func() error) error {
 
 	// This driver leaves the transaction open if send fails, so roll it back before the connection returns to the pool.
 	if c.driver.KeepsFailedCommit {
-		return c.watched.endTx(c.thenRollBack(send))
+		return c.watched.endTxAndClose(c.withRollbackOnFailure(send))
 	}
 
-	return c.watched.endTx(send)
+	return c.watched.endTxAndClose(send)
 }
 
 // mapClosed wraps pgx's error "conn closed" in driver.ErrBadConn, which other drivers return in that situation: an

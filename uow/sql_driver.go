@@ -16,11 +16,11 @@ import (
 // poolDriver describes the driver of a database/sql pool.
 type poolDriver struct {
 	atomic.Pointer[introspect.Driver]
-	identified atomic.Bool // the description is final, so learn does nothing
+	identified atomic.Bool // the description is final, so identifyFromConn does nothing
 }
 
 // driverOf identifies the driver of db without connecting. db may be nil. If the driver is not recognized, the result
-// holds a default description until learn sees a connection.
+// holds a default description until identifyFromConn sees a connection.
 func driverOf(db *sql.DB) *poolDriver {
 	d := new(poolDriver)
 	found, recognized := introspect.DriverOf(nil)
@@ -32,28 +32,28 @@ func driverOf(db *sql.DB) *poolDriver {
 	return d
 }
 
-// learn stores the description of the driver to which the connection native belongs. It is needed if the application
-// wraps the driver, so that driverOf could not recognize it. Only the first connection is inspected.
-func (d *poolDriver) learn(native any) {
+// identifyFromConn stores the description of the driver to which the connection native belongs. It is needed if the
+// application wraps the driver, so that driverOf could not recognize it. Only the first connection is inspected.
+func (d *poolDriver) identifyFromConn(native any) {
 	if !d.identified.Load() && native != nil {
 		d.Store(introspect.DriverOfConn(native))
 		d.identified.Store(true)
 	}
 }
 
-// spell rewrites the connection parameters that a remedy mentions into the syntax of the pool's driver, because the
-// SQLite drivers name the same settings differently.
-func (w *UnitOfWork) spell(remedy string) string {
+// respellRemedy rewrites the connection parameters that a remedy mentions into the syntax of the pool's driver, because
+// the SQLite drivers name the same settings differently.
+func (w *UnitOfWork) respellRemedy(remedy string) string {
 	if std, ok := w.beginner.(stdBeginner); ok {
 		return std.driver.Load().Spell(remedy)
 	}
 	return remedy
 }
 
-// failIfAborted sends a harmless statement before a commit, to learn whether PostgreSQL has aborted the transaction. If
-// that statement fails, failIfAborted rolls back and returns the error. It is for a driver that would report the commit
-// of an aborted transaction as a success.
-func (c *stdConn) failIfAborted(ctx context.Context) error {
+// rollBackIfAborted sends a harmless statement before a commit, to learn whether PostgreSQL has aborted the
+// transaction. If that statement fails, rollBackIfAborted rolls back and returns the error. It is for a driver that
+// would report the commit of an aborted transaction as a success.
+func (c *stdConn) rollBackIfAborted(ctx context.Context) error {
 	// The statement sets a variable that has no meaning, because it must return no rows. Suppose that the application
 	// has left rows open. The driver then takes the rest of those rows for this statement's response. When the
 	// application's rows are closed, they consume the real response in turn.
@@ -101,11 +101,11 @@ func cancelStatement(ctx context.Context, native any) {
 	_, _ = conn.Read(make([]byte, 1))
 }
 
-// beginHeld begins a SQLite transaction on a connection that stays checked out until after the commit.
+// beginOnPinnedConn begins a SQLite transaction on a connection that stays checked out until after the commit.
 //
 // Some drivers leave the transaction open after a failed commit. database/sql would return that connection to the pool
-// with its locks. Holding the connection lets thenRollBack end the transaction first.
-func (b stdBeginner) beginHeld(ctx context.Context, opts sql.TxOptions) (Conn, error) {
+// with its locks. Holding the connection lets withRollbackOnFailure end the transaction first.
+func (b stdBeginner) beginOnPinnedConn(ctx context.Context, opts sql.TxOptions) (Conn, error) {
 	held, err := b.checkOut(ctx)
 	if err != nil {
 		return nil, err
@@ -119,9 +119,9 @@ func (b stdBeginner) beginHeld(ctx context.Context, opts sql.TxOptions) (Conn, e
 	return conn, err
 }
 
-// thenRollBack returns send, followed by a rollback if it fails. SQLite keeps a transaction open if a deferred
+// withRollbackOnFailure returns send, followed by a rollback if it fails. SQLite keeps a transaction open if a deferred
 // constraint or a reader's lock rejects its commit, or if a late cancellation interrupts its rollback.
-func (c *stdConn) thenRollBack(send func() error) func() error {
+func (c *stdConn) withRollbackOnFailure(send func() error) func() error {
 	return func() error {
 		err := send()
 		if err != nil && !errors.Is(err, sql.ErrTxDone) {

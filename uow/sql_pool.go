@@ -20,17 +20,17 @@ import (
 // A watch detects a half-open connection, which accepts statements but never responds, and closes its socket. It needs
 // the driver's connection for that, which the methods of *sql.DB do not reveal.
 type watchedPool struct {
-	db       *sql.DB
-	checkOut checkOutFunc
-	driver   *poolDriver       // shared with the adapter; acquire may update it
-	gate     *connpool.Gate    // counts the connections that are lost in abandoned calls
-	monitor  *halfopen.Monitor // starts the watches, and holds their shared evidence
-	kind     halfopen.Kind     // whether the server's list of sessions shows the application's statements
-	// ignoresContext is set if the driver may be lib/pq. After a cancellation, that driver sends a cancel
+	db            *sql.DB
+	checkOut      checkOutFunc
+	driver        *poolDriver       // shared with the adapter; acquire may update it
+	gate          *connpool.Gate    // counts the connections that are lost in abandoned calls
+	monitor       *halfopen.Monitor // starts the watches, and holds their shared evidence
+	statementKind halfopen.Kind     // whether the server's list of sessions shows the application's statements
+	// driverIgnoresCancel is set if the driver may be lib/pq. After a cancellation, that driver sends a cancel
 	// request and keeps waiting for the server.
-	ignoresContext bool
-	unwatched      atomic.Int32 // running calls of [unwatched]
-	backends       pqBackends   // the sockets of lib/pq connections, for CloseEnded
+	driverIgnoresCancel bool
+	unwatchedCalls      atomic.Int32 // running calls of [callUnwatched]
+	backends            pqBackends   // the sockets of lib/pq connections, for CloseEnded
 }
 
 // checkOutFunc returns a pooled connection, which is not watched yet.
@@ -42,8 +42,8 @@ func (p *watchedPool) acquire(ctx context.Context) (*watchedConn, error) {
 	conn, err := halfopen.Acquire(ctx, p.monitor, func(ctx context.Context) (*watchedConn, error) {
 		// A checkout can make calls on an old connection, which lib/pq would not give up. Run it in a goroutine that
 		// can be left behind.
-		if p.ignoresContext {
-			return abandonable(ctx, p, p.checkOut)
+		if p.driverIgnoresCancel {
+			return callOrAbandon(ctx, p, p.checkOut)
 		}
 		return p.checkOut(ctx)
 	})
@@ -55,21 +55,21 @@ func (p *watchedPool) acquire(ctx context.Context) (*watchedConn, error) {
 	}
 
 	conn.native = nativeConn(conn.Conn)
-	p.driver.learn(conn.native)
+	p.driver.identifyFromConn(conn.native)
 
-	if p.ignoresContext {
+	if p.driverIgnoresCancel {
 		p.backends.add(conn.native)
 	}
 
 	conn.watch = p.monitor.Watch(ctx, conn)
-	conn.watch.SetKind(p.kind)
+	conn.watch.SetKind(p.statementKind)
 	return conn, nil
 }
 
-// start acquires a connection and passes it to first, which makes the first call on it. Like the methods of *sql.DB,
-// start tries another connection if that one turns out to be broken, so first must be safe to repeat. If start returns
-// nil, the connection is still checked out, and the caller must close it.
-func (p *watchedPool) start(ctx context.Context, first func(*watchedConn) error) error {
+// acquireAndCall acquires a connection and passes it to first, which makes the first call on it. Like the methods of
+// *sql.DB, it tries another connection if that one turns out to be broken, so first must be safe to repeat. If it
+// returns nil, the connection is still checked out, and the caller must close it.
+func (p *watchedPool) acquireAndCall(ctx context.Context, first func(*watchedConn) error) error {
 	maxTries := 0
 	for tries := 1; ; tries++ {
 		conn, err := p.acquire(ctx)
@@ -77,7 +77,7 @@ func (p *watchedPool) start(ctx context.Context, first func(*watchedConn) error)
 			return err
 		}
 
-		err = conn.call(first)
+		err = conn.callWatched(first)
 		if err == nil {
 			return nil
 		}
@@ -93,10 +93,10 @@ func (p *watchedPool) start(ctx context.Context, first func(*watchedConn) error)
 	}
 }
 
-// use is like start, for a callback that makes the only call on the connection. It returns the connection to the pool
-// afterward.
-func (p *watchedPool) use(ctx context.Context, only func(*watchedConn) error) error {
-	return p.start(ctx, func(conn *watchedConn) error {
+// withConn is like acquireAndCall, for a callback that makes the only call on the connection. It returns the connection
+// to the pool afterward.
+func (p *watchedPool) withConn(ctx context.Context, only func(*watchedConn) error) error {
+	return p.acquireAndCall(ctx, func(conn *watchedConn) error {
 		err := only(conn)
 		_ = conn.Close()
 		return err
@@ -106,17 +106,17 @@ func (p *watchedPool) use(ctx context.Context, only func(*watchedConn) error) er
 // ping pings over a watched connection. A server answers a ping immediately, so the kind Instant lets the watch close
 // the connection without consulting the server's list of sessions.
 func (p *watchedPool) ping(ctx context.Context) error {
-	return p.use(ctx, func(conn *watchedConn) error {
+	return p.withConn(ctx, func(conn *watchedConn) error {
 		conn.watch.SetKind(halfopen.Instant)
 		began := time.Now()
-		err := conn.PingContext(conn.linked(ctx))
+		err := conn.PingContext(conn.linkContext(ctx))
 
 		// On MySQL, whose kind is Opaque, the watch of a stuck statement may need a second unresponsive connection as
 		// evidence. This ping can be that evidence. But if its caller gives up first, the driver closes the connection
 		// before the ping's own watch has judged it. Suspect records the evidence in that case. A ping that failed
 		// within Interval/5, normally one second, was not waiting on an unresponsive connection.
 		failedSlowly := err != nil && time.Since(began) > halfopen.Interval/5
-		if failedSlowly && p.kind == halfopen.Opaque {
+		if failedSlowly && p.statementKind == halfopen.Opaque {
 			p.monitor.Suspect()
 		}
 		return err
@@ -125,10 +125,10 @@ func (p *watchedPool) ping(ctx context.Context) error {
 
 // query runs a query outside a transaction. Closing the rows returns their connection to the pool.
 func (p *watchedPool) query(ctx context.Context, query string, args []any) (result Rows, err error) {
-	err = p.start(ctx, func(conn *watchedConn) error {
+	err = p.acquireAndCall(ctx, func(conn *watchedConn) error {
 		// This is a query of the library, which even MySQL shows in its list of sessions.
 		conn.watch.SetKind(halfopen.Listed)
-		rows, err := conn.QueryContext(conn.linked(ctx), query, args...) //nolint:rowserrcheck // the caller reads the rows
+		rows, err := conn.QueryContext(conn.linkContext(ctx), query, args...) //nolint:rowserrcheck // the caller reads the rows
 		if err != nil {
 			return err
 		}
@@ -145,7 +145,7 @@ func (p *watchedPool) query(ctx context.Context, query string, args []any) (resu
 // lib/pq would otherwise send an unnamed statement and its arguments in two round trips. Between them, a pooler could
 // let another client replace that statement.
 func (p *watchedPool) prepareAndQuery(ctx context.Context, query string, args []any) (result Rows, err error) {
-	err = p.start(ctx, func(conn *watchedConn) error {
+	err = p.acquireAndCall(ctx, func(conn *watchedConn) error {
 		stmt, err := conn.PrepareContext(ctx, query)
 		if err != nil {
 			return err

@@ -15,35 +15,39 @@ import (
 // responding, but it must know which connection a call uses. Without one, the call runs in a goroutine, and the caller
 // abandons it if it hangs. Its connection then counts as lost, and the limit on handlers shrinks accordingly.
 
-// errUseWatched tells the caller of [unwatched] to run its statement on a watched connection.
-var errUseWatched = errors.New("uow: the cached statement is unavailable")
+// errNeedsWatchedConn tells the caller of [callUnwatched] to run its statement on a watched connection.
+var errNeedsWatchedConn = errors.New("uow: the cached statement is unavailable")
 
-// unwatched runs call, which prepares or runs a cached statement outside a transaction.
+// callUnwatched runs call, which prepares or runs a cached statement outside a transaction.
 //
-// database/sql selects the connection for such a call, so package halfopen cannot watch it. A call that takes
-// too long is abandoned instead, and unwatched returns errUseWatched. An abandoned call keeps its connection
-// unless CloseEnded finds it, so these calls may use only three quarters of a limited pool.
+// database/sql selects the connection for such a call, so package halfopen cannot watch it. A call that takes too long
+// is abandoned instead, and callUnwatched returns errNeedsWatchedConn. An abandoned call keeps its connection unless
+// CloseEnded finds it, so these calls may use only three quarters of a limited pool.
 //
 // After a success, the caller calls release when it has finished reading the result.
-func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(context.Context) (T, error)) (result T, release func(), err error) {
+func callUnwatched[T io.Closer](
+	ctx context.Context,
+	p *watchedPool,
+	call func(context.Context) (T, error),
+) (result T, release func(), err error) {
 	if p == nil { // SQLite
 		result, err = call(ctx)
 		return result, func() {}, err
 	}
 
 	// A call that was abandoned earlier still holds its connection, so the lost connections count as running too.
-	running := int(p.unwatched.Add(1) + p.gate.Lost.Load())
-	defer p.unwatched.Add(-1)
+	running := int(p.unwatchedCalls.Add(1) + p.gate.Lost.Load())
+	defer p.unwatchedCalls.Add(-1)
 
 	if size := p.db.Stats().MaxOpenConnections; size > 0 && running > max(1, size*3/4) {
-		return result, nil, errUseWatched
+		return result, nil, errNeedsWatchedConn
 	}
 
 	// The timer limits only the call, normally to 10 s. context.WithTimeout would also limit the reading of its rows.
 	limited, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(2*halfopen.Interval, cancel)
 
-	result, err = abandonable(limited, p, call)
+	result, err = callOrAbandon(limited, p, call)
 	expired := !timer.Stop()
 
 	// The timer has canceled the call's context. Even a successful result is then unusable, because its rows would be
@@ -57,7 +61,7 @@ func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(conte
 		if err == nil {
 			_ = result.Close()
 		}
-		err = errUseWatched
+		err = errNeedsWatchedConn
 	}
 	if err != nil {
 		cancel()
@@ -66,10 +70,14 @@ func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(conte
 	return result, cancel, withContextError(ctx, err)
 }
 
-// abandonable runs call in a goroutine, and returns its result. If ctx is canceled and call still has not returned
-// after a grace period, abandonable returns [halfopen.ErrUnresponsive] and leaves the goroutine behind. p.gate.Lost
+// callOrAbandon runs call in a goroutine, and returns its result. If ctx is canceled and call still has not returned
+// after a grace period, callOrAbandon returns [halfopen.ErrUnresponsive] and leaves the goroutine behind. p.gate.Lost
 // then counts the connection until call returns.
-func abandonable[T io.Closer](ctx context.Context, p *watchedPool, call func(context.Context) (T, error)) (none T, _ error) {
+func callOrAbandon[T io.Closer](
+	ctx context.Context,
+	p *watchedPool,
+	call func(context.Context) (T, error),
+) (none T, _ error) {
 	var r struct {
 		value    T
 		err      error

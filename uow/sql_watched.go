@@ -15,23 +15,23 @@ import (
 )
 
 // watchedConn is a checked-out database/sql connection. Its watch closes the socket if the connection becomes half
-// open, which means that it accepts statements but never responds. A SQLite connection from [stdBeginner.beginHeld] has
-// no watch.
+// open, which means that it accepts statements but never responds. A SQLite connection from
+// [stdBeginner.beginOnPinnedConn] has no watch.
 type watchedConn struct {
 	*sql.Conn
-	sqlxConn       *sqlx.Conn // nil unless the pool comes from [SQLX]
-	native         any        // the driver's connection, which is only inspected
-	watch          *halfopen.Watch
-	closing        sync.Mutex                   // held during Close, which can wait for the server
-	inTx           atomic.Bool                  // a transaction is open; the goroutine that resets it closes the connection
-	discardOnClose atomic.Bool                  // Close discards the connection
-	link           atomic.Pointer[ctxlink.Link] // cut by Close, so that an idle connection retains no message
-	tx             atomic.Pointer[txContext]    // the transaction's context, which Close detaches from this connection
+	sqlxConn         *sqlx.Conn // nil unless the pool comes from [SQLX]
+	native           any        // the driver's connection, which is only inspected
+	watch            *halfopen.Watch
+	closeMu          sync.Mutex                   // held during Close, which can wait for the server
+	mustCloseAfterTx atomic.Bool                  // a transaction is open; the goroutine that resets it closes the connection
+	discardOnClose   atomic.Bool                  // Close discards the connection
+	link             atomic.Pointer[ctxlink.Link] // cut by Close, so that an idle connection retains no message
+	txCtx            atomic.Pointer[txContext]    // the transaction's context, which Close detaches from this connection
 }
 
-// linked returns a context for a call of the driver, and stores it so that Close can cut it from ctx. The driver
+// linkContext returns a context for a call of the driver, and stores it so that Close can cut it from ctx. The driver
 // retains its last context, and an idle connection would otherwise retain the message that ctx refers to.
-func (c *watchedConn) linked(ctx context.Context) context.Context {
+func (c *watchedConn) linkContext(ctx context.Context) context.Context {
 	link := ctxlink.To(ctx)
 	c.link.Store(link)
 	return link
@@ -46,11 +46,11 @@ func nativeConn(conn *sql.Conn) (native any) {
 	return native
 }
 
-// call calls f, and replaces its error with [halfopen.ErrUnresponsive] if the watch has closed the socket.
+// callWatched calls f, and replaces its error with [halfopen.ErrUnresponsive] if the watch has closed the socket.
 //
-// If the driver panics in f, the caller never closes the connection, so call stops the watch. It does not close the
-// connection itself, because Close would block after such a panic.
-func (c *watchedConn) call(f func(*watchedConn) error) error {
+// If the driver panics in f, the caller never closes the connection, so callWatched stops the watch. It does not close
+// the connection itself, because Close would block after such a panic.
+func (c *watchedConn) callWatched(f func(*watchedConn) error) error {
 	returned := false
 	defer func() {
 		if !returned {
@@ -70,8 +70,8 @@ func (c *watchedConn) AwaitResponse() {
 
 	if err := c.Raw(func(any) error { return nil }); err != nil {
 		// Raw fails immediately once Close has begun, but Close itself can be waiting for the server.
-		c.closing.Lock()
-		defer c.closing.Unlock()
+		c.closeMu.Lock()
+		defer c.closeMu.Unlock()
 	}
 }
 
@@ -88,8 +88,8 @@ func closeSocket(native any) bool {
 // discard closes the connection instead of returning it to the pool. database/sql does that if the function passed to
 // Raw returns driver.ErrBadConn.
 func (c *watchedConn) discard() {
-	c.closing.Lock()
-	defer c.closing.Unlock()
+	c.closeMu.Lock()
+	defer c.closeMu.Unlock()
 	_ = c.Raw(func(any) error { return driver.ErrBadConn })
 }
 
@@ -103,11 +103,11 @@ func (c *watchedConn) Close() error {
 		}
 	}
 
-	c.closing.Lock()
-	defer c.closing.Unlock()
+	c.closeMu.Lock()
+	defer c.closeMu.Unlock()
 	defer c.link.Load().Cut()
 
-	if tx := c.tx.Swap(nil); tx != nil {
+	if tx := c.txCtx.Swap(nil); tx != nil {
 		tx.conn.Store(nil)
 	}
 
@@ -121,12 +121,12 @@ func (c *watchedConn) newTxContext(ctx context.Context) (_ context.Context, canc
 	own.Context, cancel = context.WithCancel(own.values.WithoutCancel(ctx))
 	own.conn.Store(c)
 	c.link.Store(&own.values)
-	c.tx.Store(own)
+	c.txCtx.Store(own)
 	return own, cancel
 }
 
-// beginTx is a [beginFunc] that sends BEGIN on c. After a success, it sets inTx, so that whichever code ends the
-// transaction also closes c; see claimTx.
+// beginTx is a [beginFunc] that sends BEGIN on c. After a success, it sets mustCloseAfterTx, so that whichever code
+// ends the transaction also closes c; see takeCloseDuty.
 func (c *watchedConn) beginTx(ctx context.Context, opts *sql.TxOptions) (tx *sql.Tx, native any, err error) {
 	// A server answers BEGIN immediately, so the watch need not allow for a slow statement.
 	previous := c.watch.SetKind(halfopen.Instant)
@@ -137,20 +137,20 @@ func (c *watchedConn) beginTx(ctx context.Context, opts *sql.TxOptions) (tx *sql
 	} else {
 		tx, native, err = fromSQL(c.BeginTx(ctx, opts))
 	}
-	c.inTx.Store(err == nil)
+	c.mustCloseAfterTx.Store(err == nil)
 	return tx, native, err
 }
 
-// claimTx takes over the duty to close c after its transaction. It returns true only to the first caller after BEGIN,
-// which is either the library's Commit or Rollback, or txContext if the application ends the transaction. c is nil if
-// the transaction is not watched.
-func (c *watchedConn) claimTx() bool { return c != nil && c.inTx.Swap(false) }
+// takeCloseDuty takes over the duty to close c after its transaction. It returns true only to the first caller after
+// BEGIN, which is either the library's Commit or Rollback, or txContext if the application ends the transaction. c is
+// nil if the transaction is not watched.
+func (c *watchedConn) takeCloseDuty() bool { return c != nil && c.mustCloseAfterTx.Swap(false) }
 
-// endTx commits or rolls back by calling send, and closes c.
-func (c *watchedConn) endTx(send func() error) error {
+// endTxAndClose commits or rolls back by calling send, and closes c.
+func (c *watchedConn) endTxAndClose(send func() error) error {
 	// COMMIT and ROLLBACK can be slow, but the server's list of sessions shows them while they run.
 	c.watch.SetKind(halfopen.Listed)
-	err := c.call(func(*watchedConn) error { return send() })
+	err := c.callWatched(func(*watchedConn) error { return send() })
 	_ = c.Close()
 	return err
 }
@@ -175,7 +175,7 @@ func (c *txContext) Value(key any) any { return c.values.Value(key) }
 func (c *txContext) AfterFunc(f func()) func() bool {
 	stop := context.AfterFunc(c.Context, f)
 	return func() bool {
-		if conn := c.conn.Load(); conn.claimTx() {
+		if conn := c.conn.Load(); conn.takeCloseDuty() {
 			go func() { _ = conn.Close() }() // Close waits for the transaction's end
 		}
 		return stop()

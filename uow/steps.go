@@ -18,9 +18,9 @@ import (
 // committed after the transaction's snapshot was taken. A retry in a new transaction sees the row.
 var errStaleSnapshot = errors.New("uow: a conflicting row was committed after this transaction's snapshot was taken")
 
-// stepTries limits the attempts of a multi-step statement that restarts because a conflicting row
+// maxStatementAttempts limits the attempts of a multi-step statement that restarts because a conflicting row
 // was committed between two of its steps.
-const stepTries = 5
+const maxStatementAttempts = 5
 
 // stepCache splits a dialect's statements into the SQL statements that they consist of, and caches the
 // result; see [dialect.Dialect.Steps].
@@ -29,38 +29,38 @@ type stepCache struct {
 	byQuery sync.Map // statement text to []dialect.Step
 }
 
-// of returns the steps of query. It splits each query only once.
-func (s *stepCache) of(query string) ([]dialect.Step, error) {
+// split returns the steps of query. It splits each query only once.
+func (s *stepCache) split(query string) ([]dialect.Step, error) {
 	if known, ok := s.byQuery.Load(query); ok {
 		return known.([]dialect.Step), nil
 	}
 
-	list, err := s.dialect.Steps(query)
+	steps, err := s.dialect.Steps(query)
 	if err != nil {
-		return list, err
+		return steps, err
 	}
 
-	s.byQuery.Store(query, list)
-	return list, nil
+	s.byQuery.Store(query, steps)
+	return steps, nil
 }
 
-// look runs query outside a transaction. It returns [errors.ErrUnsupported] if query consists of
+// lookSingleStep runs query outside a transaction. It returns [errors.ErrUnsupported] if query consists of
 // several SQL statements.
-func (s *stepCache) look(ctx context.Context, l Looker, query string, args []any) (Rows, error) {
-	list, err := s.of(query)
+func (s *stepCache) lookSingleStep(ctx context.Context, l Looker, query string, args []any) (Rows, error) {
+	steps, err := s.split(query)
 	if err != nil {
 		return nil, err
 	}
-	if len(list) > 1 {
+	if len(steps) > 1 {
 		return nil, fmt.Errorf("uow: look: %w with several statements", errors.ErrUnsupported)
 	}
 
-	picked, err := stepArgs(list[0], args)
+	stepArguments, err := stepArgs(steps[0], args)
 	if err != nil {
 		return nil, err
 	}
 
-	return l.Look(txmark.Statement(ctx), list[0].Text, picked...)
+	return l.Look(txmark.Statement(ctx), steps[0].Text, stepArguments...)
 }
 
 // stepwiseConn is the Conn that the stores use with a dialect such as MySQL, in which one store query
@@ -68,18 +68,18 @@ func (s *stepCache) look(ctx context.Context, l Looker, query string, args []any
 type stepwiseConn struct {
 	Conn
 	steps *stepCache
-	tx    *tx // receives partialErr if a statement fails midway
+	tx    *tx // receives partialStatementErr if a statement fails midway
 }
 
 // Exec runs all steps and returns the number of rows that the last step affected.
 func (c stepwiseConn) Exec(ctx context.Context, query string, args ...any) (n int64, err error) {
-	list, err := c.steps.of(query)
+	steps, err := c.steps.split(query)
 	if err != nil {
 		return 0, err
 	}
 
 	err = withRestarts(func() error {
-		n, err = c.execSteps(ctx, list, args)
+		n, err = c.execSteps(ctx, steps, args)
 		return err
 	})
 	return n, err
@@ -87,8 +87,8 @@ func (c stepwiseConn) Exec(ctx context.Context, query string, args ...any) (n in
 
 // execSteps runs the steps in order until one fails, and returns the number of rows that the last one affected. A
 // failure after the first step keeps the transaction from committing; see recordIfPartial.
-func (c stepwiseConn) execSteps(ctx context.Context, list []dialect.Step, args []any) (n int64, err error) {
-	for i, step := range list {
+func (c stepwiseConn) execSteps(ctx context.Context, steps []dialect.Step, args []any) (n int64, err error) {
+	for i, step := range steps {
 		n, err = c.execStep(ctx, step, args)
 		if err != nil {
 			return 0, c.recordIfPartial(i, err)
@@ -100,13 +100,13 @@ func (c stepwiseConn) execSteps(ctx context.Context, list []dialect.Step, args [
 // Query returns the rows of the step that produces them. Any later steps run after the caller has
 // read the last row.
 func (c stepwiseConn) Query(ctx context.Context, query string, args ...any) (rows Rows, err error) {
-	list, err := c.steps.of(query)
+	steps, err := c.steps.split(query)
 	if err != nil {
 		return nil, err
 	}
 
 	err = withRestarts(func() error {
-		rows, err = c.querySteps(ctx, list, args)
+		rows, err = c.querySteps(ctx, steps, args)
 		return err
 	})
 	return rows, err
@@ -114,20 +114,20 @@ func (c stepwiseConn) Query(ctx context.Context, query string, args ...any) (row
 
 // querySteps runs the steps up to the one that produces the result, and returns that result. If no step produces one,
 // the result has no rows.
-func (c stepwiseConn) querySteps(ctx context.Context, list []dialect.Step, args []any) (Rows, error) {
-	for i, step := range list {
+func (c stepwiseConn) querySteps(ctx context.Context, steps []dialect.Step, args []any) (Rows, error) {
+	for i, step := range steps {
 		// This step is a real query. A step with Row is an INSERT instead, whose RETURNING clause is emulated below.
 		if step.Returns && step.Row == nil {
 			rows, err := c.queryStep(ctx, step, args)
 			if err != nil {
 				return rows, c.recordIfPartial(i, err)
 			}
-			if i == len(list)-1 {
+			if i == len(steps)-1 {
 				return rows, nil
 			}
 
 			runLaterSteps := func() error {
-				_, err := c.execSteps(ctx, list[i+1:], args)
+				_, err := c.execSteps(ctx, steps[i+1:], args)
 
 				// execSteps counts from 0 again, so it would not record a failure of the first remaining step.
 				return c.recordIfPartial(i+1, err)
@@ -161,7 +161,7 @@ func (c stepwiseConn) querySteps(ctx context.Context, list []dialect.Step, args 
 // error that restarts the statement does not count.
 func (c stepwiseConn) recordIfPartial(step int, err error) error {
 	if err != nil && step > 0 && !errors.As(err, new(restartError)) {
-		c.tx.partialErr = txmark.Unusable(fmt.Errorf("uow: a multi-step statement was only partly applied, so the transaction cannot commit: %w", err))
+		c.tx.partialStatementErr = txmark.Unusable(fmt.Errorf("uow: a multi-step statement was only partly applied, so the transaction cannot commit: %w", err))
 	}
 	return err
 }
@@ -172,7 +172,7 @@ type restartError struct{ error }
 
 func (r restartError) Unwrap() error { return r.error }
 
-// withRestarts calls fn up to stepTries times, retrying if a concurrent transaction inserted a conflicting
+// withRestarts calls fn up to maxStatementAttempts times, retrying if a concurrent transaction inserted a conflicting
 // row.
 func withRestarts(fn func() error) error {
 	for try := 1; ; try++ {
@@ -187,7 +187,7 @@ func withRestarts(fn func() error) error {
 
 		// At Read Committed, a restart sees the conflicting row. If every try misses it, the transaction must be
 		// reading an older snapshot, and only a new transaction helps.
-		if try == stepTries {
+		if try == maxStatementAttempts {
 			return fmt.Errorf("%w: %w", errStaleSnapshot, err)
 		}
 	}
@@ -196,15 +196,15 @@ func withRestarts(fn func() error) error {
 // execStep runs one step with the arguments that it uses. If the step has Repeats, a duplicate key becomes a
 // restartError, which makes withRestarts run the whole statement again.
 //
-// txmark.Statement identifies the step as the library's own SQL, as in look and queryStep. Package mysqluow then
-// interpolates its arguments, and the watch for unresponsive connections can rely on the server listing it.
+// txmark.Statement identifies the step as the library's own SQL, as in lookSingleStep and queryStep. Package mysqluow
+// then interpolates its arguments, and the watch for unresponsive connections can rely on the server listing it.
 func (c stepwiseConn) execStep(ctx context.Context, step dialect.Step, args []any) (int64, error) {
-	picked, err := stepArgs(step, args)
+	stepArguments, err := stepArgs(step, args)
 	if err != nil {
 		return 0, err
 	}
 
-	n, err := c.Conn.Exec(txmark.Statement(ctx), step.Text, picked...)
+	n, err := c.Conn.Exec(txmark.Statement(ctx), step.Text, stepArguments...)
 	if step.Repeats && dialect.Duplicate(err) {
 		err = restartError{err}
 	}
@@ -214,23 +214,23 @@ func (c stepwiseConn) execStep(ctx context.Context, step dialect.Step, args []an
 
 // queryStep runs one step of a statement and returns its rows. args are the arguments of the whole statement.
 func (c stepwiseConn) queryStep(ctx context.Context, step dialect.Step, args []any) (Rows, error) {
-	picked, err := stepArgs(step, args)
+	stepArguments, err := stepArgs(step, args)
 	if err != nil {
 		return nil, err
 	}
-	return c.Conn.Query(txmark.Statement(ctx), step.Text, picked...)
+	return c.Conn.Query(txmark.Statement(ctx), step.Text, stepArguments...)
 }
 
 // stepArgs selects the arguments of a step from those of the whole statement.
 func stepArgs(step dialect.Step, args []any) ([]any, error) {
-	picked := make([]any, len(step.Args))
+	stepArguments := make([]any, len(step.Args))
 	for i, n := range step.Args {
 		if n >= len(args) {
 			return nil, fmt.Errorf("uow: a dialect statement uses $%d but received %d arguments", n+1, len(args))
 		}
-		picked[i] = args[n]
+		stepArguments[i] = args[n]
 	}
-	return picked, nil
+	return stepArguments, nil
 }
 
 // rowsWithLaterSteps is a Rows that runs the remaining steps after its last row. Err returns their error.
@@ -273,9 +273,9 @@ type emulatedReturning struct {
 }
 
 func (r *emulatedReturning) Next() bool {
-	left := r.hasRow
+	hasRow := r.hasRow
 	r.hasRow = false
-	return left
+	return hasRow
 }
 
 func (r *emulatedReturning) Scan(dest ...any) error {

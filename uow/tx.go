@@ -23,12 +23,12 @@ type tx struct {
 	// joined is set if the caller of [UnitOfWork.Join] owns the transaction.
 	joined bool
 
-	// slot is the share of the pool to release at the end. It is nil unless Do began the transaction for a handler.
-	slot *connpool.Request
+	// poolSlot is the share of the pool to release at the end. It is nil unless Do began the transaction for a handler.
+	poolSlot *connpool.Request
 
-	// request identifies the handler and its logger, for warnings. Unlike slot, it is also set if the transaction is
-	// joined or lent, when this value has no share of the pool to release.
-	request *connpool.Request
+	// handlerRequest identifies the handler and its logger, for warnings. Unlike poolSlot, it is also set if the
+	// transaction is joined or lent, when this value has no share of the pool to release.
+	handlerRequest *connpool.Request
 
 	// level is LevelDefault if the server or the transaction's owner chose the isolation level.
 	level sql.IsolationLevel
@@ -36,33 +36,33 @@ type tx struct {
 	// ownedByTransport is set if the transaction belongs to a transport, such as a watermill-sql
 	// subscriber, which may deliver several messages in it.
 	ownedByTransport bool
-	// shared is the real transaction, if this value is only one handler's use of it; see [Lend].
-	shared *tx
+	// sharedTx is the real transaction, if this value is only one handler's use of it; see [Lend].
+	sharedTx *tx
 
 	// lostContextSite is the call site of Do, if that call lacked the context of an enclosing unit of work. The
 	// transaction would commit separately, so an ambient database rejects its calls with an error that names this
 	// site.
 	lostContextSite string
-	// contextRefusal is set if an ambient database or a guard has rejected a call with this transaction's
+	// rejectedCall is set if an ambient database or a guard has rejected a call with this transaction's
 	// context. The transaction then fails, even if the caller ignores the error.
-	contextRefusal atomic.Pointer[ambient.Refusal]
+	rejectedCall atomic.Pointer[ambient.Refusal]
 
-	// ambientSession lets goroutines take turns on the connection. It is nil unless the pool has an ambient database.
-	// Read it through the method session, because only the real transaction has it if shared is set.
+	// ambientSession lets only one goroutine at a time use the connection. It is nil unless the pool has an ambient
+	// database. Read it through the method session, because only the real transaction has it if sharedTx is set.
 	ambientSession atomic.Pointer[ambient.Session]
 
 	openSavepoints atomic.Int32 // of nested calls of Do, and of Join
-	transfers      atomic.Int32 // pgx batches and copies in progress; counted only in a dry run
-	done           atomic.Bool  // the transaction has ended, so contexts that outlive it cannot use it
+	openTransfers  atomic.Int32 // pgx batches and copies in progress; counted only in a dry run
+	ended          atomic.Bool  // the transaction has ended, so contexts that outlive it cannot use it
 
-	mu      sync.Mutex // guards hooks and confirm
-	hooks   []hook
-	oneHook [1]hook                             // backs hooks, because most transactions have one
-	confirm func(context.Context) (bool, error) // set by [Confirm]
+	mu            sync.Mutex // guards hooks and confirm
+	hooks         []hook
+	oneHook       [1]hook                             // backs hooks, because most transactions have one
+	confirmCommit func(context.Context) (bool, error) // set by [Confirm]
 
 	// brokenErr is set if BEGIN or a rollback to a savepoint has failed. The transaction must not commit.
 	brokenErr error
-	// partialErr is set if a multi-step statement has failed midway. The transaction must not commit,
+	// partialStatementErr is set if a multi-step statement has failed midway. The transaction must not commit,
 	// unless a rollback to a savepoint undoes that statement.
-	partialErr error
+	partialStatementErr error
 }

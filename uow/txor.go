@@ -32,7 +32,7 @@ func TxOr[T any](ctx context.Context, work *UnitOfWork, pool T) (T, error) {
 	}
 
 	// ctx carries no transaction. If the caller runs inside a handler anyway, detectLostContext logs context_lost.
-	if innermost(ctx) == nil {
+	if innermostTx(ctx) == nil {
 		work.detectLostContext(ctx)
 		return pool, nil
 	}
@@ -43,6 +43,6 @@ func TxOr[T any](ctx context.Context, work *UnitOfWork, pool T) (T, error) {
 	}
 
 	// Tx returns the innermost transaction of its context. If units of work on several databases are nested, that may
-	// not be the transaction of work, so carry makes that of work the innermost.
-	return Tx[T](carry(ctx, work.find(ctx)))
+	// not be the transaction of work, so withInnermostTx makes that of work the innermost.
+	return Tx[T](withInnermostTx(ctx, work.findTx(ctx)))
 }

@@ -26,7 +26,7 @@ type UnitOfWork struct {
 	configErr     error          // the result of Validate
 	tables        *tableResolver // pins the stores' tables to PostgreSQL schemas; see KeepTables
 	gate          *connpool.Gate // limits the handler transactions on the pool; nil if there is no pool
-	overflow      *overflow      // an extra connection for lease renewals while the pool is full; may be nil
+	overflow      *overflowPool  // an extra connection for lease renewals while the pool is full; may be nil
 	warningsQuery string         // lists risky server settings at startup, or is ""
 	steps         *stepCache     // splits statements into several SQL steps; nil except on MySQL and MariaDB
 
@@ -46,9 +46,9 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 	w.warnedOfIsolation = new(sync.Once)
 
 	w.tables = &tableResolver{
-		outbox: d.Names().Rewrite("outbox_messages"),
-		byPath: map[string]*tableLocation{},
-		joined: map[weak.Pointer[byte]]*tableLocation{},
+		outboxTable:   d.Names().Rewrite("outbox_messages"),
+		byPath:        map[string]*tableLocation{},
+		byTransportTx: map[weak.Pointer[byte]]*tableLocation{},
 	}
 
 	// An invalid dialect is reported through configErr below.
@@ -60,14 +60,14 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 		w.beginner = std.forDialect(d)
 	}
 
-	w.overflow = overflowOf(w.beginner)
+	w.overflow = newOverflowPool(w.beginner)
 	w.notifier = newNotifier(w.beginner, d, mayUsePooler)
 
 	if d.Stepwise() {
 		w.steps = &stepCache{dialect: d}
 	}
 
-	w.configErr = w.validate()
+	w.configErr = w.findConfigErrors()
 	return w
 }
 
@@ -83,8 +83,8 @@ func (w *UnitOfWork) loadQueries() {
 
 	// With a schema in the names, search_path cannot select other tables.
 	if names := w.dialect.Names(); names.Schema == "" {
-		w.tables.query = database["tables"]
-		w.tables.marks = marksTables(names)
+		w.tables.schemasQuery = database["tables"]
+		w.tables.marksTableOf = marksTables(names)
 	}
 }
 
@@ -101,7 +101,7 @@ func (b stdBeginner) forDialect(d dialect.Dialect) stdBeginner {
 		// them unsafe. If New is called several times with one adapter, all calls share that cache, so only the first
 		// sets its pool.
 		if b.statements != nil {
-			b.statements.postgres.CompareAndSwap(nil, b.pool)
+			b.statements.postgresPool.CompareAndSwap(nil, b.watchedPool)
 		}
 	}
 	return b
@@ -118,7 +118,7 @@ func (w *UnitOfWork) WithIsolation(level sql.IsolationLevel) *UnitOfWork {
 	}
 	c := w.clone()
 	c.isolation = level
-	c.configErr = c.validate()
+	c.configErr = c.findConfigErrors()
 	return c
 }
 
@@ -156,9 +156,9 @@ func (w *UnitOfWork) Validate() error {
 
 var errNoDatabase = errors.New("uow: no database; pass uow.SQL(db) or uow.SQLX(db) to uow.New, or pgxuow.Pool(pool) for native pgx")
 
-// validate computes the configuration errors. New and the With methods store them in configErr, so that Validate is
-// cheap enough for every call.
-func (w *UnitOfWork) validate() error {
+// findConfigErrors computes the configuration errors. New and the With methods store them in configErr, so that
+// Validate is cheap enough for every call.
+func (w *UnitOfWork) findConfigErrors() error {
 	if w.beginner == nil {
 		return errNoDatabase
 	}
@@ -199,7 +199,7 @@ func (w *UnitOfWork) Look(ctx context.Context, query string, args ...any) (Rows,
 		return nil, errors.ErrUnsupported
 	}
 	if w.steps != nil {
-		return w.steps.look(ctx, l, query, args)
+		return w.steps.lookSingleStep(ctx, l, query, args)
 	}
 
 	return l.Look(ctx, query, args...)

@@ -22,9 +22,9 @@ type abortingStatement struct {
 	causedLaterError atomic.Bool // a later call has failed because of it
 }
 
-// aborts reports whether err is a failure that aborts a PostgreSQL transaction. It excludes "current transaction is
-// aborted", which only follows from an earlier failure.
-func aborts(err error) bool {
+// abortsPostgresTx reports whether err is a failure that aborts a PostgreSQL transaction. It excludes "current
+// transaction is aborted", which only follows from an earlier failure.
+func abortsPostgresTx(err error) bool {
 	return introspect.CodeOf(err).SQLState != "" && !dialect.Aborted(err)
 }
 
@@ -38,9 +38,9 @@ const ToleratedRemedy = "avoid the error, for example with ON CONFLICT, or retur
 // The same error can arrive several times, for example from a statement and from its rows.
 //
 // If err only says that the transaction is aborted, it marks the remembered statement as the cause, so that
-// forgetFailure retains that statement. It also notes an error after which SQLite may have rolled back.
+// clearAbortingStatement retains that statement. It also notes an error after which SQLite may have rolled back.
 func (s *Session) recordResult(err error) error {
-	s.suspectRollback(err)
+	s.recordSQLiteError(err)
 
 	if err == nil {
 		return nil
@@ -52,7 +52,7 @@ func (s *Session) recordResult(err error) error {
 	}
 
 	switch {
-	case aborts(err):
+	case abortsPostgresTx(err):
 		s.abortedBy.Store(&abortingStatement{err: err, site: introspect.CallSite()})
 	case last != nil && dialect.Aborted(err):
 		last.causedLaterError.Store(true)
@@ -61,10 +61,10 @@ func (s *Session) recordResult(err error) error {
 	return err
 }
 
-// forgetFailure is called after a rollback to a savepoint, which makes the transaction usable again. It forgets the
-// failed statement, unless a later call has already failed with "current transaction is aborted". The caller may still
-// return that later error, and [Session.Explain] then needs the statement.
-func (s *Session) forgetFailure() {
+// clearAbortingStatement is called after a rollback to a savepoint, which makes the transaction usable again. It
+// forgets the failed statement, unless a later call has already failed with "current transaction is aborted". The
+// caller may still return that later error, and [Session.Explain] then needs the statement.
+func (s *Session) clearAbortingStatement() {
 	if last := s.abortedBy.Load(); last != nil && !last.causedLaterError.Load() {
 		s.abortedBy.Store(nil)
 	}

@@ -7,8 +7,8 @@
 // Start reading at route.go, and then session.go, scope.go and savepoint.go. The files sql_*.go are the
 // database/sql driver, beginning with sql_db.go. These terms recur:
 //
-//   - A turn is the exclusive use of a session's connection.
-//   - A fault is an error that a session records, and that keeps its transaction from committing.
-//   - A refusal is the rejection of a call that would silently run outside its unit of work.
+//   - The connection lock gives one call the exclusive use of a session's connection. It is no lock of the database.
+//   - A session is rollback-only once it has recorded an error that keeps its transaction from committing.
+//   - A rejection is the error for a call that would silently run outside its unit of work.
 //   - A foreign write is one that a savepoint's rollback would undo, although it was not made through that savepoint.
 package ambient

@@ -53,7 +53,7 @@ type Observer struct {
 // run are not atomic.
 func NewObserver(ctx context.Context, log Logger, unit Unit) *Observer {
 	log.reporter = unit.Reporter
-	log.once(ctx, logNotAtomic, "", nil)
+	log.warnOnce(ctx, logNotAtomic, "", nil)
 	return &Observer{ctx: ctx, unit: unit, log: log, site: introspect.CallSite()}
 }
 
@@ -65,8 +65,10 @@ func (o *Observer) Inside(ctx context.Context) *Observer {
 	return &Observer{ctx: ctx, unit: o.unit, log: o.log, site: introspect.CallSite(), inTx: true}
 }
 
-// report logs line, unless the pool has already logged that event for o's call site. cause may be nil.
-func (o *Observer) report(line logline.Advisory, cause error) { o.log.once(o.ctx, line, o.site, cause) }
+// warn logs line, unless the pool has already logged that event for o's call site. cause may be nil.
+func (o *Observer) warn(line logline.Advisory, cause error) {
+	o.log.warnOnce(o.ctx, line, o.site, cause)
+}
 
 // ErrBusy is the error for a statement during a batch or copy of native pgx.
 var ErrBusy = errors.New("pgxuow: the transaction is busy with SendBatch or CopyFrom; close the batch results or finish the copy before the next statement")
@@ -82,16 +84,16 @@ func (o *Observer) Statement(query string) {
 
 	switch {
 	case o.unit.Transfers.Load() > 0:
-		o.report(logRejected, ErrBusy)
+		o.warn(logRejected, ErrBusy)
 
 	// A control statement begins or ends a transaction. The second argument only separates reads from writes.
 	case Classify(query, discardsRows).Kind == Control:
-		o.report(logRejected, errControl)
+		o.warn(logRejected, errTransactionControl)
 	case setsIsolation.MatchString(query):
-		o.report(logIsolation, nil)
+		o.warn(logIsolation, nil)
 	case o.unit.MySQL:
 		if err := mysqlserver.Refuse(mysqlserver.FirstWords(query), query); err != nil {
-			o.report(logRejected, err)
+			o.warn(logRejected, err)
 		}
 	}
 }
@@ -103,7 +105,7 @@ func (o *Observer) Transfer() (end func()) {
 		return func() {}
 	}
 	if o.unit.Transfers.Add(1) > 1 {
-		o.report(logRejected, ErrBusy)
+		o.warn(logRejected, ErrBusy)
 	}
 	return sync.OnceFunc(func() { o.unit.Transfers.Add(-1) })
 }
@@ -116,17 +118,17 @@ func (o *Observer) Result(err error) error {
 
 	// On the pool, a cancellation affects only this call. In a unit of work, it would fail that whole unit.
 	if o.ctx.Err() != nil {
-		o.report(logCanceled, err)
+		o.warn(logCanceled, err)
 		return err
 	}
 
 	// The repository's own transaction would be a savepoint, which contains the failure. A conflict
 	// would only repeat the unit of work.
-	wouldAbortUnit := !o.inTx && aborts(err) && !o.unit.Conflicts(err)
+	wouldAbortUnit := !o.inTx && abortsPostgresTx(err) && !o.unit.Conflicts(err)
 	if wouldAbortUnit {
 		// The warning waits for the outcome. If the handler fails because of err, an aborted transaction changes
 		// nothing. Only a handler that tolerates err and succeeds would behave differently.
-		o.unit.AfterSuccess(func() { o.report(logErrorTolerated, err) })
+		o.unit.AfterSuccess(func() { o.warn(logErrorTolerated, err) })
 	}
 	return err
 }
@@ -150,12 +152,12 @@ func (o *Observer) Begin(level sql.IsolationLevel) {
 	// levels count as Read Committed. A unit with a stricter level is a difference too: its statements read an old
 	// snapshot, so taking a lock no longer lets the next statement see the latest rows.
 	if max(level, sql.LevelReadCommitted) != max(o.unit.Level, sql.LevelReadCommitted) {
-		o.report(logIsolation, nil)
+		o.warn(logIsolation, nil)
 	}
 
 	o.unit.AfterSuccess(func() {
 		if !o.committed.Load() {
-			o.report(logRollback, nil)
+			o.warn(logRollback, nil)
 		}
 	})
 }
@@ -167,6 +169,6 @@ func (o *Observer) Commit() {
 		o.committed.Store(true)
 
 		// Inside makes the warning name the call site of Commit instead of that of Begin.
-		o.Inside(o.ctx).report(logCommit, nil)
+		o.Inside(o.ctx).warn(logCommit, nil)
 	}
 }

@@ -18,19 +18,21 @@ type Logger struct {
 }
 
 // LostContext logs a call that lacks the context of its unit of work.
-func (l Logger) LostContext(ctx context.Context, site string) { l.once(ctx, logContextLost, site, nil) }
+func (l Logger) LostContext(ctx context.Context, site string) {
+	l.warnOnce(ctx, logContextLost, site, nil)
+}
 
 // Refusal logs a call whose context does not lead to a usable transaction of its unit of work. In a dry run, that call
 // still runs, so Refusal also logs once that the writes of a dry run are not atomic.
-func (l Logger) Refusal(ctx context.Context, refusal *Refusal, dryRun bool) {
+func (l Logger) Refusal(ctx context.Context, rejection *Refusal, dryRun bool) {
 	if dryRun {
-		l.once(ctx, logNotAtomic, "", nil)
+		l.warnOnce(ctx, logNotAtomic, "", nil)
 	}
-	l.once(ctx, logContextLost, refusal.Site, refusal.Reason)
+	l.warnOnce(ctx, logContextLost, rejection.Site, rejection.Reason)
 }
 
-// once writes line, unless the pool has already logged that event for site. site and cause are optional.
-func (l Logger) once(ctx context.Context, line logline.Advisory, site string, cause error) {
+// warnOnce writes line, unless the pool has already logged that event for site. site and cause are optional.
+func (l Logger) warnOnce(ctx context.Context, line logline.Advisory, site string, cause error) {
 	// FirstAt also records the event and site, so it returns true only once for them.
 	if !l.Gate.FirstAt(line.Event + site) {
 		return

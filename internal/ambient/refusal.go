@@ -11,8 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
-// This file handles refusals. An ambient database refuses a call that is made inside a unit of work but lacks its
-// context, because the call would commit separately. The caller may ignore that error, so the refusal is also
+// This file handles rejected calls. An ambient database rejects a call that is made inside a unit of work but lacks its
+// context, because the call would commit separately. The caller may ignore that error, so the rejection is also
 // recorded, and the unit of work checks for it before it commits.
 
 // ErrLostContext is uow.ErrLostContext.
@@ -36,29 +36,29 @@ type Refusal struct {
 	Site   string // the place in the application's code that lost the context
 }
 
-// Refuse returns a refusal for the current call site.
+// Refuse returns a rejection for the current call site.
 func Refuse(reason error) *Refusal { return &Refusal{Reason: reason, Site: introspect.CallSite()} }
 
 // Error begins with the site, because lists of failures shorten the middle of an error.
 func (r *Refusal) Error() string { return fmt.Sprintf("%s: %v", r.Site, r.Reason) }
 func (r *Refusal) Unwrap() error { return r.Reason }
 
-// The context of a refused call may not lead to its unit of work, so the refusal is recorded for its goroutine.
+// The context of a rejected call may not lead to its unit of work, so the rejection is recorded for its goroutine.
 var (
-	refusals atomic.Uint64 // counts the refusals that were recorded in enforced
-	enforced sync.Map      // maps a goroutine ID to its *enforcement, if its units of work must fail
+	rejectionCount           atomic.Uint64 // counts the rejections that were recorded in the map
+	lastRejectionByGoroutine sync.Map      // maps a goroutine ID to its *numberedRejection, if its units of work must fail
 )
 
-// enforcement is the latest refusal in a goroutine. number is the count of refusals at that time, which
-// tells a unit of work whether the refusal came after its start.
-type enforcement struct {
-	number  uint64
-	refusal *Refusal
+// numberedRejection is the latest rejection in a goroutine. number is the count of rejections at that time, which tells
+// a unit of work whether the rejection came after its start.
+type numberedRejection struct {
+	number    uint64
+	rejection *Refusal
 }
 
-// enforce makes the unit of work of ctx fail, and those that this goroutine is running. A caller that ignores
+// failUnitsOfWork makes the unit of work of ctx fail, and those that this goroutine is running. A caller that ignores
 // the error would otherwise commit without the write.
-func (r *Refusal) enforce(ctx context.Context) *Refusal {
+func (r *Refusal) failUnitsOfWork(ctx context.Context) *Refusal {
 	if carrier, ok := ctx.Value(txmark.Carried{}).(Carrier); ok && carrier.HasOpen() {
 		carrier.Fail(r)
 	}
@@ -66,36 +66,36 @@ func (r *Refusal) enforce(ctx context.Context) *Refusal {
 	// Enclosing searches the call stack for the callback of a unit of work. Without one, no unit of work would read or
 	// delete the record.
 	if inUnit, _ := introspect.Enclosing(); inUnit {
-		enforced.Store(goroutineID(), &enforcement{number: refusals.Add(1), refusal: r})
+		lastRejectionByGoroutine.Store(goroutineID(), &numberedRejection{number: rejectionCount.Add(1), rejection: r})
 	}
 	return r
 }
 
-// Refusals returns the number of refusals that the process has recorded for goroutines. A unit of work reads it before
-// its callback and passes it to [RefusedSince], which thereby ignores earlier refusals.
-func Refusals() uint64 { return refusals.Load() }
+// Refusals returns the number of rejections that the process has recorded for goroutines. A unit of work reads it
+// before its callback and passes it to [RefusedSince], which thereby ignores earlier rejections.
+func Refusals() uint64 { return rejectionCount.Load() }
 
-// RefusedSince returns the calling goroutine's last refusal in a callback that has just ended, or nil. before is the
+// RefusedSince returns the calling goroutine's last rejection in a callback that has just ended, or nil. before is the
 // result of [Refusals] from the start of that callback. Unless another unit of work encloses the caller, RefusedSince
 // also deletes the goroutine's record, which would otherwise leak.
 func RefusedSince(before uint64) error {
-	if refusals.Load() == before { // avoids the cost of goroutineID
+	if rejectionCount.Load() == before { // avoids the cost of goroutineID
 		return nil
 	}
 
 	goroutine := goroutineID()
-	found, ok := enforced.Load(goroutine)
+	found, ok := lastRejectionByGoroutine.Load(goroutine)
 	if !ok {
 		return nil
 	}
 
 	// An enclosing unit of work must fail too, so only the outermost one removes the record.
 	if nested, _ := introspect.Enclosing(); !nested {
-		enforced.Delete(goroutine)
+		lastRejectionByGoroutine.Delete(goroutine)
 	}
 
-	if last := found.(*enforcement); last.number > before {
-		return last.refusal
+	if last := found.(*numberedRejection); last.number > before {
+		return last.rejection
 	}
 
 	return nil
@@ -104,7 +104,7 @@ func RefusedSince(before uint64) error {
 // ForgetRefusals removes the goroutine's record after a callback has panicked. [RefusedSince] cannot do that,
 // because the stack still has the callback's frames, which it would take for an enclosing unit of work.
 func ForgetRefusals(before uint64) {
-	if refusals.Load() != before {
-		enforced.Delete(goroutineID())
+	if rejectionCount.Load() != before {
+		lastRejectionByGoroutine.Delete(goroutineID())
 	}
 }

@@ -11,11 +11,11 @@ import (
 
 func TestRefusalLeavesNoRecord(t *testing.T) {
 	recorded := func() bool {
-		_, found := enforced.Load(goroutineID())
+		_, found := lastRejectionByGoroutine.Load(goroutineID())
 		return found
 	}
 
-	refuse := func(ctx context.Context) error { return Refuse(ErrNoContext).enforce(ctx) }
+	refuse := func(ctx context.Context) error { return Refuse(ErrNoContext).failUnitsOfWork(ctx) }
 	before := Refusals()
 	require.Error(t, refuse(t.Context()))
 	require.False(t, recorded(), "outside a unit of work")

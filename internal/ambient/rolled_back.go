@@ -10,19 +10,19 @@ import (
 // Some failures make SQLite roll back the whole transaction, such as RAISE(ROLLBACK) in a trigger. Each
 // further statement would then commit separately. The error's code does not reveal the rollback.
 
-// suspectRollback stores the error of a call if it comes from SQLite, so that failIfRolledBack tests the transaction
-// before the next statement.
-func (s *Session) suspectRollback(err error) {
+// recordSQLiteError stores the error of a call if it comes from SQLite, so that failIfSQLiteRolledBack tests the
+// transaction before the next statement.
+func (s *Session) recordSQLiteError(err error) {
 	if cause := introspect.CodeOf(err).SQLiteError; cause != nil {
-		s.suspectedRollback.Store(&cause)
+		s.uncheckedSQLiteErr.Store(&cause)
 	}
 }
 
-// failIfRolledBack tests whether SQLite has rolled back after the error that suspectRollback stored, and clears that
-// error. If so, it makes all further calls and the commit fail. The caller has exclusive use of the connection, on
+// failIfSQLiteRolledBack tests whether SQLite has rolled back after the error that recordSQLiteError stored, and clears
+// that error. If so, it makes all further calls and the commit fail. The caller has exclusive use of the connection, on
 // which no rows are open.
-func (s Scope) failIfRolledBack(ctx context.Context) error {
-	cause := s.Session.suspectedRollback.Swap(nil)
+func (s Scope) failIfSQLiteRolledBack(ctx context.Context) error {
+	cause := s.Session.uncheckedSQLiteErr.Swap(nil)
 	if cause == nil || !s.Tx.OnSQLite() {
 		return nil
 	}

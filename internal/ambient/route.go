@@ -10,10 +10,10 @@ import (
 )
 
 // This file decides where a call of an ambient database runs: in the transaction that its context carries, or on the
-// pool. A call that is made inside a unit of work without that context is refused, because it would commit separately.
+// pool. A call that is made inside a unit of work without that context is rejected, because it would commit separately.
 // Package uow supplies the transactions through the interfaces below, since it imports this package.
 
-// Transaction is the transaction of a unit of work, or a handler's turn in a shared transaction.
+// Transaction is the transaction of a unit of work, or one handler's use of a shared transaction.
 type Transaction interface {
 	// Ended returns an error if the transaction can no longer be used.
 	Ended() error
@@ -27,8 +27,8 @@ type Transaction interface {
 
 	// Conflicts reports whether err requires a new transaction, as a serialization failure or a deadlock does.
 	Conflicts(err error) bool
-	// CheckIsolation reports a request for a stricter level than the transaction has. The caller must not have the
-	// session's turn, which is the exclusive use of the connection.
+	// CheckIsolation reports a request for a stricter level than the transaction has. The caller must not hold the
+	// session's connection lock.
 	CheckIsolation(ctx context.Context, asked sql.IsolationLevel) error
 	// Callbacks is called when a savepoint begins. If that savepoint is rolled back, the caller runs drop, which
 	// removes the commit and rollback callbacks that were registered since. It then runs call, which tells the removed
@@ -38,14 +38,14 @@ type Transaction interface {
 	// in a joined transaction.
 	Discard()
 
-	// Native returns the driver's transaction, and first sends a deferred BEGIN. Exec runs a statement of this
-	// package, such as SAVEPOINT. Both require the session's turn.
+	// Native returns the driver's transaction, and first sends a deferred BEGIN. Exec runs a statement of this package,
+	// such as SAVEPOINT. Both require the session's connection lock.
 	Native() (any, error)
 	Exec(ctx context.Context, statement string) error
 }
 
 // Options holds the values of uow.AmbientOption. With DryRun, every call runs on the pool and is only observed. With
-// LogOnly, a call that would be refused is logged and runs.
+// LogOnly, a call that would be rejected is logged and runs.
 type Options struct{ DryRun, LogOnly bool }
 
 // Apply returns the options that opts set.
@@ -65,29 +65,29 @@ type Router struct {
 	Log  Logger
 }
 
-// Route is like Find, but logs a refusal. With DryRun or LogOnly, the call then runs on the pool.
-// Otherwise the call and its unit of work fail.
+// Route is like Find, but logs a rejection. With DryRun or LogOnly, the call then runs on the pool. Otherwise the call
+// and its unit of work fail.
 func (r Router) Route(ctx context.Context) (Scope, error) {
 	scope, err := r.Find(ctx)
 	if err != nil {
-		return r.reject(ctx, err)
+		return r.handleFindError(ctx, err)
 	}
 	return scope, nil
 }
 
-// reject returns the result of Route for an error of Find.
-func (r Router) reject(ctx context.Context, err error) (Scope, error) {
-	refusal, refused := err.(*Refusal) //nolint:errorlint // Find does not wrap it
-	if !refused {
+// handleFindError returns the result of Route for an error of Find.
+func (r Router) handleFindError(ctx context.Context, err error) (Scope, error) {
+	rejection, isRejection := err.(*Refusal) //nolint:errorlint // Find does not wrap it
+	if !isRejection {
 		return Scope{}, err
 	}
 
-	r.Log.Refusal(ctx, refusal, r.DryRun)
+	r.Log.Refusal(ctx, rejection, r.DryRun)
 	if r.DryRun || r.LogOnly {
 		return Scope{}, nil
 	}
 
-	return Scope{}, refusal.enforce(ctx)
+	return Scope{}, rejection.failUnitsOfWork(ctx)
 }
 
 // Failing returns a router whose calls fail with err.
@@ -102,10 +102,10 @@ type Carrier interface {
 	// HasOpen reports whether the context's innermost transaction is open.
 	HasOpen() bool
 	// Fail keeps that transaction from committing.
-	Fail(refusal *Refusal)
+	Fail(rejection *Refusal)
 }
 
-// Guard returns the router for pgxuow.Guard, which is installed on the pool itself. It refuses every call that belongs
+// Guard returns the router for pgxuow.Guard, which is installed on the pool itself. It rejects every call that belongs
 // to a unit of work, because a call that reaches the pool has bypassed the transaction.
 func Guard(o Options) Router {
 	if err := CheckRuntime(); err != nil {

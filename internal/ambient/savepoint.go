@@ -12,9 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
-// This file implements the nested transactions of a session. A turn is the exclusive use of the session's connection.
-// A fault is a recorded error that keeps the whole transaction from committing. A foreign write is one that other code
-// made while a savepoint was open: a rollback to that savepoint undoes it, although its author has seen it succeed.
+// This file implements the nested transactions of a session. A foreign write is one that other code made while a
+// savepoint was open: a rollback to that savepoint undoes it, although its author has seen it succeed.
 
 // Savepoint is a transaction that the application began inside a unit of work, or the callback of a nested Do or a
 // Join.
@@ -22,21 +21,21 @@ import (
 // Calls of other goroutines wait until the savepoint ends, unless they are made through it. One goroutine, however, can
 // begin savepoint A, then an unrelated savepoint B, and end A first. The server keeps both on a stack, so ending A
 // would end B too. The RELEASE of A is therefore delayed until B has ended. A rollback of A cannot be delayed: it
-// undoes B and any other foreign write, and so records a fault.
+// undoes B and any other foreign write, and so makes the session rollback-only.
 type Savepoint struct {
 	SavepointOptions
-	session       *Session
-	tx            Transaction
-	parent        *Savepoint
-	name          string
-	dropCallbacks func() (call func()) // removes the commit and rollback callbacks registered since Begin
-	goroutine     uint64               // the ID of the goroutine that began it; 0 if Outermost
+	session   *Session
+	tx        Transaction
+	parent    *Savepoint
+	name      string
+	takeHooks func() (call func()) // removes the commit and rollback callbacks registered since Begin
+	goroutine uint64               // the ID of the goroutine that began it; 0 if Outermost
 
-	// The session's turn guards these fields.
-	foreignWrites int            // counts the foreign writes that a rollback would undo
-	foreignAtMark map[string]int // foreignWrites at each SAVEPOINT statement of the application, by name
-	wrote         bool           // a statement of this savepoint or its children may have written
-	ended         bool
+	// The session's connection lock guards these fields.
+	foreignWrites               int            // counts the foreign writes that a rollback would undo
+	foreignWritesAtSQLSavepoint map[string]int // foreignWrites at each SAVEPOINT statement of the application, by name
+	mayHaveWritten              bool           // a statement of this savepoint or its children may have written
+	ended                       bool
 }
 
 // SavepointOptions configures [Scope.Begin].
@@ -52,7 +51,7 @@ type SavepointOptions struct {
 }
 
 var (
-	// ErrForeignWrite is the fault after a rollback that undid more than its own writes.
+	// ErrForeignWrite keeps the transaction from committing after a rollback that undid more than its own writes.
 	ErrForeignWrite = errors.New("uow: the unit of work must fail, because the rollback of a nested transaction also undid a write, message or transaction that was not part of it; " +
 		"roll back first, or use work.Do and pass its callback's context to all of them")
 	errLeftOpen = txmark.Unusable(errors.New("uow: a transaction that was begun inside the unit of work is still open; commit it or roll it back before returning"))
@@ -61,13 +60,13 @@ var (
 // rollbackTimeout limits a rollback, which must run even if its context is canceled.
 const rollbackTimeout = 5 * time.Second
 
-// savepoints counts the names that SavepointName has returned.
-var savepoints atomic.Int64
+// savepointCount counts the names that SavepointName has returned.
+var savepointCount atomic.Int64
 
 // SavepointName returns a name that is unique in the process, because a transaction passed to Join may
 // already contain savepoints of the library. If two had the same name, a rollback to the outer one would
 // stop at the inner one.
-func SavepointName() string { return "uow_" + strconv.FormatInt(savepoints.Add(1), 10) }
+func SavepointName() string { return "uow_" + strconv.FormatInt(savepointCount.Add(1), 10) }
 
 // Begin creates a savepoint, and returns its scope.
 func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) {
@@ -87,8 +86,8 @@ func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) 
 			return nil, err
 		}
 
-		sp.dropCallbacks = s.Tx.Callbacks()
-		s.Session.open = append(s.Session.open, sp)
+		sp.takeHooks = s.Tx.Callbacks()
+		s.Session.savepoints = append(s.Session.savepoints, sp)
 		return nil, nil
 	})
 	if err != nil {
@@ -98,8 +97,8 @@ func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) 
 	return Scope{Session: s.Session, Tx: s.Tx, Savepoint: sp}, nil
 }
 
-// canceled reports whether the context sp.Until is done, in which case sp must be rolled back.
-func (sp *Savepoint) canceled() bool { return sp.Until != nil && sp.Until.Err() != nil }
+// isCanceled reports whether the context sp.Until is done, in which case sp must be rolled back.
+func (sp *Savepoint) isCanceled() bool { return sp.Until != nil && sp.Until.Err() != nil }
 
 // trackSQLSavepoint follows the savepoints that the application creates in sp with its own SQL, as ORMs do. For
 // SAVEPOINT, it records the current number of foreign writes; a missing entry means zero. For ROLLBACK TO, it reports
@@ -111,12 +110,12 @@ func (sp *Savepoint) trackSQLSavepoint(statement Statement) bool {
 
 	switch {
 	case statement.Kind == Undo:
-		return sp.foreignAtMark[statement.name] == sp.foreignWrites
+		return sp.foreignWritesAtSQLSavepoint[statement.savepointName] == sp.foreignWrites
 	case statement.Kind == Mark && sp.foreignWrites > 0:
-		if sp.foreignAtMark == nil {
-			sp.foreignAtMark = map[string]int{}
+		if sp.foreignWritesAtSQLSavepoint == nil {
+			sp.foreignWritesAtSQLSavepoint = map[string]int{}
 		}
-		sp.foreignAtMark[statement.name] = sp.foreignWrites
+		sp.foreignWritesAtSQLSavepoint[statement.savepointName] = sp.foreignWrites
 	}
 
 	return true
@@ -136,10 +135,10 @@ func (sp *Savepoint) contains(inner *Savepoint) bool {
 // Release keeps the savepoint's writes. After an error, the caller must call Rollback.
 func (sp *Savepoint) Release(ctx context.Context) error {
 	s := sp.session
-	if err := s.takeTurn(ctx); err != nil {
+	if err := s.lockConn(ctx); err != nil {
 		return err
 	}
-	defer s.endTurn()
+	defer s.unlockConn()
 
 	if err := s.prepareForStatement(ctx); err != nil {
 		return err
@@ -151,19 +150,20 @@ func (sp *Savepoint) Release(ctx context.Context) error {
 		return errLeftOpen
 	}
 
-	return s.recordResult(sp.release(ctx))
+	return s.recordResult(sp.releaseLocked(ctx))
 }
 
 // hasOpenChild reports whether a savepoint that was begun in sp has not ended.
 func (sp *Savepoint) hasOpenChild() bool {
-	return slices.ContainsFunc(sp.session.open, func(inner *Savepoint) bool {
+	return slices.ContainsFunc(sp.session.savepoints, func(inner *Savepoint) bool {
 		return inner != sp && !inner.ended && sp.contains(inner)
 	})
 }
 
-// release ends sp, and wakes the calls that wait for it. If later savepoints are still open, RELEASE is sent only when
-// they have ended too, because it would release them as well. Releasing the outermost savepoint also ends the session.
-func (sp *Savepoint) release(ctx context.Context) error {
+// releaseLocked ends sp, and wakes the calls that wait for it. If later savepoints are still open, RELEASE is sent only
+// when they have ended too, because it would release them as well. Releasing the outermost savepoint also ends the
+// session.
+func (sp *Savepoint) releaseLocked(ctx context.Context) error {
 	s := sp.session
 	sp.ended = true
 	if err := s.releaseEnded(ctx, sp.tx); err != nil {
@@ -172,49 +172,49 @@ func (sp *Savepoint) release(ctx context.Context) error {
 	}
 
 	s.ended = sp.Outermost
-	s.wake()
+	s.wakeSavepointWaiters()
 	return nil
 }
 
 // releaseEnded removes the savepoints that have ended from the top of the stack.
 func (s *Session) releaseEnded(ctx context.Context, tx Transaction) error {
-	keep := len(s.open)
-	for keep > 0 && s.open[keep-1].ended {
+	keep := len(s.savepoints)
+	for keep > 0 && s.savepoints[keep-1].ended {
 		keep--
 	}
 
-	if keep == len(s.open) {
+	if keep == len(s.savepoints) {
 		return nil
 	}
 
 	// Releasing a savepoint also releases the later ones.
-	if err := tx.Exec(ctx, "RELEASE SAVEPOINT "+s.open[keep].name); err != nil {
+	if err := tx.Exec(ctx, "RELEASE SAVEPOINT "+s.savepoints[keep].name); err != nil {
 		return err
 	}
 
-	s.open = s.open[:keep]
+	s.savepoints = s.savepoints[:keep]
 	return nil
 }
 
-// Rollback undoes the savepoint's writes, even if ctx is canceled. It returns [sql.ErrTxDone] if the
-// savepoint has ended. After any other error, the session has a fault.
+// Rollback undoes the savepoint's writes, even if ctx is canceled. It returns [sql.ErrTxDone] if the savepoint has
+// ended. After any other error, the session is rollback-only.
 func (sp *Savepoint) Rollback(ctx context.Context) error {
 	s := sp.session
 
-	// Unlike takeTurn, this waits even if ctx is canceled.
-	s.turn <- struct{}{}
-	defer s.endTurn()
+	// Unlike lockConn, this waits even if ctx is canceled.
+	s.connLock <- struct{}{}
+	defer s.unlockConn()
 	if sp.ended || s.ended {
 		return sql.ErrTxDone
 	}
 	// The outermost savepoint ends the session, even if its rollback fails.
 	defer func() { s.ended = sp.Outermost }()
-	return sp.rollBack(ctx)
+	return sp.rollbackLocked(ctx)
 }
 
-// rollBack implements Rollback for a caller that has the turn. If a step fails, the savepoint's writes may remain in
-// the transaction, so the fault is permanent.
-func (sp *Savepoint) rollBack(ctx context.Context) error {
+// rollbackLocked implements Rollback for a caller that holds the connection lock. If a step fails, the savepoint's
+// writes may remain in the transaction, so the session fails permanently.
+func (sp *Savepoint) rollbackLocked(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
 	defer cancel()
 
@@ -224,17 +224,17 @@ func (sp *Savepoint) rollBack(ctx context.Context) error {
 	// If sp has nothing to undo, a release is enough, and preserves the foreign writes. Neither field proves that
 	// alone: ReadOnly is not enforced, and wrote misses a SELECT that calls a writing function. If the release fails,
 	// the rollback below still runs.
-	nothingToUndo := sp.ReadOnly && !sp.wrote
+	nothingToUndo := sp.ReadOnly && !sp.mayHaveWritten
 	if busyErr == nil && nothingToUndo {
-		if err := sp.release(ctx); err == nil {
+		if err := sp.releaseLocked(ctx); err == nil {
 			return nil
 		}
 	}
 
-	// The savepoint ends even if the rollback cannot be sent. dropCallbacks removes its callbacks now, and returns the
-	// function that tells them of the rollback, which endTurn calls after the turn.
-	s.rollbackCallbacks = append(s.rollbackCallbacks, sp.dropCallbacks())
-	defer s.wake()
+	// The savepoint ends even if the rollback cannot be sent. takeHooks removes its callbacks now, and returns the
+	// function that tells them of the rollback, which unlockConn calls after unlocking.
+	s.dueRollbackHooks = append(s.dueRollbackHooks, sp.takeHooks())
+	defer s.wakeSavepointWaiters()
 	sp.endWithLaterSavepoints()
 
 	if busyErr != nil {
@@ -242,7 +242,7 @@ func (sp *Savepoint) rollBack(ctx context.Context) error {
 	}
 
 	err := sp.tx.Exec(ctx, "ROLLBACK TO SAVEPOINT "+sp.name)
-	s.forgetFailure()
+	s.clearAbortingStatement()
 	if err != nil {
 		return s.failPermanently(err)
 	}
@@ -251,15 +251,17 @@ func (sp *Savepoint) rollBack(ctx context.Context) error {
 		return s.failPermanently(err)
 	}
 
-	// Other code believes that its undone writes succeeded. Only a rollback of the parent can remove that fault.
+	// Other code believes that its undone writes succeeded. The transaction can commit again only after a rollback of
+	// the parent.
 	if sp.foreignWrites > 0 {
-		return s.fail(ErrForeignWrite, sp.parent)
+		return s.failUntilRollback(ErrForeignWrite, sp.parent)
 	}
 
-	// The rollback has undone all the work that the session's fault concerns, so the transaction can commit again.
-	if sp.contains(s.faultIn) {
-		s.fault = nil
-		s.faultIn = nil
+	// The rollback has undone all the work that the session's recorded error concerns, so the transaction can commit
+	// again.
+	if sp.contains(s.rollbackOnlyIn) {
+		s.rollbackOnlyErr = nil
+		s.rollbackOnlyIn = nil
 	}
 	return nil
 }
@@ -270,15 +272,15 @@ func (sp *Savepoint) endWithLaterSavepoints() {
 	s := sp.session
 	sp.ended = true
 
-	end := slices.Index(s.open, sp) + 1
-	for _, later := range s.open[end:] {
+	end := slices.Index(s.savepoints, sp) + 1
+	for _, later := range s.savepoints[end:] {
 		if !later.ended && !sp.contains(later) {
 			sp.foreignWrites++
 		}
 		later.ended = true
 	}
 
-	s.open = s.open[:end]
+	s.savepoints = s.savepoints[:end]
 }
 
 // rollBackCanceled rolls back the savepoints whose Until is canceled. database/sql does that too, but in another
@@ -286,10 +288,10 @@ func (sp *Savepoint) endWithLaterSavepoints() {
 // would undo it.
 func (s *Session) rollBackCanceled(ctx context.Context) {
 	for {
-		i := slices.IndexFunc(s.open, func(sp *Savepoint) bool { return !sp.ended && sp.canceled() })
+		i := slices.IndexFunc(s.savepoints, func(sp *Savepoint) bool { return !sp.ended && sp.isCanceled() })
 		if i < 0 {
 			return
 		}
-		_ = s.open[i].rollBack(ctx) // a failure is recorded in the session, and prevents the commit
+		_ = s.savepoints[i].rollbackLocked(ctx) // a failure is recorded in the session, and prevents the commit
 	}
 }

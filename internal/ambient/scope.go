@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// This file runs a single call in a shared transaction. The call first waits for its turn, which is the exclusive use
-// of the connection. A call that cannot have the effect that it would have on a pool fails the session: it records a
-// fault, which keeps the transaction from committing even if the caller ignores the error.
+// This file runs a single call in a shared transaction. The call first waits for the session's connection lock. A call
+// that cannot have the effect that it would have on a pool fails the session: the session becomes rollback-only, so the
+// transaction cannot commit even if the caller ignores the error.
 
 // Scope is the part of a transaction to which a call belongs. The zero value stands for the pool.
 type Scope struct {
@@ -28,20 +28,20 @@ type Scope struct {
 const StallTimeout = 10 * time.Second
 
 var (
-	errControl     = errors.New("uow: a statement cannot begin or end a transaction inside a unit of work; use the database's BeginTx or Begin method")
-	errInterleaved = errors.New("uow: a transaction that overlaps other work in the same unit of work was passed to another goroutine; begin it in the goroutine that uses it")
-	errStalled     = fmt.Errorf("uow: another goroutine has left its transaction or nested Do idle for %s in the same unit of work; "+
+	errTransactionControl = errors.New("uow: a statement cannot begin or end a transaction inside a unit of work; use the database's BeginTx or Begin method")
+	errInterleaved        = errors.New("uow: a transaction that overlaps other work in the same unit of work was passed to another goroutine; begin it in the goroutine that uses it")
+	errStalled            = fmt.Errorf("uow: another goroutine has left its transaction or nested Do idle for %s in the same unit of work; "+
 		"end it before waiting for other goroutines, or let them use it", StallTimeout)
 )
 
-// Run runs a statement of the application in its turn. fn receives the driver's transaction. If the statement leaves
-// rows open, fn returns them as a Reader; otherwise it returns nil.
+// Run runs a statement of the application with the connection locked. fn receives the driver's transaction. If the
+// statement leaves rows open, fn returns them as a Reader; otherwise it returns nil.
 func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any) (Reader, error)) error {
 	session := s.Session
 	return s.Use(ctx, statement.Kind, func() (Reader, error) {
 		// A COMMIT or ROLLBACK of the application would end the unit of work's transaction, with its inbox row.
 		if statement.Kind == Control {
-			return nil, session.failPermanently(errControl)
+			return nil, session.failPermanently(errTransactionControl)
 		}
 		// This call records the position of a SAVEPOINT statement. It returns false for a ROLLBACK TO that would undo a
 		// write that other code has made since then.
@@ -61,15 +61,15 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 
 		// The application's own ROLLBACK TO has made an aborted transaction usable again.
 		if err == nil && statement.Kind == Undo {
-			session.forgetFailure()
+			session.clearAbortingStatement()
 		}
 
 		if err != nil && ctx.Err() != nil {
 			// Canceling a running statement can end the whole transaction. SQLite, for example, rolls it back, and
 			// would commit each further statement separately. The cause is not wrapped, because the unit of work
 			// itself was not canceled.
-			fault := fmt.Errorf("uow: the transaction cannot continue, because a statement was canceled while it ran (%s)", ctx.Err().Error())
-			_ = session.failPermanently(fault)
+			canceledErr := fmt.Errorf("uow: the transaction cannot continue, because a statement was canceled while it ran (%s)", ctx.Err().Error())
+			_ = session.failPermanently(canceledErr)
 		}
 
 		return reader, s.Observe(err)
@@ -114,10 +114,10 @@ func (s Scope) Observe(err error) error {
 // savepoint's rollback would undo although other code made it.
 func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (err error) {
 	session := s.Session
-	if err := s.enter(ctx); err != nil {
+	if err := s.lockConnAfterOtherSavepoints(ctx); err != nil {
 		return err
 	}
-	defer session.endTurn()
+	defer session.unlockConn()
 
 	if err := s.Tx.Ended(); err != nil {
 		return err
@@ -127,7 +127,7 @@ func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (e
 		return err
 	}
 
-	if err := s.failIfRolledBack(ctx); err != nil {
+	if err := s.failIfSQLiteRolledBack(ctx); err != nil {
 		return err
 	}
 
@@ -135,24 +135,24 @@ func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (e
 
 	// A transaction that the application began is unusable after its end. The context of a nested Do
 	// stays usable, because it can outlive its savepoint.
-	explicit := own != nil && !own.Callback
-	if explicit && own.ended {
+	inApplicationTx := own != nil && !own.Callback
+	if inApplicationTx && own.ended {
 		return sql.ErrTxDone
 	}
 
 	// On the server, the statement runs inside every open savepoint. Record for each of them whether
 	// a rollback would undo its own work or that of other code.
-	for _, sp := range session.open {
+	for _, sp := range session.savepoints {
 		switch {
 		case sp.contains(own):
-			sp.wrote = sp.wrote || kind != Read
-		case kind != Read, explicit: // a read in a transaction may take locks, which a rollback frees
+			sp.mayHaveWritten = sp.mayHaveWritten || kind != Read
+		case kind != Read, inApplicationTx: // a read in a transaction may take locks, which a rollback frees
 			sp.foreignWrites++
 		}
 	}
 
-	session.calls++
-	session.reader, err = fn()
+	session.statementCount++
+	session.openResult, err = fn()
 	return session.recordResult(err)
 }
 
@@ -161,33 +161,34 @@ func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (e
 // Package uow registers after-commit callbacks through it, because the rollback of another goroutine's savepoint would
 // drop them.
 func (s Scope) Await(fn func()) {
-	if s.enter(context.Background()) == nil {
-		defer s.Session.endTurn()
+	if s.lockConnAfterOtherSavepoints(context.Background()) == nil {
+		defer s.Session.unlockConn()
 	}
 	fn()
 }
 
-// enter takes the turn once mustWait allows it. On a pool, row locks would keep the transactions of different
-// goroutines apart. Here they share a connection and thus its locks, so they must run one after another.
+// lockConnAfterOtherSavepoints locks the connection once no other goroutine's savepoint is in the way. On a pool, row
+// locks would keep the transactions of different goroutines apart. Here they share a connection and thus its locks, so
+// they must run one after another.
 //
-// If enter returns nil, the caller must call endTurn. If the wait stalls for StallTimeout, enter fails the session.
-func (s Scope) enter(ctx context.Context) error {
+// If it returns nil, the caller must call unlockConn. If the wait stalls for StallTimeout, it fails the session.
+func (s Scope) lockConnAfterOtherSavepoints(ctx context.Context) error {
 	session := s.Session
 	var goroutine uint64
 	callsAtTimeout := -1 // the session's count of calls before the last wait that timed out
 
 	for {
-		if err := session.takeTurn(ctx); err != nil {
+		if err := session.lockConn(ctx); err != nil {
 			return err
 		}
 
-		if session.ended || !s.mustWait(&goroutine) {
+		if session.ended || !s.isBehindOtherSavepoint(&goroutine) {
 			return nil
 		}
 
 		// No call has run during a whole timeout, so the other goroutine may be waiting for this one.
-		if callsAtTimeout == session.calls {
-			defer session.endTurn()
+		if callsAtTimeout == session.statementCount {
+			defer session.unlockConn()
 			return session.failPermanently(errStalled)
 		}
 
@@ -195,33 +196,33 @@ func (s Scope) enter(ctx context.Context) error {
 			session.savepointEnded = make(chan struct{})
 		}
 
-		changed := session.savepointEnded
-		calls := session.calls
-		session.endTurn()
+		savepointEnded := session.savepointEnded
+		calls := session.statementCount
+		session.unlockConn()
 
 		select {
-		case <-changed:
-		case <-ctx.Done(): // takeTurn returns the error in the next iteration
+		case <-savepointEnded:
+		case <-ctx.Done(): // lockConn returns the error in the next iteration
 		case <-time.After(StallTimeout):
 			callsAtTimeout = calls
 		}
 	}
 }
 
-// mustWait reports whether another goroutine has an open savepoint that is newer than the savepoint of s. The caller's
-// statement would run inside that savepoint, and be undone by its rollback. The argument caches the ID of the calling
-// goroutine, which is costly to read; 0 means that it has not been read.
-func (s Scope) mustWait(goroutine *uint64) bool {
-	for _, sp := range slices.Backward(s.Session.open) {
+// isBehindOtherSavepoint reports whether another goroutine has an open savepoint that is newer than the savepoint of s.
+// The caller's statement would run inside that savepoint, and be undone by its rollback. The argument caches the ID of
+// the calling goroutine, which is costly to read; 0 means that it has not been read.
+func (s Scope) isBehindOtherSavepoint(goroutine *uint64) bool {
+	for _, sp := range slices.Backward(s.Session.savepoints) {
 		// The search runs from the newest savepoint, and stops at the first that contains the call.
 		if sp.contains(s.Savepoint) {
 			return false
 		}
-		if s.Session.fault != nil { // the call is going to fail anyway
+		if s.Session.rollbackOnlyErr != nil { // the call is going to fail anyway
 			return false
 		}
 		// An ended savepoint cannot roll back any more, and Use rolls back a canceled one before the statement.
-		if sp.ended || sp.canceled() {
+		if sp.ended || sp.isCanceled() {
 			continue
 		}
 

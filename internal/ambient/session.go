@@ -11,30 +11,31 @@ import (
 )
 
 // A transaction has one connection, but code that was written for a pool may use it from several goroutines. A session
-// therefore gives each call a turn, which is the exclusive use of that connection.
+// therefore locks that connection for each call. The connection lock is a mutex in this process, not a lock of the
+// database.
 
-// Session lets the users of a transaction take turns on its connection. It records a fault, which
-// prevents the commit, if their calls could not have the effect that they have on a pool.
+// Session serializes the calls on a transaction's connection. It becomes rollback-only, which prevents the commit, if
+// those calls could not have the effect that they have on a pool.
 type Session struct {
-	turn              chan struct{}                     // holds a token during a turn
-	conflict          atomic.Pointer[error]             // the first serialization failure or deadlock
-	abortedBy         atomic.Pointer[abortingStatement] // the statement that has aborted the PostgreSQL transaction
-	suspectedRollback atomic.Pointer[error]             // an error after which SQLite may have rolled back
+	connLock           chan struct{}                     // a mutex whose wait can be canceled
+	conflict           atomic.Pointer[error]             // the first serialization failure or deadlock
+	abortedBy          atomic.Pointer[abortingStatement] // the statement that has aborted the PostgreSQL transaction
+	uncheckedSQLiteErr atomic.Pointer[error]             // an error after which SQLite may have rolled back
 
-	// The turn guards these fields.
-	reader            Reader               // the result that may still occupy the connection
-	open              []*Savepoint         // the server's stack of savepoints, oldest first
-	calls             int                  // counts the statements, so that a waiting call can detect a stall
-	savepointEnded    chan struct{}        // closed when a savepoint ends; nil unless a call waits for that
-	rollbackCallbacks []func()             // announce this turn's rollbacks of savepoints; endTurn calls them
-	fault             error                // why the transaction must not commit
-	faultIn           *Savepoint           // a rollback to this savepoint, or to its parents, removes the fault
-	ended             bool                 // the unit of work has returned, so all further calls fail
-	statements        map[string]*sql.Stmt // prepared statements by query; the end of the transaction closes them
+	// connLock guards these fields.
+	openResult       Reader               // the result that may still occupy the connection
+	savepoints       []*Savepoint         // the server's stack of savepoints, oldest first
+	statementCount   int                  // counts the statements, so that a waiting call can detect a stall
+	savepointEnded   chan struct{}        // closed when a savepoint ends; nil unless a call waits for that
+	dueRollbackHooks []func()             // announce the rollbacks of savepoints; unlockConn calls them
+	rollbackOnlyErr  error                // why the transaction must not commit
+	rollbackOnlyIn   *Savepoint           // a rollback to this savepoint, or to its parents, clears the error
+	ended            bool                 // the unit of work has returned, so all further calls fail
+	preparedByQuery  map[string]*sql.Stmt // prepared statements by query; the end of the transaction closes them
 }
 
 // NewSession returns the session for a transaction.
-func NewSession() *Session { return &Session{turn: make(chan struct{}, 1)} }
+func NewSession() *Session { return &Session{connLock: make(chan struct{}, 1)} }
 
 // Reader is a result that occupies the connection after its call has returned.
 type Reader interface {
@@ -54,52 +55,53 @@ var (
 	errConflict = txmark.Unusable(errors.New("uow: the unit of work must start again after a conflict with another transaction"))
 )
 
-// takeTurn waits for exclusive use of the connection. If it returns nil, the caller must call endTurn.
-func (s *Session) takeTurn(ctx context.Context) error {
+// lockConn waits for exclusive use of the connection. If it returns nil, the caller must call unlockConn.
+func (s *Session) lockConn(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 
 	select {
-	case s.turn <- struct{}{}:
+	case s.connLock <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-// endTurn ends a turn, and then runs the callbacks of its rollbacks, which may need another turn.
-func (s *Session) endTurn() {
-	due := s.rollbackCallbacks
-	s.rollbackCallbacks = nil
-	<-s.turn
+// unlockConn unlocks the connection, and then runs the hooks of the savepoints that were rolled back meanwhile. A hook
+// may need the lock itself.
+func (s *Session) unlockConn() {
+	due := s.dueRollbackHooks
+	s.dueRollbackHooks = nil
+	<-s.connLock
 	for _, call := range due {
 		call()
 	}
 }
 
-// wake lets the calls that wait for a savepoint check again.
-func (s *Session) wake() {
+// wakeSavepointWaiters lets the calls that wait for a savepoint check again.
+func (s *Session) wakeSavepointWaiters() {
 	if s.savepointEnded != nil {
 		close(s.savepointEnded)
 		s.savepointEnded = nil
 	}
 }
 
-// Exclusive calls fn in a turn, without checking whether the transaction can continue, and without making open rows
-// free the connection. Package uow uses it to guard its own state of the transaction, and to get the driver's
-// transaction. s is nil for a transaction without a session; Exclusive then only calls fn.
+// Exclusive calls fn with the connection locked, without checking whether the transaction can continue, and without
+// making open rows free the connection. Package uow uses it to guard its own state of the transaction, and to get the
+// driver's transaction. s is nil for a transaction without a session; Exclusive then only calls fn.
 func (s *Session) Exclusive(fn func()) {
 	if s != nil {
-		s.turn <- struct{}{}
-		defer s.endTurn()
+		s.connLock <- struct{}{}
+		defer s.unlockConn()
 	}
 	fn()
 }
 
 // prepareForStatement frees the connection, and returns the reason why the transaction cannot continue, if any.
 //
-// It also rolls back the savepoints whose contexts are canceled. The caller has the turn.
+// It also rolls back the savepoints whose contexts are canceled. The caller holds the connection lock.
 func (s *Session) prepareForStatement(ctx context.Context) error {
 	if s.ended {
 		return errUsedAfterEnd
@@ -114,7 +116,7 @@ func (s *Session) prepareForStatement(ctx context.Context) error {
 		return errConflict
 	}
 
-	return s.fault
+	return s.rollbackOnlyErr
 }
 
 // WithConflict adds the recorded serialization failure or deadlock to err, the final error of a unit of work. The
@@ -134,8 +136,8 @@ func (s *Session) WithConflict(err error) error {
 // Rows that were read into memory are decoded through it, because pgx's type map belongs to the connection and is not
 // safe for concurrent use. Borrow first makes any open result free the connection.
 func (s *Session) Borrow(fn func() error) error {
-	s.turn <- struct{}{}
-	defer s.endTurn()
+	s.connLock <- struct{}{}
+	defer s.unlockConn()
 
 	if s.ended {
 		return errUsedAfterEnd
@@ -148,14 +150,14 @@ func (s *Session) Borrow(fn func() error) error {
 	return fn()
 }
 
-// freeConnection makes the result of the previous statement free the connection. The caller has the turn.
+// freeConnection makes the result of the previous statement free the connection. The caller holds the connection lock.
 func (s *Session) freeConnection(ctx context.Context) error {
-	if s.reader == nil {
+	if s.openResult == nil {
 		return nil
 	}
 
 	before := s.abortedBy.Load()
-	if err := s.reader.Yield(ctx); err != nil {
+	if err := s.openResult.Yield(ctx); err != nil {
 		return err
 	}
 
@@ -166,22 +168,22 @@ func (s *Session) freeConnection(ctx context.Context) error {
 		s.abortedBy.Store(&abortingStatement{err: last.err, site: "a query whose rows were still open at " + last.site})
 	}
 
-	s.reader = nil
+	s.openResult = nil
 	return nil
 }
 
-// failPermanently records a fault that no rollback of a nested transaction removes, and returns err.
-func (s *Session) failPermanently(err error) error { return s.fail(err, nil) }
+// failPermanently makes the session rollback-only, whatever nested transactions are rolled back later, and returns err.
+func (s *Session) failPermanently(err error) error { return s.failUntilRollback(err, nil) }
 
-// fail records err as a fault, and returns it. The last argument is the savepoint whose rollback removes the fault, or
-// nil for a permanent fault. The session retains only its first fault. If a second one concerns another savepoint, the
-// first becomes permanent, because removing it would lose the second.
-func (s *Session) fail(err error, in *Savepoint) error {
-	if s.fault == nil {
-		s.fault = txmark.Unusable(err)
-		s.faultIn = in
-	} else if in != s.faultIn {
-		s.faultIn = nil
+// failUntilRollback makes the session rollback-only, and returns err. The last argument is the savepoint whose rollback
+// clears the error, or nil if none does. The session retains only its first error. If a second one concerns another
+// savepoint, the first becomes permanent, because removing it would lose the second.
+func (s *Session) failUntilRollback(err error, in *Savepoint) error {
+	if s.rollbackOnlyErr == nil {
+		s.rollbackOnlyErr = txmark.Unusable(err)
+		s.rollbackOnlyIn = in
+	} else if in != s.rollbackOnlyIn {
+		s.rollbackOnlyIn = nil
 	}
 	return err
 }
@@ -197,26 +199,26 @@ func (s *Session) Check(last bool) error {
 		return nil
 	}
 
-	s.turn <- struct{}{}
-	defer s.endTurn()
+	s.connLock <- struct{}{}
+	defer s.unlockConn()
 
 	if s.ended {
 		return nil
 	}
 
-	err := s.prepareForStatement(noWait)
-	if err == nil && len(s.open) > 0 {
+	err := s.prepareForStatement(noWaitContext)
+	if err == nil && len(s.savepoints) > 0 {
 		err = errLeftOpen
 	}
 
 	s.ended = last
-	s.wake()
+	s.wakeSavepointWaiters()
 	return err
 }
 
-// noWait is a canceled context. It keeps a [Reader] from waiting for a callback that has returned, and so
+// noWaitContext is a canceled context. It keeps a [Reader] from waiting for a callback that has returned, and so
 // will never close its rows.
-var noWait = func() context.Context {
+var noWaitContext = func() context.Context {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	cancel(ErrOpenRows)
 	return ctx

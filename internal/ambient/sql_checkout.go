@@ -23,15 +23,15 @@ type checkout struct {
 	firstScope         Scope     // where the first statement ran
 	hasFirstScope      bool      // firstScope is set
 	hasSecondStatement bool      // a second statement has followed, so the caller has a *sql.Conn
-	inUnit             bool      // the connection was checked out with the context of a unit of work
-	prepared           bool      // Prepare was called, so later prepared statements avoid the shared pool
+	checkedOutInUnit   bool      // the connection was checked out with the context of a unit of work
+	hasPrepared        bool      // Prepare was called, so later prepared statements avoid the shared pool
 	mustDiscard        bool      // the session must not be reused
 
 	// In a dry run: whether the caller is known to hold a *sql.Conn, and whether that has been logged.
-	onSQLConn, loggedSQLConn bool // set by observeConn
+	heldAsSQLConn, loggedSQLConn bool // set by warnOfSQLConn
 }
 
-var errMoved = errors.New("uow: the call would move a *sql.Conn to another database session, without its settings and locks; " +
+var errConnWouldMove = errors.New("uow: the call would move a *sql.Conn to another database session, without its settings and locks; " +
 	"open and close the Conn inside the handler or Do callback and pass that context to every call, or pass uow.Detach(ctx) to every call to commit separately")
 
 // route returns the scope of a call, which is where it runs. The first statement of a checkout binds c to that scope's
@@ -39,31 +39,31 @@ var errMoved = errors.New("uow: the call would move a *sql.Conn to another datab
 // stay in it, whatever their context carries.
 func (c *virtualConn) route(ctx context.Context) (Scope, error) {
 	if c.inTransaction() {
-		// c.savepoint is the zero Scope if the transaction is a real one, outside a unit of work.
-		scope := c.savepoint
+		// c.savepointScope is the zero Scope if the transaction is a real one, outside a unit of work.
+		scope := c.savepointScope
 		scope.Observer = c.txObserver.Inside(ctx)
 		return scope, nil
 	}
 
-	scope, err := c.db.router.Find(ctx)
-	c.observeConn(ctx, scope)
+	scope, err := c.connector.router.Find(ctx)
+	c.warnOfSQLConn(ctx, scope)
 
-	// Find fails if, for example, a call inside a unit of work lacks its context. reject logs that, and either fails
-	// the call and its unit of work, or, with DryRun or LogOnly, lets the call run on the pool.
+	// Find fails if, for example, a call inside a unit of work lacks its context. handleFindError logs that, and either
+	// fails the call and its unit of work, or, with DryRun or LogOnly, lets the call run on the pool.
 	//
 	// A rejected call may have been meant to free a lock or reset a setting, so the session must not be reused.
 	if err != nil {
-		scope, err = c.db.router.reject(ctx, err)
+		scope, err = c.connector.router.handleFindError(ctx, err)
 		if err != nil {
 			c.markForDiscard()
 		}
 		return scope, err
 	}
-	if c.changesSession(scope) {
-		// enforce also makes the unit of work fail, in case the caller ignores the error.
-		refusal := Refuse(errMoved).enforce(ctx)
+	if c.wouldChangeConnection(scope) {
+		// The unit of work must fail too, in case the caller ignores the error.
+		rejection := Refuse(errConnWouldMove).failUnitsOfWork(ctx)
 		c.markForDiscard()
-		return Scope{}, refusal
+		return Scope{}, rejection
 	}
 
 	if !c.hasFirstScope {
@@ -87,8 +87,8 @@ func (c *virtualConn) bindToScope(ctx context.Context, scope Scope) error {
 	// Suppose that the application opens a *sql.Conn outside a unit of work, and takes a session lock through it inside
 	// one. The lock belongs to the transaction's connection, which returns to the pool at the commit. By the time the
 	// application unlocks or closes the Conn, it can no longer reach that connection.
-	mayOutliveTx := scope.Session != nil && !c.inUnit
-	if mayOutliveTx && !c.db.router.LogOnly {
+	mayOutliveTx := scope.Session != nil && !c.checkedOutInUnit
+	if mayOutliveTx && !c.connector.router.LogOnly {
 		scope.Tx.Discard()
 	}
 
@@ -99,38 +99,38 @@ func (c *virtualConn) bindToScope(ctx context.Context, scope Scope) error {
 // real connection. The holders of the slots may be waiting for that connection, so the wait could deadlock.
 func (c *virtualConn) takeSlot(ctx context.Context) (err error) {
 	if c.slot == nil && c.pinned == nil {
-		c.slot, err = c.db.limit.statements.acquire(ctx)
+		c.slot, err = c.connector.limit.statements.acquire(ctx)
 	}
 	return err
 }
 
-// observeConn lets a dry run warn about the first call that a unit of work makes on a *sql.Conn. Applications use a
+// warnOfSQLConn lets a dry run warn about the first call that a unit of work makes on a *sql.Conn. Applications use a
 // Conn for session locks, and such a lock would be released before the handler's writes commit. That also applies to a
 // detached call, so it is logged too.
-func (c *virtualConn) observeConn(ctx context.Context, scope Scope) {
-	if !c.db.router.DryRun || c.loggedSQLConn {
+func (c *virtualConn) warnOfSQLConn(ctx context.Context, scope Scope) {
+	if !c.connector.router.DryRun || c.loggedSQLConn {
 		return
 	}
 
-	c.onSQLConn = c.onSQLConn || introspect.OnSQLConn()
-	if !c.onSQLConn {
+	c.heldAsSQLConn = c.heldAsSQLConn || introspect.OnSQLConn()
+	if !c.heldAsSQLConn {
 		return
 	}
 
 	if inUnit, _ := introspect.Enclosing(); inUnit || scope.Observer != nil {
 		c.loggedSQLConn = true
-		c.db.router.Log.once(ctx, logConn, introspect.CallSite(), nil)
+		c.connector.router.Log.warnOnce(ctx, logConn, introspect.CallSite(), nil)
 	}
 }
 
-// changesSession reports whether a statement in scope would leave the session of the earlier statements.
-// LogOnly refuses nothing, so it ignores that.
-func (c *virtualConn) changesSession(scope Scope) bool {
-	return c.hasFirstScope && scope.Session != c.firstScope.Session && !c.db.router.LogOnly
+// wouldChangeConnection reports whether a statement in scope would leave the session of the earlier statements. LogOnly
+// rejects nothing, so it ignores that.
+func (c *virtualConn) wouldChangeConnection(scope Scope) bool {
+	return c.hasFirstScope && scope.Session != c.firstScope.Session && !c.connector.router.LogOnly
 }
 
-// markForDiscard arranges for the real connection to be closed instead of reused. That is the pinned connection at
-// release, or the connection of the unit of work at the end of its transaction.
+// markForDiscard arranges for the real connection to be closed instead of reused. That is the pinned connection at the
+// end of the checkout, or the connection of the unit of work at the end of its transaction.
 func (c *virtualConn) markForDiscard() {
 	c.mustDiscard = true
 	if c.firstScope.Session != nil {
@@ -141,20 +141,21 @@ func (c *virtualConn) markForDiscard() {
 // IsValid ends the checkout: it releases the real connection and the slot. It has that side effect because it is the
 // only call that database/sql makes when a connection returns to its pool. c itself is always reusable.
 func (c *virtualConn) IsValid() bool {
-	c.release()
+	c.endCheckout()
 	return true
 }
 
 // ResetSession begins a checkout, and records whether its context has a transaction. database/sql calls it before it
-// reuses a connection. It also takes over a limit that the application has set on the ambient database; see [limit].
+// reuses a connection. It also takes over a limit that the application has set on the ambient database; see
+// [connLimit].
 func (c *virtualConn) ResetSession(ctx context.Context) error {
-	_, c.inUnit = ctx.Value(txmark.Carried{}).(Carrier)
-	// database/sql does not tell a driver about SetMaxOpenConns, so each checkout looks for a limit. takeFrom moves the
+	_, c.checkedOutInUnit = ctx.Value(txmark.Carried{}).(Carrier)
+	// database/sql does not tell a driver about SetMaxOpenConns, so each checkout looks for a limit. moveFrom moves the
 	// limit to db.limit, after which the statistics show none.
-	if db := c.db; db.virtual.Stats().MaxOpenConnections > 0 {
-		db.router.Log.once(ctx, logLimitMisplaced, "", nil)
+	if db := c.connector; db.virtualDB.Stats().MaxOpenConnections > 0 {
+		db.router.Log.warnOnce(ctx, logLimitMisplaced, "", nil)
 		if !db.router.DryRun {
-			db.limit.takeFrom(db.virtual)
+			db.limit.moveFrom(db.virtualDB)
 		}
 	}
 	return nil
@@ -164,12 +165,12 @@ func (c *virtualConn) ResetSession(ctx context.Context) error {
 // nothing. Otherwise the caller has discarded c with driver.ErrBadConn, and expects its database session to end.
 func (c *virtualConn) Close() error {
 	c.markForDiscard()
-	c.release()
+	c.endCheckout()
 	return nil
 }
 
-// release gives up the real connection and the slot, and resets c for its next checkout.
-func (c *virtualConn) release() {
+// endCheckout gives up the real connection and the slot, and resets c for its next checkout.
+func (c *virtualConn) endCheckout() {
 	c.closeBoundStmts()
 
 	if c.pinned != nil {

@@ -26,22 +26,27 @@ type querier interface {
 // From its first statement until it returns to its own pool, it stays in one database session: that of a
 // unit of work, or that of a real connection. A *sql.Conn needs this for its settings and locks.
 type virtualConn struct {
-	db *connector
+	connector *connector
 	checkout
-	tx         *sql.Tx        // set while a transaction is open outside a unit of work
-	savepoint  Scope          // set while a transaction is open inside a unit of work
-	txObserver *Observer      // in a dry run, logs how tx would differ in a unit of work; otherwise nil
-	boundStmts []*virtualStmt // hold a real statement that must be closed with the transaction or checkout
+	tx             *sql.Tx        // set while a transaction is open outside a unit of work
+	savepointScope Scope          // set while a transaction is open inside a unit of work
+	txObserver     *Observer      // in a dry run, logs how tx would differ in a unit of work; otherwise nil
+	boundStmts     []*virtualStmt // hold a real statement that must be closed with the transaction or checkout
 }
 
 // inTransaction reports whether a transaction that was begun on c is open: a real one, or a savepoint in a unit of
 // work. The transaction of the unit of work itself does not count.
-func (c *virtualConn) inTransaction() bool { return c.tx != nil || c.savepoint.Session != nil }
+func (c *virtualConn) inTransaction() bool { return c.tx != nil || c.savepointScope.Session != nil }
 
-// run calls fn with the first of these that exists: the transaction of scope's unit of work, the real transaction of c,
-// or a real connection. fn returns the rows that it leaves open, if any. Only a unit of work needs them and statement,
-// because only there do several callers share a connection.
-func (c *virtualConn) run(ctx context.Context, scope Scope, statement Statement, fn func(querier) (Reader, error)) error {
+// runInScope calls fn with the first of these that exists: the transaction of scope's unit of work, the real
+// transaction of c, or a real connection. fn returns the rows that it leaves open, if any. Only a unit of work needs
+// them and statement, because only there do several callers share a connection.
+func (c *virtualConn) runInScope(
+	ctx context.Context,
+	scope Scope,
+	statement Statement,
+	fn func(querier) (Reader, error),
+) error {
 	if scope.Session != nil {
 		return c.runInUnit(ctx, scope, statement, fn)
 	}
@@ -51,7 +56,7 @@ func (c *virtualConn) run(ctx context.Context, scope Scope, statement Statement,
 		return err
 	}
 
-	return c.onPool(ctx, func() error {
+	return c.withPinnedConn(ctx, func() error {
 		_, err := fn(c.pinned)
 		return err
 	})
@@ -81,14 +86,14 @@ func (c *virtualConn) runInUnit(ctx context.Context, scope Scope, statement Stat
 	return err
 }
 
-// onPool checks out a real connection into c.pinned, unless c already has one, and calls fn.
-func (c *virtualConn) onPool(ctx context.Context, fn func() error) (err error) {
+// withPinnedConn checks out a real connection into c.pinned, unless c already has one, and calls fn.
+func (c *virtualConn) withPinnedConn(ctx context.Context, fn func() error) (err error) {
 	if c.pinned == nil {
 		if err := c.takeSlot(ctx); err != nil {
 			return err
 		}
 
-		c.pinned, err = c.db.pool.Conn(ctx)
+		c.pinned, err = c.connector.pool.Conn(ctx)
 		if err != nil {
 			return err
 		}
@@ -100,11 +105,11 @@ func (c *virtualConn) onPool(ctx context.Context, fn func() error) (err error) {
 		// retries the call a few times, the last time on a new connection. Here that is a new virtual connection, which
 		// would take another stale one from the real pool, so the call would fail. The stale connections are therefore
 		// removed before the retry, beginning with that of c.
-		c.release()
+		c.endCheckout()
 
 		// Each failed ping discards one stale connection. The first success shows that the pool works again.
-		for range c.db.pool.Stats().Idle {
-			if c.db.pool.PingContext(ctx) == nil {
+		for range c.connector.pool.Stats().Idle {
+			if c.connector.pool.PingContext(ctx) == nil {
 				break
 			}
 		}
@@ -122,8 +127,8 @@ func (c *virtualConn) ExecContext(ctx context.Context, query string, args []driv
 	}
 
 	scope.Observer.Statement(query)
-	err = c.run(ctx, scope, Classify(query, discardsRows), func(q querier) (_ Reader, err error) {
-		result, err = q.ExecContext(ctx, query, arguments(args)...)
+	err = c.runInScope(ctx, scope, Classify(query, discardsRows), func(q querier) (_ Reader, err error) {
+		result, err = q.ExecContext(ctx, query, toSQLArgs(args)...)
 		return nil, err
 	})
 	return result, scope.Observer.Result(err)
@@ -139,8 +144,8 @@ func (c *virtualConn) QueryContext(ctx context.Context, query string, args []dri
 
 	scope.Observer.Statement(query)
 
-	err = c.run(ctx, scope, Classify(query, returnsRows), func(q querier) (Reader, error) {
-		source, err := q.QueryContext(ctx, query, arguments(args)...)
+	err = c.runInScope(ctx, scope, Classify(query, returnsRows), func(q querier) (Reader, error) {
+		source, err := q.QueryContext(ctx, query, toSQLArgs(args)...)
 		if err != nil {
 			return nil, err
 		}
@@ -154,8 +159,8 @@ func (c *virtualConn) QueryContext(ctx context.Context, query string, args []dri
 // CheckNamedValue accepts every argument, because the real driver converts it.
 func (*virtualConn) CheckNamedValue(*driver.NamedValue) error { return nil }
 
-// arguments converts a driver's arguments back into those of database/sql, for the call on the real pool.
-func arguments(named []driver.NamedValue) []any {
+// toSQLArgs converts a driver's arguments back into those of database/sql, for the call on the real pool.
+func toSQLArgs(named []driver.NamedValue) []any {
 	args := make([]any, len(named))
 	for i, arg := range named {
 		args[i] = arg.Value
@@ -167,16 +172,16 @@ func arguments(named []driver.NamedValue) []any {
 }
 
 // Ping checks the connection on which a statement would run. It writes nothing, so an unsuitable context is no reason
-// to refuse it. If earlier statements have bound c to a database session, Ping checks that session.
+// to reject it. If earlier statements have bound c to a database session, Ping checks that session.
 func (c *virtualConn) Ping(ctx context.Context) error {
-	scope, _ := c.db.router.Find(ctx)
-	if c.changesSession(scope) {
+	scope, _ := c.connector.router.Find(ctx)
+	if c.wouldChangeConnection(scope) {
 		scope = c.firstScope
 	}
 	if scope.Session != nil {
 		return scope.Use(ctx, Read, func() (Reader, error) { return nil, scope.Tx.Exec(ctx, "SELECT 1") })
 	}
-	return c.onPool(ctx, func() error { return c.pinned.PingContext(ctx) })
+	return c.withPinnedConn(ctx, func() error { return c.pinned.PingContext(ctx) })
 }
 
 func (c *virtualConn) Begin() (driver.Tx, error) {
@@ -192,7 +197,7 @@ func (c *virtualConn) BeginTx(ctx context.Context, opts driver.TxOptions) (drive
 
 	level := sql.IsolationLevel(opts.Isolation)
 	if scope.Session == nil {
-		err = c.onPool(ctx, func() (err error) {
+		err = c.withPinnedConn(ctx, func() (err error) {
 			c.tx, err = c.pinned.BeginTx(ctx, &sql.TxOptions{Isolation: level, ReadOnly: opts.ReadOnly})
 			return err
 		})
@@ -201,7 +206,7 @@ func (c *virtualConn) BeginTx(ctx context.Context, opts driver.TxOptions) (drive
 		if err := scope.Tx.CheckIsolation(ctx, level); err != nil {
 			return nil, err
 		}
-		c.savepoint, err = scope.Begin(ctx, SavepointOptions{Until: ctx, ReadOnly: opts.ReadOnly})
+		c.savepointScope, err = scope.Begin(ctx, SavepointOptions{Until: ctx, ReadOnly: opts.ReadOnly})
 	}
 	if err != nil {
 		return nil, err
@@ -209,29 +214,29 @@ func (c *virtualConn) BeginTx(ctx context.Context, opts driver.TxOptions) (drive
 
 	c.txObserver = scope.Observer
 	c.txObserver.Begin(level)
-	return transaction{c}, nil
+	return virtualTx{c}, nil
 }
 
-// transaction ends the transaction that is open on a virtualConn.
-type transaction struct{ c *virtualConn }
+// virtualTx ends the transaction that is open on a virtualConn.
+type virtualTx struct{ c *virtualConn }
 
-// end closes the transaction's prepared statements, and detaches the transaction from its connection. It returns either
-// a real transaction or a savepoint, for the caller to commit or roll back.
-func (t transaction) end() (*sql.Tx, *Savepoint) {
+// detach closes the transaction's prepared statements, and detaches the transaction from its connection. It returns
+// either a real transaction or a savepoint, for the caller to commit or roll back.
+func (t virtualTx) detach() (*sql.Tx, *Savepoint) {
 	t.c.closeBoundStmts()
 	tx := t.c.tx
-	sp := t.c.savepoint.Savepoint
+	sp := t.c.savepointScope.Savepoint
 	t.c.tx = nil
-	t.c.savepoint = Scope{}
+	t.c.savepointScope = Scope{}
 	t.c.txObserver = nil
 	return tx, sp
 }
 
 // Commit commits a real transaction, or releases a savepoint. database/sql calls no Rollback after a failed Commit, so
 // Commit itself rolls back a savepoint that it cannot release.
-func (t transaction) Commit() error {
+func (t virtualTx) Commit() error {
 	t.c.txObserver.Commit()
-	tx, sp := t.end()
+	tx, sp := t.detach()
 	if tx != nil {
 		return tx.Commit()
 	}
@@ -246,8 +251,8 @@ func (t transaction) Commit() error {
 	return err
 }
 
-func (t transaction) Rollback() error {
-	tx, sp := t.end()
+func (t virtualTx) Rollback() error {
+	tx, sp := t.detach()
 	if tx != nil {
 		return tx.Rollback()
 	}

@@ -14,9 +14,9 @@ import (
 // join the unit of work that their context carries.
 func Open(pool *sql.DB, router Router) *sql.DB {
 	c := &connector{pool: pool, router: router}
-	c.virtual = sql.OpenDB(c)
-	c.virtual.SetMaxIdleConns(math.MaxInt) // an idle virtual connection holds no real one
-	return c.virtual
+	c.virtualDB = sql.OpenDB(c)
+	c.virtualDB.SetMaxIdleConns(math.MaxInt) // an idle virtual connection holds no real one
+	return c.virtualDB
 }
 
 // Invalid returns a database whose calls fail with err. uow.Ambient returns no error, so this is how it reports an
@@ -34,12 +34,12 @@ func Is(db *sql.DB) bool {
 // connector creates the virtual connections. It also acts as the database's driver, because the pool's
 // driver would open connections that bypass the router.
 type connector struct {
-	pool      *sql.DB // the application's real pool
-	virtual   *sql.DB // the result of Open
-	router    Router
-	configErr error          // set only by Invalid
-	limit     limit          // enforces SetMaxOpenConns of virtual
-	prepared  poolStatements // shared by all virtual connections
+	pool           *sql.DB // the application's real pool
+	virtualDB      *sql.DB // the result of Open
+	router         Router
+	configErr      error          // set only by Invalid
+	limit          connLimit      // enforces SetMaxOpenConns of virtualDB
+	poolStatements poolStatements // shared by all virtual connections
 }
 
 func (c *connector) Open(string) (driver.Conn, error) { return c.Connect(context.Background()) }
@@ -51,7 +51,7 @@ func (c *connector) Connect(ctx context.Context) (driver.Conn, error) {
 	if c.configErr != nil {
 		return nil, c.configErr
 	}
-	opened := &virtualConn{db: c}
+	opened := &virtualConn{connector: c}
 	return opened, opened.ResetSession(ctx)
 }
 

@@ -19,7 +19,7 @@ var forwarded = []string{
 	drivertest.Name[driver.QueryerContext](&virtualConn{}),
 	drivertest.Name[driver.SessionResetter](&virtualConn{}),
 	drivertest.Name[driver.Validator](&virtualConn{}),
-	drivertest.Name[driver.Tx](transaction{}),
+	drivertest.Name[driver.Tx](virtualTx{}),
 	drivertest.Name[driver.Stmt](&virtualStmt{}),
 	drivertest.Name[driver.StmtExecContext](&virtualStmt{}),
 	drivertest.Name[driver.StmtQueryContext](&virtualStmt{}),

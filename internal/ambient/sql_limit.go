@@ -11,11 +11,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
-// limit replaces database/sql's own enforcement of SetMaxOpenConns on an ambient database, and exempts the calls of
+// connLimit replaces database/sql's own enforcement of SetMaxOpenConns on an ambient database, and exempts the calls of
 // units of work. database/sql's enforcement could deadlock: a handler locks a row, other requests take all virtual
 // connections and wait for that row, and the handler's next statement then waits for a virtual connection.
-type limit struct {
-	mu         sync.Mutex // serializes takeFrom
+type connLimit struct {
+	mu         sync.Mutex // serializes moveFrom
 	statements semaphore  // has a slot for each virtual connection that is running statements
 
 	// prepares limits Prepare separately. GORM makes a handler wait while another request prepares the same statement.
@@ -44,8 +44,8 @@ func (s slot) release() {
 	}
 }
 
-// takeFrom moves the connection limit of db to l, and leaves db itself unlimited.
-func (l *limit) takeFrom(db *sql.DB) {
+// moveFrom moves the connection limit of db to l, and leaves db itself unlimited.
+func (l *connLimit) moveFrom(db *sql.DB) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 

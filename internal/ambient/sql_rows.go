@@ -23,12 +23,12 @@ type yieldingRows struct {
 	current []driver.Value //nolint:unused,nolintlint // used since Go 1.27
 
 	// mu guards the fields below, because Yield can be called by another goroutine than the one that reads the rows.
-	mu       sync.Mutex
-	source   *sql.Rows    // nil when it has been read or closed
-	sets     []resultSet  // the caller is reading the first, and source is positioned at the last
-	err      error        // the error that ended source; the caller gets it after the last buffered row
-	targets  []any        // the arguments of source.Scan
-	firstSet [1]resultSet // backs sets, because most results have one
+	mu          sync.Mutex
+	source      *sql.Rows    // nil when it has been read or closed
+	sets        []resultSet  // the caller is reading the first, and source is positioned at the last
+	err         error        // the error that ended source; the caller gets it after the last buffered row
+	scanTargets []any        // the arguments of source.Scan
+	firstSet    [1]resultSet // backs sets, because most results have one
 }
 
 // resultSet holds the columns of one result set, and the rows that Yield has read but the caller has not.
@@ -55,9 +55,9 @@ func (r *yieldingRows) addSet() {
 // later set.
 func (r *yieldingRows) streaming() bool { return r.source != nil && len(r.sets) == 1 }
 
-// read scans the next row of source into dest, and reports whether there was one. At the end of a set, it appends the
-// next set to r.sets. After the last set or a failure, it closes source. The caller holds r.mu.
-func (r *yieldingRows) read(dest []driver.Value) bool {
+// readFromSource scans the next row of source into dest, and reports whether there was one. At the end of a set, it
+// appends the next set to r.sets. After the last set or a failure, it closes source. The caller holds r.mu.
+func (r *yieldingRows) readFromSource(dest []driver.Value) bool {
 	if !r.source.Next() {
 		if r.source.Err() == nil && r.source.NextResultSet() {
 			r.addSet()
@@ -67,16 +67,16 @@ func (r *yieldingRows) read(dest []driver.Value) bool {
 		return false
 	}
 
-	if len(r.targets) != len(dest) {
-		r.targets = make([]any, len(dest))
+	if len(r.scanTargets) != len(dest) {
+		r.scanTargets = make([]any, len(dest))
 	}
 	// Scan stores the driver's value unconverted in an *any. It copies a []byte, so the row stays valid after source
 	// advances.
 	for i := range dest {
-		r.targets[i] = (*any)(&dest[i])
+		r.scanTargets[i] = (*any)(&dest[i])
 	}
 
-	r.err = r.source.Scan(r.targets...)
+	r.err = r.source.Scan(r.scanTargets...)
 	if r.err != nil {
 		r.closeSource()
 		return false
@@ -110,7 +110,7 @@ func (r *yieldingRows) Yield(context.Context) error {
 		}
 
 		row := make([]driver.Value, len(r.sets[last].names))
-		if r.read(row) {
+		if r.readFromSource(row) {
 			r.sets[last].buffered = append(r.sets[last].buffered, row)
 		}
 	}
@@ -129,16 +129,16 @@ func (r *yieldingRows) Next(dest []driver.Value) error {
 		return nil
 	}
 
-	if r.streaming() && r.read(dest) {
+	if r.streaming() && r.readFromSource(dest) {
 		return nil
 	}
 
-	return r.end()
+	return r.takeEndOfSetError()
 }
 
-// end returns the error for the end of the current set. A stored error belongs to the last set, so an earlier set ends
-// with io.EOF. end clears the error that it returns.
-func (r *yieldingRows) end() error {
+// takeEndOfSetError returns the error for the end of the current set. A stored error belongs to the last set, so an
+// earlier set ends with io.EOF. It clears the error that it returns.
+func (r *yieldingRows) takeEndOfSetError() error {
 	if err := r.err; err != nil && len(r.sets) == 1 {
 		r.err = nil // Close must not repeat it
 		return err
@@ -146,8 +146,8 @@ func (r *yieldingRows) end() error {
 	return io.EOF
 }
 
-// HasNextResultSet relies on database/sql calling it only at the end of a set. By then, read has appended the next set,
-// if there is one.
+// HasNextResultSet relies on database/sql calling it only at the end of a set. By then, readFromSource has appended the
+// next set, if there is one.
 func (r *yieldingRows) HasNextResultSet() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -155,18 +155,18 @@ func (r *yieldingRows) HasNextResultSet() bool {
 }
 
 // NextResultSet discards the rest of the current set. source must be read to the end of that set, because only then
-// does read find the next one.
+// does readFromSource find the next one.
 func (r *yieldingRows) NextResultSet() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	skipped := make([]driver.Value, len(r.sets[0].names))
 	for r.streaming() {
-		r.read(skipped)
+		r.readFromSource(skipped)
 	}
 
 	if len(r.sets) == 1 {
-		return r.end()
+		return r.takeEndOfSetError()
 	}
 
 	r.sets = r.sets[1:]
@@ -198,8 +198,8 @@ func (r *yieldingRows) Columns() []string {
 	return r.sets[0].names
 }
 
-// column returns the type of a column, or an empty type if the query has been canceled.
-func (r *yieldingRows) column(i int) *sql.ColumnType {
+// columnType returns the type of a column, or an empty type if the query has been canceled.
+func (r *yieldingRows) columnType(i int) *sql.ColumnType {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -215,12 +215,12 @@ func (r *yieldingRows) column(i int) *sql.ColumnType {
 }
 
 func (r *yieldingRows) ColumnTypeDatabaseTypeName(i int) string {
-	return r.column(i).DatabaseTypeName()
+	return r.columnType(i).DatabaseTypeName()
 }
-func (r *yieldingRows) ColumnTypeLength(i int) (int64, bool)  { return r.column(i).Length() }
-func (r *yieldingRows) ColumnTypeNullable(i int) (bool, bool) { return r.column(i).Nullable() }
-func (r *yieldingRows) ColumnTypeScanType(i int) reflect.Type { return r.column(i).ScanType() }
+func (r *yieldingRows) ColumnTypeLength(i int) (int64, bool)  { return r.columnType(i).Length() }
+func (r *yieldingRows) ColumnTypeNullable(i int) (bool, bool) { return r.columnType(i).Nullable() }
+func (r *yieldingRows) ColumnTypeScanType(i int) reflect.Type { return r.columnType(i).ScanType() }
 
 func (r *yieldingRows) ColumnTypePrecisionScale(i int) (precision, scale int64, ok bool) {
-	return r.column(i).DecimalSize()
+	return r.columnType(i).DecimalSize()
 }

@@ -15,12 +15,12 @@ import (
 //
 //   - On the pool, it is the pool's statement in the field shared, which all virtual connections use.
 //   - In a unit of work, it is cached in the session of that transaction.
-//   - On a pinned connection, which is a real connection that conn has reserved, it is the field own. The same
+//   - On a pinned connection, which is a real connection that conn has reserved, it is the field bound. The same
 //     applies in a transaction on that connection.
 type virtualStmt struct {
 	conn   *virtualConn
 	shared *poolStatement
-	own    *sql.Stmt
+	bound  *sql.Stmt
 }
 
 func (c *virtualConn) Prepare(query string) (driver.Stmt, error) {
@@ -33,27 +33,27 @@ func (c *virtualConn) Prepare(query string) (driver.Stmt, error) {
 // A statement would be rejected if ctx lacks the enclosing unit of work, or belongs to another database session than c.
 // Preparing writes nothing, so PrepareContext succeeds in those cases, and leaves the preparation to the first call.
 func (c *virtualConn) PrepareContext(ctx context.Context, query string) (driver.Stmt, error) {
-	s := &virtualStmt{conn: c, shared: c.db.prepared.acquire(query)}
-	scope := c.savepoint
-	var refusal error
+	s := &virtualStmt{conn: c, shared: c.connector.poolStatements.acquire(query)}
+	scope := c.savepointScope
+	var findErr error
 	if !c.inTransaction() {
-		scope, refusal = c.db.router.Find(ctx)
-		c.observeConn(ctx, scope)
+		scope, findErr = c.connector.router.Find(ctx)
+		c.warnOfSQLConn(ctx, scope)
 	}
 
 	// If the checkout continues after this call, the caller may hold a *sql.Conn, whose statements must stay in one
-	// database session. The flag makes run use a pinned connection from then on. It is deferred, so that this call can
-	// still prepare the pool's shared statement.
-	defer func() { c.prepared = true }()
+	// database session. The flag makes withRealStmt use a pinned connection from then on. It is deferred, so that this
+	// call can still prepare the pool's shared statement.
+	defer func() { c.hasPrepared = true }()
 
 	// A dry run (uow.DryRun) rejects nothing, and runs every call on the pool.
-	unsuitableContext := refusal != nil && !c.db.router.DryRun
-	if unsuitableContext || c.changesSession(scope) {
+	unsuitableContext := findErr != nil && !c.connector.router.DryRun
+	if unsuitableContext || c.wouldChangeConnection(scope) {
 		return s, nil
 	}
 
 	// Prepare the real statement without running it, so that Prepare reports its errors.
-	err := s.run(ctx, scope, Statement{Kind: Read}, func(*sql.Stmt) (Reader, error) { return nil, nil })
+	err := s.withRealStmt(ctx, scope, Statement{Kind: Read}, func(*sql.Stmt) (Reader, error) { return nil, nil })
 	if err != nil {
 		_ = s.Close()
 		return nil, scope.Observer.Result(err)
@@ -62,14 +62,19 @@ func (c *virtualConn) PrepareContext(ctx context.Context, query string) (driver.
 	return s, nil
 }
 
-// run calls fn with the real statement; see the cases at the declaration of the type.
-func (s *virtualStmt) run(ctx context.Context, scope Scope, statement Statement, fn func(*sql.Stmt) (Reader, error)) error {
+// withRealStmt calls fn with the real statement; see the cases at the declaration of the type.
+func (s *virtualStmt) withRealStmt(
+	ctx context.Context,
+	scope Scope,
+	statement Statement,
+	fn func(*sql.Stmt) (Reader, error),
+) error {
 	c := s.conn
 
 	// The call is outside a unit of work, and nothing ties this checkout to one real connection.
-	anyConnectionWillDo := scope.Session == nil && c.pinned == nil && !c.prepared
+	anyConnectionWillDo := scope.Session == nil && c.pinned == nil && !c.hasPrepared
 	if anyConnectionWillDo {
-		prepared, err := s.shared.get(ctx, c.db)
+		prepared, err := s.shared.getOrPrepare(ctx, c.connector)
 		if err != nil {
 			return err
 		}
@@ -78,57 +83,67 @@ func (s *virtualStmt) run(ctx context.Context, scope Scope, statement Statement,
 		return err
 	}
 
-	return c.run(ctx, scope, statement, func(q querier) (Reader, error) {
+	return c.runInScope(ctx, scope, statement, func(q querier) (Reader, error) {
 		// A COPY statement of lib/pq holds the rows of one transfer, so it must not enter the session's cache, from
 		// which a later transfer would reuse it.
-		word, _ := keyword(s.shared.query)
+		word, _ := cutFirstWord(s.shared.query)
 		isCopy := c.inTransaction() && strings.EqualFold(word, "COPY")
 		if scope.Session == nil || isCopy {
-			return s.runOwn(ctx, q, scope, fn)
+			return s.withBoundStmt(ctx, q, scope, fn)
 		}
-		return s.runInSession(ctx, q, scope, fn)
+		return s.withSessionStmt(ctx, q, scope, fn)
 	})
 }
 
-// runOwn calls fn with a statement that belongs to s, and prepares it on q at the first call.
-func (s *virtualStmt) runOwn(ctx context.Context, q querier, scope Scope, fn func(*sql.Stmt) (Reader, error)) (Reader, error) {
-	if s.own == nil {
-		own, err := s.prepare(ctx, q, scope)
+// withBoundStmt calls fn with a statement that belongs to s, and prepares it on q at the first call.
+func (s *virtualStmt) withBoundStmt(
+	ctx context.Context,
+	q querier,
+	scope Scope,
+	fn func(*sql.Stmt) (Reader, error),
+) (Reader, error) {
+	if s.bound == nil {
+		bound, err := s.prepare(ctx, q, scope)
 		if err != nil {
 			return nil, err
 		}
 
-		s.own = own
+		s.bound = bound
 		s.conn.boundStmts = append(s.conn.boundStmts, s)
 	}
 
-	return fn(s.own)
+	return fn(s.bound)
 }
 
-// runInSession calls fn with the statement that the session of scope caches for the query, and prepares
+// withSessionStmt calls fn with the statement that the session of scope caches for the query, and prepares
 // it on q at the first call.
-func (s *virtualStmt) runInSession(ctx context.Context, q querier, scope Scope, fn func(*sql.Stmt) (Reader, error)) (_ Reader, err error) {
+func (s *virtualStmt) withSessionStmt(
+	ctx context.Context,
+	q querier,
+	scope Scope,
+	fn func(*sql.Stmt) (Reader, error),
+) (_ Reader, err error) {
 	session := scope.Session
 	query := s.shared.query
 
-	prepared := session.statements[query]
+	prepared := session.preparedByQuery[query]
 	if prepared == nil {
 		prepared, err = s.prepare(ctx, q, scope)
 		if err != nil {
 			return nil, err
 		}
 
-		if session.statements == nil {
-			session.statements = map[string]*sql.Stmt{}
+		if session.preparedByQuery == nil {
+			session.preparedByQuery = map[string]*sql.Stmt{}
 		}
-		session.statements[query] = prepared
+		session.preparedByQuery[query] = prepared
 	}
 
 	reader, err := fn(prepared)
 	if err != nil {
 		// If tx.StmtContext cannot prepare a statement, it returns one that fails at every call. Removing the entry
 		// lets the next call prepare it again.
-		delete(session.statements, query)
+		delete(session.preparedByQuery, query)
 	}
 	return reader, err
 }
@@ -156,8 +171,8 @@ func (s *virtualStmt) ExecContext(ctx context.Context, args []driver.NamedValue)
 	}
 
 	scope.Observer.Statement(s.shared.query)
-	err = s.run(ctx, scope, Classify(s.shared.query, discardsRows), func(prepared *sql.Stmt) (_ Reader, err error) {
-		result, err = prepared.ExecContext(ctx, arguments(args)...)
+	err = s.withRealStmt(ctx, scope, Classify(s.shared.query, discardsRows), func(prepared *sql.Stmt) (_ Reader, err error) {
+		result, err = prepared.ExecContext(ctx, toSQLArgs(args)...)
 		return nil, err
 	})
 	return result, scope.Observer.Result(err)
@@ -173,8 +188,8 @@ func (s *virtualStmt) QueryContext(ctx context.Context, args []driver.NamedValue
 
 	scope.Observer.Statement(s.shared.query)
 
-	err = s.run(ctx, scope, Classify(s.shared.query, returnsRows), func(prepared *sql.Stmt) (Reader, error) {
-		source, err := prepared.QueryContext(ctx, arguments(args)...)
+	err = s.withRealStmt(ctx, scope, Classify(s.shared.query, returnsRows), func(prepared *sql.Stmt) (Reader, error) {
+		source, err := prepared.QueryContext(ctx, toSQLArgs(args)...)
 		if err != nil {
 			return nil, err
 		}
@@ -195,32 +210,32 @@ func (*virtualStmt) NumInput() int { return -1 }
 // Close closes the real statement that belongs to s, and gives up its use of the pool's statement. A statement in a
 // session's cache stays open until its transaction ends.
 func (s *virtualStmt) Close() error {
-	defer s.conn.db.prepared.release(s.shared)
+	defer s.conn.connector.poolStatements.release(s.shared)
 	s.conn.boundStmts = slices.DeleteFunc(s.conn.boundStmts, func(other *virtualStmt) bool { return other == s })
-	return s.closeOwn()
+	return s.closeBound()
 }
 
-// closeOwn closes the real statement that belongs to s, if any. In a unit of work, that needs a turn on the connection.
-func (s *virtualStmt) closeOwn() error {
-	own := s.own
-	scope := s.conn.savepoint
-	s.own = nil
+// closeBound closes the real statement that belongs to s, if any. In a unit of work, that needs the connection lock.
+func (s *virtualStmt) closeBound() error {
+	bound := s.bound
+	scope := s.conn.savepointScope
+	s.bound = nil
 
-	if own == nil {
+	if bound == nil {
 		return nil
 	}
 	if scope.Session == nil {
-		return own.Close()
+		return bound.Close()
 	}
 
-	return scope.Use(context.Background(), Read, func() (Reader, error) { return nil, own.Close() })
+	return scope.Use(context.Background(), Read, func() (Reader, error) { return nil, bound.Close() })
 }
 
-// closeBoundStmts closes the real statement in the field own of each virtual statement, because the transaction or the
-// checkout on which it was prepared is ending. The virtual statements stay usable, and prepare again when called.
+// closeBoundStmts closes the real statement in the field bound of each virtual statement, because the transaction or
+// the checkout on which it was prepared is ending. The virtual statements stay usable, and prepare again when called.
 func (c *virtualConn) closeBoundStmts() {
 	for _, s := range c.boundStmts {
-		_ = s.closeOwn() // the next use of the connection reports a failure
+		_ = s.closeBound() // the next use of the connection reports a failure
 	}
 	c.boundStmts = nil
 }
@@ -228,8 +243,8 @@ func (c *virtualConn) closeBoundStmts() {
 // poolStatements has one statement of the pool for each query. A statement for each virtual connection
 // would be prepared on every real connection, and could exceed the server's limit.
 type poolStatements struct {
-	mu  sync.Mutex
-	all map[string]*poolStatement
+	mu      sync.Mutex
+	byQuery map[string]*poolStatement
 }
 
 // poolStatement is the statement of the pool for one query. The virtual connections that prepare that query share it.
@@ -244,13 +259,13 @@ func (p *poolStatements) acquire(query string) *poolStatement {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	s := p.all[query]
+	s := p.byQuery[query]
 	if s == nil {
 		s = &poolStatement{query: query}
-		if p.all == nil {
-			p.all = map[string]*poolStatement{}
+		if p.byQuery == nil {
+			p.byQuery = map[string]*poolStatement{}
 		}
-		p.all[query] = s
+		p.byQuery[query] = s
 	}
 
 	s.users++
@@ -264,7 +279,7 @@ func (p *poolStatements) release(s *poolStatement) {
 
 	last := s.users == 0
 	if last {
-		delete(p.all, s.query)
+		delete(p.byQuery, s.query)
 	}
 	p.mu.Unlock()
 
@@ -273,8 +288,8 @@ func (p *poolStatements) release(s *poolStatement) {
 	}
 }
 
-// get returns the pool's statement, and prepares it at the first call.
-func (s *poolStatement) get(ctx context.Context, db *connector) (*sql.Stmt, error) {
+// getOrPrepare returns the pool's statement, and prepares it at the first call.
+func (s *poolStatement) getOrPrepare(ctx context.Context, db *connector) (*sql.Stmt, error) {
 	if prepared := s.stmt.Load(); prepared != nil {
 		return prepared, nil
 	}

@@ -19,8 +19,8 @@ const (
 
 // Statement is a classified statement.
 type Statement struct {
-	Kind Kind
-	name string // of the savepoint, for Mark and Undo
+	Kind          Kind
+	savepointName string // of the savepoint, for Mark and Undo
 }
 
 // The values of the second argument of [Classify].
@@ -32,7 +32,7 @@ const (
 // Classify classifies a statement by its first keyword. returnsRows is true for a call such as Query, and false for
 // Exec. Only a SELECT whose rows are returned is a read: a SELECT that is run with Exec is there for its side effects.
 func Classify(sql string, returnsRows bool) Statement {
-	word, rest := keyword(sql)
+	word, rest := cutFirstWord(sql)
 	is := func(keyword string) bool { return strings.EqualFold(word, keyword) }
 	switch {
 	case is("SELECT") && returnsRows:
@@ -49,17 +49,17 @@ func Classify(sql string, returnsRows bool) Statement {
 	n := len(words)
 	switch {
 	case n > 0 && is("SAVEPOINT"):
-		return Statement{Kind: Mark, name: words[n-1]}
+		return Statement{Kind: Mark, savepointName: words[n-1]}
 	case n > 1 && (words[0] == "TO" || words[1] == "TO"): // ROLLBACK [WORK] TO [SAVEPOINT] name
-		return Statement{Kind: Undo, name: words[n-1]}
+		return Statement{Kind: Undo, savepointName: words[n-1]}
 	}
 
 	return Statement{Kind: Control}
 }
 
-// keyword splits off the first word of a statement. It skips opening parentheses, as in "(SELECT ...) UNION ...", and
-// comments, with which sqlc begins each query. The word also ends at a star, as in "SELECT*".
-func keyword(sql string) (word, rest string) {
+// cutFirstWord splits off the first word of a statement. It skips opening parentheses, as in "(SELECT ...) UNION ...",
+// and comments, with which sqlc begins each query. The word also ends at a star, as in "SELECT*".
+func cutFirstWord(sql string) (word, rest string) {
 	for {
 		sql = strings.TrimLeft(sql, " \t\r\n(")
 		switch {

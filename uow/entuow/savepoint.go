@@ -14,11 +14,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// endTimeout limits a rollback to a savepoint, which runs even if the caller's context is canceled.
-const endTimeout = 5 * time.Second
+// rollbackTimeout limits a rollback to a savepoint, which runs even if the caller's context is canceled.
+const rollbackTimeout = 5 * time.Second
 
-// savepoints numbers the savepoints. With equal names, a rollback to an outer savepoint would stop at an inner one.
-var savepoints atomic.Int64
+// savepointCount numbers the savepoints. With equal names, a rollback to an outer savepoint would stop at an inner one.
+var savepointCount atomic.Int64
 
 // savepoint implements an ent transaction as a savepoint in the unit of work's transaction.
 type savepoint struct {
@@ -29,9 +29,9 @@ type savepoint struct {
 	ended bool
 }
 
-// begin creates a savepoint in tx, and returns it as an ent transaction.
-func begin(ctx context.Context, tx *sql.Tx) (dialect.Tx, error) {
-	s := &savepoint{ctx: ctx, tx: tx, name: fmt.Sprintf("entuow_%d", savepoints.Add(1))}
+// beginSavepoint creates a savepoint in tx, and returns it as an ent transaction.
+func beginSavepoint(ctx context.Context, tx *sql.Tx) (dialect.Tx, error) {
+	s := &savepoint{ctx: ctx, tx: tx, name: fmt.Sprintf("entuow_%d", savepointCount.Add(1))}
 	s.connSelector = s.connFor
 	if _, err := tx.ExecContext(ctx, "SAVEPOINT "+s.name); err != nil {
 		return nil, fmt.Errorf("entuow: savepoint: %w", err)
@@ -90,7 +90,7 @@ func (s *savepoint) Rollback() error {
 	}
 
 	s.ended = true
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), endTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), rollbackTimeout)
 	defer cancel()
 
 	if err := s.rollBackAndRelease(ctx); err != nil {

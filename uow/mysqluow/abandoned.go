@@ -28,8 +28,8 @@ import (
 // other statements behave. The server normally retries a statement that conflicts with DDL such as RENAME TABLE. If
 // the session holds a named lock, that statement fails with a deadlock instead.
 
-// session identifies a session on a server. The zero value is an unidentified session.
-type session struct {
+// serverSession identifies a session on a server. The zero value is an unidentified session.
+type serverSession struct {
 	id     uint64
 	server string // differs between servers, and after a restart
 }
@@ -38,20 +38,20 @@ type session struct {
 // its startup, so they change after a restart. The casts make the driver return both columns as bytes.
 const sessionQuery = `SELECT CAST(CONNECTION_ID() AS BINARY), CAST(CONCAT_WS(' ', @@hostname, @@port, UUID_SHORT() >> 24) AS BINARY)`
 
-// identify records the connection's session. If a server or proxy rejects the query, the connection
+// identifySession records the connection's session. If a server or proxy rejects the query, the connection
 // remains usable, and its session is never killed.
-func (c *conn) identify(ctx context.Context) error {
+func (c *conn) identifySession(ctx context.Context) error {
 	row, err := c.readRow(ctx, sessionQuery)
 	if err != nil {
 		// The error matters only if it has broken the connection.
-		if !c.fullConn.IsValid() {
+		if !c.driverConn.IsValid() {
 			return err
 		}
 		return nil
 	}
 
 	if id, err := strconv.ParseUint(row[0], 10, 64); err == nil {
-		c.session = session{id: id, server: row[1]}
+		c.session = serverSession{id: id, server: row[1]}
 	}
 
 	return nil
@@ -63,9 +63,9 @@ func (c *conn) identify(ctx context.Context) error {
 // If the kill fails, the server only releases the locks later, so its errors are ignored.
 func (c *conn) killIfAbandoned() {
 	// The driver's connection is invalid once a cancellation has closed its socket. DDL at the start of a transaction
-	// does not set ranStatement, so it is not killed: it commits implicitly and holds no inbox row.
-	abandoned := c.transaction == unitOfWorkTransaction && c.ranStatement && !c.fullConn.IsValid()
-	if !abandoned || c.session == (session{}) {
+	// does not set hasRunStatement, so it is not killed: it commits implicitly and holds no inbox row.
+	abandoned := c.transaction == unitOfWorkTransaction && c.hasRunStatement && !c.driverConn.IsValid()
+	if !abandoned || c.session == (serverSession{}) {
 		return
 	}
 
@@ -76,14 +76,14 @@ func (c *conn) killIfAbandoned() {
 	defer cancel()
 
 	// This connection bypasses the pool, which may be full.
-	killer, err := c.pool.connect(ctx)
+	killer, err := c.connector.connect(ctx)
 	if err != nil {
 		return
 	}
 	defer func() { _ = killer.Close() }()
 
 	if killer.canKill(ctx, c) {
-		_, _ = killer.fullConn.ExecContext(ctx, fmt.Sprintf("KILL CONNECTION %d", c.session.id), nil)
+		_, _ = killer.driverConn.ExecContext(ctx, fmt.Sprintf("KILL CONNECTION %d", c.session.id), nil)
 	}
 }
 
@@ -107,13 +107,13 @@ func (c *conn) canKill(ctx context.Context, target *conn) bool {
 
 	// Both connections must reach the server without a proxy. If c had one, the proxy could send the KILL to another
 	// server than the checks, or interpret the ID as that of one of its own clients.
-	return c.seesDirectly(ctx, c) && c.seesDirectly(ctx, target)
+	return c.serverSeesSocketOf(ctx, c) && c.serverSeesSocketOf(ctx, target)
 }
 
-// seesDirectly reports whether c's server lists the socket of other as the client of other's session.
+// serverSeesSocketOf reports whether c's server lists the socket of other as the client of other's session.
 // Such a session ends with that socket, so it never serves another client.
-func (c *conn) seesDirectly(ctx context.Context, other *conn) bool {
-	local, ok := localAddress(other.fullConn)
+func (c *conn) serverSeesSocketOf(ctx context.Context, other *conn) bool {
+	local, ok := localAddress(other.driverConn)
 	if !ok {
 		return false
 	}
@@ -125,7 +125,7 @@ func (c *conn) seesDirectly(ctx context.Context, other *conn) bool {
 		return false
 	}
 
-	return isAddress(ctx, row[0], local)
+	return hostMatchesAddress(ctx, row[0], local)
 }
 
 // localAddress returns the client's end of a TCP connection, which may be closed.
@@ -142,10 +142,10 @@ func localAddress(c driver.Conn) (_ netip.AddrPort, ok bool) {
 	return address.AddrPort(), true
 }
 
-// isAddress reports whether a HOST value of the process list denotes the given address. The value
+// hostMatchesAddress reports whether a HOST value of the process list denotes the given address. The value
 // has the form host:port, without brackets around an IPv6 address. The host is a name if the server
 // has found one.
-func isAddress(ctx context.Context, listed string, address netip.AddrPort) bool {
+func hostMatchesAddress(ctx context.Context, listed string, address netip.AddrPort) bool {
 	host, samePort := strings.CutSuffix(listed, fmt.Sprintf(":%d", address.Port()))
 	if !samePort {
 		return false

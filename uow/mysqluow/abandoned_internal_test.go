@@ -27,7 +27,7 @@ func TestListedHostMustMatchAddressAndPort(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			socket := netip.MustParseAddrPort(test.socket)
-			require.Equal(t, test.want, isAddress(t.Context(), test.listed, socket))
+			require.Equal(t, test.want, hostMatchesAddress(t.Context(), test.listed, socket))
 		})
 	}
 }

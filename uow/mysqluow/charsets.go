@@ -31,6 +31,6 @@ func (c *conn) setCharsets(ctx context.Context, current []string) error {
 		return nil
 	}
 
-	_, err := c.fullConn.ExecContext(ctx, "SET "+strings.Join(assignments, ", "), nil)
+	_, err := c.driverConn.ExecContext(ctx, "SET "+strings.Join(assignments, ", "), nil)
 	return err
 }

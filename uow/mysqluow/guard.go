@@ -35,14 +35,14 @@ func (rolledBackError) TransactionAborted() {}
 // conn wraps a driver connection and rejects further statements in a transaction that the server
 // has rolled back.
 type conn struct {
-	fullConn
-	pool             *connector
-	session          session
-	generation       uint64 // the pool's generation when the connection was opened
-	timeoutRollsBack bool   // a lock timeout rolls back the whole transaction, not only the statement
+	driverConn
+	connector              *connector
+	session                serverSession
+	generation             uint64 // the pool's generation when the connection was opened
+	lockTimeoutRollsBackTx bool   // a lock timeout rolls back the whole transaction, not only the statement
 
 	transaction      transactionState
-	ranStatement     bool  // the transaction has run a statement
+	hasRunStatement  bool  // the transaction has run a statement
 	rolledBackErr    error // set when the server has rolled back the transaction
 	openResults      int   // number of open result sets
 	isolationChanged bool  // the application may have changed the isolation level
@@ -58,8 +58,8 @@ const (
 	unitOfWorkTransaction                  // begun or joined by a unit of work
 )
 
-// fullConn lists the interfaces that the driver's connection must implement.
-type fullConn interface {
+// driverConn lists the interfaces that the driver's connection must implement.
+type driverConn interface {
 	driver.Conn
 	driver.ConnBeginTx
 	driver.ConnPrepareContext
@@ -74,23 +74,23 @@ type fullConn interface {
 // Error numbers after which the server has rolled back the whole transaction. See
 // https://dev.mysql.com/doc/refman/8.4/en/innodb-error-handling.html
 const (
-	deadlock      = 1213
-	recordChanged = 1020 // MariaDB, with innodb_snapshot_isolation
-	lockTableFull = 1206
-	duringCommit  = 1180 // Group Replication returns it for any statement after a conflict
-	conflict      = 3101 // Group Replication
-	lockTimeout   = 1205 // with innodb_rollback_on_timeout
+	deadlock            = 1213
+	recordChanged       = 1020 // MariaDB, with innodb_snapshot_isolation
+	lockTableFull       = 1206
+	failedDuringCommit  = 1180 // Group Replication returns it for any statement after a conflict
+	replicationConflict = 3101 // Group Replication
+	lockTimeout         = 1205 // with innodb_rollback_on_timeout
 )
 
-// noteError records whether a statement's error means that the transaction was rolled back or that the
+// recordError records whether a statement's error means that the transaction was rolled back or that the
 // server no longer accepts writes. It returns err unchanged.
-func (c *conn) noteError(err error) error {
+func (c *conn) recordError(err error) error {
 	if err == nil {
 		return nil
 	}
 
 	code := introspect.CodeOf(err)
-	c.noteFailover(code.MySQL, err)
+	c.retireAfterFailover(code.MySQL, err)
 
 	if c.transaction == noTransaction || c.rolledBackErr != nil {
 		return err
@@ -99,20 +99,20 @@ func (c *conn) noteError(err error) error {
 	// The number is read from the driver's error by reflection, which fails if the driver has changed that type. Such
 	// an error may be a deadlock, so it counts as a rollback.
 	unreadable := code.MySQL == 0 && code.Unreadable != nil
-	if unreadable || c.rollsBack(code.MySQL) {
+	if unreadable || c.errorRollsBackTx(code.MySQL) {
 		c.rolledBackErr = fmt.Errorf("%w: %w", ErrRolledBack, err)
 	}
 
 	return err
 }
 
-// rollsBack reports whether the server rolls back the whole transaction after an error with the given number.
-func (c *conn) rollsBack(number uint64) bool {
+// errorRollsBackTx reports whether the server rolls back the whole transaction after an error with the given number.
+func (c *conn) errorRollsBackTx(number uint64) bool {
 	switch number {
-	case deadlock, recordChanged, lockTableFull, duringCommit, conflict:
+	case deadlock, recordChanged, lockTableFull, failedDuringCommit, replicationConflict:
 		return true
 	case lockTimeout:
-		return c.timeoutRollsBack
+		return c.lockTimeoutRollsBackTx
 	default:
 		return leftCluster(number)
 	}
@@ -126,9 +126,9 @@ func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, e
 		opts.Isolation = driver.IsolationLevel(sql.LevelDefault)
 	}
 
-	inner, err := c.fullConn.BeginTx(ctx, opts)
+	inner, err := c.driverConn.BeginTx(ctx, opts)
 	if err != nil {
-		return nil, c.noteError(err)
+		return nil, c.recordError(err)
 	}
 
 	c.transaction = plainTransaction
@@ -136,7 +136,7 @@ func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, e
 		c.transaction = unitOfWorkTransaction
 	}
 	c.rolledBackErr = nil
-	c.ranStatement = false
+	c.hasRunStatement = false
 
 	return tx{Tx: inner, c: c}, nil
 }
@@ -151,44 +151,44 @@ type tx struct {
 // returns [ErrRolledBack]. A COMMIT would succeed in that case, and hide that the writes are lost.
 func (t tx) Commit() error {
 	// If a canceled statement has closed the socket, the commit will fail, but the server still holds the
-	// transaction's locks. The kill comes first, because it reads the state that endTransaction resets.
+	// transaction's locks. The kill comes first, because it reads the state that resetTransactionState resets.
 	t.c.killIfAbandoned()
 
-	if rolledBackErr := t.c.endTransaction(); rolledBackErr != nil {
-		rollbackErr := t.c.noteError(t.Tx.Rollback())
+	if rolledBackErr := t.c.resetTransactionState(); rolledBackErr != nil {
+		rollbackErr := t.c.recordError(t.Tx.Rollback())
 		return errors.Join(rolledBackErr, rollbackErr)
 	}
 
-	return t.c.noteError(t.Tx.Commit())
+	return t.c.recordError(t.Tx.Commit())
 }
 
 func (t tx) Rollback() error {
 	t.c.killIfAbandoned()
-	_ = t.c.endTransaction() // an earlier rollback by the server is no failure for a caller that wants one
-	return t.c.noteError(t.Tx.Rollback())
+	_ = t.c.resetTransactionState() // an earlier rollback by the server is no failure for a caller that wants one
+	return t.c.recordError(t.Tx.Rollback())
 }
 
-// endTransaction resets the state of the transaction. It returns an error if the server has rolled it back.
-func (c *conn) endTransaction() (rolledBackErr error) {
+// resetTransactionState resets the state of the transaction. It returns an error if the server has rolled it back.
+func (c *conn) resetTransactionState() (rolledBackErr error) {
 	rolledBackErr = c.rolledBackErr
 	c.transaction = noTransaction
 	c.rolledBackErr = nil
 	return rolledBackErr
 }
 
-// errReading reports that the caller left a result set open. The driver would misreport this as a
+// errOpenRows reports that the caller left a result set open. The driver would misreport this as a
 // broken connection.
-var errReading = txmark.Unusable(errors.New("mysqluow: cannot run a statement while the rows of another query are open; read them into a slice and close them first"))
+var errOpenRows = txmark.Unusable(errors.New("mysqluow: cannot run a statement while the rows of another query are open; read them into a slice and close them first"))
 
-// admit returns an error if query must not be sent, for example because the server has rolled back
+// beforeStatement returns an error if query must not be sent, for example because the server has rolled back
 // the transaction. It also records whether query changes the isolation level, or shows that a unit
 // of work has joined the transaction.
-func (c *conn) admit(query string) error {
+func (c *conn) beforeStatement(query string) error {
 	if c.rolledBackErr != nil {
 		return c.rolledBackErr
 	}
 	if c.openResults > 0 {
-		return errReading
+		return errOpenRows
 	}
 
 	words := mysqlserver.FirstWords(query)
@@ -198,10 +198,10 @@ func (c *conn) admit(query string) error {
 
 	// uow.Join runs a unit of work in the application's transaction, and begins with a savepoint named uow_N. From
 	// then on, reject statements that would end the transaction. FirstWords returns upper case, and stops at the
-	// digits. Setting ranStatement rejects DDL too, whose implicit commit would drop the savepoint.
+	// digits. Setting hasRunStatement rejects DDL too, whose implicit commit would drop the savepoint.
 	if c.transaction != noTransaction && words[0] == "SAVEPOINT" && words[1] == "UOW_" {
 		c.transaction = unitOfWorkTransaction
-		c.ranStatement = true
+		c.hasRunStatement = true
 	}
 
 	if c.transaction == unitOfWorkTransaction {
@@ -223,68 +223,68 @@ func maySetIsolation(words [4]string) bool {
 	})
 }
 
-// execAndRestart runs a statement that commits implicitly, such as CREATE TABLE. It then starts a new
+// execAndBeginAgain runs a statement that commits implicitly, such as CREATE TABLE. It then starts a new
 // transaction, because the server ends the old one even if the statement fails. It is called only
 // before the transaction has run any other statement, so nothing is committed early.
-func (c *conn) execAndRestart(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
-	result, err := c.fullConn.ExecContext(ctx, query, args)
+func (c *conn) execAndBeginAgain(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
+	result, err := c.driverConn.ExecContext(ctx, query, args)
 
-	_, startErr := c.fullConn.ExecContext(context.WithoutCancel(ctx), `START TRANSACTION`, nil)
+	_, startErr := c.driverConn.ExecContext(context.WithoutCancel(ctx), `START TRANSACTION`, nil)
 	if startErr != nil {
 		// The session would autocommit any further statement.
 		c.rolledBackErr = fmt.Errorf("%w: %w", ErrRolledBack, startErr)
 		err = errors.Join(err, c.rolledBackErr)
 	}
 
-	return result, c.noteError(err)
+	return result, c.recordError(err)
 }
 
-// ExecContext runs a statement if admit allows it, and records a rollback or failover that its error reveals. It
-// returns driver.ErrSkip if the arguments must not be interpolated, and database/sql then prepares the statement.
+// ExecContext runs a statement if beforeStatement allows it, and records a rollback or failover that its error reveals.
+// It returns driver.ErrSkip if the arguments must not be interpolated, and database/sql then prepares the statement.
 func (c *conn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
-	err := c.admit(query)
+	err := c.beforeStatement(query)
 
 	// DDL is allowed as the first statement, because its implicit commit then has nothing to commit.
-	if errors.Is(err, mysqlserver.ErrCommits) && !c.ranStatement {
-		return c.execAndRestart(ctx, query, args)
+	if errors.Is(err, mysqlserver.ErrCommits) && !c.hasRunStatement {
+		return c.execAndBeginAgain(ctx, query, args)
 	}
 	if err != nil {
 		return nil, err
 	}
 
-	args, err = c.pool.interpolation.arguments(ctx, args)
+	args, err = c.connector.interpolation.arguments(ctx, args)
 	if err != nil {
 		return nil, err
 	}
 
-	c.ranStatement = true
-	result, err := c.fullConn.ExecContext(ctx, query, args)
-	return result, c.noteError(err)
+	c.hasRunStatement = true
+	result, err := c.driverConn.ExecContext(ctx, query, args)
+	return result, c.recordError(err)
 }
 
 func (c *conn) QueryContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Rows, error) {
-	if err := c.admit(query); err != nil {
+	if err := c.beforeStatement(query); err != nil {
 		return nil, err
 	}
 
-	args, err := c.pool.interpolation.arguments(ctx, args)
+	args, err := c.connector.interpolation.arguments(ctx, args)
 	if err != nil {
 		return nil, err
 	}
 
-	c.ranStatement = true
-	return c.wrapRows(c.fullConn.QueryContext(ctx, query, args))
+	c.hasRunStatement = true
+	return c.wrapRows(c.driverConn.QueryContext(ctx, query, args))
 }
 
 func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, error) {
-	if err := c.admit(query); err != nil {
+	if err := c.beforeStatement(query); err != nil {
 		return nil, err
 	}
 
-	c.ranStatement = true
-	prepared, err := c.fullConn.PrepareContext(ctx, query)
+	c.hasRunStatement = true
+	prepared, err := c.driverConn.PrepareContext(ctx, query)
 	if err != nil {
-		return nil, c.noteError(err)
+		return nil, c.recordError(err)
 	}
 
 	return stmt{Stmt: prepared, c: c, query: query}, nil

@@ -23,7 +23,7 @@ func TestChangedErrorType(t *testing.T) {
 		errors.New(deadlock.Text):                              false,
 	} {
 		c := &conn{transaction: plainTransaction}
-		require.ErrorIs(t, c.noteError(err), err)
+		require.ErrorIs(t, c.recordError(err), err)
 		require.Equal(t, rolledBack, errors.Is(c.rolledBackErr, ErrRolledBack), "%T: %v", err, err)
 	}
 }

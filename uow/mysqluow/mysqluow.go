@@ -139,13 +139,13 @@ func (c *connector) connect(ctx context.Context) (*conn, error) {
 		return nil, err
 	}
 
-	inner, ok := opened.(fullConn)
+	inner, ok := opened.(driverConn)
 	if !ok {
 		err := fmt.Errorf("mysqluow: connection type %T does not implement all required database/sql/driver interfaces; use github.com/go-sql-driver/mysql 1.6 or later", opened)
 		return nil, errors.Join(err, opened.Close())
 	}
 
-	guarded := &conn{fullConn: inner, pool: c, generation: generation}
+	guarded := &conn{driverConn: inner, connector: c, generation: generation}
 	if err := guarded.setUp(ctx); err != nil {
 		return nil, errors.Join(err, opened.Close())
 	}
@@ -165,7 +165,7 @@ func (c *conn) setUp(ctx context.Context) error {
 		`SET @mysqluow_guards = 1`,
 	}
 	for _, statement := range statements {
-		if _, err := c.fullConn.ExecContext(ctx, statement, nil); err != nil {
+		if _, err := c.driverConn.ExecContext(ctx, statement, nil); err != nil {
 			return err
 		}
 	}
@@ -177,19 +177,19 @@ func (c *conn) setUp(ctx context.Context) error {
 
 	// The first three columns are the character sets, and the fourth is innodb_rollback_on_timeout.
 	charsets := row[:3]
-	c.timeoutRollsBack = row[3] == "1"
+	c.lockTimeoutRollsBackTx = row[3] == "1"
 
 	if err := c.setCharsets(ctx, charsets); err != nil {
 		return err
 	}
 
-	return c.identify(ctx)
+	return c.identifySession(ctx)
 }
 
 // readRow returns the first row of a query whose columns are strings. NULL becomes "". Without a row, the error
 // wraps io.EOF.
 func (c *conn) readRow(ctx context.Context, query string) ([]string, error) {
-	rows, err := c.fullConn.QueryContext(ctx, query, nil)
+	rows, err := c.driverConn.QueryContext(ctx, query, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -10,11 +10,11 @@ import (
 // The wrappers in this file implement optional driver interfaces that the wrapped value may lack,
 // for example under a tracing driver. In that case they fall back to the defaults of database/sql.
 
-// stmt wraps a prepared statement with the same checks as conn. [conn.admit] rejects the statement if the server has
-// rolled back the transaction, and [conn.noteError] records such a rollback. The checks are repeated at every
-// execution, because the rollback may have happened since the statement was prepared.
+// stmt wraps a prepared statement with the same checks as conn. [conn.beforeStatement] rejects the statement if the
+// server has rolled back the transaction, and [conn.recordError] records such a rollback. The checks are repeated at
+// every execution, because the rollback may have happened since the statement was prepared.
 //
-// Each execution also sets ranStatement. conn then rejects DDL in a unit of work, because its implicit commit would
+// Each execution also sets hasRunStatement. conn then rejects DDL in a unit of work, because its implicit commit would
 // commit this statement's writes early.
 type stmt struct {
 	driver.Stmt
@@ -23,26 +23,26 @@ type stmt struct {
 }
 
 func (s stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (driver.Result, error) {
-	if err := s.c.admit(s.query); err != nil {
+	if err := s.c.beforeStatement(s.query); err != nil {
 		return nil, err
 	}
 
-	s.c.ranStatement = true
+	s.c.hasRunStatement = true
 	if with, ok := s.Stmt.(driver.StmtExecContext); ok {
 		result, err := with.ExecContext(ctx, args)
-		return result, s.c.noteError(err)
+		return result, s.c.recordError(err)
 	}
 
 	result, err := s.Exec(plainValues(args))
-	return result, s.c.noteError(err)
+	return result, s.c.recordError(err)
 }
 
 func (s stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driver.Rows, error) {
-	if err := s.c.admit(s.query); err != nil {
+	if err := s.c.beforeStatement(s.query); err != nil {
 		return nil, err
 	}
 
-	s.c.ranStatement = true
+	s.c.hasRunStatement = true
 	if with, ok := s.Stmt.(driver.StmtQueryContext); ok {
 		return s.c.wrapRows(with.QueryContext(ctx, args))
 	}
@@ -77,31 +77,31 @@ type rows struct {
 
 // wrapRows wraps the result of a query, and counts it as open until it is closed.
 //
-// While the count is positive, conn.admit rejects other statements, which the driver would misreport as a broken
-// connection.
+// While the count is positive, conn.beforeStatement rejects other statements, which the driver would misreport as a
+// broken connection.
 func (c *conn) wrapRows(inner driver.Rows, err error) (driver.Rows, error) {
 	if err != nil {
-		return nil, c.noteError(err)
+		return nil, c.recordError(err)
 	}
 
 	c.openResults++
 	return rows{Rows: inner, c: c}.withColumnScanner(), nil
 }
 
-func (r rows) Next(dest []driver.Value) error { return r.noteReadError(r.Rows.Next(dest)) }
+func (r rows) Next(dest []driver.Value) error { return r.recordReadError(r.Rows.Next(dest)) }
 
 func (r rows) Close() error {
 	r.c.openResults--
-	return r.c.noteError(r.Rows.Close())
+	return r.c.recordError(r.Rows.Close())
 }
 
-// noteReadError passes err to [conn.noteError], which records a rollback by the server. It skips io.EOF, which only
+// recordReadError passes err to [conn.recordError], which records a rollback by the server. It skips io.EOF, which only
 // marks the end of the rows.
-func (r rows) noteReadError(err error) error {
+func (r rows) recordReadError(err error) error {
 	if err == io.EOF { //nolint:errorlint // database/sql compares in the same way
 		return err
 	}
-	return r.c.noteError(err)
+	return r.c.recordError(err)
 }
 
 func (r rows) HasNextResultSet() bool {
@@ -111,7 +111,7 @@ func (r rows) HasNextResultSet() bool {
 
 func (r rows) NextResultSet() error {
 	if more, ok := r.Rows.(driver.RowsNextResultSet); ok {
-		return r.noteReadError(more.NextResultSet())
+		return r.recordReadError(more.NextResultSet())
 	}
 	return io.EOF
 }

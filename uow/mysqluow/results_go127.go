@@ -23,7 +23,7 @@ type scanningRows struct {
 
 // NextRow advances to the next row, and lets the connection record an error that has rolled back the transaction. A
 // locking read can deadlock after it has returned some rows.
-func (r scanningRows) NextRow() error { return r.noteReadError(r.scanner.NextRow()) }
+func (r scanningRows) NextRow() error { return r.recordReadError(r.scanner.NextRow()) }
 
 // ScanColumn converts a column of the row that NextRow has read.
 func (r scanningRows) ScanColumn(scanCtx driver.ScanContext, i int, dest any) error {

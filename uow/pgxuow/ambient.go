@@ -41,7 +41,7 @@ func Ambient(work *uow.UnitOfWork, opts ...uow.AmbientOption) *DB {
 	}
 
 	// This call also records that the pool has an ambient database. Except in a dry run, its transactions get a session
-	// from now on, through which goroutines take turns on the transaction's connection.
+	// from now on, which lets only one goroutine at a time use the transaction's connection.
 	router := backend.Of(work).AmbientRouter(ambient.Apply(opts))
 
 	b, ok := backend.Of(work).Beginner().(beginner)
@@ -173,7 +173,7 @@ func (db *DB) BeginTx(ctx context.Context, opts pgx.TxOptions) (pgx.Tx, error) {
 		return nil, err
 	}
 
-	return scopeExecutor{scope}.begin(ctx, ambient.SavepointOptions{ReadOnly: opts.AccessMode == pgx.ReadOnly})
+	return scopeExecutor{scope}.beginSavepoint(ctx, ambient.SavepointOptions{ReadOnly: opts.AccessMode == pgx.ReadOnly})
 }
 
 // beginOnPool begins a transaction on the pool, separate from any unit of work. observer is nil except in a dry run,

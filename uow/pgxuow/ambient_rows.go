@@ -19,19 +19,19 @@ import (
 //
 // On a pool, code can run a statement while it iterates over rows, because it gets a second connection. A transaction
 // has only one, so its session calls Yield before that statement, possibly from another goroutine. The session is the
-// object through which the users of an ambient database take turns on the connection.
+// object that locks the connection for each statement of an ambient database.
 type yieldingRows struct {
 	pgx.Rows
 	scope ambient.Scope
 	conn  *pgx.Conn // supplies the type map that decodes buffered rows
 
-	mu       sync.Mutex
-	closed   bool // Close was called, or Next has returned false
-	yielded  bool // Yield has read and closed Rows, and the following fields replace it
-	fields   []pgconn.FieldDescription
-	current  [][]byte   // the raw columns of the row that Scan reads
-	buffered [][][]byte // the rows after current
-	err      error      // of the query, Scan or Values
+	mu         sync.Mutex
+	closed     bool // Close was called, or Next has returned false
+	isBuffered bool // Yield has read and closed Rows, and the following fields replace it
+	fields     []pgconn.FieldDescription
+	current    [][]byte   // the raw columns of the row that Scan reads
+	remaining  [][][]byte // the rows after current
+	err        error      // of the query, Scan or Values
 }
 
 // Yield implements [ambient.Reader]. It copies the current row and all remaining rows into memory.
@@ -41,19 +41,19 @@ func (r *yieldingRows) Yield(context.Context) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.yielded || r.closed {
+	if r.isBuffered || r.closed {
 		return nil
 	}
 
 	r.current = cloneRow(r.Rows.RawValues())
-	r.yielded = true
+	r.isBuffered = true
 	r.fields = slices.Clone(r.Rows.FieldDescriptions()) // pgx reuses them for the next statement
 
 	for r.Rows.Next() {
-		r.buffered = append(r.buffered, cloneRow(r.Rows.RawValues()))
+		r.remaining = append(r.remaining, cloneRow(r.Rows.RawValues()))
 	}
 
-	r.observe()
+	r.recordQueryError()
 	return nil
 }
 
@@ -72,17 +72,17 @@ func (r *yieldingRows) Next() bool {
 	defer r.mu.Unlock()
 
 	switch {
-	case !r.yielded:
+	case !r.isBuffered:
 		r.closed = !r.Rows.Next()
 		if r.closed {
-			r.observe()
+			r.recordQueryError()
 		}
-	case len(r.buffered) == 0:
+	case len(r.remaining) == 0:
 		r.closed = true
 	default:
-		r.current = r.buffered[0]
-		r.buffered[0] = nil // lets the garbage collector free the row
-		r.buffered = r.buffered[1:]
+		r.current = r.remaining[0]
+		r.remaining[0] = nil // lets the garbage collector free the row
+		r.remaining = r.remaining[1:]
 	}
 
 	return !r.closed
@@ -92,14 +92,15 @@ func (r *yieldingRows) Close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.closed = true
-	r.buffered = nil
+	r.remaining = nil
 	r.Rows.Close()
-	r.observe()
+	r.recordQueryError()
 }
 
-// observe stores the query's error in r.err, and passes it to the session. The session must learn of a deadlock, a
-// serialization failure or an aborted transaction even if the caller never calls Err. The caller holds r.mu.
-func (r *yieldingRows) observe() {
+// recordQueryError stores the query's error in r.err, and passes it to the session. The session must learn of a
+// deadlock, a serialization failure or an aborted transaction even if the caller never calls Err. The caller holds
+// r.mu.
+func (r *yieldingRows) recordQueryError() {
 	if r.err == nil {
 		r.err = r.scope.Observe(r.Rows.Err())
 	}
@@ -108,7 +109,7 @@ func (r *yieldingRows) observe() {
 func (r *yieldingRows) Err() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.observe()
+	r.recordQueryError()
 	return r.err
 }
 
@@ -132,7 +133,7 @@ func (r *yieldingRows) FieldDescriptions() []pgconn.FieldDescription {
 func (r *yieldingRows) RawValues() [][]byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.yielded {
+	if r.isBuffered {
 		return r.current
 	}
 	return cloneRow(r.Rows.RawValues())
@@ -142,7 +143,7 @@ func (r *yieldingRows) Scan(dest ...any) error {
 	if len(dest) == 1 {
 		// A RowScanner calls the other methods of r, so r.mu must not be held.
 		if scanner, ok := dest[0].(pgx.RowScanner); ok {
-			return r.failIf(scanner.ScanRow(r))
+			return r.closeOnError(scanner.ScanRow(r))
 		}
 	}
 
@@ -188,32 +189,33 @@ func decodeValue(types *pgtype.Map, field pgconn.FieldDescription, raw []byte) (
 }
 
 // decode calls streamed if pgx still has the current row, and buffered after Yield. A failure closes the rows: pgx does
-// that for streamed, and failIf for buffered.
+// that for streamed, and closeOnError for buffered.
 //
-// buffered uses the connection's type map, which is not safe for concurrent use, so it runs in a turn of the session.
-// Borrow may call Yield on open rows, so r.mu must not be held then.
+// buffered uses the connection's type map, which is not safe for concurrent use, so it runs with the session's lock
+// held. Borrow may call Yield on open rows, so r.mu must not be held then.
 func (r *yieldingRows) decode(streamed func() error, buffered func(*pgtype.Map) error) error {
-	if done, err := r.unlessYielded(streamed); done {
+	if done, err := r.callIfStreaming(streamed); done {
 		return err
 	}
 
 	err := r.scope.Session.Borrow(func() error { return buffered(r.conn.TypeMap()) })
-	return r.failIf(err)
+	return r.closeOnError(err)
 }
 
-// unlessYielded calls fn unless Yield has run, and keeps Yield from running meanwhile. done reports whether it called fn.
-func (r *yieldingRows) unlessYielded(fn func() error) (done bool, err error) {
+// callIfStreaming calls fn unless Yield has run, and keeps Yield from running meanwhile. done reports whether it called
+// fn.
+func (r *yieldingRows) callIfStreaming(fn func() error) (done bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.yielded {
+	if r.isBuffered {
 		return false, nil
 	}
 	return true, fn()
 }
 
-// failIf returns err. If that is not nil, it also closes the rows and stores err for Err, as pgx does after a failed
-// Scan.
-func (r *yieldingRows) failIf(err error) error {
+// closeOnError returns err. If that is not nil, it also closes the rows and stores err for Err, as pgx does after a
+// failed Scan.
+func (r *yieldingRows) closeOnError(err error) error {
 	if err == nil {
 		return nil
 	}

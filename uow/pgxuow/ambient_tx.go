@@ -13,21 +13,24 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
-// This file runs the calls of an ambient [DB] in the transaction of a unit of work. Goroutines share that
-// transaction's connection, so each statement waits for its turn in the [ambient.Session]. A call whose
-// result still occupies the connection afterward leaves an [ambient.Reader], which the next statement
-// asks to free the connection.
+// This file runs the calls of an ambient [DB] in the transaction of a unit of work. Goroutines share that transaction's
+// connection, so each statement waits for the lock of the [ambient.Session]. A call whose result still occupies the
+// connection afterward leaves an [ambient.Reader], which the next statement asks to free the connection.
 
 // scopeExecutor runs statements in the transaction of a unit of work. If its scope is a savepoint from Begin, it
 // is also the pgx.Tx of that savepoint.
 type scopeExecutor struct{ scope ambient.Scope }
 
-// run waits for a turn of the session, and calls fn with the transaction. fn returns a Reader if its result still
+// runExclusively takes the session's lock, and calls fn with the transaction. fn returns a Reader if its result still
 // occupies the connection, and otherwise nil.
 //
 // statement tells the session what fn does. The session records writes, so that the rollback of another goroutine's
 // savepoint cannot undo them silently. It rejects a statement such as COMMIT, and then fails the unit of work.
-func (s scopeExecutor) run(ctx context.Context, statement ambient.Statement, fn func(pgx.Tx) (ambient.Reader, error)) error {
+func (s scopeExecutor) runExclusively(
+	ctx context.Context,
+	statement ambient.Statement,
+	fn func(pgx.Tx) (ambient.Reader, error),
+) error {
 	err := s.scope.Run(ctx, statement, func(native any) (ambient.Reader, error) {
 		return fn(native.(pgx.Tx))
 	})
@@ -49,7 +52,7 @@ func mapTxDone(err error) error {
 }
 
 func (s scopeExecutor) Exec(ctx context.Context, sql string, args ...any) (tag pgconn.CommandTag, err error) {
-	err = s.run(ctx, ambient.Classify(sql, discardsRows), func(tx pgx.Tx) (_ ambient.Reader, err error) {
+	err = s.runExclusively(ctx, ambient.Classify(sql, discardsRows), func(tx pgx.Tx) (_ ambient.Reader, err error) {
 		tag, err = tx.Exec(ctx, sql, args...)
 		return nil, err
 	})
@@ -58,7 +61,7 @@ func (s scopeExecutor) Exec(ctx context.Context, sql string, args ...any) (tag p
 
 func (s scopeExecutor) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	r := &yieldingRows{scope: s.scope}
-	err := s.run(ctx, ambient.Classify(sql, returnsRows), func(tx pgx.Tx) (_ ambient.Reader, err error) {
+	err := s.runExclusively(ctx, ambient.Classify(sql, returnsRows), func(tx pgx.Tx) (_ ambient.Reader, err error) {
 		r.Rows, err = tx.Query(ctx, sql, args...)
 		if err != nil {
 			return nil, err
@@ -80,7 +83,7 @@ func (s scopeExecutor) QueryRow(ctx context.Context, sql string, args ...any) pg
 }
 
 func (s scopeExecutor) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
-	// The session takes one statement per turn, so the batch counts as its statement with the highest Kind. Kinds rise
+	// The session takes one statement per call, so the batch counts as its statement with the highest Kind. Kinds rise
 	// from a read through a write and the savepoint commands to BEGIN or COMMIT.
 	batch := ambient.Statement{Kind: ambient.Read}
 	for _, queued := range b.QueuedQueries {
@@ -90,7 +93,7 @@ func (s scopeExecutor) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchRes
 	}
 
 	results := &busyBatch{scope: s.scope}
-	err := s.run(ctx, batch, func(tx pgx.Tx) (ambient.Reader, error) {
+	err := s.runExclusively(ctx, batch, func(tx pgx.Tx) (ambient.Reader, error) {
 		results.BatchResults = tx.SendBatch(ctx, b)
 		return &results.busy, nil
 	})
@@ -101,16 +104,16 @@ func (s scopeExecutor) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchRes
 	return results
 }
 
-// CopyFrom uses its turn only to mark the connection as busy, and copies after that turn.
+// CopyFrom holds the session's lock only to mark the connection as busy, and copies after unlocking.
 //
-// The reason is that source may query the database. If CopyFrom held the turn, that query would wait for the turn while
+// The reason is that source may query the database. If CopyFrom held the lock, that query would wait for the lock while
 // the copy waits for source, and neither would finish. The query fails with errBusy instead.
 func (s scopeExecutor) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource) (int64, error) {
 	var native pgx.Tx
 	copying := new(busyReader)
-	defer copying.done.Store(true)
+	defer copying.finished.Store(true)
 
-	err := s.run(ctx, ambient.Statement{Kind: ambient.Write}, func(tx pgx.Tx) (ambient.Reader, error) {
+	err := s.runExclusively(ctx, ambient.Statement{Kind: ambient.Write}, func(tx pgx.Tx) (ambient.Reader, error) {
 		native = tx
 		return copying, nil
 	})
@@ -120,13 +123,14 @@ func (s scopeExecutor) CopyFrom(ctx context.Context, table pgx.Identifier, colum
 
 	n, err := native.CopyFrom(ctx, table, columns, source)
 
-	// The copy ran outside s.run, so the session has not seen its error. A deadlock must fail the unit of work.
+	// The copy ran outside s.runExclusively, so the session has not seen its error. A deadlock must fail the unit of
+	// work.
 	return n, s.scope.Observe(err)
 }
 
 // Prepare counts as a read, because the rollback of a savepoint does not remove a prepared statement.
 func (s scopeExecutor) Prepare(ctx context.Context, name, sql string) (prepared *pgconn.StatementDescription, err error) {
-	err = s.run(ctx, ambient.Statement{Kind: ambient.Read}, func(tx pgx.Tx) (_ ambient.Reader, err error) {
+	err = s.runExclusively(ctx, ambient.Statement{Kind: ambient.Read}, func(tx pgx.Tx) (_ ambient.Reader, err error) {
 		prepared, err = tx.Prepare(ctx, name, sql)
 		return nil, err
 	})
@@ -134,18 +138,19 @@ func (s scopeExecutor) Prepare(ctx context.Context, name, sql string) (prepared 
 }
 
 func (s scopeExecutor) Begin(ctx context.Context) (pgx.Tx, error) {
-	return s.begin(ctx, ambient.SavepointOptions{})
+	return s.beginSavepoint(ctx, ambient.SavepointOptions{})
 }
 
-// begin creates a savepoint, and returns it as a pgx.Tx whose statements also take turns in the session.
-func (s scopeExecutor) begin(ctx context.Context, opts ambient.SavepointOptions) (pgx.Tx, error) {
+// beginSavepoint creates a savepoint, and returns it as a pgx.Tx whose statements also wait for the session's lock.
+func (s scopeExecutor) beginSavepoint(ctx context.Context, opts ambient.SavepointOptions) (pgx.Tx, error) {
 	inner, err := s.scope.Begin(ctx, opts)
 	if err != nil {
 		return nil, mapTxDone(err)
 	}
 
-	// fallbackTx needs the driver's transaction, and Native may be called only in a turn, which Exclusive takes. Native
-	// fails only if it cannot send a deferred BEGIN, and creating the savepoint has already sent that.
+	// fallbackTx needs the driver's transaction, and Native may be called only under the session's lock, which
+	// Exclusive takes. Native fails only if it cannot send a deferred BEGIN, and creating the savepoint has already
+	// sent that.
 	var native any
 	inner.Session.Exclusive(func() { native, _ = inner.Tx.Native() })
 
@@ -191,16 +196,16 @@ type nestedTx struct {
 // instead of being ambiguous.
 type fallbackTx struct{ pgx.Tx }
 
-// busyReader is the [ambient.Reader] for a batch or copy, which cannot free the connection early.
-// Other statements fail until done is set.
-type busyReader struct{ done atomic.Bool }
+// busyReader is the [ambient.Reader] for a batch or copy, which cannot free the connection early. Other statements fail
+// until finished is set.
+type busyReader struct{ finished atomic.Bool }
 
 // errBusy rejects a statement during a batch or copy. Unusable marks it as the result of an earlier call on the
 // transaction, so that the stages can tell it from an ordinary error of the handler.
 var errBusy = txmark.Unusable(ambient.ErrBusy)
 
 func (b *busyReader) Yield(context.Context) error {
-	if !b.done.Load() {
+	if !b.finished.Load() {
 		return errBusy
 	}
 	return nil
@@ -216,7 +221,7 @@ type busyBatch struct {
 // Close frees the connection for other statements. It also reports the batch's error to the session, which must fail
 // the unit of work after a deadlock or serialization failure.
 func (b *busyBatch) Close() error {
-	defer b.busy.done.Store(true)
+	defer b.busy.finished.Store(true)
 	return b.scope.Observe(b.BatchResults.Close())
 }
 

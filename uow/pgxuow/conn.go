@@ -90,15 +90,17 @@ func (o *ownTx) Query(ctx context.Context, query string, args ...any) (uow.Rows,
 var errOpenRows = txmark.Unusable(errors.New("pgxuow: the handler left rows or batch results open; close them before the handler returns"))
 
 // Commit commits and releases the connection. It fails with errOpenRows if the handler has left rows open.
-func (o *ownTx) Commit(ctx context.Context) error { return o.end(ctx, o.commit, errOpenRows) }
+func (o *ownTx) Commit(ctx context.Context) error {
+	return o.endAndRelease(ctx, o.sendCommit, errOpenRows)
+}
 
-// commit sends COMMIT. By default, pgx closes the connection if ctx is canceled, and sets up a watcher for every call
-// to do so. commit saves that cost: it hides the cancellation from pgx, and has the existing watch close the connection
-// instead.
+// sendCommit sends COMMIT. By default, pgx closes the connection if ctx is canceled, and sets up a watcher for every
+// call to do so. sendCommit saves that cost: it hides the cancellation from pgx, and has the existing watch close the
+// connection instead.
 //
 // pgx retains the context of its last call. Both paths therefore pass ctx through lastCallCtx, a link that the
 // connection's release cuts, so that an idle connection retains no message.
-func (o *ownTx) commit(ctx context.Context) error {
+func (o *ownTx) sendCommit(ctx context.Context) error {
 	// pgx must see the cancellation itself in two cases. If ctx is already canceled, the watch would react too late,
 	// because it is inactive during its first second. If the application has configured another reaction, the watch
 	// cannot replace that.
@@ -111,21 +113,21 @@ func (o *ownTx) commit(ctx context.Context) error {
 
 // Rollback succeeds even if the handler left rows open. pgx then closes the connection, which also
 // rolls back the transaction.
-func (o *ownTx) Rollback(ctx context.Context) error { return o.end(ctx, o.rollback, nil) }
+func (o *ownTx) Rollback(ctx context.Context) error { return o.endAndRelease(ctx, o.sendRollback, nil) }
 
-// rollback sends ROLLBACK. It passes ctx through lastCallCtx for the same reason as commit.
-func (o *ownTx) rollback(ctx context.Context) error {
+// sendRollback sends ROLLBACK. It passes ctx through lastCallCtx for the same reason as sendCommit.
+func (o *ownTx) sendRollback(ctx context.Context) error {
 	return o.joinedTx.Rollback(o.pooled.lastCallCtx.To(ctx))
 }
 
-// end commits or rolls back by calling send, and releases the connection. It skips send in two
+// endAndRelease commits or rolls back by calling send, and releases the connection. It skips send in two
 // cases:
 //
-//   - The handler has already ended the transaction, perhaps with raw SQL. end returns
+//   - The handler has already ended the transaction, perhaps with raw SQL. It returns
 //     [uow.ErrEnded], whereas pgx would report a second COMMIT as a success.
-//   - The handler left rows open, so no statement can be sent. end returns the argument openRows, which is an
+//   - The handler left rows open, so no statement can be sent. It returns the argument openRows, which is an
 //     error for a commit and nil for a rollback.
-func (o *ownTx) end(ctx context.Context, send func(context.Context) error, openRows error) error {
+func (o *ownTx) endAndRelease(ctx context.Context, send func(context.Context) error, openRows error) error {
 	if o.pooled == nil {
 		return uow.ErrEnded
 	}

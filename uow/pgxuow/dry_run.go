@@ -21,28 +21,28 @@ type observedExecutor struct {
 	observerFor func(context.Context) *ambient.Observer
 }
 
-// statement shows sql to the observer of the call, which may log a warning. It returns that observer, whose method
-// Result must then see the call's error. Result returns that error unchanged.
-func (o observedExecutor) statement(ctx context.Context, sql string) *ambient.Observer {
+// observeStatement shows sql to the observer of the call, which may log a warning. It returns that observer, whose
+// method Result must then see the call's error. Result returns that error unchanged.
+func (o observedExecutor) observeStatement(ctx context.Context, sql string) *ambient.Observer {
 	call := o.observerFor(ctx)
 	call.Statement(sql)
 	return call
 }
 
 func (o observedExecutor) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
-	call := o.statement(ctx, sql)
+	call := o.observeStatement(ctx, sql)
 	tag, err := o.target.Exec(ctx, sql, args...)
 	return tag, call.Result(err)
 }
 
 func (o observedExecutor) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
-	call := o.statement(ctx, sql)
+	call := o.observeStatement(ctx, sql)
 	rows, err := o.target.Query(ctx, sql, args...)
 	return observedRows{Rows: rows, observer: call}, call.Result(err)
 }
 
 func (o observedExecutor) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
-	call := o.statement(ctx, sql)
+	call := o.observeStatement(ctx, sql)
 	return observedRow{row: o.target.QueryRow(ctx, sql, args...), observer: call}
 }
 

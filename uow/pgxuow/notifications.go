@@ -30,7 +30,7 @@ func (b beginner) Dedicated(ctx context.Context, use func(notify.Conn) error) er
 	cfg := b.pool.Config()              // a copy
 	cfg.ConnConfig.OnNotification = nil // the application's callback would take the notifications
 
-	conn, err := connect(ctx, b.pool, cfg)
+	conn, err := connectOutsidePool(ctx, b.pool, cfg)
 	if err != nil {
 		return err
 	}

@@ -106,7 +106,7 @@ func (b beginner) Reserve(ctx context.Context, opts sql.TxOptions) (uow.Reserved
 		return nil, beginError(ctx, err)
 	}
 
-	pooled.opts = native
+	pooled.txOptions = native
 	return reservedConn{pooled}, nil
 }
 

@@ -17,7 +17,7 @@ import (
 // a temporary connection can tell an unresponsive database from a pool whose connections are all in use.
 func (b beginner) Ping(ctx context.Context) error {
 	if health.BypassesPool(ctx) {
-		conn, err := connect(ctx, b.pool, b.pool.Config())
+		conn, err := connectOutsidePool(ctx, b.pool, b.pool.Config())
 		if err == nil {
 			defer func() { _ = conn.Close(ctx) }()
 			return conn.Ping(ctx)
@@ -53,9 +53,9 @@ func (b beginner) pingThroughPool(ctx context.Context) error {
 	return conn.watch.Explain(conn.Ping(conn.lastCallCtx.To(ctx)))
 }
 
-// connect opens a connection outside the pool. cfg is a copy of the pool's configuration. Changes to cfg
+// connectOutsidePool opens a connection outside the pool. cfg is a copy of the pool's configuration. Changes to cfg
 // have no effect on a pool from pgxpool.New2.
-func connect(ctx context.Context, pool *pgxpool.Pool, cfg *pgxpool.Config) (*pgx.Conn, error) {
+func connectOutsidePool(ctx context.Context, pool *pgxpool.Pool, cfg *pgxpool.Config) (*pgx.Conn, error) {
 	if cfg.BeforeConnect != nil {
 		if err := cfg.BeforeConnect(ctx, cfg.ConnConfig); err != nil { // it may supply the credentials
 			return nil, err

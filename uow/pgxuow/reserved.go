@@ -25,7 +25,7 @@ func (r reservedConn) Begin(ctx context.Context) (uow.Conn, error) {
 	// application's statements that follow are Opaque: they may be slow, and the watch sees only the socket, on which
 	// consecutive statements can look like one long wait.
 	r.pooled.watch.SetKind(halfopen.Instant)
-	tx, err := r.pooled.BeginTx(ctx, r.pooled.opts)
+	tx, err := r.pooled.BeginTx(ctx, r.pooled.txOptions)
 	r.pooled.watch.SetKind(halfopen.Opaque)
 	if err != nil {
 		r.pooled.Release()
@@ -33,9 +33,9 @@ func (r reservedConn) Begin(ctx context.Context) (uow.Conn, error) {
 	}
 
 	// Without a batch, the statement from DeferSetup takes its own round trip.
-	c := r.pooled.began(tx)
-	if r.pooled.setup != "" {
-		if _, err := c.Exec(ctx, r.pooled.setup); err != nil {
+	c := r.pooled.attachTx(tx)
+	if r.pooled.setupStatement != "" {
+		if _, err := c.Exec(ctx, r.pooled.setupStatement); err != nil {
 			_ = c.Rollback(ctx) // releases the connection
 			return nil, err
 		}
@@ -47,10 +47,10 @@ func (r reservedConn) Begin(ctx context.Context) (uow.Conn, error) {
 // DeferSetup makes a statement run directly after BEGIN, in the batch of BeginQuery. It reports false
 // if pgx has no such batch, or if a statement is already deferred.
 func (r reservedConn) DeferSetup(statement string) bool {
-	if !beginsInBatch || r.pooled.setup != "" {
+	if !canBeginInBatch || r.pooled.setupStatement != "" {
 		return false
 	}
-	r.pooled.setup = statement
+	r.pooled.setupStatement = statement
 	return true
 }
 
@@ -62,8 +62,8 @@ type (
 	resultsWithTx interface{ Tx() pgx.Tx }
 )
 
-// beginsInBatch reports whether the linked version of pgx can begin a transaction in a batch.
-var _, beginsInBatch = any(new(pgx.Batch)).(batchBeginner)
+// canBeginInBatch reports whether the linked version of pgx can begin a transaction in a batch.
+var _, canBeginInBatch = any(new(pgx.Batch)).(batchBeginner)
 
 // BeginQuery sends BEGIN and the query in one pgx batch. In exec modes that describe a statement
 // before running it, the first use on each connection costs an extra round trip.
@@ -71,15 +71,15 @@ var _, beginsInBatch = any(new(pgx.Batch)).(batchBeginner)
 // If BEGIN fails, BeginQuery releases the connection and returns a nil Conn. If a later statement fails, it returns the
 // open Conn with the error, and the caller must end the transaction.
 func (r reservedConn) BeginQuery(ctx context.Context, query string, args ...any) (uow.Conn, uow.Rows, error) {
-	if !beginsInBatch {
+	if !canBeginInBatch {
 		return r.beginThenQuery(ctx, query, args...)
 	}
 
 	batch := &pgx.Batch{}
-	any(batch).(batchBeginner).BeginTx(r.pooled.opts)
+	any(batch).(batchBeginner).BeginTx(r.pooled.txOptions)
 
-	if r.pooled.setup != "" {
-		batch.Queue(r.pooled.setup)
+	if r.pooled.setupStatement != "" {
+		batch.Queue(r.pooled.setupStatement)
 	}
 
 	batch.Queue(query, args...)
@@ -108,8 +108,8 @@ func (r reservedConn) BeginQuery(ctx context.Context, query string, args ...any)
 		return nil, nil, beginError(ctx, r.pooled.watch.Explain(err))
 	}
 
-	c := r.pooled.began(results.(resultsWithTx).Tx())
-	if r.pooled.setup != "" {
+	c := r.pooled.attachTx(results.(resultsWithTx).Tx())
+	if r.pooled.setupStatement != "" {
 		if _, err := results.Exec(); err != nil {
 			_ = results.Close()
 			return c, nil, err

@@ -24,9 +24,9 @@ type watchedConn struct {
 	watch                     *halfopen.Watch
 	lastBatchCtx, lastCallCtx ctxlink.Link
 
-	opts  pgx.TxOptions // for BEGIN; set by Reserve
-	setup string        // a statement to run directly after BEGIN, or ""; set by DeferSetup
-	tx    ownTx         // set by began
+	txOptions      pgx.TxOptions // for BEGIN; set by Reserve
+	setupStatement string        // a statement to run directly after BEGIN, or ""; set by DeferSetup
+	tx             ownTx         // set by attachTx
 }
 
 // acquire checks out a connection and starts watching it. The caller releases it.
@@ -43,8 +43,9 @@ func (b beginner) acquire(ctx context.Context) (*watchedConn, error) {
 	return c, nil
 }
 
-// began stores the transaction that has begun on c, and returns it as a [uow.Conn]. Its Commit or Rollback releases c.
-func (c *watchedConn) began(tx pgx.Tx) *ownTx {
+// attachTx stores the transaction that has begun on c, and returns it as a [uow.Conn]. Its Commit or Rollback releases
+// c.
+func (c *watchedConn) attachTx(tx pgx.Tx) *ownTx {
 	c.tx = ownTx{joinedTx: joinedTx{tx}, pooled: c, watch: c.watch}
 	return &c.tx
 }
@@ -129,7 +130,7 @@ func (p watchedPool) DiscardIdle() { p.pool.Reset() }
 // Direct lets package halfopen query the server over a temporary connection, because those of the pool may all be half
 // open or in use. QueryExecModeExec prepares no named statement, so it also works behind a pooler.
 func (p watchedPool) Direct(ctx context.Context, use func(halfopen.Query) error) error {
-	conn, err := connect(ctx, p.pool, p.pool.Config())
+	conn, err := connectOutsidePool(ctx, p.pool, p.pool.Config())
 	if err != nil {
 		return err
 	}

@@ -30,9 +30,9 @@ func Joiner(ctx context.Context) (uow.Joined, bool) {
 	tx, ok := wmsql.TxFromContext(ctx)
 
 	// The subscriber did not deliver this message. The library begins its own transaction, and passes that
-	// transaction's context to provide.
+	// transaction's context to withOwnTx.
 	if !ok || tx == nil {
-		return uow.Joined{Provide: provide}, false
+		return uow.Joined{Provide: withOwnTx}, false
 	}
 	return uow.Joined{Tx: tx, Abandon: tx.Rollback}, true
 }
@@ -43,11 +43,12 @@ var _ uow.Joiner = Joiner
 // with a context that records which key is read.
 var txKey = delivery.KeyOf(func(ctx context.Context) { wmsql.TxFromContext(ctx) })
 
-// provide makes TxFromContext return the unit of work's transaction, for a message that the subscriber did not deliver.
+// withOwnTx makes TxFromContext return the unit of work's transaction, for a message that the subscriber did not
+// deliver.
 //
 // A replay from the inbox table is such a message. A handler that gets its transaction from TxFromContext would
 // otherwise find none.
-func provide(ctx context.Context) context.Context {
+func withOwnTx(ctx context.Context) context.Context {
 	if tx, err := uow.Tx[*sql.Tx](ctx); err == nil {
 		return context.WithValue(ctx, txKey, tx)
 	}

@@ -63,7 +63,7 @@ type lentTx struct {
 	// deliveryCtx is the delivery's context, which outlasts the handler's.
 	deliveryCtx context.Context
 
-	// mu guards endedErr, which is nil until end sets it to the error for all later calls.
+	// mu guards endedErr, which is nil until markEnded sets it to the error for all later calls.
 	mu       sync.Mutex
 	endedErr error
 }
@@ -82,10 +82,10 @@ func (l *lentTx) checkUsable() error {
 	return l.endedErr
 }
 
-// end gives its caller the sole right to end the transaction, and makes later calls fail with the error why, because
-// the connection may be reused afterward. It sends nothing. If it returns an error, the transaction was already
+// markEnded gives its caller the sole right to end the transaction, and makes later calls fail with the error why,
+// because the connection may be reused afterward. It sends nothing. If it returns an error, the transaction was already
 // unusable, and the caller must leave the connection alone.
-func (l *lentTx) end(why error) error {
+func (l *lentTx) markEnded(why error) error {
 	if err := l.checkUsable(); err != nil {
 		return err
 	}
@@ -109,21 +109,21 @@ func (l *lentTx) end(why error) error {
 // The library calls it from a timer, if the handler is still running shortly before the ack deadline. It cannot send
 // ROLLBACK instead, because the handler may be in a call on the pgx.Tx. Closing a socket is safe during such a call.
 func (l *lentTx) closeSocket() error {
-	if err := l.end(errInterrupted); err != nil {
+	if err := l.markEnded(errInterrupted); err != nil {
 		return err
 	}
 	return l.Conn().PgConn().Conn().Close()
 }
 
 func (l *lentTx) Commit(ctx context.Context) error {
-	if err := l.end(pgx.ErrTxClosed); err != nil {
+	if err := l.markEnded(pgx.ErrTxClosed); err != nil {
 		return err
 	}
 	return l.Tx.Commit(ctx)
 }
 
 func (l *lentTx) Rollback(ctx context.Context) error {
-	if err := l.end(pgx.ErrTxClosed); err != nil {
+	if err := l.markEnded(pgx.ErrTxClosed); err != nil {
 		return err
 	}
 	return l.Tx.Rollback(ctx)

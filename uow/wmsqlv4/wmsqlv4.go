@@ -50,8 +50,8 @@ func Joiner(ctx context.Context) (uow.Joined, bool) {
 	}
 
 	// The subscriber did not deliver this message. The library begins its own transaction, and passes that
-	// transaction's context to provide.
-	return uow.Joined{Provide: provide}, false
+	// transaction's context to withOwnTx.
+	return uow.Joined{Provide: withOwnTx}, false
 }
 
 var _ uow.Joiner = Joiner
@@ -60,11 +60,12 @@ var _ uow.Joiner = Joiner
 // TxFromContext with a context that records which key is read.
 var txKey = modapi.ContextKeyOf(func(ctx context.Context) { wmsql.TxFromContext(ctx) })
 
-// provide makes TxFromContext return the unit of work's transaction, for a message that the subscriber did not deliver.
+// withOwnTx makes TxFromContext return the unit of work's transaction, for a message that the subscriber did not
+// deliver.
 //
 // A replay from the inbox table is such a message. A handler that gets its transaction from TxFromContext would
 // otherwise find none.
-func provide(ctx context.Context) context.Context {
+func withOwnTx(ctx context.Context) context.Context {
 	if tx, err := uow.Tx[*sql.Tx](ctx); err == nil {
 		return context.WithValue(ctx, txKey, wmsql.TxFromStdSQL(tx))
 	}

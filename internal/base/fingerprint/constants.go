@@ -22,14 +22,14 @@ var reasonConstants = func() []string {
 	return all
 }()
 
-// slotBeforeConstant returns httpError if the placeholder text[i] stands for a status code before one of the
+// statusRangeBeforeConstant returns httpError if the placeholder text[i] stands for a status code before one of the
 // reasonConstants, as in "# NOT_FOUND", and otherwise noStatus. text is the second version of the fingerprint, which
-// has already restored the codes that [slotAt] recognizes, and replaced e-mail addresses.
+// has already restored the codes that [statusRangeAt] recognizes, and replaced e-mail addresses.
 //
 // Users save fingerprints as filters, and [Matches] compares a filter with every version. If this version restored a
 // code where the second version can also have one, two different errors could get the same text in different versions,
 // and a filter would select both. The function returns noStatus wherever it cannot rule that out.
-func slotBeforeConstant(text []byte, i int) statusSlot {
+func statusRangeBeforeConstant(text []byte, i int) statusRange {
 	before := text[:i]
 	after := text[i+1:]
 
@@ -39,16 +39,16 @@ func slotBeforeConstant(text []byte, i int) statusSlot {
 		return noStatus
 	}
 
-	// For a truncated error, shorten drops everything after maxCut bytes. It could then keep the restored code but drop
-	// the constant, which is the only sign that this version restored the code.
-	mayBeCutOff := i+len("404")+n >= maxCut
+	// For a truncated error, shorten drops everything after truncatedPrefixLength bytes. It could then keep the
+	// restored code but drop the constant, which is the only sign that this version restored the code.
+	mayBeCutOff := i+len("404")+n >= truncatedPrefixLength
 	if followsAddress(before) || mayBeCutOff {
 		return noStatus
 	}
 
 	// The number must start a clause or follow a keyword, because in "order 404 NOT_FOUND" it is an ID. Passing nil as
-	// the following text keeps slotAfterKeyword from taking the constant for a unit, as in "got 429 rows".
-	if startsClause(before) || slotAfterKeyword(text, before, nil) != noStatus {
+	// the following text keeps statusRangeAfterKeyword from taking the constant for a unit, as in "got 429 rows".
+	if startsClause(before) || statusRangeAfterKeyword(text, before, nil) != noStatus {
 		return httpError
 	}
 
@@ -74,8 +74,8 @@ func constantLength(text []byte) int {
 	return n
 }
 
-// followsAddress reports whether the text before a number ends in a replaced e-mail address, or in such an address
-// and the word "code". [slotAt] ran before addresses were replaced, and may have read the end of the address as a
+// followsAddress reports whether the text before a number ends in a replaced e-mail address, or in such an address and
+// the word "code". [statusRangeAt] ran before addresses were replaced, and may have read the end of the address as a
 // keyword, as in "ann@example.status 404". The fingerprint no longer shows whether it did.
 func followsAddress(before []byte) bool {
 	var buf wordBuffer

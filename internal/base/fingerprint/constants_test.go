@@ -71,7 +71,7 @@ func TestB9_ConstantsDoNotChangeEarlierGroups(t *testing.T) {
 
 // The fingerprint of a truncated error can end within the reason, where both spellings are equal.
 func TestB9_TruncatedConstantsJoinNoEarlierGroup(t *testing.T) {
-	for n := maxCut - 20; n < maxCut; n++ {
+	for n := truncatedPrefixLength - 20; n < truncatedPrefixLength; n++ {
 		message := func(reason string) string {
 			return strings.Repeat("x", n) + ": 404 " + reason + " in the archive of orders" + ellipsis
 		}

@@ -11,12 +11,12 @@ import (
 // group. Numbers and IDs have already become the placeholder #, so an address can contain that character. These
 // rules are released, so their results must not change; see Matches.
 
-// withoutAddresses replaces each e-mail address in text with addressPlaceholder, together with any quotes or angle
+// replaceAddresses replaces each e-mail address in text with addressPlaceholder, together with any quotes or angle
 // brackets around it. The numbers and IDs in text are already placeholders.
 //
 // codes holds the positions of the placeholders that may stand for status codes, which a later step restores. A
-// replacement shifts the text, so withoutAddresses updates those positions in place.
-func withoutAddresses(text []byte, codes []codeCandidate) []byte {
+// replacement shifts the text, so replaceAddresses updates those positions in place.
+func replaceAddresses(text []byte, codes []codeCandidate) []byte {
 	var out []byte
 	done := 0 // text[:done] has been copied to out or replaced
 	from := 0 // where the search for the next @ starts
@@ -28,7 +28,7 @@ func withoutAddresses(text []byte, codes []codeCandidate) []byte {
 		at += from
 		from = at + 1
 
-		start := at - localLength(text[done:at])
+		start := at - localPartLength(text[done:at])
 		end := from + domainLength(text[from:])
 		hasBothParts := start != at && end != from
 		if !hasBothParts || inURLAuthority(text[:at]) {
@@ -36,13 +36,13 @@ func withoutAddresses(text []byte, codes []codeCandidate) []byte {
 		}
 
 		// Include the enclosing pairs, so that <ann@example.com> and ann@example.com get the same fingerprint.
-		for start > done && end < len(text) && encloses(text[start-1], text[end]) {
+		for start > done && end < len(text) && isEnclosingPair(text[start-1], text[end]) {
 			start--
 			end++
 		}
 
 		out = append(out, text[done:start]...)
-		moveCodes(codes, len(out), end-start, len(addressPlaceholder))
+		shiftCodeOffsets(codes, len(out), end-start, len(addressPlaceholder))
 		out = append(out, addressPlaceholder...)
 
 		done = end
@@ -56,9 +56,9 @@ func withoutAddresses(text []byte, codes []codeCandidate) []byte {
 	return append(out, text[done:]...)
 }
 
-// localLength returns the length of the local part of an address at the end of text. It excludes
+// localPartLength returns the length of the local part of an address at the end of text. It excludes
 // the valid but rare characters that also delimit values, as in "to=ann" and "/users/ann".
-func localLength(text []byte) int {
+func localPartLength(text []byte) int {
 	// A local part in quotes, which may be escaped, can contain any character.
 	for _, quote := range []string{`\"`, `"`} {
 		if inner, quoted := bytes.CutSuffix(text, []byte(quote)); quoted {
@@ -132,8 +132,8 @@ func inURLAuthority(text []byte) bool {
 	return i >= 0 && bytes.HasSuffix(text[:i+1], []byte("://"))
 }
 
-// encloses reports whether left and right are a pair of angle brackets or quotes.
-func encloses(left, right byte) bool {
+// isEnclosingPair reports whether left and right are a pair of angle brackets or quotes.
+func isEnclosingPair(left, right byte) bool {
 	isQuote := left == '"' || left == '\'' || left == '`'
 	return (left == '<' && right == '>') || (isQuote && left == right)
 }

@@ -15,31 +15,31 @@ import (
 )
 
 const (
-	// maxText is the maximum length of a fingerprint. A longer text is reduced to its first and
+	// maxLength is the maximum length of a fingerprint. A longer text is reduced to its first and
 	// last bytes, because either end can distinguish it from other errors.
-	maxText    = 300
-	firstBytes = 180
-	lastBytes  = 90
-	// maxCut is how many leading bytes of the fingerprint count if the error was truncated for storage. Storage cuts at
-	// a fixed length, so two errors that differ only in the length of a number are cut at different words. Ignoring
-	// their ends keeps them in one group.
-	maxCut = 1024
-	// minID is the minimum length of a hexadecimal ID.
-	minID = 8
-	// usualCodes is how many three-digit numbers an error can have without an extra allocation.
-	usualCodes = 8
+	maxLength  = 300
+	headLength = 180
+	tailLength = 90
+	// truncatedPrefixLength is how many leading bytes of the fingerprint count if the error was truncated for storage.
+	// Storage cuts at a fixed length, so two errors that differ only in the length of a number are cut at different
+	// words. Ignoring their ends keeps them in one group.
+	truncatedPrefixLength = 1024
+	// minIDLength is the minimum length of a hexadecimal ID.
+	minIDLength = 8
+	// preallocatedCodes is how many three-digit numbers an error can have without an extra allocation.
+	preallocatedCodes = 8
 	// Empty is the fingerprint of an empty message.
 	Empty = "(no text)"
 	// placeholder replaces a number or an ID.
 	placeholder = '#'
-	// otherValue replaces a value that is in the position of a status code but is not one, and addressPlaceholder
-	// replaces an e-mail address. Both contain ##, which the first version never writes, so they cannot be mistaken for
-	// a fingerprint of that version; see [Matches].
-	otherValue         = "##"
-	addressPlaceholder = "##@##"
-	// blank (two spaces) replaces any white space other than a single space, such as a tab or a
+	// nonStatusPlaceholder replaces a value that is in the position of a status code but is not one, and
+	// addressPlaceholder replaces an e-mail address. Both contain ##, which the first version never writes, so they
+	// cannot be mistaken for a fingerprint of that version; see [Matches].
+	nonStatusPlaceholder = "##"
+	addressPlaceholder   = "##@##"
+	// whiteSpacePlaceholder (two spaces) replaces any white space other than a single space, such as a tab or a
 	// line break, so that users can type a fingerprint as a search filter.
-	blank = "  "
+	whiteSpacePlaceholder = "  "
 	// ellipsis marks a truncation.
 	ellipsis = "…"
 )
@@ -60,13 +60,13 @@ func Text(message string) string {
 //  3. The third also keeps the status code in "404 NOT_FOUND".
 func versions(line string) [3][]byte {
 	// codes remembers the three-digit numbers that became #, and their positions. Each step below updates those
-	// positions, and withStatuses restores the numbers that its last argument takes for status codes.
-	first, codes := withoutValues(line, make([]codeCandidate, 0, usualCodes))
+	// positions, and restoreStatusCodes restores the numbers that its last argument takes for status codes.
+	first, codes := replaceValues(line, make([]codeCandidate, 0, preallocatedCodes))
 
-	second := withStatuses(first, codes, slotAt)
-	second = withoutAddresses(second, codes)
+	second := restoreStatusCodes(first, codes, statusRangeAt)
+	second = replaceAddresses(second, codes)
 
-	third := withStatuses(second, codes, slotBeforeConstant)
+	third := restoreStatusCodes(second, codes, statusRangeBeforeConstant)
 
 	return [...][]byte{first, second, third}
 }
@@ -98,7 +98,7 @@ func Matches(group, message string) bool {
 	return false
 }
 
-// shorten returns pattern, the fingerprint of message, with at most maxText bytes. A longer one keeps its start and
+// shorten returns pattern, the fingerprint of message, with at most maxLength bytes. A longer one keeps its start and
 // its end, with a checksum between them.
 //
 // message is needed only to see whether it is empty, or ends in the ellipsis that inbox.Clean appends when it truncates
@@ -109,11 +109,11 @@ func shorten(message string, pattern []byte) string {
 	}
 
 	text := string(pattern)
-	truncatedForStorage := strings.HasSuffix(message, ellipsis) && len(message) > maxCut
-	if truncatedForStorage && len(text) > maxCut {
-		text = text[:maxCut]
+	truncatedForStorage := strings.HasSuffix(message, ellipsis) && len(message) > truncatedPrefixLength
+	if truncatedForStorage && len(text) > truncatedPrefixLength {
+		text = text[:truncatedPrefixLength]
 	}
-	if len(text) <= maxText {
+	if len(text) <= maxLength {
 		return text
 	}
 
@@ -121,8 +121,8 @@ func shorten(message string, pattern []byte) string {
 	sum := fnv.New32a()
 	_, _ = sum.Write([]byte(text))
 
-	head := trimCutText(text[:firstBytes])
-	tail := trimCutText(text[len(text)-lastBytes:])
+	head := trimCutText(text[:headLength])
+	tail := trimCutText(text[len(text)-tailLength:])
 	return fmt.Sprintf("%s%s%08x%s%s", head, ellipsis, sum.Sum32(), ellipsis, tail)
 }
 
@@ -141,7 +141,7 @@ func Literal(text string) string {
 	isSubstitute := func(r rune) bool {
 		return r == placeholder || r == '…' || r == utf8.RuneError
 	}
-	text = strings.ReplaceAll(text, blank, ellipsis)
+	text = strings.ReplaceAll(text, whiteSpacePlaceholder, ellipsis)
 
 	longest := ""
 	for part := range strings.FieldsFuncSeq(text, isSubstitute) {

@@ -20,28 +20,28 @@ type Failure struct {
 // the error's text without its numbers and IDs; see [Text]. Outbox failures have no consumer, and are grouped by
 // topic and fingerprint. The zero value is ready to use.
 type Groups struct {
-	groups map[groupKey]*inbox.FailureGroup
-	texts  map[string]string // caches the fingerprint of each error text
+	groups             map[groupKey]*inbox.FailureGroup
+	fingerprintByError map[string]string // caches the fingerprint of each error text
 }
 
 // groupKey identifies a group of failures. text is the fingerprint of the error, and topic is set only for an outbox
 // message, which has no consumer.
-type groupKey struct{ consumer, topic, text string }
+type groupKey struct{ consumer, topic, fingerprint string }
 
 // Add counts a failure in its group, which it creates if necessary, and extends the group's time span to cover it.
 func (g *Groups) Add(f Failure) {
 	if g.groups == nil {
 		g.groups = map[groupKey]*inbox.FailureGroup{}
-		g.texts = map[string]string{}
+		g.fingerprintByError = map[string]string{}
 	}
 
-	text, known := g.texts[f.Error]
+	text, known := g.fingerprintByError[f.Error]
 	if !known {
 		text = Text(f.Error)
-		g.texts[f.Error] = text
+		g.fingerprintByError[f.Error] = text
 	}
 
-	key := groupKey{consumer: f.Consumer, text: text}
+	key := groupKey{consumer: f.Consumer, fingerprint: text}
 	if f.Consumer == "" { // an outbox message
 		key.topic = f.Topic
 	}

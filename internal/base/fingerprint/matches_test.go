@@ -100,7 +100,7 @@ func TestB9_EarlierGroupTextsStillSelect(t *testing.T) {
 func TestB9_GroupsSelectOnlyTheirOwnMessages(t *testing.T) {
 	earlier := func(message string) string {
 		message = firstLine(strings.TrimSpace(message))
-		text, _ := withoutValues(message, nil)
+		text, _ := replaceValues(message, nil)
 		return shorten(message, text)
 	}
 

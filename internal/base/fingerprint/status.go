@@ -18,9 +18,9 @@ type codeCandidate struct {
 	value  int // the original number
 }
 
-// moveCodes updates the offsets in codes after an edit of the fingerprint. The edit began at the offset start, and
-// replaced `removed` bytes with `added` bytes.
-func moveCodes(codes []codeCandidate, start, removed, added int) {
+// shiftCodeOffsets updates the offsets in codes after an edit of the fingerprint. The edit began at the offset start,
+// and replaced `removed` bytes with `added` bytes.
+func shiftCodeOffsets(codes []codeCandidate, start, removed, added int) {
 	for i := range codes {
 		switch c := &codes[i]; {
 		case c.offset >= start+removed:
@@ -31,17 +31,17 @@ func moveCodes(codes []codeCandidate, start, removed, added int) {
 	}
 }
 
-// statusSlot describes which numbers are status codes at a position in an error.
-type statusSlot int
+// statusRange describes which numbers are status codes at a position in an error.
+type statusRange int
 
 const (
-	noStatus  statusSlot = iota // none: the placeholder stays
-	anyStatus                   // 100 to 599
-	httpError                   // only HTTP error codes, because counts and amounts are also common there
+	noStatus  statusRange = iota // none: the placeholder stays
+	anyStatus                    // 100 to 599
+	httpError                    // only HTTP error codes, because counts and amounts are also common there
 )
 
 // accepts reports whether value is a status code in a position of this kind.
-func (s statusSlot) accepts(value int) bool {
+func (s statusRange) accepts(value int) bool {
 	if s == httpError {
 		isStandard := value >= 400 && http.StatusText(value) != ""
 		// These codes are not standard: nginx uses 499, and CDNs such as Cloudflare use 520 to 530.
@@ -51,13 +51,13 @@ func (s statusSlot) accepts(value int) bool {
 	return 100 <= value && value <= 599
 }
 
-// withStatuses puts the status codes back into text. classify reports whether the placeholder text[i] is in the
-// position of a status code, and codes holds the numbers that placeholders have replaced. withStatuses updates the
-// offsets in codes.
+// restoreStatusCodes puts the status codes back into text. classify reports whether the placeholder text[i] is in the
+// position of a status code, and codes holds the numbers that placeholders have replaced. restoreStatusCodes updates
+// the offsets in codes.
 //
 // Any other value in such a position becomes ##. If it stayed #, the result would equal the previous version's
 // fingerprint, which as a filter also selects the errors with real status codes; see [Matches].
-func withStatuses(text []byte, codes []codeCandidate, classify func(text []byte, i int) statusSlot) []byte {
+func restoreStatusCodes(text []byte, codes []codeCandidate, classify func(text []byte, i int) statusRange) []byte {
 	var out []byte
 	done := 0 // text[:done] has been copied to out or replaced
 	for i, c := range text {
@@ -80,10 +80,10 @@ func withStatuses(text []byte, codes []codeCandidate, classify func(text []byte,
 		if j >= 0 && s.accepts(codes[j].value) {
 			out = strconv.AppendInt(out, int64(codes[j].value), 10)
 		} else {
-			out = append(out, otherValue...)
+			out = append(out, nonStatusPlaceholder...)
 		}
 
-		moveCodes(codes, start, 1, len(out)-start)
+		shiftCodeOffsets(codes, start, 1, len(out)-start)
 	}
 
 	if out == nil {
@@ -93,8 +93,8 @@ func withStatuses(text []byte, codes []codeCandidate, classify func(text []byte,
 	return append(out, text[done:]...)
 }
 
-// slotAt classifies the placeholder text[i] by the words around it.
-func slotAt(text []byte, i int) statusSlot {
+// statusRangeAt classifies the placeholder text[i] by the words around it.
+func statusRangeAt(text []byte, i int) statusRange {
 	before := text[:i]
 	after := text[i+1:]
 
@@ -104,7 +104,7 @@ func slotAt(text []byte, i int) statusSlot {
 		return noStatus // part of a name, such as cus_# or #rd
 	}
 
-	if s := slotAfterKeyword(text, before, after); s != noStatus {
+	if s := statusRangeAfterKeyword(text, before, after); s != noStatus {
 		return s
 	}
 
@@ -123,10 +123,10 @@ func slotAt(text []byte, i int) statusSlot {
 	return noStatus
 }
 
-// slotAfterKeyword classifies a placeholder by the word that introduces it.
+// statusRangeAfterKeyword classifies a placeholder by the word that introduces it.
 //
 // text is the whole fingerprint, and before and after are its parts on either side of the placeholder.
-func slotAfterKeyword(text, before, after []byte) statusSlot {
+func statusRangeAfterKeyword(text, before, after []byte) statusRange {
 	var buf wordBuffer
 	word, rest := buf.lastWord(before)
 

@@ -10,9 +10,9 @@ import (
 // This file replaces the numbers and IDs in an error with placeholders. That is the first version of the
 // fingerprint, so its results must not change; see Matches.
 
-// withoutValues replaces each number and ID with #. It appends the unsigned three-digit numbers
+// replaceValues replaces each number and ID with #. It appends the unsigned three-digit numbers
 // among them to codes. The text that it returns must not change between releases; see [Matches].
-func withoutValues(text string, codes []codeCandidate) ([]byte, []codeCandidate) {
+func replaceValues(text string, codes []codeCandidate) ([]byte, []codeCandidate) {
 	out := make([]byte, 0, len(text))
 
 	// signed is true if the previous token did not change the length of out. That is the case for the sign of a number,
@@ -23,7 +23,7 @@ func withoutValues(text string, codes []codeCandidate) ([]byte, []codeCandidate)
 		var n int
 		out, n = appendToken(out, text)
 
-		// Record the numbers that may be status codes, so that withStatuses can restore them. In "503.50", 503 is
+		// Record the numbers that may be status codes, so that restoreStatusCodes can restore them. In "503.50", 503 is
 		// recorded first. The token 50 then merges into the same placeholder, which shows that 503 was only part of a
 		// longer value, so it is removed again.
 		last := len(codes) - 1
@@ -69,13 +69,13 @@ func appendToken(out []byte, text string) (_ []byte, n int) {
 		return append(out, c), 1
 	}
 
-	// Any white space other than a single space becomes blank.
+	// Any white space other than a single space becomes whiteSpacePlaceholder.
 	spaces := len(text) - len(strings.TrimLeftFunc(text, unicode.IsSpace))
 	if spaces == 1 && c == ' ' {
 		return append(out, c), 1
 	}
 	if spaces > 0 {
-		return append(out, blank...), spaces
+		return append(out, whiteSpacePlaceholder...), spaces
 	}
 
 	// What remains is a control character or a character outside ASCII. An unprintable one becomes U+FFFD.
@@ -128,8 +128,8 @@ func valueLength(text string, word int) int {
 	first := text[:word]
 	rest := text[word:]
 
-	// The first group of a UUID has 8 digits, which is also the value of minID.
-	startsWithUUID := word == minID && len(text) >= uuid && isUUID(text[:uuid]) && wordLength(text[uuid:]) == 0
+	// The first group of a UUID has 8 digits, which is also the value of minIDLength.
+	startsWithUUID := word == minIDLength && len(text) >= uuid && isUUID(text[:uuid]) && wordLength(text[uuid:]) == 0
 	if startsWithUUID {
 		return uuid
 	}
@@ -161,8 +161,8 @@ func valueLength(text string, word int) int {
 	return 0
 }
 
-// isID reports whether word consists of at least minID hexadecimal digits.
-func isID(word string) bool { return len(word) >= minID && isHexadecimal(word) }
+// isID reports whether word consists of at least minIDLength hexadecimal digits.
+func isID(word string) bool { return len(word) >= minIDLength && isHexadecimal(word) }
 
 // isUUID reports whether text, which has the length of a UUID, also has its form.
 func isUUID(text string) bool {

@@ -20,7 +20,7 @@ type AWSPublisher struct {
 // ReadAWSPublisher inspects a publisher of watermill-aws. It returns the zero value for any other publisher. An error
 // means that the module has changed; only Service is then set.
 func ReadAWSPublisher(publisher any) (p AWSPublisher, err error) {
-	defer recoverAs(&err, publisher)
+	defer recoverAsUnreadable(&err, publisher)
 	t := TypeOf(publisher)
 
 	switch TransportName(publisher) {
@@ -33,7 +33,7 @@ func ReadAWSPublisher(publisher any) (p AWSPublisher, err error) {
 	}
 
 	// The findings go to a copy, so that p has only Service after an error or a panic.
-	r := readFields(publisher)
+	r := newFieldReader(publisher)
 	found := p
 
 	if m := r.typeAt("config.Marshaler"); m != (Type{}) {
@@ -47,7 +47,7 @@ func ReadAWSPublisher(publisher any) (p AWSPublisher, err error) {
 	// Only the SQS publisher is checked for a function that builds the request, and so can change the encoding.
 	if p.Service == "SQS" {
 		// A function from outside the publisher's package is the application's.
-		input := r.kind("config.GenerateSendMessageInput", reflect.Func)
+		input := r.fieldOfKind("config.GenerateSendMessageInput", reflect.Func)
 		if input.IsValid() && !input.IsNil() {
 			name := runtime.FuncForPC(input.Pointer()).Name()
 			found.CustomInput = !strings.HasPrefix(name, t.Package+".")

@@ -19,14 +19,14 @@ type CancelTarget struct {
 // BunCancelTarget reads a connection of bun's driver, which can be wrapped or closed. It returns nil for other
 // drivers. It reads only fields that do not change after connecting.
 func BunCancelTarget(conn any) (_ *CancelTarget, err error) {
-	defer recoverAs(&err, conn)
+	defer recoverAsUnreadable(&err, conn)
 
 	found, inner := unwrapDriver[driver.Conn](conn)
 	if found != bun {
 		return nil, nil
 	}
 
-	r := readFields(inner)
+	r := newFieldReader(inner)
 	config := "conf"
 	if _, missing := r.lookup(config); missing {
 		config = "cfg" // older versions

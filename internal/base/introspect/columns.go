@@ -52,7 +52,7 @@ func IsStandardDestination(dest any) bool {
 
 // DriverRows returns the driver's rows in a *sql.Rows. The field never changes, even when the rows are closed.
 func DriverRows(rows any) (driver.Rows, error) {
-	r := readFields(rows)
+	r := newFieldReader(rows)
 	inner := fieldAs[driver.Rows](r, "rowsi")
 	return inner, r.err
 }
@@ -72,7 +72,7 @@ type PGXColumn struct {
 // ReadPGXColumn returns the decoder for the columns of rows that have the given database type name. The rows
 // can be wrapped or closed. No other code may use their connection during this call or [PGXColumn.Scan].
 func ReadPGXColumn(rows driver.Rows, typeName string) (_ PGXColumn, err error) {
-	defer recoverAs(&err, rows)
+	defer recoverAsUnreadable(&err, rows)
 
 	inner := rows
 	for i := 0; i < maxConnWrappers && !IsPGX(inner); i++ {
@@ -83,13 +83,13 @@ func ReadPGXColumn(rows driver.Rows, typeName string) (_ PGXColumn, err error) {
 		return PGXColumn{}, fmt.Errorf("%T does not belong to pgx", rows)
 	}
 
-	r := readFields(inner)
+	r := newFieldReader(inner)
 	conn := fieldAs[any](r, "conn")
 	if r.err != nil {
 		return PGXColumn{}, r.err
 	}
 
-	// These lines call conn.Conn().TypeMap(). A missing method panics, which recoverAs reports.
+	// These lines call conn.Conn().TypeMap(). A missing method panics, which recoverAsUnreadable reports.
 	native := callGetter(reflect.ValueOf(conn).MethodByName("Conn"))
 	types := callGetter(native.MethodByName("TypeMap"))
 

@@ -9,7 +9,7 @@ import (
 // connections outside the pool, so that a health check, for example, works while the pool is exhausted. The field
 // never changes after the pool is opened, so it is read without a lock.
 func Connector(db any) (driver.Connector, error) {
-	r := readFields(db)
+	r := newFieldReader(db)
 
 	// fieldAs does not check the type of a nil field. It is checked here, so that the router can test this function
 	// at startup with a zero sql.DB.

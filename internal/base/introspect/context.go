@@ -102,7 +102,7 @@ func checkContexts(withValue func(context.Context, any, any) context.Context) er
 		}
 	}
 
-	return unreadable(Type{Package: "context", Name: "Context"}, "its keys cannot be listed")
+	return unreadableError(Type{Package: "context", Name: "Context"}, "its keys cannot be listed")
 }
 
 // HasOnlyKeys reports whether ctx only adds values to context.Background, and the function known returns true for
@@ -126,13 +126,13 @@ func CheckValues(ctx, subscription context.Context) error {
 	// SQLTxKey prefers a key that holds a transaction. If the result holds none, watermill-sql has added only other
 	// values.
 	if key := SQLTxKey(ctx, subscription); key != nil && !isTx(ctx.Value(key)) {
-		return unreadable(TypeOf(key), fmt.Sprintf("its value has type %T", ctx.Value(key)))
+		return unreadableError(TypeOf(key), fmt.Sprintf("its value has type %T", ctx.Value(key)))
 	}
 
 	for _, key := range contextEntries(ctx, subscription) {
-		// kafkaNumber returns 0 for an unknown key, or for a value of an unexpected type.
-		if isKafkaKey(key) && kafkaNumber(key, ctx.Value(key)) == 0 {
-			return unreadable(TypeOf(key), fmt.Sprintf("the value of key %v has type %T", key, ctx.Value(key)))
+		// knownKafkaKeyNumber returns 0 for an unknown key, or for a value of an unexpected type.
+		if isKafkaKey(key) && knownKafkaKeyNumber(key, ctx.Value(key)) == 0 {
+			return unreadableError(TypeOf(key), fmt.Sprintf("the value of key %v has type %T", key, ctx.Value(key)))
 		}
 	}
 
@@ -168,7 +168,7 @@ func HasOwnValues(ctx, subscription context.Context) bool {
 
 		// A retry restores the values of watermill-kafka, but only those with the expected types.
 		if isKafkaKey(key) {
-			if kafkaNumber(key, ctx.Value(key)) == 0 {
+			if knownKafkaKeyNumber(key, ctx.Value(key)) == 0 {
 				return true
 			}
 			continue

@@ -68,7 +68,7 @@ func sqliteCode(failure error) (code int, cause error) {
 		switch t := TypeOf(err); {
 		case driverDeclaring(t) == mattn && t.Name == "Error":
 			// mattn keeps the extended code in a separate field, so Code needs no mask. An unreadable field yields 0.
-			code = int(readFields(err).int("Code"))
+			code = int(newFieldReader(err).int("Code"))
 
 		case driverDeclaring(t) == ncruces:
 			v := reflect.ValueOf(err)
@@ -117,12 +117,12 @@ func mysqlNumber(failure error) (number uint64, err error) {
 	if IsNil(failure) {
 		return 0, nil
 	}
-	defer recoverAs(&err, failure)
+	defer recoverAsUnreadable(&err, failure)
 
 	t := TypeOf(failure)
 	var field reflect.Value
 	if t.Name == "MySQLError" { // in any package, because forks of the driver have arbitrary import paths
-		field, _ = readFields(failure).lookup("Number")
+		field, _ = newFieldReader(failure).lookup("Number")
 	}
 
 	if field.CanUint() && field.Uint() != 0 {
@@ -138,7 +138,7 @@ func mysqlNumber(failure error) (number uint64, err error) {
 
 		// A number in the text, or the name MySQLError, shows that the driver has changed.
 		if number != 0 || t.Name == "MySQLError" {
-			return number, unreadable(t, "it is not a MySQLError with an unsigned field Number")
+			return number, unreadableError(t, "it is not a MySQLError with an unsigned field Number")
 		}
 	}
 

@@ -23,24 +23,24 @@ type Driver struct {
 	// SkipsCanceled is set if Exec can report success without running a statement whose context is canceled.
 	SkipsCanceled bool
 
-	socket   string            // the field path to the connection's net.Conn, for [Socket]; "" if not needed
-	spelling *strings.Replacer // see [Driver.Spell]
+	socketPath        string            // the field path to the connection's net.Conn, for [Socket]; "" if not needed
+	parameterReplacer *strings.Replacer // see [Driver.Spell]
 }
 
 // The drivers are compared by address, so each needs a separate value, even if it has no differences.
 var (
 	otherDriver = &Driver{}
 
-	libPQ = &Driver{socket: "c"}
-	pgx   = &Driver{socket: "conn.pgConn.conn"}
+	libPQ = &Driver{socketPath: "c"}
+	pgx   = &Driver{socketPath: "conn.pgConn.conn"}
 	// bun needs no socket, because its read timeout ends a call on a half-open connection.
 	bun   = &Driver{UnsafePrepared: true, HidesAbort: true, AbandonsStatement: true}
-	mysql = &Driver{socket: "netConn"}
+	mysql = &Driver{socketPath: "netConn"}
 
 	modernc  = &Driver{}
 	ncruces  = &Driver{}
 	glebarez = &Driver{KeepsFailedCommit: true, SkipsCanceled: true}
-	mattn    = &Driver{spelling: strings.NewReplacer(
+	mattn    = &Driver{parameterReplacer: strings.NewReplacer(
 		"_pragma=busy_timeout(5000)", "_busy_timeout=5000",
 		"_pragma=journal_mode(WAL)", "_journal_mode=WAL",
 		"_pragma=synchronous(FULL)", "_synchronous=FULL",
@@ -93,10 +93,10 @@ func DriverOfConn(conn any) *Driver {
 // Spell adapts a remedy, the advice in a warning or an error, to this driver. SQLite's drivers spell their
 // connection parameters differently. The remedy must use the spelling of modernc.org/sqlite, which Spell replaces.
 func (d *Driver) Spell(remedy string) string {
-	if d.spelling == nil {
+	if d.parameterReplacer == nil {
 		return remedy
 	}
-	return d.spelling.Replace(remedy)
+	return d.parameterReplacer.Replace(remedy)
 }
 
 // maxConnWrappers limits how many wrappers around a driver or its connection, such as those of tracing

@@ -17,16 +17,16 @@ import (
 // ErrUnreadable means that a type lacks the fields or methods that a probe expects.
 var ErrUnreadable = errors.New("unreadable")
 
-// unreadable returns an [ErrUnreadable] that names the changed type. detail says what the probe expected of it.
-func unreadable(t Type, detail string) error {
+// unreadableError returns an [ErrUnreadable] that names the changed type. detail says what the probe expected of it.
+func unreadableError(t Type, detail string) error {
 	return fmt.Errorf("%s.%s is %w: %s", t.Package, t.Name, ErrUnreadable, detail)
 }
 
-// recoverAs converts a panic in a probe of v to an [ErrUnreadable], which it stores in *err. Package reflect panics if
-// a field or method has changed. recoverAs must be deferred directly, or recover has no effect.
-func recoverAs(err *error, v any) {
+// recoverAsUnreadable converts a panic in a probe of v to an [ErrUnreadable], which it stores in *err. Package reflect
+// panics if a field or method has changed. recoverAsUnreadable must be deferred directly, or recover has no effect.
+func recoverAsUnreadable(err *error, v any) {
 	if cause := recover(); cause != nil {
-		*err = unreadable(TypeOf(v), fmt.Sprint(cause))
+		*err = unreadableError(TypeOf(v), fmt.Sprint(cause))
 	}
 }
 

@@ -24,7 +24,7 @@ func CustomMiddlewares(router any, handler string, newRouter any) (names []strin
 	builtIn := messageDir + "/router/middleware"
 
 	// The middlewares that could be read are returned together with an error.
-	list, err := middlewares(router, handler)
+	list, err := readMiddlewares(router, handler)
 	for _, f := range list {
 		if f != nil && !isBuiltIn(f, builtIn) {
 			names = append(names, describeFunc(f))
@@ -40,7 +40,7 @@ func CustomMiddlewares(router any, handler string, newRouter any) (names []strin
 // If there is none, the stages can rely on no middleware changing a message. An unknown case must therefore count
 // as true.
 func HasMiddlewares(router any, handler string) bool {
-	list, err := middlewares(router, handler)
+	list, err := readMiddlewares(router, handler)
 	if err != nil {
 		return true
 	}
@@ -53,11 +53,11 @@ func HasMiddlewares(router any, handler string) bool {
 	})
 }
 
-// middlewares returns the functions of the middlewares that apply to a handler: the router-level ones and its own. An
-// element is nil if the runtime cannot identify the function. It holds Watermill's own lock while it reads the list.
-func middlewares(router any, handler string) (functions []*runtime.Func, err error) {
-	r := readFields(router)
-	list := r.kind("middlewares", reflect.Slice)
+// readMiddlewares returns the functions of the middlewares that apply to a handler: the router-level ones and its own.
+// An element is nil if the runtime cannot identify the function. It holds Watermill's own lock while it reads the list.
+func readMiddlewares(router any, handler string) (functions []*runtime.Func, err error) {
+	r := newFieldReader(router)
+	list := r.fieldOfKind("middlewares", reflect.Slice)
 	mu := fieldAs[*sync.RWMutex](r, "middlewaresLock")
 	if mu == nil || !list.IsValid() {
 		r.fail("it has no list of middlewares")
@@ -69,7 +69,7 @@ func middlewares(router any, handler string) (functions []*runtime.Func, err err
 
 	for i := range list.Len() {
 		r.root = list.Index(i) // the following paths start at this element
-		fn := r.kind("Handler", reflect.Func)
+		fn := r.fieldOfKind("Handler", reflect.Func)
 		owner := r.string("HandlerName")
 		forAll := r.bool("IsRouterLevel")
 		if fn.IsValid() && (forAll || owner == handler) {

@@ -8,7 +8,7 @@ import "context"
 // Package pgxuow uses it to connect outside the pool. A pool from pgxpool.New2 has an empty configuration, so only
 // this function knows the server and the credentials.
 func PGXPoolConnect[Conn any](pool any) (func(context.Context) (Conn, error), error) {
-	r := readFields(pool)
+	r := newFieldReader(pool)
 	connect := fieldAs[func(context.Context) (Conn, error)](r, "connect")
 	if connect == nil {
 		r.fail("its field connect is nil")
@@ -22,6 +22,6 @@ func PGXPoolConnect[Conn any](pool any) (func(context.Context) (Conn, error), er
 // That callback would receive the notifications that the library waits for, and cannot be removed. Package pgxuow
 // then reads them from the protocol directly.
 func HasConnect2OnNotification(config any) bool {
-	callback, _ := readFields(config).lookup("Connect2Options.OnNotification")
+	callback, _ := newFieldReader(config).lookup("Connect2Options.OnNotification")
 	return callback.IsValid() && !callback.IsZero()
 }

@@ -45,9 +45,9 @@ func Postgres(conn any) (*PostgresConn, error) {
 
 // readPQ reads the private fields of a connection of lib/pq.
 func readPQ(conn any) (_ *PostgresConn, err error) {
-	defer recoverAs(&err, conn)
+	defer recoverAsUnreadable(&err, conn)
 
-	r := readFields(conn)
+	r := newFieldReader(conn)
 	pid := "pid"
 	if _, missing := r.lookup(pid); missing {
 		pid = "processID" // older versions
@@ -55,7 +55,7 @@ func readPQ(conn any) (_ *PostgresConn, err error) {
 
 	c := &PostgresConn{
 		PID:    uint32(r.int(pid)),
-		Socket: fieldAs[net.Conn](r, libPQ.socket),
+		Socket: fieldAs[net.Conn](r, libPQ.socketPath),
 		Reader: fieldAs[*bufio.Reader](r, "buf"),
 	}
 	c.Execer, _ = conn.(driver.ExecerContext)
@@ -68,9 +68,9 @@ func readPQ(conn any) (_ *PostgresConn, err error) {
 
 // readPGX uses the exported methods of the *pgx.Conn in a connection of pgx's package stdlib.
 func readPGX(conn any) (_ *PostgresConn, err error) {
-	defer recoverAs(&err, conn)
+	defer recoverAsUnreadable(&err, conn)
 
-	r := readFields(conn)
+	r := newFieldReader(conn)
 	config := r.field("connConfig")
 
 	// If pgx has removed that field, a pool's connection cannot be recognized. Borrowed is the safe assumption.
@@ -90,21 +90,21 @@ func readPGX(conn any) (_ *PostgresConn, err error) {
 	execer, ok := conn.(driver.ExecerContext)
 	native := callGetter(reflect.ValueOf(conn).MethodByName("Conn"))
 	if !ok || !native.IsValid() {
-		return nil, unreadable(r.rootType, "the method Conn or ExecContext has changed")
+		return nil, unreadableError(r.rootType, "the method Conn or ExecContext has changed")
 	}
 
 	backend, ok := nonNil[interface{ PID() uint32 }](callGetter(native.MethodByName("PgConn")))
 	if !ok {
-		return nil, unreadable(r.rootType, "the method PgConn or PID has changed")
+		return nil, unreadableError(r.rootType, "the method PgConn or PID has changed")
 	}
 
 	wait := native.MethodByName("WaitForNotification")
 	if !wait.IsValid() || !returnsNotification(wait.Type()) {
-		return nil, unreadable(r.rootType, "the method WaitForNotification has changed")
+		return nil, unreadableError(r.rootType, "the method WaitForNotification has changed")
 	}
 
 	waitForPayload := func(ctx context.Context) (_ string, err error) {
-		defer recoverAs(&err, conn)
+		defer recoverAsUnreadable(&err, conn)
 
 		results := wait.Call([]reflect.Value{reflect.ValueOf(ctx)})
 		if err, _ := results[1].Interface().(error); err != nil {
@@ -125,7 +125,7 @@ func readPGX(conn any) (_ *PostgresConn, err error) {
 // closesItsConn reports whether closing a stdlib connection closes its *pgx.Conn instead of releasing it to a
 // pool. Nothing else distinguishes a connection of stdlib.OpenDB2 from a borrowed connection.
 func closesItsConn(r *fieldReader) bool {
-	f := r.kind("close", reflect.Func)
+	f := r.fieldOfKind("close", reflect.Func)
 	if !f.IsValid() || f.IsNil() {
 		return false
 	}

@@ -11,7 +11,7 @@ import (
 // Package migrate compares it with the ID that the server reports. A pooler such as PgBouncer makes up the ID that
 // it tells the driver, so equal IDs show that the connection is direct.
 func PostgresPID(conn any) (pid uint32, err error) {
-	defer recoverAs(&err, conn)
+	defer recoverAsUnreadable(&err, conn)
 
 	c, err := Postgres(conn)
 	if err != nil {
@@ -25,7 +25,8 @@ func PostgresPID(conn any) (pid uint32, err error) {
 	}
 
 	// The function Postgres leaves PID unset for a connection that is borrowed from a pgx pool. These lines remove any
-	// wrappers and call conn.Conn().PgConn().PID(). If Conn is missing, reflect panics, which recoverAs reports.
+	// wrappers and call conn.Conn().PgConn().PID(). If Conn is missing, reflect panics, which recoverAsUnreadable
+	// reports.
 	_, conn = unwrapDriver[driver.Conn](conn)
 	native := callGetter(reflect.ValueOf(conn).MethodByName("Conn"))
 	pgConn := callGetter(native.MethodByName("PgConn"))

@@ -21,8 +21,8 @@ func PublishersDiffer(a, b any, topic string) bool {
 		return !Identical(a, b)
 	}
 
-	first, errFirst := destination(a, topic)
-	second, errSecond := destination(b, topic)
+	first, errFirst := destinationSettings(a, topic)
+	second, errSecond := destinationSettings(b, topic)
 	if errFirst != nil || errSecond != nil {
 		return true
 	}
@@ -30,16 +30,16 @@ func PublishersDiffer(a, b any, topic string) bool {
 	return !slices.Equal(first, second)
 }
 
-// destination returns the settings that decide where and how a publisher sends the messages of topic, or nil for a
-// publisher of another transport than RabbitMQ or Kafka. The settings can contain a password, so they must not be
+// destinationSettings returns the settings that decide where and how a publisher sends the messages of topic, or nil
+// for a publisher of another transport than RabbitMQ or Kafka. The settings can contain a password, so they must not be
 // logged.
 //
-// The result is only compared with that of another publisher of the same type, so its elements have no labels.
-// destination calls the configured functions that derive the exchange and the routing key from topic.
-func destination(publisher any, topic string) (settings []string, err error) {
-	defer recoverAs(&err, publisher)
+// The result is only compared with that of another publisher of the same type, so its elements have no labels. The
+// function calls the configured functions that derive the exchange and the routing key from topic.
+func destinationSettings(publisher any, topic string) (settings []string, err error) {
+	defer recoverAsUnreadable(&err, publisher)
 
-	r := readFields(publisher)
+	r := newFieldReader(publisher)
 	// Watermill's publishers hold their settings in the field config, and this library's in cfg.
 	config := "config"
 	if r.rootType.In(rabbitMQPackage) || r.rootType.In(nativeKafkaPackage) {

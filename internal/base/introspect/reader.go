@@ -14,15 +14,15 @@ type fieldReader struct {
 	err      error
 }
 
-// readFields returns a fieldReader for v, or for the value to which v points.
-func readFields(v any) *fieldReader {
+// newFieldReader returns a fieldReader for v, or for the value to which v points.
+func newFieldReader(v any) *fieldReader {
 	return &fieldReader{rootType: TypeOf(v), root: indirect(reflect.ValueOf(v))}
 }
 
 // fail records that the value is unreadable, unless a failure is already recorded.
 func (r *fieldReader) fail(detail string) {
 	if r.err == nil {
-		r.err = unreadable(r.rootType, detail)
+		r.err = unreadableError(r.rootType, detail)
 	}
 }
 
@@ -57,9 +57,9 @@ func (r *fieldReader) field(path string) reflect.Value {
 	return v
 }
 
-// kind returns the value that a field holds or points to, and records a failure unless that value has the given kind.
-// It returns the zero Value if the field is nil, missing or of another kind.
-func (r *fieldReader) kind(path string, kind reflect.Kind) reflect.Value {
+// fieldOfKind returns the value that a field holds or points to, and records a failure unless that value has the given
+// kind. It returns the zero Value if the field is nil, missing or of another kind.
+func (r *fieldReader) fieldOfKind(path string, kind reflect.Kind) reflect.Value {
 	v := indirect(r.field(path))
 	if v.IsValid() && v.Kind() != kind {
 		r.fail("its field " + path + " has type " + v.Type().String())
@@ -70,13 +70,13 @@ func (r *fieldReader) kind(path string, kind reflect.Kind) reflect.Value {
 
 // bool returns the value of the field at path, or false if the field is nil, missing or of another kind.
 func (r *fieldReader) bool(path string) bool {
-	v := r.kind(path, reflect.Bool)
+	v := r.fieldOfKind(path, reflect.Bool)
 	return v.IsValid() && v.Bool()
 }
 
 // string returns the value of the field at path, or "" if the field is nil, missing or of another kind.
 func (r *fieldReader) string(path string) string {
-	if v := r.kind(path, reflect.String); v.IsValid() {
+	if v := r.fieldOfKind(path, reflect.String); v.IsValid() {
 		return v.String()
 	}
 	return ""
@@ -88,7 +88,7 @@ func (r *fieldReader) int(path string) int64 {
 	if v := indirect(r.field(path)); v.CanInt() {
 		return v.Int()
 	}
-	r.kind(path, reflect.Int) // records the failure, unless the field is nil
+	r.fieldOfKind(path, reflect.Int) // records the failure, unless the field is nil
 	return 0
 }
 

@@ -18,8 +18,8 @@ type Record struct {
 	Key       []byte
 }
 
-// value returns the field that watermill-kafka stores under the context key with this number, or nil.
-func (r *Record) value(number int64) any {
+// fieldForKey returns the field that watermill-kafka stores under the context key with this number, or nil.
+func (r *Record) fieldForKey(number int64) any {
 	switch number {
 	case kafkaPartition:
 		return r.Partition
@@ -34,9 +34,9 @@ func (r *Record) value(number int64) any {
 	return nil
 }
 
-// set stores one of watermill-kafka's context values in r. No two fields have the same type, so the type of value
-// selects the field. A value of any other type is ignored.
-func (r *Record) set(value any) {
+// setFieldByType stores one of watermill-kafka's context values in r. No two fields have the same type, so the type of
+// value selects the field. A value of any other type is ignored.
+func (r *Record) setFieldByType(value any) {
 	switch v := value.(type) {
 	case int32:
 		r.Partition = v
@@ -49,8 +49,8 @@ func (r *Record) set(value any) {
 	}
 }
 
-// recordKey is the context key of the whole *Record. It is unrelated to the Kafka key in Record.Key.
-type recordKey struct{}
+// recordContextKey is the context key of the whole *Record. It is unrelated to the Kafka key in Record.Key.
+type recordContextKey struct{}
 
 // WithRecord returns a context that carries r. watermill-kafka's accessors, such as MessagePartitionFromCtx, also work
 // on it. A service that switches to this library's subscriber may still use them to derive message IDs.
@@ -68,17 +68,17 @@ type RecordContext struct {
 // Value returns the whole record for the key of [RecordIn], and one of its fields for a key of watermill-kafka. It
 // passes any other key to the parent context.
 func (c *RecordContext) Value(key any) any {
-	if key == (recordKey{}) {
+	if key == (recordContextKey{}) {
 		return &c.Record
 	}
 	if k := reflect.ValueOf(key); k.CanInt() && isKafkaKey(key) {
-		return c.Record.value(k.Int())
+		return c.Record.fieldForKey(k.Int())
 	}
 	return c.Context.Value(key)
 }
 
 // RecordIn returns the record from [WithRecord] or [WithKafkaValues], or nil.
 func RecordIn(ctx context.Context) *Record {
-	r, _ := ctx.Value(recordKey{}).(*Record)
+	r, _ := ctx.Value(recordContextKey{}).(*Record)
 	return r
 }

@@ -101,10 +101,10 @@ type savedKafkaContext struct {
 // Value builds a Record for the key of RecordIn, and decodes one field for a key of watermill-kafka. It passes any
 // other key to the parent context.
 func (c savedKafkaContext) Value(key any) any {
-	if key == (recordKey{}) {
+	if key == (recordContextKey{}) {
 		r := new(Record)
-		for number := range kafkaTypes { // the numbers of all four context keys
-			r.set(c.value(number))
+		for number := range kafkaValueTypes { // the numbers of all four context keys
+			r.setFieldByType(c.decodeValue(number))
 		}
 		return r
 	}
@@ -114,12 +114,12 @@ func (c savedKafkaContext) Value(key any) any {
 		return c.Context.Value(key)
 	}
 
-	return c.value(k.Int())
+	return c.decodeValue(k.Int())
 }
 
-// value decodes the saved value of the context key with this number. It returns nil if there is none. SaveKafkaValues
-// wrote the text, so parse errors are ignored; a malformed number or time becomes zero.
-func (c savedKafkaContext) value(number int64) any {
+// decodeValue decodes the saved value of the context key with this number. It returns nil if there is none.
+// SaveKafkaValues wrote the text, so parse errors are ignored; a malformed number or time becomes zero.
+func (c savedKafkaContext) decodeValue(number int64) any {
 	kind, text, _ := strings.Cut(c.saved.Get(strconv.FormatInt(number, 10)), " ")
 	switch kind {
 	case "int32":

@@ -13,15 +13,15 @@ import (
 // Socket returns the network connection in a connection of lib/pq, pgx or go-sql-driver/mysql, which can be
 // wrapped. It returns nil for other drivers. It reads only fields that do not change after connecting.
 func Socket(conn any) (_ net.Conn, err error) {
-	defer recoverAs(&err, conn)
+	defer recoverAsUnreadable(&err, conn)
 
 	found, inner := unwrapDriver[driver.Conn](conn)
-	if found.socket == "" { // no field path to a socket is listed for this driver
+	if found.socketPath == "" { // no field path to a socket is listed for this driver
 		return nil, nil
 	}
 
-	r := readFields(inner)
-	socket := fieldAs[net.Conn](r, found.socket)
+	r := newFieldReader(inner)
+	socket := fieldAs[net.Conn](r, found.socketPath)
 	return socket, r.err
 }
 

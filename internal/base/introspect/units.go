@@ -25,28 +25,31 @@ func CallInUnit(ctx context.Context, handler bool, fn func(context.Context) erro
 	defer runningUnits.Add(-1)
 
 	if handler {
-		return inHandler(ctx, fn)
+		return callInHandlerFrame(ctx, fn)
 	}
-	return inUnit(ctx, fn)
+	return callInUnitFrame(ctx, fn)
 }
 
-// inUnit and inHandler exist only to put a recognizable frame on the stack, so they must not be inlined.
+// callInUnitFrame and callInHandlerFrame exist only to put a recognizable frame on the stack, so they must not be
+// inlined.
 //
 //go:noinline
-func inUnit(ctx context.Context, fn func(context.Context) error) error { return fn(ctx) }
+func callInUnitFrame(ctx context.Context, fn func(context.Context) error) error { return fn(ctx) }
 
 //go:noinline
-func inHandler(ctx context.Context, fn func(context.Context) error) error { return fn(ctx) }
+func callInHandlerFrame(ctx context.Context, fn func(context.Context) error) error { return fn(ctx) }
 
-// The return addresses within inUnit and inHandler. Comparing addresses avoids a symbol lookup for each frame.
+// The return addresses within callInUnitFrame and callInHandlerFrame. Comparing addresses avoids a symbol lookup for
+// each frame.
 var (
-	unitFrame    = frameOf(inUnit)
-	handlerFrame = frameOf(inHandler)
+	unitFrame    = returnAddressIn(callInUnitFrame)
+	handlerFrame = returnAddressIn(callInHandlerFrame)
 )
 
-// frameOf returns the address that a stack trace shows for call, which is inUnit or inHandler, while its callback runs.
-// It finds that address by invoking call once, with a callback that records its own caller.
-func frameOf(call func(context.Context, func(context.Context) error) error) uintptr {
+// returnAddressIn returns the address that a stack trace shows for call, which is callInUnitFrame or
+// callInHandlerFrame, while its callback runs. It finds that address by invoking call once, with a callback that
+// records its own caller.
+func returnAddressIn(call func(context.Context, func(context.Context) error) error) uintptr {
 	var frame [1]uintptr
 	_ = call(context.Background(), func(context.Context) error {
 		runtime.Callers(skipToCaller, frame[:])

@@ -61,13 +61,13 @@ func AckDeadline(subscriber any) (time.Duration, error) {
 		return 0, nil
 	}
 
-	r := readFields(subscriber)
-	v := r.kind(field, reflect.Int64)
+	r := newFieldReader(subscriber)
+	v := r.fieldOfKind(field, reflect.Int64)
 	if !v.IsValid() {
 		return 0, r.err
 	}
 	if v.Type() != reflect.TypeFor[time.Duration]() { // the unit is unknown
-		return 0, unreadable(r.rootType, "its field "+field+" is not a time.Duration")
+		return 0, unreadableError(r.rootType, "its field "+field+" is not a time.Duration")
 	}
 
 	return time.Duration(v.Int()), nil
@@ -98,7 +98,7 @@ const (
 // UnsafeSettings returns the unsafe settings of a publisher or subscriber, and an error for each
 // unreadable setting.
 func UnsafeSettings(v any) (found []Setting, errs []error) {
-	r := readFields(v)
+	r := newFieldReader(v)
 
 	// add records the result of one check. The reads for that check have already run, and have left any failure in
 	// r.err. add then reports the failure instead of the result, and clears it, so that the following checks still
@@ -137,7 +137,7 @@ func UnsafeSettings(v any) (found []Setting, errs []error) {
 		add(NATSCore, core)
 
 		if !core && name == "nats.Subscriber" {
-			options := r.kind("config.JetStream.SubscribeOptions", reflect.Slice)
+			options := r.fieldOfKind("config.JetStream.SubscribeOptions", reflect.Slice)
 			add(NATSAutoAck, !hasManualAck(options))
 		}
 

@@ -13,7 +13,7 @@ import (
 //
 // With NoRequeueOnNack and without such an exchange, the broker discards a nacked message.
 func AMQPNack(subscriber any) (noRequeue, hasExchange bool, err error) {
-	r := readFields(subscriber)
+	r := newFieldReader(subscriber)
 	noRequeue = r.bool("config.Consume.NoRequeueOnNack")
 	hasExchange = noRequeue && queueArgument(r, "x-dead-letter-exchange").IsValid()
 	return noRequeue, hasExchange, r.err
@@ -23,7 +23,7 @@ func AMQPNack(subscriber any) (noRequeue, hasExchange bool, err error) {
 // queue that is not durable, so a broker restart loses its messages. competing is true unless the queue has a
 // single active consumer, so that several consumers can receive its messages concurrently.
 func AMQPQueue(subscriber any) (transient, competing bool, err error) {
-	r := readFields(subscriber)
+	r := newFieldReader(subscriber)
 
 	// An ExistingTopology declares no queue, so the setting Durable does not apply.
 	transient = !r.bool("config.Queue.Durable") &&
@@ -37,7 +37,7 @@ func AMQPQueue(subscriber any) (transient, competing bool, err error) {
 
 // queueArgument returns an argument of a watermill-amqp subscriber's queue, or the zero Value.
 func queueArgument(r *fieldReader, name string) reflect.Value {
-	arguments := r.kind("config.Queue.Arguments", reflect.Map)
+	arguments := r.fieldOfKind("config.Queue.Arguments", reflect.Map)
 	if !arguments.IsValid() {
 		return arguments
 	}
@@ -55,7 +55,7 @@ func queueArgument(r *fieldReader, name string) reflect.Value {
 //
 // If only one of a publisher and its subscriber does, the messages may never reach the queue.
 func AMQPUsesExchange(v any) (bool, error) {
-	r := readFields(v)
+	r := newFieldReader(v)
 	// Watermill's types hold their settings in the field config, and this library's in cfg.
 	config := "config"
 	if r.rootType.In(rabbitMQPackage) {
@@ -82,7 +82,7 @@ func AMQPConnection(subscriber any) (current func() AMQPConn, err error) {
 		method.Type().Out(0).Kind() == reflect.Pointer &&
 		method.Type().Out(0).Implements(reflect.TypeFor[AMQPConn]())
 	if !returnsConn {
-		return nil, unreadable(TypeOf(subscriber), "it has no method Connection that returns a closable connection")
+		return nil, unreadableError(TypeOf(subscriber), "it has no method Connection that returns a closable connection")
 	}
 
 	return func() AMQPConn {

@@ -13,7 +13,7 @@ func SlogLogger(adapter any) (*slog.Logger, error) {
 	if logger, ok := Wrapped[*slog.Logger](adapter); ok {
 		return logger, nil
 	}
-	return nil, unreadable(t, "its *slog.Logger was not found")
+	return nil, unreadableError(t, "its *slog.Logger was not found")
 }
 
 // DelayConfig returns the configuration of a publisher from Watermill's delay.NewPublisher. Config must be
@@ -24,7 +24,7 @@ func SlogLogger(adapter any) (*slog.Logger, error) {
 func DelayConfig[Config any](publisher any) (cfg Config, found bool, err error) {
 	cfg, found = Wrapped[Config](publisher)
 	if t := TypeOf(publisher); !found && t.In("watermill/components/delay") {
-		err = unreadable(t, "its PublisherConfig was not found")
+		err = unreadableError(t, "its PublisherConfig was not found")
 	}
 	return cfg, found, err
 }

@@ -18,8 +18,8 @@ const (
 	kafkaRecordKey = 4
 )
 
-// kafkaTypes holds the type of the value under each context key of watermill-kafka.
-var kafkaTypes = map[int64]reflect.Type{
+// kafkaValueTypes holds the type of the value under each context key of watermill-kafka.
+var kafkaValueTypes = map[int64]reflect.Type{
 	kafkaPartition: reflect.TypeFor[int32](),
 	kafkaOffset:    reflect.TypeFor[int64](),
 	kafkaTimestamp: reflect.TypeFor[time.Time](),
@@ -30,14 +30,15 @@ var kafkaTypes = map[int64]reflect.Type{
 // compared.
 func isKafkaKey(key any) bool { return TypeOf(key).In(kafkaPackage) }
 
-// kafkaNumber returns the number of key, for which the caller has checked isKafkaKey. It returns 0 if kafkaTypes lacks
-// that number or lists another type than that of value, which means that watermill-kafka has changed.
-func kafkaNumber(key, value any) int64 {
+// knownKafkaKeyNumber returns the number of key, for which the caller has checked isKafkaKey. It returns 0 if
+// kafkaValueTypes lacks that number or lists another type than that of value, which means that watermill-kafka has
+// changed.
+func knownKafkaKeyNumber(key, value any) int64 {
 	k := reflect.ValueOf(key)
 	if !k.CanInt() || value == nil {
 		return 0
 	}
-	if kafkaTypes[k.Int()] != reflect.TypeOf(value) {
+	if kafkaValueTypes[k.Int()] != reflect.TypeOf(value) {
 		return 0
 	}
 
@@ -82,7 +83,7 @@ func WatermillRecord(ctx context.Context) (r *Record) {
 		if r == nil {
 			r = new(Record)
 		}
-		r.set(value)
+		r.setFieldByType(value)
 	}
 	return r
 }

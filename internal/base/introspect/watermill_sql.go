@@ -66,7 +66,7 @@ func StandardTx(tx any) *sql.Tx {
 // The router lets a handler join watermill-sql's transaction automatically only in that case, because only a shared
 // pool proves that the inbox is in the subscriber's database.
 func BelongsTo(tx any, pool *sql.DB) (bool, error) {
-	r := readFields(tx)
+	r := newFieldReader(tx)
 	db := fieldAs[*sql.DB](r, "db")
 	return db != nil && db == pool, r.err
 }
@@ -76,11 +76,11 @@ func BelongsTo(tx any, pool *sql.DB) (bool, error) {
 // If a handler joins the subscriber's transactions, the router uses the result to avoid running its stored messages at
 // a weaker level.
 func SQLIsolation(subscriber any) (level sql.IsolationLevel, err error) {
-	defer recoverAs(&err, subscriber)
+	defer recoverAsUnreadable(&err, subscriber)
 
 	type isolationProvider interface{ SubscribeIsolationLevel() sql.IsolationLevel }
 
-	r := readFields(subscriber)
+	r := newFieldReader(subscriber)
 	if schema := fieldAs[isolationProvider](r, "config.SchemaAdapter"); schema != nil {
 		level = schema.SubscribeIsolationLevel()
 	}
@@ -92,7 +92,7 @@ func SQLIsolation(subscriber any) (level sql.IsolationLevel, err error) {
 // https://github.com/ThreeDotsLabs/watermill-sql/blob/v4.1.2/pkg/sql/subscriber.go#L356
 func SQLQueueFetchesBatches(subscriber any) (bool, error) {
 	const size = "config.SchemaAdapter.SubscribeBatchSize"
-	r := readFields(subscriber)
+	r := newFieldReader(subscriber)
 	// A queue schema is recognized by its offsets adapter, such as PostgreSQLQueueOffsetsAdapter.
 	if !strings.HasSuffix(r.typeAt("config.OffsetsAdapter").Name, "QueueOffsetsAdapter") {
 		return false, r.err

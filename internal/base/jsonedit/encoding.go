@@ -16,10 +16,10 @@ const (
 	saveUTF8 = "save the file as UTF-8"
 )
 
-// decode converts data to UTF-8 without a byte order mark. note is a sentence that tells the operator about the
+// decodeToUTF8 converts data to UTF-8 without a byte order mark. note is a sentence that tells the operator about the
 // conversion, or "" if none was needed. If data is malformed, p says why, and text includes at least everything before
 // p.offset, so that the caller can compute the line and column.
-func decode(data []byte) (text []byte, note string, p *problem) {
+func decodeToUTF8(data []byte) (text []byte, note string, p *problem) {
 	if name, width, order := wideEncoding(data); width > 0 {
 		text, ok := decodeWide(data, width, order)
 		text = bytes.TrimLeft(text, bom)

@@ -9,14 +9,14 @@ import (
 	"unicode/utf8"
 )
 
-// space holds the white space characters of JSON.
-const space = " \t\r\n"
+// whiteSpace holds the white space characters of JSON.
+const whiteSpace = " \t\r\n"
 
 // Applies reports whether edits of a payload are checked. That is the case if the payload is a JSON
 // object or array in UTF-8. Scalars are excluded, because text or binary data such as the byte "1"
 // can be valid JSON by accident.
 func Applies(payload []byte) bool {
-	start := bytes.TrimLeft(payload, space)
+	start := bytes.TrimLeft(payload, whiteSpace)
 	return len(start) > 0 && (start[0] == '{' || start[0] == '[') && isValidJSON(payload)
 }
 
@@ -43,13 +43,13 @@ func Prepare(old, edited []byte, force bool) (payload []byte, note string, err e
 		return edited, note, nil
 	}
 
-	text, note, p := decode(edited)
+	text, note, p := decodeToUTF8(edited)
 	if p == nil {
 		p = checkSyntax(text)
 	}
 
 	if p != nil {
-		line, column := position(text[:p.offset])
+		line, column := lineAndColumnAfter(text[:p.offset])
 		return nil, "", fmt.Errorf("the new payload is not valid JSON: line %d, column %d: %s; %s",
 			line, column, p.cause, p.fix)
 	}
@@ -66,9 +66,9 @@ type problem struct {
 	cause, fix string
 }
 
-// position returns the line and column that follow text. Both start at 1, and columns count
+// lineAndColumnAfter returns the line and column that follow text. Both start at 1, and columns count
 // characters, as in an editor.
-func position(text []byte) (line, column int) {
+func lineAndColumnAfter(text []byte) (line, column int) {
 	// The first two counts both include each "\r\n", which is a single line break.
 	breaks := bytes.Count(text, []byte("\n")) + bytes.Count(text, []byte("\r")) - bytes.Count(text, []byte("\r\n"))
 

@@ -13,44 +13,43 @@ func checkSyntax(text []byte) *problem {
 	if json.Valid(text) {
 		return nil
 	}
-	if len(bytes.Trim(text, space)) == 0 {
+	if len(bytes.Trim(text, whiteSpace)) == 0 {
 		return &problem{offset: 0, cause: "the payload is empty", fix: "supply a JSON value"}
 	}
 
-	at, in := locate(text)
+	offset, state := locateSyntaxError(text)
 
 	// The parser ran out of text. The problem is placed before any trailing white space, where the operator must
 	// continue.
-	if at >= len(text) {
+	if offset >= len(text) {
 		return &problem{
-			offset: len(bytes.TrimRight(text, space)),
+			offset: len(bytes.TrimRight(text, whiteSpace)),
 			cause:  "the JSON ends too early",
 			fix:    "add the missing value, closing quote or closing bracket",
 		}
 	}
 
-	return explain(text, at, in)
+	return explainSyntaxError(text, offset, state)
 }
 
-// explain describes the mistake at text[at] and its fix, for the operator. The last argument is the place in the
-// grammar at which [locate] has stopped. The result quotes at most one character, because payloads may hold
-// secrets.
-func explain(text []byte, at int, in grammarPlace) *problem {
-	r, _ := utf8.DecodeRune(text[at:])
-	before := bytes.TrimRight(text[:at], space)
+// explainSyntaxError describes the mistake at text[offset] and its fix, for the operator. state comes from
+// [locateSyntaxError]. The result quotes at most one character, because payloads may hold secrets.
+func explainSyntaxError(text []byte, offset int, state parseState) *problem {
+	r, _ := utf8.DecodeRune(text[offset:])
+	before := bytes.TrimRight(text[:offset], whiteSpace)
 	unexpected := fmt.Sprintf("unexpected %q", r)
 
 	nextIs := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(word string) bool {
-			return bytes.HasPrefix(text[at:], []byte(word))
+			return bytes.HasPrefix(text[offset:], []byte(word))
 		})
 	}
 	problemHere := func(cause, fix string) *problem {
-		return &problem{offset: at, cause: cause, fix: fix}
+		return &problem{offset: offset, cause: cause, fix: fix}
 	}
 
-	// In these places, the parser has already identified the mistake.
-	switch in {
+	// In these states, the parser has already identified the mistake.
+	switch state {
 	case inString:
 		cause := fmt.Sprintf("a string contains the control character %q", r)
 		return problemHere(cause, `close the string, or use an escape such as \n`)
@@ -60,7 +59,7 @@ func explain(text []byte, at int, in grammarPlace) *problem {
 		return problemHere("the JSON is nested too deeply", "reduce the nesting")
 	}
 
-	// Common mistakes are recognized by their text, which gives a more specific fix than their place.
+	// Common mistakes are recognized by their text, which gives a more specific fix than the state.
 	switch {
 	case nextIs("}", "]") && bytes.HasSuffix(before, []byte(",")):
 		return &problem{offset: len(before) - 1, cause: "trailing comma", fix: "remove it"}
@@ -78,7 +77,7 @@ func explain(text []byte, at int, in grammarPlace) *problem {
 	}
 
 	// Any other mistake is described by what the grammar expected in its place.
-	switch in {
+	switch state {
 	case afterEnd:
 		return problemHere(unexpected+" after the end of the JSON value", "remove the extra text")
 	case beforeKey:

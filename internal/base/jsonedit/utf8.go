@@ -5,7 +5,7 @@ package jsonedit
 //
 // It serves callers that report malformed text themselves: the webhook handler and the CLI's reader of text files.
 func ToUTF8(data []byte) []byte {
-	if text, _, p := decode(data); p == nil {
+	if text, _, p := decodeToUTF8(data); p == nil {
 		return text
 	}
 	return data

@@ -22,9 +22,9 @@ func needsEscaping(logger watermill.LoggerAdapter) bool {
 	return !quotes && !Discards(logger)
 }
 
-// safeFields returns fields with control characters escaped, if logger needs that. It does not modify fields, but
+// escapeFields returns fields with control characters escaped, if logger needs that. It does not modify fields, but
 // returns that same map if no value changes.
-func safeFields(logger watermill.LoggerAdapter, fields watermill.LogFields) watermill.LogFields {
+func escapeFields(logger watermill.LoggerAdapter, fields watermill.LogFields) watermill.LogFields {
 	if !needsEscaping(logger) {
 		return fields
 	}
@@ -51,9 +51,9 @@ func safeFields(logger watermill.LoggerAdapter, fields watermill.LogFields) wate
 	return safe
 }
 
-// safeError returns err. If logger needs escaping and the text of err has control characters, it returns a wrapper
+// escapeError returns err. If logger needs escaping and the text of err has control characters, it returns a wrapper
 // with the escaped text instead.
-func safeError(logger watermill.LoggerAdapter, err error) error {
+func escapeError(logger watermill.LoggerAdapter, err error) error {
 	if !needsEscaping(logger) {
 		return err
 	}
@@ -108,17 +108,17 @@ func (l policyLogger) Error(msg string, err error, fields watermill.LogFields) {
 	if logFailedDelivery(l, msg, err, fields) {
 		return
 	}
-	l.LoggerAdapter.Error(msg, safeError(l.LoggerAdapter, err), safeFields(l.LoggerAdapter, fields))
+	l.LoggerAdapter.Error(msg, escapeError(l.LoggerAdapter, err), escapeFields(l.LoggerAdapter, fields))
 }
 
 func (l policyLogger) Info(msg string, fields watermill.LogFields) {
-	l.LoggerAdapter.Info(msg, safeFields(l.LoggerAdapter, fields))
+	l.LoggerAdapter.Info(msg, escapeFields(l.LoggerAdapter, fields))
 }
 
 func (l policyLogger) Debug(msg string, fields watermill.LogFields) {
-	l.LoggerAdapter.Debug(msg, safeFields(l.LoggerAdapter, fields))
+	l.LoggerAdapter.Debug(msg, escapeFields(l.LoggerAdapter, fields))
 }
 
 func (l policyLogger) Trace(msg string, fields watermill.LogFields) {
-	l.LoggerAdapter.Trace(msg, safeFields(l.LoggerAdapter, fields))
+	l.LoggerAdapter.Trace(msg, escapeFields(l.LoggerAdapter, fields))
 }

@@ -34,7 +34,7 @@ func TestControlsAreEscapedOnce(t *testing.T) {
 		require.Equal(t, 8, strings.Count(out.String(), "\n"), out.String())
 		require.NotContains(t, out.String(), "\x1b")
 		require.Contains(t, out.String(), `a\nb\x1b\u202e`)
-		require.ErrorIs(t, safeError(logger, err), err)
+		require.ErrorIs(t, escapeError(logger, err), err)
 	}
 
 	require.Equal(t, id, fields["id"])

@@ -66,7 +66,7 @@ type Debug line
 // logger can be a policyLogger, the router's wrapper that escapes the lines of Watermill itself. The Log methods in
 // this file have already escaped their line, so they bypass that wrapper (withoutPolicy).
 func (l Error) Log(logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
-	withoutPolicy(logger).Error(l.Message, safeError(logger, err), safeFields(logger, line(l).with(fields)))
+	withoutPolicy(logger).Error(l.Message, escapeError(logger, err), escapeFields(logger, line(l).withFixedFields(fields)))
 }
 
 // Log writes the line with fields, at warning or info level; see [Info].
@@ -78,17 +78,17 @@ func (l Info) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
 		}
 	}
 
-	log(l.Message, safeFields(logger, line(l).with(fields)))
+	log(l.Message, escapeFields(logger, line(l).withFixedFields(fields)))
 }
 
 // Log writes the line with fields.
 func (l Debug) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
-	withoutPolicy(logger).Debug(l.Message, safeFields(logger, line(l).with(fields)))
+	withoutPolicy(logger).Debug(l.Message, escapeFields(logger, line(l).withFixedFields(fields)))
 }
 
-// with returns a copy of fields with the line's fixed fields added. A "detail" or "remedy" in
+// withFixedFields returns a copy of fields with the line's fixed fields added. A "detail" or "remedy" in
 // fields replaces the fixed text, but an "event" does not, because alerts match that name.
-func (l line) with(fields watermill.LogFields) watermill.LogFields {
+func (l line) withFixedFields(fields watermill.LogFields) watermill.LogFields {
 	all := make(watermill.LogFields, len(fields)+3)
 	if l.Detail != "" {
 		all["detail"] = l.Detail

@@ -21,10 +21,10 @@ type Policy struct {
 
 	parent *Policy // in a result of Accepting, the router's policy, whose fields below are used instead
 
-	mu      sync.Mutex
-	started bool     // EndStartup has been called, so no further risk is recorded
-	events  []string // the recorded risks
-	errs    []error  // an error for each recorded risk, if Strict is set
+	mu           sync.Mutex
+	startupEnded bool     // EndStartup has been called, so no further risk is recorded
+	events       []string // the recorded risks
+	errs         []error  // an error for each recorded risk, if Strict is set
 }
 
 // Accepting returns a policy for one handler, which accepts the given events in addition to those of p. It records
@@ -68,7 +68,7 @@ func (p *Policy) EndStartup() (events []string, errs []error) {
 	events = p.events
 	errs = p.errs
 
-	p.started = true
+	p.startupEnded = true
 	p.events = nil
 	p.errs = nil
 
@@ -81,7 +81,7 @@ func (p *Policy) Started() bool {
 	p = p.root()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.started
+	return p.startupEnded
 }
 
 // Failing reports whether [Policy.EndStartup] will return errors. p may be nil.
@@ -112,13 +112,13 @@ func (p *Policy) record(risk Risk, fields watermill.LogFields) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if p.started {
+	if p.startupEnded {
 		return
 	}
 
 	p.events = append(p.events, risk.Event)
 	if p.Strict {
-		p.errs = append(p.errs, risk.describe(fields))
+		p.errs = append(p.errs, risk.strictError(fields))
 	}
 }
 
@@ -134,7 +134,7 @@ type policyLogger struct {
 // would return a logger without the policy and the counts.
 func (l policyLogger) With(fields watermill.LogFields) watermill.LoggerAdapter {
 	return policyLogger{
-		LoggerAdapter: l.LoggerAdapter.With(safeFields(l.LoggerAdapter, fields)),
+		LoggerAdapter: l.LoggerAdapter.With(escapeFields(l.LoggerAdapter, fields)),
 		policy:        l.policy,
 		repeats:       l.repeats,
 	}

@@ -16,11 +16,11 @@ import (
 // line, with a count.
 
 const (
-	// repeatsLogged is how many lines of one group are logged before the group is summarized.
-	repeatsLogged = 10
-	// repeatsPeriod is the time between two summaries. A group ends when a period passes in which no line had to wait
+	// maxLoggedPerGroup is how many lines of one group are logged before the group is summarized.
+	maxLoggedPerGroup = 10
+	// summaryPeriod is the time between two summaries. A group ends when a period passes in which no line had to wait
 	// for a summary. The next similar line then starts a new group.
-	repeatsPeriod = 10 * time.Second
+	summaryPeriod = 10 * time.Second
 	// maxGroups limits the groups of distinct errors. Further errors form one group per event and consumer.
 	maxGroups = 100
 )
@@ -43,17 +43,17 @@ type repeats struct {
 }
 
 // groupKey identifies the log lines that count as repeats of each other. error is the fingerprint of the error text.
-type groupKey struct{ event, consumer, topic, error string }
+type groupKey struct{ event, consumer, topic, errorFingerprint string }
 
 // repeatGroup counts the similar lines that have one groupKey.
 type repeatGroup struct {
-	until  time.Time // the end of the period
-	logged int       // lines that were logged individually, up to repeatsLogged
+	periodEnd time.Time // the end of the period
+	logged    int       // lines that were logged individually, up to maxLoggedPerGroup
 
 	// These fields are set while lines wait for their summary.
-	count  int             // the number of those lines
-	latest func(count int) // logs the latest of them as the summary
-	timer  *time.Timer     // calls summarize at the end of the period
+	deferredCount int             // the number of those lines
+	logSummary    func(count int) // logs the latest of them as the summary
+	timer         *time.Timer     // calls summarize at the end of the period
 }
 
 // Summarizing returns a logger for which [Error.LogRepeating] summarizes repeats. The loggers that are
@@ -96,7 +96,7 @@ func repeatsOf(logger watermill.LoggerAdapter) *repeats {
 
 // LogRepeating is like Log, for a line that an outage can cause for every message; see [Summarizing].
 func (l Error) LogRepeating(logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
-	logRepeating(logger, l.Message, err, line(l).with(fields))
+	logRepeating(logger, l.Message, err, line(l).withFixedFields(fields))
 }
 
 // LogRepeating is like [Error.LogRepeating]. An Info line has no error, so cause takes its place in grouping similar
@@ -106,7 +106,7 @@ func (l Info) LogRepeating(logger watermill.LoggerAdapter, cause error, fields w
 		l.Log(logger, fields.Add(watermill.LogFields{"count": count}))
 	}
 
-	if repeatsOf(logger).admit(l.Event, cause, fields, summary) {
+	if repeatsOf(logger).logNowOrDefer(l.Event, cause, fields, summary) {
 		l.Log(logger, fields)
 	} else {
 		Debug(l).Log(logger, fields)
@@ -120,13 +120,13 @@ func logRepeating(logger watermill.LoggerAdapter, message string, err error, fie
 	}
 
 	write := func(fields watermill.LogFields) {
-		withoutPolicy(logger).Error(message, safeError(logger, err), safeFields(logger, fields))
+		withoutPolicy(logger).Error(message, escapeError(logger, err), escapeFields(logger, fields))
 	}
 	summary := func(count int) {
 		write(fields.Add(watermill.LogFields{"count": count}))
 	}
 
-	if repeatsOf(logger).admit(message, err, fields, summary) {
+	if repeatsOf(logger).logNowOrDefer(message, err, fields, summary) {
 		write(fields)
 	} else {
 		logAsDebug(logger, message, err, fields)
@@ -135,22 +135,22 @@ func logRepeating(logger watermill.LoggerAdapter, message string, err error, fie
 
 // logAsDebug writes an error line at debug level. That level takes no error, so err becomes the field "error".
 func logAsDebug(logger watermill.LoggerAdapter, message string, err error, fields watermill.LogFields) {
-	withoutPolicy(logger).Debug(message, safeFields(logger, fields.Add(watermill.LogFields{"error": fmt.Sprint(err)})))
+	withoutPolicy(logger).Debug(message, escapeFields(logger, fields.Add(watermill.LogFields{"error": fmt.Sprint(err)})))
 }
 
-// admit counts a line in its group, and reports whether the caller should log it now at its usual level. If not,
-// admit keeps the function summary, and starts the group's timer unless it is running. At the end of the period,
-// the timer calls the summary of the latest such line. A nil r admits every line.
+// logNowOrDefer counts a line in its group, and reports whether the caller should log it now at its usual level. If
+// not, it stores the function summary, and starts the group's timer unless it is running. At the end of the period, the
+// timer calls the summary of the latest such line. If r is nil, every line is logged now.
 //
 // event identifies the kind of line. logRepeating passes the line's text instead of an event name, because Watermill's
 // own lines have none.
-func (r *repeats) admit(event string, err error, fields watermill.LogFields, summary func(count int)) bool {
+func (r *repeats) logNowOrDefer(event string, err error, fields watermill.LogFields, summary func(count int)) bool {
 	if r == nil {
 		return true
 	}
 
 	// The fingerprint ignores the numbers and IDs in the error, which differ between messages with the same problem.
-	key := groupKey{event: event, error: fingerprint.Text(fmt.Sprint(err))}
+	key := groupKey{event: event, errorFingerprint: fingerprint.Text(fmt.Sprint(err))}
 	now := time.Now()
 	key.consumer, _ = fields["consumer"].(string)
 	key.topic, _ = fields["topic"].(string)
@@ -159,16 +159,16 @@ func (r *repeats) admit(event string, err error, fields watermill.LogFields, sum
 	defer r.mu.Unlock()
 
 	g := r.currentGroup(key, now)
-	if g.logged < repeatsLogged {
+	if g.logged < maxLoggedPerGroup {
 		g.logged++
 		return true
 	}
 
-	g.count++
-	g.latest = summary
+	g.deferredCount++
+	g.logSummary = summary
 
 	if g.timer == nil {
-		g.timer = time.AfterFunc(g.until.Sub(now), func() { r.summarize(g) })
+		g.timer = time.AfterFunc(g.periodEnd.Sub(now), func() { r.summarize(g) })
 	}
 
 	return false
@@ -178,7 +178,7 @@ func (r *repeats) admit(event string, err error, fields watermill.LogFields, sum
 // may delete other ended groups to make room. The caller holds r.mu.
 func (r *repeats) currentGroup(key groupKey, now time.Time) *repeatGroup {
 	ended := func(_ groupKey, g *repeatGroup) bool {
-		return g.count == 0 && !now.Before(g.until)
+		return g.deferredCount == 0 && !now.Before(g.periodEnd)
 	}
 
 	// A new group needs room. If removing the ended groups makes none, the line joins the one group
@@ -187,7 +187,7 @@ func (r *repeats) currentGroup(key groupKey, now time.Time) *repeatGroup {
 		maps.DeleteFunc(r.groups, ended)
 		if len(r.groups) >= maxGroups {
 			key.topic = ""
-			key.error = ""
+			key.errorFingerprint = ""
 		}
 	}
 
@@ -199,7 +199,7 @@ func (r *repeats) currentGroup(key groupKey, now time.Time) *repeatGroup {
 		r.groups = map[groupKey]*repeatGroup{}
 	}
 
-	r.groups[key] = &repeatGroup{until: now.Add(repeatsPeriod)}
+	r.groups[key] = &repeatGroup{periodEnd: now.Add(summaryPeriod)}
 	return r.groups[key]
 }
 
@@ -207,16 +207,16 @@ func (r *repeats) currentGroup(key groupKey, now time.Time) *repeatGroup {
 // unchanged, so a continuing outage logs only summaries.
 func (r *repeats) summarize(g *repeatGroup) {
 	r.mu.Lock()
-	count := g.count
-	latest := g.latest
+	count := g.deferredCount
+	latest := g.logSummary
 
 	if g.timer != nil {
 		g.timer.Stop()
 	}
 
-	g.until = time.Now().Add(repeatsPeriod)
-	g.count = 0
-	g.latest = nil
+	g.periodEnd = time.Now().Add(summaryPeriod)
+	g.deferredCount = 0
+	g.logSummary = nil
 	g.timer = nil
 	r.mu.Unlock()
 

@@ -35,7 +35,7 @@ func (l Risk) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
 // info level instead, with the field "accepted". If the application has set no logger, a warning goes to slog's
 // default logger.
 func (l Advisory) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
-	all := safeFields(logger, line(l).with(fields))
+	all := escapeFields(logger, line(l).withFixedFields(fields))
 	if policyOf(logger).Accepts(l.Event) {
 		all["accepted"] = true
 		logger.Info(l.Message, all)
@@ -75,7 +75,7 @@ func (l Risk) Err(logger watermill.LoggerAdapter, fields watermill.LogFields) er
 	if !l.Rejected(logger) {
 		return nil
 	}
-	return l.describe(fields)
+	return l.strictError(fields)
 }
 
 // Rejected reports whether the [Policy] of logger is strict and does not accept the risk.
@@ -84,9 +84,9 @@ func (l Risk) Rejected(logger watermill.LoggerAdapter) bool {
 	return policy != nil && policy.Strict && !policy.Accepts(l.Event)
 }
 
-// describe returns the error with which a strict policy rejects the risk. It has the content of the log line.
-func (l Risk) describe(fields watermill.LogFields) error {
-	all := line(l).with(fields)
+// strictError returns the error with which a strict policy rejects the risk. It has the content of the log line.
+func (l Risk) strictError(fields watermill.LogFields) error {
+	all := line(l).withFixedFields(fields)
 
 	// The subjects are the fields that say what the risk affects, such as the consumer. The three fixed fields have
 	// other places in the text.

@@ -10,8 +10,8 @@ import (
 // A message's metadata can hold any bytes, but its column holds only text. This file converts it to that
 // text form, which is also what operators see and edit.
 
-// maxValue limits the text form of a metadata value, in bytes.
-const maxValue = 64 << 10
+// maxMetadataValueLength limits the text form of a metadata value, in bytes.
+const maxMetadataValueLength = 64 << 10
 
 // TextMetadata returns a copy of metadata that a text column can store. Invalid UTF-8 and NUL bytes become "?", and
 // long keys and values are truncated.
@@ -21,7 +21,7 @@ func TextMetadata(metadata map[string]string) map[string]string {
 	// Two keys can become equal when they are sanitized or truncated. Sorting ensures that the same
 	// one always wins.
 	for _, key := range slices.Sorted(maps.Keys(metadata)) {
-		text[fitText(key, inbox.MaxID)] = fitText(metadata[key], maxValue)
+		text[fitText(key, inbox.MaxID)] = fitText(metadata[key], maxMetadataValueLength)
 	}
 	return text
 }
@@ -33,7 +33,7 @@ func WithBytes(edited, original map[string]string) map[string]string {
 	metadata := maps.Clone(edited)
 	for key, value := range original {
 		textKey := fitText(key, inbox.MaxID)
-		if given, ok := edited[textKey]; ok && given == fitText(value, maxValue) {
+		if given, ok := edited[textKey]; ok && given == fitText(value, maxMetadataValueLength) {
 			// The entry is unchanged. Its exact key can differ from its text key, so remove the latter first.
 			delete(metadata, textKey)
 			metadata[key] = value

@@ -84,7 +84,7 @@ func Observe(provider metric.MeterProvider, queue string, query func(context.Con
 
 	// The error is ignored: RegisterCallback fails only for instruments that another meter created.
 	registration, _ := m.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
-		for _, d := range w.depths(ctx) {
+		for _, d := range w.getOrRefresh(ctx) {
 			var attributes []attribute.KeyValue
 			if d.Consumer != "" {
 				attributes = append(attributes, attribute.String("consumer", d.Consumer))
@@ -123,17 +123,17 @@ type queryCache struct {
 	query   func(context.Context) ([]Depth, error)
 	timeout timeutil.Timeout
 
-	mu        sync.Mutex
-	result    []Depth
-	expires   time.Time     // when the cached result expires
-	queryDone chan struct{} // closed when the running query ends; nil if none is running
-	failed    bool          // whether the last query failed
-	took      time.Duration // the duration of the last query
+	mu              sync.Mutex
+	result          []Depth
+	expires         time.Time     // when the cached result expires
+	queryDone       chan struct{} // closed when the running query ends; nil if none is running
+	lastQueryFailed bool          // whether the last query failed
+	lastDuration    time.Duration // the duration of the last query
 }
 
-// depths returns the cached result, and starts a query if that result has expired. It waits up to a
+// getOrRefresh returns the cached result, and starts a query if that result has expired. It waits up to a
 // second for a running query, unless the previous query failed.
-func (w *queryCache) depths(ctx context.Context) []Depth {
+func (w *queryCache) getOrRefresh(ctx context.Context) []Depth {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
@@ -144,7 +144,7 @@ func (w *queryCache) depths(ctx context.Context) []Depth {
 	}
 
 	// The lock is released for the wait, because the query needs it to store its result.
-	if queryDone := w.queryDone; queryDone != nil && !w.failed {
+	if queryDone := w.queryDone; queryDone != nil && !w.lastQueryFailed {
 		w.mu.Unlock()
 		timeutil.Sleep(ctx, maxQueryWait, queryDone)
 		w.mu.Lock()
@@ -166,9 +166,9 @@ func (w *queryCache) refresh(queryDone chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	// A slow query is cached for longer, which limits its load on the database. w.took is still the duration of the
-	// previous query; see cacheFactor.
-	usualDuration := min(took, w.took)
+	// A slow query is cached for longer, which limits its load on the database. w.lastDuration is still the duration of
+	// the previous query; see cacheFactor.
+	usualDuration := min(took, w.lastDuration)
 	cacheFor := min(max(minCached, cacheFactor*usualDuration), maxCached)
 	if err != nil {
 		// A stale result would hide the outage.
@@ -177,9 +177,9 @@ func (w *queryCache) refresh(queryDone chan struct{}) {
 	}
 
 	w.result = depths
-	w.failed = err != nil
+	w.lastQueryFailed = err != nil
 	w.queryDone = nil
-	w.took = took
+	w.lastDuration = took
 	w.expires = time.Now().Add(cacheFor)
 }
 

@@ -26,17 +26,17 @@ var buckets = []float64{0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5,
 // meter creates instruments that share one attribute, whose name (such as "consumer") is in label.
 type meter struct {
 	metric.Meter
-	label          string
-	router         []attribute.KeyValue  // the router's name, if the provider comes from WithRouter
-	counters       []metric.Int64Counter // optionsFor starts their series at 0
-	durations      []Duration            // Timed asks whether any of them is recorded
-	optionsByValue sync.Map              // value of the label → *attributeOptions
+	label            string
+	routerAttributes []attribute.KeyValue  // the router's name, if the provider comes from WithRouter
+	counters         []metric.Int64Counter // optionsFor starts their series at 0
+	durations        []Duration            // Timed asks whether any of them is recorded
+	optionsByValue   sync.Map              // value of the label → *attributeOptions
 
-	placeholder metric.MeterProvider // set if the application has installed no provider yet
+	placeholderProvider metric.MeterProvider // set if the application has installed no provider yet
 
-	limit      int        // the maximum number of values of the label, besides otherTopics; 0 means unlimited
-	adding     sync.Mutex // guards valueCount, and additions to optionsByValue
-	valueCount int        // how many values of the label have separate series; counted only with a limit
+	maxLabelValues int        // the maximum number of values of the label, besides otherTopics; 0 means unlimited
+	addMu          sync.Mutex // guards valueCount, and additions to optionsByValue
+	valueCount     int        // how many values of the label have separate series; counted only with a limit
 }
 
 // maxTopics limits the topics that have separate series, because a topic's name can contain an ID.
@@ -61,15 +61,15 @@ type attributeOptions struct {
 func newMeter(provider metric.MeterProvider, label string) *meter {
 	m := &meter{Meter: orGlobal(provider).Meter(Scope), label: label}
 	if named, ok := provider.(routerProvider); ok {
-		m.router = []attribute.KeyValue{attribute.String("router", named.name)}
+		m.routerAttributes = []attribute.KeyValue{attribute.String("router", named.name)}
 		provider = named.provider
 	}
 
 	// Until the application installs a provider, OpenTelemetry returns a placeholder of this private type, which
-	// forwards to the provider that is installed later. The method enabled uses it to skip measurements until then.
+	// forwards to the provider that is installed later. enabledFunc uses it to skip measurements until then.
 	provider = orGlobal(provider)
 	if TypeName(provider) == "global.meterProvider" {
-		m.placeholder = provider
+		m.placeholderProvider = provider
 	}
 
 	return m
@@ -85,43 +85,43 @@ func orGlobal(provider metric.MeterProvider) metric.MeterProvider {
 
 // attributes returns the option that sets the given attributes and the router's name, if any.
 func (m *meter) attributes(own ...attribute.KeyValue) metric.MeasurementOption {
-	return metric.WithAttributeSet(attribute.NewSet(slices.Concat(m.router, own)...))
+	return metric.WithAttributeSet(attribute.NewSet(slices.Concat(m.routerAttributes, own)...))
 }
 
 // Creating an instrument fails only for an invalid name, and still returns a usable instrument, so
 // the errors below are ignored.
 
-// counter creates a counter, and registers it so that optionsFor starts its series at 0.
-func (m *meter) counter(name, unit, description string) Counter {
+// newCounter creates a counter, and registers it so that optionsFor starts its series at 0.
+func (m *meter) newCounter(name, unit, description string) Counter {
 	instrument, _ := m.Int64Counter(name, metric.WithUnit(unit), metric.WithDescription(description))
 	m.counters = append(m.counters, instrument)
-	return Counter{meter: m, instrument: instrument, enabled: m.enabled(instrument)}
+	return Counter{meter: m, instrument: instrument, enabled: m.enabledFunc(instrument)}
 }
 
-// duration creates a histogram, and registers it so that Timed considers it.
-func (m *meter) duration(name, description string) Duration {
+// newDuration creates a histogram, and registers it so that Timed considers it.
+func (m *meter) newDuration(name, description string) Duration {
 	instrument, _ := m.Float64Histogram(name,
 		metric.WithUnit("s"),
 		metric.WithDescription(description),
 		metric.WithExplicitBucketBoundaries(buckets...),
 	)
 
-	d := Duration{meter: m, instrument: instrument, enabled: m.enabled(instrument)}
+	d := Duration{meter: m, instrument: instrument, enabled: m.enabledFunc(instrument)}
 	m.durations = append(m.durations, d)
 	return d
 }
 
-// enabled returns a function that reports whether the instrument's measurements are recorded.
+// enabledFunc returns a function that reports whether the instrument's measurements are recorded.
 // Instruments have an Enabled method only since OpenTelemetry 1.40, and requiring that version
 // would break services with an older SDK.
-func (m *meter) enabled(instrument any) func(context.Context) bool {
+func (m *meter) enabledFunc(instrument any) func(context.Context) bool {
 	if asked, ok := instrument.(interface{ Enabled(context.Context) bool }); ok {
 		return asked.Enabled
 	}
 
 	// Without that method, measurements start to count once a provider has replaced the placeholder.
-	if m.placeholder != nil {
-		return func(context.Context) bool { return otel.GetMeterProvider() != m.placeholder }
+	if m.placeholderProvider != nil {
+		return func(context.Context) bool { return otel.GetMeterProvider() != m.placeholderProvider }
 	}
 
 	// The provider is the application's choice. Only a no-op provider is known to record nothing, and it is recognized
@@ -136,8 +136,8 @@ func (m *meter) enabled(instrument any) func(context.Context) bool {
 }
 
 // optionsFor returns the attribute options for value, the name of a consumer or topic, and caches them on first use.
-// For an empty value, the options lack the meter's label. Once m.limit values have separate series, all further values
-// share the options of otherTopics.
+// For an empty value, the options lack the meter's label. Once m.maxLabelValues values have separate series, all
+// further values share the options of otherTopics.
 //
 // For a new non-empty value, optionsFor also adds 0 to every counter. Without that, a series would start at 1, and a
 // rate query would miss the first event.
@@ -146,13 +146,13 @@ func (m *meter) optionsFor(value string) *attributeOptions {
 		return known.(*attributeOptions)
 	}
 
-	m.adding.Lock()
-	defer m.adding.Unlock()
+	m.addMu.Lock()
+	defer m.addMu.Unlock()
 
 	// A concurrent call may have added the value meanwhile, and it must count only once toward the limit.
 	_, added := m.optionsByValue.Load(value)
-	if !added && value != "" && m.limit > 0 {
-		if m.valueCount == m.limit {
+	if !added && value != "" && m.maxLabelValues > 0 {
+		if m.valueCount == m.maxLabelValues {
 			value = otherTopics
 		} else {
 			m.valueCount++
@@ -214,18 +214,18 @@ type Counter struct {
 // A Listener receives the arguments of [Counter.Add], even if no meter provider records them.
 //
 // The activity counts that the console shows are collected this way, so they work without OpenTelemetry.
-type Listener func(n int64, of string)
+type Listener func(n int64, labelValue string)
 
 // Listen sets the counter's listener. Call it before the counter is used.
 func (c *Counter) Listen(l Listener) { c.listener = l }
 
-// Add counts n events, and passes them to the listener, if any. The last argument names their consumer or topic.
-func (c Counter) Add(ctx context.Context, n int64, of string) {
+// Add counts n events, and passes them to the listener, if any. labelValue names their consumer or topic.
+func (c Counter) Add(ctx context.Context, n int64, labelValue string) {
 	if c.listener != nil {
-		c.listener(n, of)
+		c.listener(n, labelValue)
 	}
 	if c.enabled(ctx) {
-		c.instrument.Add(ctx, n, c.meter.optionsFor(of).add...)
+		c.instrument.Add(ctx, n, c.meter.optionsFor(labelValue).add...)
 	}
 }
 
@@ -236,17 +236,17 @@ type Duration struct {
 	enabled    func(context.Context) bool
 }
 
-// Since records the time elapsed since start for the consumer or topic that the last argument names. It returns the
-// current time, as the start of the next measurement. A zero start, which meter.Now returns while metrics are off,
-// records nothing and is returned unchanged.
-func (d Duration) Since(ctx context.Context, start time.Time, of string) time.Time {
+// Since records the time elapsed since start for the consumer or topic that labelValue names. It returns the current
+// time, as the start of the next measurement. A zero start, which meter.Now returns while metrics are off, records
+// nothing and is returned unchanged.
+func (d Duration) Since(ctx context.Context, start time.Time, labelValue string) time.Time {
 	if start.IsZero() {
 		return start
 	}
 
 	now := time.Now()
 	if d.enabled(ctx) {
-		d.instrument.Record(ctx, max(0, now.Sub(start).Seconds()), d.meter.optionsFor(of).record...)
+		d.instrument.Record(ctx, max(0, now.Sub(start).Seconds()), d.meter.optionsFor(labelValue).record...)
 	}
 
 	return now

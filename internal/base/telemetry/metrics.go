@@ -19,17 +19,17 @@ func NewInbox(provider metric.MeterProvider) *Inbox {
 	m := newMeter(provider, "consumer")
 	return &Inbox{
 		meter:          m,
-		Handled:        m.counter("watermill_inbox.handled", "{message}", "Messages that were processed: the handler succeeded and the transaction committed. In a joined transaction, a message is counted before the subscriber commits, and again if it is redelivered after a rollback."),
-		Skipped:        m.counter("watermill_inbox.skipped", "{delivery}", "Deliveries that were skipped as duplicates."),
-		Failed:         m.counter("watermill_inbox.failed", "{run}", "Handler runs that failed. Each immediate retry is a separate run. A batch handler's call is counted only if it had a single message."),
-		Abandoned:      m.counter("watermill_inbox.abandoned", "{delivery}", "Deliveries that ended with an error and were nacked. A failed message that is stored for a retry or as a dead letter is acked instead, and is not counted."),
-		AbandonRefused: m.counter("watermill_inbox.abandon_refused", "{message}", "Messages whose handler committed the transaction itself and then failed. They are not retried."),
-		InFlight:       m.counter("watermill_inbox.in_flight", "{delivery}", "Deliveries that gave up without running the handler, because another delivery of the same message was still running."),
-		Dead:           m.counter("watermill_inbox.dead", "{message}", "Messages that were stored as dead letters because they exhausted their attempts, failed permanently or were invalid. A message that becomes dead twice is counted twice."),
-		LeaseLost:      m.counter("watermill_inbox.lease_lost", "{run}", "Handler runs in leased mode (outside a transaction) whose result was discarded because the lease on the message was lost."),
-		Stage:          m.duration("watermill_inbox.stage.duration", "Time to insert the inbox row that deduplicates a message, including any wait for a concurrent delivery of that message. Not recorded in leased mode."),
-		Handler:        m.duration("watermill_inbox.handler.duration", "Duration of one handler run. If the handler runs in a transaction, this includes inserting the messages that it returns into the outbox. One call of a batch handler is one run."),
-		Commit:         m.duration("watermill_inbox.commit.duration", "Time to commit the handler's transaction."),
+		Handled:        m.newCounter("watermill_inbox.handled", "{message}", "Messages that were processed: the handler succeeded and the transaction committed. In a joined transaction, a message is counted before the subscriber commits, and again if it is redelivered after a rollback."),
+		Skipped:        m.newCounter("watermill_inbox.skipped", "{delivery}", "Deliveries that were skipped as duplicates."),
+		Failed:         m.newCounter("watermill_inbox.failed", "{run}", "Handler runs that failed. Each immediate retry is a separate run. A batch handler's call is counted only if it had a single message."),
+		Abandoned:      m.newCounter("watermill_inbox.abandoned", "{delivery}", "Deliveries that ended with an error and were nacked. A failed message that is stored for a retry or as a dead letter is acked instead, and is not counted."),
+		AbandonRefused: m.newCounter("watermill_inbox.abandon_refused", "{message}", "Messages whose handler committed the transaction itself and then failed. They are not retried."),
+		InFlight:       m.newCounter("watermill_inbox.in_flight", "{delivery}", "Deliveries that gave up without running the handler, because another delivery of the same message was still running."),
+		Dead:           m.newCounter("watermill_inbox.dead", "{message}", "Messages that were stored as dead letters because they exhausted their attempts, failed permanently or were invalid. A message that becomes dead twice is counted twice."),
+		LeaseLost:      m.newCounter("watermill_inbox.lease_lost", "{run}", "Handler runs in leased mode (outside a transaction) whose result was discarded because the lease on the message was lost."),
+		Stage:          m.newDuration("watermill_inbox.stage.duration", "Time to insert the inbox row that deduplicates a message, including any wait for a concurrent delivery of that message. Not recorded in leased mode."),
+		Handler:        m.newDuration("watermill_inbox.handler.duration", "Duration of one handler run. If the handler runs in a transaction, this includes inserting the messages that it returns into the outbox. One call of a batch handler is one run."),
+		Commit:         m.newDuration("watermill_inbox.commit.duration", "Time to commit the handler's transaction."),
 	}
 }
 
@@ -62,7 +62,7 @@ func NewQueue(provider metric.MeterProvider, queue, label string) *Queue {
 	m := newMeter(provider, label)
 	if queue == Outbox {
 		// A topic's name can contain an ID, so the number of the outbox's series must be limited.
-		m.limit = maxTopics
+		m.maxLabelValues = maxTopics
 	}
 
 	// describe picks a metric's description. Both queues have the same metrics, but the outbox
@@ -76,32 +76,32 @@ func NewQueue(provider metric.MeterProvider, queue, label string) *Queue {
 
 	return &Queue{
 		meter: m,
-		Published: m.counter(queue+"published", "{message}", describe(
+		Published: m.newCounter(queue+"published", "{message}", describe(
 			"Messages that the broker accepted. A republished message is counted again.",
 			"Messages from the inbox table that were delivered and acked without a failure.")),
-		Rejected: m.counter(queue+"rejected", "{refusal}", describe(
+		Rejected: m.newCounter(queue+"rejected", "{refusal}", describe(
 			"Failed publishes that were attributed to the message and counted toward MaxRejections. Publisher panics are counted separately.",
 			"Deliveries from the inbox table that were nacked, or that were acked but whose result could not be recorded. A handler failure that was stored as retrying or dead is not counted.")),
-		Dead: m.counter(queue+"dead", "{message}", describe(
+		Dead: m.newCounter(queue+"dead", "{message}", describe(
 			"Messages that became dead because they were rejected too often or could not be decoded.",
 			"Messages in the inbox table that became dead because their metadata could not be decoded.")),
-		Unclassified: m.counter(queue+"unclassified", "{failure}", describe(
+		Unclassified: m.newCounter(queue+"unclassified", "{failure}", describe(
 			"Failed publishes whose error did not show whether the message or an outage was the cause. If the broker accepts other messages meanwhile, the failure also counts as rejected.",
 			"Failed deliveries whose cause is unknown. Always 0 with the inbox subscriber, which reports the cause of every failure.")),
-		Unavailable: m.counter(queue+"unavailable", "{failure}", describe(
+		Unavailable: m.newCounter(queue+"unavailable", "{failure}", describe(
 			"Publishes that failed because the broker or the destination was unavailable.",
 			"Always 0. Only the outbox uses this counter.")),
-		LeaseLost: m.counter(queue+"lease_lost", "{message}", describe(
+		LeaseLost: m.newCounter(queue+"lease_lost", "{message}", describe(
 			"Messages whose result the forwarder could not record because it had lost its lease on them. They may be published again.",
 			"Messages from the inbox table whose result this process could not record because it had lost its lease on them. They may be delivered again.")),
-		Panics: m.counter(queue+"panic", "{panic}", describe(
+		Panics: m.newCounter(queue+"panic", "{panic}", describe(
 			"Panics in the publisher.",
 			"Panics in the code that passes a message from the inbox table to its handler. Handler panics count as failed runs instead.")),
-		Claim: m.duration(queue+"claim.duration", "Time to find and lease due messages in the database, even if none were found. Failed queries are not recorded."),
-		Publish: m.duration(queue+"publish.duration", describe(
+		Claim: m.newDuration(queue+"claim.duration", "Time to find and lease due messages in the database, even if none were found. Failed queries are not recorded."),
+		Publish: m.newDuration(queue+"publish.duration", describe(
 			"Time from passing a message to the publisher until the publisher returns.",
 			"Duration of one delivery from the inbox table, until the handler's ack or nack. It includes any wait for a free worker.")),
-		Lag: m.duration(queue+"lag", describe(
+		Lag: m.newDuration(queue+"lag", describe(
 			"Time from a message's due time until the broker accepted it. By default, a message is due when it is inserted, or at Envelope.OccurredAt (the time of the event) if that is earlier. A retry delay sets a new due time. Measured with the database's clock.",
 			"Time from the due time of a message in the inbox table until its delivery succeeded. A retry delay sets a new due time. Measured with the database's clock.")),
 	}
@@ -114,7 +114,7 @@ type Purged struct{ Inbox, Outbox Counter }
 func NewPurged(provider metric.MeterProvider) Purged {
 	m := newMeter(provider, "")
 	return Purged{
-		Inbox:  m.counter("watermill_inbox.purged", "{row}", "Rows that were deleted from the inbox's tables after their retention period."),
-		Outbox: m.counter("watermill_inbox.outbox.purged", "{row}", "Outbox rows that were deleted after their retention period."),
+		Inbox:  m.newCounter("watermill_inbox.purged", "{row}", "Rows that were deleted from the inbox's tables after their retention period."),
+		Outbox: m.newCounter("watermill_inbox.outbox.purged", "{row}", "Outbox rows that were deleted after their retention period."),
 	}
 }

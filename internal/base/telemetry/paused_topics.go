@@ -38,7 +38,7 @@ func ObservePausedTopics(provider metric.MeterProvider, list func(context.Contex
 	w := &queryCache{ctx: ctx, query: listAsDepth}
 
 	registration, _ := m.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
-		for _, d := range w.depths(ctx) {
+		for _, d := range w.getOrRefresh(ctx) {
 			for topic, value := range d.States {
 				o.ObserveInt64(paused, value, m.attributes(attribute.String("topic", topic)))
 			}

@@ -58,7 +58,7 @@ func ObservePurgeLag(
 		}
 
 		lag := overdue()
-		if found := w.depths(ctx); len(found) > 0 {
+		if found := w.getOrRefresh(ctx); len(found) > 0 {
 			lag = max(lag, found[0].OldestAge)
 		}
 

@@ -46,38 +46,38 @@ const (
 //   - blocked: The message was stored until an earlier message with the same ordering key finishes.
 //   - filtered: A middleware acked the message without running the handler.
 type Tracer struct {
-	tracer      trace.Tracer
-	operation   string
-	kind        trace.SpanStartOption
-	off         bool                 // the provider is a noop.TracerProvider
-	placeholder trace.TracerProvider // set if the application has installed no provider yet
+	tracer              trace.Tracer
+	operation           string
+	kind                trace.SpanStartOption
+	hasNoopProvider     bool                 // the provider is a noop.TracerProvider
+	placeholderProvider trace.TracerProvider // set if the application has installed no provider yet
 
-	// Root spans are skipped until idleUntil, a time.Duration since created; see idlePeriod.
-	created   time.Time
-	idleUntil atomic.Int64
+	// Root spans are skipped until skipRootsUntil, a time.Duration since created; see skipRootsPeriod.
+	created        time.Time
+	skipRootsUntil atomic.Int64
 }
 
-// idlePeriod is how long a Tracer without a provider starts no root spans, after it has found that nothing records
+// skipRootsPeriod is how long a Tracer without a provider starts no root spans, after it has found that nothing records
 // them. That saves the cost of a span for most messages. The Tracer cannot stop permanently: OpenTelemetry's automatic
 // instrumentation records spans without a provider and can attach to the process at any time, and starting a span is
 // the only way to detect it.
-const idlePeriod = time.Second
+const skipRootsPeriod = time.Second
 
 // NewTracer returns a tracer for an operation such as "process".
 func NewTracer(operation string, kind trace.SpanKind) *Tracer {
 	provider := otel.GetTracerProvider()
 	_, off := provider.(noop.TracerProvider)
 	t := &Tracer{
-		tracer:    provider.Tracer(Scope),
-		operation: operation,
-		kind:      trace.WithSpanKind(kind),
-		off:       off,
-		created:   time.Now(),
+		tracer:          provider.Tracer(Scope),
+		operation:       operation,
+		kind:            trace.WithSpanKind(kind),
+		hasNoopProvider: off,
+		created:         time.Now(),
 	}
 
 	// OpenTelemetry returns a provider of this private type until the application installs one.
 	if TypeName(provider) == "global.tracerProvider" {
-		t.placeholder = provider
+		t.placeholderProvider = provider
 	}
 
 	return t
@@ -93,8 +93,8 @@ func (t *Tracer) Start(
 ) (context.Context, trace.Span) {
 	ctx = otel.GetTextMapPropagator().Extract(ctx, propagation.MapCarrier(metadata))
 
-	noProviderYet := t.placeholder != nil && otel.GetTracerProvider() == t.placeholder
-	if t.off || noProviderYet {
+	noProviderYet := t.placeholderProvider != nil && otel.GetTracerProvider() == t.placeholderProvider
+	if t.hasNoopProvider || noProviderYet {
 		return t.startWithoutProvider(ctx, describe)
 	}
 
@@ -106,41 +106,41 @@ func (t *Tracer) Start(
 		options = append(options, trace.WithLinks(trace.Link{SpanContext: producer}))
 	}
 
-	return t.tracer.Start(ctx, t.name(topic), options...)
+	return t.tracer.Start(ctx, t.spanName(topic), options...)
 }
 
 // startWithoutProvider starts a span that only automatic instrumentation can record. It calls describe only if
-// the span is recorded. If no instrumentation is attached, it sets t.idleUntil; see idlePeriod.
+// the span is recorded. If no instrumentation is attached, it sets t.skipRootsUntil; see skipRootsPeriod.
 func (t *Tracer) startWithoutProvider(
 	ctx context.Context,
 	describe func() (string, []attribute.KeyValue),
 ) (context.Context, trace.Span) {
 	now := time.Since(t.created)
-	idle := now < time.Duration(t.idleUntil.Load())
+	idle := now < time.Duration(t.skipRootsUntil.Load())
 	// Only a span without a parent is skipped. If ctx has a span, such as that of an in-process publisher, returning
 	// ctx unchanged would give that span to the handler.
 	if idle && !trace.SpanContextFromContext(ctx).IsValid() {
-		return ctx, unrecorded
+		return ctx, noopSpan
 	}
 
 	ctx, span := t.tracer.Start(ctx, t.operation, t.kind)
 	if span.IsRecording() {
 		topic, attributes := describe()
-		span.SetName(t.name(topic))
+		span.SetName(t.spanName(topic))
 		span.SetAttributes(attributes...)
 	} else if !span.SpanContext().IsValid() {
 		// No instrumentation is attached. A span that a sampler has merely dropped would have an ID.
-		t.idleUntil.Store(int64(now + idlePeriod))
+		t.skipRootsUntil.Store(int64(now + skipRootsPeriod))
 	}
 
 	return ctx, span
 }
 
-// unrecorded is the span that startWithoutProvider returns while it skips spans. It does nothing.
-var unrecorded trace.Span = noop.Span{}
+// noopSpan is the span that startWithoutProvider returns while it skips spans. It does nothing.
+var noopSpan trace.Span = noop.Span{}
 
-// name returns the name of a span: the tracer's operation, followed by topic unless it is empty.
-func (t *Tracer) name(topic string) string {
+// spanName returns the name of a span: the tracer's operation, followed by topic unless it is empty.
+func (t *Tracer) spanName(topic string) string {
 	if topic == "" {
 		return t.operation
 	}

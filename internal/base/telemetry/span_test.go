@@ -48,7 +48,7 @@ type attachable struct{ trace.Tracer }
 func TestC12_IdleTracerNoticesAutomaticInstrumentation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		global := &attachable{noop.Tracer{}}
-		tracer := &Tracer{tracer: global, kind: trace.WithSpanKind(trace.SpanKindConsumer), placeholder: otel.GetTracerProvider(), created: time.Now()}
+		tracer := &Tracer{tracer: global, kind: trace.WithSpanKind(trace.SpanKindConsumer), placeholderProvider: otel.GetTracerProvider(), created: time.Now()}
 		start := func(ctx context.Context) (context.Context, trace.Span) {
 			return tracer.Start(ctx, nil, func() (string, []attribute.KeyValue) { return "orders", nil })
 		}
@@ -62,7 +62,7 @@ func TestC12_IdleTracerNoticesAutomaticInstrumentation(t *testing.T) {
 		require.False(t, trace.SpanFromContext(ctx).IsRecording(), "a handler must not get the publisher's span")
 
 		global.Tracer = recording
-		time.Sleep(idlePeriod)
+		time.Sleep(skipRootsPeriod)
 		for range 2 {
 			_, span := start(t.Context())
 			require.True(t, span.IsRecording())

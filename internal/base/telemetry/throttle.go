@@ -15,7 +15,7 @@ import (
 func NewThrottled(provider metric.MeterProvider, consumer string, limits ...string) func(ctx context.Context, limit string) {
 	m := newMeter(provider, "consumer")
 	// The instrument is used directly, because Counter.Add cannot set the second attribute, "limit".
-	counter := m.counter("watermill_inbox.stored.throttled", "{claim}",
+	counter := m.newCounter("watermill_inbox.stored.throttled", "{claim}",
 		"Claims of a throttled consumer that left due messages waiting for a limit: running, rate, tenant_running or tenant_rate.").instrument
 
 	series := map[string]metric.AddOption{}

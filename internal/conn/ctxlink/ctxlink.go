@@ -53,8 +53,8 @@ func (l *Link) Cut() {
 	l.parent = nil
 }
 
-// current returns the parent context, or nil after [Link.Cut]. It locks l.mu.
-func (l *Link) current() context.Context {
+// loadParent returns the parent context, or nil after [Link.Cut]. It locks l.mu.
+func (l *Link) loadParent() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.parent
@@ -73,7 +73,7 @@ func (l *Link) Err() error {
 		return nil
 	}
 
-	if parent := l.current(); parent != nil {
+	if parent := l.loadParent(); parent != nil {
 		return parent.Err()
 	}
 
@@ -87,7 +87,7 @@ func (l *Link) Err() error {
 
 // Value implements context.Context.
 func (l *Link) Value(key any) any {
-	if parent := l.current(); parent != nil {
+	if parent := l.loadParent(); parent != nil {
 		return parent.Value(key)
 	}
 	return nil

@@ -22,9 +22,9 @@ const abandonAfter = 10 * time.Second
 // A check, such as a database ping, can hang in a driver that ignores its context. The goroutine lets the readiness
 // request return anyway, and the sharing keeps frequent requests from piling up hung calls.
 type Probe struct {
-	mu      sync.Mutex
-	last    *Call // the most recent call, which callers share while it runs
-	running int   // the calls that have not returned, including abandoned ones
+	mu           sync.Mutex
+	latestCall   *Call // the most recent call, which callers share while it runs
+	runningCalls int   // the calls that have not returned, including abandoned ones
 }
 
 // Call is one call of a check.
@@ -41,9 +41,9 @@ func (p *Probe) Start(abort <-chan struct{}, check func(context.Context) error) 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if last := p.last; last != nil && !last.finished() {
+	if last := p.latestCall; last != nil && !last.finished() {
 		// running includes the last call, so it is at least 1. Each earlier call that still hangs doubles the wait.
-		patience := abandonAfter << (p.running - 1)
+		patience := abandonAfter << (p.runningCalls - 1)
 		if time.Since(last.started) < patience {
 			return last
 		}
@@ -54,8 +54,8 @@ func (p *Probe) Start(abort <-chan struct{}, check func(context.Context) error) 
 		done:    make(chan struct{}),
 		err:     errors.New("the check called runtime.Goexit"), // replaced if check returns or panics
 	}
-	p.last = c
-	p.running++
+	p.latestCall = c
+	p.runningCalls++
 
 	// Several callers share the call, so its context derives from none of theirs. The goroutine cancels it on abort,
 	// and releases it when the call ends.
@@ -82,7 +82,7 @@ func (p *Probe) run(ctx context.Context, c *Call, check func(context.Context) er
 
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.running--
+		p.runningCalls--
 		close(c.done)
 	}()
 

@@ -27,7 +27,7 @@ func Refuse(words [4]string, query string) error {
 		if isTemporary || words[1] == "PREPARE" {
 			return nil
 		}
-		return errImplicitCommit(words, query)
+		return implicitCommitError(words, query)
 
 	case "ROLLBACK":
 		if words[1] == "TO" || words[2] == "TO" { // ROLLBACK [WORK] TO a savepoint
@@ -37,30 +37,31 @@ func Refuse(words [4]string, query string) error {
 
 	case "SET":
 		if words[1] == "AUTOCOMMIT" || words[2] == "AUTOCOMMIT" { // a scope such as SESSION may come first
-			return errTransaction(words, query)
+			return transactionControlError(words, query)
 		}
 		return nil
 
 	case "BEGIN", "START", "COMMIT", "LOCK", "UNLOCK", "FLUSH":
-		return errTransaction(words, query)
+		return transactionControlError(words, query)
 
 	case "ALTER", "RENAME", "TRUNCATE", "ANALYZE", "CHECK", "OPTIMIZE", "REPAIR", "CACHE",
 		"RESET", "GRANT", "REVOKE", "INSTALL", "UNINSTALL":
-		return errImplicitCommit(words, query)
+		return implicitCommitError(words, query)
 
 	default:
 		return nil
 	}
 }
 
-// errImplicitCommit rejects a statement that has a purpose of its own, such as CREATE TABLE, and can run outside the
+// implicitCommitError rejects a statement that has a purpose of its own, such as CREATE TABLE, and can run outside the
 // unit of work instead.
-func errImplicitCommit(words [4]string, query string) error {
+func implicitCommitError(words [4]string, query string) error {
 	return fmt.Errorf("mysqluow: %s %w: %.60s", words[0], ErrCommits, query)
 }
 
-// errTransaction rejects a statement that controls transactions or locks, such as COMMIT, and should be removed.
-func errTransaction(words [4]string, query string) error {
+// transactionControlError rejects a statement that controls transactions or locks, such as COMMIT, and should be
+// removed.
+func transactionControlError(words [4]string, query string) error {
 	return fmt.Errorf("mysqluow: %s can commit the unit of work early, even if the message later fails; remove the statement, because the unit of work begins and ends the transaction: %.60s", words[0], query)
 }
 

@@ -89,7 +89,7 @@ func (s Settings) Problems() (found []Problem) {
 		found = append(found, StatementLogging)
 	}
 
-	if setting, required := s.staleReads(); setting != "" {
+	if setting, required := s.staleReadSetting(); setting != "" {
 		cluster := s.Cluster()
 		when := "after a failover"
 		if cluster.MultiWriter() {
@@ -107,10 +107,10 @@ func (s Settings) Problems() (found []Problem) {
 	return found
 }
 
-// staleReads returns the setting that lets a transaction begin before its node has applied the
+// staleReadSetting returns the setting that lets a transaction begin before its node has applied the
 // earlier commits of other nodes, and the value that prevents it. The setting is empty if no change
 // is needed.
-func (s Settings) staleReads() (setting, required string) {
+func (s Settings) staleReadSetting() (setting, required string) {
 	const (
 		syncWait    = "wsrep_sync_wait"
 		consistency = "group_replication_consistency"

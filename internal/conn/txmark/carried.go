@@ -11,8 +11,8 @@ import (
 // non-nil in a context from [Separate], which marks the calls that are meant to run outside them.
 type Carried struct{}
 
-// separate is the mark of [Separate]. It is stored under [Carried], where it hides any transactions.
-type separate struct{}
+// separateMark is the mark of [Separate]. It is stored under [Carried], where it hides any transactions.
+type separateMark struct{}
 
 // Required is set once the process has an ambient database (uow.Ambient) or a pgxuow.Guard. Both reject a call inside
 // a unit of work whose context has neither a transaction nor the mark of [Separate], because that call has lost its
@@ -28,12 +28,12 @@ func Separate(ctx context.Context) context.Context {
 	value := ctx.Value(Carried{})
 	_, isRequest := ctx.(*connpool.Request)
 
-	alreadyMarked := value == (separate{})
+	alreadyMarked := value == (separateMark{})
 	needsNoMark := isRequest && value == nil
 	if alreadyMarked || needsNoMark {
 		return ctx
 	}
-	return context.WithValue(ctx, Carried{}, separate{})
+	return context.WithValue(ctx, Carried{}, separateMark{})
 }
 
 // Remove returns a context that has neither a transaction nor the mark of [Separate]. Use it for a context that the

@@ -5,15 +5,15 @@ package txmark
 
 import "context"
 
-// key is the context key for the mark that [Set] sets.
-type key struct{}
+// unitOfWorkKey is the context key for the mark that [Set] sets.
+type unitOfWorkKey struct{}
 
 // Set returns a context for beginning the transaction of a unit of work. In a transaction with this mark, package
 // mysqluow rejects the statements that would commit implicitly.
-func Set(ctx context.Context) context.Context { return context.WithValue(ctx, key{}, true) }
+func Set(ctx context.Context) context.Context { return context.WithValue(ctx, unitOfWorkKey{}, true) }
 
 // IsSet reports whether ctx comes from [Set].
-func IsSet(ctx context.Context) bool { return ctx.Value(key{}) != nil }
+func IsSet(ctx context.Context) bool { return ctx.Value(unitOfWorkKey{}) != nil }
 
 // statementKey is the context key for the mark that [Statement] sets.
 type statementKey struct{}

@@ -20,12 +20,12 @@ func SaysAborted(text string) bool {
 //
 // The stages use the mark to tell a transaction that could not commit from an ordinary error of the handler. An
 // ambient *sql.Conn uses it to learn that its statement never ran.
-func Unusable(err error) error { return unusable{err} }
+func Unusable(err error) error { return unusableError{err} }
 
 // IsUnusable reports whether err contains a result of [Unusable].
-func IsUnusable(err error) bool { return errors.As(err, new(unusable)) }
+func IsUnusable(err error) bool { return errors.As(err, new(unusableError)) }
 
-// unusable wraps an error whose transaction cannot continue; see [Unusable].
-type unusable struct{ error }
+// unusableError wraps an error whose transaction cannot continue; see [Unusable].
+type unusableError struct{ error }
 
-func (u unusable) Unwrap() error { return u.error }
+func (u unusableError) Unwrap() error { return u.error }
