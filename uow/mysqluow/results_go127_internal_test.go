@@ -27,7 +27,7 @@ func (deadlockedRows) ScanColumn(scanCtx driver.ScanContext, i int, dest any) er
 }
 
 func TestColumnScannerIsForwardedAndGuarded(t *testing.T) {
-	c := &conn{open: true}
+	c := &conn{transaction: plainTransaction}
 	wrapped, err := c.wrapRows(deadlockedRows{}, nil)
 	require.NoError(t, err)
 	scanner, ok := wrapped.(driver.RowsColumnScanner)
