@@ -6,12 +6,15 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
-// This file has the startup checks for MySQL and MariaDB. The code recognizes them by Dialect.Stepwise,
-// because only their dialect splits a statement into several steps.
+// This file has the startup checks for MySQL and MariaDB.
+
+// isMySQL reports whether d is for MySQL or MariaDB. Only their dialect splits a statement into several steps.
+func isMySQL(d dialect.Dialect) bool { return d.Stepwise() }
 
 // mysqlOpenRemedy is the usual remedy for a misconfigured MySQL or MariaDB connection.
 const mysqlOpenRemedy = "open the pool with mysqluow.Open (it lowers the lock timeout of all its queries from 50 to 5 seconds, unless the connection string sets innodb_lock_wait_timeout)"
@@ -20,7 +23,7 @@ const mysqlOpenRemedy = "open the pool with mysqluow.Open (it lowers the lock ti
 // isolation level, or a server with a faulty JSON_TABLE. ctx must carry a transaction of w, whose connection the
 // checks examine.
 func (w *UnitOfWork) checkMySQLConnection(ctx context.Context) error {
-	if !w.dialect.Stepwise() {
+	if !isMySQL(w.dialect) {
 		return nil
 	}
 
@@ -100,7 +103,7 @@ func (w *UnitOfWork) Unguarded(ctx context.Context) (unguarded bool, err error) 
 	if err := w.Validate(); err != nil {
 		return false, err
 	}
-	if !w.dialect.Stepwise() {
+	if !isMySQL(w.dialect) {
 		return false, nil
 	}
 
@@ -117,7 +120,7 @@ const unguardedQuery = `SELECT @mysqluow_guards IS NULL`
 // the driver, and variables that only some servers have. ctx must carry a transaction of w, so that all queries use
 // the same session.
 func (w *UnitOfWork) mysqlWarnings(ctx context.Context) (found []Warning, err error) {
-	if !w.dialect.Stepwise() {
+	if !isMySQL(w.dialect) {
 		return nil, nil
 	}
 

@@ -25,7 +25,7 @@ var errDryRunOnSQLite = errors.New("uow: DryRun does not work on SQLite, because
 func (t *tx) dryRunUnit() ambient.Unit {
 	unit := ambient.Unit{
 		Level:     t.level,
-		MySQL:     t.work.dialect.Stepwise(), // only the dialect of MySQL and MariaDB is stepwise
+		MySQL:     isMySQL(t.work.dialect),
 		Transfers: &t.openTransfers,
 		Conflicts: sessionTx{t}.Conflicts,
 

@@ -63,7 +63,7 @@ func (t *tx) actualLevel(ctx context.Context) (sql.IsolationLevel, error) {
 
 	// MySQL and MariaDB report only the session's level, not the transaction's. The level is therefore known only if
 	// this library began the transaction.
-	if t.work.dialect.Stepwise() {
+	if isMySQL(t.work.dialect) {
 		if t.joined {
 			return sql.LevelDefault, nil
 		}

@@ -49,7 +49,7 @@ func (w *UnitOfWork) detectLostContext(ctx context.Context) (site string) {
 func (w *UnitOfWork) lostContextLogger() ambient.Logger { return ambient.Logger{Gate: w.gate} }
 
 // runCallback calls fn, the function of Do or Join, through introspect.CallInUnit. introspect.Enclosing looks for that
-// frame on the call stack, to recognize a call that has lost its context. t.handlerRequest is set only for a handler.
+// frame on the call stack, to recognize a call that has lost its context.
 //
 // runCallback fails if an ambient database has rejected a call of fn, even if fn has ignored that error. The rejected
 // call may have no context that leads to t, so package ambient records the rejection for the goroutine.
@@ -65,7 +65,8 @@ func (t *tx) runCallback(ctx context.Context, fn func(context.Context) error) (e
 		}
 	}()
 
-	err = introspect.CallInUnit(ctx, t.handlerRequest != nil, fn)
+	isHandler := t.handlerRequest != nil
+	err = introspect.CallInUnit(ctx, isHandler, fn)
 	returned = true
 
 	if rejection := t.takeRejectedCall(rejectionsBefore); rejection != nil && !errors.Is(err, rejection) {

@@ -156,23 +156,29 @@ func (s *poolerProbe) probeAndRelease(ctx context.Context, pool *watchedPool) (m
 		return false
 	}
 
+	s.recordOutcome(mixingProved, err)
+	return mixingProved
+}
+
+// recordOutcome counts a probe that has ended with err, and stores its result, unless the failure may be temporary and
+// another probe is allowed. The caller has acquired s.semaphore.
+func (s *poolerProbe) recordOutcome(mixingProved bool, err error) {
 	s.completedProbes++
 
-	// SQLSTATE classes 42 (syntax or access error) and 0A (unsupported feature) mean that the
-	// server cannot run the pooler test, so repeating it would not help.
+	// SQLSTATE classes 42 (syntax or access error) and 0A (unsupported feature) mean that the server cannot run the
+	// probe, so repeating it would not help. Prepared statements then stay enabled.
 	serverRejectedSQL := strings.HasPrefix(sqlState(err), "42") || strings.HasPrefix(sqlState(err), "0A")
-	mayRepeat := err != nil && !serverRejectedSQL && !errors.Is(err, errProbeInconclusive) && s.completedProbes != maxProbes
+	inconclusive := err != nil && !serverRejectedSQL
 
-	// Store the final result. An inconclusive test disables prepared statements as a precaution, but only proof fails
-	// startup. A server that rejects the test's SQL keeps them enabled.
-	if !mayRepeat {
-		inconclusive := err != nil && !serverRejectedSQL
-		s.foundMixing.Store(mixingProved)
-		s.avoidPrepared.Store(mixingProved || inconclusive)
-		s.hasResult.Store(true)
+	mayBeTemporary := inconclusive && !errors.Is(err, errProbeInconclusive)
+	if mayBeTemporary && s.completedProbes != maxProbes {
+		return
 	}
 
-	return mixingProved
+	// An inconclusive probe disables prepared statements as a precaution, but only proof fails startup.
+	s.foundMixing.Store(mixingProved)
+	s.avoidPrepared.Store(mixingProved || inconclusive)
+	s.hasResult.Store(true)
 }
 
 // tooBusyToProbe reports whether the pool has too few free connections to test for a connection pooler. The

@@ -116,13 +116,12 @@ func (c *stdConn) Rollback(ctx context.Context) error {
 func (c *stdConn) endAndRelease(ctx context.Context, send func() error) error {
 	defer c.cancelTxContext()
 
-	// takeCloseDuty takes over the duty to return the connection to the pool, so it succeeds only once. watched is
-	// false if the library holds no connection, as for a joined transaction, or if the application has already ended
-	// the transaction.
-	watched := c.watched.takeCloseDuty()
+	// Only one caller may return the connection to the pool. mustClose is false if the library holds no connection, as
+	// for a joined transaction, or if the application has already ended the transaction.
+	mustClose := c.watched.takeCloseDuty()
 	if c.isPGX {
 		// The watch reacts only after its first second, so a context that is already canceled cannot be left to it.
-		if watched && ctx.Err() == nil {
+		if mustClose && ctx.Err() == nil {
 			c.watched.watch.OnCancel(ctx, c.cancelTxContext)
 		} else {
 			stop := context.AfterFunc(ctx, c.cancelTxContext)
@@ -130,7 +129,7 @@ func (c *stdConn) endAndRelease(ctx context.Context, send func() error) error {
 		}
 	}
 
-	if !watched {
+	if !mustClose {
 		return send()
 	}
 

@@ -92,7 +92,7 @@ func (w *UnitOfWork) loadQueries() {
 // so their connections are watched in case they become half open.
 func (b stdBeginner) forDialect(d dialect.Dialect) stdBeginner {
 	switch {
-	case d.Stepwise(): // MySQL or MariaDB
+	case isMySQL(d):
 		b = b.forMySQL().withWatchedPool(halfopen.MySQL)
 	case d.Name == dialect.Postgres.Name:
 		b = b.withWatchedPool(halfopen.Postgres)
