@@ -100,25 +100,26 @@ func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) 
 // isCanceled reports whether the context sp.Until is done, in which case sp must be rolled back.
 func (sp *Savepoint) isCanceled() bool { return sp.Until != nil && sp.Until.Err() != nil }
 
-// trackSQLSavepoint follows the savepoints that the application creates in sp with its own SQL, as ORMs do. For
-// SAVEPOINT, it records the current number of foreign writes; a missing entry means zero. For ROLLBACK TO, it reports
-// false if that number has grown, because the rollback would undo a foreign write. sp may be nil.
-func (sp *Savepoint) trackSQLSavepoint(statement Statement) bool {
-	if sp == nil {
-		return true
+// recordSQLSavepoint stores the current number of foreign writes, if statement is a SAVEPOINT that the application runs
+// in sp with its own SQL, as ORMs do. A missing entry means zero. sp may be nil.
+func (sp *Savepoint) recordSQLSavepoint(statement Statement) {
+	if sp == nil || statement.Kind != Mark || sp.foreignWrites == 0 {
+		return
 	}
 
-	switch {
-	case statement.Kind == Undo:
-		return sp.foreignWritesAtSQLSavepoint[statement.savepointName] == sp.foreignWrites
-	case statement.Kind == Mark && sp.foreignWrites > 0:
-		if sp.foreignWritesAtSQLSavepoint == nil {
-			sp.foreignWritesAtSQLSavepoint = map[string]int{}
-		}
-		sp.foreignWritesAtSQLSavepoint[statement.savepointName] = sp.foreignWrites
+	if sp.foreignWritesAtSQLSavepoint == nil {
+		sp.foreignWritesAtSQLSavepoint = map[string]int{}
 	}
+	sp.foreignWritesAtSQLSavepoint[statement.savepointName] = sp.foreignWrites
+}
 
-	return true
+// wouldUndoForeignWrite reports whether statement is the application's ROLLBACK TO, and other code has written since
+// the SAVEPOINT that it names. sp may be nil.
+func (sp *Savepoint) wouldUndoForeignWrite(statement Statement) bool {
+	if sp == nil || statement.Kind != Undo {
+		return false
+	}
+	return sp.foreignWritesAtSQLSavepoint[statement.savepointName] != sp.foreignWrites
 }
 
 // contains reports whether inner is sp, or was begun in sp. A nil inner stands for the top level of the transaction,

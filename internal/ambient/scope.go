@@ -43,9 +43,8 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 		if statement.Kind == Control {
 			return nil, session.failPermanently(errTransactionControl)
 		}
-		// This call records the position of a SAVEPOINT statement. It returns false for a ROLLBACK TO that would undo a
-		// write that other code has made since then.
-		if !s.Savepoint.trackSQLSavepoint(statement) {
+		s.Savepoint.recordSQLSavepoint(statement)
+		if s.Savepoint.wouldUndoForeignWrite(statement) {
 			return nil, session.failPermanently(ErrForeignWrite)
 		}
 		if s.interleaves(statement) {
@@ -109,9 +108,6 @@ func (s Scope) Observe(err error) error {
 
 // Use calls fn with exclusive use of the connection, unless the transaction can no longer continue. kind
 // describes fn's statement. If fn returns a Reader, the next statement first makes it free the connection.
-//
-// Use also records the statement in each open savepoint, as its own write or as a foreign write, which is one that the
-// savepoint's rollback would undo although other code made it.
 func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (err error) {
 	session := s.Session
 	if err := s.lockConnAfterOtherSavepoints(ctx); err != nil {
@@ -131,29 +127,36 @@ func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (e
 		return err
 	}
 
-	own := s.Savepoint
-
 	// A transaction that the application began is unusable after its end. The context of a nested Do
 	// stays usable, because it can outlive its savepoint.
-	inApplicationTx := own != nil && !own.Callback
-	if inApplicationTx && own.ended {
+	if s.inApplicationTx() && s.Savepoint.ended {
 		return sql.ErrTxDone
 	}
 
-	// On the server, the statement runs inside every open savepoint. Record for each of them whether
-	// a rollback would undo its own work or that of other code.
-	for _, sp := range session.savepoints {
-		switch {
-		case sp.contains(own):
-			sp.mayHaveWritten = sp.mayHaveWritten || kind != Read
-		case kind != Read, inApplicationTx: // a read in a transaction may take locks, which a rollback frees
-			sp.foreignWrites++
-		}
-	}
-
+	s.recordInOpenSavepoints(kind)
 	session.statementCount++
 	session.openResult, err = fn()
 	return session.recordResult(err)
+}
+
+// inApplicationTx reports whether the call belongs to a transaction that the application has begun, as opposed to the
+// top level or the callback of a Do or Join.
+func (s Scope) inApplicationTx() bool { return s.Savepoint != nil && !s.Savepoint.Callback }
+
+// recordInOpenSavepoints records for each open savepoint whether its rollback would undo the statement as its own work,
+// or as a foreign write, which is the work of other code. On the server, a statement runs inside every open savepoint.
+// The caller holds the connection lock.
+func (s Scope) recordInOpenSavepoints(kind Kind) {
+	mayWrite := kind != Read
+
+	for _, sp := range s.Session.savepoints {
+		switch {
+		case sp.contains(s.Savepoint):
+			sp.mayHaveWritten = sp.mayHaveWritten || mayWrite
+		case mayWrite, s.inApplicationTx(): // a read in a transaction may take locks, which a rollback frees
+			sp.foreignWrites++
+		}
+	}
 }
 
 // Await calls fn when no other goroutine has a savepoint open, or when that wait has failed the session.
