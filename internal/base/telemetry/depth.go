@@ -80,11 +80,11 @@ func Observe(provider metric.MeterProvider, queue string, query func(context.Con
 	}
 
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &queryCache{ctx: ctx, query: query}
+	cache := &queryCache[[]Depth]{ctx: ctx, query: query}
 
 	// The error is ignored: RegisterCallback fails only for instruments that another meter created.
 	registration, _ := m.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
-		for _, d := range w.getOrRefresh(ctx) {
+		for _, d := range cache.getOrRefresh(ctx) {
 			var attributes []attribute.KeyValue
 			if d.Consumer != "" {
 				attributes = append(attributes, attribute.String("consumer", d.Consumer))
@@ -112,19 +112,18 @@ func Observe(provider metric.MeterProvider, queue string, query func(context.Con
 	return func() {
 		_ = registration.Unregister()
 		cancel()
-		w.waitForQuery()
+		cache.waitForQuery()
 	}
 }
 
-// queryCache caches the result of the last query for a queue's depth and age. The other gauges that query
-// the database use it too, and put their results in a [Depth].
-type queryCache struct {
+// queryCache caches the result of a gauge's last database query.
+type queryCache[T any] struct {
 	ctx     context.Context // canceled when the observation stops
-	query   func(context.Context) ([]Depth, error)
+	query   func(context.Context) (T, error)
 	timeout timeutil.Timeout
 
 	mu              sync.Mutex
-	result          []Depth
+	result          T             // zero before the first query has ended, and after a failure
 	expires         time.Time     // when the cached result expires
 	queryDone       chan struct{} // closed when the running query ends; nil if none is running
 	lastQueryFailed bool          // whether the last query failed
@@ -133,61 +132,62 @@ type queryCache struct {
 
 // getOrRefresh returns the cached result, and starts a query if that result has expired. It waits up to a
 // second for a running query, unless the previous query failed.
-func (w *queryCache) getOrRefresh(ctx context.Context) []Depth {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (c *queryCache[T]) getOrRefresh(ctx context.Context) T {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 
-	needsQuery := w.queryDone == nil && time.Now().After(w.expires)
-	if needsQuery && w.ctx.Err() == nil {
-		w.queryDone = make(chan struct{})
-		go w.refresh(w.queryDone)
+	needsQuery := c.queryDone == nil && time.Now().After(c.expires)
+	if needsQuery && c.ctx.Err() == nil {
+		c.queryDone = make(chan struct{})
+		go c.refresh(c.queryDone)
 	}
 
 	// The lock is released for the wait, because the query needs it to store its result.
-	if queryDone := w.queryDone; queryDone != nil && !w.lastQueryFailed {
-		w.mu.Unlock()
+	if queryDone := c.queryDone; queryDone != nil && !c.lastQueryFailed {
+		c.mu.Unlock()
 		timeutil.Sleep(ctx, maxQueryWait, queryDone)
-		w.mu.Lock()
+		c.mu.Lock()
 	}
 
-	return w.result
+	return c.result
 }
 
 // refresh runs one query, stores its result, and then closes queryDone.
-func (w *queryCache) refresh(queryDone chan struct{}) {
+func (c *queryCache[T]) refresh(queryDone chan struct{}) {
 	defer close(queryDone)
 
-	ctx, done := w.timeout.Start(w.ctx)
+	ctx, done := c.timeout.Start(c.ctx)
 	start := time.Now()
-	depths, err := w.query(ctx)
+	result, err := c.query(ctx)
 	took := time.Since(start)
 	done()
 
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 
-	// A slow query is cached for longer, which limits its load on the database. w.lastDuration is still the duration of
+	// A slow query is cached for longer, which limits its load on the database. c.lastDuration is still the duration of
 	// the previous query; see cacheFactor.
-	usualDuration := min(took, w.lastDuration)
+	usualDuration := min(took, c.lastDuration)
 	cacheFor := min(max(minCached, cacheFactor*usualDuration), maxCached)
 	if err != nil {
 		// A stale result would hide the outage.
-		depths = nil
+		var none T
+		result = none
 		cacheFor = minCached
 	}
 
-	w.result = depths
-	w.lastQueryFailed = err != nil
-	w.queryDone = nil
-	w.lastDuration = took
-	w.expires = time.Now().Add(cacheFor)
+	c.result = result
+	c.lastQueryFailed = err != nil
+	c.queryDone = nil
+	c.lastDuration = took
+	c.expires = time.Now().Add(cacheFor)
 }
 
 // waitForQuery waits for the running query, if any. The caller has already canceled the query's context.
-func (w *queryCache) waitForQuery() {
-	w.mu.Lock()
-	queryDone := w.queryDone
-	w.mu.Unlock()
+func (c *queryCache[T]) waitForQuery() {
+	c.mu.Lock()
+	queryDone := c.queryDone
+	c.mu.Unlock()
 
 	if queryDone != nil {
 		<-queryDone

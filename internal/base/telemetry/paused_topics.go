@@ -14,34 +14,31 @@ func ObservePausedTopics(provider metric.MeterProvider, list func(context.Contex
 	paused, _ := m.Int64ObservableGauge(Outbox+"paused", metric.WithUnit("{topic}"),
 		metric.WithDescription("1 for each paused topic or topic prefix. Other topics have no value."))
 
-	// The cache holds Depths, so each topic is stored as a state with the value 1.
-	listAsDepth := func(ctx context.Context) ([]Depth, error) {
+	listSeries := func(ctx context.Context) (map[string]bool, error) {
 		names, err := list(ctx)
 		if err != nil {
 			return nil, err
 		}
 
-		topics := map[string]int64{}
+		topics := map[string]bool{}
 		for i, name := range names {
 			// A topic's name can contain an ID, so the number of series is limited. Further topics share one
 			// series.
 			if i >= maxTopics {
 				name = otherTopics
 			}
-			topics[name] = 1
+			topics[name] = true
 		}
 
-		return []Depth{{States: topics}}, nil
+		return topics, nil
 	}
 
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &queryCache{ctx: ctx, query: listAsDepth}
+	cache := &queryCache[map[string]bool]{ctx: ctx, query: listSeries}
 
 	registration, _ := m.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
-		for _, d := range w.getOrRefresh(ctx) {
-			for topic, value := range d.States {
-				o.ObserveInt64(paused, value, m.attributes(attribute.String("topic", topic)))
-			}
+		for topic := range cache.getOrRefresh(ctx) {
+			o.ObserveInt64(paused, 1, m.attributes(attribute.String("topic", topic)))
 		}
 		return nil
 	}, paused)
@@ -49,6 +46,6 @@ func ObservePausedTopics(provider metric.MeterProvider, list func(context.Contex
 	return func() {
 		_ = registration.Unregister()
 		cancel()
-		w.waitForQuery()
+		cache.waitForQuery()
 	}
 }

@@ -43,24 +43,15 @@ func ObservePurgeLag(
 	gauge, _ := m.Float64ObservableGauge(name, metric.WithUnit("s"),
 		metric.WithDescription("How far the oldest deletable row is past its retention period, or how long the purge has been overdue, whichever is longer."))
 
-	// The cache holds Depths, so the lag is stored as an age.
-	lagAsDepth := func(ctx context.Context) ([]Depth, error) {
-		lag, err := query(ctx)
-		return []Depth{{OldestAge: lag}}, err
-	}
-
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &queryCache{ctx: ctx, query: lagAsDepth}
+	cache := &queryCache[time.Duration]{ctx: ctx, query: query}
 
 	registration, _ := m.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
 		if !enabled() {
 			return nil
 		}
 
-		lag := overdue()
-		if found := w.getOrRefresh(ctx); len(found) > 0 {
-			lag = max(lag, found[0].OldestAge)
-		}
+		lag := max(overdue(), cache.getOrRefresh(ctx))
 
 		o.ObserveFloat64(gauge, lag.Seconds(), m.attributes())
 		return nil
@@ -69,6 +60,6 @@ func ObservePurgeLag(
 	return func() {
 		_ = registration.Unregister()
 		cancel()
-		w.waitForQuery()
+		cache.waitForQuery()
 	}
 }
