@@ -60,9 +60,9 @@ func newStatementCache(db *sql.DB) *statementCache {
 	}
 }
 
-// getOrQueue returns the prepared statement for query, and records its use. If there is none, get returns nil and
-// queues query for the next call of prepareQueued. If the cache is full, it first evicts an idle statement, and queues
-// nothing if it finds none.
+// getOrQueue returns the prepared statement for query, and records its use. If there is none, it returns nil and queues
+// query for the next call of prepareQueued. If the cache is full, it first evicts an idle statement, and queues nothing
+// if it finds none.
 //
 // It always returns nil if the test for a connection pooler has disabled prepared statements. It also ignores
 // statements without arguments. They take one round trip anyway, and may contain a savepoint name that is used only

@@ -53,10 +53,9 @@ type poolerProbe struct {
 	completedProbes int           // probes so far, up to maxProbes
 }
 
-// probePoolerOnce reports whether statements may be prepared now. On PostgreSQL, that first requires a test,
-// of about 50 round trips, that no connection pooler mixes up the prepared statements of different
-// clients. probePoolerOnce runs the test if there is no result yet. If ctx has a deadline, the test runs in
-// the background, and probePoolerOnce returns false until it finishes.
+// probePoolerOnce runs the test for a connection pooler if that has no result yet, and reports whether statements may
+// be prepared now. Only PostgreSQL needs the test, which takes about 50 round trips. If ctx has a deadline, the test
+// runs in the background, and probePoolerOnce returns false until it finishes.
 func (s *statementCache) probePoolerOnce(ctx context.Context) bool {
 	if s.postgresPool.Load() == nil || s.pooler.hasResult.Load() {
 		return !s.pooler.avoidPrepared.Load()
@@ -85,7 +84,7 @@ func (s *statementCache) probePoolerOnce(ctx context.Context) bool {
 	return probe()
 }
 
-// awaitPoolerProbe is like probePoolerOnce, and can also start a probe. If a probe is still running, awaitPoolerProbe
+// awaitPoolerProbe is like probePoolerOnce, and so can start a probe. If a probe is still running, awaitPoolerProbe
 // blocks until it finishes or ctx is canceled.
 func (s *statementCache) awaitPoolerProbe(ctx context.Context) bool {
 	if s.probePoolerOnce(ctx) {

@@ -223,8 +223,8 @@ func (sp *Savepoint) rollbackLocked(ctx context.Context) error {
 	busyErr := s.freeConnection(ctx)
 
 	// If sp has nothing to undo, a release is enough, and preserves the foreign writes. Neither field proves that
-	// alone: ReadOnly is not enforced, and wrote misses a SELECT that calls a writing function. If the release fails,
-	// the rollback below still runs.
+	// alone: ReadOnly is not enforced, and mayHaveWritten misses a SELECT that calls a writing function. If the release
+	// fails, the rollback below still runs.
 	nothingToUndo := sp.ReadOnly && !sp.mayHaveWritten
 	if busyErr == nil && nothingToUndo {
 		if err := sp.releaseLocked(ctx); err == nil {

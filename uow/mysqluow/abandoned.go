@@ -34,8 +34,8 @@ type serverSession struct {
 	server string // differs between servers, and after a restart
 }
 
-// sessionQuery returns the two fields of a session. The upper bits of UUID_SHORT are the server's ID and the time of
-// its startup, so they change after a restart. The casts make the driver return both columns as bytes.
+// sessionQuery returns the two fields of a serverSession. The upper bits of UUID_SHORT are the server's ID and the time
+// of its startup, so they change after a restart. The casts make the driver return both columns as bytes.
 const sessionQuery = `SELECT CAST(CONNECTION_ID() AS BINARY), CAST(CONCAT_WS(' ', @@hostname, @@port, UUID_SHORT() >> 24) AS BINARY)`
 
 // identifySession records the connection's session. If a server or proxy rejects the query, the connection

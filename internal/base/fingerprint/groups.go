@@ -24,8 +24,7 @@ type Groups struct {
 	fingerprintByError map[string]string // caches the fingerprint of each error text
 }
 
-// groupKey identifies a group of failures. text is the fingerprint of the error, and topic is set only for an outbox
-// message, which has no consumer.
+// groupKey identifies a group of failures. topic is set only for an outbox message, which has no consumer.
 type groupKey struct{ consumer, topic, fingerprint string }
 
 // Add counts a failure in its group, which it creates if necessary, and extends the group's time span to cover it.

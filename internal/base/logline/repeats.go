@@ -42,7 +42,7 @@ type repeats struct {
 	groups map[groupKey]*repeatGroup
 }
 
-// groupKey identifies the log lines that count as repeats of each other. error is the fingerprint of the error text.
+// groupKey identifies the log lines that count as repeats of each other.
 type groupKey struct{ event, consumer, topic, errorFingerprint string }
 
 // repeatGroup counts the similar lines that have one groupKey.

@@ -126,8 +126,8 @@ type queryCache[T any] struct {
 	result          T             // zero before the first query has ended, and after a failure
 	expires         time.Time     // when the cached result expires
 	queryDone       chan struct{} // closed when the running query ends; nil if none is running
-	lastQueryFailed bool          // whether the last query failed
-	lastDuration    time.Duration // the duration of the last query
+	lastQueryFailed bool
+	lastDuration    time.Duration
 }
 
 // getOrRefresh returns the cached result, and starts a query if that result has expired. It waits up to a

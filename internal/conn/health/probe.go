@@ -42,7 +42,8 @@ func (p *Probe) Start(abort <-chan struct{}, check func(context.Context) error) 
 	defer p.mu.Unlock()
 
 	if last := p.latestCall; last != nil && !last.finished() {
-		// running includes the last call, so it is at least 1. Each earlier call that still hangs doubles the wait.
+		// runningCalls includes the last call, so it is at least 1. Each earlier call that still hangs doubles the
+		// wait.
 		patience := abandonAfter << (p.runningCalls - 1)
 		if time.Since(last.started) < patience {
 			return last
