@@ -1,8 +1,9 @@
 // Package optional runs the SQL of features whose tables a database may lack. A service that has
-// not applied migration 3, or that has no privileges on its tables, runs without those features.
+// not applied a feature's migration, or that has no privileges on its tables, runs without that feature.
 package optional
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,7 @@ import (
 // failing, which keeps repeated errors out of the server's log.
 type Feature struct {
 	work        *uow.UnitOfWork
+	file        string
 	load        func() *sqlrun.Runner // loads the file on the first call
 	unavailable atomic.Bool           // a table or privilege was missing, and no call has succeeded since
 }
@@ -32,6 +34,7 @@ type Feature struct {
 func New(work *uow.UnitOfWork, file string) *Feature {
 	return &Feature{
 		work: work,
+		file: file,
 		load: sync.OnceValue(func() *sqlrun.Runner { return loadFile(work, file) }),
 	}
 }
@@ -52,8 +55,10 @@ func loadFile(work *uow.UnitOfWork, file string) *sqlrun.Runner {
 	}
 
 	if db.Empty() {
-		err := fmt.Errorf("dialect %s has no file %s; copy it from a built-in dialect, together with migration 3",
-			work.Dialect().Name, file)
+		err := fmt.Errorf("dialect %s has no file %s; copy it from a built-in dialect", work.Dialect().Name, file)
+		if migration, ok := migrationOfFile[file]; ok {
+			err = fmt.Errorf("%w, together with %s", err, migration)
+		}
 		return sqlrun.Failed(unavailableError{error: err})
 	}
 
@@ -80,7 +85,7 @@ func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) er
 	}
 
 	run := func(ctx context.Context) error {
-		tx := Tx{Runner: db}
+		tx := Tx{Runner: db, file: f.file}
 		if f.unavailable.Load() {
 			if err := tx.Require(ctx); err != nil {
 				return err
@@ -177,7 +182,10 @@ func query[T any](
 }
 
 // Tx runs a feature's statements in the transaction of [Feature.Do].
-type Tx struct{ *sqlrun.Runner }
+type Tx struct {
+	*sqlrun.Runner
+	file string
+}
 
 // Require runs the statement "available", if the dialect has it, and fails if that reports false.
 //
@@ -194,7 +202,7 @@ func (t Tx) Require(ctx context.Context) error {
 		return err
 	}
 	if !available {
-		return errNoTables
+		return noTablesError(t.file)
 	}
 
 	return nil
@@ -202,8 +210,11 @@ func (t Tx) Require(ctx context.Context) error {
 
 const remedy = "run `watermill-inbox migrate up`, and grant this role the privileges that `watermill-inbox check` prints"
 
-var errNoTables = unavailableError{
-	error: errors.New("the tables of migration 3 are missing, or this role cannot read them; " + remedy),
+// noTablesError returns the error for a file whose statement "available" has reported false.
+func noTablesError(file string) error {
+	origin := cmp.Or(migrationOfFile[file], file)
+	err := fmt.Errorf("the tables of %s are missing, or this role cannot read them; %s", origin, remedy)
+	return unavailableError{error: err}
 }
 
 // classify converts the error for a missing table or privilege to one that matches [errors.ErrUnsupported], and
