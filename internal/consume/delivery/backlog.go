@@ -13,16 +13,16 @@ import (
 // The zero value is pending, because an earlier process may have left a backlog. A Backlog is safe
 // for concurrent use.
 type Backlog struct {
-	drained    atomic.Bool                     // the inbox holds no message of the backlog
-	concurrent atomic.Bool                     // two messages have been in flight together
-	previous   atomic.Pointer[message.Message] // the message that arrived last
+	drained     atomic.Bool                     // the inbox holds no message of the backlog
+	concurrent  atomic.Bool                     // two messages have been in flight together
+	lastArrived atomic.Pointer[message.Message] // the message that arrived last
 }
 
 // Observe records the arrival of msg from a subscriber of unknown concurrency. If the previous message has been
 // neither acked nor nacked, the subscriber delivers concurrently and has no order to keep. [Backlog.Ordered] is then
 // permanently false.
 func (b *Backlog) Observe(msg *message.Message) {
-	previous := b.previous.Swap(msg)
+	previous := b.lastArrived.Swap(msg)
 	if previous == nil {
 		return
 	}

@@ -19,8 +19,8 @@ type parentCache struct {
 	hasDeadline bool
 }
 
-// cacheOf reads the handler name, Done channel and deadline of ctx, which is a delivery's parent context.
-func cacheOf(ctx context.Context) parentCache {
+// newParentCache reads the handler name, Done channel and deadline of ctx, which is a delivery's parent context.
+func newParentCache(ctx context.Context) parentCache {
 	c := parentCache{handlerName: ctx.Value(handlerNameKey), done: ctx.Done()}
 	c.deadline, c.hasDeadline = ctx.Deadline()
 	return c
@@ -29,18 +29,18 @@ func cacheOf(ctx context.Context) parentCache {
 // Deadline returns the parent's deadline, from the cache if there is one. A Delivery that [New] has not created, or
 // whose parent cannot be canceled, has no cached channel and asks the parent.
 func (d *Delivery) Deadline() (time.Time, bool) {
-	if d.parent.done == nil {
+	if d.parentCache.done == nil {
 		return d.Context.Deadline()
 	}
-	return d.parent.deadline, d.parent.hasDeadline
+	return d.parentCache.deadline, d.parentCache.hasDeadline
 }
 
 // Done returns the parent's channel. Like Deadline, it uses the cache if there is one.
 func (d *Delivery) Done() <-chan struct{} {
-	if d.parent.done == nil {
+	if d.parentCache.done == nil {
 		return d.Context.Done()
 	}
-	return d.parent.done
+	return d.parentCache.done
 }
 
 type deliveryKey struct{}
@@ -58,18 +58,18 @@ func (d *Delivery) Value(key any) any {
 	if key == (txmark.ObserverKey{}) {
 		return &d.effects
 	}
-	if d.parent.handlerName != nil && key == handlerNameKey {
-		return d.parent.handlerName
+	if d.parentCache.handlerName != nil && key == handlerNameKey {
+		return d.parentCache.handlerName
 	}
 
-	// d.decorating is set from the creation of d until the subscriber decorators have run. It is never set if
+	// d.inDecorators is set from the creation of d until the subscriber decorators have run. It is never set if
 	// d.Subscription, the context that was passed to Subscribe, is nil.
 	value := d.Context.Value(key)
-	if value != nil && d.decorating.Load() {
+	if value != nil && d.inDecorators.Load() {
 		// Watermill's router and the subscription also supply their values to a retry.
 		setByTransport := !IsRouterKey(key) && d.Subscription.Value(key) == nil
 		if setByTransport {
-			d.transportRead.Store(true)
+			d.decoratorReadTransport.Store(true)
 		}
 	}
 

@@ -21,7 +21,7 @@ func (d *Delivery) WithoutTransport(ctx context.Context) context.Context {
 // from the inbox lacks that value, so the decorators could not add the entries again. If no
 // decorator read such a value, it returns "".
 func (d *Delivery) TransportMetadata(decorated message.Metadata) string {
-	if !d.transportRead.Load() {
+	if !d.decoratorReadTransport.Load() {
 		return ""
 	}
 	return rowformat.AddedMetadata(d.Original.Metadata, decorated)

@@ -55,27 +55,28 @@ type Delivery struct {
 	Rejoin atomic.Pointer[func(context.Context, func(context.Context) error) error]
 
 	// A retry from the inbox lacks the context values that the broker's subscriber has set for one message. While
-	// decorating is set, [Delivery.Value] notes in transportRead whether a decorator depends on such a value.
-	decorating    atomic.Bool // a broker's message is passing the subscriber decorators
-	transportRead atomic.Bool // a decorator has read a context value of the transport
+	// inDecorators is set, [Delivery.Value] notes in decoratorReadTransport whether a decorator depends on such a
+	// value.
+	inDecorators           atomic.Bool // a broker's message is passing the subscriber decorators
+	decoratorReadTransport atomic.Bool // a decorator has read a context value of the transport
 
-	bindOnce sync.Once   // sets handler
-	handler  string      // Watermill's name of the handler; see Of
-	parent   parentCache // saves lookups in the parent context
-	effects  Effects     // of the handler's latest run
+	bindHandlerOnce sync.Once   // sets handler
+	handlerName     string      // Watermill's name of the handler; see Of
+	parentCache     parentCache // saves lookups in the parent context
+	effects         Effects     // of the handler's latest run
 
-	mu        sync.Mutex
-	begun     bool      // a pipeline has adopted the delivery
-	entry     Entry     // the identity before the application's middlewares
-	key       inbox.Key // as confirmed after the application's middlewares
-	parts     []string  // see Parts
-	firstID   *string   // see IsFirst
-	result    Result
-	doubt     Doubt      // see Doubt
-	transfers *transfers // see NoteTransfer
+	mu             sync.Mutex
+	hasPipeline    bool      // a pipeline has adopted the delivery
+	entry          Entry     // the identity before the application's middlewares
+	confirmedKey   inbox.Key // as confirmed after the application's middlewares
+	partIDs        []string  // see Parts
+	firstPartID    *string   // see IsFirst
+	result         Result
+	doubt          Doubt           // see Doubt
+	intakeMessages *intakeMessages // see NoteTransfer
 
 	correlationID    string // see NoteCorrelationID
-	correlationNoted bool   // correlationID is set; it is empty if a middleware has removed the ID
+	hasCorrelationID bool   // correlationID is set; it is empty if a middleware has removed the ID
 }
 
 // Pipeline describes the chain of middlewares through which a delivery passes.
@@ -168,40 +169,41 @@ func In(ctx context.Context) *Delivery {
 // A delivery that the inbox subscriber has created does not know its handler yet. The first call of Of or [StoredOf]
 // binds it to the handler that the context of msg names.
 func Of(msg *message.Message) *Delivery {
-	if d := In(msg.Context()); d != nil && d.belongsTo(msg) {
+	if d := In(msg.Context()); d != nil && d.bindAndMatchHandler(msg) {
 		return d
 	}
 	return nil
 }
 
-// belongsTo reports whether msg is on its way to the handler of d. If d has no handler yet, it binds d to that of msg.
-func (d *Delivery) belongsTo(msg *message.Message) bool {
+// bindAndMatchHandler reports whether msg is on its way to the handler of d. If d has no handler yet, it binds d to
+// that of msg.
+func (d *Delivery) bindAndMatchHandler(msg *message.Message) bool {
 	handler := message.HandlerNameFromCtx(msg.Context())
 	return d.bindHandler(handler) == handler
 }
 
 // bindHandler makes name the delivery's handler, unless an earlier call has set one. It returns the name in force.
 func (d *Delivery) bindHandler(name string) string {
-	d.bindOnce.Do(func() { d.handler = name })
-	return d.handler
+	d.bindHandlerOnce.Do(func() { d.handlerName = name })
+	return d.handlerName
 }
 
 // New starts a delivery from a broker and adds it to the context of msg.
 func New(msg *message.Message, p Pipeline) *Delivery {
 	ctx := msg.Context()
 	d := &Delivery{
-		Context:  ctx,
-		Pipeline: p,
-		Original: Capture(msg),
-		Message:  msg,
-		begun:    true,
-		parent:   cacheOf(ctx),
+		Context:     ctx,
+		Pipeline:    p,
+		Original:    Capture(msg),
+		Message:     msg,
+		hasPipeline: true,
+		parentCache: newParentCache(ctx),
 	}
 	d.bindHandler(message.HandlerNameFromCtx(d))
 
 	// Watch the decorators' lookups only if they have yet to run. Without the subscription's context, Value could not
 	// tell which values belong to this message alone.
-	d.decorating.Store(p.Undecorated && p.Subscription != nil)
+	d.inDecorators.Store(p.Undecorated && p.Subscription != nil)
 
 	msg.SetContext(d)
 	return d
@@ -217,42 +219,42 @@ func Begin(msg *message.Message, p Pipeline) *Delivery {
 		return New(msg, p)
 	}
 
-	if d.storedDecorated() {
+	if d.rowIncludesDecorators() {
 		d.Original.Restore(msg)
 	}
 
 	return d
 }
 
-// adopt makes msg the Message and p the Pipeline of a delivery that the inbox subscriber has created, and marks it as
-// begun. It changes nothing if another pipeline has adopted d, or if msg is not the stored message. It reports whether
-// d is then the delivery of msg.
+// adopt makes msg the Message and p the Pipeline of a delivery that the inbox subscriber has created, and sets
+// hasPipeline. It changes nothing if another pipeline has adopted d, or if msg is not the stored message. It reports
+// whether d is then the delivery of msg.
 func (d *Delivery) adopt(msg *message.Message, p Pipeline) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if d.begun {
+	if d.hasPipeline {
 		return d.Message == msg
 	}
 
 	// A decorator can have replaced the message with a copy, which has the same UUID. If the row already includes the
 	// decorators' changes, the UUID is not compared: a decorator may have changed it a second time, which [Begin]
 	// undoes.
-	isStoredMessage := d.Message == msg || msg.UUID == d.Original.UUID || d.storedDecorated()
+	isStoredMessage := d.Message == msg || msg.UUID == d.Original.UUID || d.rowIncludesDecorators()
 	if !isStoredMessage {
 		return false
 	}
 
 	d.Message = msg
 	d.Pipeline = p
-	d.begun = true
+	d.hasPipeline = true
 	return true
 }
 
-// storedDecorated reports whether the stored message already includes the changes of Watermill's
+// rowIncludesDecorators reports whether the stored message already includes the changes of Watermill's
 // subscriber decorators. The decorators run again when the inbox delivers it, so the caller must
 // undo those repeated changes.
-func (d *Delivery) storedDecorated() bool {
+func (d *Delivery) rowIncludesDecorators() bool {
 	return d.Stored != nil && d.Stored.Broker && !d.Stored.Undecorated
 }
 
@@ -268,9 +270,9 @@ func AfterDecorators(msg *message.Message, uuidIsID bool) {
 	}
 
 	// Later lookups in the context are not those of a decorator, so Value must stop noting them.
-	d.decorating.Store(false)
+	d.inDecorators.Store(false)
 
-	if d.storedDecorated() {
+	if d.rowIncludesDecorators() {
 		d.Original.Restore(msg)
 		return
 	}
@@ -302,17 +304,17 @@ func (d *Delivery) isSameMessage(msg *message.Message, uuidIsID bool) bool {
 // Ensure returns the Delivery of msg, and begins one if msg has none. That happens, for example,
 // when the middlewares are used without package router or middleware.Chain.
 func Ensure(msg *message.Message) *Delivery {
-	if d := Of(msg); d != nil && d.continues(msg) {
+	if d := Of(msg); d != nil && d.isUnderwayFor(msg) {
 		return d
 	}
 	return Begin(msg, Pipeline{Route: RouteIn(msg.Context())})
 }
 
-// continues reports whether a pipeline has begun d, and msg still has the UUID with which d entered the application's
-// middlewares, if it has entered them. Another UUID means that a middleware has derived a new message, which needs a
-// separate Delivery.
-func (d *Delivery) continues(msg *message.Message) bool {
+// isUnderwayFor reports whether a pipeline has begun d, and msg still has the UUID with which d entered the
+// application's middlewares, if it has entered them. Another UUID means that a middleware has derived a new message,
+// which needs a separate Delivery.
+func (d *Delivery) isUnderwayFor(msg *message.Message) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.begun && (!d.entry.Set || d.entry.UUID == msg.UUID)
+	return d.hasPipeline && (!d.entry.Set || d.entry.UUID == msg.UUID)
 }

@@ -16,11 +16,11 @@ import (
 //
 // Effects is the txmark.Observer of a delivery's context. All methods accept a nil receiver.
 type Effects struct {
-	mu      sync.Mutex
-	running bool                          // the handler is running; uses of the database before and after it are the library's own
-	found   bool                          // the run has had an effect
-	onUse   func()                        // see Measure
-	retain  []func(context.Context) error // see IfFound
+	mu             sync.Mutex
+	handlerRunning bool // uses of the database before and after it are the library's own
+	hadEffect      bool
+	onDatabaseUse  func()                        // see Measure
+	retainFuncs    []func(context.Context) error // see IfFound
 }
 
 // Effects returns the record of the handler's latest run. d may be nil.
@@ -34,33 +34,33 @@ func (d *Delivery) Effects() *Effects {
 // Begin forgets the previous run's effects and registered functions, and starts recording. It is called directly before
 // each run of the handler.
 func (e *Effects) Begin() {
-	e.locked(func() {
-		e.running = true
-		e.found = false
-		e.retain = nil
+	e.withLock(func() {
+		e.handlerRunning = true
+		e.hadEffect = false
+		e.retainFuncs = nil
 	})
 }
 
 // End stops recording when the handler has returned. hasOutput is set if it has returned messages, which are an effect.
 func (e *Effects) End(hasOutput bool) {
-	e.locked(func() {
-		e.running = false
-		e.found = e.found || hasOutput
+	e.withLock(func() {
+		e.handlerRunning = false
+		e.hadEffect = e.hadEffect || hasOutput
 	})
 }
 
 // Found reports whether the run has had an effect so far.
 func (e *Effects) Found() (found bool) {
-	e.locked(func() { found = e.found })
+	e.withLock(func() { found = e.hadEffect })
 	return found
 }
 
 // AddedEffect records an effect, such as an after-commit callback. It does nothing unless the handler is running,
 // because the library's own work before and after the handler does not count. It implements txmark.Observer.
 func (e *Effects) AddedEffect() {
-	e.locked(func() {
-		if e.running {
-			e.found = true
+	e.withLock(func() {
+		if e.handlerRunning {
+			e.hadEffect = true
 		}
 	})
 }
@@ -69,7 +69,7 @@ func (e *Effects) AddedEffect() {
 // it calls that method's onUse instead. It implements txmark.Observer.
 func (e *Effects) UsedDatabase() {
 	var onUse func()
-	e.locked(func() { onUse = e.onUse })
+	e.withLock(func() { onUse = e.onDatabaseUse })
 
 	if onUse != nil {
 		onUse()
@@ -83,8 +83,8 @@ func (e *Effects) UsedDatabase() {
 // throttle.Intake uses onUse to read the transaction's count of writes before the first statement of fn. The caller
 // must compare that count with a later one, and call AddedEffect if fn has written.
 func (e *Effects) Measure(onUse func(), fn func() error) error {
-	e.locked(func() { e.onUse = onUse })
-	defer e.locked(func() { e.onUse = nil })
+	e.withLock(func() { e.onDatabaseUse = onUse })
+	defer e.withLock(func() { e.onDatabaseUse = nil })
 
 	return fn()
 }
@@ -93,16 +93,16 @@ func (e *Effects) Measure(onUse func(), fn func() error) error {
 // [Effects.BeforeCommit] calls it if the run turns out to have effects. An intake cannot decide that itself, because
 // the handler can still write or return messages after the intake has returned.
 func (e *Effects) IfFound(retain func(context.Context) error) {
-	e.locked(func() { e.retain = append(e.retain, retain) })
+	e.withLock(func() { e.retainFuncs = append(e.retainFuncs, retain) })
 }
 
 // BeforeCommit calls the functions from [Effects.IfFound] if the run has had an effect. It is called after End, in the
 // transaction that marks the message as processed.
 func (e *Effects) BeforeCommit(ctx context.Context) error {
 	var due []func(context.Context) error
-	e.locked(func() {
-		if e.found {
-			due = e.retain
+	e.withLock(func() {
+		if e.hadEffect {
+			due = e.retainFuncs
 		}
 	})
 
@@ -115,8 +115,8 @@ func (e *Effects) BeforeCommit(ctx context.Context) error {
 	return nil
 }
 
-// locked calls fn while it holds the lock. It does nothing on a nil receiver.
-func (e *Effects) locked(fn func()) {
+// withLock calls fn while it holds the lock. It does nothing on a nil receiver.
+func (e *Effects) withLock(fn func()) {
 	if e == nil {
 		return
 	}

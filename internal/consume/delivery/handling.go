@@ -32,10 +32,10 @@ type Handling struct {
 	// finishes the message only if its store uses the same unit of work.
 	Work any
 
-	mu            sync.Mutex
-	ended         bool                          // see End
-	needsSeparate bool                          // see RequireSeparate
-	deferred      []func(context.Context) error // see Defer
+	mu              sync.Mutex
+	ended           bool                          // see End
+	needsSeparateTx bool                          // see RequireSeparate
+	deferred        []func(context.Context) error // see Defer
 }
 
 type handlingKey struct{}
@@ -61,12 +61,12 @@ func HandlingIn(ctx context.Context) *Handling {
 	}
 
 	// This stand-in has the zero Mode, InTransaction. No stage calls its Finish, so it only describes the run.
-	return &Handling{Context: ctx, Keys: d.keys}
+	return &Handling{Context: ctx, Keys: d.heldKeys}
 }
 
-// keys returns the key of the delivery's stored row and the key that the inbox stage has used, as far as they
+// heldKeys returns the key of the delivery's stored row and the key that the inbox stage has used, as far as they
 // exist. d may be nil.
-func (d *Delivery) keys() (keys []inbox.Key) {
+func (d *Delivery) heldKeys() (keys []inbox.Key) {
 	if d == nil {
 		return nil
 	}
@@ -94,7 +94,7 @@ func (h *Handling) hasEnded() bool {
 func (h *Handling) RequireSeparate() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.needsSeparate = true
+	h.needsSeparateTx = true
 }
 
 // Defer adds fn to the functions that [Handling.Finish] calls. It returns false if the run has ended.
@@ -116,7 +116,7 @@ func (h *Handling) End() (separate bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.ended = true
-	return h.needsSeparate
+	return h.needsSeparateTx
 }
 
 // Finish calls the deferred functions, after the message has been marked as processed or dead. It

@@ -32,8 +32,8 @@ func (d *Delivery) Enter(entry Entry) {
 
 	entry.Set = true
 	d.entry = entry
-	d.key = inbox.Key{}
-	d.parts = nil
+	d.confirmedKey = inbox.Key{}
+	d.partIDs = nil
 }
 
 // Entry returns the identity recorded by Enter.
@@ -58,18 +58,18 @@ func (d *Delivery) Confirm(key inbox.Key) {
 		return
 	}
 
-	hasKey := d.key.Consumer != ""
+	hasKey := d.confirmedKey.Consumer != ""
 
 	// The list of parts begins when a second ID arrives.
-	if d.parts == nil && hasKey && d.key.MessageID != key.MessageID {
-		d.parts = []string{d.key.MessageID}
+	if d.partIDs == nil && hasKey && d.confirmedKey.MessageID != key.MessageID {
+		d.partIDs = []string{d.confirmedKey.MessageID}
 	}
-	if d.parts != nil && d.parts[len(d.parts)-1] != key.MessageID {
-		d.parts = append(d.parts, key.MessageID)
+	if d.partIDs != nil && d.partIDs[len(d.partIDs)-1] != key.MessageID {
+		d.partIDs = append(d.partIDs, key.MessageID)
 	}
 
-	if !hasKey || d.key.MessageID == d.entry.ID {
-		d.key = key
+	if !hasKey || d.confirmedKey.MessageID == d.entry.ID {
+		d.confirmedKey = key
 	}
 }
 
@@ -78,7 +78,7 @@ func (d *Delivery) Confirm(key inbox.Key) {
 func (d *Delivery) Parts() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return slices.Clone(d.parts)
+	return slices.Clone(d.partIDs)
 }
 
 // HasPartWithOwnID reports whether one of the Parts has the ID with which the message was delivered or stored. Once
@@ -88,7 +88,7 @@ func (d *Delivery) HasPartWithOwnID() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	return slices.ContainsFunc(d.parts, func(id string) bool {
+	return slices.ContainsFunc(d.partIDs, func(id string) bool {
 		if id == "" {
 			return false
 		}
@@ -103,7 +103,7 @@ func (d *Delivery) HasPartWithOwnID() bool {
 func (d *Delivery) Confirmed() (inbox.Key, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.key, d.key.Consumer != ""
+	return d.confirmedKey, d.confirmedKey.Consumer != ""
 }
 
 // IsFirst reports whether id equals the first ID passed to IsFirst during this delivery; the first call records it. If
@@ -113,8 +113,8 @@ func (d *Delivery) IsFirst(id string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if d.firstID == nil {
-		d.firstID = &id
+	if d.firstPartID == nil {
+		d.firstPartID = &id
 	}
-	return *d.firstID == id
+	return *d.firstPartID == id
 }

@@ -56,10 +56,10 @@ type WriteCount struct {
 	Known  bool // false if the database or the dialect does not count writes
 }
 
-// transfers lists the messages that a delivery has passed to intakes.
-type transfers struct {
+// intakeMessages lists the messages that a delivery has passed to intakes.
+type intakeMessages struct {
 	firstTarget string
-	ids         map[string][]string // by target
+	idsByTarget map[string][]string // by target
 }
 
 // NoteTransfer records that an intake stores the message with the given ID for target. One delivery can store several
@@ -79,18 +79,18 @@ func (d *Delivery) NoteTransfer(target, id string) (earlier int, sibling bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if d.transfers == nil {
-		d.transfers = &transfers{firstTarget: target, ids: map[string][]string{}}
+	if d.intakeMessages == nil {
+		d.intakeMessages = &intakeMessages{firstTarget: target, idsByTarget: map[string][]string{}}
 	}
 
-	ids := d.transfers.ids[target]
+	ids := d.intakeMessages.idsByTarget[target]
 	earlier = slices.Index(ids, id)
 	if earlier < 0 {
 		earlier = len(ids)
-		d.transfers.ids[target] = append(ids, id)
+		d.intakeMessages.idsByTarget[target] = append(ids, id)
 	}
 
-	sibling = earlier > 0 || target != d.transfers.firstTarget
+	sibling = earlier > 0 || target != d.intakeMessages.firstTarget
 	return earlier, sibling
 }
 

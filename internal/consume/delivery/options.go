@@ -44,7 +44,7 @@ func SetRowOptions(msg *message.Message, o Options) {
 
 // OptionsOf returns the options from [SetOptions], or else those from [SetRowOptions].
 func OptionsOf(msg *message.Message) Options {
-	if o := attachmentOf(msg).load(); o != nil {
+	if o := attachmentOf(msg).loadOptions(); o != nil {
 		return *o
 	}
 	return RowOptionsOf(msg)
@@ -53,7 +53,7 @@ func OptionsOf(msg *message.Message) Options {
 // CopyOptions gives the message to the options of from, for which it stands in. The options keep their source: those of
 // a row go into the context of to, so that [RowOptionsOf] still finds them.
 func CopyOptions(to, from *message.Message) {
-	if o := attachmentOf(from).load(); o != nil {
+	if o := attachmentOf(from).loadOptions(); o != nil {
 		SetOptions(to, *o)
 		return
 	}
@@ -81,7 +81,7 @@ type rowOptions struct {
 // pointer, which is slow.
 var (
 	attachments sync.Map
-	refKeys     atomic.Int64 // the number of keys of type messageRef
+	refKeyCount atomic.Int64 // the number of keys of type messageRef
 )
 
 // messageRef identifies a message without keeping it alive.
@@ -106,7 +106,7 @@ func attach(msg *message.Message) *attachment {
 
 	// The channel is taken if a shallow copy of msg, or another message without a channel, already has options.
 	if _, taken := attachments.LoadOrStore(a.acked, a); taken {
-		refKeys.Add(1)
+		refKeyCount.Add(1)
 		attachments.Store(a.messageRef, a)
 	}
 
@@ -114,7 +114,7 @@ func attach(msg *message.Message) *attachment {
 		// The attachment is stored under its channel, or else under its messageRef.
 		if !attachments.CompareAndDelete(a.acked, a) {
 			attachments.Delete(a.messageRef)
-			refKeys.Add(-1)
+			refKeyCount.Add(-1)
 		}
 	}, a)
 
@@ -129,7 +129,7 @@ func attachmentOf(msg *message.Message) *attachment {
 	}
 
 	// Skip the slow lookup by weak pointer unless some attachment needs it.
-	if refKeys.Load() == 0 {
+	if refKeyCount.Load() == 0 {
 		return nil
 	}
 
@@ -138,8 +138,8 @@ func attachmentOf(msg *message.Message) *attachment {
 	return a
 }
 
-// load returns the attached options, or nil. a may be nil.
-func (a *attachment) load() *Options {
+// loadOptions returns the attached options, or nil. a may be nil.
+func (a *attachment) loadOptions() *Options {
 	if a == nil {
 		return nil
 	}

@@ -26,7 +26,7 @@ func TestOptionsAreFreedWithTheirMessage(t *testing.T) {
 				return false
 			}
 		}
-		return refKeys.Load() == 0
+		return refKeyCount.Load() == 0
 	}, time.Minute, time.Millisecond)
 }
 

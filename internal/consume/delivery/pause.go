@@ -25,14 +25,14 @@ type Pause struct {
 	// Nacked is set if the delivery ends because of a pause, so the nack is not a failure.
 	Nacked atomic.Bool
 
-	// stopped lists the parts whose latest run a pause has stopped. Delivery.mu guards it.
-	stopped []part
+	// stoppedParts lists the parts whose latest run a pause has stopped. Delivery.mu guards it.
+	stoppedParts []partIdentity
 }
 
-// part identifies a message that the application's middlewares have passed on. A middleware can split a delivery into
-// several parts, or retry one. The pointer alone is not enough, because a middleware can pass on the same message again
-// with another UUID.
-type part struct {
+// partIdentity identifies a "part", a message that the application's middlewares have passed on. A middleware can split
+// a delivery into several parts, or retry one. The pointer alone is not enough, because a middleware can pass on the
+// same message again with another UUID.
+type partIdentity struct {
 	msg  *message.Message
 	uuid string
 }
@@ -53,10 +53,10 @@ func (d *Delivery) ReportRun(msg *message.Message, stopped bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	run := part{msg: msg, uuid: msg.UUID}
-	d.Pause.stopped = slices.DeleteFunc(d.Pause.stopped, func(p part) bool { return p == run })
+	run := partIdentity{msg: msg, uuid: msg.UUID}
+	d.Pause.stoppedParts = slices.DeleteFunc(d.Pause.stoppedParts, func(p partIdentity) bool { return p == run })
 	if stopped {
-		d.Pause.stopped = append(d.Pause.stopped, run)
+		d.Pause.stoppedParts = append(d.Pause.stoppedParts, run)
 	}
 }
 
@@ -64,7 +64,7 @@ func (d *Delivery) ReportRun(msg *message.Message, stopped bool) {
 func (d *Delivery) TakeStopped() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	stopped := len(d.Pause.stopped) > 0
-	d.Pause.stopped = nil
+	stopped := len(d.Pause.stoppedParts) > 0
+	d.Pause.stoppedParts = nil
 	return stopped
 }

@@ -29,12 +29,12 @@ type Probe struct {
 func (d *Delivery) NewProbe(ctx context.Context, entered Snapshot, identify func(*message.Message)) *Delivery {
 	d.mu.Lock()
 	probe := &Delivery{
-		Context:  ctx,
-		Pipeline: d.Pipeline,
-		Stored:   d.Stored,
-		Original: d.Original,
-		begun:    true,
-		entry:    d.entry,
+		Context:     ctx,
+		Pipeline:    d.Pipeline,
+		Stored:      d.Stored,
+		Original:    d.Original,
+		hasPipeline: true,
+		entry:       d.entry,
 	}
 	d.mu.Unlock()
 

@@ -14,15 +14,17 @@ import (
 // These are the metadata keys of Watermill's package requestreply. Importing that package would add
 // dependencies to every service.
 const (
-	operationKey = "_watermill_requestreply_op_id"
-	hasErrorKey  = "_watermill_requestreply_has_error"
+	replyOperationKey = "_watermill_requestreply_op_id"
+	replyHasErrorKey  = "_watermill_requestreply_has_error"
 )
 
 // ExpectsReply reports whether the sender of a command waits for a reply.
-func ExpectsReply(command *message.Message) bool { return command.Metadata[operationKey] != "" }
+func ExpectsReply(command *message.Message) bool { return command.Metadata[replyOperationKey] != "" }
 
 // IsErrorReply reports whether msg is the reply to a failed command.
-func IsErrorReply(msg *message.Message) bool { return msg != nil && msg.Metadata[hasErrorKey] == "1" }
+func IsErrorReply(msg *message.Message) bool {
+	return msg != nil && msg.Metadata[replyHasErrorKey] == "1"
+}
 
 // ErrorReplies collects a handler's error replies, so that they survive the rollback of its writes.
 type ErrorReplies struct {

@@ -16,7 +16,7 @@ type Snapshot struct {
 	Payload  message.Payload
 	Metadata message.Metadata
 
-	of      *message.Message // the captured message, if the snapshot comes from Capture
+	source  *message.Message // the captured message, if the snapshot comes from Capture
 	options *Options         // the publishing options from SetOptions, or nil
 }
 
@@ -32,8 +32,8 @@ func Capture(msg *message.Message) Snapshot {
 	}
 
 	s.UUID = msg.UUID
-	s.of = msg
-	s.options = attachmentOf(msg).load()
+	s.source = msg
+	s.options = attachmentOf(msg).loadOptions()
 
 	if !s.hasPayload(msg) {
 		s.Payload = slices.Clone(msg.Payload)
@@ -49,7 +49,7 @@ func Capture(msg *message.Message) Snapshot {
 // captured message, Restore also resets its options.
 func (s Snapshot) Restore(msg *message.Message) {
 	// Publishing options belong to one message, and its copies do not get them; see [SetOptions].
-	if a := attachmentOf(msg); a != nil && s.of == msg {
+	if a := attachmentOf(msg); a != nil && s.source == msg {
 		a.options.Store(s.options)
 	}
 

@@ -52,7 +52,7 @@ type Stored struct {
 
 // StoredOf returns the row from which the inbox delivers msg, or nil.
 func StoredOf(msg *message.Message) *Stored {
-	if d := In(msg.Context()); d != nil && d.Stored != nil && d.belongsTo(msg) {
+	if d := In(msg.Context()); d != nil && d.Stored != nil && d.bindAndMatchHandler(msg) {
 		return d.Stored
 	}
 	return nil

@@ -53,27 +53,27 @@ const (
 // has stored since. A Summary that was read after both events therefore answers the message's lookup.
 // The zero value is ready to use, and is safe for concurrent use.
 type Summaries struct {
-	changes atomic.Uint64 // the number of calls of Invalidate
-	last    atomic.Pointer[summaryRead]
-	due     atomic.Pointer[time.Time] // the earliest time of the next read
+	invalidations atomic.Uint64 // the number of calls of Invalidate
+	lastRead      atomic.Pointer[summaryRead]
+	nextReadAt    atomic.Pointer[time.Time] // the earliest time of the next read
 }
 
-// summaryRead is a Summary with the time and the value of Summaries.changes at which its read began.
+// summaryRead is a Summary with the time and the value of Summaries.invalidations at which its read began.
 type summaryRead struct {
 	Summary
-	began   time.Time
-	changes uint64
+	began         time.Time
+	invalidations uint64
 }
 
 // Invalidate makes the current Summary unusable, including one that is still being read. It must be called before the
 // ack or nack of a delivery that may have stored a message. Otherwise the next message could overtake the stored one.
-func (s *Summaries) Invalidate() { s.changes.Add(1) }
+func (s *Summaries) Invalidate() { s.invalidations.Add(1) }
 
 // Begin decides whether the caller, whose message reached the subscriber at the time arrived, must read a new Summary.
 // If so, it postpones the next read, and returns a function that the caller must call with the Summary. Otherwise it
 // returns nil.
 func (s *Summaries) Begin(arrived, now time.Time) (finish func(Summary)) {
-	due := s.due.Load()
+	due := s.nextReadAt.Load()
 	tooSoon := due != nil && now.Before(*due)
 	if tooSoon || now.Sub(arrived) < minSummaryWait {
 		return nil
@@ -81,18 +81,18 @@ func (s *Summaries) Begin(arrived, now time.Time) (finish func(Summary)) {
 
 	// Only one of several concurrent callers reads. The long backoff applies unless its result is useful.
 	afterBackoff := now.Add(summaryBackoff)
-	if !s.due.CompareAndSwap(due, &afterBackoff) {
+	if !s.nextReadAt.CompareAndSwap(due, &afterBackoff) {
 		return nil
 	}
 
 	// Load the counter before the caller's query. An Invalidate during that query then makes its result unusable.
-	changes := s.changes.Load()
+	invalidations := s.invalidations.Load()
 	return func(summary Summary) {
-		s.last.Store(&summaryRead{Summary: summary, began: now, changes: changes})
+		s.lastRead.Store(&summaryRead{Summary: summary, began: now, invalidations: invalidations})
 
 		if summary.Keys != nil {
 			afterInterval := now.Add(summaryInterval)
-			s.due.Store(&afterInterval)
+			s.nextReadAt.Store(&afterInterval)
 		}
 	}
 }
@@ -100,14 +100,14 @@ func (s *Summaries) Begin(arrived, now time.Time) (finish func(Summary)) {
 // RulesOut is like [Summary.RulesOut], for a message that arrived at the given time. It returns false unless the last
 // Summary was read after that arrival, is recent, and has not been invalidated.
 func (s *Summaries) RulesOut(arrived, now time.Time, id string, keys ...string) bool {
-	read := s.last.Load()
+	read := s.lastRead.Load()
 	if read == nil {
 		return false
 	}
 
 	isCurrent := read.began.After(arrived) &&
 		now.Sub(read.began) <= maxSummaryAge &&
-		read.changes == s.changes.Load()
+		read.invalidations == s.invalidations.Load()
 
 	return isCurrent && read.RulesOut(id, keys...)
 }

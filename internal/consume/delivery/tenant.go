@@ -74,11 +74,11 @@ func tenantIn(ctx context.Context) (tenant string, handling bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if d.parts != nil { // a middleware has split the message, and the key belongs to only one of the parts
+	if d.partIDs != nil { // a middleware has split the message, and the key belongs to only one of the parts
 		return "", true
 	}
 
-	return d.key.Tenant, true
+	return d.confirmedKey.Tenant, true
 }
 
 // withTenant returns a hook whose outgoing messages inherit the dead message's tenant. hook may be nil.

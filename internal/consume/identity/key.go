@@ -40,16 +40,16 @@ func (f Functions) idempotencyKey(msg *message.Message) (tenant, key string) {
 func (f Functions) Key(msg *message.Message) (key inbox.Key) {
 	d := delivery.Of(msg)
 	if d == nil {
-		return f.compute(msg)
+		return f.computeKey(msg)
 	}
 
 	// A row that the inbox stored for another consumer says nothing about this consumer's key.
 	if d.Stored != nil && d.Stored.Key.Consumer != f.Consumer(msg) {
-		return f.compute(msg)
+		return f.computeKey(msg)
 	}
 
 	if d.Stored == nil {
-		key = f.compute(msg)
+		key = f.computeKey(msg)
 	} else {
 		key = f.storedKey(d, msg)
 	}
@@ -75,7 +75,7 @@ func (f Functions) storedKey(d *delivery.Delivery, msg *message.Message) inbox.K
 	// "reused-" row, which holds a payload that arrived with the ID of another message. It keeps the row's generated
 	// ID, because a computed ID could be that of the other message, and make this one a duplicate.
 	if msg.UUID != entry.UUID && !rowformat.IsReused(d.Stored.Key.MessageID) {
-		return derivedKey(d.Stored, f.compute(msg))
+		return keyOfNewMessage(d.Stored, f.computeKey(msg))
 	}
 
 	// A middleware has split a message that Accept stored under DeliveredID, and this row holds its remaining parts.
@@ -96,18 +96,18 @@ func (f Functions) recomputedKey(d *delivery.Delivery, entry *delivery.Entry, ms
 	given, hasGivenKey := inbox.KeyFrom(msg.Context(), consumer, msg.UUID)
 	isNewMessage := msg.UUID != entry.UUID && msg.UUID != d.Original.UUID
 	if hasGivenKey && isNewMessage {
-		return derivedKey(d.Stored, given)
+		return keyOfNewMessage(d.Stored, given)
 	}
 
-	current, keyFuncReturned := f.estimate(consumer, msg)
-	first := d.IsFirst(current.MessageID)
-	if !keyFuncReturned && (lacksKey(d.Stored) || !first) {
-		// IdempotencyKey panicked inside estimate, and the message's row has no key to use
+	current, keyFuncReturned := f.estimateKey(consumer, msg)
+	isFirstPart := d.IsFirst(current.MessageID)
+	if !keyFuncReturned && (lacksIdempotencyKey(d.Stored) || !isFirstPart) {
+		// IdempotencyKey panicked inside estimateKey, and the message's row has no key to use
 		// instead. Call it again without recovering, so that the panic fails this delivery.
 		current.Tenant, current.IdempotencyKey = f.idempotencyKey(msg)
 	}
 
-	return retryKey(d.Stored, entry.Key, current, keyFuncReturned, first)
+	return retryKey(d.Stored, entry.Key, current, keyFuncReturned, isFirstPart)
 }
 
 // ChangedID reports whether the application's middlewares have changed the ID of a message from a broker, including its
@@ -124,15 +124,15 @@ func (f Functions) ChangedID(msg *message.Message) bool {
 	// For a retry, Key can return the ID of the row, which would hide a change. The ID is then computed from msg.
 	key := f.Key(msg)
 	if d.Stored != nil {
-		key, _ = f.estimate(key.Consumer, msg)
+		key, _ = f.estimateKey(key.Consumer, msg)
 	}
 
 	return key.MessageID != d.Entry().Key.MessageID
 }
 
-// compute applies the application's key functions to msg, unless its context has a key from
+// computeKey applies the application's key functions to msg, unless its context has a key from
 // inbox.WithKey.
-func (f Functions) compute(msg *message.Message) inbox.Key {
+func (f Functions) computeKey(msg *message.Message) inbox.Key {
 	key := inbox.Key{Consumer: f.Consumer(msg)}
 	if given, ok := inbox.KeyFrom(msg.Context(), key.Consumer, msg.UUID); ok {
 		return given
@@ -147,10 +147,10 @@ func (f Functions) compute(msg *message.Message) inbox.Key {
 	return key
 }
 
-// estimate applies the application's key functions to a message that may lack the context values or the decoding that
-// they expect. If a function panics, its part of the key stays empty. keyFuncReturned reports whether IdempotencyKey
-// returned without a panic.
-func (f Functions) estimate(consumer string, msg *message.Message) (key inbox.Key, keyFuncReturned bool) {
+// estimateKey applies the application's key functions to a message that may lack the context values or the decoding
+// that they expect. If a function panics, its part of the key stays empty. keyFuncReturned reports whether
+// IdempotencyKey returned without a panic.
+func (f Functions) estimateKey(consumer string, msg *message.Message) (key inbox.Key, keyFuncReturned bool) {
 	key.Consumer = consumer
 	key.MessageID = f.estimateID(msg)
 
@@ -160,8 +160,8 @@ func (f Functions) estimate(consumer string, msg *message.Message) (key inbox.Ke
 	return key, true
 }
 
-// estimateID returns the ID of msg, or "" if the application's function panics. It recovers separately from estimate,
-// so that such a panic does not keep the idempotency key from being computed.
+// estimateID returns the ID of msg, or "" if the application's function panics. It recovers separately from
+// estimateKey, so that such a panic does not keep the idempotency key from being computed.
 func (f Functions) estimateID(msg *message.Message) string {
 	defer func() { _ = recover() }()
 	return f.messageID(msg)
@@ -182,23 +182,25 @@ func HasFixedKey(s *delivery.Stored) bool {
 	return !s.Broker || s.Key.Claim != nil
 }
 
-// lacksKey reports whether the idempotency key in row s is empty and not confirmed by a delivery.
-func lacksKey(s *delivery.Stored) bool { return !s.KeyConfirmed && s.Key.IdempotencyKey == "" }
+// lacksIdempotencyKey reports whether the idempotency key in row s is empty and not confirmed by a delivery.
+func lacksIdempotencyKey(s *delivery.Stored) bool {
+	return !s.KeyConfirmed && s.Key.IdempotencyKey == ""
+}
 
-// derivedKey returns the key for a new message that a middleware created from the message in row s. This is normally
-// key. But if Accept stored s, s already has an inbox row, and a new message with the same ID or idempotency key would
-// be skipped as its duplicate. derivedKey then returns s.Key, whose Claim is the lease that lets the inbox stage
-// process that row.
-func derivedKey(s *delivery.Stored, key inbox.Key) inbox.Key {
+// keyOfNewMessage returns the key for a new message that a middleware created from the message in row s. This is
+// normally key. But if Accept stored s, s already has an inbox row, and a new message with the same ID or idempotency
+// key would be skipped as its duplicate. keyOfNewMessage then returns s.Key, whose Claim is the lease that lets the
+// inbox stage process that row.
+func keyOfNewMessage(s *delivery.Stored, key inbox.Key) inbox.Key {
 	if s.Key.Claim == nil {
 		return key
 	}
 
 	sameID := key.MessageID == s.Key.MessageID
-	sameIdempotencyKey := key.IdempotencyKey != "" &&
+	sameTenantAndKey := key.IdempotencyKey != "" &&
 		key.IdempotencyKey == s.Key.IdempotencyKey &&
 		key.Tenant == s.Key.Tenant
-	if sameID || sameIdempotencyKey {
+	if sameID || sameTenantAndKey {
 		return s.Key
 	}
 

@@ -19,44 +19,44 @@ import (
 // keyPart holds the candidate values for one part of a deduplication key (the message ID, tenant or
 // idempotency key), when a message that came from a broker is retried from the inbox.
 type keyPart struct {
-	stored        string // from the message's row
-	entry         string // computed on this delivery, before the application's middlewares
-	current       string // computed on this delivery, after them
-	fromTransport bool   // stored depends on context values of the broker's subscriber
+	stored            string // from the message's row
+	beforeMiddlewares string // computed on this delivery
+	afterMiddlewares  string // likewise
+	fromTransport     bool   // stored depends on context values of the broker's subscriber
 }
 
-// refine chooses this part of the key for a retry: the stored value, the current value, or a combination of both.
-// storedIsEstimate is true if the stored value was computed before the application's middlewares ran.
-func (p keyPart) refine(storedIsEstimate bool) string {
+// chooseOrCombine chooses this part of the key for a retry: the stored value, the recomputed value, or a combination of
+// both. storedIsEstimate is true if the stored value was computed before the application's middlewares ran.
+func (p keyPart) chooseOrCombine(storedIsEstimate bool) string {
 	switch {
-	case p.current == p.entry && (storedIsEstimate || p.fromTransport):
+	case p.afterMiddlewares == p.beforeMiddlewares && (storedIsEstimate || p.fromTransport):
 		// The middlewares have not changed the value, so recomputing it has revealed nothing new.
 		return p.stored
-	case p.fromTransport && p.entry != p.stored:
+	case p.fromTransport && p.beforeMiddlewares != p.stored:
 		// Only the stored value reflects the context values of the broker's subscriber, and only
 		// the recomputed value reflects the changes made by the application's middlewares. Combine
 		// them, so that messages that differ in either get different keys.
-		return qualify(p.stored, p.current)
+		return appendDigest(p.stored, p.afterMiddlewares)
 	}
 
-	return p.current
+	return p.afterMiddlewares
 }
 
-// resolve returns the tenant or idempotency key to use for a retry from the inbox. confirmed is
+// chooseTenantOrKey returns the tenant or idempotency key to use for a retry from the inbox. confirmed is
 // true if an earlier delivery used the stored value to deduplicate this message.
-func (p keyPart) resolve(s *delivery.Stored, confirmed bool) string {
+func (p keyPart) chooseTenantOrKey(s *delivery.Stored, confirmed bool) string {
 	// An operator's edit can have changed what the key functions return.
 	edited := s.Edited && !s.KeyConfirmed
 
 	switch {
 	// The stored value is outdated or missing, and the retry has all that is needed to compute it.
 	case !p.fromTransport && (edited || p.stored == ""):
-		return p.current
-	case s.RecomputeKey && (confirmed || p.current == p.entry):
+		return p.afterMiddlewares
+	case s.RecomputeKey && (confirmed || p.afterMiddlewares == p.beforeMiddlewares):
 		// The stored message alone yields the key, so prefer the recomputed value: the application may have corrected
 		// its key function. The condition excludes a new message to which a middleware has given another key, because
 		// that message must not fall back to the stored value.
-		return cmp.Or(p.current, p.stored)
+		return cmp.Or(p.afterMiddlewares, p.stored)
 	case confirmed || edited:
 		// Either a delivery has already deduplicated the message under the stored value, or the message was edited
 		// and the value depends on context values that a retry lacks.
@@ -66,14 +66,14 @@ func (p keyPart) resolve(s *delivery.Stored, confirmed bool) string {
 	// A row has a confirmed key or an InnerID once its message has passed the middlewares. A row with a generated ID is
 	// not treated as an estimate either, so its retry may replace the stored value.
 	storedIsEstimate := !s.KeyConfirmed && s.InnerID == "" && !s.GeneratedID
-	return p.refine(storedIsEstimate)
+	return p.chooseOrCombine(storedIsEstimate)
 }
 
 // retryKey returns the deduplication key for a message that came from a broker and is now retried from the inbox. entry
 // and current are the results of the key functions before and after the application's middlewares. keyFuncReturned is
-// false if the IdempotencyKey function panicked. If a middleware splits the message into several, first is true only
-// for the first of them.
-func retryKey(s *delivery.Stored, entry, current inbox.Key, keyFuncReturned, first bool) inbox.Key {
+// false if the IdempotencyKey function panicked. If a middleware splits the message into several, isFirstPart is true
+// only for the first of them.
+func retryKey(s *delivery.Stored, entry, current inbox.Key, keyFuncReturned, isFirstPart bool) inbox.Key {
 	key := s.Key
 
 	// s.TransportID marks an ID that depends on context values that a retry lacks. With middleware.Chain, the flag can
@@ -86,19 +86,19 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, keyFuncReturned, fir
 	}
 
 	switch {
-	case transportID && s.InnerID != "" && first:
+	case transportID && s.InnerID != "" && isFirstPart:
 		// This retry cannot compute the ID, but an earlier delivery has recorded it after the middlewares.
 		key.MessageID = s.InnerID
 	case ValidID(current.MessageID):
 		id := keyPart{
-			stored:        key.MessageID,
-			entry:         entry.MessageID,
-			current:       current.MessageID,
-			fromTransport: transportID,
+			stored:            key.MessageID,
+			beforeMiddlewares: entry.MessageID,
+			afterMiddlewares:  current.MessageID,
+			fromTransport:     transportID,
 		}
 		// A generated ID stands in for the message's own ID, so a valid current ID may replace it even if the
 		// middlewares have changed nothing.
-		key.MessageID = id.refine(!s.GeneratedID)
+		key.MessageID = id.chooseOrCombine(!s.GeneratedID)
 	}
 
 	// Claim is the subscriber's lease, which is valid only for the row's ID. A key with another ID must not carry it.
@@ -113,23 +113,23 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, keyFuncReturned, fir
 	}
 
 	tenant := keyPart{
-		stored:        key.Tenant,
-		entry:         entry.Tenant,
-		current:       current.Tenant,
-		fromTransport: s.TransportTenant,
+		stored:            key.Tenant,
+		beforeMiddlewares: entry.Tenant,
+		afterMiddlewares:  current.Tenant,
+		fromTransport:     s.TransportTenant,
 	}
 	idempotencyKey := keyPart{
-		stored:        key.IdempotencyKey,
-		entry:         entry.IdempotencyKey,
-		current:       current.IdempotencyKey,
-		fromTransport: s.TransportKey,
+		stored:            key.IdempotencyKey,
+		beforeMiddlewares: entry.IdempotencyKey,
+		afterMiddlewares:  current.IdempotencyKey,
+		fromTransport:     s.TransportKey,
 	}
 
 	// The stored tenant and idempotency key count as confirmed only for the message ID with which they were computed.
 	confirmed := key.MessageID == s.InnerID || (s.KeyConfirmed && key.MessageID == s.Key.MessageID)
 	// A retry that computes no tenant keeps the stored one.
-	key.Tenant = cmp.Or(tenant.resolve(s, confirmed), key.Tenant)
-	key.IdempotencyKey = idempotencyKey.resolve(s, confirmed)
+	key.Tenant = cmp.Or(tenant.chooseTenantOrKey(s, confirmed), key.Tenant)
+	key.IdempotencyKey = idempotencyKey.chooseTenantOrKey(s, confirmed)
 
 	return key
 }
@@ -139,7 +139,7 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, keyFuncReturned, fir
 func reproducesID(s *delivery.Stored, id string) bool {
 	// A row can lack DeliveredID. If its ID is "ID#DIGEST" with the digest of InnerID, the prefix is the delivered ID,
 	// so building that form from id shows whether the two match.
-	if s.Key.MessageID == qualify(id, s.InnerID) {
+	if s.Key.MessageID == appendDigest(id, s.InnerID) {
 		return true
 	}
 	return s.DeliveredID != "" && s.DeliveredID == id

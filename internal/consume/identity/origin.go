@@ -57,7 +57,7 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 	entry := d.Entry().Key
 	asRetry := inbox.Key{MessageID: r.Entered.UUID}
 	if !resolver.OnlyUUID {
-		asRetry, _ = resolver.estimate(consumer, r.Entered.Message(d.WithoutTransport(ctx)))
+		asRetry, _ = resolver.estimateKey(consumer, r.Entered.Message(d.WithoutTransport(ctx)))
 	}
 
 	r.Details.TransportID = asRetry.MessageID != entry.MessageID && ValidID(entry.MessageID)
@@ -71,7 +71,7 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 	if r.Key.IdempotencyKey != "" {
 		// A key that the stored message alone yields is recomputed on a retry, so that a corrected
 		// key function also applies to stored messages.
-		stored, _ := resolver.estimate(consumer, d.Original.Message(d.WithoutTransport(d)))
+		stored, _ := resolver.estimateKey(consumer, d.Original.Message(d.WithoutTransport(d)))
 		r.Details.RecomputeKey = stored.IdempotencyKey == r.Key.IdempotencyKey && stored.Tenant == r.Key.Tenant
 		// An unconfirmed key is still reliable if no middleware affects it. Canceling the message then covers that key.
 		r.Details.KeyFromMessage = r.Provisional() && !r.KeyNeedsMiddlewares(ctx)
@@ -123,9 +123,9 @@ func (r Record) ContentDigest() string {
 // keyReadsContext reports whether the IdempotencyKey function looks up a context value, other than those
 // of Watermill's router. A panic counts as such a lookup.
 func (f Functions) keyReadsContext(ctx context.Context, entered delivery.Snapshot) (reads bool) {
-	watched := &watchedContext{Context: ctx}
-	msg := entered.Message(watched)
-	watched.read.Store(false) // only the lookups of the key function count
+	detector := &lookupDetector{Context: ctx}
+	msg := entered.Message(detector)
+	detector.sawLookup.Store(false) // only the lookups of the key function count
 
 	defer func() {
 		if recover() != nil {
@@ -134,18 +134,18 @@ func (f Functions) keyReadsContext(ctx context.Context, entered delivery.Snapsho
 	}()
 	f.idempotencyKey(msg)
 
-	return watched.read.Load()
+	return detector.sawLookup.Load()
 }
 
-// watchedContext records whether any value was looked up, other than those of Watermill's router.
-type watchedContext struct {
+// lookupDetector records whether any value was looked up, other than those of Watermill's router.
+type lookupDetector struct {
 	context.Context
-	read atomic.Bool
+	sawLookup atomic.Bool
 }
 
-func (c *watchedContext) Value(key any) any {
+func (c *lookupDetector) Value(key any) any {
 	if !delivery.IsRouterKey(key) {
-		c.read.Store(true)
+		c.sawLookup.Store(true)
 	}
 	return c.Context.Value(key)
 }

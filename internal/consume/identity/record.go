@@ -25,7 +25,7 @@ type Resolver struct {
 	// Final is set if the handler has no middlewares, so that a message keeps the identity with which it enters.
 	Final bool
 
-	changes sync.Map // *Changes by consumer
+	changesByConsumer sync.Map // *Changes by consumer
 }
 
 // Record describes a delivery in the form in which the store receives it.
@@ -58,9 +58,9 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 		d = delivery.New(msg, d.Pipeline)
 	}
 
-	changes, known := v.changes.Load(consumer) // unlike LoadOrStore, this does not allocate
+	changes, known := v.changesByConsumer.Load(consumer) // unlike LoadOrStore, this does not allocate
 	if !known {
-		changes, _ = v.changes.LoadOrStore(consumer, new(Changes))
+		changes, _ = v.changesByConsumer.LoadOrStore(consumer, new(Changes))
 	}
 
 	r := Record{
@@ -85,7 +85,7 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 		} else if v.OnlyUUID {
 			entry.MessageID = msg.UUID
 		} else {
-			entry, keyFuncReturned = v.estimate(consumer, msg)
+			entry, keyFuncReturned = v.estimateKey(consumer, msg)
 		}
 
 		r.Key = entry
@@ -101,7 +101,7 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 		stored.RestoreAdded(msg, d.Original.Metadata)
 
 		var keyFuncReturned bool
-		entry, keyFuncReturned = v.estimate(consumer, msg)
+		entry, keyFuncReturned = v.estimateKey(consumer, msg)
 		r.Key = stored.Key
 		r.Details.Origin = stored.Origin
 
@@ -118,12 +118,12 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 	d.Enter(delivery.Entry{UUID: msg.UUID, Key: entry, ID: r.Key.MessageID})
 	r.Entered = delivery.Capture(msg)
 
-	// The usual message has nothing that storable would have to check.
+	// The usual message has nothing that withoutInvalidKey would have to check.
 	if r.Key.Tenant == "" && r.Key.IdempotencyKey == "" {
 		return r
 	}
 
-	return r.storable()
+	return r.withoutInvalidKey()
 }
 
 // WithKey returns r with the tenant and idempotency key that the inbox stage has computed, marked as confirmed. The row
@@ -143,12 +143,12 @@ func (r Record) WithKey(key inbox.Key) Record {
 		r.Details.InnerID = key.MessageID
 	}
 
-	return r.storable()
+	return r.withoutInvalidKey()
 }
 
-// storable clears the tenant and idempotency key if the database cannot store either of them, for
+// withoutInvalidKey clears the tenant and idempotency key if the database cannot store either of them, for
 // example because it is too long. The next delivery computes them again.
-func (r Record) storable() Record {
+func (r Record) withoutInvalidKey() Record {
 	invalid := inbox.TextFault(r.Key.Tenant, inbox.MaxID) != "" ||
 		inbox.TextFault(r.Key.IdempotencyKey, inbox.MaxID) != ""
 	if invalid {
@@ -189,10 +189,10 @@ func (r Record) Distinct() Record {
 // Apart returns the record with which to store the message in a separate row, because the row with its ID holds a
 // message that must not be replaced. The new ID is derived from the message, so its redeliveries find the same row.
 //
-// The argument taken is the [delivery.ErrIDTaken] that the store has returned for r, or nil. If that error says that
+// errIDTaken is the [delivery.ErrIDTaken] that the store has returned for r, or nil. If that error says that
 // the row holds another payload, the new row's header records that as SecondPayload.
-func (r Record) Apart(taken error) Record {
-	r.Details.SecondPayload = errors.Is(taken, delivery.ErrSecondPayload)
+func (r Record) Apart(errIDTaken error) Record {
+	r.Details.SecondPayload = errors.Is(errIDTaken, delivery.ErrSecondPayload)
 
 	if distinct := r.Distinct(); distinct.Key.MessageID != r.Key.MessageID {
 		return distinct
@@ -213,7 +213,7 @@ func (r Record) Apart(taken error) Record {
 func (r Record) Qualified(detail string) Record {
 	r.Details.DeliveredID = cmp.Or(r.Details.DeliveredID, r.Key.MessageID)
 	r.Details.GeneratedID = true
-	r.Key.MessageID = qualify(r.Key.MessageID, detail)
+	r.Key.MessageID = appendDigest(r.Key.MessageID, detail)
 	r.Details.IDs = delivery.IDsStable // no other message has this ID
 
 	return r
@@ -260,7 +260,7 @@ func (r Record) ForDeadHook(id string) Record {
 	case id != row:
 		details.FormerID = row
 	case details.InnerID == row:
-		details.FormerID = qualify(r.Delivery.Entry().Key.MessageID, row)
+		details.FormerID = appendDigest(r.Delivery.Entry().Key.MessageID, row)
 	}
 
 	return r

@@ -18,17 +18,17 @@ import (
 // then asks [Payloads.Differs] and [Payloads.Resolve]. A message that must be kept goes to a "reused-" row; see
 // reused_id.go.
 
-// recentIDs is the number of slots in [Payloads], at 24 bytes each.
-const recentIDs = 4096
+// slotCount is the number of slots in [Payloads], at 24 bytes each.
+const slotCount = 4096
 
 var hashSeed = maphash.MakeSeed()
 
 // Payloads detects an ID that arrives with different payloads. It keeps hashes of recent deliveries,
 // and an ID replaces any other ID that hashes to its slot. The zero value is ready to use.
 type Payloads struct {
-	mu           sync.Mutex
-	deliveryLeft sync.Cond // a delivery has left
-	slots        []idSlot  // allocated on first use
+	mu            sync.Mutex
+	deliveryEnded sync.Cond // broadcast by Leave
+	slots         []idSlot  // allocated on first use
 
 	arrivals uint64 // the number of deliveries so far, which orders them
 	waiters  []*resolveWaiter
@@ -36,23 +36,23 @@ type Payloads struct {
 
 // A resolveWaiter counts the deliveries of an ID that were running when [Payloads.Resolve] was called.
 type resolveWaiter struct {
-	id, lastArrival uint64 // deliveries after lastArrival are not counted
-	running         int32
+	idHash, lastArrival uint64 // deliveries after lastArrival are not counted
+	running             int32
 }
 
-// An idSlot holds what is known about one recent ID. id and content are hashes.
+// An idSlot holds what is known about one recent ID.
 type idSlot struct {
-	id              uint64
-	content         uint64 // of the handled delivery, or else of the first
+	idHash          uint64
+	contentHash     uint64 // of the handled delivery, or else of the first
 	running         int32  // the deliveries between Arrive and Leave
 	hasMixedContent bool   // the ID has arrived with different contents
 	handled         bool   // this process has handled a delivery of the ID
 }
 
-// A Sighting identifies a delivery in [Payloads]. id and content are hashes, as in [idSlot], and arrival is the
-// delivery's position in Payloads.arrivals. The zero value stands for a delivery that is not tracked.
+// A Sighting identifies a delivery in [Payloads]. arrival is its position in Payloads.arrivals.
+// The zero value stands for a delivery that is not tracked.
 type Sighting struct {
-	id, content, arrival uint64
+	idHash, contentHash, arrival uint64
 	// Contested is set if the ID has arrived with several payloads, and this process has handled none. A failed message
 	// with another payload may then be stored under the ID, so the caller looks for one.
 	Contested bool
@@ -81,24 +81,24 @@ func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 		key.IdempotencyKey = d.Stored.Key.IdempotencyKey
 	}
 
-	s := Sighting{id: maphash.Comparable(hashSeed, [2]string{key.Consumer, key.MessageID})}
+	s := Sighting{idHash: maphash.Comparable(hashSeed, [2]string{key.Consumer, key.MessageID})}
 	if key.IdempotencyKey != "" { // the key declares which messages are the same, whatever their payloads
-		s.content = maphash.Comparable(hashSeed, [2]string{key.Tenant, key.IdempotencyKey})
+		s.contentHash = maphash.Comparable(hashSeed, [2]string{key.Tenant, key.IdempotencyKey})
 	} else {
-		s.content = maphash.Bytes(hashSeed, payload)
+		s.contentHash = maphash.Bytes(hashSeed, payload)
 	}
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	if p.slots == nil {
-		p.slots = make([]idSlot, recentIDs)
-		p.deliveryLeft.L = &p.mu
+		p.slots = make([]idSlot, slotCount)
+		p.deliveryEnded.L = &p.mu
 	}
 
-	slot := &p.slots[s.id%recentIDs]
-	if slot.id != s.id { // evict the other ID
-		*slot = idSlot{id: s.id, content: s.content}
+	slot := &p.slots[s.idHash%slotCount]
+	if slot.idHash != s.idHash { // evict the other ID
+		*slot = idSlot{idHash: s.idHash, contentHash: s.contentHash}
 	}
 
 	slot.running++
@@ -107,7 +107,7 @@ func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 
 	// The slots are lost in a restart, but a row's header still says if it was stored as the second payload of its ID.
 	storedAsSecond := d.Stored != nil && d.Stored.SecondPayload
-	if storedAsSecond || slot.content != s.content {
+	if storedAsSecond || slot.contentHash != s.contentHash {
 		slot.hasMixedContent = true
 	}
 	s.Contested = slot.hasMixedContent && !slot.handled
@@ -127,22 +127,22 @@ func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) (mixed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if slot := &p.slots[s.id%recentIDs]; slot.id == s.id {
+	if slot := &p.slots[s.idHash%slotCount]; slot.idHash == s.idHash {
 		slot.running = max(slot.running-1, 0) // an eviction in the meantime has reset the count
 		if handled {
-			slot.content = s.content
+			slot.contentHash = s.contentHash
 			slot.handled = true
 		}
 		mixed = slot.hasMixedContent
 	}
 
 	for _, w := range p.waiters {
-		if w.id == s.id && s.arrival <= w.lastArrival {
+		if w.idHash == s.idHash && s.arrival <= w.lastArrival {
 			w.running--
 		}
 	}
 
-	p.deliveryLeft.Broadcast()
+	p.deliveryEnded.Broadcast()
 	return mixed
 }
 
@@ -150,19 +150,19 @@ func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) (mixed bool) {
 // does not wait. It returns false if a middleware has changed the key, because the slot describes the key with which
 // the delivery arrived.
 func (p *Payloads) Differs(s Sighting, d *delivery.Delivery) bool {
-	if s == (Sighting{}) || !keptKey(d) {
+	if s == (Sighting{}) || !keyIsUnchanged(d) {
 		return false
 	}
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	slot := &p.slots[s.id%recentIDs]
-	if slot.id != s.id || !slot.hasMixedContent {
+	slot := &p.slots[s.idHash%slotCount]
+	if slot.idHash != s.idHash || !slot.hasMixedContent {
 		return false
 	}
 
-	return !slot.handled || slot.content != s.content
+	return !slot.handled || slot.contentHash != s.contentHash
 }
 
 // Resolve decides about a duplicate for which Differs has returned true. It waits for the concurrent deliveries of the
@@ -179,42 +179,42 @@ func (p *Payloads) Resolve(s Sighting) (differs, certain bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	slot := &p.slots[s.id%recentIDs]
+	slot := &p.slots[s.idHash%slotCount]
 
 	// Wait only for the deliveries that have already arrived. A later one finds the inbox row that made s a duplicate,
 	// so it cannot be the handled delivery. Waiting for later ones could also last indefinitely, because deliveries
 	// whose ID a middleware replaces may keep arriving with this ID.
-	w := &resolveWaiter{id: s.id, lastArrival: p.arrivals, running: slot.running}
+	w := &resolveWaiter{idHash: s.idHash, lastArrival: p.arrivals, running: slot.running}
 	p.waiters = append(p.waiters, w)
 
-	for slot.id == s.id && !slot.handled && w.running > 0 {
-		p.deliveryLeft.Wait()
+	for slot.idHash == s.idHash && !slot.handled && w.running > 0 {
+		p.deliveryEnded.Wait()
 	}
 
 	p.waiters = slices.DeleteFunc(p.waiters, func(other *resolveWaiter) bool { return other == w })
 
-	differs = slot.content != s.content
-	certain = slot.id == s.id && slot.handled
+	differs = slot.contentHash != s.contentHash
+	certain = slot.idHash == s.idHash && slot.handled
 	return differs, certain
 }
 
 // HandledAsDelivered reports whether d was handled under the key with which it arrived.
 func HandledAsDelivered(d *delivery.Delivery) bool {
 	outcome, _ := d.Outcome()
-	return outcome == delivery.Handled && keptKey(d)
+	return outcome == delivery.Handled && keyIsUnchanged(d)
 }
 
 // Supersedes reports whether the success of d hides a failed message with another payload. The success marks their
 // shared ID as processed, so the failed message could never run under that ID. The caller can move it to a separate
 // row; see [Record.Superseded].
 func Supersedes(d *delivery.Delivery, failed Copy) bool {
-	return keptKey(d) && !sameMessage(d, failed)
+	return keyIsUnchanged(d) && !sameMessage(d, failed)
 }
 
 // sameMessage reports whether a failed message with the ID of d is a duplicate of d.
 func sameMessage(d *delivery.Delivery, failed Copy) bool {
 	if key, _ := d.Confirmed(); key.IdempotencyKey != "" && failed.Key.IdempotencyKey != "" {
-		return sameKey(key, failed.Key)
+		return sameIdempotencyKey(key, failed.Key)
 	}
 
 	// An operator's edit has replaced a payload, so the payloads cannot be compared. Rely on SecondPayload, which
@@ -226,9 +226,9 @@ func sameMessage(d *delivery.Delivery, failed Copy) bool {
 	return bytes.Equal(d.Original.Payload, failed.Message.Payload)
 }
 
-// sameKey reports whether a and failed have the same, non-empty idempotency key and the same tenant. An empty tenant in
-// failed matches any tenant, because that message may have failed before a middleware set its tenant.
-func sameKey(a, failed inbox.Key) bool {
+// sameIdempotencyKey reports whether a and failed have the same, non-empty idempotency key and the same tenant. An
+// empty tenant in failed matches any tenant, because that message may have failed before a middleware set its tenant.
+func sameIdempotencyKey(a, failed inbox.Key) bool {
 	if a.IdempotencyKey == "" || a.IdempotencyKey != failed.IdempotencyKey {
 		return false
 	}
@@ -241,8 +241,8 @@ func ChangedID(d *delivery.Delivery) bool {
 	return confirmed && (key.MessageID != d.Entry().Key.MessageID || d.Parts() != nil)
 }
 
-// keptKey reports whether the inbox stage used the key with which the delivery arrived.
-func keptKey(d *delivery.Delivery) bool {
+// keyIsUnchanged reports whether the inbox stage used the key with which the delivery arrived.
+func keyIsUnchanged(d *delivery.Delivery) bool {
 	key, _ := d.Confirmed()
 	entry := d.Entry().Key
 	return key.MessageID == entry.MessageID && key.IdempotencyKey == entry.IdempotencyKey && d.Parts() == nil
@@ -252,7 +252,7 @@ func keptKey(d *delivery.Delivery) bool {
 // that depends on the payload, so a replay runs the handler, and a redelivery adds no second row.
 func (r Record) Reused() Record {
 	key, _ := r.Delivery.Confirmed() // a middleware can set the tenant
-	return r.reused(key)
+	return r.withReusedID(key)
 }
 
 // Superseded is like Reused, but returns the record for failed, a stored message whose ID the delivery of r has marked
@@ -265,15 +265,15 @@ func (r Record) Superseded(failed Copy) Record {
 	// give it a stand-in.
 	r.Delivery = &delivery.Delivery{Original: original}
 
-	r = r.reused(failed.Key)
+	r = r.withReusedID(failed.Key)
 	r.Details.MovedFrom = failed.Key.MessageID
 	return r
 }
 
-// reused returns r with the [ReusedID] of key and of the delivered payload. It clears the details except the UUID.
-// Without Origin.Broker and GeneratedID, the row has a fixed key (see [HasFixedKey]), so a replay is deduplicated under
-// the new ID instead of the ID that another message has taken.
-func (r Record) reused(key inbox.Key) Record {
+// withReusedID returns r with the [ReusedID] of key and of the delivered payload. It clears the details except the
+// UUID. Without Origin.Broker and GeneratedID, the row has a fixed key (see [HasFixedKey]), so a replay is deduplicated
+// under the new ID instead of the ID that another message has taken.
+func (r Record) withReusedID(key inbox.Key) Record {
 	d := r.Delivery
 	r.Key = inbox.Key{
 		Consumer:       key.Consumer,
@@ -284,5 +284,5 @@ func (r Record) reused(key inbox.Key) Record {
 	r.Details = delivery.Details{UUID: d.Original.UUID}
 	r.Distinction = ""
 
-	return r.storable()
+	return r.withoutInvalidKey()
 }

@@ -11,15 +11,15 @@ import (
 // each payload gets one row. Earlier releases, with row format 3, use a single hash for all 26.
 
 const (
-	reusedPrefix = "reused-"
-	halfDigest   = 13  // half the length of a digest
-	afterDigits  = "W" // sorts after every character of a digest
+	reusedPrefix     = "reused-"
+	halfDigestLength = 13
+	digestUpperBound = "W" // sorts after every character of a digest
 )
 
 // ReusedID returns the ID under which a payload is stored if its key belongs to another message.
 func ReusedID(key inbox.Key, payload []byte) string {
 	from, _ := ReusedRange(key.MessageID)
-	return from + reuseDigest(key, payload)[:halfDigest]
+	return from + reuseDigest(key, payload)[:halfDigestLength]
 }
 
 // FormerReusedID returns the ID under which row format 3 stores a payload whose key belongs to another message. Rows
@@ -46,6 +46,6 @@ func IsReusedOf(rowID, id string) bool {
 // ReusedRange returns the bounds of the IDs under which other payloads with the given ID are stored. The
 // upper bound is exclusive.
 func ReusedRange(id string) (from, to string) {
-	from = reusedPrefix + digest(id)[:halfDigest]
-	return from, from + afterDigits
+	from = reusedPrefix + digest(id)[:halfDigestLength]
+	return from, from + digestUpperBound
 }

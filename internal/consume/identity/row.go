@@ -56,7 +56,7 @@ func Compare(stored, delivered Copy, ids delivery.IDs) Verdict {
 		return Replace
 	}
 
-	mayBeAnotherMessage := mayDiffer(stored, delivered, ids) && !sameContent(stored, delivered)
+	mayBeAnotherMessage := mayGetDifferentIDs(stored, delivered, ids) && !samePayloadAndMetadata(stored, delivered)
 
 	switch {
 	case mayBeAnotherMessage, IsSecondPayload(stored, delivered):
@@ -64,7 +64,7 @@ func Compare(stored, delivered Copy, ids delivery.IDs) Verdict {
 	case stored.Failed || delivered.Failed:
 		// The copies are one message, and it has failed. The newer copy wins, because it may be a correction.
 		return Replace
-	case !samePayload(stored, delivered) && !sameKey(delivered.Key, stored.Key):
+	case !samePayload(stored, delivered) && !sameIdempotencyKey(delivered.Key, stored.Key):
 		// Neither payload has run. The stored one must run first, so it cannot be replaced. The delivered one cannot be
 		// dropped either, because it is needed if the stored one fails.
 		return Apart
@@ -79,7 +79,7 @@ func Compare(stored, delivered Copy, ids delivery.IDs) Verdict {
 
 // IsSecondPayload reports whether Config.Strict counts delivered as a reuse of the ID of stored.
 func IsSecondPayload(stored, delivered Copy) bool {
-	return delivered.KeepPayloads && !sameKey(delivered.Key, stored.Key) && !samePayload(stored, delivered)
+	return delivered.KeepPayloads && !sameIdempotencyKey(delivered.Key, stored.Key) && !samePayload(stored, delivered)
 }
 
 // IsDoubtful reports whether a stored message has a separate row although it has never reached the inbox stage. It got
@@ -100,8 +100,8 @@ func IsCopyOf(d *delivery.Delivery, stored Copy) bool {
 	return stored.Message != nil && final && d.Parts() == nil && sameMessage(d, stored)
 }
 
-// mayDiffer reports whether the middlewares could give the two copies different IDs.
-func mayDiffer(a, b Copy, ids delivery.IDs) bool {
+// mayGetDifferentIDs reports whether the middlewares could give the two copies different IDs.
+func mayGetDifferentIDs(a, b Copy, ids delivery.IDs) bool {
 	// A row whose ID has a digest already belongs to one particular message.
 	if _, hasDigest := CutDigest(a.Key.MessageID); hasDigest && a.GeneratedID {
 		return false
@@ -134,8 +134,8 @@ func Unchanged(stored, delivered Copy, ids delivery.IDs) bool {
 	}
 
 	// If the identities may differ, only equal metadata shows that the copies are one message.
-	sameIdentity := !keysDiffer(stored, delivered) && !mayDiffer(stored, delivered, ids)
-	return sameIdentity || sameContent(stored, delivered)
+	sameIdentity := !keysDiffer(stored, delivered) && !mayGetDifferentIDs(stored, delivered, ids)
+	return sameIdentity || samePayloadAndMetadata(stored, delivered)
 }
 
 // keysDiffer reports whether the copies are known to differ in their tenants or idempotency keys. An empty value counts
@@ -154,8 +154,8 @@ func keysDiffer(stored, delivered Copy) bool {
 
 func samePayload(a, b Copy) bool { return bytes.Equal(a.Message.Payload, b.Message.Payload) }
 
-// sameContent compares the payloads, and the metadata that a redelivery does not change.
-func sameContent(a, b Copy) bool {
+// samePayloadAndMetadata ignores the metadata that a redelivery changes.
+func samePayloadAndMetadata(a, b Copy) bool {
 	return samePayload(a, b) &&
 		maps.Equal(transport.StableMetadata(a.Message.Metadata), transport.StableMetadata(b.Message.Metadata))
 }

@@ -43,20 +43,20 @@ func CopyRange(id string) (from, to string) {
 // MaxPrefix limits the prefix of an "ID#DIGEST" ID, so that the ID fits in inbox.MaxID bytes.
 const MaxPrefix = 200
 
-// qualify returns an ID of the form "<prefix>#<hash of detail>". A long prefix is truncated and
+// appendDigest returns an ID of the form "<prefix>#<hash of detail>". A long prefix is truncated and
 // included in the hash, so that different prefixes still give different IDs.
-func qualify(prefix, detail string) string {
+func appendDigest(prefix, detail string) string {
 	if len(prefix) > MaxPrefix {
 		detail = prefix + detail
 	}
 	return inbox.Clean(prefix, MaxPrefix) + "#" + digest(detail)
 }
 
-var qualifiedID = regexp.MustCompile(`(?s)^(.+)#[0-9A-V]{26}$`)
+var idWithDigestPattern = regexp.MustCompile(`(?s)^(.+)#[0-9A-V]{26}$`)
 
 // CutDigest returns the prefix of an ID of the form "ID#DIGEST". The prefix of a long ID is truncated.
 func CutDigest(id string) (prefix string, ok bool) {
-	if match := qualifiedID.FindStringSubmatch(id); match != nil {
+	if match := idWithDigestPattern.FindStringSubmatch(id); match != nil {
 		return match[1], true
 	}
 	return id, false

@@ -23,8 +23,8 @@ type Strategy interface {
 	// its ordering key.
 	Queued(ctx context.Context, r Record) Record
 	// Taken returns the record with which to call Behind again, after Behind has rejected r because another message has
-	// the row with its ID. taken is that error, a [delivery.ErrIDTaken].
-	Taken(ctx context.Context, r Record, taken error) Record
+	// the row with its ID. errIDTaken is that error, a [delivery.ErrIDTaken].
+	Taken(ctx context.Context, r Record, errIDTaken error) Record
 
 	// Failed returns the record of a message whose delivery has failed.
 	Failed(ctx context.Context) Record
@@ -88,7 +88,7 @@ func (Plain) Queued(ctx context.Context, r Record) Record {
 }
 
 // Taken gives the message a separate row, because the row with its ID must not be replaced.
-func (Plain) Taken(_ context.Context, r Record, taken error) Record { return r.Apart(taken) }
+func (Plain) Taken(_ context.Context, r Record, errIDTaken error) Record { return r.Apart(errIDTaken) }
 
 // Failed returns the most final identity that the failed delivery has revealed, with the origin that its retry needs.
 func (p Plain) Failed(ctx context.Context) Record {

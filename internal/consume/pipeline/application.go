@@ -46,7 +46,7 @@ func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc
 			return nil, delivery.ErrPaused
 		}
 
-		return produced, s.Outages.verdict(d, msg, err)
+		return produced, s.Outages.reconcileError(d, msg, err)
 	}
 }
 
@@ -116,16 +116,16 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 		if interrupted := s.SubscriberTx.Check(ctx); interrupted != nil {
 			// The run has used watermill-sql's transaction without joining it, so the message will be redelivered. If
 			// the middlewares saw an error, a poison queue could publish a copy of it. The setting ProbeMiddlewares
-			// allows showing them a success instead, and SubscriberTx.watch restores the error outside them.
+			// allows showing them a success instead, and SubscriberTx.interruptOnTxUse restores the error outside them.
 			if s.Application.Probe {
 				return nil, nil
 			}
 			err = interrupted
 		}
 
-		// endRun records the error, and marks a transient one as the library's, so that it does not count as an
+		// recordRunError records the error, and marks a transient one as the library's, so that it does not count as an
 		// attempt.
-		return produced, endRun(ctx, d, err)
+		return produced, recordRunError(ctx, d, err)
 	}
 }
 

@@ -19,7 +19,7 @@ import (
 
 // Pause keeps the handlers of paused consumers from starting. It acts at these points, outermost first:
 //
-//   - [Pause.handle] stores or holds a paused message, outside any transaction.
+//   - [Pause.runUnlessPaused] stores or holds a paused message, outside any transaction.
 //   - [Stages.outsideMiddlewares] and [Stages.insideMiddlewares] return [delivery.ErrPaused] for a run that a pause has
 //     stopped, whatever the application's middlewares have done with that error.
 //   - [Pause.Check] runs directly before the handler. It stops a delivery whose consumer was paused while the delivery
@@ -35,7 +35,7 @@ type Pause struct {
 	Ending <-chan struct{}
 	Logger watermill.LoggerAdapter
 
-	warned sync.Map // the names of the consumers that have logged logPausedUnacked
+	warnedConsumers sync.Map // the names of the consumers that have logged logPausedUnacked
 }
 
 // PausePlan describes how a message from a broker waits for the end of a pause.
@@ -56,9 +56,10 @@ type PausePlan struct {
 	Requeue func()
 }
 
-// handle calls next unless the consumer is paused. A paused message is stored and acked, held until next can run, or
-// nacked; see [Pause.storeOrHold]. store moves a message to the inbox, and reports whether the delivery can be acked.
-func (p *Pause) handle(
+// runUnlessPaused calls next unless the consumer is paused. A paused message is stored and acked, held until next can
+// run, or nacked; see [Pause.storeOrHold]. store moves a message to the inbox, and reports whether the delivery can be
+// acked.
+func (p *Pause) runUnlessPaused(
 	msg *message.Message,
 	store func(*message.Message) bool,
 	next message.HandlerFunc,
@@ -105,7 +106,7 @@ func (p *Pause) storeOrHold(
 
 	tryStore := func() bool { return ctx.Err() == nil && store(msg) }
 
-	plan := p.plan(msg)
+	plan := p.planFor(msg)
 
 	// Rescue marks a message near the broker's delivery limit. A nack could drop it, so it is stored whatever the plan
 	// says.
@@ -113,14 +114,14 @@ func (p *Pause) storeOrHold(
 		return true, nil
 	}
 
-	if resumed := p.hold(ctx, consumer, arrived, plan); resumed {
+	if resumed := p.awaitResume(ctx, consumer, arrived, plan); resumed {
 		d.Shortened.Store(true) // the wait has used part of the ack deadline
 		return false, nil
 	}
 
 	// The message cannot be held any longer, so try again to store it. The database may have recovered. The plan can
 	// also have changed: if the subscriber has turned out to deliver concurrently, storing breaks no order.
-	if (p.plan(msg).Store || d.Rescue) && tryStore() {
+	if (p.planFor(msg).Store || d.Rescue) && tryStore() {
 		return true, nil
 	}
 
@@ -141,8 +142,8 @@ func (p *Pause) storeOrHold(
 	return false, errStillPaused
 }
 
-// plan returns how msg waits. Only a message from a broker follows [Pause.Plan].
-func (p *Pause) plan(msg *message.Message) PausePlan {
+// planFor returns how msg waits. Only a message from a broker follows [Pause.Plan].
+func (p *Pause) planFor(msg *message.Message) PausePlan {
 	if delivery.In(msg.Context()).Stored == nil {
 		return p.Plan(msg)
 	}
@@ -156,17 +157,17 @@ func (p *Pause) plan(msg *message.Message) PausePlan {
 // errStillPaused nacks a held message. It wraps context.Canceled, so Watermill does not log it.
 var errStillPaused = fmt.Errorf("%w: %w", delivery.ErrPaused, context.Canceled)
 
-// hold waits for the end of the pause, and reports whether it came within the plan's limit. The limit counts from
-// arrived, when the delivery reached the pause stage. If the broker could drop a held message, hold also logs a
-// warning, once per consumer.
-func (p *Pause) hold(ctx context.Context, consumer string, arrived time.Time, plan PausePlan) bool {
+// awaitResume waits for the end of the pause, and reports whether it came within the plan's limit. The limit counts
+// from arrived, when the delivery reached the pause stage. If the broker could drop a held message, awaitResume also
+// logs a warning, once per consumer.
+func (p *Pause) awaitResume(ctx context.Context, consumer string, arrived time.Time, plan PausePlan) bool {
 	// Only package routertest sets a Step. It keeps the nacked message until the pause ends, so nothing waits here.
 	if testhook.In[testhook.Step](ctx) != nil {
 		return false
 	}
 
 	if !plan.Safe {
-		if _, warned := p.warned.LoadOrStore(consumer, true); !warned {
+		if _, warned := p.warnedConsumers.LoadOrStore(consumer, true); !warned {
 			logPausedUnacked.Log(p.Logger, watermill.LogFields{
 				"consumer": consumer,
 				"topic":    message.SubscribeTopicFromCtx(ctx),

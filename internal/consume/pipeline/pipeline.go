@@ -119,22 +119,22 @@ var NewAttempts any
 func (s Stages) Outer() []message.HandlerMiddleware {
 	var watchTx, trackOutput, rejectCommitted message.HandlerMiddleware
 	if s.SubscriberTx != nil {
-		watchTx = s.SubscriberTx.watch
+		watchTx = s.SubscriberTx.interruptOnTxUse
 	}
 
 	if s.Unpublishable != nil {
-		trackOutput = s.Unpublishable.track
-		rejectCommitted = s.Unpublishable.reject
+		trackOutput = s.Unpublishable.trackOutput
+		rejectCommitted = s.Unpublishable.rejectCommitted
 	}
 
 	return withoutNil(
 		trackOutput,
-		s.settle,
+		s.ackOrNack,
 		s.Telemetry,
 		s.Abandoned,
-		s.attempt,
+		s.pauseAndAttempts,
 		s.MarkUnreadable,
-		s.deadLetter(),
+		s.deadLetterIfAllowed(),
 		s.Interrupted,
 		s.Retry,
 		watchTx,
@@ -152,7 +152,7 @@ func (s Stages) Outer() []message.HandlerMiddleware {
 func (s Stages) Inner() []message.HandlerMiddleware {
 	transaction := withoutNil(s.Seen, s.Transaction, s.Inbox, s.Outbox)
 	if s.Shared != nil {
-		transaction = withoutNil(s.sharedOr(transaction))
+		transaction = withoutNil(s.sharedUnlessRedelivered(transaction))
 	}
 
 	stages := withoutNil(s.insideMiddlewares, s.Strict, s.FormerName, s.AmbiguousID, s.SkipStored)
@@ -164,9 +164,9 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 	return append(stages, withoutNil(s.RefuseOutput, s.DelayOutput, s.aroundHandler)...)
 }
 
-// attempt is the stage that combines Pause and Attempts, either of which may be nil. Pause is the outer one, so that a
-// paused message waits without spending an attempt. It stores such a message through Attempts.
-func (s Stages) attempt(next message.HandlerFunc) message.HandlerFunc {
+// pauseAndAttempts is the stage that combines Pause and Attempts, either of which may be nil. Pause is the outer one,
+// so that a paused message waits without spending an attempt. It stores such a message through Attempts.
+func (s Stages) pauseAndAttempts(next message.HandlerFunc) message.HandlerFunc {
 	handle := next
 	if s.Attempts != nil {
 		handle = func(msg *message.Message) ([]*message.Message, error) {
@@ -183,51 +183,51 @@ func (s Stages) attempt(next message.HandlerFunc) message.HandlerFunc {
 	}
 
 	return func(msg *message.Message) ([]*message.Message, error) {
-		return s.Pause.handle(msg, store, handle)
+		return s.Pause.runUnlessPaused(msg, store, handle)
 	}
 }
 
-// deadLetter returns the DeadLetter stage, wrapped so that it ignores a failure for which [Attempts.MayDeadLetter]
-// returns false. Otherwise it could publish a dead letter for a message that is already processed, or that another
-// process has taken over. Such a failure passes through to Attempts.
-func (s Stages) deadLetter() message.HandlerMiddleware {
+// deadLetterIfAllowed returns the DeadLetter stage, wrapped so that it ignores a failure for which
+// [Attempts.MayDeadLetter] returns false. Otherwise it could publish a dead letter for a message that is already
+// processed, or that another process has taken over. Such a failure passes through to Attempts.
+func (s Stages) deadLetterIfAllowed() message.HandlerMiddleware {
 	if s.DeadLetter == nil || s.Attempts == nil {
 		return s.DeadLetter
 	}
 
 	// DeadLetter cannot be bypassed once the message is inside it. A failure that it must ignore is therefore
 	// disguised as transient on the inside, and restored on the outside.
-	reveal := MapError(func(err error) error {
-		var withheld withheldError
-		if errors.As(err, &withheld) {
-			return withheld.cause
+	restoreCause := MapError(func(err error) error {
+		var skipped skipDeadLetterError
+		if errors.As(err, &skipped) {
+			return skipped.cause
 		}
 		return err
 	})
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		withhold := func(msg *message.Message) ([]*message.Message, error) {
+		disguise := func(msg *message.Message) ([]*message.Message, error) {
 			produced, err := next(msg)
 			if err != nil && !inbox.Transient(err) && !s.Attempts.MayDeadLetter(msg) {
-				err = withheldError{cause: err}
+				err = skipDeadLetterError{cause: err}
 			}
 			return produced, err
 		}
 
-		return reveal(s.DeadLetter(withhold))
+		return restoreCause(s.DeadLetter(disguise))
 	}
 }
 
-// withheldError hides an error from DeadLetter, which ignores transient errors. It therefore unwraps to
+// skipDeadLetterError hides an error from DeadLetter, which ignores transient errors. It therefore unwraps to
 // inbox.ErrInterrupted instead of its cause.
-type withheldError struct{ cause error }
+type skipDeadLetterError struct{ cause error }
 
-func (p withheldError) Error() string { return p.cause.Error() }
-func (withheldError) Unwrap() error   { return inbox.ErrInterrupted }
+func (p skipDeadLetterError) Error() string { return p.cause.Error() }
+func (skipDeadLetterError) Unwrap() error   { return inbox.ErrInterrupted }
 
-// sharedOr returns a stage that passes a redelivered message to the stages in separate, and any other message
-// to [Stages.Shared].
-func (s Stages) sharedOr(separate []message.HandlerMiddleware) message.HandlerMiddleware {
+// sharedUnlessRedelivered returns a stage that passes a redelivered message to the stages in separate, and any other
+// message to [Stages.Shared].
+func (s Stages) sharedUnlessRedelivered(separate []message.HandlerMiddleware) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		alone := Wrap(next, separate)
 		together := s.Shared(next)

@@ -1,12 +1,12 @@
 package pipeline
 
 type (
-	// handlerRoom is the goroutine stack space that handling a message needs, including the calls into
+	// handlerStackReserve is the goroutine stack space that handling a message needs, including the calls into
 	// the database driver. The runtime rounds the stack up to 16 KiB.
-	handlerRoom [9 << 10]byte
-	// waitingRoom is enough for a message whose handler runs in the goroutine of a shared transaction,
+	handlerStackReserve [9 << 10]byte
+	// sharedTxStackReserve is enough for a message whose handler runs in the goroutine of a shared transaction,
 	// unless the application has middlewares. The stack then has 8 KiB.
-	waitingRoom [4 << 10]byte
+	sharedTxStackReserve [4 << 10]byte
 )
 
 // growStack grows the stack in one step while it is shallow. Watermill starts a goroutine for each
@@ -18,7 +18,7 @@ type (
 // also cleared. The parameter exists only to keep the compiler from removing the array.
 //
 //go:noinline
-func growStack[Room handlerRoom | waitingRoom](use bool) byte {
+func growStack[Room handlerStackReserve | sharedTxStackReserve](use bool) byte {
 	if !use {
 		return 0
 	}

@@ -56,23 +56,23 @@ type SubscriberTx struct {
 	// version of watermill-sql. Reading any context value of watermill-sql then counts as a use of the transaction.
 	Unreadable atomic.Bool
 
-	// key is the context key of watermill-sql's transaction. It is set once OnUse has returned true, and lets Join find
-	// the transaction without a Joiner.
-	key atomic.Value
+	// txContextKey is the context key of watermill-sql's transaction. It is set once OnUse has returned true, and lets
+	// Join find the transaction without a Joiner.
+	txContextKey atomic.Value
 
-	// lastInterrupted is the UUID of the last message that was interrupted inside [SubscriberTx.watch], which
-	// recognizes the redelivery by it.
-	lastInterrupted atomic.Value
+	// lastInterruptedUUID is the UUID of the last message that was interrupted inside [SubscriberTx.interruptOnTxUse],
+	// which recognizes the redelivery by it.
+	lastInterruptedUUID atomic.Value
 }
 
 // Joins reports whether deliveries run in the subscriber's transaction.
-func (s *SubscriberTx) Joins() bool { return s.Joiner != nil || s.key.Load() != nil }
+func (s *SubscriberTx) Joins() bool { return s.Joiner != nil || s.txContextKey.Load() != nil }
 
 // Join is the [uow.Joiner] of the handler. It finds the subscriber's transaction in ctx with the application's Joiner,
 // or else with the context key that an interrupted delivery has revealed. If that search fails, Join also makes the
 // watch of ctx interrupt the delivery at any later use of the transaction.
 func (s *SubscriberTx) Join(ctx context.Context) (with uow.Joined, found bool) {
-	key := s.key.Load()
+	key := s.txContextKey.Load()
 
 	switch {
 	case s.Joiner != nil:
@@ -105,7 +105,7 @@ func (s *SubscriberTx) Check(ctx context.Context) error {
 	}
 
 	if w, ok := ctx.Value(s).(*txWatch); ok {
-		if err := w.err.Load(); err != nil {
+		if err := w.interruption.Load(); err != nil {
 			// The interruption is not the handler's failure. Excuse marks the error as the library's own, so that it
 			// does not count as an attempt after it has passed through the application's code.
 			return Excuse(*err)
@@ -116,7 +116,8 @@ func (s *SubscriberTx) Check(ctx context.Context) error {
 }
 
 // WatchDecorators adds a watch to the context of msg before Watermill's subscriber decorators run. A decorator could
-// look up the transaction and pass it to the handler, and [SubscriberTx.watch] begins too late to see that lookup.
+// look up the transaction and pass it to the handler, and [SubscriberTx.interruptOnTxUse] begins too late to see that
+// lookup.
 func (s *SubscriberTx) WatchDecorators(msg *message.Message) { s.startWatch(msg) }
 
 // startWatch wraps the context of msg in a new txWatch. If deliveries join the transaction, using it is safe, so the
@@ -128,23 +129,23 @@ func (s *SubscriberTx) startWatch(msg *message.Message) *txWatch {
 	return w
 }
 
-// watch is the stage that adds a watch to the message's context while the inner stages run. If the delivery has used
-// the transaction, the stage returns the interruption, whatever the inner stages have returned. It runs outside the
-// application's middlewares, because they can use the transaction too, or drop the error.
-func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
+// interruptOnTxUse is the stage that adds a watch to the message's context while the inner stages run. If the delivery
+// has used the transaction, the stage returns the interruption, whatever the inner stages have returned. It runs
+// outside the application's middlewares, because they can use the transaction too, or drop the error.
+func (s *SubscriberTx) interruptOnTxUse(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		// Disable the watch from WatchDecorators, which the new watch replaces. If a decorator has already used the
 		// transaction, that transaction is rolled back, so the handler must not run.
 		if decoratorWatch, ok := msg.Context().Value(s).(*txWatch); ok {
 			decoratorWatch.interruptOnUse.Store(false)
-			if interrupted := decoratorWatch.err.Load(); interrupted != nil {
+			if interrupted := decoratorWatch.interruption.Load(); interrupted != nil {
 				return nil, *interrupted
 			}
 		}
 
 		id := msg.UUID
 		w := s.startWatch(msg)
-		if last, ok := s.lastInterrupted.Load().(string); ok && last == id {
+		if last, ok := s.lastInterruptedUUID.Load().(string); ok && last == id {
 			// This is the redelivery of an interrupted message, which the application's middlewares have already seen.
 			// A middleware that deduplicates would now ack it without calling the handler. The mark makes
 			// middleware.Attempts treat such an ack as a failure, so that the unprocessed message is not lost.
@@ -158,8 +159,8 @@ func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
 		w.interruptOnUse.Store(false)
 		msg.SetContext(w.Context)
 
-		if interrupted := w.err.Load(); interrupted != nil {
-			s.lastInterrupted.Store(id)
+		if interrupted := w.interruption.Load(); interrupted != nil {
+			s.lastInterruptedUUID.Store(id)
 			return nil, *interrupted
 		}
 
@@ -173,7 +174,7 @@ type txWatch struct {
 	owner          *SubscriberTx
 	interruptOnUse atomic.Bool           // the delivery has not joined the transaction, so a use must interrupt it
 	firstUse       sync.Once             // only the first use interrupts
-	err            atomic.Pointer[error] // set once the delivery is interrupted
+	interruption   atomic.Pointer[error] // set once the delivery is interrupted
 }
 
 // Value returns the values of the parent context. While interruptOnUse is set, a lookup has side effects: finding the
@@ -196,7 +197,7 @@ func (w *txWatch) Value(key any) any {
 	}
 
 	if value != nil {
-		w.noteUse(key, value)
+		w.interruptIfSubscriberTx(key, value)
 	} else if w.owner.OnMissing != nil && introspect.IsSQLTxKey(key) {
 		w.owner.OnMissing(w.Context)
 	}
@@ -204,10 +205,11 @@ func (w *txWatch) Value(key any) any {
 	return value
 }
 
-// noteUse interrupts the delivery if value is the subscriber's transaction. A wrapper around the subscriber can have
-// stored that transaction under another key. For a key that is not watermill-sql's, noteUse therefore compares value
-// with the transaction under watermill-sql's own key, and ignores any other transaction.
-func (w *txWatch) noteUse(key, value any) {
+// interruptIfSubscriberTx interrupts the delivery if value is the subscriber's transaction. A wrapper around the
+// subscriber can have stored that transaction under another key. For a key that is not watermill-sql's,
+// interruptIfSubscriberTx therefore compares value with the transaction under watermill-sql's own key, and ignores any
+// other transaction.
+func (w *txWatch) interruptIfSubscriberTx(key, value any) {
 	if !introspect.IsSQLTxKey(key) {
 		key = introspect.SQLTxKey(w.Context, nil)
 		if key == nil || !introspect.SameTx(value, w.Context.Value(key)) {
@@ -216,16 +218,16 @@ func (w *txWatch) noteUse(key, value any) {
 	}
 
 	tx, _ := w.Context.Value(key).(rollbacker)
-	w.firstUse.Do(func() { w.interrupt(key, tx) })
+	w.firstUse.Do(func() { w.rollBackAndInterrupt(key, tx) })
 }
 
 // rollbacker matches the transactions of watermill-sql, whose type depends on its version and driver.
 type rollbacker interface{ Rollback() error }
 
-// interrupt rolls back tx, the value of key, and records the error that ends the delivery. It also calls OnUse, and if
-// that returns true, stores key in the owner, so that all later deliveries join their transaction. tx is nil if the
-// transaction has an unknown type.
-func (w *txWatch) interrupt(key any, tx rollbacker) {
+// rollBackAndInterrupt rolls back tx, the value of key, and records the error that ends the delivery. It also calls
+// OnUse, and if that returns true, stores key in the owner, so that all later deliveries join their transaction. tx is
+// nil if the transaction has an unknown type.
+func (w *txWatch) rollBackAndInterrupt(key any, tx rollbacker) {
 	// At the ack deadline, the subscriber cancels the context and ends the transaction itself, so a rollback here could
 	// run concurrently with its own. A database/sql transaction allows that, but a pgx transaction does not. StandardTx
 	// returns nil for the latter, which is rolled back only while the context is not canceled.
@@ -237,10 +239,10 @@ func (w *txWatch) interrupt(key any, tx rollbacker) {
 
 	cause := ErrNeedsJoiner
 	if w.owner.OnUse != nil && w.owner.OnUse(standard) {
-		w.owner.key.Store(key) // later deliveries join the transaction
+		w.owner.txContextKey.Store(key) // later deliveries join the transaction
 		cause = ErrRolledBack
 	}
 
 	err := fmt.Errorf("%w: %w", inbox.ErrInterrupted, cause)
-	w.err.Store(&err)
+	w.interruption.Store(&err)
 }

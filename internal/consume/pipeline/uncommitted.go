@@ -19,14 +19,14 @@ import (
 // The distinction matters if the message becomes dead. After an UncommittedError, its dead hook does not run, because
 // the handler has reported a success that a compensation could undo.
 func AfterSuccess(err error) error {
-	if err == nil || !isUnusable(err) {
+	if err == nil || !showsUnusableTx(err) {
 		return err
 	}
 	return delivery.UncommittedError{Err: err}
 }
 
-// isUnusable reports whether err shows that the transaction was aborted, had ended, or had lost its connection.
-func isUnusable(err error) bool {
+// showsUnusableTx reports whether err shows that the transaction was aborted, had ended, or had lost its connection.
+func showsUnusableTx(err error) bool {
 	// These are the codes with which PostgreSQL ends a session.
 	const (
 		idleTimeout        = "25P03"

@@ -21,7 +21,7 @@ var (
 	// The text starts like middleware.ErrOutputWithoutOutbox, because alerts match that prefix.
 	errUnpublishable = errors.New("router: the handler returned messages, but no outbox is in force for it, and it has no publisher; " +
 		"set Config.Outbox and turn EnableOutbox on, or pass a publisher to AddHandler")
-	errCommitted = errors.New("router: returned messages found no outbox or publisher after the commit, so this process does not handle the message again; " +
+	errCommittedWithoutPublisher = errors.New("router: returned messages found no outbox or publisher after the commit, so this process does not handle the message again; " +
 		"set Config.Outbox and turn EnableOutbox on, or pass a publisher to AddHandler (required if a middleware adds the messages)")
 )
 
@@ -53,12 +53,12 @@ const maxUnpublishable = 10_000
 type Unpublishable struct {
 	watchesPublisher bool // Watch was called, so the handler has a publisher that may work
 
-	// publishing maps the first message that a handler has returned to its *delivery.Delivery, until Watermill
+	// awaitingPublish maps the first message that a handler has returned to its *delivery.Delivery, until Watermill
 	// publishes that message.
-	publishing sync.Map
+	awaitingPublish sync.Map
 
-	mu     sync.RWMutex
-	failed map[fingerprint]struct{} // the incoming messages that have committed without a publisher
+	mu        sync.RWMutex
+	committed map[fingerprint]struct{} // the incoming messages that have committed without a publisher
 }
 
 // A fingerprint identifies an incoming message. It includes the payload, because only an inbox requires unique
@@ -73,44 +73,44 @@ func fingerprintOf(d *delivery.Delivery) fingerprint {
 	}
 }
 
-// add records that the output of d has found no publisher. At the limit, it evicts an arbitrary entry.
-func (u *Unpublishable) add(d *delivery.Delivery) {
+// rememberCommitted records that the output of d has found no publisher. At the limit, it evicts an arbitrary entry.
+func (u *Unpublishable) rememberCommitted(d *delivery.Delivery) {
 	key := fingerprintOf(d)
 
 	u.mu.Lock()
 	defer u.mu.Unlock()
 
-	if u.failed == nil {
-		u.failed = map[fingerprint]struct{}{}
+	if u.committed == nil {
+		u.committed = map[fingerprint]struct{}{}
 	}
 
-	if len(u.failed) == maxUnpublishable {
-		for evicted := range u.failed {
-			delete(u.failed, evicted)
+	if len(u.committed) == maxUnpublishable {
+		for evicted := range u.committed {
+			delete(u.committed, evicted)
 			break
 		}
 	}
 
-	u.failed[key] = struct{}{}
+	u.committed[key] = struct{}{}
 }
 
-// has reports whether add was called for an earlier delivery of the same message.
-func (u *Unpublishable) has(d *delivery.Delivery) bool {
+// hasCommitted reports whether rememberCommitted was called for an earlier delivery of the same message.
+func (u *Unpublishable) hasCommitted(d *delivery.Delivery) bool {
 	u.mu.RLock()
 	defer u.mu.RUnlock()
 
-	if len(u.failed) == 0 { // saves hashing the payload
+	if len(u.committed) == 0 { // saves hashing the payload
 		return false
 	}
 
-	_, found := u.failed[fingerprintOf(d)]
+	_, found := u.committed[fingerprintOf(d)]
 	return found
 }
 
-// track is the outermost stage, so it sees the messages that Watermill will publish. If the handler has no publisher,
-// track records the incoming message as committed, and fails the delivery. Otherwise it remembers the delivery for
-// [watchedPublisher.Publish], which learns whether the publisher works.
-func (u *Unpublishable) track(next message.HandlerFunc) message.HandlerFunc {
+// trackOutput is the outermost stage, so it sees the messages that Watermill will publish. If the handler has no
+// publisher, trackOutput records the incoming message as committed, and fails the delivery. Otherwise it remembers the
+// delivery for [watchedPublisher.Publish], which learns whether the publisher works.
+func (u *Unpublishable) trackOutput(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		d := delivery.In(msg.Context())
 
@@ -123,32 +123,32 @@ func (u *Unpublishable) track(next message.HandlerFunc) message.HandlerFunc {
 		}
 
 		if !u.watchesPublisher {
-			u.add(d)
-			return nil, errCommitted
+			u.rememberCommitted(d)
+			return nil, errCommittedWithoutPublisher
 		}
 
 		// Only Publish deletes the entry. Watermill panics on a nil message before it calls Publish, so the entry would
 		// stay indefinitely.
 		if !slices.Contains(produced, nil) {
-			u.publishing.Store(produced[0], d)
+			u.awaitingPublish.Store(produced[0], d)
 		}
 
 		return produced, nil
 	}
 }
 
-// reject fails a message that has already committed. It runs inside the retry and dead-letter stages, which treat
-// its error like a handler's.
-func (u *Unpublishable) reject(next message.HandlerFunc) message.HandlerFunc {
+// rejectCommitted fails a message that has already committed. It runs inside the retry and dead-letter stages, which
+// treat its error like a handler's.
+func (u *Unpublishable) rejectCommitted(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		if u.has(delivery.In(msg.Context())) {
-			return nil, errCommitted
+		if u.hasCommitted(delivery.In(msg.Context())) {
+			return nil, errCommittedWithoutPublisher
 		}
 		return next(msg)
 	}
 }
 
-// Watch returns the publisher that Watermill must use for the handler, and makes [Unpublishable.track] leave the
+// Watch returns the publisher that Watermill must use for the handler, and makes [Unpublishable.trackOutput] leave the
 // decision to it. The argument own is the publisher that the application has passed, and decorated is that publisher
 // inside its decorators. Only a call shows whether a decorator or a nil pointer can publish, so the result observes
 // each call. Call Watch before the first message, because it writes to u without a lock.
@@ -156,37 +156,38 @@ func (u *Unpublishable) Watch(decorated, own message.Publisher) message.Publishe
 	u.watchesPublisher = true
 
 	return watchedPublisher{
-		Publisher:  decorated,
-		output:     u,
-		nilPointer: own != nil && introspect.IsNil(own),
+		Publisher:     decorated,
+		unpublishable: u,
+		isNilPointer:  own != nil && introspect.IsNil(own),
 	}
 }
 
 // watchedPublisher tells an [Unpublishable] when a call shows that the handler has no working publisher.
 type watchedPublisher struct {
 	message.Publisher
-	output     *Unpublishable
-	nilPointer bool // the handler's own publisher is a nil pointer in a non-nil interface
+	unpublishable *Unpublishable
+	isNilPointer  bool // the handler's own publisher is a nil pointer in a non-nil interface
 }
 
 // Publish calls the publisher. If the result shows that the handler has none, Publish records the incoming message, so
-// that [Unpublishable.reject] fails its redeliveries. Watermill calls Publish only with at least one message.
+// that [Unpublishable.rejectCommitted] fails its redeliveries. Watermill calls Publish only with at least one message.
 func (p watchedPublisher) Publish(topic string, messages ...*message.Message) error {
-	// Watermill passes on the messages that track has seen, so the first one leads to the delivery that returned them.
-	d, tracked := p.output.publishing.LoadAndDelete(messages[0])
+	// Watermill passes on the messages that trackOutput has seen, so the first one leads to the delivery that returned
+	// them.
+	d, tracked := p.unpublishable.awaitingPublish.LoadAndDelete(messages[0])
 
-	err := p.publish(topic, messages)
+	err := p.publishRecoveringNil(topic, messages)
 	if tracked && errors.Is(err, message.ErrOutputInNoPublisherHandler) {
-		p.output.add(d.(*delivery.Delivery))
-		return fmt.Errorf("%w: %w", err, errCommitted)
+		p.unpublishable.rememberCommitted(d.(*delivery.Delivery))
+		return fmt.Errorf("%w: %w", err, errCommittedWithoutPublisher)
 	}
 
 	return err
 }
 
-// publish calls the publisher, and reports the panic of a nil pointer as a missing publisher.
-func (p watchedPublisher) publish(topic string, messages []*message.Message) (err error) {
-	if p.nilPointer {
+// publishRecoveringNil calls the publisher, and reports the panic of a nil pointer as a missing publisher.
+func (p watchedPublisher) publishRecoveringNil(topic string, messages []*message.Message) (err error) {
+	if p.isNilPointer {
 		defer func() {
 			if cause := recover(); cause != nil {
 				err = fmt.Errorf("%w: the publisher is a nil pointer, and panicked: %v", message.ErrOutputInNoPublisherHandler, cause)

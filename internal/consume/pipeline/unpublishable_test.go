@@ -13,8 +13,8 @@ func TestUnpublishableLimitsItsMemory(t *testing.T) {
 	var u Unpublishable
 	for i := range maxUnpublishable + 10 {
 		d := &delivery.Delivery{Original: delivery.Snapshot{UUID: strconv.Itoa(i)}}
-		u.add(d)
-		require.True(t, u.has(d))
+		u.rememberCommitted(d)
+		require.True(t, u.hasCommitted(d))
 	}
-	require.Len(t, u.failed, maxUnpublishable)
+	require.Len(t, u.committed, maxUnpublishable)
 }

@@ -21,13 +21,13 @@ import (
 // make to the next stage.
 
 var (
-	// errHidden marks an interruption that the application's middlewares have replaced with another error. The message
-	// then stays unacked, and runs again after a delay. Nacks could use up the broker's delivery limit, because an open
-	// circuit breaker fails each redelivery immediately. See [Stages.awaitRedelivery].
-	errHidden = fmt.Errorf("%w", inbox.ErrInterrupted)
-	// errDropped is the errHidden for middlewares that have returned no error at all. It has its own delay, because
-	// such a middleware may act on each failure, for example by publishing a copy.
-	errDropped = fmt.Errorf("%w, and a middleware dropped the error", errHidden)
+	// errInterruptionHidden marks an interruption that the application's middlewares have replaced with another error.
+	// The message then stays unacked, and runs again after a delay. Nacks could use up the broker's delivery limit,
+	// because an open circuit breaker fails each redelivery immediately. See [Stages.awaitRerun].
+	errInterruptionHidden = fmt.Errorf("%w", inbox.ErrInterrupted)
+	// errInterruptionDropped is the errInterruptionHidden for middlewares that have returned no error at all. It has
+	// its own delay, because such a middleware may act on each failure, for example by publishing a copy.
+	errInterruptionDropped = fmt.Errorf("%w, and a middleware dropped the error", errInterruptionHidden)
 )
 
 // isInterruption reports whether a run ended in an outage, a wait for the pool or a canceled delivery. [ErrNacked] also
@@ -39,10 +39,10 @@ func isInterruption(err error) bool {
 	return errors.Is(err, inbox.ErrInterrupted) || errors.Is(err, inbox.ErrStore)
 }
 
-// endRun records the error of a run, and returns it as the application's middlewares receive it. It first makes the
-// error transient if a cancellation of the delivery explains it. It marks every transient error with [Excuse], so that
-// the error still does not count when the middlewares return it.
-func endRun(ctx context.Context, d *delivery.Delivery, err error) error {
+// recordRunError records the error of a run, and returns it as the application's middlewares receive it. It first makes
+// the error transient if a cancellation of the delivery explains it. It marks every transient error with [Excuse], so
+// that the error still does not count when the middlewares return it.
+func recordRunError(ctx context.Context, d *delivery.Delivery, err error) error {
 	switch {
 	case inbox.Transient(err): // a stage has already decided that the error does not count
 	case ctx.Err() != nil && d.Interrupted() && !errors.Is(err, delivery.ErrAckDeadline):
@@ -62,40 +62,40 @@ func endRun(ctx context.Context, d *delivery.Delivery, err error) error {
 // Outages holds the time of the latest interrupted run of a router's handlers, which can share a circuit breaker. The
 // zero value is ready to use.
 //
-// An outage can open that breaker, which then rejects healthy messages. [Outages.verdict] uses the time to keep those
-// rejections from counting as attempts.
-type Outages struct{ latest atomic.Pointer[time.Time] }
+// An outage can open that breaker, which then rejects healthy messages. [Outages.reconcileError] uses the time to keep
+// those rejections from counting as attempts.
+type Outages struct{ lastInterruptedAt atomic.Pointer[time.Time] }
 
-// recoveryTime is how long after an outage a circuit breaker's rejections do not count. By default, a
+// breakerRecoveryTime is how long after an outage a circuit breaker's rejections do not count. By default, a
 // breaker stays open for a minute, and again after each failed trial.
-const recoveryTime = 10 * time.Minute
+const breakerRecoveryTime = 10 * time.Minute
 
-// verdict returns the error with which the outer stages continue, after the application's middlewares have returned
-// err. It compares err with inner, the error that the middlewares received from the last run. If that run was
-// interrupted, verdict also records the time of the outage in o.
+// reconcileError returns the error with which the outer stages continue, after the application's middlewares have
+// returned err. It compares err with runErr, the error that the middlewares received from the last run. If that run was
+// interrupted, reconcileError also records the time of the outage in o.
 //
-// If the run does not count as an attempt, the result wraps inner and only quotes err. A middleware may have marked err
-// as permanent, and wrapping it would keep that mark.
-func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error) error {
+// If the run does not count as an attempt, the result wraps runErr and only quotes err. A middleware may have marked
+// err as permanent, and wrapping it would keep that mark.
+func (o *Outages) reconcileError(d *delivery.Delivery, msg *message.Message, err error) error {
 	runs := d.Result().Runs
-	inner := runs.LastErr
+	runErr := runs.LastErr
 
 	// Suppose that a timeout middleware wraps a retry middleware. The handler fails, the retry starts, and the timeout
 	// interrupts it, while the delivery itself is not canceled (d.Err is nil). That can happen in every delivery, so
 	// the earlier failure must count, or the message would never run out of attempts.
-	timedOutAfterFailure := runs.Failed && errors.Is(inner, context.DeadlineExceeded) && d.Err() == nil
+	timedOutAfterFailure := runs.Failed && errors.Is(runErr, context.DeadlineExceeded) && d.Err() == nil
 	if timedOutAfterFailure {
 		return blameMiddlewares(d, err)
 	}
 
-	interrupted := isInterruption(inner)
+	interrupted := isInterruption(runErr)
 	if interrupted {
 		// Watermill's Timeout leaves a canceled context on the message, which interrupts a retry although the
 		// delivery is not canceled. That is no outage, and it can recur indefinitely.
-		canceledByMiddleware := d.Err() == nil && errors.Is(inner, context.Canceled)
+		canceledByMiddleware := d.Err() == nil && errors.Is(runErr, context.Canceled)
 		if !canceledByMiddleware {
 			now := time.Now()
-			o.latest.Store(&now)
+			o.lastInterruptedAt.Store(&now)
 		}
 	}
 
@@ -103,47 +103,48 @@ func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error)
 		// A middleware has dropped the error of an interrupted run, so an ack would lose the unprocessed message. It
 		// must run again, unless Watermill's poison queue has published it: each further run would publish another
 		// copy.
-		if interrupted && !poisoned(d, msg) {
-			return fmt.Errorf("%w: %w", errDropped, inner)
+		if interrupted && !sentToPoisonQueue(d, msg) {
+			return fmt.Errorf("%w: %w", errInterruptionDropped, runErr)
 		}
 		return nil
 	}
 
 	switch {
-	case inbox.Transient(inner) && inbox.Transient(err):
+	case inbox.Transient(runErr) && inbox.Transient(err):
 		// The middlewares have kept the error transient, so it already does not count.
 		return err
 	case interrupted:
 		// The middlewares have replaced an interruption with an error that would count.
-		return fmt.Errorf("%w, and the middlewares returned %q: %w", errHidden, err.Error(), inner)
-	case inbox.Transient(inner):
-		// They have replaced another transient error, such as ErrNacked. That is no outage, so it needs no errHidden.
-		return fmt.Errorf("the middlewares returned %q: %w", err.Error(), inner)
-	case !runs.Started && mayBeBreaker(err) && o.hasRecentOutage():
+		return fmt.Errorf("%w, and the middlewares returned %q: %w", errInterruptionHidden, err.Error(), runErr)
+	case inbox.Transient(runErr):
+		// They have replaced another transient error, such as ErrNacked. That is no outage, so it needs no
+		// errInterruptionHidden.
+		return fmt.Errorf("the middlewares returned %q: %w", err.Error(), runErr)
+	case !runs.Started && mayBeCircuitBreakerError(err) && o.hasRecentOutage():
 		// A middleware has rejected the message before any run. The outage has probably opened a circuit breaker, so
 		// the rejection says nothing about this message.
-		return fmt.Errorf("%w: a middleware rejected the message after an outage: %q", errHidden, err.Error())
+		return fmt.Errorf("%w: a middleware rejected the message after an outage: %q", errInterruptionHidden, err.Error())
 	}
 
 	// No transient error of a run explains err, so it is the application's failure.
 	return blameMiddlewares(d, err)
 }
 
-// poisoned reports whether Watermill's poison queue has published msg during its delivery. The poison queue writes its
-// reason into the metadata. A message can arrive with an older reason, so only a change counts.
-func poisoned(d *delivery.Delivery, msg *message.Message) bool {
+// sentToPoisonQueue reports whether Watermill's poison queue has published msg during its delivery. The poison queue
+// writes its reason into the metadata. A message can arrive with an older reason, so only a change counts.
+func sentToPoisonQueue(d *delivery.Delivery, msg *message.Message) bool {
 	return msg.Metadata[wm.ReasonForPoisonedKey] != d.Original.Metadata[wm.ReasonForPoisonedKey]
 }
 
-// mayBeBreaker reports whether err is a rejection by Watermill's CircuitBreaker, or the timeout that
+// mayBeCircuitBreakerError reports whether err is a rejection by Watermill's CircuitBreaker, or the timeout that
 // Watermill's Retry returns in its place.
-func mayBeBreaker(err error) bool {
+func mayBeCircuitBreakerError(err error) bool {
 	return errors.Is(err, gobreaker.ErrOpenState) || errors.Is(err, gobreaker.ErrTooManyRequests) ||
 		err == context.DeadlineExceeded //nolint:errorlint // a wrapped timeout is a middleware's own failure
 }
 
-// hasRecentOutage reports whether a run was interrupted within recoveryTime.
+// hasRecentOutage reports whether a run was interrupted within breakerRecoveryTime.
 func (o *Outages) hasRecentOutage() bool {
-	latest := o.latest.Load()
-	return latest != nil && time.Since(*latest) < recoveryTime
+	latest := o.lastInterruptedAt.Load()
+	return latest != nil && time.Since(*latest) < breakerRecoveryTime
 }

@@ -19,10 +19,10 @@ func TestB6_CanceledRetryIsNoOutage(t *testing.T) {
 		var outages Outages
 		msg := message.NewMessage("a", nil)
 		d := delivery.New(msg, delivery.Pipeline{})
-		err := endRun(t.Context(), d, fmt.Errorf("%w: %w", inbox.ErrInterrupted, cause))
-		require.True(t, inbox.Transient(outages.verdict(d, msg, err)))
+		err := recordRunError(t.Context(), d, fmt.Errorf("%w: %w", inbox.ErrInterrupted, cause))
+		require.True(t, inbox.Transient(outages.reconcileError(d, msg, err)))
 
 		d.ForgetRuns()
-		require.Equal(t, excused, inbox.Transient(outages.verdict(d, msg, gobreaker.ErrOpenState)), cause)
+		require.Equal(t, excused, inbox.Transient(outages.reconcileError(d, msg, gobreaker.ErrOpenState)), cause)
 	}
 }

@@ -64,11 +64,11 @@ func CheckAWS(publisher message.Publisher, logger watermill.LoggerAdapter, rejec
 // awsChecker is the result of [CheckAWS].
 type awsChecker struct {
 	message.Publisher
-	aws       introspect.AWSPublisher // the service and settings of the watermill-aws publisher
-	mayEncode bool                    // the application can change the message after the check
-	logger    watermill.LoggerAdapter
-	reject    func(error) error // converts the error of a failed check to the result of Publish
-	logged    sync.Map          // the time of the last warning, by event and topic
+	aws          introspect.AWSPublisher // the service and settings of the watermill-aws publisher
+	mayEncode    bool                    // the application can change the message after the check
+	logger       watermill.LoggerAdapter
+	reject       func(error) error // converts the error of a failed check to the result of Publish
+	lastWarnedAt sync.Map          // the time of the last warning, by event and topic
 }
 
 // Publish sends no message unless all of them pass the check.
@@ -150,22 +150,23 @@ func (c *awsChecker) check(topic string, msg *message.Message) error {
 	}
 
 	return errors.Join(
-		c.warn(logAWSMessageInvalid, topic, msg, invalid),
-		c.warn(logSNSUndeliverable, topic, msg, undeliverable),
-		c.warn(logAWSNoDeduplicationID, topic, msg, noDeduplicationID),
+		c.reportRisk(logAWSMessageInvalid, topic, msg, invalid),
+		c.reportRisk(logSNSUndeliverable, topic, msg, undeliverable),
+		c.reportRisk(logAWSNoDeduplicationID, topic, msg, noDeduplicationID),
 	)
 }
 
-// warn logs risk about once a minute per topic, and returns its error under Strict. It does nothing if cause is nil.
-func (c *awsChecker) warn(risk logline.Risk, topic string, msg *message.Message, cause error) error {
+// reportRisk logs risk about once a minute per topic, and returns its error under Strict. It does nothing if cause is
+// nil.
+func (c *awsChecker) reportRisk(risk logline.Risk, topic string, msg *message.Message, cause error) error {
 	if cause == nil {
 		return nil
 	}
 
 	key := [2]string{risk.Event, topic}
-	previous, _ := c.logged.Load(key)
+	previous, _ := c.lastWarnedAt.Load(key)
 	if last, _ := previous.(time.Time); time.Since(last) >= time.Minute {
-		c.logged.Store(key, time.Now())
+		c.lastWarnedAt.Store(key, time.Now())
 		risk.Log(c.logger, watermill.LogFields{"topic": topic, "message_uuid": msg.UUID, "cause": cause.Error()})
 	}
 

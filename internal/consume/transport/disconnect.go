@@ -12,9 +12,9 @@ import (
 // disconnector closes the connections of a watermill-amqp subscriber whose nacks do not requeue. The broker requeues
 // the unacked messages of a closed connection, so this is the only way to return them.
 type disconnector struct {
-	subscriber message.Subscriber
-	current    func() introspect.AMQPConn          // the subscriber replaces its connection when it reconnects
-	last       atomic.Pointer[introspect.AMQPConn] // the last connection that disconnect closed
+	subscriber  message.Subscriber
+	currentConn func() introspect.AMQPConn          // the subscriber replaces its connection when it reconnects
+	lastClosed  atomic.Pointer[introspect.AMQPConn] // by disconnect
 }
 
 // disconnectTimeout limits the wait for the broker to confirm that a connection is closed.
@@ -24,12 +24,12 @@ const disconnectTimeout = time.Second
 // reach the broker and discard its message. The wait is limited, and disconnect does not report whether it timed out.
 // It remembers the connection for awaitReconnect.
 func (d *disconnector) disconnect() {
-	conn := d.current()
+	conn := d.currentConn()
 	if conn == nil || conn.IsClosed() {
 		return
 	}
 
-	d.last.Store(&conn)
+	d.lastClosed.Store(&conn)
 	_ = conn.CloseDeadline(time.Now().Add(disconnectTimeout)) // the socket is closed even after an error
 
 	// CloseDeadline returns immediately if another goroutine has begun to close the connection. Until that goroutine
@@ -44,7 +44,7 @@ func (d *disconnector) disconnect() {
 // awaitReconnect waits, at most for timeout, until the subscriber has replaced the connection that disconnect closed.
 // watermill-amqp reconnects even after Close, so awaitReconnect closes the new connection of a closed subscriber.
 func (d *disconnector) awaitReconnect(timeout time.Duration) {
-	last := d.last.Load()
+	last := d.lastClosed.Load()
 
 	// disconnect has closed no connection, so no reconnect is expected.
 	if last == nil {
@@ -52,7 +52,7 @@ func (d *disconnector) awaitReconnect(timeout time.Duration) {
 	}
 
 	deadline := time.Now().Add(timeout)
-	for d.current() == *last && time.Now().Before(deadline) {
+	for d.currentConn() == *last && time.Now().Before(deadline) {
 		time.Sleep(10 * time.Millisecond)
 	}
 

@@ -31,24 +31,24 @@ func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Trai
 // InspectWith is like [Inspect], with the properties that the application has configured.
 func InspectWith(config public.Properties, topic string, attempts int, subscribers ...message.Subscriber) Traits {
 	// Start with the defaults of the subscriber's type.
-	all, subscriptions := foreignLayers(subscribers)
+	all, subscriptions := unwrapLayers(subscribers)
 	layers := skipDecorators(topic, all)
-	t, depth := recognize(topic, layers)
+	t, depth := defaultTraits(topic, layers)
 	t.PlainContext = t.PlainContext && len(layers) == len(all) // a decorator can add values
 
 	// Stated properties override those defaults. The subscriber's private settings fill in what is not stated.
 	s := readStatedProperties(config, topic, attempts, layers)
 	t.Err = s.err
 	if s.nack.value == public.NackDiscards {
-		t.warn(logNackDiscards)
+		t.addWarnings(logNackDiscards)
 	}
 
-	// The settings can be read only from a layer whose type was recognized. readSettings changes both t and s.
+	// The settings can be read only from a layer whose type was recognized. applyPrivateSettings changes both t and s.
 	if depth >= 0 && !t.NameOnly {
-		t.readSettings(layers[depth], depth, &s)
+		t.applyPrivateSettings(layers[depth], depth, &s)
 	}
 
-	if t.isOutermost(layers, depth) {
+	if t.behavesUnwrapped(layers, depth) {
 		// No wrapper changes the subscriber's behavior, so the steps below treat it as unwrapped.
 		depth = 0
 	}
@@ -64,8 +64,8 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 	}
 
 	// A subscriber with the method InOrder is assumed to hold a delivery as long as that of package rabbitmq can.
-	if _, ok := find[interface{ InOrder() bool }](layers); ok {
-		t.HoldLimit = cmp.Or(t.HoldLimit, longHold)
+	if _, ok := firstImplementing[interface{ InOrder() bool }](layers); ok {
+		t.HoldLimit = cmp.Or(t.HoldLimit, longHoldLimit)
 	}
 
 	t.setOrdering(s.ordering, depth, subscriptions)
@@ -73,23 +73,23 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 
 	// A subscriber's own method is more reliable than the metadata key, which survives republishing.
 	t.Redelivered = IsMarkedRedelivered
-	if s, ok := find[interface{ Redelivered(*message.Message) bool }](layers); ok {
-		t.Redelivered = s.Redelivered
+	if layer, ok := firstImplementing[interface{ Redelivered(*message.Message) bool }](layers); ok {
+		t.Redelivered = layer.Redelivered
 	}
 
-	if s, ok := find[interface{ GiveBack(*message.Message) }](layers); ok {
-		t.Requeue = s.GiveBack
+	if layer, ok := firstImplementing[interface{ GiveBack(*message.Message) }](layers); ok {
+		t.Requeue = layer.GiveBack
 	}
 
 	return t
 }
 
-// recognize returns the default traits of the outermost known subscriber, and its depth. The depth is -1 if no
+// defaultTraits returns the default traits of the outermost known subscriber, and its depth. The depth is -1 if no
 // subscriber is known. If only a name has revealed the subscriber, the depth is len(layers) or more, so it counts as
 // wrapped and must not be used as an index.
-func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) {
+func defaultTraits(topic string, layers []message.Subscriber) (t Traits, depth int) {
 	// A subscriber that embeds Described states all its properties, so it gets no defaults, whatever its name.
-	if d, ok := find[interface{ described() message.Subscriber }](layers); ok {
+	if d, ok := firstImplementing[interface{ described() message.Subscriber }](layers); ok {
 		return Traits{
 			Name:         telemetry.TypeName(d.described()),
 			Ordering:     Unknown,
@@ -103,7 +103,7 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 	// their import paths.
 	names := make([]string, len(layers))
 	for i, layer := range layers {
-		names[i] = knownName(layer)
+		names[i] = knownTraitsKey(layer)
 	}
 
 	// A wrapper can forward the name of a subscriber that is hidden inside it. Any type can return
@@ -146,7 +146,7 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 
 		// TrustEmpty and the default HoldLimit apply only if no wrapper can change the subscriber's behavior.
 		t.NameOnly = depth >= len(layers)
-		if t.isOutermost(layers, depth) {
+		if t.behavesUnwrapped(layers, depth) {
 			t.TrustEmpty = name != amqpName
 			t.HoldLimit = cmp.Or(t.HoldLimit, ShortHold)
 		}
@@ -172,9 +172,9 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 	return t, depth
 }
 
-// isOutermost reports whether the recognized subscriber is unwrapped, or its wrapper declares itself
+// behavesUnwrapped reports whether the recognized subscriber is unwrapped, or its wrapper declares itself
 // equivalent by returning the subscriber's name.
-func (t *Traits) isOutermost(layers []message.Subscriber, depth int) bool {
+func (t *Traits) behavesUnwrapped(layers []message.Subscriber, depth int) bool {
 	if depth <= 0 || t.NameOnly {
 		return depth == 0
 	}
@@ -183,9 +183,9 @@ func (t *Traits) isOutermost(layers []message.Subscriber, depth int) bool {
 	return ok && s.String() == t.Name
 }
 
-// knownName returns the name under which [knownTraits] would list s.
-func knownName(s message.Subscriber) string {
-	if n, ok := s.(named); ok {
+// knownTraitsKey returns the name under which [knownTraits] would list s.
+func knownTraitsKey(s message.Subscriber) string {
+	if n, ok := s.(namedSubscriber); ok {
 		return n.name
 	}
 	return introspect.TransportName(s)
@@ -268,7 +268,7 @@ func (t *Traits) setLimits(s statedProperties, subscriptions int) {
 		t.Concurrent = true
 	}
 
-	t.AckDeadline = max(s.deadline.value, 0)
+	t.AckDeadline = max(s.ackDeadline.value, 0)
 	if t.AckDeadline > 0 {
 		// A held message must still be handled or nacked before its deadline, so a hold may use only half of it.
 		t.HoldLimit = min(cmp.Or(t.HoldLimit, ShortHold), t.AckDeadline/2)
@@ -283,8 +283,7 @@ func (t *Traits) setLimits(s statedProperties, subscriptions int) {
 	}
 }
 
-// find returns the first subscriber in layers that implements I.
-func find[I any](layers []message.Subscriber) (I, bool) {
+func firstImplementing[I any](layers []message.Subscriber) (I, bool) {
 	for _, layer := range layers {
 		if found, ok := layer.(I); ok {
 			return found, true

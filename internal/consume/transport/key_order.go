@@ -66,7 +66,7 @@ func (t *Traits) OrderRecords() {
 	// A log keeps unacked records, so a delivery can be held for long. With an ack deadline, Inspect has already
 	// derived the limit from that deadline.
 	if t.AckDeadline == 0 {
-		t.HoldLimit = longHold
+		t.HoldLimit = longHoldLimit
 	}
 	if t.Ordering == Unknown {
 		t.Ordering = Ordered

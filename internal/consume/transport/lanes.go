@@ -67,14 +67,14 @@ func (q *KeyQueues[T]) Remove(e *KeyEntry[T]) (next T, ok bool) {
 // Lanes is [KeyQueues] for messages that each wait in a goroutine. A key's queue is called its lane.
 // The zero value is ready to use, and Lanes is safe for concurrent use.
 //
-// A message with [UnknownKey] may belong to any lane, so it must run alone. It waits in the list held until all queues
-// are empty. Later messages wait in that list too, until it has left.
+// A message with [UnknownKey] may belong to any lane, so it must run alone. It waits in the list deferred until all
+// queues are empty. Later messages wait in that list too, until it has left.
 type Lanes struct {
 	mu            sync.Mutex
 	queues        KeyQueues[chan struct{}] // each value is a message's turn from Join; nil if the message never waited
 	queued        int                      // the number of elements in queues
 	hasUnknownKey bool                     // the only element has UnknownKey; meaningless while queued is 0
-	held          []*laneEntry             // not yet in queues, because of UnknownKey
+	deferred      []*laneEntry             // not yet in queues, because of UnknownKey
 }
 
 // laneEntry is a message in [Lanes].
@@ -88,7 +88,7 @@ type laneEntry struct {
 // with an empty key does not wait. A message with [UnknownKey] is in every lane.
 func (l *Lanes) Join(key string) (turn <-chan struct{}, leave func()) {
 	if key == "" {
-		return noWait, func() {}
+		return immediateTurn, func() {}
 	}
 
 	e := &laneEntry{key: key}
@@ -97,12 +97,12 @@ func (l *Lanes) Join(key string) (turn <-chan struct{}, leave func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	// A message with UnknownKey must run alone. Once a message is held for that reason, later ones queue behind it.
-	mustHold := len(l.held) > 0 || !l.admits(key)
-	if mustHold {
-		l.held = append(l.held, e)
-	} else if first := l.enter(e); first {
-		return noWait, leave
+	// A message with UnknownKey must run alone. Once a message is deferred for that reason, later ones queue behind it.
+	mustDefer := len(l.deferred) > 0 || !l.canEnqueue(key)
+	if mustDefer {
+		l.deferred = append(l.deferred, e)
+	} else if first := l.enqueue(e); first {
+		return immediateTurn, leave
 	}
 
 	// The message must wait. The lock is still held, so leave cannot try to close the channel before it exists.
@@ -110,23 +110,24 @@ func (l *Lanes) Join(key string) (turn <-chan struct{}, leave func()) {
 	return e.turn.Value, leave
 }
 
-// noWait is the turn of a message that is first in its lane.
-var noWait = func() <-chan struct{} {
+// immediateTurn is the turn of a message that is first in its lane.
+var immediateTurn = func() <-chan struct{} {
 	c := make(chan struct{})
 	close(c)
 	return c
 }()
 
-// admits returns false if a message with UnknownKey would share the queues with another message.
-func (l *Lanes) admits(key string) bool {
+// canEnqueue returns false if a message with UnknownKey would share the queues with another message.
+func (l *Lanes) canEnqueue(key string) bool {
 	if l.queued == 0 {
 		return true
 	}
 	return !l.hasUnknownKey && key != UnknownKey
 }
 
-// enter adds e to its queue, and reports whether it is first. l.mu must be held, and admits must have accepted e's key.
-func (l *Lanes) enter(e *laneEntry) (first bool) {
+// enqueue adds e to its queue, and reports whether it is first. l.mu must be held, and canEnqueue must have accepted
+// e's key.
+func (l *Lanes) enqueue(e *laneEntry) (first bool) {
 	l.hasUnknownKey = e.key == UnknownKey
 	l.queued++
 	return l.queues.Push(e.key, &e.turn)
@@ -137,8 +138,8 @@ func (l *Lanes) leave(e *laneEntry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if i := slices.Index(l.held, e); i >= 0 {
-		l.held = slices.Delete(l.held, i, i+1)
+	if i := slices.Index(l.deferred, e); i >= 0 {
+		l.deferred = slices.Delete(l.deferred, i, i+1)
 	} else {
 		l.queued--
 		if next, ok := l.queues.Remove(&e.turn); ok {
@@ -146,12 +147,12 @@ func (l *Lanes) leave(e *laneEntry) {
 		}
 	}
 
-	// Held messages enter their queues in the order of their arrival.
-	for len(l.held) > 0 && l.admits(l.held[0].key) {
-		next := l.held[0]
-		l.held = l.held[1:]
+	// Deferred messages enter their queues in the order of their arrival.
+	for len(l.deferred) > 0 && l.canEnqueue(l.deferred[0].key) {
+		next := l.deferred[0]
+		l.deferred = l.deferred[1:]
 
-		if first := l.enter(next); first {
+		if first := l.enqueue(next); first {
 			close(next.turn.Value)
 		}
 	}

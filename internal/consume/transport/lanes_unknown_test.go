@@ -47,5 +47,5 @@ func TestB15_UnknownKeyIsInEveryLane(t *testing.T) {
 	}
 
 	require.Empty(t, lanes.queues.byKey)
-	require.Empty(t, lanes.held)
+	require.Empty(t, lanes.deferred)
 }

@@ -5,7 +5,7 @@ import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 // The router logs these lines from [Traits.Warnings]. Users match log messages by the prefixes
 // listed in docs/reference/log-events.md, so do not change those prefixes.
 var (
-	logBatchLoss = logline.Risk{
+	logSQLQueueLosesMessages = logline.Risk{
 		Event:   "watermill_sql_queue_loses_messages",
 		Message: "WARNING: watermill-sql v4 queue schema can lose messages",
 		Detail: "The subscriber fetches several rows at a time and deletes all of them once one is acked. If a handler then exceeds the AckDeadline, its message and the remaining fetched messages are lost. " +

@@ -23,7 +23,7 @@ type Suspension struct {
 	Requeue func(*message.Message)
 
 	routerPaused func() bool                 // reports whether the handler's consumer is paused; nil without package router
-	reported     atomic.Pointer[func() bool] // the argument of While, until it returns false
+	chainPaused  atomic.Pointer[func() bool] // the argument of While, until it returns false
 }
 
 type suspensionKey struct{}
@@ -46,7 +46,7 @@ func SuspensionIn(ctx context.Context) *Suspension {
 // While makes Active report true until paused returns false, provided that s is Safe. It does not block, and replaces
 // the function of an earlier call. middleware.Chain calls it when it finds a paused message, because it has no router
 // that could report the pause.
-func (s *Suspension) While(paused func() bool) { s.reported.Store(&paused) }
+func (s *Suspension) While(paused func() bool) { s.chainPaused.Store(&paused) }
 
 // Active reports whether the subscription should stop consuming. It also forgets the function from While once that
 // function returns false.
@@ -55,11 +55,11 @@ func (s *Suspension) Active() bool {
 		return false
 	}
 
-	if paused := s.reported.Load(); paused != nil {
+	if paused := s.chainPaused.Load(); paused != nil {
 		if (*paused)() {
 			return true
 		}
-		s.reported.CompareAndSwap(paused, nil) // keeps a function that While has stored in the meantime
+		s.chainPaused.CompareAndSwap(paused, nil) // keeps a function that While has stored in the meantime
 	}
 
 	return s.routerPaused != nil && s.routerPaused()

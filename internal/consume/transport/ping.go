@@ -26,7 +26,7 @@ func SubscriberPinger(config public.Properties, topic string, subscribers ...mes
 		return pingFunc(config.Ping)
 	}
 
-	layers, _ := foreignLayers(subscribers)
+	layers, _ := unwrapLayers(subscribers)
 	for i, layer := range layers {
 		if ping := propertiesOf(layer, topic).Ping; ping != nil {
 			return pingFunc(ping)

@@ -15,17 +15,17 @@ import (
 // This file applies the unexported settings of Watermill's subscribers, and chooses the safe side if
 // a setting is unreadable.
 
-// readSettings applies the settings of a recognized subscriber to t, including the warnings about them. depth is the
-// number of wrappers around that subscriber.
+// applyPrivateSettings applies the settings of a recognized subscriber to t, including the warnings about them. depth
+// is the number of wrappers around that subscriber.
 //
 // s holds the properties that the application or the subscriber has declared, with zero values for the others. If s
-// lacks the ack deadline or the effect of a nack, readSettings writes what it finds to s, and the caller later applies
-// s to t.
-func (t *Traits) readSettings(subscriber message.Subscriber, depth int, s *statedProperties) {
-	t.warn(unsafeSettings(subscriber)...)
+// lacks the ack deadline or the effect of a nack, applyPrivateSettings writes what it finds to s, and the caller later
+// applies s to t.
+func (t *Traits) applyPrivateSettings(subscriber message.Subscriber, depth int, s *statedProperties) {
+	t.addWarnings(unsafeSettings(subscriber)...)
 
 	deadline, err := introspect.AckDeadline(subscriber)
-	if s.deadline.value != 0 {
+	if s.ackDeadline.value != 0 {
 		// The stated deadline applies, but the subscriber still cancels a delivery at its own timeout. The router must
 		// know that timeout too, so that it can end the handler's run before the earlier of the two.
 		if t.CancelsAtDeadline {
@@ -34,23 +34,25 @@ func (t *Traits) readSettings(subscriber message.Subscriber, depth int, s *state
 	} else if err != nil {
 		// The deadline is unreadable, so hold a delivery for no longer than the shortest of the default limits.
 		t.HoldLimit = min(cmp.Or(t.HoldLimit, ShortHold), TransactionHold)
-		t.warn(Unreadable(err, "The router assumes a short ack deadline, unless SubscriberConfig.Transport.AckDeadline is set."))
+		t.addWarnings(Unreadable(err,
+			"The router assumes a short ack deadline, unless SubscriberConfig.Transport.AckDeadline is set."))
 	} else {
-		s.deadline.value = deadline
+		s.ackDeadline.value = deadline
 	}
 
 	switch introspect.TransportName(subscriber) {
 	case amqpName:
-		t.readAMQP(subscriber, depth, s)
+		t.applyAMQPSettings(subscriber, depth, s)
 	case sqlName:
-		t.readSQL(subscriber)
+		t.applySQLSettings(subscriber)
 	}
 }
 
-// readAMQP records in t the kind of queue that a watermill-amqp subscriber declares. It also finds out what a nack
-// does, and writes that to s.nack unless it is stated. If a nack may not requeue, readAMQP sets [Traits.Disconnect] and
-// [Traits.AwaitReconnect], because closing the connection is then the only way to return messages to the queue.
-func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statedProperties) {
+// applyAMQPSettings records in t the kind of queue that a watermill-amqp subscriber declares. It also finds out what a
+// nack does, and writes that to s.nack unless it is stated. If a nack may not requeue, applyAMQPSettings sets
+// [Traits.Disconnect] and [Traits.AwaitReconnect], because closing the connection is then the only way to return
+// messages to the queue.
+func (t *Traits) applyAMQPSettings(subscriber message.Subscriber, depth int, s *statedProperties) {
 	// An error is ignored, because these two traits only select advisories.
 	if transient, competing, err := introspect.AMQPQueue(subscriber); err == nil {
 		t.TransientQueue = transient
@@ -63,16 +65,16 @@ func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statedPro
 	noRequeue, hasExchange, err := introspect.AMQPNack(subscriber)
 	discards := err == nil && noRequeue && !hasExchange
 	if discards && s.nack.value != public.NackDeadLetters {
-		t.warn(logNoRequeue)
+		t.addWarnings(logNoRequeue)
 	}
 
 	if s.nack.value == 0 { // a stated effect takes precedence
 		if err != nil {
 			// The setting is unreadable, so assume the worst.
 			s.nack.value = public.NackDiscards
-			t.warn(logUnknownAMQPVersion)
+			t.addWarnings(logUnknownAMQPVersion)
 		} else if noRequeue { // even without hasExchange, because of such a policy
-			s.nack.set(public.NackDeadLetters, depth)
+			s.nack.setFromPrivateSettings(public.NackDeadLetters, depth)
 		}
 	}
 
@@ -83,37 +85,39 @@ func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statedPro
 
 	current, err := introspect.AMQPConnection(subscriber)
 	if err != nil {
-		t.warn(Unreadable(err, "At shutdown, the router cannot requeue a message that it can neither store nor handle."))
+		t.addWarnings(Unreadable(err,
+			"At shutdown, the router cannot requeue a message that it can neither store nor handle."))
 		return
 	}
 
-	d := &disconnector{subscriber: subscriber, current: current}
+	d := &disconnector{subscriber: subscriber, currentConn: current}
 	t.Disconnect = d.disconnect
 	t.AwaitReconnect = d.awaitReconnect
 }
 
-// readSQL stores the isolation level of a watermill-sql subscriber in t. It adds a warning if the subscriber has a
-// queue schema that fetches several rows at a time. Such a schema deletes all those rows once one is acked, and so can
-// lose messages.
-func (t *Traits) readSQL(subscriber message.Subscriber) {
+// applySQLSettings stores the isolation level of a watermill-sql subscriber in t. It adds a warning if the subscriber
+// has a queue schema that fetches several rows at a time. Such a schema deletes all those rows once one is acked, and
+// so can lose messages.
+func (t *Traits) applySQLSettings(subscriber message.Subscriber) {
 	isolation, err := introspect.SQLIsolation(subscriber)
 	if err != nil {
 		// Assume the strictest level, so that a replayed message is not less isolated than its first delivery.
 		isolation = sql.LevelSerializable
-		t.warn(Unreadable(err, "A handler with a Joiner runs replayed messages at Serializable, unless SubscriberConfig.Isolation is set."))
+		t.addWarnings(Unreadable(err,
+			"A handler with a Joiner runs replayed messages at Serializable, unless SubscriberConfig.Isolation is set."))
 	}
 	t.Isolation = isolation
 
 	batches, err := introspect.SQLQueueFetchesBatches(subscriber)
 	if err != nil {
-		t.warn(logUnknownSQLVersion)
+		t.addWarnings(logUnknownSQLVersion)
 	} else if batches {
-		t.warn(logBatchLoss)
+		t.addWarnings(logSQLQueueLosesMessages)
 	}
 }
 
-// warn adds lines to t.Warnings, without duplicates. It logs nothing.
-func (t *Traits) warn(lines ...logline.Risk) {
+// addWarnings adds lines to t.Warnings, without duplicates. It logs nothing.
+func (t *Traits) addWarnings(lines ...logline.Risk) {
 	for _, line := range lines {
 		if !slices.Contains(t.Warnings, line) {
 			t.Warnings = append(t.Warnings, line)

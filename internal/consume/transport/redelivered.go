@@ -38,17 +38,17 @@ func StableMetadata(metadata message.Metadata) message.Metadata {
 // delivery has less than the whole deadline, so missing it must not count as the handler's failure. Resends is not safe
 // for concurrent use.
 type Resends struct {
-	uuid     string
-	deadline time.Time
+	lastUUID     string
+	lastDeadline time.Time
 }
 
 // SharesDeadline reports whether msg has the UUID and the deadline of the subscription's previous message. It also
 // records msg as the previous message for the next call.
 func (r *Resends) SharesDeadline(msg *message.Message) bool {
 	deadline, limited := msg.Context().Deadline()
-	same := limited && msg.UUID == r.uuid && deadline.Equal(r.deadline)
+	same := limited && msg.UUID == r.lastUUID && deadline.Equal(r.lastDeadline)
 
-	r.uuid = msg.UUID
-	r.deadline = deadline
+	r.lastUUID = msg.UUID
+	r.lastDeadline = deadline
 	return same
 }

@@ -18,11 +18,11 @@ import (
 // statedProperties holds the outermost stated value of each property of a subscriber. A property is stated by
 // SubscriberConfig.Transport, by a layer's TransportProperties, or by a method for that property alone.
 type statedProperties struct {
-	ordering statedValue[public.Ordering]
-	inFlight statedValue[int]
-	deadline statedValue[time.Duration]
-	nack     statedValue[public.NackEffect]
-	err      error // reports invalid properties
+	ordering    statedValue[public.Ordering]
+	inFlight    statedValue[int]
+	ackDeadline statedValue[time.Duration]
+	nack        statedValue[public.NackEffect]
+	err         error // reports invalid properties
 }
 
 // configuredDepth is the depth of the properties in SubscriberConfig.Transport.
@@ -36,8 +36,9 @@ type statedValue[T comparable] struct {
 	fromProperties bool // value comes from transport.Properties; both flags are set if the two sources agree
 }
 
-// set stores a value that was read from the private settings of the layer at depth, so neither source flag is set.
-func (s *statedValue[T]) set(value T, depth int) {
+// setFromPrivateSettings stores a value that was read from the private settings of the layer at depth, so neither
+// source flag is set.
+func (s *statedValue[T]) setFromPrivateSettings(value T, depth int) {
 	*s = statedValue[T]{value: value, depth: depth}
 }
 
@@ -100,11 +101,11 @@ func readStatedProperties(config public.Properties, topic string, attempts int, 
 	for depth, layer := range slices.Backward(layers) {
 		own := propertiesOf(layer, topic)
 		s.mergeLayer(depth, own, propertyMethods(layer, attempts), inheritedBy(layer))
-		s.err = cmp.Or(validate("the subscriber's TransportProperties", own), s.err)
+		s.err = cmp.Or(validateProperties("the subscriber's TransportProperties", own), s.err)
 	}
 
 	s.mergeLayer(configuredDepth, config, public.Properties{}, public.Properties{})
-	s.err = cmp.Or(validate("SubscriberConfig.Transport", config), s.err)
+	s.err = cmp.Or(validateProperties("SubscriberConfig.Transport", config), s.err)
 
 	return s
 }
@@ -119,7 +120,7 @@ func (s *statedProperties) mergeLayer(depth int, own, methods, inherited public.
 
 	s.ordering.merge(depth, own.Ordering, methods.Ordering, inherited.Ordering)
 	s.inFlight.merge(depth, own.InFlight, methods.InFlight, inherited.InFlight)
-	s.deadline.merge(depth, own.AckDeadline, methods.AckDeadline, inherited.AckDeadline)
+	s.ackDeadline.merge(depth, own.AckDeadline, methods.AckDeadline, inherited.AckDeadline)
 	s.nack.merge(depth, own.Nack, methods.Nack, inherited.Nack)
 }
 
@@ -155,8 +156,8 @@ func propertyMethods(layer message.Subscriber, attempts int) (p public.Propertie
 	return p
 }
 
-// validate returns an error for each invalid property. source names their origin in those errors.
-func validate(source string, p public.Properties) (err error) {
+// validateProperties returns an error for each invalid property. source names their origin in those errors.
+func validateProperties(source string, p public.Properties) (err error) {
 	check := func(invalid bool, field string, value any, fix string) {
 		if invalid {
 			err = errors.Join(err, fmt.Errorf("%s.%s is %v; use %s, or leave it unset", source, field, value, fix))

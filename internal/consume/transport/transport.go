@@ -166,7 +166,7 @@ const (
 )
 
 const (
-	longHold = 15 * time.Minute // RabbitMQ closes the channel if a delivery is unacked for 30 minutes
+	longHoldLimit = 15 * time.Minute // RabbitMQ closes the channel if a delivery is unacked for 30 minutes
 	// ShortHold is a safe time to keep a delivery unacked. It is well below the default ack
 	// deadline of NATS, SQS and Redis Streams, and below Kafka's rebalance timeout.
 	ShortHold = 10 * time.Second
@@ -178,9 +178,9 @@ const (
 // knownTraits holds the traits of Watermill's subscribers and of the inbox subscriber, by [introspect.TransportName].
 // A subscriber counts as Unordered if later messages can overtake a nacked message.
 var knownTraits = map[string]Traits{
-	"kafka.Subscriber":       {Ordering: Ordered, HoldLimit: longHold, Partitioned: true, Grouped: true},
+	"kafka.Subscriber":       {Ordering: Ordered, HoldLimit: longHoldLimit, Partitioned: true, Grouped: true},
 	sqlName:                  {Ordering: Ordered, HoldLimit: TransactionHold, InFlight: 1, Serial: true, Flat: true},
-	amqpName:                 {Ordering: Unordered, HoldLimit: longHold, InFlight: 1, Flat: true},
+	amqpName:                 {Ordering: Unordered, HoldLimit: longHoldLimit, InFlight: 1, Flat: true},
 	"googlecloud.Subscriber": {Ordering: Unordered, MayOrder: true, Grouped: true, OneSubscription: true},
 	"redisstream.Subscriber": {Ordering: Unordered, InFlight: 1, Flat: true},
 	"nats.Subscriber":        {Ordering: Unordered, CancelsAtDeadline: true, Flat: true},

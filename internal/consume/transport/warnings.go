@@ -61,7 +61,7 @@ func Unreadable(err error, consequence string) logline.Risk {
 // without an error.
 func TopologyDiffers(publisher message.Publisher, subscribers ...message.Subscriber) (bool, error) {
 	publishers := unwrap.Layers(publisher)
-	layers, _ := foreignLayers(subscribers)
+	layers, _ := unwrapLayers(subscribers)
 
 	publisherDepth := slices.IndexFunc(publishers, func(p message.Publisher) bool {
 		return introspect.TransportName(p) == "amqp.Publisher"

@@ -16,38 +16,38 @@ type Wrapper struct{ message.Subscriber }
 // String returns the name of the wrapped subscriber, so that Watermill's logs and metrics keep it.
 func (w Wrapper) String() string { return telemetry.Component(w.Subscriber) }
 
-// transparent marks the wrappers that [foreignLayers] omits.
+// transparent marks the wrappers that [unwrapLayers] omits.
 func (Wrapper) transparent() {}
 
 // Named returns a placeholder for a subscriber of which only the name is known. [Inspect] trusts that name. Only the
 // String method can be called. middleware.Chain uses it, because it sees only the subscriber's name in a message's
 // context.
-func Named(name string) message.Subscriber { return named{name: name} }
+func Named(name string) message.Subscriber { return namedSubscriber{name: name} }
 
-// named is the result of [Named]. Its Subscriber is nil.
-type named struct {
+// namedSubscriber is the result of [Named]. Its Subscriber is nil.
+type namedSubscriber struct {
 	message.Subscriber
 	name string
 }
 
-func (n named) String() string { return n.name }
+func (n namedSubscriber) String() string { return n.name }
 
 // Hidden is like [Named], but [Inspect] treats the result as a wrapper that forwards the name. The router uses it if it
 // learns of a handler only from a message, whose context could name a wrapper as well as the subscriber itself.
-func Hidden(name string) message.Subscriber { return hidden{name: name} }
+func Hidden(name string) message.Subscriber { return hiddenSubscriber{name: name} }
 
-// hidden is the result of [Hidden]. It has a separate type, so that [knownName] does not trust its name.
-type hidden named
+// hiddenSubscriber is the result of [Hidden]. It has a separate type, so that [knownTraitsKey] does not trust its name.
+type hiddenSubscriber namedSubscriber
 
-func (h hidden) String() string { return h.name }
+func (h hiddenSubscriber) String() string { return h.name }
 
-// foreignLayers unwraps the subscribers, and returns every wrapper and wrapped subscriber that it
+// unwrapLayers unwraps the subscribers, and returns every wrapper and wrapped subscriber that it
 // finds, except this library's wrappers. It also returns the number of subscriptions that
 // [Parallel] opens, or 0 without Parallel.
-func foreignLayers(subscribers []message.Subscriber) (layers []message.Subscriber, subscriptions int) {
+func unwrapLayers(subscribers []message.Subscriber) (layers []message.Subscriber, subscriptions int) {
 	for _, s := range subscribers {
 		for _, layer := range unwrap.Layers(s) {
-			if p, ok := layer.(*parallel); ok {
+			if p, ok := layer.(*parallelSubscriber); ok {
 				subscriptions = max(subscriptions, p.subscriptions)
 				continue
 			}

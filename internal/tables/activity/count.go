@@ -21,7 +21,7 @@ import (
 // Kind is an index into [Counts].
 type Kind int
 
-// The kinds of events. For the outbox, Processed means published, and Failed means rejected. kinds is their number.
+// The kinds of events. For the outbox, Processed means published, and Failed means rejected. kindCount is their number.
 //
 // A message counts as processed only after its handler has committed. Each failed immediate retry counts as failed.
 // Skipped duplicates, broker outages, handlers without an inbox and messages that an operator gave up on are not
@@ -30,11 +30,11 @@ const (
 	Processed Kind = iota
 	Failed
 	Dead
-	kinds
+	kindCount
 )
 
 // Counts holds a number of events for each [Kind].
-type Counts [kinds]int64
+type Counts [kindCount]int64
 
 // Plus returns the sum of c and other.
 func (c Counts) Plus(other Counts) Counts {
@@ -57,9 +57,9 @@ func Count(work *uow.UnitOfWork, name string, kind Kind, n int64) {
 	}
 
 	r := found.(*recorder)
-	if t := r.tallies.of(name); t != nil {
+	if t := r.tallies.getOrAdd(name); t != nil {
 		t[kind].Add(n)
-		r.schedule()
+		r.scheduleWrite()
 	}
 }
 
@@ -85,7 +85,7 @@ func boxOf(name string) optional.Box {
 }
 
 // tally holds the events of one name that its recorder has not yet taken for a write.
-type tally [kinds]atomic.Int64
+type tally [kindCount]atomic.Int64
 
 // tallies holds the counters by name. The map is copied on write, so that counting takes no lock.
 type tallies struct {
@@ -101,10 +101,10 @@ func (ts *tallies) all() map[string]*tally {
 	return nil
 }
 
-// of returns the counters of a name, and adds them if the name is new. It returns nil if there are too many names
+// getOrAdd returns the counters of a name, and adds them if the name is new. It returns nil if there are too many names
 // or the name is invalid. All names are written in one statement, so a name that the database rejects would fail
 // every write.
-func (ts *tallies) of(name string) *tally {
+func (ts *tallies) getOrAdd(name string) *tally {
 	known := ts.all()
 	if t := known[name]; t != nil {
 		return t
@@ -124,8 +124,8 @@ func (ts *tallies) of(name string) *tally {
 	return all[name]
 }
 
-// take returns the counts and resets them.
-func (t *tally) take() (c Counts) {
+// takeAndReset returns the counts and resets them.
+func (t *tally) takeAndReset() (c Counts) {
 	for kind := range c {
 		c[kind] = t[kind].Swap(0)
 	}

@@ -18,15 +18,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A heartbeat is a row that a process renews every period (10 seconds), with the names of its running consumers. The
-// console and the stats command read these rows to tell whether a consumer or the outbox has a live process.
+// A heartbeat is a row that a process renews every writeInterval (10 seconds), with the names of its running consumers.
+// The console and the stats command read these rows to tell whether a consumer or the outbox has a live process.
 //
 // A [Report] adds to a heartbeat whether the process runs a forwarder, and which consumers keep timing out. It is in a
 // separate table, and is written only when it may differ from the stored one. Neither affects the delivery of messages.
 
 const (
-	// firstHeartbeat delays the first write, so that a process in a crash loop does not look alive.
-	firstHeartbeat = 5 * time.Second
+	// firstHeartbeatDelay delays the first write, so that a process in a crash loop does not look alive.
+	firstHeartbeatDelay = 5 * time.Second
 	// pruneEvery is the number of heartbeats from one deletion of obsolete rows to the next.
 	pruneEvery = 30
 	// purgeLagPeriod is how often a router measures the purge lag that it reports.
@@ -64,7 +64,7 @@ func (r Reporter) Start() (stop func()) {
 	var running sync.WaitGroup
 	var lag atomic.Int64 // the latest purge lag, as a time.Duration
 
-	running.Go(func() { r.run(ctx, &lag) })
+	running.Go(func() { r.writeHeartbeats(ctx, &lag) })
 
 	if r.PurgeLag != nil {
 		running.Go(func() { r.measurePurgeLag(ctx, &lag) })
@@ -79,8 +79,9 @@ func (r Reporter) Start() (stop func()) {
 	}
 }
 
-// run writes a heartbeat in every period, from the end of a successful startup until ctx is canceled.
-func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
+// writeHeartbeats writes a heartbeat in every writeInterval, from the end of a successful startup until ctx is
+// canceled.
+func (r Reporter) writeHeartbeats(ctx context.Context, lag *atomic.Int64) {
 	if !r.Started(ctx) {
 		return
 	}
@@ -92,7 +93,7 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 
 	var savedReport *Report // the stored report of h.ID; nil if the next write must include the report
 	var lastWrite time.Time // when the last successful write began
-	wait := firstHeartbeat
+	wait := firstHeartbeatDelay
 	for n := 0; timeutil.Sleep(ctx, wait); n++ {
 		// When the list of consumers changes, a new ID starts a new row. The old row keeps the old list, and so shows
 		// when a stopped handler was last seen.
@@ -105,24 +106,24 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 
 		// After a long gap, the heartbeat may expire before this write ends. Another router may then delete the
 		// heartbeat together with its report, so this write includes the report even if it is unchanged.
-		if time.Since(lastWrite) > Expiry-period {
+		if time.Since(lastWrite) > Expiry-writeInterval {
 			savedReport = nil
 		}
 
-		// The write gets a copy of h, because it can still be running after withDeadline has returned.
+		// The write gets a copy of h, because it can still be running after callOrAbandon has returned.
 		h.PurgeLag = time.Duration(lag.Load())
 		next := h
 		began := time.Now()
 		progress := new(writeProgress)
 
-		report := &Report{Forwards: r.Forwards, Standalone: r.standalone, Timeouts: timingOut(r.Work)}
+		report := &Report{Forwards: r.Forwards, Standalone: r.standalone, Timeouts: consumersTimingOut(r.Work)}
 		if !report.equal(savedReport) {
 			next.Report = report
 		}
 
 		// The first write, and every pruneEvery-th after it, also deletes obsolete heartbeats.
 		prune := n%pruneEvery == 0
-		err := withDeadline(ctx, period, func(ctx context.Context) error {
+		err := callOrAbandon(ctx, writeInterval, func(ctx context.Context) error {
 			return table.write(ctx, next, prune, progress)
 		})
 
@@ -132,23 +133,23 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 
 			// The heartbeat can succeed without its report, for example if migration 8 is missing. savedReport then
 			// stays as it is, so the next write includes the report again.
-			if progress.reported.Load() {
+			if progress.reportWritten.Load() {
 				savedReport = next.Report
 			}
-			wait = period
+			wait = writeInterval
 
 		case ctx.Err() != nil, errors.Is(err, errors.ErrUnsupported):
 			// Neither a shutdown nor a missing table is logged.
-			wait = period
+			wait = writeInterval
 
 		default:
-			// The next write starts one period after this one began. A write that timed out is thus retried
+			// The next write starts one writeInterval after this one began. A write that timed out is thus retried
 			// immediately, because busy handlers may free a connection only briefly.
-			wait = max(0, period-time.Since(began))
+			wait = max(0, writeInterval-time.Since(began))
 
 			// The failed write may have locked the row, and if its connection is half-open, the server keeps that
 			// lock. The next write would wait for it, so clearing the ID makes that write insert a new row.
-			if progress.sent.Load() {
+			if progress.mayHoldLock.Load() {
 				h.ID = ""
 			}
 
@@ -165,7 +166,7 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 func (r Reporter) measurePurgeLag(ctx context.Context, lag *atomic.Int64) {
 	for timeutil.Sleep(ctx, purgeLagPeriod) {
 		// After an error, the last value remains.
-		_ = withDeadline(ctx, period, func(ctx context.Context) error {
+		_ = callOrAbandon(ctx, writeInterval, func(ctx context.Context) error {
 			measured, err := r.PurgeLag(ctx)
 			if err != nil {
 				return err
@@ -177,9 +178,9 @@ func (r Reporter) measurePurgeLag(ctx context.Context, lag *atomic.Int64) {
 	}
 }
 
-// withDeadline calls fn with a context that times out. Some drivers ignore that while the server does not respond.
-// withDeadline then returns context.DeadlineExceeded after a further stopGrace, and leaves fn running.
-func withDeadline(ctx context.Context, timeout time.Duration, fn func(context.Context) error) error {
+// callOrAbandon calls fn with a context that times out. Some drivers ignore that while the server does not respond.
+// callOrAbandon then returns context.DeadlineExceeded after a further stopGrace, and leaves fn running.
+func callOrAbandon(ctx context.Context, timeout time.Duration, fn func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 

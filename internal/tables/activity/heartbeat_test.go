@@ -37,26 +37,26 @@ func TestE11_HeartbeatIsWrittenOncePerPeriod(t *testing.T) {
 		require.NoError(t, migrate.Up(t.Context(), f.db, dialect.SQLite))
 
 		f.begun.Store(0)
-		wait(30 * period)
+		wait(30 * writeInterval)
 		require.EqualValues(t, 30, f.begun.Load())
 		require.Len(t, read(), 1)
 		require.Equal(t, time.Hour, read()[0].PurgeLag)
 
 		consumer.Store("mailing")
-		wait(period)
+		wait(writeInterval)
 		require.Len(t, read(), 2, "the stopped consumer keeps its last heartbeat")
 
 		f.hung.Store(true)
 		f.begun.Store(0)
-		wait(6 * period)
+		wait(6 * writeInterval)
 		require.EqualValues(t, 6, f.begun.Load())
 		f.hung.Store(false)
-		wait(2 * period)
+		wait(2 * writeInterval)
 		require.Len(t, read(), 2, "a wait for a connection does not add a router")
 
 		_, err := f.db.Exec(`CREATE TRIGGER fail BEFORE UPDATE ON inbox_schema_routers BEGIN SELECT RAISE(ABORT, 'lost'); END`)
 		require.NoError(t, err)
-		wait(2 * period)
+		wait(2 * writeInterval)
 		require.Len(t, read(), 3, "writes resume, on a row that the failed transaction cannot have locked")
 		require.Len(t, logger.Captured()[watermill.InfoLogLevel], 1)
 	})
@@ -84,7 +84,7 @@ func TestE11_BusyRouterStaysLive(t *testing.T) {
 				PurgeLag: func(context.Context) (time.Duration, error) { return 0, nil }, Logger: watermill.NopLogger{},
 			}.Start()()
 
-			wait(firstHeartbeat)
+			wait(firstHeartbeatDelay)
 			seen := time.Now()
 			for range 20 {
 				conn, err := f.db.Conn(t.Context())
@@ -115,7 +115,7 @@ func TestE11_UnchangedReportIsWrittenOnce(t *testing.T) {
 			require.NoError(t, err)
 			return all
 		}
-		wait(3 * period)
+		wait(3 * writeInterval)
 		require.Empty(t, read(), "without its report, the heartbeat would describe a router")
 
 		require.NoError(t, migrate.Up(t.Context(), f.db, dialect.SQLite))
@@ -124,7 +124,7 @@ func TestE11_UnchangedReportIsWrittenOnce(t *testing.T) {
 
 		_, err := f.db.Exec(`UPDATE inbox_schema_reports SET timeouts = '["unchanged"]'`)
 		require.NoError(t, err)
-		wait(2 * pruneEvery * period)
+		wait(2 * pruneEvery * writeInterval)
 		require.Equal(t, []string{"unchanged"}, read()[0].Report.Timeouts)
 	})
 }

@@ -22,8 +22,7 @@ import (
 // write one must not fail or delay that transaction. A "box" is the inbox or the outbox.
 
 const (
-	// maxAttempts is the number of errors that are kept per message.
-	maxAttempts = 10
+	maxErrorsPerMessage = 10
 	// countsRetention is how long counts are kept. Each consumer's last active hour is never purged.
 	countsRetention = 7 * 24 * time.Hour
 	// defaultErrorRetention applies to errors if dead messages are kept indefinitely. Otherwise they
@@ -83,7 +82,7 @@ func (h *History) RecordFailure(
 	wanted func(context.Context, optional.Tx) (bool, error),
 ) (added bool, err error) {
 	isWanted := true
-	succeeded, err := h.record(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+	succeeded, err := h.tryInSavepoint(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
 		if wanted != nil {
 			isWanted, err = wanted(ctx, tx)
 			if err != nil {
@@ -94,7 +93,7 @@ func (h *History) RecordFailure(
 			}
 		}
 
-		return h.add(ctx, tx, "record", f.Consumer, f.MessageID, f.Number, f.Tenant, f.Error)
+		return h.insertAndTrim(ctx, tx, "record", f.Consumer, f.MessageID, f.Number, f.Tenant, f.Error)
 	})
 
 	return succeeded && isWanted, err
@@ -104,17 +103,17 @@ func (h *History) RecordFailure(
 // the transaction of ctx must already have stored the rejections. RecordRejections returns an error only if the
 // database has rolled back that whole transaction.
 func (h *History) RecordRejections(ctx context.Context, seqs []int64) error {
-	_, err := h.record(ctx, func(ctx context.Context, tx optional.Tx) error {
-		return h.add(ctx, tx, "record_rejections", sqlrun.JSON(seqs))
+	_, err := h.tryInSavepoint(ctx, func(ctx context.Context, tx optional.Tx) error {
+		return h.insertAndTrim(ctx, tx, "record_rejections", sqlrun.JSON(seqs))
 	})
 	return err
 }
 
-// record calls fn in a savepoint and reports whether it succeeded. It hides the error unless the
+// tryInSavepoint calls fn in a savepoint and reports whether it succeeded. It hides the error unless the
 // database has rolled back the whole transaction, as MySQL does after a deadlock.
 //
-// A failure also starts the recordBackoff, during which record returns false without calling fn.
-func (h *History) record(ctx context.Context, fn func(context.Context, optional.Tx) error) (bool, error) {
+// A failure also starts the recordBackoff, during which tryInSavepoint returns false without calling fn.
+func (h *History) tryInSavepoint(ctx context.Context, fn func(context.Context, optional.Tx) error) (bool, error) {
 	failedAt := h.failedAt.Load()
 	if failedAt != nil && time.Since(*failedAt) < recordBackoff {
 		return false, nil
@@ -141,9 +140,9 @@ func (h *History) record(ctx context.Context, fn func(context.Context, optional.
 	return false, nil
 }
 
-// add runs a statement that adds entries, and then deletes all but the newest maxAttempts entries of the affected
-// messages. The statement takes args, followed by maxAttempts.
-func (h *History) add(ctx context.Context, tx optional.Tx, statement string, args ...any) error {
+// insertAndTrim runs a statement that adds entries, and then deletes all but the newest maxErrorsPerMessage entries of
+// the affected messages. The statement takes args, followed by maxErrorsPerMessage.
+func (h *History) insertAndTrim(ctx context.Context, tx optional.Tx, statement string, args ...any) error {
 	if _, err := tx.Exec(ctx, h.beforeRecord); err != nil {
 		return err
 	}
@@ -158,8 +157,8 @@ func (h *History) add(ctx context.Context, tx optional.Tx, statement string, arg
 		return m, err
 	}
 
-	// The statement returns the messages that may now have more than maxAttempts entries.
-	full, err := sqlrun.All(ctx, tx.Runner, statement, append(args, maxAttempts), scanMessage)
+	// The statement returns the messages that may now have more than maxErrorsPerMessage entries.
+	full, err := sqlrun.All(ctx, tx.Runner, statement, append(args, maxErrorsPerMessage), scanMessage)
 	if err != nil {
 		return err
 	}
@@ -167,7 +166,7 @@ func (h *History) add(ctx context.Context, tx optional.Tx, statement string, arg
 		return nil
 	}
 
-	_, err = tx.Exec(ctx, "trim", string(h.box), sqlrun.JSON(full), maxAttempts)
+	_, err = tx.Exec(ctx, "trim", string(h.box), sqlrun.JSON(full), maxErrorsPerMessage)
 	return err
 }
 
@@ -191,7 +190,7 @@ func (h *History) Attempts(ctx context.Context, field, name, messageID string) (
 		return nil, err
 	}
 
-	args := []any{string(h.box), name, messageID, maxAttempts}
+	args := []any{string(h.box), name, messageID, maxErrorsPerMessage}
 	return optional.Query(ctx, h.attempts, "read", args, func(scan sqlrun.Scan) (a inbox.Attempt, err error) {
 		var at storage.Time
 		err = scan(&a.Number, &at, &a.Error)
@@ -200,18 +199,18 @@ func (h *History) Attempts(ctx context.Context, field, name, messageID string) (
 	})
 }
 
-// Purge deletes all expired counts and errors, in transactions of at most chunk rows. Errors are kept for dead, the
-// retention of dead messages, or for defaultErrorRetention if dead is not positive. A missing table is not an error.
-func (h *History) Purge(ctx context.Context, dead time.Duration, chunk int) error {
-	if dead <= 0 {
-		dead = defaultErrorRetention
+// Purge deletes all expired counts and errors, in transactions of at most chunk rows. Errors are retained for
+// errorRetention, or for defaultErrorRetention if that is not positive. A missing table is not an error.
+func (h *History) Purge(ctx context.Context, errorRetention time.Duration, chunk int) error {
+	if errorRetention <= 0 {
+		errorRetention = defaultErrorRetention
 	}
 
 	// Each chunk must commit separately, so leave any transaction that ctx carries.
 	ctx = uow.Detach(ctx)
 	errs := []error{
-		h.purge(ctx, h.attempts, dead, chunk, h.deleteAttempts),
-		h.purge(ctx, h.counts, countsRetention, chunk, h.deleteCounts, Hour.Minutes),
+		h.purgeTable(ctx, h.attempts, errorRetention, chunk, h.deleteAttempts),
+		h.purgeTable(ctx, h.counts, countsRetention, chunk, h.deleteCounts, Hour.Minutes),
 	}
 
 	// The counts have rows that cover a minute, and rows that cover an hour. h.deleteCounts deletes only one kind,
@@ -219,16 +218,16 @@ func (h *History) Purge(ctx context.Context, dead time.Duration, chunk int) erro
 	// hour. This call passes Day.Minutes (60). The fallback for dialects without purge.sql takes no length, so it runs
 	// only once.
 	if h.deleteCounts != sqlrun.Skip {
-		errs = append(errs, h.purge(ctx, h.counts, countsRetention, chunk, h.deleteCounts, Day.Minutes))
+		errs = append(errs, h.purgeTable(ctx, h.counts, countsRetention, chunk, h.deleteCounts, Day.Minutes))
 	}
 
 	return errors.Join(errs...)
 }
 
-// purge deletes the rows of feature that are older than age, until a chunk has fewer than limit rows. It
+// purgeTable deletes the rows of feature that are older than age, until a chunk has fewer than limit rows. It
 // runs statement, from purge.sql, with the box and args. If statement is [sqlrun.Skip], it runs the
 // feature's statement "purge" instead.
-func (h *History) purge(
+func (h *History) purgeTable(
 	ctx context.Context,
 	feature *optional.Feature,
 	age time.Duration,

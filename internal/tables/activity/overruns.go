@@ -24,13 +24,13 @@ import (
 // another process.
 
 const (
-	// firstOverrunWrite delays the first write, so that none is needed for a handler that returns as soon
+	// firstOverrunDelay delays the first write, so that none is needed for a handler that returns as soon
 	// as its context is canceled.
-	firstOverrunWrite = time.Second
+	firstOverrunDelay = time.Second
 
 	// OverrunsRead is the most overruns that Read returns; it keeps those that have run longest. The statement applies
 	// one limit to heartbeats and overruns, so this equals the limit for heartbeats.
-	OverrunsRead = routersRead
+	OverrunsRead = maxHeartbeatsRead
 )
 
 // An Overrun is a delivery of a stored message that is still running after HandleTimeout.
@@ -43,8 +43,8 @@ type Overrun struct {
 // Overruns stores the overruns of all processes. It needs migration 9. Its writes do not depend on
 // heartbeats, because an inbox subscriber can run without package router.
 type Overruns struct {
-	feature *optional.Feature
-	warn    sync.Once // only the first failed write is logged
+	feature  *optional.Feature
+	warnOnce sync.Once // only the first failed write is logged
 }
 
 // NewOverruns returns the table in the database of work. It does not query the database.
@@ -52,24 +52,24 @@ func NewOverruns(work *uow.UnitOfWork) *Overruns {
 	return &Overruns{feature: optional.New(work, "overruns.sql")}
 }
 
-// Report stores o and renews its row every period, with the current running time. It blocks until ctx is canceled,
-// and then deletes the row. After a crash, the row expires like a heartbeat. The first write also deletes some of
-// the expired rows that crashed processes have left.
+// Report stores o and renews its row every writeInterval, with the current running time. It blocks until ctx is
+// canceled, and then deletes the row. After a crash, the row expires like a heartbeat. The first write also deletes
+// some of the expired rows that crashed processes have left.
 func (t *Overruns) Report(ctx context.Context, o Overrun, logger watermill.LoggerAdapter) {
 	id := rand.Text() // identifies this delivery, because a message can run in several processes
 	began := time.Now().Add(-o.Running)
 
 	// Hung handlers may hold all of the pool's connections. No lease is involved here, but ForLease lets the writes use
 	// a connection outside the pool after a short wait.
-	ctx = connpool.ForLease(ctx, period)
+	ctx = connpool.ForLease(ctx, writeInterval)
 
-	// sent is true once the row may exist. A write that returned an error may still have committed.
-	sent := false
-	for wait := firstOverrunWrite; timeutil.Sleep(ctx, wait); wait = period {
+	// A write that returned an error may still have committed.
+	rowMayExist := false
+	for wait := firstOverrunDelay; timeutil.Sleep(ctx, wait); wait = writeInterval {
 		current := Overrun{Consumer: o.Consumer, Seq: o.Seq, Running: time.Since(began)}
-		prune := !sent
+		prune := !rowMayExist
 
-		err := withDeadline(ctx, period, func(ctx context.Context) error {
+		err := callOrAbandon(ctx, writeInterval, func(ctx context.Context) error {
 			return t.Write(ctx, id, current, prune)
 		})
 		// The table is unavailable, so nothing was written. The loop continues, because migration 9 may still be
@@ -78,17 +78,17 @@ func (t *Overruns) Report(ctx context.Context, o Overrun, logger watermill.Logge
 			continue
 		}
 
-		sent = true
+		rowMayExist = true
 		if err != nil && ctx.Err() == nil {
-			t.warn.Do(func() {
+			t.warnOnce.Do(func() {
 				logOverrunNotSaved.Log(logger, watermill.LogFields{"consumer": o.Consumer, "err": err.Error()})
 			})
 		}
 	}
 
 	// The error is ignored, because a row that is not deleted expires.
-	if sent {
-		_ = withDeadline(context.WithoutCancel(ctx), StopTimeout, func(ctx context.Context) error {
+	if rowMayExist {
+		_ = callOrAbandon(context.WithoutCancel(ctx), StopTimeout, func(ctx context.Context) error {
 			return t.feature.Exec(ctx, "delete", []any{id}, uow.At(sql.LevelReadCommitted))
 		})
 	}
@@ -137,7 +137,7 @@ func (t *Overruns) Read(ctx context.Context) (heartbeats []Heartbeat, overruns [
 			return scan(append(dest, &r.overrun.Consumer, &r.overrun.Seq, &running)...)
 		}
 
-		r.heartbeat, err = scanReported(scanWithOverrun)
+		r.heartbeat, err = scanWithReport(scanWithOverrun)
 		r.overrun.Running = time.Duration(running) * time.Microsecond
 		return r, err
 	}

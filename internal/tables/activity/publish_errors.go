@@ -119,12 +119,12 @@ func (p *PublishErrors) Purge(ctx context.Context, chunk int, last bool) error {
 
 // AddTo returns found, the failure groups that the outbox has built from its own rows, with this table's errors added.
 // It writes nothing. It examines the errors of the newest rows, up to limit, and includes those that are not obsolete
-// and for which keep returns true. keep also receives the database's time. A missing table is not an error.
+// and for which include returns true. include also receives the database's time. A missing table is not an error.
 func (p *PublishErrors) AddTo(
 	ctx context.Context,
 	found inbox.Failures,
 	limit int,
-	keep func(f fingerprint.Failure, now time.Time) bool,
+	include func(f fingerprint.Failure, now time.Time) bool,
 ) (inbox.Failures, error) {
 	// Every row ends with the same two values: the database's time, and the number of errors that the statement has
 	// examined. That number includes obsolete errors, so only it shows whether the limit was reached.
@@ -146,7 +146,7 @@ func (p *PublishErrors) AddTo(
 
 	var groups fingerprint.Groups
 	for _, f := range failures {
-		if keep(f, now.UTC()) {
+		if include(f, now.UTC()) {
 			groups.Add(f)
 		}
 	}

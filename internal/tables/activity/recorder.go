@@ -19,9 +19,9 @@ import (
 // runs no statement.
 
 const (
-	// period is the time from a count until it is written, and the timeout of that write. It is also the
+	// writeInterval is the time from a count until it is written, and the timeout of that write. It is also the
 	// interval of the heartbeats.
-	period = 10 * time.Second
+	writeInterval = 10 * time.Second
 	// stopGrace is how long shutdown waits for a canceled write. Some drivers ignore cancellation
 	// while the server does not respond.
 	stopGrace = 250 * time.Millisecond
@@ -38,21 +38,21 @@ var (
 
 // A recorder writes the counts of one unit of work. It has no goroutine between writes.
 type recorder struct {
-	work      *uow.UnitOfWork
-	table     *Table
-	tallies   tallies         // the counts since the last flush, by consumer name
-	timeouts  timeouts        // the timeouts that [TimedOut] records; the heartbeats report them
-	scheduled atomic.Bool     // a write is scheduled and has not started
-	ticks     sync.WaitGroup  // counts the calls of tick that are scheduled or running
-	ctx       context.Context // canceled by the last stop
-	cancel    context.CancelFunc
+	work            *uow.UnitOfWork
+	table           *Table
+	tallies         tallies         // the counts since the last flush, by consumer name
+	timeouts        timeouts        // the timeouts that [TimedOut] records; the heartbeats report them
+	isScheduled     atomic.Bool     // a write is scheduled and has not started
+	scheduledWrites sync.WaitGroup  // counts the calls of runScheduledWrite that are scheduled or running
+	ctx             context.Context // canceled by the last stop
+	cancel          context.CancelFunc
 
-	writing chan struct{}             // a semaphore that guards unsaved
-	unsaved map[string]countsSnapshot // counts whose write has not succeeded
+	writeSemaphore chan struct{}             // guards unsaved
+	unsaved        map[string]countsSnapshot // counts whose write has not succeeded
 
 	// Guarded by lifecycleMu.
 	users        int         // the calls of Start that have not been stopped
-	timer        *time.Timer // runs the latest scheduled tick
+	timer        *time.Timer // runs the latest scheduled write
 	logger       watermill.LoggerAdapter
 	warned       bool      // a failed write has been logged
 	stopFailedAt time.Time // when a write in stop last failed or timed out
@@ -81,10 +81,10 @@ func Start(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
 	r, _ := found.(*recorder)
 	if r == nil {
 		r = &recorder{
-			work:    work,
-			table:   NewTable(work),
-			writing: make(chan struct{}, 1),
-			unsaved: map[string]countsSnapshot{},
+			work:           work,
+			table:          NewTable(work),
+			writeSemaphore: make(chan struct{}, 1),
+			unsaved:        map[string]countsSnapshot{},
 		}
 		r.ctx, r.cancel = context.WithCancel(context.Background())
 		recorders.Store(work, r)
@@ -111,14 +111,14 @@ func Accompany(work *uow.UnitOfWork, stop *func()) {
 	}
 }
 
-// schedule arranges the next write, unless one is already scheduled.
-func (r *recorder) schedule() {
-	// Every count calls schedule, so the usual case only reads the flag.
-	if r.scheduled.Load() {
+// scheduleWrite arranges the next write, unless one is already scheduled.
+func (r *recorder) scheduleWrite() {
+	// Every count calls scheduleWrite, so the usual case only reads the flag.
+	if r.isScheduled.Load() {
 		return
 	}
 
-	alreadyScheduled := r.scheduled.Swap(true)
+	alreadyScheduled := r.isScheduled.Swap(true)
 	if alreadyScheduled {
 		return
 	}
@@ -128,19 +128,19 @@ func (r *recorder) schedule() {
 
 	// After the last stop, no timer may start, because nothing would stop it or wait for its write.
 	if r.users > 0 {
-		r.ticks.Add(1)
-		r.timer = time.AfterFunc(period, r.tick)
+		r.scheduledWrites.Add(1)
+		r.timer = time.AfterFunc(writeInterval, r.runScheduledWrite)
 	}
 }
 
-// tick runs a scheduled write. After an error it schedules another, and logs the first such error.
-func (r *recorder) tick() {
-	defer r.ticks.Done()
+// runScheduledWrite flushes the counts. After an error it schedules another write, and logs the first such error.
+func (r *recorder) runScheduledWrite() {
+	defer r.scheduledWrites.Done()
 
 	// The flag is cleared first, so that a count that this write misses schedules the next one.
-	r.scheduled.Store(false)
+	r.isScheduled.Store(false)
 
-	err := r.flush(period)
+	err := r.flush(writeInterval)
 	if err == nil {
 		return
 	}
@@ -148,7 +148,7 @@ func (r *recorder) tick() {
 		return
 	}
 
-	r.schedule()
+	r.scheduleWrite()
 
 	lifecycleMu.Lock()
 	logger := r.logger
@@ -170,17 +170,17 @@ func (r *recorder) flush(timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(r.ctx, timeout)
 	defer cancel()
 
-	// A tick and a stop can flush concurrently. Unlike a mutex, the semaphore lets this call give up if the other write
-	// hangs.
+	// A scheduled write and a stop can flush concurrently. Unlike a mutex, the semaphore lets this call give up if the
+	// other write hangs.
 	select {
-	case r.writing <- struct{}{}:
-		defer func() { <-r.writing }()
+	case r.writeSemaphore <- struct{}{}:
+		defer func() { <-r.writeSemaphore }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 
 	for name, t := range r.tallies.all() {
-		counts := t.take()
+		counts := t.takeAndReset()
 		if counts == (Counts{}) {
 			continue
 		}
@@ -206,22 +206,22 @@ func (r *recorder) stop() {
 	lifecycleMu.Lock()
 	r.users--
 
-	last := r.users == 0
-	if last {
+	isLastUser := r.users == 0
+	if isLastUser {
 		recorders.Delete(r.work)
 
-		// A tick whose timer is stopped never runs, so it cannot report its own end.
+		// A write whose timer is stopped never runs, so it cannot report its own end.
 		if r.timer != nil && r.timer.Stop() {
-			r.ticks.Done()
+			r.scheduledWrites.Done()
 		}
 	}
 
 	// A router stops several users of the recorder in turn. If the database hangs, each write would delay the
 	// shutdown by StopTimeout, so the write is skipped if another stop has recently failed.
-	write := time.Since(r.stopFailedAt) > period
+	shouldWrite := time.Since(r.stopFailedAt) > writeInterval
 	lifecycleMu.Unlock()
 
-	if write {
+	if shouldWrite {
 		flushed := succeedsWithin(StopTimeout+stopGrace, func() error { return r.flush(StopTimeout) })
 		if !flushed {
 			lifecycleMu.Lock()
@@ -230,11 +230,12 @@ func (r *recorder) stop() {
 		}
 	}
 
-	if last {
-		// Cancel only now, because the flush above uses r.ctx too. Then wait briefly for a tick that is still running.
+	if isLastUser {
+		// Cancel only now, because the flush above uses r.ctx too. Then wait briefly for a scheduled write that is
+		// still running.
 		r.cancel()
 		succeedsWithin(stopGrace, func() error {
-			r.ticks.Wait()
+			r.scheduledWrites.Wait()
 			return nil
 		})
 	}

@@ -93,10 +93,10 @@ func TestE10_CountsAreWrittenOncePerPeriod(t *testing.T) {
 		f.down.Store(true)
 		for range 3 {
 			Count(f.work, "billing", Failed, 1)
-			wait(2 * period)
+			wait(2 * writeInterval)
 		}
 		f.down.Store(false)
-		wait(period)
+		wait(writeInterval)
 		require.Equal(t, Counts{Processed: 1000, Failed: 3}, f.total(t, "billing"))
 		require.Len(t, logger.Captured()[watermill.InfoLogLevel], 1)
 
@@ -110,7 +110,7 @@ func TestE10_CountsAreWrittenOncePerPeriod(t *testing.T) {
 }
 
 func TestE10_HungDatabaseDoesNotBlockShutdown(t *testing.T) {
-	for name, after := range map[string]time.Duration{"between writes": 0, "during a write": period} {
+	for name, after := range map[string]time.Duration{"between writes": 0, "during a write": writeInterval} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFaulty(t)
@@ -138,7 +138,7 @@ func TestE10_NamesAreLimited(t *testing.T) {
 
 	var ts tallies
 	ts.byName.Store(&all)
-	require.NotNil(t, ts.of("last"))
-	require.Nil(t, ts.of("one too many"))
-	require.NotNil(t, ts.of("last"))
+	require.NotNil(t, ts.getOrAdd("last"))
+	require.Nil(t, ts.getOrAdd("one too many"))
+	require.NotNil(t, ts.getOrAdd("last"))
 }

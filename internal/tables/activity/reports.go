@@ -47,13 +47,14 @@ func (h Heartbeat) Standalone() bool { return h.Report != nil && h.Report.Standa
 
 // LacksReports reports whether the table of reports was recently unavailable.
 func (r *Routers) LacksReports() bool {
-	at := r.reportsMissing.Load()
+	at := r.reportsMissingAt.Load()
 	return at != nil && time.Since(*at) < reportsRecheck
 }
 
-// withReports calls fn, which uses the table of reports. If fn finds that table unavailable, withReports records the
-// time in r.reportsMissing. For the following reportsRecheck, it returns [errors.ErrUnsupported] without calling fn.
-func (r *Routers) withReports(fn func() error) error {
+// unlessReportsMissing calls fn, which uses the table of reports. If fn finds that table unavailable,
+// unlessReportsMissing records the time in r.reportsMissingAt. For the following reportsRecheck, it returns
+// [errors.ErrUnsupported] without calling fn.
+func (r *Routers) unlessReportsMissing(fn func() error) error {
 	if r.LacksReports() {
 		return errors.ErrUnsupported
 	}
@@ -61,7 +62,7 @@ func (r *Routers) withReports(fn func() error) error {
 	err := fn()
 	if errors.Is(err, errors.ErrUnsupported) {
 		now := time.Now()
-		r.reportsMissing.Store(&now)
+		r.reportsMissingAt.Store(&now)
 	}
 
 	return err
@@ -69,8 +70,8 @@ func (r *Routers) withReports(fn func() error) error {
 
 // ReadWithReports is like [Routers.Read], and adds the reports if their table is available.
 func (r *Routers) ReadWithReports(ctx context.Context) (all []Heartbeat, err error) {
-	err = r.withReports(func() (err error) {
-		all, err = optional.Peek(ctx, r.reports, "read", []any{routersRead}, scanReported)
+	err = r.unlessReportsMissing(func() (err error) {
+		all, err = optional.Peek(ctx, r.reports, "read", []any{maxHeartbeatsRead}, scanWithReport)
 		return err
 	})
 	if errors.Is(err, errors.ErrUnsupported) {
@@ -79,8 +80,8 @@ func (r *Routers) ReadWithReports(ctx context.Context) (all []Heartbeat, err err
 	return all, err
 }
 
-// scanReported reads a heartbeat, followed by the columns of its report.
-func scanReported(scan sqlrun.Scan) (Heartbeat, error) {
+// scanWithReport reads a heartbeat, followed by the columns of its report.
+func scanWithReport(scan sqlrun.Scan) (Heartbeat, error) {
 	var forwards, standalone sql.NullBool
 	var timeouts sql.NullString
 	h, err := scanHeartbeat(scan, &forwards, &standalone, &timeouts)
@@ -101,15 +102,15 @@ func scanReported(scan sqlrun.Scan) (Heartbeat, error) {
 // the heartbeat's write. If h already has a report, only its timeouts are updated.
 func (r *Routers) writeReport(ctx context.Context, h Heartbeat) error {
 	timeouts := sqlrun.JSON(append([]string{}, h.Report.Timeouts...)) // [] instead of null for a nil slice
-	return r.withReports(func() error {
+	return r.unlessReportsMissing(func() error {
 		return r.reports.Exec(ctx, "write", []any{h.ID, h.Report.Forwards, h.Report.Standalone, timeouts})
 	})
 }
 
-// deleteOrphans deletes a limited number of reports that have no heartbeat. Those remain after deleteObsolete, and
-// after an earlier release, which does not know the reports, has deleted heartbeats. The statement lock_orphans
+// deleteOrphanedReports deletes a limited number of reports that have no heartbeat. Those remain after deleteObsolete,
+// and after an earlier release, which does not know the reports, has deleted heartbeats. The statement lock_orphans
 // skips locked rows, so routers that prune concurrently do not wait for each other.
-func (r *Routers) deleteOrphans(ctx context.Context) error {
+func (r *Routers) deleteOrphanedReports(ctx context.Context) error {
 	lockAndDelete := func(ctx context.Context, tx optional.Tx) error {
 		ids, err := sqlrun.All(ctx, tx.Runner, "lock_orphans", []any{2 * pruneChunk}, sqlrun.Column[string])
 		if err != nil {
@@ -125,6 +126,6 @@ func (r *Routers) deleteOrphans(ctx context.Context) error {
 		return nil
 	}
 
-	err := r.withReports(func() error { return r.reports.Do(ctx, lockAndDelete) })
+	err := r.unlessReportsMissing(func() error { return r.reports.Do(ctx, lockAndDelete) })
 	return optional.IgnoreUnsupported(err)
 }

@@ -15,19 +15,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file stores heartbeats: the rows that each router renews every period to show that it is alive. A heartbeat
-// that is no longer renewed is "expired". It is retained, so that the console can report the consumers that have
-// lost their process. It becomes "obsolete", and is deleted, once other routers have taken over its work or it
+// This file stores heartbeats: the rows that each router renews every writeInterval to show that it is alive. A
+// heartbeat that is no longer renewed is "expired". It is retained, so that the console can report the consumers that
+// have lost their process. It becomes "obsolete", and is deleted, once other routers have taken over its work or it
 // exceeds the limits on expired heartbeats.
 
 const (
 	heartbeatFile = "heartbeat.sql"
 
 	// Expiry is the age at which a heartbeat no longer shows a live router. It allows for one failed write.
-	Expiry = 2*period + period/2
+	Expiry = 2*writeInterval + writeInterval/2
 
-	// routersRead limits a read to the latest heartbeats.
-	routersRead = 2000
+	// maxHeartbeatsRead limits a read to the latest heartbeats.
+	maxHeartbeatsRead = 2000
 	// Expired heartbeats are limited by age and by number.
 	expiredRetention = 7 * 24 * time.Hour
 	maxExpired       = 500
@@ -56,20 +56,20 @@ func (h Heartbeat) Live() bool { return h.Age < Expiry }
 
 // Routers stores the heartbeats of all routers.
 type Routers struct {
-	// feature runs the statements for heartbeats, and reports runs those for their reports. They are separate, because
-	// a database can have the first table without the second.
-	feature, reports *optional.Feature
-	reportsMissing   atomic.Pointer[time.Time] // when the table of reports was last unavailable
+	// heartbeats runs the statements for heartbeats, and reports runs those for their reports. They are separate,
+	// because a database can have the first table without the second.
+	heartbeats, reports *optional.Feature
+	reportsMissingAt    atomic.Pointer[time.Time] // when the table of reports was last unavailable
 }
 
 // NewRouters returns the table in the database of work. It does not query the database.
 func NewRouters(work *uow.UnitOfWork) *Routers {
-	return &Routers{feature: optional.New(work, heartbeatFile), reports: optional.New(work, reportsFile)}
+	return &Routers{heartbeats: optional.New(work, heartbeatFile), reports: optional.New(work, reportsFile)}
 }
 
 // Read returns the heartbeats, newest first, without their reports.
 func (r *Routers) Read(ctx context.Context) ([]Heartbeat, error) {
-	return optional.Peek(ctx, r.feature, "read", []any{routersRead}, scanWithoutReport)
+	return optional.Peek(ctx, r.heartbeats, "read", []any{maxHeartbeatsRead}, scanWithoutReport)
 }
 
 // scanWithoutReport reads a row that has only the columns of a heartbeat, and not those of the router's report.
@@ -99,12 +99,12 @@ func (r *Routers) Write(ctx context.Context, h Heartbeat, prune bool) error {
 	return r.write(ctx, h, prune, new(writeProgress))
 }
 
-// writeProgress records how far a write has got. After a failure, the heartbeat loop reads sent to decide whether
-// the row may still be locked. After a success, it reads reported to decide whether the report must be written
-// again. The fields are atomic, because the loop can abandon a write that is still running.
+// writeProgress records how far a write has got. After a failure, the heartbeat loop reads mayHoldLock to decide
+// whether the row may still be locked. After a success, it reads reportWritten to decide whether the report must be
+// written again. The fields are atomic, because the loop can abandon a write that is still running.
 type writeProgress struct {
-	sent     atomic.Bool // a statement that locks a row may have been sent
-	reported atomic.Bool // the transaction includes the report
+	mayHoldLock   atomic.Bool // a statement that locks a row may have been sent
+	reportWritten atomic.Bool // the transaction includes the report
 }
 
 // write is like [Routers.Write], and records in progress how far it has got.
@@ -119,12 +119,12 @@ func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, progress *
 	}
 
 	consumers := sqlrun.JSON(append([]string{}, h.Consumers...)) // [] instead of null for a nil slice
-	return r.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		progress.sent.Store(true)
+	return r.heartbeats.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		progress.mayHoldLock.Store(true)
 
 		if h.Report != nil {
 			err := r.writeReport(ctx, h)
-			progress.reported.Store(err == nil)
+			progress.reportWritten.Store(err == nil)
 
 			// A router writes its heartbeat even if the report has failed, and its next write repeats the report. The
 			// error ends this write in two cases: a standalone forwarder must not have a heartbeat without a report
@@ -148,7 +148,7 @@ func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, progress *
 
 // deleteObsolete deletes up to pruneChunk obsolete heartbeats, and the reports that no longer have one.
 func (r *Routers) deleteObsolete(ctx context.Context, tx optional.Tx) error {
-	all, err := sqlrun.All(ctx, tx.Runner, "read", []any{routersRead}, scanWithoutReport)
+	all, err := sqlrun.All(ctx, tx.Runner, "read", []any{maxHeartbeatsRead}, scanWithoutReport)
 	if err != nil {
 		return err
 	}
@@ -181,7 +181,7 @@ func (r *Routers) deleteObsolete(ctx context.Context, tx optional.Tx) error {
 		}
 	}
 
-	return r.deleteOrphans(ctx)
+	return r.deleteOrphanedReports(ctx)
 }
 
 // SplitObsolete separates the heartbeats that still inform an operator from those that can be deleted. all must be

@@ -15,11 +15,11 @@ import (
 // router's heartbeat, from which the console's summary warns the operator.
 
 // A consumer is reported after minTimeouts timeouts that are at most maxTimeoutGap apart. The report ends once the
-// consumer has had no timeout for twice the longest gap between those timeouts, or for timeoutsEnd if that is longer.
+// consumer has had no timeout for twice the longest gap between those timeouts, or for minQuietTime if that is longer.
 const (
 	minTimeouts   = 3
 	maxTimeoutGap = 5 * time.Minute
-	timeoutsEnd   = 30 * time.Second
+	minQuietTime  = 30 * time.Second
 )
 
 // TimedOut records that a delivery of consumer timed out before its handler started. It does
@@ -37,12 +37,12 @@ func TimedOut(work *uow.UnitOfWork, consumer string) {
 	}
 }
 
-// timingOut returns the sorted names of the consumers whose deliveries keep timing out.
+// consumersTimingOut returns the sorted names of the consumers whose deliveries keep timing out.
 //
 // The heartbeat loop calls it for each report. It also forgets the series of timeouts that have ended.
-func timingOut(work *uow.UnitOfWork) []string {
+func consumersTimingOut(work *uow.UnitOfWork) []string {
 	if found, ok := recorders.Load(work); ok {
-		return found.(*recorder).timeouts.consumers()
+		return found.(*recorder).timeouts.pruneAndListConsumers()
 	}
 	return nil
 }
@@ -55,19 +55,19 @@ type timeouts struct {
 
 // timeoutSeries describes consecutive timeouts of one consumer that are close enough to count as one problem.
 type timeoutSeries struct {
-	count int
-	last  time.Time
-	gap   time.Duration // the longest between two timeouts
+	count      int
+	last       time.Time
+	longestGap time.Duration // the longest between two timeouts
 }
 
-// ended reports whether the series is over, so that another timeout starts a new one. The zero value has ended.
-func (s timeoutSeries) ended() bool {
+// hasEnded reports whether the series is over, so that another timeout starts a new one. The zero value has ended.
+func (s timeoutSeries) hasEnded() bool {
 	// A series that is too short to be reported stays open for maxTimeoutGap. A reported series ends once the
 	// consumer has been free of timeouts for clearly longer than the gaps between them.
 	if s.count < minTimeouts {
 		return time.Since(s.last) > maxTimeoutGap
 	}
-	return time.Since(s.last) > max(timeoutsEnd, 2*s.gap)
+	return time.Since(s.last) > max(minQuietTime, 2*s.longestGap)
 }
 
 // add counts a timeout of consumer, in its current series or in a new one. It ignores a new consumer once maxNames have
@@ -81,23 +81,23 @@ func (t *timeouts) add(consumer string) {
 	}
 
 	s, known := t.series[consumer]
-	if s.ended() {
+	if s.hasEnded() {
 		s = timeoutSeries{}
 	} else {
-		s.gap = max(s.gap, time.Since(s.last))
+		s.longestGap = max(s.longestGap, time.Since(s.last))
 	}
 
 	if known || len(t.series) < maxNames {
-		t.series[consumer] = timeoutSeries{count: s.count + 1, last: time.Now(), gap: s.gap}
+		t.series[consumer] = timeoutSeries{count: s.count + 1, last: time.Now(), longestGap: s.longestGap}
 	}
 }
 
-// consumers removes the series that have ended, and returns the sorted names of the consumers to report.
-func (t *timeouts) consumers() (names []string) {
+// pruneAndListConsumers removes the series that have ended, and returns the sorted names of the consumers to report.
+func (t *timeouts) pruneAndListConsumers() (names []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	maps.DeleteFunc(t.series, func(_ string, s timeoutSeries) bool { return s.ended() })
+	maps.DeleteFunc(t.series, func(_ string, s timeoutSeries) bool { return s.hasEnded() })
 	for name, s := range t.series {
 		if s.count >= minTimeouts {
 			names = append(names, name)

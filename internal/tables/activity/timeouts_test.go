@@ -14,9 +14,9 @@ func TestE11_SlowSeriesOfTimeoutsIsReported(t *testing.T) {
 		for n := 1; n <= 5; n++ {
 			series.add("billing")
 			time.Sleep(time.Minute)
-			require.Equal(t, n >= minTimeouts, len(series.consumers()) == 1)
+			require.Equal(t, n >= minTimeouts, len(series.pruneAndListConsumers()) == 1)
 		}
 		time.Sleep(2 * time.Minute)
-		require.Empty(t, series.consumers())
+		require.Empty(t, series.pruneAndListConsumers())
 	})
 }

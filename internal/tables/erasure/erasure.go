@@ -73,7 +73,7 @@ func (r Result) Err() error {
 // Run erases the messages that e selects. A nil store is skipped. With both stores, an erasure by
 // tenant includes the inbox copies of the tenant's outbox messages. Run is safe to repeat.
 func Run(ctx context.Context, in Inbox, out *Outbox, e inbox.Erasure) Result {
-	r := Result{NotReached: notReached(in != nil, out != nil, e)}
+	r := Result{NotReached: placesNotReached(in != nil, out != nil, e)}
 
 	// Inbox copies of the tenant's outbox messages may have no tenant, so they are recognized by those
 	// messages, their sources.
@@ -145,18 +145,17 @@ func (r *Result) eraseInbox(ctx context.Context, in Inbox, e inbox.Erasure, sour
 	})
 }
 
-// notReached describes, for the operator, the places that can still hold the data after e has run. The arguments in
-// and out report whether the inbox and the outbox, respectively, are part of the erasure.
-func notReached(in, out bool, e inbox.Erasure) (places []string) {
+// placesNotReached describes, for the operator, the places that can still hold the data after e has run.
+func placesNotReached(erasesInbox, erasesOutbox bool, e inbox.Erasure) (places []string) {
 	switch {
-	case !in:
+	case !erasesInbox:
 		places = append(places, "the inbox, including its copies of outbox messages")
-	case !out:
+	case !erasesOutbox:
 		places = append(places, "the outbox")
 	}
 
 	if e.Tenant != "" {
-		if in && out {
+		if erasesInbox && erasesOutbox {
 			places = append(places, "messages without a tenant, except for inbox copies "+
 				"with the ID, payload and topic of one of the tenant's outbox messages")
 		} else {

@@ -26,9 +26,9 @@ type Source struct {
 	// Shared is set by Load if the outbox also has the ID for a message that is not the tenant's.
 	Shared bool
 
-	uniqueID   bool                                // the ID is a UUID or a ULID
-	readShared func(context.Context) (bool, error) // nil after Load
-	contents   []sourceContent                     // of the messages that are not erased
+	hasUniqueID bool                                // the ID is a UUID or a ULID
+	readShared  func(context.Context) (bool, error) // nil after Load
+	contents    []sourceContent                     // of the messages that are not erased
 }
 
 // uniqueIDPattern matches a UUID or a ULID. Other IDs, such as serial numbers, can repeat across producers.
@@ -39,7 +39,7 @@ var uniqueIDPattern = regexp.MustCompile(`(?i)^([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-
 // value of [Source.Shared]. That costs a query per ID, so it is left to [Source.Load], which the inbox calls only
 // for the IDs that it has too.
 func NewSource(id string, readShared func(context.Context) (bool, error)) *Source {
-	return &Source{uniqueID: uniqueIDPattern.MatchString(id), readShared: readShared}
+	return &Source{hasUniqueID: uniqueIDPattern.MatchString(id), readShared: readShared}
 }
 
 // IdentifiesCopy reports whether an inbox message without a tenant can be taken for a copy by its ID alone. Call
@@ -50,7 +50,7 @@ func NewSource(id string, readShared func(context.Context) (bool, error)) *Sourc
 // only canceled and erased messages are still skipped. If an unrelated message with the same serial number were
 // recorded as erased, the rebuild would wrongly omit it. The ID must therefore be globally unique, and the outbox
 // must have it only for this tenant.
-func (s *Source) IdentifiesCopy() bool { return !s.Shared && s.uniqueID }
+func (s *Source) IdentifiesCopy() bool { return !s.Shared && s.hasUniqueID }
 
 // Load queries the outbox and sets Shared, on which Matches and IdentifiesCopy depend. After one success, further
 // calls do nothing. s may be nil, which stands for an ID that the tenant's outbox messages do not have.
@@ -95,7 +95,7 @@ func (s *Source) Add(topic string, payload []byte) {
 // Otherwise the inbox keeps the message, and lists it as unverified for the operator to check.
 func (s *Source) Matches(topic string, payload []byte) bool {
 	digest := sha256.Sum256(payload)
-	ambiguous := !s.uniqueID || s.Shared || len(payload) == 0
+	ambiguous := !s.hasUniqueID || s.Shared || len(payload) == 0
 
 	return slices.ContainsFunc(s.contents, func(c sourceContent) bool {
 		return c.digest == digest && (!ambiguous || c.topic == topic)

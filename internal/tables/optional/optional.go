@@ -26,16 +26,16 @@ import (
 type Feature struct {
 	work        *uow.UnitOfWork
 	file        string
-	load        func() *sqlrun.Runner // loads the file on the first call
+	runner      func() *sqlrun.Runner // loads the file on the first call
 	unavailable atomic.Bool           // a table or privilege was missing, and no call has succeeded since
 }
 
 // New returns the feature whose statements are in file. It does not query the database.
 func New(work *uow.UnitOfWork, file string) *Feature {
 	return &Feature{
-		work: work,
-		file: file,
-		load: sync.OnceValue(func() *sqlrun.Runner { return loadFile(work, file) }),
+		work:   work,
+		file:   file,
+		runner: sync.OnceValue(func() *sqlrun.Runner { return loadFile(work, file) }),
 	}
 }
 
@@ -66,10 +66,10 @@ func loadFile(work *uow.UnitOfWork, file string) *sqlrun.Runner {
 }
 
 // Has is like [sqlrun.Runner.Has]. It does not query the database.
-func (f *Feature) Has(names ...string) bool { return f.load().Has(names...) }
+func (f *Feature) Has(names ...string) bool { return f.runner().Has(names...) }
 
 // Choose is like [sqlrun.Runner.Choose]. It does not query the database.
-func (f *Feature) Choose(names ...string) string { return f.load().Choose(names...) }
+func (f *Feature) Choose(names ...string) string { return f.runner().Choose(names...) }
 
 // Do calls fn in a transaction in which table scans are disabled; see package sqlrun. The transaction depends on ctx:
 //
@@ -77,9 +77,9 @@ func (f *Feature) Choose(names ...string) string { return f.load().Choose(names.
 //   - If ctx carries that of [sqlrun.Runner.Share], fn runs directly in it. Share recovers from an aborted transaction.
 //   - If ctx carries any other, fn runs in a savepoint, so that a missing table does not abort that transaction.
 //
-// Do also records in f whether a table or privilege was missing; see [Feature.classify].
+// Do also records in f whether a table or privilege was missing; see [Feature.recordAvailability].
 func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) error, opts ...uow.Option) error {
-	db := f.load()
+	db := f.runner()
 	if err := db.Err(); err != nil {
 		return err
 	}
@@ -98,13 +98,13 @@ func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) er
 	// may be the application's, so Borrowed restores the settings afterward.
 	switch {
 	case db.Sharing(ctx):
-		return f.classify(run(ctx))
+		return f.recordAvailability(run(ctx))
 	case InTransaction(ctx, f.work):
-		return f.classify(f.work.Do(ctx, db.Borrowed(run))) // options do not apply to a savepoint
+		return f.recordAvailability(f.work.Do(ctx, db.Borrowed(run))) // options do not apply to a savepoint
 	}
 
 	opts = append([]uow.Option{uow.Retry(sqlrun.Retries)}, opts...)
-	return f.classify(f.work.Do(ctx, db.WithoutScans(run), opts...))
+	return f.recordAvailability(f.work.Do(ctx, db.WithoutScans(run), opts...))
 }
 
 // Exec runs one statement with [Feature.Do].
@@ -144,7 +144,7 @@ func Peek[T any](
 func query[T any](
 	ctx context.Context, f *Feature, small bool, name string, args []any, convert func(sqlrun.Scan) (T, error),
 ) (all []T, err error) {
-	db := f.load()
+	db := f.runner()
 	if err := db.Err(); err != nil {
 		return nil, err
 	}
@@ -172,7 +172,7 @@ func query[T any](
 		// Fallback repeats the read in a transaction.
 		err = db.LookEach(ctx, name, args, collect)
 		err = db.Fallback(sqlrun.IfRetryable, err, inTransaction)
-		err = f.classify(err)
+		err = f.recordAvailability(err)
 	}
 	if err != nil {
 		return nil, err
@@ -217,10 +217,10 @@ func noTablesError(file string) error {
 	return unavailableError{error: err}
 }
 
-// classify converts the error for a missing table or privilege to one that matches [errors.ErrUnsupported], and
-// returns any other error unchanged. It sets f.unavailable after such an error, so that the next call checks the
+// recordAvailability converts the error for a missing table or privilege to one that matches [errors.ErrUnsupported],
+// and returns any other error unchanged. It sets f.unavailable after such an error, so that the next call checks the
 // tables first, and clears the flag after a success.
-func (f *Feature) classify(err error) error {
+func (f *Feature) recordAvailability(err error) error {
 	if err == nil {
 		f.unavailable.Store(false)
 		return nil

@@ -18,11 +18,11 @@ import (
 // progress within the 5 s in which a pause must take effect.
 const MaxAge = 2 * time.Second
 
-// changes counts the pauses and resumes in this process, which expire every cache immediately.
-var changes atomic.Uint64
+// generation counts the pauses and resumes in this process, which expire every cache immediately.
+var generation atomic.Uint64
 
 // expireCaches makes every snapshot in this process outdated, because each holds the counter's earlier value.
-func expireCaches() { changes.Add(1) }
+func expireCaches() { generation.Add(1) }
 
 // Source is a store that supports pauses.
 type Source = storage.PauseSource
@@ -30,12 +30,12 @@ type Source = storage.PauseSource
 // A Cache holds the paused names of a store, so that checking a message needs no query. It starts
 // no goroutine, and is safe for concurrent use.
 type Cache struct {
-	timeout   timeutil.Timeout
-	source    Source
-	reading   chan struct{} // a semaphore that allows one query at a time
-	last      atomic.Pointer[Snapshot]
-	stalled   atomic.Pointer[Snapshot]  // the latest snapshot that [Cache.Paused] failed to replace
-	expiredAt atomic.Pointer[time.Time] // the time of the last [Cache.Expire]
+	timeout          timeutil.Timeout
+	source           Source
+	querySemaphore   chan struct{} // allows one query at a time
+	last             atomic.Pointer[Snapshot]
+	refreshFailedFor atomic.Pointer[Snapshot]  // the latest snapshot that [Cache.Paused] failed to replace
+	expiredAt        atomic.Pointer[time.Time] // the time of the last [Cache.Expire]
 }
 
 // A Snapshot is the result of one query. It must not be modified.
@@ -46,14 +46,16 @@ type Snapshot struct {
 	// If it is set, nothing is paused.
 	Unsupported error
 
-	at            time.Time            // when the query began
-	changes       uint64               // the process's counter of pauses and resumes at that time
+	readAt        time.Time            // when the query began
+	generation    uint64               // the process's counter of pauses and resumes at that time
 	lastRunningAt map[string]time.Time // when each paused name was last known to be running
 	graceUntil    time.Time            // set after a slow query; see Usable
 }
 
 // Fresh reports whether s is younger than [MaxAge], and this process has changed no pause since.
-func (s *Snapshot) Fresh() bool { return s.changes == changes.Load() && time.Since(s.at) < MaxAge }
+func (s *Snapshot) Fresh() bool {
+	return s.generation == generation.Load() && time.Since(s.readAt) < MaxAge
+}
 
 // Usable is like Fresh, but also accepts the result of a slow query for [MaxAge] after it returned.
 // After a long wait for a connection, a snapshot can be expired on arrival, and each message would
@@ -62,7 +64,7 @@ func (s *Snapshot) Usable() bool { return s.Fresh() || time.Now().Before(s.grace
 
 // NewCache returns an empty cache of the pauses in source.
 func NewCache(source Source) *Cache {
-	c := &Cache{source: source, reading: make(chan struct{}, 1)}
+	c := &Cache{source: source, querySemaphore: make(chan struct{}, 1)}
 	c.last.Store(&Snapshot{})
 	return c
 }
@@ -100,8 +102,8 @@ func (c *Cache) refresh(ctx context.Context, valid func(*Snapshot) bool) (*Snaps
 	}
 
 	select {
-	case c.reading <- struct{}{}:
-		defer func() { <-c.reading }()
+	case c.querySemaphore <- struct{}{}:
+		defer func() { <-c.querySemaphore }()
 	case <-ctx.Done():
 		return c.Last(), ctx.Err()
 	}
@@ -115,15 +117,15 @@ func (c *Cache) refresh(ctx context.Context, valid func(*Snapshot) bool) (*Snaps
 	ctx, done := c.timeout.Start(ctx)
 	defer done()
 
-	return c.read(ctx)
+	return c.queryAndStore(ctx)
 }
 
-// read queries the store, and makes the result the cache's latest snapshot. If the query fails, it returns the
+// queryAndStore queries the store, and makes the result the cache's latest snapshot. If the query fails, it returns the
 // previous snapshot and the error.
-func (c *Cache) read(ctx context.Context) (*Snapshot, error) {
+func (c *Cache) queryAndStore(ctx context.Context) (*Snapshot, error) {
 	// The time and the counter are read before the query. If this process changes a pause during the query, the result
 	// may lack that change, and the counter then shows the snapshot as outdated.
-	next := &Snapshot{at: time.Now(), changes: changes.Load()}
+	next := &Snapshot{readAt: time.Now(), generation: generation.Load()}
 	list, err := c.source.Pauses(ctx)
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		return c.Last(), err
@@ -133,7 +135,7 @@ func (c *Cache) read(ctx context.Context) (*Snapshot, error) {
 	next.Unsupported = err
 
 	// A slow query has used up much of the snapshot's lifetime; see Snapshot.Usable.
-	if now := time.Now(); now.Sub(next.at) > MaxAge/2 {
+	if now := time.Now(); now.Sub(next.readAt) > MaxAge/2 {
 		next.graceUntil = now.Add(MaxAge)
 	}
 
@@ -141,25 +143,25 @@ func (c *Cache) read(ctx context.Context) (*Snapshot, error) {
 		next.Names = append(next.Names, p.Name)
 	}
 
-	return c.publish(next), nil
+	return c.storeIfNewest(next), nil
 }
 
-// publish makes next the cache's latest snapshot, and returns it. If a query that began later has already finished,
-// publish keeps and returns that query's snapshot instead. Queries can overlap, because [Cache.Verify] does not take
-// the semaphore.
-func (c *Cache) publish(next *Snapshot) *Snapshot {
+// storeIfNewest makes next the cache's latest snapshot, and returns it. If a query that began later has already
+// finished, storeIfNewest keeps and returns that query's snapshot instead. Queries can overlap, because [Cache.Verify]
+// does not take the semaphore.
+func (c *Cache) storeIfNewest(next *Snapshot) *Snapshot {
 	next.lastRunningAt = make(map[string]time.Time, len(next.Names))
 
 	for {
 		last := c.Last()
-		if last.at.After(next.at) {
+		if last.readAt.After(next.readAt) {
 			return last
 		}
 
 		// Each paused name inherits the time at which it was last seen running. Cache.MayStart uses that time to
 		// limit how long after a pause a handler can still start.
 		for _, name := range next.Names {
-			next.lastRunningAt[name] = last.runningAt(name)
+			next.lastRunningAt[name] = last.lastKnownRunning(name)
 		}
 
 		if c.last.CompareAndSwap(last, next) {
@@ -168,10 +170,10 @@ func (c *Cache) publish(next *Snapshot) *Snapshot {
 	}
 }
 
-// runningAt returns the latest time at which name is known not to have been paused.
-func (s *Snapshot) runningAt(name string) time.Time {
+// lastKnownRunning returns the latest time at which name is known not to have been paused.
+func (s *Snapshot) lastKnownRunning(name string) time.Time {
 	if at, paused := s.lastRunningAt[name]; paused {
 		return at
 	}
-	return s.at
+	return s.readAt
 }

@@ -14,12 +14,12 @@ import (
 // and waits only briefly for the database. Cache.MayStart is the binding check just before the handler.
 
 const (
-	// trustedAge is the age up to which a snapshot can admit a delivery. It is above [MaxAge], so that
+	// maxAdmissionAge is the age up to which a snapshot can admit a delivery. It is above [MaxAge], so that
 	// no message waits for the query of a cache that is being polled.
-	trustedAge = 3 * time.Second
-	// startAge is how long an admitted delivery can start its handler after the consumer was last seen
+	maxAdmissionAge = 3 * time.Second
+	// startGracePeriod is how long an admitted delivery can start its handler after the consumer was last seen
 	// running. It is below the 5 s in which a pause must take effect.
-	startAge = 4500 * time.Millisecond
+	startGracePeriod = 4500 * time.Millisecond
 	// queryWait limits the wait for a query in [Cache.Paused]. The caller's subscriber may hold the
 	// pool's only connection.
 	queryWait = 250 * time.Millisecond
@@ -34,9 +34,9 @@ const (
 // Has reports whether name is paused.
 func (s *Snapshot) Has(name string) bool { return slices.Contains(s.Names, name) }
 
-// trusted reports whether s is younger than trustedAge, and this process has changed no pause since.
-func (s *Snapshot) trusted() bool {
-	return s.changes == changes.Load() && time.Since(s.at) < trustedAge
+// canAdmit reports whether s is younger than maxAdmissionAge, and this process has changed no pause since.
+func (s *Snapshot) canAdmit() bool {
+	return s.generation == generation.Load() && time.Since(s.readAt) < maxAdmissionAge
 }
 
 // Paused reports whether name is known to be paused. A delivery for which it returns false is "admitted".
@@ -47,13 +47,13 @@ func (s *Snapshot) trusted() bool {
 func (c *Cache) Paused(ctx context.Context, name string) bool {
 	last := c.Last()
 	paused := last.Has(name)
-	if last.trusted() {
+	if last.canAdmit() {
 		return paused
 	}
 
 	// A query has already failed to replace this snapshot, so further deliveries do not wait for one.
 	// MayStart still checks each of them.
-	if !paused && c.stalled.Load() == last {
+	if !paused && c.refreshFailedFor.Load() == last {
 		return false
 	}
 
@@ -69,7 +69,7 @@ func (c *Cache) Paused(ctx context.Context, name string) bool {
 	// After an error, current is the last known state.
 	current, err := c.Current(ctx)
 	if err != nil {
-		c.stalled.Store(last)
+		c.refreshFailedFor.Store(last)
 	}
 
 	return current.Has(name)
@@ -79,7 +79,7 @@ func (c *Cache) Paused(ctx context.Context, name string) bool {
 // like [Cache.Verify].
 //
 // An admitted delivery is already inside the application's middlewares, which would see an error if it were
-// stopped. MayStart therefore still returns true for a paused consumer that was seen running less than startAge
+// stopped. MayStart therefore still returns true for a paused consumer that was seen running less than startGracePeriod
 // ago.
 func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
 	paused, err := c.Verify(ctx, name)
@@ -90,12 +90,12 @@ func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
 		return true, nil
 	}
 
-	running := c.Last().runningAt(name)
+	running := c.Last().lastKnownRunning(name)
 	expired := c.expiredAt.Load()
 
 	// The delivery may start if the consumer was seen running recently. That evidence does not count if it precedes
 	// Cache.Expire, which announces a pause that must also stop the deliveries that are already admitted.
-	recentlyRunning := time.Since(running) < startAge
+	recentlyRunning := time.Since(running) < startGracePeriod
 	runningSinceExpire := expired == nil || running.After(*expired)
 	return recentlyRunning && runningSinceExpire, nil
 }
@@ -107,10 +107,10 @@ func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
 // The result of the query also becomes the cache's latest snapshot.
 func (c *Cache) Verify(ctx context.Context, name string) (paused bool, err error) {
 	last := c.Last()
-	if !last.trusted() {
-		// Unobserved keeps this query from counting as an effect of the handler. After an error, read returns the
-		// previous snapshot.
-		last, err = c.read(txmark.Unobserved(ctx))
+	if !last.canAdmit() {
+		// Unobserved keeps this query from counting as an effect of the handler. After an error, queryAndStore returns
+		// the previous snapshot.
+		last, err = c.queryAndStore(txmark.Unobserved(ctx))
 	}
 	return last.Has(name), err
 }

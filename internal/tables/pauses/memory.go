@@ -23,9 +23,9 @@ type Memory struct {
 func (m *Memory) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
 	p = cleanPause(p)
 	p.Since = time.Now().UTC()
-	changed = !m.has(p.Name)
+	changed = !m.isPaused(p.Name)
 
-	m.change(ctx, func() {
+	m.applyAtCommit(ctx, func() {
 		if i, found := m.search(p.Name); !found {
 			m.list = slices.Insert(m.list, i, p)
 		}
@@ -37,8 +37,8 @@ func (m *Memory) Pause(ctx context.Context, p inbox.Pause) (changed bool, err er
 // Resume removes a pause, at the same point at which [Memory.Pause] adds one. changed reports whether the name was
 // paused at the time of the call.
 func (m *Memory) Resume(ctx context.Context, name string) (changed bool, err error) {
-	changed = m.has(name)
-	m.change(ctx, func() {
+	changed = m.isPaused(name)
+	m.applyAtCommit(ctx, func() {
 		if i, found := m.search(name); found {
 			m.list = slices.Delete(m.list, i, i+1)
 		}
@@ -79,10 +79,10 @@ func (m *Memory) Rename(former, name string) {
 	}
 }
 
-// change calls apply with m.mu held, and then expires this process's caches. It does so when the transaction of ctx
-// commits, so that a rollback leaves the list unchanged, as it would leave a table. If AfterCommit cannot register
-// the call, as without a transaction, change makes it immediately.
-func (m *Memory) change(ctx context.Context, apply func()) {
+// applyAtCommit calls apply with m.mu held, and then expires this process's caches. It does so when the transaction of
+// ctx commits, so that a rollback leaves the list unchanged, as it would leave a table. If AfterCommit cannot register
+// the call, as without a transaction, applyAtCommit makes it immediately.
+func (m *Memory) applyAtCommit(ctx context.Context, apply func()) {
 	locked := func() {
 		defer expireCaches()
 		m.mu.Lock()
@@ -95,8 +95,8 @@ func (m *Memory) change(ctx context.Context, apply func()) {
 	}
 }
 
-// has reports whether name is paused. It locks m.mu.
-func (m *Memory) has(name string) bool {
+// isPaused locks m.mu.
+func (m *Memory) isPaused(name string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	_, found := m.search(name)

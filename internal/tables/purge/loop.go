@@ -113,7 +113,7 @@ func (l Loop) purgeChunks(ctx context.Context, timeout *timeutil.Timeout) error 
 // run without a delay.
 type Pace struct {
 	unlimited bool       // chunks run without a delay
-	turn      sync.Mutex // held during a chunk and its delay, so that no other chunk fills that delay
+	chunkMu   sync.Mutex // held during a chunk and its delay, so that no other chunk fills that delay
 }
 
 // NewPace returns the pace for the database of work. The pace is limited unless the dialect is known to allow
@@ -135,8 +135,8 @@ func (p *Pace) Do(ctx context.Context, chunk func() (more bool)) bool {
 		return chunk()
 	}
 
-	p.turn.Lock()
-	defer p.turn.Unlock()
+	p.chunkMu.Lock()
+	defer p.chunkMu.Unlock()
 
 	began := time.Now()
 	more := chunk()

@@ -50,7 +50,7 @@ func TestA18_SeriesReturnsToTheStartOnlyAtItsEnd(t *testing.T) {
 		purge(13)
 		short.rows++
 		purge(10)
-		time.Sleep(restPeriod)
+		time.Sleep(drainedSkipTime)
 		purge(11) // a long series does not starve the other kind
 		purge(10)
 

@@ -13,8 +13,8 @@ import (
 // a "series". This file carries a cursor for each kind of row from one call to the next, so that a chunk does not
 // search the part of the index that the previous chunks have emptied.
 
-// restPeriod is how long a kind without expired rows is skipped while other kinds have full chunks.
-const restPeriod = time.Second
+// drainedSkipTime is how long a kind without expired rows is skipped while other kinds have full chunks.
+const drainedSkipTime = time.Second
 
 // A Kind is a set of rows with one retention, such as dead messages.
 type Kind struct {
@@ -30,13 +30,13 @@ type Kind struct {
 // A Series holds a store's cursors between calls of its Purge method. A series of calls ends with
 // the first call that fails or deletes less than its limit. The zero value is ready to use.
 type Series struct {
-	mu       sync.Mutex
-	running  bool                // the last call did not end the series, so the next one uses its cursors
-	progress map[string]progress // by kind
+	mu         sync.Mutex
+	inProgress bool                    // the last call did not end the series, so the next one uses its cursors
+	progress   map[string]kindProgress // by kind
 }
 
-// progress is the state of one kind within a series.
-type progress struct {
+// kindProgress is the state of one kind within a series.
+type kindProgress struct {
 	next      Cursor    // the start of the next chunk
 	drainedAt time.Time // when the latest chunk ended, if it was not full; otherwise zero
 }
@@ -48,15 +48,15 @@ type progress struct {
 // so that it searches from the oldest row.
 func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int64, err error) {
 	s.mu.Lock()
-	if !s.running {
-		s.progress = map[string]progress{}
+	if !s.inProgress {
+		s.progress = map[string]kindProgress{}
 	}
 	s.mu.Unlock()
 
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.running = err == nil && total >= int64(limit)
+		s.inProgress = err == nil && total >= int64(limit)
 	}()
 
 	type task struct {
@@ -69,7 +69,7 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 	var resumed []task
 	run := func(tasks []task) error {
 		for _, t := range tasks {
-			n, err := s.delete(ctx, t.Kind, &t.Chunk)
+			n, err := s.deleteChunk(ctx, t.Kind, &t.Chunk)
 			if err != nil {
 				return fmt.Errorf("purge %s rows: %w", t.Name, err)
 			}
@@ -97,7 +97,7 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 
 		p := s.progressOf(kind.Name)
 		t := task{Kind: kind, Chunk: Chunk{Age: kind.Age, Limit: limit, From: p.next}}
-		if time.Since(p.drainedAt) < restPeriod {
+		if time.Since(p.drainedAt) < drainedSkipTime {
 			resting = append(resting, t)
 		} else {
 			busy = append(busy, t)
@@ -125,15 +125,15 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 	return total, err
 }
 
-// delete deletes one chunk, and then moves the kind's cursor past it. If the chunk was not full, delete also records
-// the time, from which the kind rests for restPeriod.
-func (s *Series) delete(ctx context.Context, kind Kind, c *Chunk) (int64, error) {
+// deleteChunk deletes one chunk, and then moves the kind's cursor past it. If the chunk was not full, deleteChunk also
+// records the time, from which the kind rests for drainedSkipTime.
+func (s *Series) deleteChunk(ctx context.Context, kind Kind, c *Chunk) (int64, error) {
 	n, err := kind.Delete(ctx, c)
 	if err != nil {
 		return 0, err
 	}
 
-	p := progress{next: c.Next}
+	p := kindProgress{next: c.Next}
 	if n < int64(c.Limit) {
 		p.drainedAt = time.Now()
 	}
@@ -146,7 +146,7 @@ func (s *Series) delete(ctx context.Context, kind Kind, c *Chunk) (int64, error)
 }
 
 // progressOf returns a copy of the state of kind in the latest series, or the zero value if it has none. It locks s.mu.
-func (s *Series) progressOf(kind string) progress {
+func (s *Series) progressOf(kind string) kindProgress {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.progress[kind]
@@ -158,14 +158,14 @@ type Retention struct{ Processed, Stored, Forwarded, Dead time.Duration }
 // A Probe measures a store's purge lag under the given retention periods; see [Series.Lag].
 type Probe func(context.Context, Retention) (time.Duration, error)
 
-// For binds p to the retention periods in keep, which gives the form that [Loop.Lag] needs. p is nil for a store
+// For binds p to the retention periods in retention, which gives the form that [Loop.Lag] needs. p is nil for a store
 // that cannot measure its lag, and the returned function then reports 0.
-func (p Probe) For(keep Retention) func(context.Context) (time.Duration, error) {
+func (p Probe) For(retention Retention) func(context.Context) (time.Duration, error) {
 	return func(ctx context.Context) (time.Duration, error) {
 		if p == nil {
 			return 0, nil
 		}
-		return p(ctx, keep)
+		return p(ctx, retention)
 	}
 }
 

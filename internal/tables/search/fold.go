@@ -10,8 +10,7 @@ import (
 // This file supports the case-insensitive search, which compares the folded forms of the search text and a payload.
 // A "character" here is a rune together with the combining marks that follow it, such as "e" and an accent.
 
-// maxCached limits folder.characters.
-const maxCached = 8192
+const maxCachedCharacters = 8192
 
 // A folder converts text to its folded form, in which texts are equal if they differ only in letter case
 // or normalization (NFKC). Invalid UTF-8 is unchanged.
@@ -67,7 +66,7 @@ func (f *folder) fold(text []byte) []byte {
 		// convert whole characters from its start until the rune is consumed.
 		out = out[:lastOut]
 		for last <= i {
-			folded, size := f.character(text[last:])
+			folded, size := f.foldFirstCharacter(text[last:])
 			out = append(out, folded...)
 			last += size
 		}
@@ -89,7 +88,7 @@ func (f *folder) sourceRange(text []byte, start, end int) (from, to int) {
 	// to until the loop passes start, so it stays at the character that contains start.
 	for folded := 0; folded < end && to < len(text); {
 		// ASCII has the same length in both forms.
-		n := min(plainLength(text[to:]), end-folded)
+		n := min(asciiPrefixLength(text[to:]), end-folded)
 		if folded <= start {
 			from = to + min(n, start-folded)
 		}
@@ -98,7 +97,7 @@ func (f *folder) sourceRange(text []byte, start, end int) (from, to int) {
 
 		// Any other character can change its length.
 		if folded < end {
-			character, size := f.character(text[to:])
+			character, size := f.foldFirstCharacter(text[to:])
 			to += size
 			folded += len(character)
 		}
@@ -107,9 +106,9 @@ func (f *folder) sourceRange(text []byte, start, end int) (from, to int) {
 	return from, to
 }
 
-// character returns the folded form and the size of the first character of text, which is not empty.
+// foldFirstCharacter returns the folded form and the size of the first character of text, which is not empty.
 // It must divide text as fold does, so both rely only on [startsCharacter].
-func (f *folder) character(text []byte) (folded string, size int) {
+func (f *folder) foldFirstCharacter(text []byte) (folded string, size int) {
 	r, size := utf8.DecodeRune(text)
 
 	// Invalid UTF-8 stays unchanged.
@@ -128,7 +127,7 @@ func (f *folder) character(text []byte) (folded string, size int) {
 	folded, found := f.characters[string(text[:size])]
 	if !found {
 		// A full cache is replaced with an empty one, which limits its memory without tracking the use of its entries.
-		if f.characters == nil || len(f.characters) == maxCached {
+		if f.characters == nil || len(f.characters) == maxCachedCharacters {
 			f.characters = map[string]string{}
 		}
 		folded = foldString(string(text[:size]))
@@ -170,9 +169,9 @@ func foldString(text string) string {
 	return norm.NFKC.String(cases.Fold().String(norm.NFKD.String(text)))
 }
 
-// plainLength returns the number of leading ASCII bytes that are whole characters. It excludes the last one before
-// a non-ASCII rune, because that rune may be a combining mark that belongs to it.
-func plainLength(text []byte) int {
+// asciiPrefixLength returns the number of leading ASCII bytes that are whole characters. It excludes the last one
+// before a non-ASCII rune, because that rune may be a combining mark that belongs to it.
+func asciiPrefixLength(text []byte) int {
 	for i, c := range text {
 		if c >= utf8.RuneSelf {
 			return max(0, i-1)

@@ -23,7 +23,7 @@ type Matcher struct {
 
 // Matcher returns a matcher for the query.
 func (q Query) Matcher() *Matcher {
-	m := &Matcher{query: q, text: []byte(q.trim(q.Payload))}
+	m := &Matcher{query: q, text: []byte(q.trimIfIgnoringCase(q.Payload))}
 	m.key, m.value, _ = strings.Cut(q.Metadata, "=")
 
 	// The CLI prints an entry as KEY = VALUE, so that form is accepted too.
@@ -32,18 +32,20 @@ func (q Query) Matcher() *Matcher {
 		m.value = m.value[1:]
 	}
 
-	// The results are cloned, because fold reuses its buffer.
+	// The results are cloned, because trimAndFold reuses its buffer.
 	if q.IgnoreCase {
-		m.foldedText = bytes.Clone(m.fold(q.Payload))
-		m.foldedKey = bytes.Clone(m.fold(m.key))
-		m.foldedValue = bytes.Clone(m.fold(m.value))
+		m.foldedText = bytes.Clone(m.trimAndFold(q.Payload))
+		m.foldedKey = bytes.Clone(m.trimAndFold(m.key))
+		m.foldedValue = bytes.Clone(m.trimAndFold(m.value))
 	}
 
 	return m
 }
 
-// fold returns the folded form of text without its outer spaces. It is valid until the next call.
-func (m *Matcher) fold(text string) []byte { return m.folder.fold([]byte(m.query.trim(text))) }
+// trimAndFold returns the folded form of text without its outer spaces. It is valid until the next call.
+func (m *Matcher) trimAndFold(text string) []byte {
+	return m.folder.fold([]byte(m.query.trimIfIgnoringCase(text)))
+}
 
 // MatchesMetadata reports whether msg has the metadata entry of the query, if any.
 func (m *Matcher) MatchesMetadata(msg Message) bool {
@@ -56,14 +58,14 @@ func (m *Matcher) Entry(msg Message) (entry string) {
 		return ""
 	}
 
-	entries := msg.entries()
+	entries := msg.visibleMetadata()
 	if value, found := entries[m.key]; found && value == m.value {
 		return m.key + "=" + value
 	}
 
 	if m.query.IgnoreCase {
 		for key, value := range entries {
-			if bytes.Equal(m.fold(key), m.foldedKey) && bytes.Equal(m.fold(value), m.foldedValue) {
+			if bytes.Equal(m.trimAndFold(key), m.foldedKey) && bytes.Equal(m.trimAndFold(value), m.foldedValue) {
 				entry = max(entry, key+"="+value) // the result must not depend on the map's order
 			}
 		}
@@ -104,7 +106,7 @@ func (m *Matcher) matchingSpelling(payload []byte) (_ []byte, found bool) {
 		return nil, false // the payload is not JSON
 	}
 
-	for _, s := range []spelling{{}, {spaced: true}, {decoded: true}, {spaced: true, decoded: true}} {
+	for _, s := range []spelling{{}, {spaceAfterColon: true}, {unescaped: true}, {spaceAfterColon: true, unescaped: true}} {
 		other := s.apply(compact.Bytes())
 		if m.contains(other) {
 			return other, true
@@ -139,12 +141,12 @@ func (m *Matcher) Locate(payload []byte) Match {
 		return Match{}
 	}
 
-	start, whole := occurrence(content, m.text)
+	start, whole := findOccurrence(content, m.text)
 	end := start + len(m.text)
 
 	// A match in the folded form takes precedence. Its offsets must be mapped back to content.
 	if m.query.IgnoreCase {
-		at, wholeFolded := occurrence(m.folder.fold(content), m.foldedText)
+		at, wholeFolded := findOccurrence(m.folder.fold(content), m.foldedText)
 		if at >= 0 {
 			start, end = m.folder.sourceRange(content, at, at+len(m.foldedText))
 			whole = wholeFolded
@@ -154,9 +156,9 @@ func (m *Matcher) Locate(payload []byte) Match {
 	return Match{Before: content[:start], Text: content[start:end], After: content[end:], WholeWord: whole}
 }
 
-// occurrence returns the offset of the first occurrence of text that is a whole word, or else of its first occurrence,
-// or -1 if there is none.
-func occurrence(content, text []byte) (offset int, wholeWord bool) {
+// findOccurrence returns the offset of the first occurrence of text that is a whole word, or else of its first
+// occurrence, or -1 if there is none.
+func findOccurrence(content, text []byte) (offset int, wholeWord bool) {
 	for end := 0; ; {
 		i := bytes.Index(content[end:], text)
 		if i < 0 { // no occurrence is a whole word

@@ -52,12 +52,12 @@ func (q Query) Caveat() string {
 func (q Query) Validate(payloadField, metadataField string) error {
 	if q.Metadata != "" {
 		key, _, found := strings.Cut(q.Metadata, "=")
-		if !found || q.trim(key) == "" {
+		if !found || q.trimIfIgnoringCase(key) == "" {
 			return fmt.Errorf("%s must have the form KEY=VALUE, such as correlation_id=42", metadataField)
 		}
 	}
 
-	if q.Payload != "" && q.trim(q.Payload) == "" { // every message would match
+	if q.Payload != "" && q.trimIfIgnoringCase(q.Payload) == "" { // every message would match
 		return fmt.Errorf(
 			"%s has only spaces, which a case-insensitive search ignores; enter some text, or leave it out", payloadField)
 	}
@@ -76,8 +76,7 @@ func validateText(field, text string) error {
 	return nil
 }
 
-// trim removes the outer spaces of text if the query ignores them.
-func (q Query) trim(text string) string {
+func (q Query) trimIfIgnoringCase(text string) string {
 	if q.IgnoreCase {
 		return strings.TrimFunc(text, IsSpace)
 	}

@@ -34,8 +34,8 @@ type Message struct {
 	Payload  []byte
 }
 
-// entries returns the metadata that operators see, which omits the library's own entry.
-func (m Message) entries() (entries map[string]string) {
+// visibleMetadata returns the metadata that operators see, which omits the library's own entry.
+func (m Message) visibleMetadata() (entries map[string]string) {
 	if m.Queue == "" { // an outbox message
 		_ = json.Unmarshal([]byte(m.Metadata), &entries) // malformed metadata has no entries
 		return entries

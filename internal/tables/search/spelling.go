@@ -6,11 +6,11 @@ import (
 )
 
 // spelling is a way to write a JSON value. An operator may search for text as another encoder or the console wrote
-// it, so [Matcher.MatchesPayload] also tries the payload in each spelling. A decoded spelling is only for that
+// it, so [Matcher.MatchesPayload] also tries the payload in each spelling. An unescaped spelling is only for that
 // comparison, and need not be valid JSON.
 type spelling struct {
-	spaced  bool // a space follows the colon of each key
-	decoded bool // strings have no escapes
+	spaceAfterColon bool
+	unescaped       bool // strings have no escapes
 }
 
 // apply returns compact, which must be valid and compact JSON, in this spelling.
@@ -25,9 +25,9 @@ func (s spelling) apply(compact []byte) []byte {
 		compact = compact[len(token):]
 
 		switch {
-		case s.spaced && token[0] == ':':
+		case s.spaceAfterColon && token[0] == ':':
 			out = append(out, ": "...)
-		case s.decoded && bytes.ContainsRune(token, '\\'):
+		case s.unescaped && bytes.ContainsRune(token, '\\'):
 			var value string
 			_ = json.Unmarshal(token, &value) // cannot fail: the token is a valid string
 			out = append(out, `"`+value+`"`...)

@@ -37,25 +37,25 @@ type planner struct {
 	sql dialect.Queries
 
 	// The cached result of [Runner.Indexed], and when it expires.
-	mu      sync.Mutex
-	indexed bool
-	until   time.Time
+	mu                sync.Mutex
+	indexed           bool
+	indexedValidUntil time.Time
 
 	sizes sync.Map // statement name to tableSize; see [Runner.UseIndexesIfSmall]
 }
 
-// tableSize is the cached finding of a statement that measures tables. It is valid before until.
+// tableSize is the cached finding of a statement that measures tables.
 type tableSize struct {
-	large bool
-	until time.Time
+	large      bool
+	validUntil time.Time
 }
 
-// size returns the cached finding of the named statement, which measures tables; see [Runner.UseIndexesIfSmall]. Both
-// results are false if there is no finding or it has expired.
-func (p *planner) size(name string) (large, known bool) {
+// cachedSize returns the cached finding of the named statement, which measures tables; see [Runner.UseIndexesIfSmall].
+// Both results are false if there is no finding or it has expired.
+func (p *planner) cachedSize(name string) (large, known bool) {
 	cached, _ := p.sizes.Load(name)
 	size, _ := cached.(tableSize)
-	known = time.Now().Before(size.until)
+	known = time.Now().Before(size.validUntil)
 	return known && size.large, known
 }
 
@@ -69,16 +69,16 @@ func (r *Runner) UseIndexes(ctx context.Context) (restore func() error, err erro
 		return func() error { return nil }, nil
 	}
 
-	previous, _, err := r.changeSettings(ctx, r.planner.sql["use_indexes"])
+	previous, _, err := r.disableScans(ctx, r.planner.sql["use_indexes"])
 	return func() error { return r.Restore(ctx, previous) }, err
 }
 
-// changeSettings runs the SQL in statement, which disables table scans for the rest of the transaction in ctx. Like
+// disableScans runs the SQL in statement, which disables table scans for the rest of the transaction in ctx. Like
 // use_indexes, the statement must return a row with the previous and the new settings, or no row if it has left them
 // alone. found reports whether there was a row. previous is empty if no setting has changed.
-func (r *Runner) changeSettings(ctx context.Context, statement string) (previous string, found bool, err error) {
+func (r *Runner) disableScans(ctx context.Context, statement string) (previous string, found bool, err error) {
 	var current string
-	err = r.plannerRow(ctx, statement, nil, &previous, &current)
+	err = r.scanPlannerRow(ctx, statement, nil, &previous, &current)
 
 	if previous == current {
 		previous = "" // there is nothing to restore
@@ -93,7 +93,7 @@ func (r *Runner) Restore(ctx context.Context, previous string) error {
 	if previous == "" {
 		return nil
 	}
-	return r.plannerRow(ctx, r.planner.sql["restore_settings"], []any{previous}, new(string))
+	return r.scanPlannerRow(ctx, r.planner.sql["restore_settings"], []any{previous}, new(string))
 }
 
 // UseIndexesIfSmall disables table scans in the transaction of ctx, but only while the tables are small. On large
@@ -112,17 +112,17 @@ func (r *Runner) UseIndexesIfSmall(ctx context.Context, name string) (previous s
 		return "", err
 	}
 
-	large, known := r.planner.size(name)
+	large, known := r.planner.cachedSize(name)
 	if large {
 		return "", nil
 	}
 	if known { // the tables are small
-		previous, _, err = r.changeSettings(ctx, r.planner.sql["use_indexes"])
+		previous, _, err = r.disableScans(ctx, r.planner.sql["use_indexes"])
 		return previous, err
 	}
 
 	// The named statement measures the tables. It changes the settings and returns a row only if they are small.
-	previous, small, err := r.changeSettings(ctx, r.sql[name])
+	previous, small, err := r.disableScans(ctx, r.sql[name])
 	if err != nil {
 		return "", err
 	}
@@ -133,7 +133,7 @@ func (r *Runner) UseIndexesIfSmall(ctx context.Context, name string) (previous s
 		valid = recheckSmallAfter
 	}
 
-	r.planner.sizes.Store(name, tableSize{large: !small, until: time.Now().Add(valid)})
+	r.planner.sizes.Store(name, tableSize{large: !small, validUntil: time.Now().Add(valid)})
 	return previous, nil
 }
 
@@ -188,14 +188,14 @@ func (r *Runner) Indexed(ctx context.Context) (indexed bool, err error) {
 
 	r.planner.mu.Lock()
 	indexed = r.planner.indexed
-	until := r.planner.until
+	until := r.planner.indexedValidUntil
 	r.planner.mu.Unlock()
 
 	if time.Now().Before(until) {
 		return indexed, nil
 	}
 
-	if err := r.plannerRow(ctx, r.planner.sql["has_indexes"], nil, &indexed); err != nil {
+	if err := r.scanPlannerRow(ctx, r.planner.sql["has_indexes"], nil, &indexed); err != nil {
 		return false, err
 	}
 
@@ -208,7 +208,7 @@ func (r *Runner) Indexed(ctx context.Context) (indexed bool, err error) {
 	}
 
 	r.planner.indexed = indexed
-	r.planner.until = time.Now().Add(validFor)
+	r.planner.indexedValidUntil = time.Now().Add(validFor)
 
 	return indexed, nil
 }
@@ -279,13 +279,13 @@ func (r *Runner) Dropped(err error) bool {
 	defer r.planner.mu.Unlock()
 
 	r.planner.indexed = false
-	r.planner.until = time.Now().Add(recheckAfter)
+	r.planner.indexedValidUntil = time.Now().Add(recheckAfter)
 	return true
 }
 
-// plannerRow runs the SQL in statement, in the transaction of ctx if there is one, and scans its row, if
+// scanPlannerRow runs the SQL in statement, in the transaction of ctx if there is one, and scans its row, if
 // any, into dest.
-func (r *Runner) plannerRow(ctx context.Context, statement string, args []any, dest ...any) error {
+func (r *Runner) scanPlannerRow(ctx context.Context, statement string, args []any, dest ...any) error {
 	conn, err := r.work.StoreConn(ctx)
 	if err != nil && !errors.Is(err, uow.ErrNoTransaction) {
 		return err

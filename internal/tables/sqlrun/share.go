@@ -9,8 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// sharedKey is the context key of the unit of work whose transaction [Runner.Share] has begun.
-type sharedKey struct{}
+// sharedReadKey is the context key of the unit of work whose transaction [Runner.Share] has begun.
+type sharedReadKey struct{}
 
 // Share calls fn with a read-only transaction in which table scans are disabled, so that its queries share the round
 // trips for the transaction and the settings. If the dialect has no settings, fn gets no transaction. Share ignores a
@@ -19,7 +19,7 @@ type sharedKey struct{}
 // Share may call fn twice. Suppose that a query fails for a missing optional table, and fn continues without its
 // result. The failure has aborted the transaction, so the next query or the commit fails too. Share then calls fn again
 // without a transaction, so that the queries fail independently. It does not do that if ctx is canceled, or if fn has
-// returned an error that would recur, such as a statement timeout; see isFinal.
+// returned an error that would recur, such as a statement timeout; see wouldRecur.
 //
 // fn must not query concurrently, or wait for anything that needs another connection.
 func (r *Runner) Share(ctx context.Context, fn func(context.Context) error) error {
@@ -32,13 +32,11 @@ func (r *Runner) Share(ctx context.Context, fn func(context.Context) error) erro
 		return fn(ctx)
 	}
 
-	// finished is true if fn has succeeded, so that any error comes from the commit. final is true if fn has failed
-	// with an error that a second call would only repeat.
-	var finished, final bool
+	var fnSucceeded, errorWouldRecur bool
 	err := r.work.Do(ctx, r.WithoutScans(func(ctx context.Context) error {
-		err := fn(context.WithValue(ctx, sharedKey{}, r.work))
-		final = r.isFinal(err)
-		finished = err == nil
+		err := fn(context.WithValue(ctx, sharedReadKey{}, r.work))
+		errorWouldRecur = r.wouldRecur(err)
+		fnSucceeded = err == nil
 		return err
 	}), uow.ReadOnly())
 	if err == nil {
@@ -46,20 +44,20 @@ func (r *Runner) Share(ctx context.Context, fn func(context.Context) error) erro
 	}
 
 	// If only the commit was canceled, the results of the read-only transaction are valid.
-	if finished && ctx.Err() != nil {
+	if fnSucceeded && ctx.Err() != nil {
 		return nil
 	}
 
-	// A second call would repeat a final error, or fail on the canceled context.
-	if final || ctx.Err() != nil {
+	// A second call would repeat the error, or fail on the canceled context.
+	if errorWouldRecur || ctx.Err() != nil {
 		return err
 	}
 
 	return fn(ctx)
 }
 
-// isFinal reports whether err is a server error that would also occur outside the shared transaction.
-func (r *Runner) isFinal(err error) bool {
+// wouldRecur reports whether err is a server error that would also occur outside the shared transaction.
+func (r *Runner) wouldRecur(err error) bool {
 	// These prefixes of SQLSTATE describe the transaction or the connection, and not the query.
 	const (
 		transactionState = "25"
@@ -78,7 +76,7 @@ func (r *Runner) isFinal(err error) bool {
 //
 // The context key alone is not enough, because it remains in a context whose transaction was detached or has ended.
 func (r *Runner) Sharing(ctx context.Context) bool {
-	if ctx.Value(sharedKey{}) != r.work {
+	if ctx.Value(sharedReadKey{}) != r.work {
 		return false
 	}
 

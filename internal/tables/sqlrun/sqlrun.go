@@ -202,7 +202,7 @@ func (r *Runner) Read(ctx context.Context, fn func(context.Context) error) error
 
 // OwnExec is like [Runner.Exec], in a new transaction.
 func (r *Runner) OwnExec(ctx context.Context, name string, args ...any) (n int64, err error) {
-	err = r.ownUnlessSkip(ctx, name, func(ctx context.Context) (err error) {
+	err = r.inNewTxUnlessSkip(ctx, name, func(ctx context.Context) (err error) {
 		n, err = r.Exec(ctx, name, args...)
 		return err
 	})
@@ -211,15 +211,17 @@ func (r *Runner) OwnExec(ctx context.Context, name string, args ...any) (n int64
 
 // ReadRow is like [Runner.Row], in a new read-only transaction.
 func (r *Runner) ReadRow(ctx context.Context, name string, args []any, dest ...any) (found bool, err error) {
-	err = r.ownUnlessSkip(ctx, name, func(ctx context.Context) (err error) {
+	err = r.inNewTxUnlessSkip(ctx, name, func(ctx context.Context) (err error) {
 		found, err = r.Row(ctx, name, args, dest...)
 		return err
 	}, uow.ReadOnly())
 	return found, err
 }
 
-// ownUnlessSkip is like [Runner.Own] for one statement. It begins no transaction for [Skip].
-func (r *Runner) ownUnlessSkip(ctx context.Context, name string, fn func(context.Context) error, opts ...uow.Option) error {
+// inNewTxUnlessSkip is like [Runner.Own] for one statement. It begins no transaction for [Skip].
+func (r *Runner) inNewTxUnlessSkip(
+	ctx context.Context, name string, fn func(context.Context) error, opts ...uow.Option,
+) error {
 	if name == Skip {
 		return nil
 	}

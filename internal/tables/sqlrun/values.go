@@ -41,7 +41,7 @@ func All[T any](
 func OwnAll[T any](
 	ctx context.Context, r *Runner, name string, args []any, convert func(Scan) (T, error), opts ...uow.Option,
 ) (all []T, err error) {
-	err = r.ownUnlessSkip(ctx, name, func(ctx context.Context) (err error) {
+	err = r.inNewTxUnlessSkip(ctx, name, func(ctx context.Context) (err error) {
 		all, err = All(ctx, r, name, args, convert)
 		return err
 	}, opts...)

@@ -16,7 +16,7 @@ type TopicFilter struct {
 	limited bool   // if set, a topic must match a pattern in only
 	only    string // sorted patterns, separated by NUL bytes
 	except  string // in the same form; a topic must match none of them
-	fault   string // why the filter is invalid
+	problem string // why the filter is invalid
 }
 
 // separator joins the patterns in a field of TopicFilter. A valid topic name cannot contain it.
@@ -25,7 +25,7 @@ const separator = "\x00"
 // OnlyTopics returns a filter that selects the topics that match a pattern.
 func OnlyTopics(patterns ...string) TopicFilter {
 	if len(patterns) == 0 {
-		return TopicFilter{limited: true, fault: `is empty; name at least one topic, such as "orders" or "orders.*"`}
+		return TopicFilter{limited: true, problem: `is empty; name at least one topic, such as "orders" or "orders.*"`}
 	}
 	return newTopicFilter(patterns, nil)
 }
@@ -37,8 +37,8 @@ func ExceptTopics(patterns ...string) TopicFilter { return newTopicFilter([]stri
 // [TopicFilter.None] need not interpret them.
 func newTopicFilter(only, except []string) TopicFilter {
 	for _, pattern := range slices.Concat(only, except) {
-		if fault := patternFault(pattern); fault != "" {
-			return TopicFilter{limited: true, fault: fault}
+		if problem := patternProblem(pattern); problem != "" {
+			return TopicFilter{limited: true, problem: problem}
 		}
 	}
 
@@ -56,8 +56,8 @@ func newTopicFilter(only, except []string) TopicFilter {
 	return TopicFilter{limited: true, only: joinPatterns(only), except: joinPatterns(except)}
 }
 
-// patternFault returns the reason why pattern is invalid, in the form of [TopicFilter.Fault], or "".
-func patternFault(pattern string) string {
+// patternProblem returns the reason why pattern is invalid, in the form of [TopicFilter.Fault], or "".
+func patternProblem(pattern string) string {
 	name := strings.TrimSuffix(pattern, "*")
 	switch problem := inbox.TextFault(name, inbox.MaxID); {
 	case pattern == "":
@@ -113,7 +113,7 @@ func matchesAny(patterns, topic string) bool {
 
 // Fault describes why f is invalid, in words that follow a field's name. It returns "" if f is
 // valid. An invalid filter selects no topic.
-func (f TopicFilter) Fault() string { return f.fault }
+func (f TopicFilter) Fault() string { return f.problem }
 
 // All reports whether f selects every topic.
 func (f TopicFilter) All() bool { return f == TopicFilter{} }

@@ -9,20 +9,20 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// settle passes a copy of the message to the other stages, so that a handler's own call to Ack or Nack does not reach
-// the broker directly. The transaction can still fail after such a call, so the original message is acked or nacked
-// only after the commit or rollback, according to the error that settle returns to Watermill.
+// ackOrNack passes a copy of the message to the other stages, so that a handler's own call to Ack or Nack does not
+// reach the broker directly. The transaction can still fail after such a call, so the original message is acked or
+// nacked only after the commit or rollback, according to the error that ackOrNack returns to Watermill.
 //
-// After a failure, settle can also run the stages again instead of nacking; see [Redelivery].
-func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
+// After a failure, ackOrNack can also run the stages again instead of nacking; see [Redelivery].
+func (s Stages) ackOrNack(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		// Reserve the stack in one step, which is cheaper than letting it double repeatedly. In a shared transaction,
 		// the handler runs in another goroutine, so this one needs less, unless it runs the application's middlewares.
 		// The argument false only keeps growStack from clearing the reserved space.
 		if s.Shared != nil && s.Application.None {
-			growStack[waitingRoom](false)
+			growStack[sharedTxStackReserve](false)
 		} else {
-			growStack[handlerRoom](false)
+			growStack[handlerStackReserve](false)
 		}
 
 		// Watermill's subscriber decorators have just run. If one has replaced the message, this starts a new delivery.
@@ -31,18 +31,18 @@ func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 
 		ctx := msg.Context()
 		delivered := delivery.Capture(msg)
-		state := redeliveryState{began: time.Now()}
+		state := rerunState{began: time.Now()}
 
 		for {
-			produced, err := runCopy(msg, next)
+			produced, err := runWithCopy(msg, next)
 			if err == nil {
 				return produced, nil
 			}
 
-			if !s.awaitRedelivery(ctx, &state, err) {
+			if !s.awaitRerun(ctx, &state, err) {
 				// Watermill nacks the message after an error, which can make the broker dead-letter it. If the message
 				// must be delivered again, Requeue nacks it first, in a way that cannot do that.
-				if s.Requeue != nil && s.requeues(err) {
+				if s.Requeue != nil && s.needsRedelivery(err) {
 					s.Requeue(msg)
 				}
 				return nil, err
@@ -55,40 +55,40 @@ func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// runCopy runs the stages once, with a shallow copy of msg that receives their Ack or Nack. When they return, it acks
-// or nacks that copy, so that code that waits on its Acked or Nacked channel continues. The broker sees neither.
-func runCopy(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
-	own := message.NewMessageWithContext(msg.Context(), msg.UUID, msg.Payload)
-	own.Metadata = msg.Metadata
-	delivery.CopyOptions(own, msg)
+// runWithCopy runs the stages once, with a shallow copy of msg that receives their Ack or Nack. When they return, it
+// acks or nacks that copy, so that code that waits on its Acked or Nacked channel continues. The broker sees neither.
+func runWithCopy(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
+	msgCopy := message.NewMessageWithContext(msg.Context(), msg.UUID, msg.Payload)
+	msgCopy.Metadata = msg.Metadata
+	delivery.CopyOptions(msgCopy, msg)
 
 	// If the handler calls runtime.Goexit, next never returns and Watermill does not nack. Nack here, or the subscriber
 	// would keep waiting for the message.
 	returned := false
 	defer func() {
 		if !returned {
-			own.Nack()
+			msgCopy.Nack()
 			msg.Nack()
 		}
 	}()
 
-	produced, err := next(own)
+	produced, err := next(msgCopy)
 	returned = true
 
 	if err != nil {
-		own.Nack()
+		msgCopy.Nack()
 		return nil, err
 	}
 
-	own.Ack()
+	msgCopy.Ack()
 
 	// A handler can return its input as an outgoing message, and that input is the copy. Give the handler's changes to
 	// msg, and let Watermill publish msg in its place, as it would without this stage. The slice is cloned, because it
 	// belongs to the handler.
-	if i := slices.Index(produced, own); i >= 0 {
-		msg.UUID = own.UUID
-		msg.Payload = own.Payload
-		msg.Metadata = own.Metadata
+	if i := slices.Index(produced, msgCopy); i >= 0 {
+		msg.UUID = msgCopy.UUID
+		msg.Payload = msgCopy.Payload
+		msg.Metadata = msgCopy.Metadata
 
 		produced = slices.Clone(produced)
 		produced[i] = msg

@@ -11,14 +11,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file runs statements without a transaction, which saves the round trips for BEGIN and COMMIT. A read of that
-// kind is called a "look". Not every driver adapter supports it, so callers must be able to use a transaction
-// instead.
+// This file runs statements without a transaction, which saves the round trips for BEGIN and COMMIT. Not every driver
+// adapter supports that, so callers must be able to use a transaction instead.
 
 // LookEach is like [Runner.Each], but takes one round trip outside any transaction, without planner
 // settings. It returns [errors.ErrUnsupported] if the driver cannot do that; see [Runner.Fallback].
 func (r *Runner) LookEach(ctx context.Context, name string, args []any, fn func(Scan) error) error {
-	rows, err := r.look(ctx, name, args)
+	rows, err := r.queryWithoutTx(ctx, name, args)
 	if err != nil {
 		return err
 	}
@@ -27,16 +26,16 @@ func (r *Runner) LookEach(ctx context.Context, name string, args []any, fn func(
 
 // LookRow is like [Runner.LookEach], but scans only the first row.
 func (r *Runner) LookRow(ctx context.Context, name string, args []any, dest ...any) (found bool, err error) {
-	rows, err := r.look(ctx, name, args)
+	rows, err := r.queryWithoutTx(ctx, name, args)
 	if err != nil {
 		return false, err
 	}
 	return sqlrows.First(rows, dest...)
 }
 
-// look runs a statement outside any transaction. For [Skip], the name of a statement that the dialect lacks, it
-// returns [errors.ErrUnsupported] instead of no rows, so that [Runner.Fallback] runs the caller's alternative.
-func (r *Runner) look(ctx context.Context, name string, args []any) (uow.Rows, error) {
+// queryWithoutTx runs a statement outside any transaction. For [Skip], the name of a statement that the dialect lacks,
+// it returns [errors.ErrUnsupported] instead of no rows, so that [Runner.Fallback] runs the caller's alternative.
+func (r *Runner) queryWithoutTx(ctx context.Context, name string, args []any) (uow.Rows, error) {
 	if r.err != nil {
 		return nil, r.err
 	}
@@ -85,17 +84,17 @@ const (
 	IfFailed
 )
 
-// Fallback completes a call of LookEach or LookRow, whose result is err. If rule selects that error, Fallback calls the
-// parameter again, which must repeat the read in a transaction, and returns its result. Otherwise it returns err. The
+// Fallback completes a call of LookEach or LookRow, whose result is err. If rule selects that error, Fallback calls
+// readInTx, which must repeat the read in a transaction, and returns its result. Otherwise it returns err. The
 // failed read may have delivered some rows, which the repetition must discard.
-func (r *Runner) Fallback(rule Rule, err error, again func() error) error {
+func (r *Runner) Fallback(rule Rule, err error, readInTx func() error) error {
 	if err == nil {
 		return nil
 	}
 
 	repeat := rule == IfFailed || errors.Is(err, errors.ErrUnsupported) || r.work.Class(err) == dialect.Retryable
 	if repeat {
-		return again()
+		return readInTx()
 	}
 
 	return err

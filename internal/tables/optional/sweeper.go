@@ -26,8 +26,8 @@ func IgnoreUnsupported(err error) error {
 // The Sweeper examines all marks in turn, because rows are not deleted in sequence order, and earlier
 // releases delete rows but not their marks. The zero value is ready to use.
 type Sweeper struct {
-	after atomic.Int64 // the sequence number after which the next page starts
-	done  atomic.Bool  // whether the current series of purges has reached the last page
+	afterSeq   atomic.Int64 // the sequence number after which the next page starts
+	reachedEnd atomic.Bool  // whether the current series of purges has reached the last page
 }
 
 // Sweep examines the next page of marks, deletes those whose rows are gone, and remembers where the page ended. It
@@ -38,10 +38,10 @@ type Sweeper struct {
 //
 // A store calls Sweep after each chunk of its purge, and chunk is the number of rows in that chunk. A page is ten
 // times as large, so the marks cannot accumulate. The store purges chunks until one is not full, which is a
-// "series", and sets last for that final call. Once a call has reached the end of the marks, the following calls do
-// nothing until the final one, so that a long series does not read the marks again and again.
-func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, last bool) error {
-	if s.done.Load() && !last {
+// "series", and sets isLastChunk for that final call. Once a call has reached the end of the marks, the following calls
+// do nothing until the final one, so that a long series does not read the marks again and again.
+func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, isLastChunk bool) error {
+	if s.reachedEnd.Load() && !isLastChunk {
 		return nil
 	}
 
@@ -60,7 +60,7 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, last bool) e
 		return m, err
 	}
 
-	page, err := Query(ctx, f, "sweep", []any{s.after.Load(), size}, scanMark)
+	page, err := Query(ctx, f, "sweep", []any{s.afterSeq.Load(), size}, scanMark)
 	if err != nil {
 		return IgnoreUnsupported(err)
 	}
@@ -99,7 +99,7 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, last bool) e
 		after = page[size-1].seq
 	}
 
-	s.after.Store(after)
-	s.done.Store(len(page) < size && !last)
+	s.afterSeq.Store(after)
+	s.reachedEnd.Store(len(page) < size && !isLastChunk)
 	return nil
 }

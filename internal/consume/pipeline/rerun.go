@@ -17,15 +17,15 @@ var (
 	// must be rolled back, or the inbox would skip the redelivery that the handler asked for.
 	ErrNacked = fmt.Errorf("%w: the handler called Nack (or a middleware did), so any open transaction is rolled back and no attempt is counted", inbox.ErrInterrupted)
 	// ErrNackDue is returned by [Stages.Attempts] once it has waited out the backoff after [ErrNacked]. The handler's
-	// copy of the message stays nacked, so Attempts cannot run it again. [Stages.settle] does that, with a new copy.
+	// copy of the message stays nacked, so Attempts cannot run it again. [Stages.ackOrNack] does that, with a new copy.
 	ErrNackDue = fmt.Errorf("%w", ErrNacked)
 )
 
 // Redelivery decides when the stages run again for a broker's message that stays unacked. Unlike a redelivery by the
 // broker, that cannot discard the message or use up its delivery limit.
 //
-// [Stages.settle] consults it after each failure. Here, a "run" is one pass through all stages inside settle, and to
-// "hold" a message is to wait without acking or nacking it.
+// [Stages.ackOrNack] consults it after each failure. Here, a "run" is one pass through all stages inside ackOrNack, and
+// to "hold" a message is to wait without acking or nacking it.
 type Redelivery struct {
 	// Discards reports whether a nack can remove the message from its queue. It may be nil.
 	// first and latest are the errors of the delivery's first and latest run.
@@ -39,35 +39,35 @@ type Redelivery struct {
 	Stores bool
 }
 
-// redeliveryState is the state of [Redelivery] for one delivery.
-type redeliveryState struct {
+// rerunState is the state of [Redelivery] for one delivery.
+type rerunState struct {
 	began          time.Time // when the first run began; NackHold counts from then
 	failedRuns     int
 	firstErr       error // the error of the first run
 	ranAfterCancel bool  // the latest run began after the delivery was canceled
 }
 
-// The delay between two runs starts at minRedeliveryDelay, and doubles up to a limit. maxDiscardDelay is the limit if a
+// The delay between two runs starts at minRerunDelay, and doubles up to a limit. maxDiscardDelay is the limit if a
 // nack would discard the message, or if a middleware has dropped an interruption. maxNackDelay is the limit after a
 // handler's Nack. With [Stages.Attempts], that stage applies the backoff after a Nack instead.
 const (
-	minRedeliveryDelay = time.Second
-	maxDiscardDelay    = 30 * time.Second
-	maxNackDelay       = 5 * time.Minute
+	minRerunDelay   = time.Second
+	maxDiscardDelay = 30 * time.Second
+	maxNackDelay    = 5 * time.Minute
 )
 
-// delay returns the backoff before the next run, which doubles with each failed run.
-func (r *redeliveryState) delay(limit time.Duration) time.Duration {
+// backoff returns the backoff before the next run, which doubles with each failed run.
+func (r *rerunState) backoff(limit time.Duration) time.Duration {
 	const maxDoublings = 16 // exceeds every limit, and cannot overflow
-	return min(minRedeliveryDelay<<min(r.failedRuns-1, maxDoublings), limit)
+	return min(minRerunDelay<<min(r.failedRuns-1, maxDoublings), limit)
 }
 
-// requeues reports whether the broker should deliver a message again after err.
-func (s *Stages) requeues(err error) bool { return s.RequeueAll || inbox.Transient(err) }
+// needsRedelivery reports whether the broker should deliver a message again after err.
+func (s *Stages) needsRedelivery(err error) bool { return s.RequeueAll || inbox.Transient(err) }
 
-// awaitRedelivery waits after a run has failed with err, and reports whether the stages should run again. If it returns
+// awaitRerun waits after a run has failed with err, and reports whether the stages should run again. If it returns
 // false, the caller nacks the message. It counts the failure in r.
-func (s *Stages) awaitRedelivery(ctx context.Context, r *redeliveryState, err error) bool {
+func (s *Stages) awaitRerun(ctx context.Context, r *rerunState, err error) bool {
 	d := delivery.In(ctx)
 	r.failedRuns++
 
@@ -86,9 +86,9 @@ func (s *Stages) awaitRedelivery(ctx context.Context, r *redeliveryState, err er
 
 	// If the broker should deliver the message again, but a nack would discard it, the message must run again here.
 	// ErrPhantom is an empty delivery from a closing AMQP channel, so discarding it loses no message.
-	mustSurviveNack := s.Redelivery.Discards != nil && s.requeues(err) && !errors.Is(err, inbox.ErrPhantom)
+	mustSurviveNack := s.Redelivery.Discards != nil && s.needsRedelivery(err) && !errors.Is(err, inbox.ErrPhantom)
 	if mustSurviveNack && s.Redelivery.Discards(ctx, r.firstErr, err) {
-		return s.Redelivery.avoidDiscard(ctx, r)
+		return s.Redelivery.waitToAvoidDiscard(ctx, r)
 	}
 
 	// The remaining cases hold the message for a limited time. They are skipped if ctx has a testhook.Step, which
@@ -99,36 +99,38 @@ func (s *Stages) awaitRedelivery(ctx context.Context, r *redeliveryState, err er
 	// middleware is an open circuit breaker, each redelivery fails immediately, so nacks would soon exhaust the
 	// broker's delivery limit. Hold the message instead. The wait uses part of the ack deadline, which Shortened
 	// records.
-	if errors.Is(err, errHidden) && testhook.In[testhook.Step](ctx) == nil {
+	if errors.Is(err, errInterruptionHidden) && testhook.In[testhook.Step](ctx) == nil {
 		d.Shortened.Store(true)
 
-		delay := minRedeliveryDelay
-		if errors.Is(err, errDropped) { // the middleware may act on each failure, for example by publishing a copy
-			delay = r.delay(maxDiscardDelay)
+		delay := minRerunDelay
+		if errors.Is(err, errInterruptionDropped) {
+			// The middleware may act on each failure, for example by publishing a copy.
+			delay = r.backoff(maxDiscardDelay)
 		}
 
-		return s.Redelivery.hold(ctx, delay, holdUntil)
+		return s.Redelivery.waitWithinLimit(ctx, delay, holdUntil)
 	}
 
 	// Without Attempts, no other stage applies a backoff after a handler's nack.
 	if nacked && s.Attempts == nil && testhook.In[testhook.Step](ctx) == nil {
-		return s.Redelivery.hold(ctx, r.delay(maxNackDelay), holdUntil)
+		return s.Redelivery.waitWithinLimit(ctx, r.backoff(maxNackDelay), holdUntil)
 	}
 
 	return false
 }
 
-// hold waits for delay, but not beyond end. It reports whether the whole delay has elapsed, so that the stages may run
-// again. A canceled delivery or an ending subscription cuts the wait short.
-func (c *Redelivery) hold(ctx context.Context, delay time.Duration, end time.Time) bool {
+// waitWithinLimit waits for delay, but not beyond end. It reports whether the whole delay has elapsed, so that the
+// stages may run again. A canceled delivery or an ending subscription cuts the wait short.
+func (c *Redelivery) waitWithinLimit(ctx context.Context, delay time.Duration, end time.Time) bool {
 	left := time.Until(end)
 	slept := timeutil.Sleep(ctx, min(delay, left), c.Ending)
 	return slept && delay < left
 }
 
-// avoidDiscard waits before the next run of a message that a nack would discard, and reports whether to run it. Unlike
-// hold, it has no time limit: the message runs again until its delivery is canceled. It records that cancellation in r.
-func (c *Redelivery) avoidDiscard(ctx context.Context, r *redeliveryState) bool {
+// waitToAvoidDiscard waits before the next run of a message that a nack would discard, and reports whether to run it.
+// Unlike waitWithinLimit, it has no time limit: the message runs again until its delivery is canceled. It records that
+// cancellation in r.
+func (c *Redelivery) waitToAvoidDiscard(ctx context.Context, r *rerunState) bool {
 	if r.ranAfterCancel {
 		return false
 	}
@@ -137,9 +139,9 @@ func (c *Redelivery) avoidDiscard(ctx context.Context, r *redeliveryState) bool 
 	case <-c.Ending:
 		// Little time is left before the close timeout cancels ctx, so use the shortest delay. Ending is not passed
 		// to Sleep here, because the closed channel would end the wait immediately.
-		timeutil.Sleep(ctx, minRedeliveryDelay)
+		timeutil.Sleep(ctx, minRerunDelay)
 	default:
-		timeutil.Sleep(ctx, r.delay(maxDiscardDelay), c.Ending)
+		timeutil.Sleep(ctx, r.backoff(maxDiscardDelay), c.Ending)
 	}
 
 	// A canceled delivery gets one more run only if Attempts will store the message in that run.
