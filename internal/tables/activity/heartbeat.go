@@ -86,79 +86,111 @@ func (r Reporter) writeHeartbeats(ctx context.Context, lag *atomic.Int64) {
 		return
 	}
 
-	table := NewRouters(r.Work)
-	warned := false
-	h := Heartbeat{Name: r.Name, Version: libraryVersion()}
-	h.Host, _ = os.Hostname() // the host is only displayed
+	w := heartbeatWriter{
+		reporter:  r,
+		table:     NewRouters(r.Work),
+		heartbeat: Heartbeat{Name: r.Name, Version: libraryVersion()},
+	}
+	w.heartbeat.Host, _ = os.Hostname() // the host is only displayed
 
-	var savedReport *Report // the stored report of h.ID; nil if the next write must include the report
-	var lastWrite time.Time // when the last successful write began
-	wait := firstHeartbeatDelay
-	for n := 0; timeutil.Sleep(ctx, wait); n++ {
-		// When the list of consumers changes, a new ID starts a new row. The old row keeps the old list, and so shows
-		// when a stopped handler was last seen.
-		consumers := r.Consumers()
-		if h.ID == "" || !slices.Equal(consumers, h.Consumers) {
-			h.ID = rand.Text()
-			h.Consumers = consumers
-			savedReport = nil
-		}
-
-		// After a long gap, the heartbeat may expire before this write ends. Another router may then delete the
-		// heartbeat together with its report, so this write includes the report even if it is unchanged.
-		if time.Since(lastWrite) > Expiry-writeInterval {
-			savedReport = nil
-		}
-
-		// The write gets a copy of h, because it can still be running after callOrAbandon has returned.
-		h.PurgeLag = time.Duration(lag.Load())
-		next := h
-		began := time.Now()
-		progress := new(writeProgress)
-
-		report := &Report{Forwards: r.Forwards, Standalone: r.standalone, Timeouts: consumersTimingOut(r.Work)}
-		if !report.equal(savedReport) {
-			next.Report = report
-		}
+	delay := firstHeartbeatDelay
+	for n := 0; timeutil.Sleep(ctx, delay); n++ {
+		w.chooseRow()
+		w.heartbeat.PurgeLag = time.Duration(lag.Load())
 
 		// The first write, and every pruneEvery-th after it, also deletes obsolete heartbeats.
 		prune := n%pruneEvery == 0
-		err := callOrAbandon(ctx, writeInterval, func(ctx context.Context) error {
-			return table.write(ctx, next, prune, progress)
-		})
-
-		switch {
-		case err == nil:
-			lastWrite = began
-
-			// The heartbeat can succeed without its report, for example if migration 8 is missing. savedReport then
-			// stays as it is, so the next write includes the report again.
-			if progress.reportWritten.Load() {
-				savedReport = next.Report
-			}
-			wait = writeInterval
-
-		case ctx.Err() != nil, errors.Is(err, errors.ErrUnsupported):
-			// Neither a shutdown nor a missing table is logged.
-			wait = writeInterval
-
-		default:
-			// The next write starts one writeInterval after this one began. A write that timed out is thus retried
-			// immediately, because busy handlers may free a connection only briefly.
-			wait = max(0, writeInterval-time.Since(began))
-
-			// The failed write may have locked the row, and if its connection is half-open, the server keeps that
-			// lock. The next write would wait for it, so clearing the ID makes that write insert a new row.
-			if progress.mayHoldLock.Load() {
-				h.ID = ""
-			}
-
-			if !warned {
-				warned = true
-				logHeartbeatFailed.Log(r.Logger, watermill.LogFields{"err": err.Error()})
-			}
-		}
+		delay = w.write(ctx, prune)
 	}
+}
+
+// heartbeatWriter holds what one [Reporter] remembers from one write to the next.
+type heartbeatWriter struct {
+	reporter      Reporter
+	table         *Routers
+	heartbeat     Heartbeat // without a report; an empty ID makes chooseRow start a new row
+	savedReport   *Report   // the stored report of heartbeat.ID; nil if the next write must include the report
+	lastSuccessAt time.Time // when the last successful write began
+	hasWarned     bool
+}
+
+// chooseRow gives the heartbeat a new ID, and thereby a new row, if it has none or the running consumers have changed.
+// The old row keeps the old list of consumers, and so shows when a stopped handler was last seen.
+func (w *heartbeatWriter) chooseRow() {
+	consumers := w.reporter.Consumers()
+	if w.heartbeat.ID == "" || !slices.Equal(consumers, w.heartbeat.Consumers) {
+		w.heartbeat.ID = rand.Text()
+		w.heartbeat.Consumers = consumers
+		w.savedReport = nil
+	}
+}
+
+// write stores the heartbeat, with its report unless that is already stored. It returns the delay before the next
+// write.
+func (w *heartbeatWriter) write(ctx context.Context, prune bool) (delay time.Duration) {
+	// After a long gap, the heartbeat may expire before this write ends. Another router may then delete the
+	// heartbeat together with its report, so this write includes the report even if it is unchanged.
+	if time.Since(w.lastSuccessAt) > Expiry-writeInterval {
+		w.savedReport = nil
+	}
+
+	// The write gets a copy, because it can still be running after callOrAbandon has returned.
+	heartbeat := w.heartbeat
+	began := time.Now()
+	progress := new(writeProgress)
+
+	report := &Report{
+		Forwards:   w.reporter.Forwards,
+		Standalone: w.reporter.standalone,
+		Timeouts:   consumersTimingOut(w.reporter.Work),
+	}
+	if !report.equal(w.savedReport) {
+		heartbeat.Report = report
+	}
+
+	err := callOrAbandon(ctx, writeInterval, func(ctx context.Context) error {
+		return w.table.write(ctx, heartbeat, prune, progress)
+	})
+	if err != nil {
+		return w.handleFailure(ctx, err, began, progress)
+	}
+
+	w.lastSuccessAt = began
+
+	// The heartbeat can succeed without its report, for example if migration 8 is missing. savedReport then
+	// stays unchanged, so the next write includes the report again.
+	if progress.reportWritten.Load() {
+		w.savedReport = heartbeat.Report
+	}
+
+	return writeInterval
+}
+
+// handleFailure prepares the retry of a write that has failed with err, and returns the delay before that retry. It
+// logs the first failure that is neither a shutdown nor a missing table.
+func (w *heartbeatWriter) handleFailure(
+	ctx context.Context, err error, began time.Time, progress *writeProgress,
+) (delay time.Duration) {
+	if ctx.Err() != nil || errors.Is(err, errors.ErrUnsupported) {
+		return writeInterval
+	}
+
+	// The next write starts one writeInterval after this one began. A write that timed out is thus retried
+	// immediately, because busy handlers may free a connection only briefly.
+	delay = max(0, writeInterval-time.Since(began))
+
+	// The failed write may have locked the row, and if its connection is half-open, the server keeps that
+	// lock. The next write would wait for it, so clearing the ID makes that write insert a new row.
+	if progress.mayHoldLock.Load() {
+		w.heartbeat.ID = ""
+	}
+
+	if !w.hasWarned {
+		w.hasWarned = true
+		logHeartbeatFailed.Log(w.reporter.Logger, watermill.LogFields{"err": err.Error()})
+	}
+
+	return delay
 }
 
 // measurePurgeLag periodically stores the purge lag in lag, until ctx is canceled. It runs in a separate

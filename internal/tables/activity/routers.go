@@ -188,51 +188,60 @@ func (r *Routers) deleteObsolete(ctx context.Context, tx optional.Tx) error {
 // sorted newest first. A live heartbeat is always current.
 //
 // An expired heartbeat tells the operator that some work has lost its process. It is obsolete once newer heartbeats
-// have replaced it, as after a restart:
+// have replaced it, as after a restart. It is also obsolete if it is older than expiredRetention, or if maxExpired
+// newer ones are retained.
+func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
+	newer := newerHeartbeats{names: map[string]bool{}, consumers: map[string]bool{}, lacksReport: map[string]bool{}}
+	retainedExpired := 0
+
+	for _, h := range all {
+		if !h.Live() {
+			if newer.haveReplaced(h) || h.Age > expiredRetention || retainedExpired == maxExpired {
+				obsolete = append(obsolete, h)
+				continue
+			}
+
+			retainedExpired++
+		}
+
+		current = append(current, h)
+		newer.add(h)
+	}
+
+	return current, obsolete
+}
+
+// newerHeartbeats summarizes the current heartbeats that [SplitObsolete] has passed. They are all newer than the next.
+type newerHeartbeats struct {
+	names        map[string]bool
+	consumers    map[string]bool
+	lacksReport  map[string]bool // by name
+	hasForwarder bool
+}
+
+func (n *newerHeartbeats) add(h Heartbeat) {
+	n.names[h.Name] = true
+	n.hasForwarder = n.hasForwarder || h.Forwards()
+	n.lacksReport[h.Name] = n.lacksReport[h.Name] || h.Report == nil
+
+	for _, name := range h.Consumers {
+		n.consumers[name] = true
+	}
+}
+
+// haveReplaced reports whether the newer heartbeats have taken over the work of h:
 //
 //   - A router is replaced if a newer heartbeat has its name, and newer heartbeats have all its consumers.
 //   - A router that ran a forwarder also needs a newer forwarder. A newer heartbeat with its name and no report
 //     counts as one, because that heartbeat cannot say whether it forwards.
 //   - A forwarder without a router needs only the newer forwarder.
-//
-// An expired heartbeat is also obsolete if it is older than expiredRetention, or if maxExpired newer ones are retained.
-func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
-	// These variables describe the heartbeats in current, which are all newer than the next one.
-	names := map[string]bool{}
-	consumers := map[string]bool{}
-	unreported := map[string]bool{} // by name; a router without a report may run a forwarder
-	hasForwarder := false
-	expired := 0
-
-	for _, h := range all {
-		if !h.Live() {
-			hasUnreplacedConsumer := slices.ContainsFunc(h.Consumers, func(name string) bool {
-				return !consumers[name]
-			})
-			replaced := names[h.Name] && !hasUnreplacedConsumer
-
-			if h.Forwards() {
-				mayHaveNewerForwarder := hasForwarder || unreported[h.Name]
-				replaced = (replaced || h.Standalone()) && mayHaveNewerForwarder
-			}
-
-			if replaced || h.Age > expiredRetention || expired == maxExpired {
-				obsolete = append(obsolete, h)
-				continue
-			}
-
-			expired++
-		}
-
-		current = append(current, h)
-		names[h.Name] = true
-		hasForwarder = hasForwarder || h.Forwards()
-		unreported[h.Name] = unreported[h.Name] || h.Report == nil
-
-		for _, name := range h.Consumers {
-			consumers[name] = true
-		}
+func (n *newerHeartbeats) haveReplaced(h Heartbeat) bool {
+	hasUnreplacedConsumer := slices.ContainsFunc(h.Consumers, func(name string) bool { return !n.consumers[name] })
+	routerIsReplaced := n.names[h.Name] && !hasUnreplacedConsumer
+	if !h.Forwards() {
+		return routerIsReplaced
 	}
 
-	return current, obsolete
+	mayHaveNewerForwarder := n.hasForwarder || n.lacksReport[h.Name]
+	return (routerIsReplaced || h.Standalone()) && mayHaveNewerForwarder
 }
