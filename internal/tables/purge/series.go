@@ -59,74 +59,80 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 		s.inProgress = err == nil && total >= int64(limit)
 	}()
 
-	type task struct {
-		Kind
-		Chunk
-	}
+	active, drained := s.chunkTasks(kinds, limit)
 
-	// run deletes one chunk for each task, and adds to total. A task that started at a cursor has not seen the rows
-	// before that cursor, so run also adds it to resumed, prepared for a second run from the start.
-	var resumed []task
-	run := func(tasks []task) error {
-		for _, t := range tasks {
-			n, err := s.deleteChunk(ctx, t.Kind, &t.Chunk)
-			if err != nil {
-				return fmt.Errorf("purge %s rows: %w", t.Name, err)
-			}
-			total += n
-
-			if t.From != (Cursor{}) {
-				// The second run may delete only what is left of this kind's limit. It keeps the first run's cutoff, so
-				// that newly expired rows cannot prolong the series.
-				t.From = Cursor{}
-				t.Limit -= int(n)
-				resumed = append(resumed, t)
-			}
+	var rescans []chunkTask
+	for _, tasks := range [][]chunkTask{active, drained} {
+		deleted, needed, err := s.runTasks(ctx, tasks)
+		total += deleted
+		if err != nil {
+			return total, err
 		}
 
-		return nil
+		// Once the total reaches the limit, the store's caller calls again, so the other steps can wait for that call.
+		if total >= int64(limit) {
+			return total, nil
+		}
+
+		rescans = append(rescans, needed...)
 	}
 
-	// A kind rests if it has recently run out of expired rows, because querying it with every chunk of another kind
-	// would find almost nothing. A resting kind still runs before the series ends.
-	var busy, resting []task
+	// Before the series ends, delete the rows behind the cursors. These were locked, protected or not
+	// yet committed when their chunk ran.
+	deleted, _, err := s.runTasks(ctx, rescans)
+	return total + deleted, err
+}
+
+// A chunkTask is the next chunk to delete of one kind.
+type chunkTask struct {
+	kind  Kind
+	chunk Chunk
+}
+
+// chunkTasks returns a task for each kind that expires, starting at its cursor. A kind is drained if it has recently
+// run out of expired rows. Querying it with every chunk of another kind would find almost nothing.
+func (s *Series) chunkTasks(kinds []Kind, limit int) (active, drained []chunkTask) {
 	for _, kind := range kinds {
 		if kind.Age <= 0 {
 			continue
 		}
 
-		p := s.progressOf(kind.Name)
-		t := task{Kind: kind, Chunk: Chunk{Age: kind.Age, Limit: limit, From: p.next}}
-		if time.Since(p.drainedAt) < drainedSkipTime {
-			resting = append(resting, t)
+		progress := s.progressOf(kind.Name)
+		task := chunkTask{kind: kind, chunk: Chunk{Age: kind.Age, Limit: limit, From: progress.next}}
+		if time.Since(progress.drainedAt) < drainedSkipTime {
+			drained = append(drained, task)
 		} else {
-			busy = append(busy, t)
+			active = append(active, task)
 		}
 	}
 
-	// Once the total reaches the limit, the store's caller calls again, so the remaining steps can wait for that call.
-	if err := run(busy); err != nil {
-		return total, err
-	}
-	if total >= int64(limit) {
-		return total, nil
+	return active, drained
+}
+
+// runTasks deletes the chunk of each task. A task that started at a cursor has not seen the rows before that cursor, so
+// rescans has a task that searches its kind again from the oldest row.
+func (s *Series) runTasks(ctx context.Context, tasks []chunkTask) (deleted int64, rescans []chunkTask, err error) {
+	for _, task := range tasks {
+		n, err := s.deleteChunk(ctx, task.kind, &task.chunk)
+		if err != nil {
+			return deleted, nil, fmt.Errorf("purge %s rows: %w", task.kind.Name, err)
+		}
+		deleted += n
+
+		if task.chunk.From != (Cursor{}) {
+			// The rescan may delete only what is left of this kind's limit. It keeps the chunk's cutoff, so that newly
+			// expired rows cannot prolong the series.
+			task.chunk.From = Cursor{}
+			task.chunk.Limit -= int(n)
+			rescans = append(rescans, task)
+		}
 	}
 
-	if err := run(resting); err != nil {
-		return total, err
-	}
-	if total >= int64(limit) {
-		return total, nil
-	}
-
-	// Before the series ends, delete the rows behind the cursors. These were locked, protected or not
-	// yet committed when their chunk ran.
-	err = run(resumed)
-	return total, err
+	return deleted, rescans, nil
 }
 
 // deleteChunk deletes one chunk, and then moves the kind's cursor past it. If the chunk was not full, deleteChunk also
-// records the time, from which the kind rests for drainedSkipTime.
+// records the time, from which the kind counts as drained for drainedSkipTime.
 func (s *Series) deleteChunk(ctx context.Context, kind Kind, c *Chunk) (int64, error) {
 	n, err := kind.Delete(ctx, c)
 	if err != nil {
