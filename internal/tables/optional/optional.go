@@ -229,7 +229,7 @@ func (f *Feature) recordAvailability(err error) error {
 		return err
 	}
 
-	if f.isMissingTable(err) || Denied(err) {
+	if isMissingTable(f.work, err) || Denied(err) {
 		f.unavailable.Store(true)
 		return unavailableError{error: fmt.Errorf("a table or privilege is missing (%s); %s", err.Error(), remedy)}
 	}
@@ -240,8 +240,8 @@ func (f *Feature) recordAvailability(err error) error {
 // isMissingTable reports whether err is about a missing table. A custom dialect's Classify function may not know
 // the driver's errors, so those of the built-in dialects are asked too. If the error went unrecognized, every read
 // of the pauses would fail, which would stop all handlers and forwarders.
-func (f *Feature) isMissingTable(err error) bool {
-	classifiers := []func(error) dialect.Class{f.work.Class, dialect.Postgres.Classify, dialect.MySQL.Classify}
+func isMissingTable(work *uow.UnitOfWork, err error) bool {
+	classifiers := []func(error) dialect.Class{work.Class, dialect.Postgres.Classify, dialect.MySQL.Classify}
 	for _, classify := range classifiers {
 		if classify(err) == dialect.Missing {
 			return true
@@ -263,6 +263,15 @@ func Denied(err error) bool {
 		return number == tableDenied || number == columnDenied
 	}
 	return introspect.CodeOf(err).SQLState == insufficientPrivilege
+}
+
+// IgnoreUnsupported returns nil if err reports that a [Feature] lacks its table, privileges or SQL file, and
+// otherwise err. Callers use it where a missing table only means that there is nothing to read or delete.
+func IgnoreUnsupported(err error) error {
+	if errors.Is(err, errors.ErrUnsupported) {
+		return nil
+	}
+	return err
 }
 
 // unavailableError matches [errors.ErrUnsupported]. It hides the driver's error, which callers

@@ -3,22 +3,12 @@ package optional
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"slices"
 	"sync/atomic"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
-
-// IgnoreUnsupported returns nil if err reports that a [Feature] lacks its table, privileges or SQL file, and
-// otherwise err. Callers use it where a missing table only means that there is nothing to read or delete.
-func IgnoreUnsupported(err error) error {
-	if errors.Is(err, errors.ErrUnsupported) {
-		return nil
-	}
-	return err
-}
 
 // A Sweeper deletes the marks of rows that no longer exist. A mark is an entry in an optional table that
 // describes a row of the inbox or the outbox, for example as canceled or erased.
@@ -73,22 +63,7 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, isLastChunk 
 	}
 
 	for seqs := range slices.Chunk(gone, maxChunk) {
-		// The page was read in an earlier transaction, so "purge" checks each mark again. Under Read Committed, that
-		// check sees the latest committed rows.
-		list := sqlrun.JSON(seqs)
-		err := f.Do(ctx, func(ctx context.Context, tx Tx) error {
-			// A stripped row is what remains of a canceled or erased inbox message after a purge. It exists only for
-			// its mark, so "sweep" reports it as gone once its inbox row is deleted. purge_stripped then deletes the
-			// stripped row. It must run first, because "purge" deletes only marks without a row. If f lacks
-			// purge_stripped, Choose returns a statement that does nothing.
-			if _, err := tx.Exec(ctx, tx.Choose("purge_stripped"), list); err != nil {
-				return err
-			}
-
-			_, err := tx.Exec(ctx, "purge", list)
-			return err
-		}, uow.At(sql.LevelReadCommitted))
-		if err != nil {
+		if err := deleteMarks(ctx, f, seqs); err != nil {
 			return IgnoreUnsupported(err)
 		}
 	}
@@ -102,4 +77,23 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, isLastChunk 
 	s.afterSeq.Store(after)
 	s.reachedEnd.Store(len(page) < size && !isLastChunk)
 	return nil
+}
+
+// deleteMarks deletes, in one transaction, those marks of seqs whose rows are still gone.
+func deleteMarks(ctx context.Context, f *Feature, seqs []int64) error {
+	// The page was read in an earlier transaction, so "purge" checks each mark again. Under Read Committed, that
+	// check sees the latest committed rows.
+	list := sqlrun.JSON(seqs)
+	return f.Do(ctx, func(ctx context.Context, tx Tx) error {
+		// A stripped row is what remains of a canceled or erased inbox message after a purge. It exists only for
+		// its mark, so "sweep" reports it as gone once its inbox row is deleted. purge_stripped then deletes the
+		// stripped row. It must run first, because "purge" deletes only marks without a row. If f lacks
+		// purge_stripped, Choose returns a statement that does nothing.
+		if _, err := tx.Exec(ctx, tx.Choose("purge_stripped"), list); err != nil {
+			return err
+		}
+
+		_, err := tx.Exec(ctx, "purge", list)
+		return err
+	}, uow.At(sql.LevelReadCommitted))
 }

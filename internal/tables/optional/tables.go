@@ -75,9 +75,7 @@ func (t Table) Check(ctx context.Context, work *uow.UnitOfWork) error {
 		return nil
 	}
 
-	// This Feature has no SQL file. It only provides isMissingTable, which needs the unit of work.
-	feature := &Feature{work: work}
-	if Denied(err) || feature.isMissingTable(err) {
+	if Denied(err) || isMissingTable(work, err) {
 		return unavailableError{error: err}
 	}
 

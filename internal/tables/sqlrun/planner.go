@@ -112,11 +112,11 @@ func (r *Runner) UseIndexesIfSmall(ctx context.Context, name string) (previous s
 		return "", err
 	}
 
-	large, known := r.planner.cachedSize(name)
-	if large {
+	isLarge, isCached := r.planner.cachedSize(name)
+	if isLarge {
 		return "", nil
 	}
-	if known { // the tables are small
+	if isCached { // the tables are small
 		previous, _, err = r.disableScans(ctx, r.planner.sql["use_indexes"])
 		return previous, err
 	}
