@@ -75,31 +75,7 @@ func (p keyPart) chooseTenantOrKey(s *delivery.Stored, confirmed bool) string {
 // only for the first of them.
 func retryKey(s *delivery.Stored, entry, current inbox.Key, keyFuncReturned, isFirstPart bool) inbox.Key {
 	key := s.Key
-
-	// s.TransportID marks an ID that depends on context values that a retry lacks. With middleware.Chain, the flag can
-	// be wrong, because a subscriber decorator may add those values to the retry too. Ignore the flag if this retry has
-	// reproduced the stored ID.
-	transportID := s.TransportID && !reproducesID(s, entry.MessageID)
-	if s.InnerID == "" {
-		// The row's ID can have the form "ID#DIGEST". Deduplicate under the message's own ID, without the digest.
-		key.MessageID = OfRow(key.MessageID, s.Origin)
-	}
-
-	switch {
-	case transportID && s.InnerID != "" && isFirstPart:
-		// This retry cannot compute the ID, but an earlier delivery has recorded it after the middlewares.
-		key.MessageID = s.InnerID
-	case ValidID(current.MessageID):
-		id := keyPart{
-			stored:            key.MessageID,
-			beforeMiddlewares: entry.MessageID,
-			afterMiddlewares:  current.MessageID,
-			fromTransport:     transportID,
-		}
-		// A generated ID stands in for the message's own ID, so a valid current ID may replace it even if the
-		// middlewares have changed nothing.
-		key.MessageID = id.chooseOrCombine(!s.GeneratedID)
-	}
+	key.MessageID = retryID(s, entry.MessageID, current.MessageID, isFirstPart)
 
 	// Claim is the subscriber's lease, which is valid only for the row's ID. A key with another ID must not carry it.
 	if key.MessageID != s.Key.MessageID {
@@ -132,6 +108,41 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, keyFuncReturned, isF
 	key.IdempotencyKey = idempotencyKey.chooseTenantOrKey(s, confirmed)
 
 	return key
+}
+
+// retryID chooses the message ID for [retryKey]. entryID and currentID are the results of the MessageID function before
+// and after the application's middlewares.
+func retryID(s *delivery.Stored, entryID, currentID string, isFirstPart bool) string {
+	// s.TransportID marks an ID that depends on context values that a retry lacks. With middleware.Chain, the flag can
+	// be wrong, because a subscriber decorator may add those values to the retry too. Ignore the flag if this retry has
+	// reproduced the stored ID.
+	fromTransport := s.TransportID && !reproducesID(s, entryID)
+	if fromTransport && s.InnerID != "" && isFirstPart {
+		// This retry cannot compute the ID, but an earlier delivery has recorded it after the middlewares.
+		return s.InnerID
+	}
+
+	storedID := s.Key.MessageID
+	if s.InnerID == "" {
+		// The row's ID can have the form "ID#DIGEST". Deduplicate under the message's own ID, without the digest.
+		storedID = OfRow(storedID, s.Origin)
+	}
+
+	if !ValidID(currentID) {
+		return storedID
+	}
+
+	id := keyPart{
+		stored:            storedID,
+		beforeMiddlewares: entryID,
+		afterMiddlewares:  currentID,
+		fromTransport:     fromTransport,
+	}
+
+	// A generated ID stands in for the message's own ID, so a valid current ID may replace it even if the middlewares
+	// have changed nothing.
+	storedIsEstimate := !s.GeneratedID
+	return id.chooseOrCombine(storedIsEstimate)
 }
 
 // reproducesID reports whether id, which a retry has computed before the application's middlewares, is the ID

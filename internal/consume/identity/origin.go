@@ -25,14 +25,7 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 	consumer := r.Key.Consumer
 
 	// The store uses IDs to decide whether a row with the same ID may hold a different message; see [Compare].
-	switch {
-	case r.Changes.ID.Load():
-		r.Details.IDs = delivery.IDsChanged
-	case r.Changes.SameID.Load() || resolver.Final:
-		r.Details.IDs = delivery.IDsStable
-	default:
-		r.Details.IDs = delivery.IDsUnknown
-	}
+	r.Details.IDs = r.idStability()
 
 	// A message from the inbox already has its origin. Only KeyFromMessage can be outdated, because the process that
 	// stored the message may not have known that a middleware changes keys.
@@ -78,6 +71,18 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 	}
 
 	return r
+}
+
+// idStability returns what this process knows about changes of the consumer's message IDs.
+func (r *Record) idStability() delivery.IDs {
+	switch {
+	case r.Changes.ID.Load():
+		return delivery.IDsChanged
+	case r.Changes.SameID.Load() || r.resolver.Final:
+		return delivery.IDsStable
+	default:
+		return delivery.IDsUnknown
+	}
 }
 
 // Provisional reports whether the identity of r was computed before the application's middlewares, which may still

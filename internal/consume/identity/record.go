@@ -58,15 +58,10 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 		d = delivery.New(msg, d.Pipeline)
 	}
 
-	changes, known := v.changesByConsumer.Load(consumer) // unlike LoadOrStore, this does not allocate
-	if !known {
-		changes, _ = v.changesByConsumer.LoadOrStore(consumer, new(Changes))
-	}
-
 	r := Record{
 		Delivery: d,
 		Topic:    message.SubscribeTopicFromCtx(msg.Context()),
-		Changes:  changes.(*Changes),
+		Changes:  v.changesOf(consumer),
 		resolver: v,
 	}
 	r.Details.UUID = d.Original.UUID
@@ -79,14 +74,8 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 	entry := inbox.Key{Consumer: consumer}
 	switch stored := d.Stored; {
 	case stored == nil: // a broker delivers the message
-		keyFuncReturned := true
-		if given, ok := inbox.KeyFrom(d, consumer, msg.UUID); ok {
-			entry = given
-		} else if v.OnlyUUID {
-			entry.MessageID = msg.UUID
-		} else {
-			entry, keyFuncReturned = v.estimateKey(consumer, msg)
-		}
+		var keyFuncReturned bool
+		entry, keyFuncReturned = v.brokerEntryKey(d, consumer, msg)
 
 		r.Key = entry
 		// Without middlewares, the key is already final, unless IdempotencyKey has panicked or the message is
@@ -124,6 +113,30 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 	}
 
 	return r.withoutInvalidKey()
+}
+
+// changesOf returns the Changes of consumer, and creates them for its first delivery.
+func (v *Resolver) changesOf(consumer string) *Changes {
+	changes, known := v.changesByConsumer.Load(consumer) // unlike LoadOrStore, this does not allocate
+	if !known {
+		changes, _ = v.changesByConsumer.LoadOrStore(consumer, new(Changes))
+	}
+	return changes.(*Changes)
+}
+
+// brokerEntryKey returns the key of a broker's message before the application's middlewares. A key from inbox.WithKey
+// takes precedence over the key functions. keyFuncReturned is false if IdempotencyKey has panicked.
+func (v *Resolver) brokerEntryKey(
+	d *delivery.Delivery, consumer string, msg *message.Message,
+) (key inbox.Key, keyFuncReturned bool) {
+	if given, ok := inbox.KeyFrom(d, consumer, msg.UUID); ok {
+		return given, true
+	}
+	if v.OnlyUUID {
+		return inbox.Key{Consumer: consumer, MessageID: msg.UUID}, true
+	}
+
+	return v.estimateKey(consumer, msg)
 }
 
 // WithKey returns r with the tenant and idempotency key that the inbox stage has computed, marked as confirmed. The row

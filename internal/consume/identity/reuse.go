@@ -61,31 +61,9 @@ type Sighting struct {
 // Arrive records a delivery before its handler runs, because a concurrent duplicate can finish before
 // the handled delivery does. The caller must call Leave.
 func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
-	key := d.Entry().Key
-	payload := d.Original.Payload
-
-	// An edited or undecodable message lacks the payload that its producer sent.
-	edited := d.Stored != nil && d.Stored.Edited
-	if key.MessageID == "" || edited || delivery.UnreadableIn(d) != nil {
+	s, canCompare := sightingOf(d)
+	if !canCompare {
 		return Sighting{}
-	}
-
-	if d.Stored != nil && d.Stored.Decoded != nil {
-		payload = d.Stored.Decoded
-	}
-
-	// The tenant or key came from context values of the broker's subscriber, which a retry lacks, so use those of the
-	// row.
-	if d.Stored != nil && (d.Stored.TransportTenant || d.Stored.TransportKey) {
-		key.Tenant = d.Stored.Key.Tenant
-		key.IdempotencyKey = d.Stored.Key.IdempotencyKey
-	}
-
-	s := Sighting{idHash: maphash.Comparable(hashSeed, [2]string{key.Consumer, key.MessageID})}
-	if key.IdempotencyKey != "" { // the key declares which messages are the same, whatever their payloads
-		s.contentHash = maphash.Comparable(hashSeed, [2]string{key.Tenant, key.IdempotencyKey})
-	} else {
-		s.contentHash = maphash.Bytes(hashSeed, payload)
 	}
 
 	p.mu.Lock()
@@ -113,6 +91,38 @@ func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 	s.Contested = slot.hasMixedContent && !slot.handled
 
 	return s
+}
+
+// sightingOf hashes the ID and the content of d. canCompare is false if d has no ID or no original payload.
+func sightingOf(d *delivery.Delivery) (s Sighting, canCompare bool) {
+	key := d.Entry().Key
+	payload := d.Original.Payload
+
+	// An edited or undecodable message lacks the payload that its producer sent.
+	edited := d.Stored != nil && d.Stored.Edited
+	if key.MessageID == "" || edited || delivery.UnreadableIn(d) != nil {
+		return Sighting{}, false
+	}
+
+	if d.Stored != nil && d.Stored.Decoded != nil {
+		payload = d.Stored.Decoded
+	}
+
+	// The tenant or key came from context values of the broker's subscriber, which a retry lacks, so use those of the
+	// row.
+	if d.Stored != nil && (d.Stored.TransportTenant || d.Stored.TransportKey) {
+		key.Tenant = d.Stored.Key.Tenant
+		key.IdempotencyKey = d.Stored.Key.IdempotencyKey
+	}
+
+	s = Sighting{idHash: maphash.Comparable(hashSeed, [2]string{key.Consumer, key.MessageID})}
+	if key.IdempotencyKey != "" { // the key declares which messages are the same, whatever their payloads
+		s.contentHash = maphash.Comparable(hashSeed, [2]string{key.Tenant, key.IdempotencyKey})
+	} else {
+		s.contentHash = maphash.Bytes(hashSeed, payload)
+	}
+
+	return s, true
 }
 
 // Leave records the outcome of a delivery. It reports whether the ID has arrived with different payloads. It also wakes
