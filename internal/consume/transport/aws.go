@@ -115,45 +115,60 @@ const (
 
 // check returns an error if msg must not be sent, and logs the risks of sending it.
 func (c *awsChecker) check(topic string, msg *message.Message) error {
-	var (
-		invalid           error // the service cannot take the message unchanged
-		undeliverable     error // SNS takes the message, but cannot pass it on to SQS
-		noDeduplicationID error
-	)
-
-	fifo := strings.HasSuffix(topic, ".fifo")
+	var found awsProblems
+	isFIFO := strings.HasSuffix(topic, ".fifo")
 	if c.aws.Service == "SQS" {
-		if !c.aws.CustomMarshaler {
-			invalid = checkSQS(msg)
-		}
-
-		// On SQS, only GenerateSendMessageInput can set the deduplication ID, so a custom marshaler does not excuse its
-		// absence.
-		if fifo && !c.aws.CustomInput {
-			noDeduplicationID = errors.New("the publisher has no GenerateSendMessageInput")
-		}
+		found = c.sqsProblems(msg, isFIFO)
 	} else {
-		// SNS accepts any valid UTF-8. An SQS queue that subscribes to the topic has stricter limits, but the publisher
-		// cannot see whether there is one.
-		invalid = checkTexts(msg, "SNS", utf8.ValidRune)
-		if invalid == nil {
-			undeliverable = checkSQS(msg, snsGroupKey, snsDeduplicationKey)
-		}
-		if fifo && msg.Metadata[snsDeduplicationKey] == "" {
-			noDeduplicationID = errors.New("the metadata has no " + snsDeduplicationKey)
-		}
+		found = snsProblems(msg, isFIFO)
 	}
 
 	// If the application may still encode the message, an invalid message is only a risk, which is logged below.
-	if invalid != nil && !c.mayEncode {
-		return invalid
+	if found.invalid != nil && !c.mayEncode {
+		return found.invalid
 	}
 
 	return errors.Join(
-		c.reportRisk(logAWSMessageInvalid, topic, msg, invalid),
-		c.reportRisk(logSNSUndeliverable, topic, msg, undeliverable),
-		c.reportRisk(logAWSNoDeduplicationID, topic, msg, noDeduplicationID),
+		c.reportRisk(logAWSMessageInvalid, topic, msg, found.invalid),
+		c.reportRisk(logSNSUndeliverable, topic, msg, found.undeliverable),
+		c.reportRisk(logAWSNoDeduplicationID, topic, msg, found.noDeduplicationID),
 	)
+}
+
+// awsProblems lists why a message may not arrive unchanged. A field is nil if the message lacks that problem.
+type awsProblems struct {
+	invalid           error // the service cannot take the message unchanged
+	undeliverable     error // SNS takes the message, but cannot pass it on to SQS
+	noDeduplicationID error
+}
+
+func (c *awsChecker) sqsProblems(msg *message.Message, isFIFO bool) (found awsProblems) {
+	if !c.aws.CustomMarshaler {
+		found.invalid = checkSQS(msg)
+	}
+
+	// On SQS, only GenerateSendMessageInput can set the deduplication ID, so a custom marshaler does not excuse its
+	// absence.
+	if isFIFO && !c.aws.CustomInput {
+		found.noDeduplicationID = errors.New("the publisher has no GenerateSendMessageInput")
+	}
+
+	return found
+}
+
+func snsProblems(msg *message.Message, isFIFO bool) (found awsProblems) {
+	// SNS accepts any valid UTF-8. An SQS queue that subscribes to the topic has stricter limits, but the publisher
+	// cannot see whether there is one.
+	found.invalid = checkTexts(msg, "SNS", utf8.ValidRune)
+	if found.invalid == nil {
+		found.undeliverable = checkSQS(msg, snsGroupKey, snsDeduplicationKey)
+	}
+
+	if isFIFO && msg.Metadata[snsDeduplicationKey] == "" {
+		found.noDeduplicationID = errors.New("the metadata has no " + snsDeduplicationKey)
+	}
+
+	return found
 }
 
 // reportRisk logs risk about once a minute per topic, and returns its error under Strict. It does nothing if cause is

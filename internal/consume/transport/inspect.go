@@ -44,7 +44,7 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 	}
 
 	// The settings can be read only from a layer whose type was recognized. applyPrivateSettings changes both t and s.
-	if depth >= 0 && !t.NameOnly {
+	if depth != unrecognizedDepth && !t.NameOnly {
 		t.applyPrivateSettings(layers[depth], depth, &s)
 	}
 
@@ -84,9 +84,11 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 	return t
 }
 
-// defaultTraits returns the default traits of the outermost known subscriber, and its depth. The depth is -1 if no
-// subscriber is known. If only a name has revealed the subscriber, the depth is len(layers) or more, so it counts as
-// wrapped and must not be used as an index.
+// unrecognizedDepth is the depth of a subscriber that has no entry in knownTraits.
+const unrecognizedDepth = -1
+
+// defaultTraits returns the default traits of the outermost known subscriber, and its depth. If only a name has
+// revealed the subscriber, the depth is len(layers) or more, so it counts as wrapped and must not be used as an index.
 func defaultTraits(topic string, layers []message.Subscriber) (t Traits, depth int) {
 	// A subscriber that embeds Described states all its properties, so it gets no defaults, whatever its name.
 	if d, ok := firstImplementing[interface{ described() message.Subscriber }](layers); ok {
@@ -95,48 +97,21 @@ func defaultTraits(topic string, layers []message.Subscriber) (t Traits, depth i
 			Ordering:     Unknown,
 			Described:    true,
 			PlainContext: d.described() == layers[0],
-		}, -1
+		}, unrecognizedDepth
 	}
 
-	// names lists the candidates for a key of knownTraits, most reliable first. It starts with the layers' types, so
-	// the index of such a candidate is its depth. The results of String methods follow, and then the type names without
-	// their import paths.
-	names := make([]string, len(layers))
-	for i, layer := range layers {
-		names[i] = knownTraitsKey(layer)
-	}
-
-	// A wrapper can forward the name of a subscriber that is hidden inside it. Any type can return
-	// that name, so it counts only as a wrapped subscriber.
-	for _, layer := range layers {
-		if s, ok := layer.(fmt.Stringer); ok {
-			names = append(names, s.String())
-		}
-	}
-
-	// The candidates before this index are types, or names that a wrapper forwards. The later ones only resemble a
-	// known name.
-	forwarded := len(names)
-
-	// A type from another import path can have the name of a known subscriber. If that subscriber is ordered, the type
-	// counts as ordered too. That is the safe side, because the router lets messages of an unordered subscriber
-	// overtake each other.
-	for _, layer := range layers {
-		if name := telemetry.TypeName(layer); knownTraits[name].Ordering == Ordered {
-			names = append(names, name)
-		}
-	}
+	names, firstLookalike := candidateNames(layers)
 
 	t = Traits{Ordering: Unknown, OrderingReason: "the subscriber is unknown", MayOrder: true}
 	depth = slices.IndexFunc(names, func(name string) bool { return knownTraits[name].Ordering != "" })
-	if depth >= 0 {
+	if depth != unrecognizedDepth {
 		name := names[depth]
 		t = knownTraits[name]
 		t.Name = name
 		t.OrderingReason = "the default for " + name
 
 		// A wrapper contains watermill-sql, or forwards its name. A type that merely has that name does not count.
-		t.WrapsSQL = name == sqlName && depth > 0 && depth < forwarded
+		t.WrapsSQL = name == sqlName && depth > 0 && depth < firstLookalike
 
 		// A FIFO queue keeps the order of each message group.
 		if (name == sqsName || name == snsName) && strings.HasSuffix(topic, ".fifo") {
@@ -166,10 +141,41 @@ func defaultTraits(topic string, layers []message.Subscriber) (t Traits, depth i
 		t.WrapsSQL = t.WrapsSQL && !strings.HasPrefix(outer, "sql.")
 
 		// If no layer's type was recognized, watermill-sql may be hidden inside. Only the messages can show that.
-		t.MayWrapSQL = !t.PlainContext && !t.WrapsSQL && (depth < 0 || t.NameOnly)
+		t.MayWrapSQL = !t.PlainContext && !t.WrapsSQL && (depth == unrecognizedDepth || t.NameOnly)
 	}
 
 	return t, depth
+}
+
+// candidateNames lists the names under which knownTraits may have the subscriber, most reliable first. It starts with
+// the layers' types, so the index of such a name is its depth. The results of String methods follow. From the index
+// firstLookalike on, the names belong to types that only resemble a known subscriber.
+func candidateNames(layers []message.Subscriber) (names []string, firstLookalike int) {
+	names = make([]string, len(layers))
+	for i, layer := range layers {
+		names[i] = knownTraitsKey(layer)
+	}
+
+	// A wrapper can forward the name of a subscriber that is hidden inside it. Any type can return
+	// that name, so it counts only as a wrapped subscriber.
+	for _, layer := range layers {
+		if s, ok := layer.(fmt.Stringer); ok {
+			names = append(names, s.String())
+		}
+	}
+
+	firstLookalike = len(names)
+
+	// A type from another import path can have the name of a known subscriber. If that subscriber is ordered, the type
+	// counts as ordered too. That is the safe side, because the router lets messages of an unordered subscriber
+	// overtake each other.
+	for _, layer := range layers {
+		if name := telemetry.TypeName(layer); knownTraits[name].Ordering == Ordered {
+			names = append(names, name)
+		}
+	}
+
+	return names, firstLookalike
 }
 
 // behavesUnwrapped reports whether the recognized subscriber is unwrapped, or its wrapper declares itself

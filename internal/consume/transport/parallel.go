@@ -60,7 +60,8 @@ func (p *parallelSubscriber) Subscribe(ctx context.Context, topic string) (<-cha
 	}
 
 	// On some brokers, such as Google Cloud Pub/Sub, several subscriptions disturb each other, so those get only one.
-	traits := Inspect(topic, 0, p.Subscriber)
+	const attemptsUnknown = 0
+	traits := Inspect(topic, attemptsUnknown, p.Subscriber)
 	if traits.OneSubscription {
 		return p.Subscriber.Subscribe(ctx, topic)
 	}
