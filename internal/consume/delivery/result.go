@@ -181,10 +181,14 @@ func (d *Delivery) ForgetRuns() {
 	d.withResult(func(r *Result) { r.Runs = Runs{} })
 }
 
-// StartRun records that the application's middlewares have called the next stage. It sets Runs.Started and clears
-// Runs.LastErr, which is what EndRun does for a nil error. A run that succeeds or panics does not call EndRun again,
-// and so does not keep the previous run's error. d may be nil.
-func (d *Delivery) StartRun() { d.EndRun(nil) }
+// StartRun records that the application's middlewares have called the next stage. It clears the previous run's error,
+// because a run that succeeds or panics does not call EndRun. d may be nil.
+func (d *Delivery) StartRun() {
+	d.withResult(func(r *Result) {
+		r.Runs.Started = true
+		r.Runs.LastErr = nil
+	})
+}
 
 // EndRun records the error that the application's middlewares receive from a run. If that error counts as an attempt,
 // EndRun also sets Runs.Failed, which later runs do not clear. d may be nil.

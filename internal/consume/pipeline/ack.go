@@ -18,11 +18,11 @@ func (s Stages) ackOrNack(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		// Reserve the stack in one step, which is cheaper than letting it double repeatedly. In a shared transaction,
 		// the handler runs in another goroutine, so this one needs less, unless it runs the application's middlewares.
-		// The argument false only keeps growStack from clearing the reserved space.
+		const clearReserve = false
 		if s.Shared != nil && s.Application.None {
-			growStack[sharedTxStackReserve](false)
+			growStack[sharedTxStackReserve](clearReserve)
 		} else {
-			growStack[handlerStackReserve](false)
+			growStack[handlerStackReserve](clearReserve)
 		}
 
 		// Watermill's subscriber decorators have just run. If one has replaced the message, this starts a new delivery.

@@ -93,13 +93,14 @@ func (s *Stages) awaitRerun(ctx context.Context, r *rerunState, err error) bool 
 
 	// The remaining cases hold the message for a limited time. They are skipped if ctx has a testhook.Step, which
 	// package routertest sets, so that a test does not wait in real time.
+	mayWait := testhook.In[testhook.Step](ctx) == nil
 	holdUntil := r.began.Add(s.Redelivery.NackHold)
 
 	// The run was interrupted, for example by an outage, and a middleware has replaced or dropped that error. If the
 	// middleware is an open circuit breaker, each redelivery fails immediately, so nacks would soon exhaust the
 	// broker's delivery limit. Hold the message instead. The wait uses part of the ack deadline, which Shortened
 	// records.
-	if errors.Is(err, errInterruptionHidden) && testhook.In[testhook.Step](ctx) == nil {
+	if errors.Is(err, errInterruptionHidden) && mayWait {
 		d.Shortened.Store(true)
 
 		delay := minRerunDelay
@@ -112,7 +113,7 @@ func (s *Stages) awaitRerun(ctx context.Context, r *rerunState, err error) bool 
 	}
 
 	// Without Attempts, no other stage applies a backoff after a handler's nack.
-	if nacked && s.Attempts == nil && testhook.In[testhook.Step](ctx) == nil {
+	if nacked && s.Attempts == nil && mayWait {
 		return s.Redelivery.waitWithinLimit(ctx, r.backoff(maxNackDelay), holdUntil)
 	}
 

@@ -90,13 +90,7 @@ func (o *Outages) reconcileError(d *delivery.Delivery, msg *message.Message, err
 
 	interrupted := isInterruption(runErr)
 	if interrupted {
-		// Watermill's Timeout leaves a canceled context on the message, which interrupts a retry although the
-		// delivery is not canceled. That is no outage, and it can recur indefinitely.
-		canceledByMiddleware := d.Err() == nil && errors.Is(runErr, context.Canceled)
-		if !canceledByMiddleware {
-			now := time.Now()
-			o.lastInterruptedAt.Store(&now)
-		}
+		o.recordIfOutage(d, runErr)
 	}
 
 	if err == nil {
@@ -128,6 +122,17 @@ func (o *Outages) reconcileError(d *delivery.Delivery, msg *message.Message, err
 
 	// No transient error of a run explains err, so it is the application's failure.
 	return blameMiddlewares(d, err)
+}
+
+// recordIfOutage stores the current time as that of the latest outage, unless a middleware has caused the interruption.
+func (o *Outages) recordIfOutage(d *delivery.Delivery, interruption error) {
+	// Watermill's Timeout leaves a canceled context on the message, which interrupts a retry although the delivery is
+	// not canceled. That is no outage, and it can recur indefinitely.
+	canceledByMiddleware := d.Err() == nil && errors.Is(interruption, context.Canceled)
+	if !canceledByMiddleware {
+		now := time.Now()
+		o.lastInterruptedAt.Store(&now)
+	}
 }
 
 // sentToPoisonQueue reports whether Watermill's poison queue has published msg during its delivery. The poison queue
