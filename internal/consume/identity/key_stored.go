@@ -20,8 +20,8 @@ import (
 // idempotency key), when a message that came from a broker is retried from the inbox.
 type keyPart struct {
 	stored            string // from the message's row
-	beforeMiddlewares string // computed on this delivery
-	afterMiddlewares  string // likewise
+	beforeMiddlewares string // recomputed for this retry
+	afterMiddlewares  string // recomputed for this retry
 	fromTransport     bool   // stored depends on context values of the broker's subscriber
 }
 

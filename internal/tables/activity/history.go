@@ -214,8 +214,8 @@ func (h *History) Purge(ctx context.Context, errorRetention time.Duration, chunk
 	}
 
 	// The counts have rows that cover a minute, and rows that cover an hour. h.deleteCounts deletes only one kind,
-	// which its last argument selects. The call above passed Hour.Minutes (1), the row length in the chart of the last
-	// hour. This call passes Day.Minutes (60). The fallback for dialects without purge.sql takes no length, so it runs
+	// which its last argument selects. Hour.Minutes (1) selects the first, and Day.Minutes (60) the second.
+	// The fallback for dialects without purge.sql takes no length, so it runs
 	// only once.
 	if h.deleteCounts != sqlrun.Skip {
 		errs = append(errs, h.purgeTable(ctx, h.counts, countsRetention, chunk, h.deleteCounts, Day.Minutes))
