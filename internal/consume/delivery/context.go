@@ -19,7 +19,6 @@ type parentCache struct {
 	hasDeadline bool
 }
 
-// newParentCache reads the handler name, Done channel and deadline of ctx, which is a delivery's parent context.
 func newParentCache(ctx context.Context) parentCache {
 	c := parentCache{handlerName: ctx.Value(handlerNameKey), done: ctx.Done()}
 	c.deadline, c.hasDeadline = ctx.Deadline()

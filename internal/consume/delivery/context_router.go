@@ -80,7 +80,6 @@ func (v *RouterValues) AddTo(ctx context.Context) context.Context {
 	return &routerValuesContext{Context: ctx, RouterValues: v}
 }
 
-// routerValuesContext is the result of [RouterValues.AddTo].
 type routerValuesContext struct {
 	context.Context
 	*RouterValues
@@ -93,7 +92,6 @@ func (r *routerValuesContext) Value(key any) any {
 	return r.Context.Value(key)
 }
 
-// keysReadBy returns the context key of each accessor.
 func keysReadBy(accessors ...func(context.Context) string) (keys []any) {
 	for _, read := range accessors {
 		keys = append(keys, KeyOf(func(ctx context.Context) { read(ctx) }))
@@ -108,7 +106,6 @@ func OnlyRouterValues(ctx context.Context) context.Context {
 	return onlyRouterValuesContext{Context: ctx}
 }
 
-// onlyRouterValuesContext is the result of [OnlyRouterValues].
 type onlyRouterValuesContext struct{ context.Context }
 
 func (r onlyRouterValuesContext) Value(key any) any {

@@ -27,7 +27,6 @@ func (d *Delivery) TransportMetadata(decorated message.Metadata) string {
 	return rowformat.AddedMetadata(d.Original.Metadata, decorated)
 }
 
-// withoutTransportContext is the result of [Delivery.WithoutTransport].
 type withoutTransportContext struct {
 	context.Context
 	delivery *Delivery

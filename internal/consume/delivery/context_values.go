@@ -2,7 +2,6 @@ package delivery
 
 import "context"
 
-// deliveredContextKey is the context key for the context that [Mark] saves.
 type deliveredContextKey struct{}
 
 // Mark saves ctx, the context with which a subscriber delivered a message, as a value in the returned context. [From]
@@ -30,7 +29,6 @@ func WithValuesOf(ctx, values context.Context) context.Context {
 	return valuesContext{Context: ctx, values: values}
 }
 
-// valuesContext is the result of [WithValuesOf].
 type valuesContext struct {
 	context.Context
 	values context.Context

@@ -81,7 +81,6 @@ func (d *Delivery) heldKeys() (keys []inbox.Key) {
 	return keys
 }
 
-// hasEnded reports whether the handler's run is over. It locks h.mu.
 func (h *Handling) hasEnded() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

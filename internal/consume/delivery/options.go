@@ -65,8 +65,6 @@ func CopyOptions(to, from *message.Message) {
 
 type rowOptionsKey struct{}
 
-// rowOptions holds the options of a stored row in the context of the message that was built from it; see
-// [SetRowOptions].
 type rowOptions struct {
 	owner *message.Message // other messages can share the context
 	Options

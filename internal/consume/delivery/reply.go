@@ -32,7 +32,6 @@ type ErrorReplies struct {
 	inserts []func(context.Context, Stager) error // each inserts one reply
 }
 
-// repliesKey is the context key for an *ErrorReplies.
 type repliesKey struct{}
 
 // WithErrorReplies returns a context in which the outbox's publisher buffers replies to failed

@@ -11,7 +11,6 @@ import (
 // An outgoing message inherits the tenant of the message that is being handled. This file carries that tenant from the
 // stages to the outbox, in the handler's context.
 
-// tenantKey is the context key for a runTenant.
 type tenantKey struct{}
 
 // runTenant is the tenant of one run of a handler or dead hook.

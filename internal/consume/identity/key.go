@@ -26,7 +26,6 @@ type Functions struct {
 // DefaultMessageID is the MessageID function if the application sets none.
 func DefaultMessageID(msg *message.Message) string { return msg.UUID }
 
-// idempotencyKey returns the results of f.IdempotencyKey, or empty strings if that function is nil.
 func (f Functions) idempotencyKey(msg *message.Message) (tenant, key string) {
 	if f.IdempotencyKey == nil {
 		return "", ""

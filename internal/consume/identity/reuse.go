@@ -40,7 +40,6 @@ type resolveWaiter struct {
 	running             int32
 }
 
-// An idSlot holds what is known about one recent ID.
 type idSlot struct {
 	idHash          uint64
 	contentHash     uint64 // of the handled delivery, or else of the first

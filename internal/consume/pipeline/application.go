@@ -123,8 +123,6 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 			err = interrupted
 		}
 
-		// recordRunError records the error, and marks a transient one as the library's, so that it does not count as an
-		// attempt.
 		return produced, recordRunError(ctx, d, err)
 	}
 }

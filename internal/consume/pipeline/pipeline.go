@@ -249,7 +249,6 @@ func Wrap(handler message.HandlerFunc, stages []message.HandlerMiddleware) messa
 	return handler
 }
 
-// withoutNil returns the stages that are set.
 func withoutNil(stages ...message.HandlerMiddleware) []message.HandlerMiddleware {
 	return slices.DeleteFunc(stages, func(m message.HandlerMiddleware) bool { return m == nil })
 }

@@ -39,7 +39,6 @@ type Redelivery struct {
 	Stores bool
 }
 
-// rerunState is the state of [Redelivery] for one delivery.
 type rerunState struct {
 	began          time.Time // when the first run began; NackHold counts from then
 	failedRuns     int

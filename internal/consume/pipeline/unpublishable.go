@@ -65,7 +65,6 @@ type Unpublishable struct {
 // message IDs.
 type fingerprint struct{ id, payload [sha256.Size]byte }
 
-// fingerprintOf hashes the UUID and the payload of d.Original.
 func fingerprintOf(d *delivery.Delivery) fingerprint {
 	return fingerprint{
 		id:      sha256.Sum256([]byte(d.Original.UUID)),
@@ -94,7 +93,6 @@ func (u *Unpublishable) rememberCommitted(d *delivery.Delivery) {
 	u.committed[key] = struct{}{}
 }
 
-// hasCommitted reports whether rememberCommitted was called for an earlier delivery of the same message.
 func (u *Unpublishable) hasCommitted(d *delivery.Delivery) bool {
 	u.mu.RLock()
 	defer u.mu.RUnlock()

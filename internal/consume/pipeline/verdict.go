@@ -148,7 +148,6 @@ func mayBeCircuitBreakerError(err error) bool {
 		err == context.DeadlineExceeded //nolint:errorlint // a wrapped timeout is a middleware's own failure
 }
 
-// hasRecentOutage reports whether a run was interrupted within breakerRecoveryTime.
 func (o *Outages) hasRecentOutage() bool {
 	latest := o.lastInterruptedAt.Load()
 	return latest != nil && time.Since(*latest) < breakerRecoveryTime

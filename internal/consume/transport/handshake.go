@@ -62,7 +62,6 @@ type Handshake struct {
 	pauses *pauses.Cache // see [SharePauses]
 }
 
-// handshakeIn returns the Handshake of ctx, or nil.
 func handshakeIn(ctx context.Context) *Handshake {
 	h, _ := ctx.Value(handshakeKey{}).(*Handshake)
 	return h

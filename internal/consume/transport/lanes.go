@@ -77,7 +77,6 @@ type Lanes struct {
 	deferred      []*laneEntry             // not yet in queues, because of UnknownKey
 }
 
-// laneEntry is a message in [Lanes].
 type laneEntry struct {
 	key  string
 	turn KeyEntry[chan struct{}]

@@ -42,7 +42,6 @@ func SubscriberPinger(config public.Properties, topic string, subscribers ...mes
 	return nil
 }
 
-// pingFunc adapts a function to [Pinger].
 type pingFunc func(context.Context) error
 
 func (f pingFunc) Ping(ctx context.Context) error { return f(ctx) }
@@ -70,7 +69,6 @@ func firstPinger[T any](layers []T) Pinger {
 // background.
 type connection interface{ IsConnected() bool }
 
-// connectionPinger is a [Pinger] that only checks IsConnected.
 type connectionPinger struct{ connection }
 
 func (p connectionPinger) Ping(context.Context) error {

@@ -110,7 +110,6 @@ func readStatedProperties(config public.Properties, topic string, attempts int, 
 	return s
 }
 
-// mergeLayer calls merge for each property.
 func (s *statedProperties) mergeLayer(depth int, own, methods, inherited public.Properties) {
 	// merge ignores an ordering that is only inherited, in favor of InOrder. If the layer has no InOrder, that would
 	// leave no ordering at all, so the inherited one counts as the layer's own.
@@ -124,7 +123,6 @@ func (s *statedProperties) mergeLayer(depth int, own, methods, inherited public.
 	s.nack.merge(depth, own.Nack, methods.Nack, inherited.Nack)
 }
 
-// propertiesOf returns the result of the layer's TransportProperties, or the zero value.
 func propertiesOf(layer message.Subscriber, topic string) public.Properties {
 	if describer, ok := layer.(public.Describer); ok {
 		return describer.TransportProperties(topic)

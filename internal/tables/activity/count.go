@@ -124,7 +124,6 @@ func (ts *tallies) getOrAdd(name string) *tally {
 	return all[name]
 }
 
-// takeAndReset returns the counts and resets them.
 func (t *tally) takeAndReset() (c Counts) {
 	for kind := range c {
 		c[kind] = t[kind].Swap(0)

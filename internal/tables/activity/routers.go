@@ -72,7 +72,6 @@ func (r *Routers) Read(ctx context.Context) ([]Heartbeat, error) {
 	return optional.Peek(ctx, r.heartbeats, "read", []any{maxHeartbeatsRead}, scanWithoutReport)
 }
 
-// scanWithoutReport reads a row that has only the columns of a heartbeat, and not those of the router's report.
 func scanWithoutReport(scan sqlrun.Scan) (Heartbeat, error) { return scanHeartbeat(scan) }
 
 // scanHeartbeat reads the columns of a heartbeat, and any further columns into more.

@@ -47,7 +47,6 @@ func consumersTimingOut(work *uow.UnitOfWork) []string {
 	return nil
 }
 
-// timeouts holds the current series of timeouts of each consumer.
 type timeouts struct {
 	mu     sync.Mutex
 	series map[string]timeoutSeries

@@ -77,7 +77,6 @@ func (l Loop) Run(ctx context.Context) error {
 	return nil
 }
 
-// enabled reports whether the purge may run now. It is true if l.Enabled is nil.
 func (l Loop) enabled() bool { return l.Enabled == nil || l.Enabled() }
 
 // purgeChunks calls Purge until it fails or deletes less than a chunk, or until ctx is canceled. It adds the deleted

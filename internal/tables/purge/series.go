@@ -35,7 +35,6 @@ type Series struct {
 	progress   map[string]kindProgress // by kind
 }
 
-// kindProgress is the state of one kind within a series.
 type kindProgress struct {
 	next      Cursor    // the start of the next chunk
 	drainedAt time.Time // when the latest chunk ended, if it was not full; otherwise zero

@@ -137,7 +137,6 @@ func (f *folder) foldFirstCharacter(text []byte) (folded string, size int) {
 	return folded, size
 }
 
-// startsCharacterCached is like [startsCharacter], but uses the cache for the runes that it covers.
 func (f *folder) startsCharacterCached(r rune) bool {
 	if r < utf8.RuneError {
 		return f.lookup(r).startsCharacter

@@ -65,7 +65,6 @@ func (q Query) Validate(payloadField, metadataField string) error {
 	return errors.Join(validateText(payloadField, q.Payload), validateText(metadataField, q.Metadata))
 }
 
-// validateText returns an error that names field if text exceeds MaxText bytes, is not UTF-8, or contains a NUL byte.
 func validateText(field, text string) error {
 	switch {
 	case len(text) > MaxText:

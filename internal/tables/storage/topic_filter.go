@@ -77,7 +77,6 @@ func joinPatterns(patterns []string) string {
 	return strings.Join(slices.Compact(slices.Sorted(slices.Values(patterns))), separator)
 }
 
-// splitPatterns decodes a result of [joinPatterns]. It returns nil for an empty string.
 func splitPatterns(patterns string) []string {
 	if patterns == "" {
 		return nil
@@ -85,7 +84,6 @@ func splitPatterns(patterns string) []string {
 	return strings.Split(patterns, separator)
 }
 
-// matches reports whether pattern matches topic.
 func matches(pattern, topic string) bool {
 	if prefix, ok := strings.CutSuffix(pattern, "*"); ok {
 		return strings.HasPrefix(topic, prefix)
