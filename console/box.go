@@ -77,30 +77,38 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 // If ctx carries the transaction of [console.share], the query joins it. If the dialect disables table scans through
 // planner settings, which require a transaction, read begins a read-only one. Otherwise it queries without a
 // transaction, and begins one only if the driver does not support that or the error is retryable.
+//
+// The query is never repeated once a row has arrived, because the caller would get that row twice.
 func (b *box) read(ctx context.Context, name string, args []any, each func(scan func(...any) error) error) error {
-	run := func(ctx context.Context) error { return b.db.Each(ctx, name, args, each) }
 	if b.db.Sharing(ctx) {
-		return run(ctx)
+		return b.db.Each(ctx, name, args, each)
 	}
 
 	// The request's context may carry a transaction of the application, which the console's queries must not
 	// join.
 	ctx = uow.Detach(ctx)
-	inTransaction := func() error { return b.work.Do(ctx, b.db.WithoutScans(run), uow.ReadOnly(), uow.Retry(1)) }
+
+	receivedRow := false
+	receiveRow := func(scan sqlrun.Scan) error {
+		receivedRow = true
+		return each(scan)
+	}
+
+	// Do calls attempt again after a retryable error. If rows have arrived, that call only repeats the first result.
+	var queryErr error
+	attempt := func(ctx context.Context) error {
+		if !receivedRow {
+			queryErr = b.db.Each(ctx, name, args, receiveRow)
+		}
+		return queryErr
+	}
+	inTransaction := func() error { return b.work.Do(ctx, b.db.WithoutScans(attempt), uow.ReadOnly(), uow.Retry(1)) }
 	if b.db.HasSettings() {
 		return inTransaction()
 	}
 
-	// Try the query without a transaction, and fall back to one only if no row has arrived.
-	started := false
-	err := b.db.LookEach(ctx, name, args, func(scan sqlrun.Scan) error {
-		started = true
-		return each(scan)
-	})
-
-	// The fallback would call each again for the rows that it has already received, and the caller would get them
-	// twice.
-	if started {
+	err := b.db.LookEach(ctx, name, args, receiveRow)
+	if receivedRow {
 		return err
 	}
 
