@@ -155,6 +155,38 @@ func waitingLister(db *database.DB) func(context.Context, inboxstore.DeadFilter)
 	}
 }
 
+// retryLister returns a function like that of waitingLister, for retry. Store.RetryNow does not change a message that
+// has no stored error, such as a blocked one that was rescheduled. The function therefore does not report such a row
+// as delayed, which agrees with readInboxStatus.
+func retryLister(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
+	listWaiting := waitingLister(db)
+
+	return func(ctx context.Context, f inboxstore.DeadFilter) ([]rowStatus, error) {
+		page, err := listWaiting(ctx, f)
+		if err != nil {
+			return nil, err
+		}
+
+		for i, status := range page {
+			if !status.delayed || status.failed {
+				continue
+			}
+
+			// Only a rescheduled message gets here, so the extra query is rare. ListWaiting cannot answer it, because
+			// it reports a placeholder as the error of a blocked message.
+			row, err := readStoredRow(ctx, db, status.seq)
+			if err != nil {
+				return nil, err
+			}
+
+			// Outside the retry queue, ListWaiting returns only rows with a stored error, even if its text is empty.
+			page[i].delayed = row.LastError != "" || !rowformat.IsRetryQueue(row.Queue)
+		}
+
+		return page, nil
+	}
+}
+
 func inboxRetryCommand(app *cli.App) *cobra.Command {
 	const long = `Make retrying messages due now, skipping the rest of their backoff. The running service handles
 them. This does not apply to messages that the broker will redeliver, which have no number. For dead
@@ -170,7 +202,7 @@ Without --failed, this command also applies to replayed messages that were resch
 			wanted:      stateRetrying,
 			accepts:     isDelayed,
 			apply:       db.Inbox.RetryNow,
-			listInbox:   waitingLister(db),
+			listInbox:   retryLister(db),
 			refusedHint: lockedHint,
 			changedHint: pollingHint,
 			pauseHint:   pauseHint(db),
