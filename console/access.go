@@ -61,11 +61,11 @@ func (c *console) requirePermission(permitted permission, next func(http.Respons
 		if !permitted(access) {
 			// Only a POST can change something, so only its denial is logged. The log names the change by its
 			// path.
-			tried := ""
+			attemptedChange := ""
 			if r.Method == http.MethodPost {
-				tried = r.URL.Path
+				attemptedChange = r.URL.Path
 			}
-			c.writeForbidden(w, r, access, tried)
+			c.writeForbidden(w, r, access, attemptedChange)
 			return
 		}
 
@@ -80,11 +80,11 @@ func (c *console) requirePermission(permitted permission, next func(http.Respons
 	})
 }
 
-// writeForbidden responds with status 403. tried describes the change that the user attempted, for the audit log. It
-// is empty for a request that only reads, whose denial is not logged.
-func (c *console) writeForbidden(w http.ResponseWriter, r *http.Request, a Access, tried string) {
-	if tried != "" {
-		logDenied.Log(c.cfg.Logger, watermill.LogFields{"user": a.User, "tried": inbox.Clean(tried, inbox.MaxID)})
+// writeForbidden responds with status 403. attemptedChange describes the change that the user attempted, for the audit
+// log. It is empty for a request that only reads, whose denial is not logged.
+func (c *console) writeForbidden(w http.ResponseWriter, r *http.Request, a Access, attemptedChange string) {
+	if attemptedChange != "" {
+		logDenied.Log(c.cfg.Logger, watermill.LogFields{"user": a.User, "tried": inbox.Clean(attemptedChange, inbox.MaxID)})
 	}
 
 	c.writeError(w, r, a, http.StatusForbidden, "Permission denied",

@@ -18,7 +18,7 @@ type action struct {
 	Done        string // a past participle, such as "replayed", for the sentences of the result page
 	Destructive bool   // the action deletes or cancels messages
 	Warning     string // shown on the confirmation page if the action is irreversible
-	state       string // the list whose messages the action applies to
+	listState   string // the list whose messages the action applies to
 	permission  permission
 
 	// apply is the store's method. It is nil for "cancel", because the stores cancel by ID.
@@ -36,7 +36,7 @@ func (a action) appliesToRow(r row) bool {
 	//
 	// The list "delayed" has all messages that are not yet due. An action applies to each outbox message there, whose
 	// Queue is empty, but to an inbox message only if it is retrying.
-	switch a.state {
+	switch a.listState {
 	case "retrying":
 		return r.Seq != 0 && (a.Name != "retry" || r.due().After(time.Now()))
 	case "delayed":
@@ -54,11 +54,11 @@ func (a action) appliesToMessage(d messageDetail) bool {
 	// "delayed" is a list of earlier releases, not a state. It has the messages that are not yet due.
 	state := d.ActionState()
 	notYetDue := (state == "scheduled" || state == "retrying") && d.At.After(time.Now())
-	if a.state == "delayed" && notYetDue {
+	if a.listState == "delayed" && notYetDue {
 		state = "delayed"
 	}
 
-	return state == a.state && a.appliesToRow(d.row)
+	return state == a.listState && a.appliesToRow(d.row)
 }
 
 // NeedsConfirmation reports whether the action needs confirmation even for a single message, because it is destructive
@@ -103,8 +103,8 @@ const (
 //   - Any other value: retrying messages that are not yet due, and scheduled outbox messages.
 func (c *console) lookupAction(box, name, state string) (a action, known bool) {
 	state = strings.ToLower(state)
-	inInbox := c.in != nil && box == "inbox"
-	inOutbox := c.out != nil && box == "outbox"
+	inInbox := c.inbox != nil && box == "inbox"
+	inOutbox := c.outbox != nil && box == "outbox"
 
 	if name == "cancel" {
 		a, known = cancelAction(box, state)
@@ -122,7 +122,7 @@ func (c *console) lookupAction(box, name, state string) (a action, known bool) {
 		a, known = c.inboxActions(state)[name]
 
 		// A scheduled inbox message has not failed, so it can be neither retried nor given up.
-		return a, known && a.state != "scheduled"
+		return a, known && a.listState != "scheduled"
 	case inOutbox:
 		a, known = c.outboxActions(state)[name]
 		return a, known
@@ -141,7 +141,7 @@ func (c *console) inboxActions(state string) map[string]action {
 			Name:       "replay",
 			Label:      "Replay",
 			Done:       "replayed",
-			state:      "dead",
+			listState:  "dead",
 			permission: mayReplay,
 			apply:      store.ReplayDead,
 		},
@@ -151,7 +151,7 @@ func (c *console) inboxActions(state string) map[string]action {
 			Done:        "discarded",
 			Destructive: true,
 			Warning:     discardWarning,
-			state:       "dead",
+			listState:   "dead",
 			permission:  mayDiscard,
 			apply:       store.DiscardDead,
 		},
@@ -159,7 +159,7 @@ func (c *console) inboxActions(state string) map[string]action {
 			Name:       "retry",
 			Label:      "Retry now",
 			Done:       "queued for retry",
-			state:      state,
+			listState:  state,
 			permission: mayReplay,
 			apply:      store.RetryNow,
 		},
@@ -167,7 +167,7 @@ func (c *console) inboxActions(state string) map[string]action {
 			Name:       "give-up",
 			Label:      "Give up",
 			Done:       "marked as dead",
-			state:      state,
+			listState:  state,
 			permission: mayDiscard,
 			apply:      store.GiveUp,
 		},
@@ -184,7 +184,7 @@ func (c *console) outboxActions(state string) map[string]action {
 		Label:      "Publish now",
 		Done:       "queued for publishing",
 		Warning:    publishEarlyWarning,
-		state:      state,
+		listState:  state,
 		permission: mayReplay,
 		apply:      store.RetryNow,
 	}
@@ -199,7 +199,7 @@ func (c *console) outboxActions(state string) map[string]action {
 			Name:       "replay",
 			Label:      "Requeue",
 			Done:       "requeued",
-			state:      "dead",
+			listState:  "dead",
 			permission: mayReplay,
 			apply:      store.Requeue,
 		},
@@ -209,7 +209,7 @@ func (c *console) outboxActions(state string) map[string]action {
 			Done:        "discarded",
 			Destructive: true,
 			Warning:     discardWarning,
-			state:       "dead",
+			listState:   "dead",
 			permission:  mayDiscard,
 			apply:       store.Discard,
 		},

@@ -29,7 +29,7 @@ type activityRow struct {
 	Processed, Failed, Dead int64
 	LastActive              time.Time
 	Bars                    barChart
-	activeAt                time.Time // LastActive as the database reported it, even if that is in the future
+	unclampedLastActive     time.Time // LastActive as the database reported it, even if that is in the future
 }
 
 // newActivityRow sums the counts of all periods of s, and builds their bar chart. The row's LastActive is never in the
@@ -41,12 +41,12 @@ func newActivityRow(s activity.Series) activityRow {
 	}
 
 	row := activityRow{
-		Processed:  total[activity.Processed],
-		Failed:     total[activity.Failed],
-		Dead:       total[activity.Dead],
-		LastActive: s.LastActive,
-		Bars:       barChartOf(s.Periods),
-		activeAt:   s.LastActive,
+		Processed:           total[activity.Processed],
+		Failed:              total[activity.Failed],
+		Dead:                total[activity.Dead],
+		LastActive:          s.LastActive,
+		Bars:                barChartOf(s.Periods),
+		unclampedLastActive: s.LastActive,
 	}
 
 	// If the database's clock is ahead, the page would show the last activity as a future time.
@@ -65,49 +65,49 @@ type activityView struct {
 	Missing, Unread bool // Missing: the activity table is unavailable. Unread: the query failed or timed out.
 
 	byName map[string]activityRow // the rows of both boxes, under the names that activity.Table.Read returns
-	at     time.Time              // when the view was read, for the cache
+	readAt time.Time              // when the view was read, for the cache
 }
 
 // activityCache holds the last result for each range.
 type activityCache struct {
-	reading chan struct{}            // a semaphore that guards the other fields
-	tables  map[*box]*activity.Table // each box's reader, created on first use
-	views   map[activityRange]activityView
+	semaphore chan struct{}            // a semaphore that guards the other fields
+	tables    map[*box]*activity.Table // each box's reader, created on first use
+	views     map[activityRange]activityView
 }
 
 func newActivityCache() *activityCache {
 	return &activityCache{
-		reading: make(chan struct{}, 1),
-		tables:  map[*box]*activity.Table{},
-		views:   map[activityRange]activityView{},
+		semaphore: make(chan struct{}, 1),
+		tables:    map[*box]*activity.Table{},
+		views:     map[activityRange]activityView{},
 	}
 }
 
-// view returns the activity of the inbox and the outbox of owner in the range r. If the cached view has expired,
+// readView returns the activity of the inbox and the outbox of owner in the range r. If the cached view has expired,
 // it queries the database and caches the result. A missing table is not an error, but sets Missing.
 //
 // The semaphore is a channel instead of a mutex, so that a request can time out while it waits for another
 // request's query.
-func (c *activityCache) view(ctx context.Context, r activityRange, owner *console) (activityView, error) {
+func (c *activityCache) readView(ctx context.Context, r activityRange, owner *console) (activityView, error) {
 	select {
-	case c.reading <- struct{}{}:
-		defer func() { <-c.reading }()
+	case c.semaphore <- struct{}{}:
+		defer func() { <-c.semaphore }()
 	case <-ctx.Done():
 		return activityView{}, ctx.Err()
 	}
 
 	// A range that was never read has the zero time, and so counts as expired.
-	if known := c.views[r]; time.Since(known.at) < owner.pace.details {
+	if known := c.views[r]; time.Since(known.readAt) < owner.intervals.detailsTTL {
 		return known, nil
 	}
 
-	v := activityView{byName: map[string]activityRow{}, at: time.Now()}
+	v := activityView{byName: map[string]activityRow{}, readAt: time.Now()}
 	err := owner.eachBox(ctx, func(ctx context.Context, b *box) error {
 		if v.Missing { // the previous box has found that the table is unavailable
 			return nil
 		}
 		if c.tables[b] == nil {
-			c.tables[b] = activity.NewTable(b.work)
+			c.tables[b] = activity.NewTable(b.unitOfWork)
 		}
 
 		all, err := c.tables[b].Read(ctx, optional.Box(b.name), r.span)

@@ -20,15 +20,15 @@ func (c *console) readAttempts(ctx context.Context, b *box, d messageDetail) ([]
 	// that are stored for that ID belong to the edited message.
 	case d.IsOriginal():
 		return nil, nil
-	case b == c.in:
+	case b == c.inbox:
 		return c.cfg.Inbox.Attempts(ctx, d.Consumer(), d.MessageID)
 	}
 	return c.cfg.Outbox.Attempts(ctx, d.Topic, d.MessageID)
 }
 
-// attemptsView returns the section for list and err, the results of readAttempts. It returns nil if there is nothing
+// newAttemptsView returns the section for list and err, the results of readAttempts. It returns nil if there is nothing
 // to show. A failed read does not fail the page: the section reports it, and a database error is also logged.
-func (c *console) attemptsView(ctx context.Context, d messageDetail, list []inbox.Attempt, err error) *attemptsView {
+func (c *console) newAttemptsView(ctx context.Context, d messageDetail, list []inbox.Attempt, err error) *attemptsView {
 	// If the message has never failed, an unreadable table hides nothing, so err is not reported.
 	if len(list) == 0 && (err == nil || d.Attempts == 0) {
 		return nil

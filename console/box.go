@@ -21,21 +21,21 @@ import (
 
 // box reads the rows of either the inbox or the outbox.
 type box struct {
-	name string // inbox or outbox
-	work *uow.UnitOfWork
-	db   *sqlrun.Runner
+	name       string // inbox or outbox
+	unitOfWork *uow.UnitOfWork
+	statements *sqlrun.Runner
 
-	marks    *optional.Feature // finds the canceled and erased messages
-	states   *msgstate.Reader  // finds the blocked and paused messages
-	contents *search.Reader    // reads payloads and metadata for a search
+	markStatements *optional.Feature // finds the canceled and erased messages
+	stateReader    *msgstate.Reader  // finds the blocked and paused messages
+	contentReader  *search.Reader    // reads payloads and metadata for a search
 
 	throttles throttlesCache // used only for the inbox
 
-	// These report which optional statements of console.sql exist. A dialect that was copied from an earlier release
-	// may lack them. In order, the statements list unfinished messages through the indexes of migration 5, count the
-	// messages that are not yet due, read the beginnings of payloads, and find the first outbox topic that does not
-	// sort before a given text.
-	hasOpenIndexed, hasDelayed, hasPreviews, hasNextTopic bool
+	// A dialect that was copied from an earlier release may lack these statements of console.sql.
+	hasIndexedListStatement bool // lists unfinished messages through the indexes of migration 5
+	hasDelayedStatement     bool // counts the messages that are not yet due
+	hasPreviewsStatement    bool
+	hasNextTopicStatement   bool
 }
 
 // newBox returns the box with the given name, "inbox" or "outbox". The error wraps [errors.ErrUnsupported] if the
@@ -56,32 +56,32 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 	db.TrustIndexes = time.Minute
 
 	return &box{
-		name:      name,
-		work:      work,
-		db:        db,
-		contents:  search.NewReader(work, optional.Box(name)),
-		marks:     optional.New(work, "console_marks.sql"),
-		states:    msgstate.NewReader(work, optional.Box(name)),
-		throttles: throttlesCache{feature: optional.New(work, "throttle_operator.sql")},
+		name:           name,
+		unitOfWork:     work,
+		statements:     db,
+		contentReader:  search.NewReader(work, optional.Box(name)),
+		markStatements: optional.New(work, "console_marks.sql"),
+		stateReader:    msgstate.NewReader(work, optional.Box(name)),
+		throttles:      throttlesCache{statements: optional.New(work, "throttle_operator.sql")},
 
-		hasOpenIndexed: db.Has(name + "_open" + sqlrun.IndexedSuffix),
-		hasDelayed:     db.Has(name + "_delayed"),
-		hasPreviews:    db.Has(name + "_previews"),
-		hasNextTopic:   db.Has(name + "_next_topic"),
+		hasIndexedListStatement: db.Has(name + "_open" + sqlrun.IndexedSuffix),
+		hasDelayedStatement:     db.Has(name + "_delayed"),
+		hasPreviewsStatement:    db.Has(name + "_previews"),
+		hasNextTopicStatement:   db.Has(name + "_next_topic"),
 	}, nil
 }
 
-// read runs the named query of console.sql, and calls the function each for every row. It chooses the way with the
+// queryEach runs the named query of console.sql, and calls the function each for every row. It chooses the way with the
 // fewest round trips.
 //
-// If ctx carries the transaction of [console.share], the query joins it. If the dialect disables table scans through
-// planner settings, which require a transaction, read begins a read-only one. Otherwise it queries without a
-// transaction, and begins one only if the driver does not support that or the error is retryable.
+// If ctx carries the transaction of [console.inSharedTransaction], the query joins it. If the dialect disables table
+// scans through planner settings, which require a transaction, queryEach begins a read-only one. Otherwise it queries
+// without a transaction, and begins one only if the driver does not support that or the error is retryable.
 //
 // The query is never repeated once a row has arrived, because the caller would get that row twice.
-func (b *box) read(ctx context.Context, name string, args []any, each func(scan func(...any) error) error) error {
-	if b.db.Sharing(ctx) {
-		return b.db.Each(ctx, name, args, each)
+func (b *box) queryEach(ctx context.Context, name string, args []any, each func(scan func(...any) error) error) error {
+	if b.statements.Sharing(ctx) {
+		return b.statements.Each(ctx, name, args, each)
 	}
 
 	// The request's context may carry a transaction of the application, which the console's queries must not
@@ -98,46 +98,49 @@ func (b *box) read(ctx context.Context, name string, args []any, each func(scan 
 	var queryErr error
 	attempt := func(ctx context.Context) error {
 		if !receivedRow {
-			queryErr = b.db.Each(ctx, name, args, receiveRow)
+			queryErr = b.statements.Each(ctx, name, args, receiveRow)
 		}
 		return queryErr
 	}
-	inTransaction := func() error { return b.work.Do(ctx, b.db.WithoutScans(attempt), uow.ReadOnly(), uow.Retry(1)) }
-	if b.db.HasSettings() {
+	inTransaction := func() error {
+		return b.unitOfWork.Do(ctx, b.statements.WithoutScans(attempt), uow.ReadOnly(), uow.Retry(1))
+	}
+	if b.statements.HasSettings() {
 		return inTransaction()
 	}
 
-	err := b.db.LookEach(ctx, name, args, receiveRow)
+	err := b.statements.LookEach(ctx, name, args, receiveRow)
 	if receivedRow {
 		return err
 	}
 
-	return b.db.Fallback(sqlrun.IfRetryable, err, inTransaction)
+	return b.statements.Fallback(sqlrun.IfRetryable, err, inTransaction)
 }
 
-// share runs fn, which may read both boxes, so that its queries share one read-only transaction and set the planner
-// settings only once; see [sqlrun.Runner.Share]. fn can run twice, because Share repeats it without a transaction
-// after some failures.
+// inSharedTransaction runs fn, which may read both boxes, so that its queries share one read-only transaction and set
+// the planner settings only once; see [sqlrun.Runner.Share]. fn can run twice, because Share repeats it without a
+// transaction after some failures.
 //
-// share begins no transaction if the boxes have separate units of work. These may use the same pool of one connection,
+// It begins no transaction if the boxes have separate units of work. These may use the same pool of one connection,
 // and a query of the second box would then wait for the connection that the transaction of the first box holds.
-func (c *console) share(ctx context.Context, fn func(context.Context) error) error {
-	if c.in != nil && c.out != nil && c.in.work != c.out.work {
+func (c *console) inSharedTransaction(ctx context.Context, fn func(context.Context) error) error {
+	if c.inbox != nil && c.outbox != nil && c.inbox.unitOfWork != c.outbox.unitOfWork {
 		return fn(ctx)
 	}
-	return cmp.Or(c.in, c.out).db.Share(ctx, fn)
+	return cmp.Or(c.inbox, c.outbox).statements.Share(ctx, fn)
 }
 
 // eachBox calls fn for the inbox and then the outbox, in as few shared transactions as possible.
 func (c *console) eachBox(ctx context.Context, fn func(context.Context, *box) error) error {
-	return c.share(ctx, func(ctx context.Context) error {
-		for _, b := range []*box{c.in, c.out} {
+	return c.inSharedTransaction(ctx, func(ctx context.Context) error {
+		for _, b := range []*box{c.inbox, c.outbox} {
 			if b == nil {
 				continue
 			}
 
-			// If c.share has begun a transaction, this call joins it. Otherwise each box gets a separate one.
-			err := b.db.Share(ctx, func(ctx context.Context) error { return fn(ctx, b) })
+			// If c.inSharedTransaction has begun a transaction, this call joins it. Otherwise each box gets a separate
+			// one.
+			err := b.statements.Share(ctx, func(ctx context.Context) error { return fn(ctx, b) })
 			if err != nil {
 				return err
 			}
@@ -149,14 +152,14 @@ func (c *console) eachBox(ctx context.Context, fn func(context.Context, *box) er
 
 // lastNumber returns the highest message number in the table, or 0 if the table is empty.
 func (b *box) lastNumber(ctx context.Context) (seq int64, err error) {
-	err = b.read(ctx, b.name+"_last", nil, func(scan func(...any) error) error { return scan(&seq) })
+	err = b.queryEach(ctx, b.name+"_last", nil, func(scan func(...any) error) error { return scan(&seq) })
 	return seq, err
 }
 
-// list runs a list statement and returns the matching rows. If the statement reached its scan
+// queryList runs a list statement and returns the matching rows. If the statement reached its scan
 // limit, end is the position of the last row that it scanned.
-func (b *box) list(ctx context.Context, name string, args ...any) (found []row, end cursor, err error) {
-	err = b.read(ctx, name, args, func(scan func(...any) error) error {
+func (b *box) queryList(ctx context.Context, name string, args ...any) (found []row, end cursor, err error) {
+	err = b.queryEach(ctx, name, args, func(scan func(...any) error) error {
 		listed, err := msgrow.Scan(scan)
 		if err != nil {
 			return err
@@ -193,7 +196,7 @@ const (
 // of an inbox message is returned without the library's internal entry.
 func (b *box) readMessage(ctx context.Context, seq int64, payload bool) (d messageDetail, err error) {
 	found := false
-	err = b.read(ctx, b.name+"_row", []any{seq, payload}, func(scan func(...any) error) (err error) {
+	err = b.queryEach(ctx, b.name+"_row", []any{seq, payload}, func(scan func(...any) error) (err error) {
 		d.Row, d.Details, err = msgrow.ScanDetails(scan)
 		found = true
 		return err
@@ -206,12 +209,12 @@ func (b *box) readMessage(ctx context.Context, seq int64, payload bool) (d messa
 	}
 
 	if d.Queue != "" { // an inbox message
-		d.Metadata = withoutHeader(d)
+		d.Metadata = metadataWithoutInternalEntry(d)
 	}
 
-	// readMarks sets Canceled and Erased in the elements of a slice, so the row is copied in and out.
+	// fillMarks sets Canceled and Erased in the elements of a slice, so the row is copied in and out.
 	rows := []row{d.row}
-	err = b.readMarks(ctx, rows)
+	err = b.fillMarks(ctx, rows)
 	d.row = rows[0]
 
 	return d, err

@@ -25,7 +25,7 @@ func cancelAction(box, state string) (action, bool) {
 		Done:        "canceled",
 		Destructive: true,
 		Warning:     "A canceled message is never delivered, and cannot be replayed. This cannot be undone.",
-		state:       state,
+		listState:   state,
 		permission:  mayDiscard,
 	}
 
@@ -50,22 +50,22 @@ func (d messageDetail) Cancelable() bool {
 	return cancelable(inInbox, d.ActionState()) || onlyClaimed
 }
 
-// cancelEach cancels each message in its own transaction, and adds the results to all. It ignores repeated
-// numbers, and stops at the first error. Only the first maxInspected messages that were not canceled get an
+// cancelEach cancels each message in its own transaction, and adds the results to total. It ignores repeated
+// numbers, and stops at the first error. Only the first maxReread messages that were not canceled get an
 // explanation.
-func (c *console) cancelEach(ctx context.Context, b *box, all *changeResult, seqs []int64) error {
+func (c *console) cancelEach(ctx context.Context, b *box, total *changeResult, seqs []int64) error {
 	for _, seq := range slices.Compact(slices.Sorted(slices.Values(seqs))) {
-		all.Asked++
-		_, unchanged, err := b.changeByID(ctx, seq, "canceled", c.controls(b).Cancel)
+		total.Asked++
+		_, whyUnchanged, err := b.changeByID(ctx, seq, "canceled", c.storeOf(b).Cancel)
 		if err != nil {
 			return err
 		}
 
 		switch {
-		case unchanged == "":
-			all.Changed.Changed++
-		case len(all.Unchanged) < maxInspected:
-			all.Unchanged = append(all.Unchanged, unchanged)
+		case whyUnchanged == "":
+			total.Changed.Changed++
+		case len(total.Unchanged) < maxReread:
+			total.Unchanged = append(total.Unchanged, whyUnchanged)
 		}
 	}
 
@@ -75,11 +75,11 @@ func (c *console) cancelEach(ctx context.Context, b *box, all *changeResult, seq
 // changeByID cancels or reschedules message seq. It reads the message, and calls change with its consumer or topic and
 // its ID. d is the message from before the change.
 //
-// unchanged is empty if the change succeeded, and otherwise a sentence for the user with the reason. done is the verb
-// for that sentence, such as "canceled" in "Message 9 was not canceled".
-func (b *box) changeByID(ctx context.Context, seq int64, done string,
+// whyUnchanged is empty if the change succeeded, and otherwise a sentence for the user with the reason. participle is
+// the verb for that sentence, such as "canceled" in "Message 9 was not canceled".
+func (b *box) changeByID(ctx context.Context, seq int64, participle string,
 	change func(ctx context.Context, name, id string) (inbox.ChangeResult, error),
-) (d messageDetail, unchanged string, err error) {
+) (d messageDetail, whyUnchanged string, err error) {
 	d, err = b.readMessage(ctx, seq, withoutPayload)
 	if errors.Is(err, errMessageNotFound) {
 		return d, fmt.Sprintf("Message %d was not found.", seq), nil
@@ -114,7 +114,7 @@ func (b *box) changeByID(ctx context.Context, seq int64, done string,
 		}
 	}
 
-	return d, fmt.Sprintf("Message %d was not %s: %s.", seq, done, why), nil
+	return d, fmt.Sprintf("Message %d was not %s: %s.", seq, participle, why), nil
 }
 
 // tooLateReason explains why a message in this state was not changed. An empty state means that the store did not find

@@ -17,9 +17,9 @@ import (
 // the messages.
 
 const (
-	// changeTime limits how long one request runs an action on all messages that match a filter.
+	// changeTimeLimit limits how long one request runs an action on all messages that match a filter.
 	// The result page then reports the progress and has a Continue button.
-	changeTime = 15 * time.Second
+	changeTimeLimit = 15 * time.Second
 	// maxWithoutTyping is the most messages that a user can discard or cancel without typing their count.
 	maxWithoutTyping = 100
 	// maxLoggedIDs is the maximum number of message IDs in a log line.
@@ -33,7 +33,7 @@ const (
 // After the action, serveChange writes the audit line and invalidates the cached counts. The result page reports how
 // many messages were changed, and the state of those that were not.
 func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) {
-	if !c.readForm(w, r, a) {
+	if !c.parseFormOrRespond(w, r, a) {
 		return
 	}
 
@@ -42,13 +42,13 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 		c.writeError(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
 		return
 	}
-	if !o.allows(a) {
+	if !o.isPermittedFor(a) {
 		c.writeForbidden(w, r, a, o.Name+" "+o.box.name)
 		return
 	}
 
 	if o.Destructive && !o.filter.Continued() { // a continued action is already confirmed
-		if err := checkConfirmed(r.PostForm); err != nil {
+		if err := validateConfirmation(r.PostForm); err != nil {
 			c.writeConfirmation(w, r, a, o, err)
 			return
 		}
@@ -57,11 +57,11 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 	// The searcher compares payloads and metadata, and is nil if the filter has no search. It prepares 0 excerpts of
 	// matches, because the result page shows none.
 	extendWriteDeadline(w)
-	s := newSearcher(c, o.box, o.filter, changeTime, 0)
+	s := newSearcher(c, o.box, o.filter, changeTimeLimit, 0)
 	result, err := c.applyWorkOrder(r.Context(), o, s)
 
 	// An action that fails may have changed some messages, so its result is logged and shown too.
-	c.audit(a, o.Name, o.box, auditFields(o, result), err)
+	c.auditAndInvalidate(a, o.Name, o.box, auditFields(o, result), err)
 
 	status := http.StatusOK
 	why := ""
@@ -69,31 +69,31 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 		status, why = describeChangeError(err)
 	}
 
-	// The Continue button submits the order again, so the order carries the totals and the position.
+	// The Continue button submits the work order again, so the work order carries the totals and the position.
 	o.Asked += result.Asked
 	o.Changed += result.Changed.Changed
 	o.Skipped += result.Skipped
-	o.filter.after = result.next
+	o.filter.after = result.continueAfter
 
-	// o.listed holds the numbers that the user has confirmed, and result.seen those that this request has reached. A
-	// retried message can fail again before the user continues, and then reappears later in the list. Removing it from
-	// o.listed keeps the next request from retrying it twice.
-	if o.listed != nil {
-		o.listed = slices.DeleteFunc(o.listed, func(seq int64) bool { return result.seen[seq] })
+	// o.listedSeqs holds the numbers that the user has confirmed, and result.visitedSeqs those that this request has
+	// reached. A retried message can fail again before the user continues, and then reappears later in the list.
+	// Removing it from o.listedSeqs keeps the next request from retrying it twice.
+	if o.listedSeqs != nil {
+		o.listedSeqs = slices.DeleteFunc(o.listedSeqs, func(seq int64) bool { return result.visitedSeqs[seq] })
 
 		// No confirmed message is left, so there is nothing to continue.
-		if len(o.listed) == 0 {
-			result.next = cursor{}
+		if len(o.listedSeqs) == 0 {
+			result.continueAfter = cursor{}
 		}
 	}
-	more := !result.next.isZero()
+	more := !result.continueAfter.isZero()
 
 	// The page's JavaScript makes a reload open this URL, instead of repeating the action. That is the list, unless
 	// the action was for a single message and left it in existence. The reload then shows that message's current
 	// state.
 	reload := o.Back()
-	if len(result.ids) == 1 && !o.Destructive && !more {
-		reload = "find?" + queryString("id", result.ids[0])
+	if len(result.messageIDs) == 1 && !o.Destructive && !more {
+		reload = "find?" + queryString("id", result.messageIDs[0])
 	}
 
 	// "Reached" is the number at which the action paused. "Others" counts the unchanged messages that have no sentence
@@ -101,17 +101,17 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 	c.render(w, r, a, status, "changed", o.Phrase("messages"), map[string]any{
 		"Order":     o,
 		"More":      more,
-		"IDs":       result.ids,
+		"IDs":       result.messageIDs,
 		"Failed":    why,
 		"Search":    s,
-		"Reached":   result.next.seq,
+		"Reached":   result.continueAfter.seq,
 		"Unchanged": result.Unchanged,
 		"Others":    result.Asked - result.Changed.Changed - len(result.Unchanged),
 		"Reload":    reload,
 	})
 }
 
-// auditFields returns the log fields that describe the selection of an order and its result.
+// auditFields returns the log fields that describe the selection of a work order and its result.
 func auditFields(o workOrder, result changeResult) watermill.LogFields {
 	fields := watermill.LogFields{"asked": result.Asked, "changed": result.Changed.Changed}
 	if len(o.Seqs) > 0 {
@@ -120,17 +120,17 @@ func auditFields(o workOrder, result changeResult) watermill.LogFields {
 		fields["filter"] = string(o.filter.forAuditLog().Query())
 	}
 
-	if len(result.ids) > 0 {
-		fields["message_uuids"] = strings.Join(result.ids, " ")
+	if len(result.messageIDs) > 0 {
+		fields["message_uuids"] = strings.Join(result.messageIDs, " ")
 	}
 
 	return fields
 }
 
-// checkConfirmed returns an error unless the form confirms a discard or a cancellation. Only the confirmation
+// validateConfirmation returns an error unless the form confirms a discard or a cancellation. Only the confirmation
 // page sends the field "count", and it adds "more" if counting stopped at a limit. In that case, or if the count
 // exceeds maxWithoutTyping, the user must also have typed the count into the field "typed".
-func checkConfirmed(form url.Values) error {
+func validateConfirmation(form url.Values) error {
 	n, err := strconv.Atoi(form.Get("count"))
 	if err != nil {
 		return errors.New("this action requires confirmation; use the button below")

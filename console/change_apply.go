@@ -18,25 +18,25 @@ import (
 type changeResult struct {
 	// The embedded Changed has the counts Asked and Changed, so the latter is written Changed.Changed.
 	outboxstore.Changed
-	ids  []string // the IDs of the first messages, for the log
-	next cursor   // where to continue, if the request reached a limit
-	// seen holds the unfinished messages that the action has reached. A retried message that fails
+	messageIDs    []string // the IDs of the first messages, for the log
+	continueAfter cursor   // where to continue, if the request reached a limit
+	// visitedSeqs holds the unfinished messages that the action has reached. A retried message that fails
 	// again gets a later due time, so the scan can reach it twice.
-	seen map[int64]bool
+	visitedSeqs map[int64]bool
 
-	Unchanged []string // one sentence per message that was not changed
-	inspected int      // the messages read so far to write those sentences
+	Unchanged   []string // one sentence per message that was not changed
+	rereadCount int      // the messages read so far to write those sentences
 }
 
 // addIDs records the message IDs of rows for the audit log, up to maxLoggedIDs in total.
-func (d *changeResult) addIDs(rows []row) {
-	for _, r := range rows[:min(len(rows), maxLoggedIDs-len(d.ids))] {
-		d.ids = append(d.ids, r.MessageID)
+func (result *changeResult) addIDs(rows []row) {
+	for _, r := range rows[:min(len(rows), maxLoggedIDs-len(result.messageIDs))] {
+		result.messageIDs = append(result.messageIDs, r.MessageID)
 	}
 }
 
 // applyWorkOrder runs the action of o in chunks of up to 1,000 messages. s searches payloads and metadata, and is
-// nil if the filter has no search. An action on all matching messages stops after changeTime, or when s reaches a
+// nil if the filter has no search. An action on all matching messages stops after changeTimeLimit, or when s reaches a
 // limit. After an error, the result still counts the changes that were committed.
 func (c *console) applyWorkOrder(ctx context.Context, o workOrder, s *searcher) (changeResult, error) {
 	if len(o.Seqs) > 0 {
@@ -46,110 +46,108 @@ func (c *console) applyWorkOrder(ctx context.Context, o workOrder, s *searcher) 
 }
 
 // applyToSelected applies the action to the messages that the user has selected by number.
-func (c *console) applyToSelected(ctx context.Context, o workOrder) (all changeResult, err error) {
-	// The stores report only a count. To tell which messages were not changed, up to maxInspected of them are read
+func (c *console) applyToSelected(ctx context.Context, o workOrder) (result changeResult, err error) {
+	// The stores report only a count. To tell which messages were not changed, up to maxReread of them are read
 	// before the action, and compared afterward. This limit does not apply to the action, which gets all of o.Seqs.
 	seqs := slices.Compact(slices.Sorted(slices.Values(o.Seqs)))
-	seqs = seqs[:min(len(seqs), maxInspected)]
+	seqs = seqs[:min(len(seqs), maxReread)]
 	before, err := o.box.readRows(ctx, seqs)
 	if err != nil {
-		return all, err
+		return result, err
 	}
 
 	// The audit log omits the messages whose state rules out the action.
-	all.addIDs(o.allowedByState(before))
+	result.addIDs(o.rowsInApplicableState(before))
 
 	if o.Name == "cancel" {
 		// Cancel has no store method for numbers. cancelEach gets a result for each message, so it needs no
 		// comparison.
-		err = c.cancelEach(ctx, o.box, &all, o.Seqs)
-		return all, err
+		err = c.cancelEach(ctx, o.box, &result, o.Seqs)
+		return result, err
 	}
 
-	all.Changed, err = o.apply(ctx, o.Seqs...)
+	result.Changed, err = o.apply(ctx, o.Seqs...)
 	if err != nil {
-		return all, err
+		return result, err
 	}
 
-	c.explainUnchanged(ctx, o, &all, seqs, before, all.Changed)
-	return all, nil
+	c.explainUnchanged(ctx, o, &result, seqs, before, result.Changed)
+	return result, nil
 }
 
-// applyToMatching scans the order's list, and applies the action to the confirmed messages that match
+// applyToMatching scans the work order's list, and applies the action to the confirmed messages that match
 // the filter. If it stops at a limit, the result has the cursor at which to continue.
-func (c *console) applyToMatching(ctx context.Context, o workOrder, s *searcher) (all changeResult, err error) {
-	deadline := time.Now().Add(changeTime)
+func (c *console) applyToMatching(ctx context.Context, o workOrder, s *searcher) (result changeResult, err error) {
+	deadline := time.Now().Add(changeTimeLimit)
 	chunkSize := outboxstore.MaxPage
 	if o.Name == "cancel" {
 		chunkSize = 1 // each message takes a transaction, so check the time after each
 	}
 
-	all.seen = map[int64]bool{}
+	result.visitedSeqs = map[int64]bool{}
 
-	// walk calls the function for each step of the scan, until it returns false. end is the cursor after that step,
-	// and is zero at the end of the list. o.settled is the filter with its time limits fixed at the confirmation.
-	err = c.walk(ctx, o.box, o.listToScan(s), o.settled(), s, func(found []row, end cursor) (bool, error) {
+	err = c.scanInSteps(ctx, o.box, o.listToScan(s), o.filterAtConfirmation(), s, func(found []row, end cursor) (bool, error) {
 		// Keep the confirmed rows that the action can change, and that this request has not reached before.
-		rest := slices.DeleteFunc(o.taken(found), func(r row) bool { return all.seen[r.Seq] })
-		for len(rest) > 0 {
-			chunk := rest[:min(len(rest), chunkSize)]
-			rest = rest[len(chunk):]
+		remaining := slices.DeleteFunc(o.keepConfirmedRows(found), func(r row) bool { return result.visitedSeqs[r.Seq] })
+		for len(remaining) > 0 {
+			chunk := remaining[:min(len(remaining), chunkSize)]
+			remaining = remaining[len(chunk):]
 
 			// A replay skips the dead messages that arrived with another message's ID, because it might repeat
 			// that message's effect.
 			rows, skipped := o.withoutReused(chunk)
-			all.Skipped += skipped
-			all.addIDs(rows)
+			result.Skipped += skipped
+			result.addIDs(rows)
 
 			seqs := make([]int64, len(rows))
 			for i, r := range rows {
 				seqs[i] = r.Seq
 
 				// Dead messages need no entry. A discarded message is gone, and a replayed message gets a new
-				// number, which the order does not cover.
+				// number, which the work order does not cover.
 				if !o.Dead() {
-					all.seen[r.Seq] = true
+					result.visitedSeqs[r.Seq] = true
 				}
 			}
 
-			if err := c.applyChunk(ctx, o, &all, seqs, rows); err != nil {
+			if err := c.applyChunk(ctx, o, &result, seqs, rows); err != nil {
 				return false, err
 			}
 
-			// Time has run out within this step. The cursor end would skip the rows in rest, so continue after the
+			// Time has run out within this step. The cursor end would skip the remaining rows, so continue after the
 			// chunk.
-			if len(rest) > 0 && time.Now().After(deadline) {
-				all.next = chunk[len(chunk)-1].cursor()
+			if len(remaining) > 0 && time.Now().After(deadline) {
+				result.continueAfter = chunk[len(chunk)-1].cursor()
 				return false, nil
 			}
 		}
 
-		all.next = end
+		result.continueAfter = end
 		return time.Now().Before(deadline), nil
 	})
 	if err != nil {
-		all.next = cursor{} // the result page offers no Continue button after an error
-		return all, err
+		result.continueAfter = cursor{} // the result page offers no Continue button after an error
+		return result, err
 	}
 
-	return all, nil
+	return result, nil
 }
 
-// applyChunk applies the action to the messages seqs, and adds the result to all. before holds their
+// applyChunk applies the action to the messages seqs, and adds the outcome to result. before holds their
 // rows as the scan has found them.
-func (c *console) applyChunk(ctx context.Context, o workOrder, all *changeResult, seqs []int64, before []row) error {
+func (c *console) applyChunk(ctx context.Context, o workOrder, result *changeResult, seqs []int64, before []row) error {
 	if o.Name == "cancel" {
-		return c.cancelEach(ctx, o.box, all, seqs)
+		return c.cancelEach(ctx, o.box, result, seqs)
 	}
 
 	// The counts include the changes that the store committed before an error.
 	changed, err := o.apply(ctx, seqs...)
-	all.Asked += changed.Asked
-	all.Changed.Changed += changed.Changed
+	result.Asked += changed.Asked
+	result.Changed.Changed += changed.Changed
 	if err != nil {
 		return err
 	}
 
-	c.explainUnchanged(ctx, o, all, seqs, before, changed)
+	c.explainUnchanged(ctx, o, result, seqs, before, changed)
 	return nil
 }

@@ -65,8 +65,8 @@ func lineChartsOf(s sample) map[string]lineCharts {
 		}
 
 		lines := lineCharts{
-			Depth:  polylinePoints(points, s.at, depthOf),
-			Oldest: polylinePoints(points, s.at, oldestOf),
+			Depth:  polylinePoints(points, s.countsReadAt, depthOf),
+			Oldest: polylinePoints(points, s.countsReadAt, oldestOf),
 			Since:  points[0].at,
 		}
 		for _, p := range points {

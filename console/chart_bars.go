@@ -14,11 +14,11 @@ import (
 
 // The layout of an activity chart, in SVG user units. now.html repeats the size and the axis.
 const (
-	barsWidth  = 300
-	barsAxis   = 16 // the position of the horizontal axis
-	barsLength = 14 // the length of the longest bar
-	barsMarks  = 32 // the top of the crosses for dead messages
-	maxBars    = 24 // more would be too narrow to read
+	barsWidth    = 300
+	barsAxis     = 16 // the position of the horizontal axis
+	barsLength   = 14 // the length of the longest bar
+	barsCrossTop = 32 // the top of the crosses for dead messages
+	maxBars      = 24 // more would be too narrow to read
 )
 
 // barChart holds the SVG paths of an activity chart. Position and shape distinguish the kinds: processed
@@ -61,7 +61,7 @@ func barChartOf(periods []activity.Counts) (b barChart) {
 
 		// The cross is two diagonals in a square of 6 units. It is centered on the bar, whose width is step-2.
 		if counts[activity.Dead] > 0 {
-			_, _ = fmt.Fprintf(&dead, "M%d %dl6 6m0-6l-6 6", x+(step-8)/2, barsMarks)
+			_, _ = fmt.Fprintf(&dead, "M%d %dl6 6m0-6l-6 6", x+(step-8)/2, barsCrossTop)
 		}
 	}
 

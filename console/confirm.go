@@ -13,49 +13,49 @@ import (
 // and lists their numbers in its form, so that the action skips messages that arrive later.
 //
 // This file keeps counting and listing apart. Counting gives the number that the user sees, and may stop early
-// with a lower bound. Listing records message numbers in [workOrder.listed]. A searcher, s, compares payloads and
+// with a lower bound. Listing records message numbers in [workOrder.listedSeqs]. A searcher, s, compares payloads and
 // metadata, and is nil if the filter has no search. A "reused-" row is a dead message that arrived with the ID of
 // another message, so that its replay may repeat that message's effect.
 
 const (
-	// countTime is how long the confirmation page counts dead messages. It counts for longer if it
+	// countTimeLimit is how long the confirmation page counts dead messages. It counts for longer if it
 	// has not yet found a match.
-	countTime = 150 * time.Millisecond
+	countTimeLimit = 150 * time.Millisecond
 	// sampleSize is the number of sample messages on the confirmation page.
 	sampleSize = 5
-	// maxListed ends the listing of numbers, so that the form typically has less than the 1 MiB that
+	// maxListedNumbers ends the listing of numbers, so that the form typically has less than the 1 MiB that
 	// many proxies allow.
-	maxListed = 500_000
+	maxListedNumbers = 500_000
 )
 
-// confirmationCount describes the messages that an order applies to.
+// confirmationCount describes the messages that a work order applies to.
 type confirmationCount struct {
-	n      int   // the count that the page shows; a lower bound if next is set
+	total  int   // the count that the page shows; a lower bound if uncountedAfter is set
 	sample []row // the first messages, at most sampleSize
-	// reused is the number of "reused-" rows, of which the page warns. A replay of selected messages includes them,
-	// and so does n. A replay of all matching messages skips them, and n omits them.
-	reused int
-	next   cursor // where counting stopped, if more messages may match
+	// reusedRows is the number of "reused-" rows, of which the page warns. A replay of selected messages includes them,
+	// and so does total. A replay of all matching messages skips them, and total omits them.
+	reusedRows     int
+	uncountedAfter cursor // where counting stopped, if more messages may match
 
-	listed numberSet // the numbers for workOrder.listed; nil if the user has selected the messages
-	rest   cursor    // where listing stopped, if before the end
+	listedSeqs    numberSet // the numbers for workOrder.listedSeqs; nil if the user has selected the messages
+	unlistedAfter cursor    // where listing stopped, if before the end
 }
 
 // add counts rows, and fills the sample from them.
-func (t *confirmationCount) add(rows []row) {
-	t.n += len(rows)
-	t.sample = append(t.sample, rows[:min(len(rows), sampleSize-len(t.sample))]...)
+func (count *confirmationCount) add(rows []row) {
+	count.total += len(rows)
+	count.sample = append(count.sample, rows[:min(len(rows), sampleSize-len(count.sample))]...)
 }
 
-// count describes the messages that o applies to now. It applies its own time limits.
+// countForConfirmation describes the messages that o applies to now. It applies its own time limits.
 //
 // The action must skip the messages that enter the list after the user has seen the page. No column records when an
-// unfinished message entered a list, so count lists all their numbers, even after counting has stopped.
+// unfinished message entered a list, so this function lists all their numbers, even after counting has stopped.
 //
 // The dead list is ordered by the time of death, which excludes most later messages. But a message can die before the
 // page is loaded, and its transaction can commit afterward. It then appears among the newest dead messages, although
-// the user never saw it. count therefore lists the newest numbers of that list too.
-func (c *console) count(ctx context.Context, o workOrder, s *searcher) (confirmationCount, error) {
+// the user never saw it. It therefore lists the newest numbers of that list too.
+func (c *console) countForConfirmation(ctx context.Context, o workOrder, s *searcher) (confirmationCount, error) {
 	switch {
 	case len(o.Seqs) > 0:
 		ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
@@ -70,96 +70,94 @@ func (c *console) count(ctx context.Context, o workOrder, s *searcher) (confirma
 
 // countByListing counts unfinished messages without a search. All their numbers must be listed
 // anyway, so that list gives the count.
-func (c *console) countByListing(ctx context.Context, o workOrder) (all confirmationCount, err error) {
+func (c *console) countByListing(ctx context.Context, o workOrder) (count confirmationCount, err error) {
 	// o.countFrom is zero, unless the user continues where an earlier confirmation page has stopped.
-	all.rest = o.countFrom
-	err = c.listRest(ctx, o, o.listToScan(nil), &all, all.add)
+	count.unlistedAfter = o.countFrom
+	err = c.listRemainingNumbers(ctx, o, o.listToScan(nil), &count, count.add)
 
-	all.n = len(all.listed) // a scan can find a message twice, so the number of rows may be higher
-	if all.n == 0 {
+	count.total = len(count.listedSeqs) // a scan can find a message twice, so the number of rows may be higher
+	if count.total == 0 {
 		// If listing stopped before it found a message, the page offers to continue from there.
-		all.next = all.rest
+		count.uncountedAfter = count.unlistedAfter
 	}
 
-	return all, err
+	return count, err
 }
 
 // countUpToLimit counts dead messages or the matches of a search, until it reaches a limit of count
 // or time.
-func (c *console) countUpToLimit(ctx context.Context, o workOrder, s *searcher) (all confirmationCount, err error) {
+func (c *console) countUpToLimit(ctx context.Context, o workOrder, s *searcher) (count confirmationCount, err error) {
 	counting, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 
-	t, _ := tabOf(o.box, o.state)
+	t, _ := lookupTab(o.box, o.listState)
 
-	// o.settled is the filter with its time limits fixed at the confirmation. o.taken, below, removes the rows that
-	// the action cannot change, or that arrived later.
 	began := time.Now()
-	f := o.settled()
+	f := o.filterAtConfirmation()
 
 	// Continue where an earlier request stopped without finding a match.
 	f.after = cmp.Or(o.countFrom, f.after)
-	all.reused = o.reusedBeforeCountFrom
+	count.reusedRows = o.reusedBeforeCountFrom
 
 	var seqs []int64
-	err = c.walk(counting, o.box, t, f, s, func(found []row, end cursor) (bool, error) {
-		rows, skipped := o.withoutReused(o.taken(found))
-		all.add(rows)
+	err = c.scanInSteps(counting, o.box, t, f, s, func(found []row, end cursor) (bool, error) {
+		rows, skipped := o.withoutReused(o.keepConfirmedRows(found))
+		count.add(rows)
 		seqs = appendNumbers(seqs, rows)
-		all.reused += skipped
-		all.next = end
+		count.reusedRows += skipped
+		count.uncountedAfter = end
 
-		// countTime applies only after the first match, because the page has nothing to confirm without one. It
+		// countTimeLimit applies only after the first match, because the page has nothing to confirm without one. It
 		// does not apply to a search, which has its own time limit.
-		hasTime := all.n == 0 || s != nil || time.Since(began) < countTime
-		return all.n < maxCounted && hasTime, nil
+		hasTime := count.total == 0 || s != nil || time.Since(began) < countTimeLimit
+		return count.total < maxCounted && hasTime, nil
 	})
 
-	more := !all.next.isZero()
+	more := !count.uncountedAfter.isZero()
 
 	// A search that times out after some progress is not an error. The page reports its count as incomplete.
 	searchCanContinue := s != nil && more && timedOut(counting, err)
 	if err != nil && !searchCanContinue {
-		return all, err
+		return count, err
 	}
 
-	all.listed = numberSetOf(seqs)
-	all.rest = all.next
-	if all.n == 0 || !more || o.Dead() {
-		return all, nil
+	count.listedSeqs = numberSetOf(seqs)
+	count.unlistedAfter = count.uncountedAfter
+	if count.total == 0 || !more || o.Dead() {
+		return count, nil
 	}
 
 	// A search of unfinished messages has stopped early. List the remaining numbers without searching them. The
 	// content of a number never changes, so the action gets the same matches when it searches them later.
-	err = c.listRest(ctx, o, t, &all, func([]row) {})
-	return all, err
+	err = c.listRemainingNumbers(ctx, o, t, &count, func([]row) {})
+	return count, err
 }
 
-// listRest adds the numbers that follow all.rest in the list t to all.listed, and passes their rows to the function
-// each. It ignores the search. It stops at the end of the list, at maxListed numbers or at its timeout, and advances
-// all.rest to that position, which is zero at the end of the list.
+// listRemainingNumbers adds the numbers that follow count.unlistedAfter in the list t to count.listedSeqs, and passes
+// their rows to the function each. It ignores the search. It stops at the end of the list, at maxListedNumbers numbers
+// or at its timeout, and advances count.unlistedAfter to that position, which is zero at the end of the list.
 //
 // Listing may take as long as an action, even if Config.Timeout is shorter. A timeout is an error only if there is no
 // progress to report.
-func (c *console) listRest(ctx context.Context, o workOrder, t tab, all *confirmationCount, each func([]row)) error {
-	ctx, cancel := context.WithTimeout(ctx, max(changeTime, c.cfg.Timeout))
+func (c *console) listRemainingNumbers(ctx context.Context, o workOrder, t tab, count *confirmationCount, each func([]row)) error {
+	ctx, cancel := context.WithTimeout(ctx, max(changeTimeLimit, c.cfg.Timeout))
 	defer cancel()
 
-	f := o.settled()
-	seqs := []int64(all.listed)
-	f.after = all.rest
+	f := o.filterAtConfirmation()
+	seqs := []int64(count.listedSeqs)
+	f.after = count.unlistedAfter
 
-	err := c.walk(ctx, o.box, t, f, nil, func(found []row, end cursor) (bool, error) {
-		rows := o.taken(found)
+	err := c.scanInSteps(ctx, o.box, t, f, nil, func(found []row, end cursor) (bool, error) {
+		rows := o.keepConfirmedRows(found)
 		each(rows)
 		seqs = appendNumbers(seqs, rows)
-		all.rest = end
-		return len(seqs) < maxListed, nil
+		count.unlistedAfter = end
+		return len(seqs) < maxListedNumbers, nil
 	})
 
-	all.listed = numberSetOf(seqs)
+	count.listedSeqs = numberSetOf(seqs)
 
-	progressed := len(seqs) > 0 || all.rest != f.after
+	progressed := len(seqs) > 0 || count.unlistedAfter != f.after
 	if timedOut(ctx, err) && progressed {
 		return nil
 	}
@@ -176,7 +174,7 @@ func appendNumbers(seqs []int64, rows []row) []int64 {
 }
 
 // countSelected describes the messages that the user has selected by number.
-func (o workOrder) countSelected(ctx context.Context) (all confirmationCount, err error) {
+func (o workOrder) countSelected(ctx context.Context) (count confirmationCount, err error) {
 	seqs := o.Seqs
 
 	// Reading the sample is enough, except for a replay, whose page must warn of every "reused-" row in the
@@ -187,20 +185,20 @@ func (o workOrder) countSelected(ctx context.Context) (all confirmationCount, er
 
 	rows, err := o.box.readRows(ctx, seqs)
 	if err != nil {
-		return all, err
+		return count, err
 	}
 
-	rows = o.allowedByState(rows)
-	all.add(rows)
+	rows = o.rowsInApplicableState(rows)
+	count.add(rows)
 
 	// Only the first sampleSize messages may have been read, so the states of the others can be unknown. A larger
 	// selection is therefore counted in full, including messages that the action will not change.
 	if len(o.Seqs) > sampleSize {
-		all.n = len(o.Seqs)
+		count.total = len(o.Seqs)
 	}
-	all.reused = o.reusedIn(rows...)
+	count.reusedRows = o.countReused(rows...)
 
-	return all, nil
+	return count, nil
 }
 
 // serveConfirm serves the confirmation page of an action.
@@ -210,7 +208,7 @@ func (c *console) serveConfirm(w http.ResponseWriter, r *http.Request, a Access)
 		c.writeError(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
 		return
 	}
-	if !o.allows(a) {
+	if !o.isPermittedFor(a) {
 		c.writeForbidden(w, r, a, "")
 		return
 	}
@@ -226,11 +224,11 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 	defer cancel()
 
 	// A rejected confirmation is counted again, so drop the numbers that its form had.
-	o.listed = nil
-	o.rest = cursor{}
+	o.listedSeqs = nil
+	o.unlistedAfter = cursor{}
 
 	// Record the highest message number, so that the action skips the messages that are stored after this point. A
-	// selection by number needs no such limit, and an order from an earlier confirmation page already has one.
+	// selection by number needs no such limit, and a work order from an earlier confirmation page already has one.
 	if o.Last == 0 && len(o.Seqs) == 0 {
 		last, err := o.box.lastNumber(ctx)
 		if err != nil {
@@ -243,7 +241,7 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 	// The search pauses after half of the timeout, so that it normally stops between queries, and can be continued. It
 	// prepares excerpts only for the sample.
 	s := newSearcher(c, o.box, o.filter, c.cfg.Timeout/2, sampleSize)
-	all, err := c.count(r.Context(), o, s)
+	count, err := c.countForConfirmation(r.Context(), o, s)
 	if err != nil {
 		c.writeQueryError(ctx, w, r, a, err)
 		return
@@ -252,40 +250,40 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 	ctx, cancel = context.WithTimeout(r.Context(), c.cfg.Timeout) // counting may have used the whole timeout
 	defer cancel()
 
-	t, _ := tabOf(o.box, o.state)
+	t, _ := lookupTab(o.box, o.listState)
 
 	// Without the indexes of migration 5, a list can omit messages. The action would omit them too, so the page
 	// warns.
-	cut, err := c.listMayBeCut(ctx, o.box, t, o.filter)
+	mayBeIncomplete, err := c.listMayBeIncomplete(ctx, o.box, t, o.filter)
 	if err != nil {
 		c.writeQueryError(ctx, w, r, a, err)
 		return
 	}
 
-	// The page's form and links encode the order, so record in it what was counted.
-	more := !all.next.isZero()
+	// The page's form and links encode the work order, so record in it what was counted.
+	more := !count.uncountedAfter.isZero()
 	switch {
-	case all.n == 0 && more: // the page offers to continue searching
-		o.countFrom = all.next
-		o.reusedBeforeCountFrom = all.reused
-	case all.n == 0: // there is nothing to confirm
+	case count.total == 0 && more: // the page offers to continue searching
+		o.countFrom = count.uncountedAfter
+		o.reusedBeforeCountFrom = count.reusedRows
+	case count.total == 0: // there is nothing to confirm
 	case len(o.Seqs) == 0: // restrict the action to the messages that are in the list now
-		o.listed = all.listed
-		o.rest = all.rest
-	case all.n == len(all.sample): // the sample has every selected message that the action applies to; drop the others
-		o.Seqs = appendNumbers(nil, all.sample)
+		o.listedSeqs = count.listedSeqs
+		o.unlistedAfter = count.unlistedAfter
+	case count.total == len(count.sample): // the sample has every selected message that the action applies to; drop the others
+		o.Seqs = appendNumbers(nil, count.sample)
 	}
 
 	var previews map[int64]preview
 	if s != nil { // show why the messages match
-		sources, readErr := c.readPreviewSources(ctx, o.box, all.sample, a)
+		sources, readErr := c.readPreviewSources(ctx, o.box, count.sample, a)
 		previews = c.buildPreviews(ctx, sources, readErr)
 	}
 
 	// If the action applies to none of the selected messages, the page gives the reason for each. No action has run,
 	// so explainUnchanged gets the result that one would have had: all asked, none changed.
 	var none changeResult
-	if all.n == 0 {
+	if count.total == 0 {
 		c.explainUnchanged(ctx, o, &none, o.Seqs, nil, outboxstore.Changed{Asked: len(o.Seqs)})
 	}
 
@@ -295,23 +293,23 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 	}
 
 	// If the page shows every match, the action takes their numbers instead of searching again.
-	byNumber := s != nil && len(o.Seqs) == 0 && !more && all.n == len(all.sample)
+	byNumber := s != nil && len(o.Seqs) == 0 && !more && count.total == len(count.sample)
 
 	c.render(w, r, a, status, "confirm", o.Phrase("messages"), map[string]any{
 		"Order":     o,
-		"Count":     all.n,
+		"Count":     count.total,
 		"More":      more,
-		"First":     all.sample,
-		"Typed":     o.Destructive && (all.n > maxWithoutTyping || more),
+		"First":     count.sample,
+		"Typed":     o.Destructive && (count.total > maxWithoutTyping || more),
 		"Fault":     rejection,
 		"Tab":       t,
-		"Cut":       cut && len(o.Seqs) == 0,
-		"Listed":    len(o.listed),
+		"Cut":       mayBeIncomplete && len(o.Seqs) == 0,
+		"Listed":    len(o.listedSeqs),
 		"Unchanged": none.Unchanged,
-		"Reused":    all.reused,
+		"Reused":    count.reusedRows,
 		"Previews":  previews,
 		"Search":    s,
-		"Reached":   t.reached(all.next),
+		"Reached":   t.describePosition(count.uncountedAfter),
 		"ByNumber":  byNumber,
 	})
 }

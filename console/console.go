@@ -52,8 +52,8 @@ type Config struct {
 	Logger watermill.LoggerAdapter
 }
 
-// prepare fills in the defaults, and returns all problems of the configuration joined in one error.
-func (cfg *Config) prepare() error {
+// validateAndSetDefaults fills in the defaults, and returns all problems of the configuration joined in one error.
+func (cfg *Config) validateAndSetDefaults() error {
 	var errs []error
 	if cfg.Inbox == nil && cfg.Outbox == nil {
 		errs = append(errs, errors.New("console: Config has neither Inbox nor Outbox; set at least one"))
@@ -95,18 +95,18 @@ func isHTTPURL(text string) bool {
 // console serves the HTTP requests.
 type console struct {
 	cfg          Config
-	in           *box     // nil without an inbox
-	out          *box     // nil without an outbox
-	pace         pace     // how long each kind of query result is cached
-	sampler      *sampler // caches the message counts and failure groups, and records the charts' history
+	inbox        *box           // nil without an inbox
+	outbox       *box           // nil without an outbox
+	intervals    cacheIntervals // how long each kind of query result is cached
+	sampler      *sampler       // caches the message counts and failure groups, and records the charts' history
 	pauses       *pausesCache
-	outboxChecks *outboxChecks // nil without an outbox
+	outboxAlerts *outboxAlertQueries // nil without an outbox
 
 	rowSecurity *rowSecurityCache
 }
 
 //go:embed assets
-var embedded embed.FS
+var assetFiles embed.FS
 
 // New returns the console's HTTP handler. It does not query the database before the first request.
 //
@@ -118,7 +118,7 @@ var embedded embed.FS
 // privileges on its tables. Without them, the console hides the pause buttons, and otherwise shows
 // the remedy. It notices the migration within two minutes, without a restart.
 func New(cfg Config) (http.Handler, error) {
-	err := cfg.prepare()
+	err := cfg.validateAndSetDefaults()
 	if err != nil {
 		return nil, err
 	}
@@ -126,27 +126,27 @@ func New(cfg Config) (http.Handler, error) {
 	c := &console{cfg: cfg, pauses: newPausesCache(), rowSecurity: newRowSecurityCache()}
 
 	if cfg.Inbox != nil {
-		c.in, err = newBox("inbox", cfg.Inbox.UnitOfWork())
+		c.inbox, err = newBox("inbox", cfg.Inbox.UnitOfWork())
 		if err != nil {
 			return nil, err
 		}
 	}
 
 	if cfg.Outbox != nil {
-		c.out, err = newBox("outbox", cfg.Outbox.UnitOfWork())
+		c.outbox, err = newBox("outbox", cfg.Outbox.UnitOfWork())
 		if err != nil {
 			return nil, err
 		}
-		c.outboxChecks = newOutboxChecks(cfg.Outbox.UnitOfWork())
+		c.outboxAlerts = newOutboxAlertQueries(cfg.Outbox.UnitOfWork())
 	}
 
-	c.pace = paceOf(c.in, c.out)
+	c.intervals = cacheIntervalsFor(c.inbox, c.outbox)
 
 	// The sampler caches the failure groups for all pages, so it reads them without a filter.
 	groupAll := func(ctx context.Context) (failureGroups, error) { return c.readFailures(ctx, filter{}) }
-	c.sampler = newSampler(c.pace, c.readCounts, groupAll)
+	c.sampler = newSampler(c.intervals, c.readCounts, groupAll)
 
 	// summary.Console is an http.Handler that also carries the function for the overview's summary. Other packages of
 	// the library can reach that function through the internal type, so this package need not export it.
-	return &summary.Console{Handler: c.handler(), Summary: c.summarize}, nil
+	return &summary.Console{Handler: c.routes(), Summary: c.summarize}, nil
 }

@@ -14,9 +14,9 @@ import (
 // This file has what the handlers that change something share: access to either store, the audit log, and the
 // result and error pages.
 
-// controls is the set of operations that the inbox and outbox stores have in common, so that one handler serves both.
-// name is a consumer in the inbox, and a topic in the outbox.
-type controls interface {
+// controlStore is the set of operations that the inbox and outbox stores have in common, so that one handler serves
+// both. name is a consumer in the inbox, and a topic in the outbox.
+type controlStore interface {
 	Pause(ctx context.Context, p inbox.Pause) (bool, error)
 	Resume(ctx context.Context, name string) (bool, error)
 	Pauses(ctx context.Context) ([]inbox.Pause, error)
@@ -24,18 +24,18 @@ type controls interface {
 	Reschedule(ctx context.Context, name, messageID string, due time.Time) (inbox.ChangeResult, error)
 }
 
-// controls returns the store of b.
-func (c *console) controls(b *box) controls {
-	if b == c.in {
+// storeOf returns the store of b.
+func (c *console) storeOf(b *box) controlStore {
+	if b == c.inbox {
 		return c.cfg.Inbox
 	}
 	return c.cfg.Outbox
 }
 
-// audit writes the audit log line of a change, which may have failed with err. It also invalidates the cached
-// counts, failure groups and pauses, so that the next page shows the change. It does so after an error too,
+// auditAndInvalidate writes the audit log line of a change, which may have failed with err. It also invalidates the
+// cached counts, failure groups and pauses, so that the next page shows the change. It does so after an error too,
 // because a part of the change may have been committed.
-func (c *console) audit(a Access, action string, b *box, fields watermill.LogFields, err error) {
+func (c *console) auditAndInvalidate(a Access, action string, b *box, fields watermill.LogFields, err error) {
 	c.sampler.invalidate()
 	fields = fields.Add(watermill.LogFields{"user": a.User, "action": action, "box": b.name})
 	if err != nil {
@@ -45,15 +45,15 @@ func (c *console) audit(a Access, action string, b *box, fields watermill.LogFie
 	}
 }
 
-// auditOne is like audit, for a change of one message or one pause. It adds the counts "asked" and "changed" to
-// fields, in place, so that the line has the same form as that of an action on many messages.
-func (c *console) auditOne(a Access, action string, b *box, fields watermill.LogFields, changed bool, err error) {
+// auditOneAndInvalidate is like audit, for a change of one message or one pause. It adds the counts "asked" and
+// "changed" to fields, in place, so that the line has the same form as that of an action on many messages.
+func (c *console) auditOneAndInvalidate(a Access, action string, b *box, fields watermill.LogFields, changed bool, err error) {
 	fields["asked"] = 1
 	fields["changed"] = 0
 	if changed {
 		fields["changed"] = 1
 	}
-	c.audit(a, action, b, fields, err)
+	c.auditAndInvalidate(a, action, b, fields, err)
 }
 
 // describeChangeError returns the HTTP status and the explanation for a change that failed with err. Only the text of
@@ -69,14 +69,14 @@ func describeChangeError(err error) (status int, why string) {
 	return http.StatusServiceUnavailable, "A database error stopped the action. Changes made before the error remain in effect. See the log for the error."
 }
 
-// outcome is the result page of a change of one message or one pause.
-type outcome struct {
+// outcomeView is the result page of a change of one message or one pause.
+type outcomeView struct {
 	Result, Note string
 	Back, Label  string // the relative URL and the text of the link
 }
 
 // writeOutcome responds with the result of a change, or with its error.
-func (c *console) writeOutcome(w http.ResponseWriter, r *http.Request, a Access, title string, result outcome, err error) {
+func (c *console) writeOutcome(w http.ResponseWriter, r *http.Request, a Access, title string, result outcomeView, err error) {
 	if err != nil {
 		status, why := describeChangeError(err)
 		c.writeError(w, r, a, status, title, why)

@@ -14,12 +14,12 @@ import (
 // number, and use at and seq. The rows of deduplication records and failure records are ordered by time, consumer and
 // message ID instead, and seq is then 0.
 //
-// Some lists consist of several scans, which run one after another. part says which of them the position is in.
+// Some lists consist of several scans, which run one after another. scanIndex says which of them the position is in.
 type cursor struct {
 	at           time.Time
 	seq          int64
 	consumer, id string
-	part         int // which scan to continue, if the list has several; see chainScans
+	scanIndex    int // which scan to continue, if the list has several; see chainScans
 }
 
 // isZero reports whether the cursor is unset. A scan that gets such a cursor starts at the beginning
@@ -27,12 +27,12 @@ type cursor struct {
 func (p cursor) isZero() bool { return p == cursor{} }
 
 // String encodes the cursor for the "after" query parameter. The form is MICROS.SEQ or, without a message number,
-// MICROS.0:CONSUMER:ID. MICROS is the Unix time in microseconds. If part is not 0, the text has the prefix pPART-, as
-// in "p1-". The consumer and the ID are escaped, because they can contain colons.
+// MICROS.0:CONSUMER:ID. MICROS is the Unix time in microseconds. If scanIndex is not 0, the text has the prefix
+// pINDEX-, as in "p1-". The consumer and the ID are escaped, because they can contain colons.
 func (p cursor) String() string {
-	// p is a copy, so clearing its part only makes the recursive call format the remaining fields.
-	if part := p.part; part != 0 {
-		p.part = 0
+	// p is a copy, so clearing its scanIndex only makes the recursive call format the remaining fields.
+	if part := p.scanIndex; part != 0 {
+		p.scanIndex = 0
 		return fmt.Sprintf("p%d-%s", part, p.String())
 	}
 	if p.seq != 0 {
@@ -46,7 +46,7 @@ func parseCursor(text string) (p cursor, err error) {
 	if rest, chained := strings.CutPrefix(text, "p"); chained {
 		var part string
 		part, text, _ = strings.Cut(rest, "-")
-		p.part, err = strconv.Atoi(part)
+		p.scanIndex, err = strconv.Atoi(part)
 		if err != nil {
 			return p, errInvalidForm
 		}

@@ -23,5 +23,5 @@ package console
 //   - An action, such as Replay: actions.go defines them, and order.go the request to run one.
 //     confirm.go counts the messages, and change.go and change_apply.go change them.
 //   - The overview: overview.go serves it, report.go gathers its data, and summary.go finds the
-//     problems. sampler.go caches the counts, and pace.go sets how often they are read.
+//     problems. sampler.go caches the counts, and intervals.go sets how often they are read.
 //   - One message: message.go shows it, and edit.go edits it.

@@ -28,14 +28,14 @@ import (
 // If the form is invalid, the handler shows it again and changes nothing.
 func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
-		if !c.readForm(w, r, a) {
+		if !c.parseFormOrRespond(w, r, a) {
 			return
 		}
 
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 		defer cancel()
 
-		seq, d, err := b.readRequested(ctx, r)
+		seq, d, err := b.readMessageInPath(ctx, r)
 
 		// The message has been edited, replayed or discarded since the form was loaded, perhaps by this same
 		// form.
@@ -55,21 +55,21 @@ func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			return
 		}
 
-		store := c.cfg.Outbox.Edit
-		if b == c.in {
-			store = c.cfg.Inbox.EditDead
+		saveEdit := c.cfg.Outbox.Edit
+		if b == c.inbox {
+			saveEdit = c.cfg.Inbox.EditDead
 		}
 
 		// Config.Timeout limits only reads, so the change gets the request's context instead of ctx.
 		extendWriteDeadline(w)
-		changed, err := store(r.Context(), seq, change)
+		changed, err := saveEdit(r.Context(), seq, change)
 		if errors.Is(err, outboxstore.ErrInvalid) {
 			c.rejectEdit(w, r, a, b, d, err)
 			return
 		}
 
-		// An edit has its own log events, so it does not use c.audit, and must invalidate the cached counts
-		// itself.
+		// An edit has its own log events, so it does not use c.auditAndInvalidate, and must invalidate the cached
+		// counts itself.
 		c.sampler.invalidate()
 		fields := watermill.LogFields{
 			"user":         a.User,
@@ -93,7 +93,7 @@ func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, A
 
 		// After a double click, two requests both read the message above. The first edit gives it a new number, so the
 		// second changes nothing, and finds the old number gone.
-		if changed.Changed == 0 && hasMessageID(r) && c.isGone(r.Context(), b, seq) {
+		if changed.Changed == 0 && hasMessageID(r) && c.isNumberGone(r.Context(), b, seq) {
 			c.writeOutdatedEdit(w, r, a, b, http.StatusOK)
 			return
 		}
@@ -101,7 +101,7 @@ func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, A
 		// If the store changed nothing, the page gives the message's current state as the reason. explainUnchanged is
 		// written for the actions of lists, so asOrder presents the edit as such an action on a dead message.
 		var result changeResult
-		asOrder := workOrder{action: action{Done: "edited", state: "dead"}, box: b}
+		asOrder := workOrder{action: action{Done: "edited", listState: "dead"}, box: b}
 		c.explainUnchanged(r.Context(), asOrder, &result, []int64{seq}, nil, changed)
 
 		c.writePage(w, r, a, "edited", "Edit a message", map[string]any{
@@ -143,10 +143,10 @@ func (c *console) prepareEdit(d messageDetail, r *http.Request, a Access) (chang
 //
 // A field that is absent or equals the stored content stays nil in the result, which leaves that content
 // unchanged. With Config.Payload, the user cannot see the stored payload, so a submitted payload is ignored.
-func (c *console) parseEdit(d messageDetail, r *http.Request, a Access) (m inbox.Edit, err error) {
-	m.By = a.User
-	if m.By == "" {
-		m.By = rowformat.UnnamedEditor
+func (c *console) parseEdit(d messageDetail, r *http.Request, a Access) (edit inbox.Edit, err error) {
+	edit.By = a.User
+	if edit.By == "" {
+		edit.By = rowformat.UnnamedEditor
 	}
 
 	if values, sent := r.PostForm["payload"]; sent && c.cfg.Payload == nil {
@@ -155,7 +155,7 @@ func (c *console) parseEdit(d messageDetail, r *http.Request, a Access) (m inbox
 			text = strings.ReplaceAll(text, "\r\n", "\n")
 		}
 		if text != string(d.Payload) {
-			m.Payload = []byte(text)
+			edit.Payload = []byte(text)
 		}
 	}
 
@@ -163,18 +163,18 @@ func (c *console) parseEdit(d messageDetail, r *http.Request, a Access) (m inbox
 		var metadata map[string]string
 		isObject := json.Unmarshal([]byte(values[0]), &metadata) == nil && metadata != nil // "null" decodes without an error
 		if !isObject {
-			return m, errors.New(`metadata must be a JSON object of strings, such as {"key": "value"}`)
+			return edit, errors.New(`metadata must be a JSON object of strings, such as {"key": "value"}`)
 		}
 
 		// Both sides are encoded again, so that spacing and the order of keys do not count as a change. Encoding a map
 		// of strings cannot fail.
 		submitted, _ := json.Marshal(metadata)
 		if string(submitted) != canonicalMetadata(d.Metadata) {
-			m.Metadata = metadata
+			edit.Metadata = metadata
 		}
 	}
 
-	return m, nil
+	return edit, nil
 }
 
 // canonicalMetadata returns metadata in a normalized JSON form, for comparison.

@@ -20,9 +20,9 @@ type editForm struct {
 	Force             bool // whether the checkbox that skips the JSON check is checked
 }
 
-// editForm returns the form with the stored content of d. It omits the field for the payload or the metadata if that
+// newEditForm returns the form with the stored content of d. It omits the field for the payload or the metadata if that
 // content cannot be edited safely.
-func (c *console) editForm(d messageDetail) editForm {
+func (c *console) newEditForm(d messageDetail) editForm {
 	form := editForm{URL: editURL(d)}
 
 	// An edit replaces all of the metadata. If the form showed only some entries, saving it would delete the
@@ -57,7 +57,7 @@ func (c *console) rejectEdit(w http.ResponseWriter, r *http.Request, a Access, b
 		return
 	}
 
-	form := c.editForm(d)
+	form := c.newEditForm(d)
 	form.Force = skipsJSONCheck(r)
 
 	if r.PostForm.Has("payload") {
@@ -77,7 +77,7 @@ func (c *console) rejectEdit(w http.ResponseWriter, r *http.Request, a Access, b
 
 // isEditable reports whether a payload is small enough to edit and a textarea would preserve it.
 func isEditable(payload string) bool {
-	if len(payload) > maxShown || !utf8.ValidString(payload) {
+	if len(payload) > maxShownBytes || !utf8.ValidString(payload) {
 		return false
 	}
 

@@ -21,12 +21,12 @@ import (
 // Requeue and Discard apply to a group's dead messages, and "Retry now" applies to its retrying
 // messages.
 type failureGroups struct {
-	in, out inbox.Failures
-	readAt  time.Time // set by the sampler
+	inbox, outbox inbox.Failures
+	readAt        time.Time // set by the sampler
 }
 
 // all returns the groups of the inbox and the outbox in one list, largest first.
-func (f failureGroups) all() inbox.Failures { return fingerprint.Join(f.in, f.out) }
+func (f failureGroups) all() inbox.Failures { return fingerprint.Join(f.inbox, f.outbox) }
 
 // readFailures reads the failure groups of the inbox and the outbox concurrently. Sequential reads are too slow when
 // each has a million failures.
@@ -35,21 +35,21 @@ func (f failureGroups) all() inbox.Failures { return fingerprint.Join(f.in, f.ou
 // ordering key and once for those without. Pending and scheduled messages use up that limit too, although they have
 // not failed. A filter applies only after the rows are read.
 func (c *console) readFailures(ctx context.Context, f filter) (found failureGroups, err error) {
-	if f.period.isSet() {
+	if f.timeRange.isSet() {
 		return c.readFailuresInRange(ctx, f)
 	}
 
-	// The goroutine writes only found.out, and this function reads that field only after it has received the result.
+	// The goroutine writes only found.outbox, and this function reads that field only after it has received the result.
 	outbox := runInBackground(func() (err error) {
 		// Outbox messages have no consumer, so a filter by consumer excludes them all.
-		if c.out != nil && f.Consumer == "" {
-			found.out, err = c.cfg.Outbox.FailureGroups(ctx, outboxstore.Filter{Topic: f.Topic})
+		if c.outbox != nil && f.Consumer == "" {
+			found.outbox, err = c.cfg.Outbox.FailureGroups(ctx, outboxstore.Filter{Topic: f.Topic})
 		}
 		return err
 	})
 
-	if c.in != nil {
-		found.in, err = c.cfg.Inbox.FailureGroups(ctx, inboxstore.DeadFilter{Consumer: f.Consumer, Topic: f.Topic})
+	if c.inbox != nil {
+		found.inbox, err = c.cfg.Inbox.FailureGroups(ctx, inboxstore.DeadFilter{Consumer: f.Consumer, Topic: f.Topic})
 	}
 
 	outboxErr := <-outbox
@@ -78,8 +78,8 @@ func (c *console) serveFailures(w http.ResponseWriter, r *http.Request, a Access
 	}
 
 	// The consumer or topic may have been pasted with surrounding spaces.
-	if len(found.all().Groups) == 0 && f != f.trimmed() {
-		f = f.trimmed()
+	if len(found.all().Groups) == 0 && f != f.withTrimmedNames() {
+		f = f.withTrimmedNames()
 		found, err = c.readFailures(ctx, f)
 		if err != nil {
 			c.writeQueryError(ctx, w, r, a, err)

@@ -19,7 +19,7 @@ type groupPage struct {
 func parsePageNumber(text string) (int, error) {
 	number, err := strconv.Atoi(cmp.Or(text, "1"))
 	if err != nil || number < 1 {
-		return 0, fmt.Errorf("the page is %q; use a number from 1", inbox.Clean(text, maxQuoted))
+		return 0, fmt.Errorf("the page is %q; use a number from 1", inbox.Clean(text, maxQuotedBytes))
 	}
 	return number, nil
 }

@@ -23,10 +23,10 @@ func (c *console) readFailuresInRange(ctx context.Context, f filter) (found fail
 	// The inbox's retrying messages come from its failure records, the rows in the table of failed deliveries. Those
 	// of the outbox are pending rows that have failed, and take two scans: before and after their due time.
 	err = c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {
-		if b == c.in {
-			found.in, err = c.groupScans(ctx, b, f, (*console).scanFailureRecords)
+		if b == c.inbox {
+			found.inbox, err = c.groupFailuresOfScans(ctx, b, f, (*console).scanFailureRecords)
 		} else if f.Consumer == "" {
-			found.out, err = c.groupScans(ctx, b, f, scanStoredRetries("pending", notYetDue), scanStoredRetries("pending", alreadyDue))
+			found.outbox, err = c.groupFailuresOfScans(ctx, b, f, scanStoredRetries("pending", notYetDue), scanStoredRetries("pending", alreadyDue))
 		}
 		return err
 	})
@@ -36,8 +36,8 @@ func (c *console) readFailuresInRange(ctx context.Context, f filter) (found fail
 
 	// The scans miss outbox messages whose publish errors did not count as attempts, as during a broker outage,
 	// because those errors are in a separate table. A filter by consumer excludes the outbox.
-	if c.out != nil && f.Consumer == "" {
-		found.out, err = c.withPublishErrors(ctx, found.out, f, maxGroupedRows)
+	if c.outbox != nil && f.Consumer == "" {
+		found.outbox, err = c.withPublishErrors(ctx, found.outbox, f, maxGroupedRows)
 		if err != nil {
 			return failureGroups{}, err
 		}
@@ -46,9 +46,9 @@ func (c *console) readFailuresInRange(ctx context.Context, f filter) (found fail
 	return found, nil
 }
 
-// groupScans groups the dead messages of b, and the retrying messages that the given scans find. Each scan runs
-// once, from the start of its list. If one reaches its limit, the result is marked as incomplete.
-func (c *console) groupScans(ctx context.Context, b *box, f filter, retrying ...listScan) (found inbox.Failures, err error) {
+// groupFailuresOfScans groups the dead messages of b, and the retrying messages that the given scans find. Each scan
+// runs once, from the start of its list. If one reaches its limit, the result is marked as incomplete.
+func (c *console) groupFailuresOfScans(ctx context.Context, b *box, f filter, retrying ...listScan) (found inbox.Failures, err error) {
 	f.after = cursor{}
 	var groups fingerprint.Groups
 	for i, scan := range slices.Concat([]listScan{scanFinished("dead")}, retrying) {
@@ -70,7 +70,7 @@ func (c *console) groupScans(ctx context.Context, b *box, f filter, retrying ...
 		for _, r := range rows {
 			// At is the time of the failure for a dead message or a failure record. For any other row it is the due
 			// time, which can be in the future, so it is limited to the time of the request.
-			at := slices.MinFunc([]time.Time{r.At, f.period.now}, time.Time.Compare)
+			at := slices.MinFunc([]time.Time{r.At, f.timeRange.now}, time.Time.Compare)
 			groups.Add(fingerprint.Failure{
 				Consumer:  r.Consumer(),
 				Topic:     r.Topic,

@@ -26,10 +26,10 @@ type filter struct {
 
 	Search search.Query // requires Access.Payloads, and must not be logged
 
-	older   time.Duration // Older, parsed
-	period  timeRange     // From and To, parsed
-	skipDue bool          // set for "Retry now", which ignores messages that are already due, so their scan is skipped
-	after   cursor        // where the list continues; zero for the first page
+	minAge           time.Duration // Older, parsed
+	timeRange        timeRange     // From and To, parsed
+	skipsDueMessages bool          // set for "Retry now", which ignores messages that are already due, so their scan is skipped
+	after            cursor        // where the list continues; zero for the first page
 }
 
 var errInvalidForm = errors.New("the URL or form has an invalid parameter; start again from the list")
@@ -74,23 +74,23 @@ func parseFilter(v url.Values, now time.Time) (f filter, err error) {
 	}
 
 	if f.Older != "" {
-		f.older, err = timeutil.ParseAge(f.Older)
+		f.minAge, err = timeutil.ParseAge(f.Older)
 		if err != nil {
 			return f, fmt.Errorf("invalid \"Older than\" value %q: %w; use a duration such as 90m, 36h or 7d",
-				inbox.Clean(f.Older, maxQuoted), err)
+				inbox.Clean(f.Older, maxQuotedBytes), err)
 		}
 	}
 
-	f.period, err = parseTimeRange(f.From, f.To, now)
+	f.timeRange, err = parseTimeRange(f.From, f.To, now)
 	if err != nil {
 		return f, err
 	}
 
 	// "Older than" sets the latest time that can match. A range that starts after that time would always be
 	// empty.
-	if limit := now.Add(-f.older); f.older > 0 && f.period.startsAfter(limit) {
+	if limit := now.Add(-f.minAge); f.minAge > 0 && f.timeRange.startsAfter(limit) {
 		return f, fmt.Errorf(`"From" (%s) is later than "Older than" allows (%s); clear one of them`,
-			utc(f.period.from), utc(limit))
+			formatUTC(f.timeRange.from), formatUTC(limit))
 	}
 
 	if after := v.Get("after"); after != "" {
@@ -141,7 +141,7 @@ func (f filter) Form() url.Values {
 // one of the two lists has future times and the other has past times, because the range would not fit the new
 // list.
 func (f filter) For(t tab) template.URL {
-	if inFuture(f.State) != inFuture(t.State) {
+	if listsFutureTimes(f.State) != listsFutureTimes(t.State) {
 		f.From = ""
 		f.To = ""
 	}
@@ -168,9 +168,9 @@ func (f filter) checkSupportedBy(t tab) error {
 	return nil
 }
 
-// trimmed returns the filter without spaces around the consumer and topic, which pasted names often
+// withTrimmedNames returns the filter without spaces around the consumer and topic, which pasted names often
 // have. Real names can have such spaces too, so callers try the untrimmed filter first.
-func (f filter) trimmed() filter {
+func (f filter) withTrimmedNames() filter {
 	f.Consumer = strings.TrimSpace(f.Consumer)
 	f.Topic = strings.TrimSpace(f.Topic)
 	return f
@@ -198,9 +198,9 @@ func (f filter) IgnoringCase() template.URL {
 // Continued reports whether the list starts at a cursor.
 func (f filter) Continued() bool { return !f.after.isZero() }
 
-// allows reports whether the user may apply the filter. A search requires the permission to see payloads, because
-// repeated searches would reveal the content of the messages that match.
-func (f filter) allows(a Access) bool { return !f.Search.Active() || maySeePayloads(a) }
+// isPermittedFor reports whether the user may apply the filter. A search requires the permission to see payloads,
+// because repeated searches would reveal the content of the messages that match.
+func (f filter) isPermittedFor(a Access) bool { return !f.Search.Active() || maySeePayloads(a) }
 
 // excludes reports whether the consumer, topic or error filter rules out r. It is for the scans whose queries do
 // not apply those filters.
@@ -212,7 +212,7 @@ func (f filter) excludes(r row) bool {
 }
 
 // Period describes the time range in UTC. It is empty if there is none.
-func (f filter) Period() string { return f.period.String() }
+func (f filter) Period() string { return f.timeRange.String() }
 
 // All returns the name of the parameter that applies an action to all matching messages.
 //
@@ -223,7 +223,7 @@ func (f filter) All() string {
 	if f.Search.Active() {
 		return "all-in-search"
 	}
-	if f.period.isSet() {
+	if f.timeRange.isSet() {
 		return "all-in-range"
 	}
 	return "all"
@@ -242,17 +242,17 @@ func (f filter) forAuditLog() filter {
 	}
 
 	if f.From != "" {
-		f.From = f.period.from.Format(time.RFC3339Nano)
+		f.From = f.timeRange.from.Format(time.RFC3339Nano)
 	}
 	if f.To != "" {
-		f.To = f.period.to.Format(time.RFC3339Nano)
+		f.To = f.timeRange.to.Format(time.RFC3339Nano)
 	}
 
 	return f
 }
 
-// shortcut is a link that sets the time range.
-type shortcut struct {
+// timeShortcut is a link that sets the time range.
+type timeShortcut struct {
 	Label   string
 	Query   template.URL
 	Current bool
@@ -260,18 +260,18 @@ type shortcut struct {
 
 // Shortcuts returns the links to predefined time ranges, which are in the future for a list of future due times. Each
 // link also clears "Older than". "Any time" is offered only while a time filter is set.
-func (f filter) Shortcuts() []shortcut {
-	choice := func(label, from, to string) shortcut {
-		return shortcut{
+func (f filter) Shortcuts() []timeShortcut {
+	choice := func(label, from, to string) timeShortcut {
+		return timeShortcut{
 			Label:   label,
 			Query:   f.Query("from", from, "to", to, "older", ""),
 			Current: f.From == from && f.To == to && f.Older == "",
 		}
 	}
 
-	all := []shortcut{choice("Last hour", "1h", ""), choice("Last day", "1d", "")}
-	if inFuture(f.State) {
-		all = []shortcut{choice("Next hour", "", "in 1h"), choice("Next day", "", "in 1d")}
+	all := []timeShortcut{choice("Last hour", "1h", ""), choice("Last day", "1d", "")}
+	if listsFutureTimes(f.State) {
+		all = []timeShortcut{choice("Next hour", "", "in 1h"), choice("Next day", "", "in 1d")}
 	}
 
 	if unlimited := choice("Any time", "", ""); !unlimited.Current {

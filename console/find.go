@@ -38,7 +38,7 @@ func (c *console) serveFind(w http.ResponseWriter, r *http.Request, a Access) {
 	defer cancel()
 
 	// err is checked below, after the validation, so that an invalid lookup gets its own error page.
-	found, l, err := c.findTyped(ctx, l)
+	found, l, err := c.findUserInput(ctx, l)
 
 	// The page offers links that search payloads and correlation IDs for the same text. Text that is not a valid
 	// ID can still be in a payload, so the error page has those links too.
@@ -62,10 +62,10 @@ func (c *console) serveFind(w http.ResponseWriter, r *http.Request, a Access) {
 	c.writePage(w, r, a, "find", "Find a message", data)
 }
 
-// findTyped runs a lookup that a user has typed. If its message ID is not found, it tries that text without
+// findUserInput runs a lookup that a user has typed. If its message ID is not found, it tries that text without
 // surrounding spaces, and then as an idempotency key. It also returns the lookup that the page should show, which
 // is the one that found the message, if any did.
-func (c *console) findTyped(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, inbox.Lookup, error) {
+func (c *console) findUserInput(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, inbox.Lookup, error) {
 	found, err := c.readFindings(ctx, l)
 	if err != nil {
 		return found, l, err
@@ -103,7 +103,7 @@ func (c *console) findTyped(ctx context.Context, l inbox.Lookup) ([]inbox.Findin
 func (c *console) readFindings(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, error) {
 	var in, out []inbox.Finding
 	err := c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {
-		if b == c.in {
+		if b == c.inbox {
 			in, err = c.cfg.Inbox.Find(ctx, l)
 		} else if l.Consumer == "" {
 			out, err = c.cfg.Outbox.Find(ctx, l)

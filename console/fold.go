@@ -24,17 +24,17 @@ type segment struct {
 	Closes bool // a fold ends after Text
 }
 
-// block is a nested JSON array or object whose content has lines of its own.
-type block struct {
-	depth int // 1 for a member of the top-level value
-	head  int // the offset of the line that has the opening bracket
-	body  int // the offset of the next line
-	end   int // the offset of the line that has the closing bracket
+// jsonBlock is a nested JSON array or object whose content has lines of its own.
+type jsonBlock struct {
+	depth        int // 1 for a member of the top-level value
+	openingLine  int // the offset of the line that has the opening bracket
+	contentStart int // the offset of the next line
+	closingLine  int // the offset of the line that has the closing bracket
 }
 
-// fold splits text at the boundaries of its nested JSON values. It returns a single segment if text
+// splitAtFolds splits text at the boundaries of its nested JSON values. It returns a single segment if text
 // is not JSON, or has no line breaks to fold at.
-func fold(text string) []segment {
+func splitAtFolds(text string) []segment {
 	var segments []segment
 	var covered int // the length of text that segments cover
 	var ends []int  // of the open folds, innermost last
@@ -52,13 +52,13 @@ func fold(text string) []segment {
 	// Each block adds the plain text before it, and its opening line. Its content follows in later segments: before a
 	// nested block, or when closeUpTo ends the fold.
 	for _, b := range limitBlocks(findBlocks(text)) {
-		closeUpTo(b.head)
+		closeUpTo(b.openingLine)
 		segments = append(segments,
-			segment{Text: text[covered:b.head]},
-			segment{Text: text[b.head : b.body-1], Opens: true}, // without its newline
+			segment{Text: text[covered:b.openingLine]},
+			segment{Text: text[b.openingLine : b.contentStart-1], Opens: true}, // without its newline
 		)
-		covered = b.body
-		ends = append(ends, b.end)
+		covered = b.contentStart
+		ends = append(ends, b.closingLine)
 	}
 
 	closeUpTo(len(text))
@@ -68,12 +68,12 @@ func fold(text string) []segment {
 // findBlocks returns the blocks of text down to maxFoldDepth, ordered by their start. It omits the top-level
 // value, whose fold would hide the whole payload. The text is validated first, so the loop can rely on balanced
 // brackets.
-func findBlocks(text string) (found []block) {
+func findBlocks(text string) (found []jsonBlock) {
 	if !json.Valid([]byte(text)) {
 		return nil
 	}
 
-	var open []block
+	var open []jsonBlock
 	var line int // the offset of the current line
 	var inString, escaped bool
 	var lineIsBlank bool // whether the current line has only whitespace so far
@@ -88,20 +88,20 @@ func findBlocks(text string) (found []block) {
 		case c == '\n':
 			line = i + 1
 		case c == '[' || c == '{':
-			b := block{depth: len(open), head: line}
+			b := jsonBlock{depth: len(open), openingLine: line}
 
-			// body stays 0 if more text follows the bracket on its line. Such a value cannot be folded.
+			// contentStart stays 0 if more text follows the bracket on its line. Such a value cannot be folded.
 			if strings.HasPrefix(text[i+1:], "\n") {
-				b.body = i + 2
+				b.contentStart = i + 2
 			}
 			open = append(open, b)
 		case c == ']' || c == '}':
 			b := open[len(open)-1]
 			open = open[:len(open)-1]
-			b.end = line
+			b.closingLine = line
 
 			// The opening bracket must end its line, and the closing bracket must begin a later one.
-			hasOwnLines := lineIsBlank && b.body > 0 && b.body < b.end
+			hasOwnLines := lineIsBlank && b.contentStart > 0 && b.contentStart < b.closingLine
 			if hasOwnLines && b.depth > 0 && b.depth <= maxFoldDepth {
 				found = append(found, b)
 			}
@@ -110,15 +110,15 @@ func findBlocks(text string) (found []block) {
 		lineIsBlank = c == '\n' || (lineIsBlank && (c == ' ' || c == '\t'))
 	}
 
-	slices.SortFunc(found, func(a, b block) int { return cmp.Compare(a.head, b.head) })
+	slices.SortFunc(found, func(a, b jsonBlock) int { return cmp.Compare(a.openingLine, b.openingLine) })
 	return found
 }
 
 // limitBlocks removes the deepest levels until at most maxFolds blocks remain. It removes whole
 // levels, so that the elements of an array look alike.
-func limitBlocks(all []block) []block {
+func limitBlocks(all []jsonBlock) []jsonBlock {
 	for depth := maxFoldDepth; len(all) > maxFolds; depth-- {
-		all = slices.DeleteFunc(all, func(b block) bool { return b.depth == depth })
+		all = slices.DeleteFunc(all, func(b jsonBlock) bool { return b.depth == depth })
 	}
 	return all
 }

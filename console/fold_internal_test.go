@@ -33,7 +33,7 @@ func TestFoldFindsNestedValues(t *testing.T) {
 		"[[\n1], [\n], [1,\n2\n]]",
 		"not JSON [\n[\n1\n]\n]",
 	} {
-		require.Equal(t, want, marked(fold(strings.NewReplacer("«", "", "»", "").Replace(want)), "«", "»"))
+		require.Equal(t, want, marked(splitAtFolds(strings.NewReplacer("«", "", "»", "").Replace(want)), "«", "»"))
 	}
 }
 
@@ -50,7 +50,7 @@ func TestE4_FoldsAreLimited(t *testing.T) {
 		"wide lower level": {array(3, array(maxFolds, array(1, "0"))), 3},
 		"deep":             {strings.Repeat("[\n", 5000) + "0" + strings.Repeat("\n]", 5000), maxFoldDepth},
 	} {
-		require.Equal(t, test.folds, strings.Count(marked(fold(test.text), "«", ""), "«"), name)
+		require.Equal(t, test.folds, strings.Count(marked(splitAtFolds(test.text), "«", ""), "«"), name)
 	}
 }
 
@@ -60,9 +60,9 @@ func FuzzE4_FoldPreservesText(f *testing.F) {
 	}
 
 	f.Fuzz(func(t *testing.T, payload string) {
-		indented, _ := indent([]byte(payload), maxFormatted)
+		indented, _ := indentJSON([]byte(payload), maxFormattedBytes)
 		for _, text := range []string{payload, indented} {
-			segments := fold(text)
+			segments := splitAtFolds(text)
 			require.Equal(t, text, marked(segments, "", ""))
 			require.Len(t, marked(segments, "x", ""), len(marked(segments, "", "x")), "every fold is closed")
 		}

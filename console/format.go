@@ -11,10 +11,10 @@ import (
 
 // Senders control the content of messages, so each function that formats it limits its output.
 const (
-	// maxField limits a displayed name, ID or error. Only other programs store longer ones.
-	maxField = 8 << 10
-	// maxFormatted limits indented JSON and the result of Config.Payload.
-	maxFormatted = 4 * maxShown
+	// maxFieldBytes limits a displayed name, ID or error. Only other programs store longer ones.
+	maxFieldBytes = 8 << 10
+	// maxFormattedBytes limits indented JSON and the result of Config.Payload.
+	maxFormattedBytes = 4 * maxShownBytes
 )
 
 // truncate returns at most limit bytes of text, followed by the number of omitted bytes.
@@ -30,12 +30,12 @@ func truncate(text string, limit int) string {
 // to that size, so that a small but deeply nested payload cannot produce a huge page.
 func indentLimit(size int) int {
 	const base, factor = 4 << 10, 8
-	return min(base+factor*size, maxFormatted)
+	return min(base+factor*size, maxFormattedBytes)
 }
 
-// indent formats JSON like [json.Indent], whose output is unlimited and grows with the square of the
+// indentJSON formats JSON like [json.Indent], whose output is unlimited and grows with the square of the
 // nesting depth. It returns false if payload is invalid, or as soon as the output exceeds limit.
-func indent(payload []byte, limit int) (string, bool) {
+func indentJSON(payload []byte, limit int) (string, bool) {
 	var compact, out bytes.Buffer
 	if json.Compact(&compact, payload) != nil {
 		return "", false
@@ -89,12 +89,12 @@ type metadataView struct {
 	Omitted int // number of other entries
 }
 
-// limitMetadata selects entries in key order, and omits those that would exceed maxShown in total.
+// limitMetadata selects entries in key order, and omits those that would exceed maxShownBytes in total.
 func limitMetadata(all map[string]string) metadataView {
 	// The HTML around each entry counts too, so that very many tiny entries cannot produce a huge page.
 	const markup = len("<dt></dt><dd></dd>")
 	shown := map[string]string{}
-	left := maxShown
+	left := maxShownBytes
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		if size := markup + len(key) + len(all[key]); size <= left {
 			shown[key] = all[key]

@@ -18,17 +18,17 @@ func FuzzE4_IndentMatchesTheStandardLibrary(f *testing.F) {
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		var out bytes.Buffer
 		if json.Indent(&out, payload, "", "  ") != nil {
-			_, ok := indent(payload, maxFormatted)
+			_, ok := indentJSON(payload, maxFormattedBytes)
 			require.False(t, ok)
 			return
 		}
 
 		want := string(bytes.TrimSpace(out.Bytes()))
-		got, ok := indent(payload, len(want))
+		got, ok := indentJSON(payload, len(want))
 		require.True(t, ok)
 		require.Equal(t, want, got)
 
-		_, ok = indent(payload, len(want)-1)
+		_, ok = indentJSON(payload, len(want)-1)
 		require.False(t, ok)
 	})
 }

@@ -26,25 +26,25 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			c.writeError(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
 			return
 		}
-		if !requested.allows(a) {
+		if !requested.isPermittedFor(a) {
 			c.writeForbidden(w, r, a, "")
 			return
 		}
 
-		// The searcher, s, compares payloads and metadata, and is nil if the filter has no search. It pauses after
+		// search is nil if the filter has no search text. It stops after
 		// half of the timeout. It prepares excerpts for two pages of matches, because a retrying list can find a
 		// message twice.
-		var p page
+		var p listPage
 		f := requested // becomes the filter that selected p
-		s := newSearcher(c, b, requested, c.cfg.Timeout/2, 2*pageSize)
+		search := newSearcher(c, b, requested, c.cfg.Timeout/2, 2*pageSize)
 
 		// A search calls the application's Config.Payload. It therefore runs before the transaction below, which would
 		// hold a connection during those calls. Its separate timeout leaves time to show the results.
-		if s != nil {
+		if search != nil {
 			ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 			defer cancel()
 
-			p, f, err = c.readPageOrTrimmed(ctx, b, t, requested, s)
+			p, f, err = c.readPageOrTrimmed(ctx, b, t, requested, search)
 
 			// A search that times out after some progress has a cursor, so the page shows its matches and a link to
 			// continue.
@@ -64,20 +64,20 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 
 		// These queries share one transaction, which saves round trips. The page can do without previews, so their
 		// error is held apart, in previewsErr.
-		err = b.db.Share(ctx, func(ctx context.Context) error {
+		err = b.statements.Share(ctx, func(ctx context.Context) error {
 			var pageErr error
-			if s == nil {
-				p, f, pageErr = c.readPageOrTrimmed(ctx, b, t, requested, s)
+			if search == nil {
+				p, f, pageErr = c.readPageOrTrimmed(ctx, b, t, requested, search)
 			}
 
 			// A page that has timed out can have rows, and these need their marks too.
-			marksErr := b.readMarks(ctx, p.Rows)
+			marksErr := b.fillMarks(ctx, p.Rows)
 			marksRead = marksErr == nil
 			if err := errors.Join(pageErr, marksErr); err != nil {
 				return err
 			}
 
-			if err := b.readHolds(ctx, p.Rows); err != nil {
+			if err := b.fillHolds(ctx, p.Rows); err != nil {
 				return err
 			}
 
@@ -86,8 +86,8 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 		})
 
 		// After a timeout, the page shows what was read, with a warning.
-		late := timedOut(ctx, err)
-		if err != nil && !late {
+		hasTimedOut := timedOut(ctx, err)
+		if err != nil && !hasTimedOut {
 			c.writeQueryError(ctx, w, r, a, err)
 			return
 		}
@@ -95,27 +95,27 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 		// A canceled message is stored as processed or published, and only its mark tells it apart. If the timeout has
 		// prevented reading the marks, show no rows instead of wrong states.
 		if !marksRead {
-			p = page{}
+			p = listPage{}
 		}
 
 		previews := c.buildPreviews(ctx, sources, previewsErr)
 
-		cut, err := c.listMayBeCut(ctx, b, t, f)
+		mayBeIncomplete, err := c.listMayBeIncomplete(ctx, b, t, f)
 		if err != nil {
 			if !timedOut(ctx, err) {
 				c.writeQueryError(ctx, w, r, a, err)
 				return
 			}
-			late = true
+			hasTimedOut = true
 		}
 
 		counts := map[string]string{}
-		for state, n := range c.tabCounts(ctx, b, f, began.Add(countsWait)) {
+		for state, n := range c.tabCounts(ctx, b, f, began.Add(tabCountsWait)) {
 			// The counts come from a cache. Correct that of the current tab, so that it does not contradict the
 			// rows below it.
 			if state == t.State && !f.Continued() {
-				wholeList := p.Next == "" && !late && !cut
-				n = n.reconciled(len(p.Rows), wholeList)
+				wholeList := p.Next == "" && !hasTimedOut && !mayBeIncomplete
+				n = n.correctedByPage(len(p.Rows), wholeList)
 			}
 			counts[state] = n.String()
 		}
@@ -123,16 +123,16 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 		title := strings.ToUpper(b.name[:1]) + b.name[1:]
 		c.writePage(w, r, a, "list", title, map[string]any{
 			"Box":      b.name,
-			"Tabs":     tabsWith(b, t, f),
+			"Tabs":     tabBarFor(b, t, f),
 			"Tab":      t,
 			"Filter":   f,
 			"Page":     p,
-			"Late":     late,
-			"Cut":      cut,
+			"Late":     hasTimedOut,
+			"Cut":      mayBeIncomplete,
 			"Actions":  withReusedWarning(c.offeredActions(b, t, a), p.Rows...),
-			"Links":    pageLinksOf(f, r.URL.Query()[earlierPages], p),
+			"Links":    pageLinksOf(f, r.URL.Query()[earlierPagesParam], p),
 			"Counts":   counts,
-			"Search":   s,
+			"Search":   search,
 			"Previews": previews,
 			"Pauses":   c.pausesAffecting(ctx, b, f.Consumer, f.Topic),
 		})
@@ -146,9 +146,9 @@ func parseListFilter(b *box, v url.Values, now time.Time) (filter, tab, error) {
 		return filter{}, tab{}, err
 	}
 
-	t, known := tabOf(b, f.State)
+	t, known := lookupTab(b, f.State)
 	if !known {
-		return filter{}, tab{}, fmt.Errorf("the %s has no state %q", b.name, inbox.Clean(f.State, maxQuoted))
+		return filter{}, tab{}, fmt.Errorf("the %s has no state %q", b.name, inbox.Clean(f.State, maxQuotedBytes))
 	}
 	if err := f.checkSupportedBy(t); err != nil {
 		return filter{}, tab{}, err
@@ -156,7 +156,7 @@ func parseListFilter(b *box, v url.Values, now time.Time) (filter, tab, error) {
 
 	// These lists need search.sql, which a custom dialect may lack.
 	if f.Search.Active() || t.State == anyState {
-		if err := b.contents.Err(); err != nil {
+		if err := b.contentReader.Err(); err != nil {
 			return filter{}, tab{}, err
 		}
 	}
@@ -168,30 +168,30 @@ func parseListFilter(b *box, v url.Values, now time.Time) (filter, tab, error) {
 // readPageOrTrimmed reads a page of a list. If f selects no message, it tries again without spaces
 // around the consumer and the topic. It also returns the filter that it used last. A page that is
 // returned with an error has the rows that were read before that error.
-func (c *console) readPageOrTrimmed(ctx context.Context, b *box, t tab, f filter, s *searcher) (page, filter, error) {
-	p, err := c.readPage(ctx, b, t, f, s)
+func (c *console) readPageOrTrimmed(ctx context.Context, b *box, t tab, f filter, search *searcher) (listPage, filter, error) {
+	p, err := c.readPage(ctx, b, t, f, search)
 	if err != nil {
 		return p, f, err
 	}
 
 	// If a search has read any message, the consumer and topic are correct, and only the search text has not matched.
-	selectsNothing := len(p.Rows) == 0 && (s == nil || s.Searched == 0)
-	if !selectsNothing || f == f.trimmed() {
+	selectsNothing := len(p.Rows) == 0 && (search == nil || search.Searched == 0)
+	if !selectsNothing || f == f.withTrimmedNames() {
 		return p, f, nil
 	}
 
-	f = f.trimmed()
-	p, err = c.readPage(ctx, b, t, f, s)
+	f = f.withTrimmedNames()
+	p, err = c.readPage(ctx, b, t, f, search)
 	return p, f, err
 }
 
-// listMayBeCut reports whether a list of unfinished messages may be incomplete, so that the page can warn of it.
+// listMayBeIncomplete reports whether a list of unfinished messages may be incomplete, so that the page can warn of it.
 // Without the indexes of migration 5, such a list scans only the first 10,000 messages that have an ordering key,
 // in order of that key.
 //
 // The list's query does not report that limit, but the sampler's counts do. Reading them can run a query, and
 // starts the background sampling.
-func (c *console) listMayBeCut(ctx context.Context, b *box, t tab, f filter) (bool, error) {
+func (c *console) listMayBeIncomplete(ctx context.Context, b *box, t tab, f filter) (bool, error) {
 	// The tabs of unfinished messages are recognized by their scan limit. The tab "Any state" has the same limit,
 	// but scans by number.
 	listsUnfinished := t.maxScanRows == maxScanUnfinished && t.State != anyState
@@ -200,23 +200,23 @@ func (c *console) listMayBeCut(ctx context.Context, b *box, t tab, f filter) (bo
 	}
 
 	// If its query fails, the sampler returns its last counts together with the error.
-	known, err := c.sampler.current(ctx, c.pace.tabCounts)
-	reachedLimit := slices.ContainsFunc(known.counts, func(s messageCounts) bool {
-		return s.Cut && c.countsBelongTo(s, b, f.Consumer)
+	known, err := c.sampler.sampleForRequest(ctx, c.intervals.tabCountsTTL)
+	countWasCut := slices.ContainsFunc(known.counts, func(counts messageCounts) bool {
+		return counts.Cut && c.countsBelongTo(counts, b, f.Consumer)
 	})
 
-	return reachedLimit && !b.listsByIndex(ctx), err
+	return countWasCut && !b.listsByIndex(ctx), err
 }
 
 // listsByIndex reports whether the lists of unfinished messages use the indexes of migration 5. It can run a query. If
 // the driver cannot do so without a transaction, LacksIndexes repeats the check in one.
 func (b *box) listsByIndex(ctx context.Context) bool {
-	if !b.hasOpenIndexed {
+	if !b.hasIndexedListStatement {
 		return false
 	}
-	indexed, err := b.db.Indexed(ctx)
+	indexed, err := b.statements.Indexed(ctx)
 	if errors.Is(err, errors.ErrUnsupported) {
-		return !b.db.LacksIndexes(ctx)
+		return !b.statements.LacksIndexes(ctx)
 	}
 	return indexed
 }

@@ -9,11 +9,11 @@ import (
 // each link therefore carries the cursors of the earlier pages that had any.
 
 const (
-	// earlierPages is the URL parameter that holds the cursors of a search's earlier pages with
+	// earlierPagesParam is the URL parameter that holds the cursors of a search's earlier pages with
 	// matches. The cursor of the first page is empty.
-	earlierPages = "earlier"
-	// maxEarlier limits the bytes of that parameter, because proxies reject long URLs.
-	maxEarlier = 2 << 10
+	earlierPagesParam = "earlier"
+	// maxEarlierBytes limits the bytes of that parameter, because proxies reject long URLs.
+	maxEarlierBytes = 2 << 10
 )
 
 // pageLinks holds the query strings that lead to other pages of a list. Each can be empty.
@@ -21,7 +21,7 @@ type pageLinks struct{ Earlier, Next template.URL }
 
 // pageLinksOf returns the links of page p, which the filter f has selected. earlier holds the cursors
 // of the earlier pages with matches, from the URL. Only a search links back to those pages.
-func pageLinksOf(f filter, earlier []string, p page) (links pageLinks) {
+func pageLinksOf(f filter, earlier []string, p listPage) (links pageLinks) {
 	// Ignore the URL's cursors without a search, and on the first page, which has no earlier pages.
 	if !f.Search.Active() || !f.Continued() {
 		earlier = nil
@@ -32,7 +32,7 @@ func pageLinksOf(f filter, earlier []string, p page) (links pageLinks) {
 		v := f.values()
 		if after != "" {
 			v.Set("after", after)
-			v[earlierPages] = limitCursors(earlier)
+			v[earlierPagesParam] = limitCursors(earlier)
 		}
 		return template.URL(v.Encode())
 	}
@@ -58,13 +58,13 @@ func pageLinksOf(f filter, earlier []string, p page) (links pageLinks) {
 	return links
 }
 
-// limitCursors drops cursors from the middle, until those after the first fit in maxEarlier bytes. It retains the
+// limitCursors drops cursors from the middle, until those after the first fit in maxEarlierBytes bytes. It retains the
 // latest ones for stepping back, and the first, from which every match can be reached again.
 func limitCursors(cursors []string) []string {
 	size := 0
 	for i := len(cursors) - 1; i > 0; i-- {
-		size += len("&"+earlierPages+"=") + len(cursors[i])
-		if size > maxEarlier {
+		size += len("&"+earlierPagesParam+"=") + len(cursors[i])
+		if size > maxEarlierBytes {
 			return slices.Concat(cursors[:1], cursors[i+1:])
 		}
 	}

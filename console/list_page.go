@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// page is one page of a list.
-type page struct {
+// listPage is one page of a list.
+type listPage struct {
 	Rows    []row
 	Next    string // the cursor of the next page, if any
 	Reached string // how far the scan got, if it stopped before the page was full
@@ -16,20 +16,20 @@ type page struct {
 }
 
 // readPage scans the list t until a page is full, the list ends or a limit is reached. It scans in steps of one
-// query each; see walk. s is nil unless the filter searches payloads or metadata. After an error, p has the rows
+// query each; see scanInSteps. s is nil unless the filter searches payloads or metadata. After an error, p has the rows
 // and the cursor of the steps that succeeded.
-func (c *console) readPage(ctx context.Context, b *box, t tab, f filter, s *searcher) (p page, err error) {
+func (c *console) readPage(ctx context.Context, b *box, t tab, f filter, s *searcher) (p listPage, err error) {
 	began := time.Now()
 	steps := 0
 
 	// The retrying and scheduled lists must read and skip rows in other states, even without a filter, so filling a
-	// page can take many queries. Users often leave the unfiltered first page open with auto-refresh. brief limits
-	// that page to briefSteps steps, even if it is not full by then.
+	// page can take many queries. Users often leave the unfiltered first page open with auto-refresh. limitsSteps
+	// limits that page to maxFirstPageSteps steps, even if it is not full by then.
 	skipsRows := t.State == "retrying" || t.State == "scheduled"
-	brief := skipsRows && !f.HasConditions() && !f.Continued()
+	limitsSteps := skipsRows && !f.HasConditions() && !f.Continued()
 
-	err = c.walk(ctx, b, t, f, s, func(found []row, end cursor) (bool, error) {
-		p = page{Rows: append(p.Rows, found...)} // clears the previous step's Next and Reached
+	err = c.scanInSteps(ctx, b, t, f, s, func(found []row, end cursor) (bool, error) {
+		p = listPage{Rows: append(p.Rows, found...)} // clears the previous step's Next and Reached
 		if t.State == "retrying" {
 			p.Rows = mergeDuplicates(p.Rows)
 		}
@@ -45,7 +45,7 @@ func (c *console) readPage(ctx context.Context, b *box, t tab, f filter, s *sear
 		// The list has more rows to scan. If this step turns out to be the last, the next page continues from here.
 		if !end.isZero() {
 			p.Next = end.String()
-			p.Reached = t.reached(end)
+			p.Reached = t.describePosition(end)
 		}
 
 		steps++
@@ -53,12 +53,12 @@ func (c *console) readPage(ctx context.Context, b *box, t tab, f filter, s *sear
 			return true, nil
 		}
 
-		hasStepsLeft := !brief || steps < briefSteps
-		return time.Since(began) < pageScanTime && hasStepsLeft, nil
+		hasStepsLeft := !limitsSteps || steps < maxFirstPageSteps
+		return time.Since(began) < pageScanTimeLimit && hasStepsLeft, nil
 	})
 
 	// Next has been computed from the list's order, so the rows can now be sorted for display.
-	p.Reordered = wholeWordsFirst(p.Rows)
+	p.Reordered = sortWholeWordsFirst(p.Rows)
 	return p, err
 }
 

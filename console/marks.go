@@ -9,15 +9,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// readMarks sets Canceled and Erased in rows, with at most one query. A canceled message is stored as
+// fillMarks sets Canceled and Erased in rows, with at most one query. A canceled message is stored as
 // processed or published, and only its mark in a separate table tells it apart.
 //
 // The rows must come from one list, so that either all or none of the finished rows have a number.
-// readMarks sets nothing if the database lacks the tables of migration 3.
+// fillMarks sets nothing if the database lacks the tables of migration 3.
 //
 // Finished rows with a number are looked up by that number. The inbox's processed list shows deduplication
 // records, which have none, so they are looked up by consumer and message ID.
-func (b *box) readMarks(ctx context.Context, rows []row) error {
+func (b *box) fillMarks(ctx context.Context, rows []row) error {
 	type name struct {
 		Consumer string `json:"consumer"`
 		ID       string `json:"id"`
@@ -49,7 +49,7 @@ func (b *box) readMarks(ctx context.Context, rows []row) error {
 
 	// Detach keeps the query out of a transaction of the application, but lets it join the page's shared transaction.
 	// ErrUnsupported means that the tables of marks are unavailable.
-	marked, err := optional.Query(b.db.Detach(ctx), b.marks, statement, []any{list}, msgrow.ScanMarked)
+	marked, err := optional.Query(b.statements.Detach(ctx), b.markStatements, statement, []any{list}, msgrow.ScanMarked)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return nil
 	}

@@ -17,16 +17,16 @@ import (
 // matchContext is the most characters that a preview shows on each side of a match.
 const matchContext = 40
 
-// match shows why a search has found a message. It does not retain the payload.
-type match struct {
+// matchExcerpt shows why a search has found a message. It does not retain the payload.
+type matchExcerpt struct {
 	Before, Text, After string // the match in the payload, if any, and its surroundings
 	Entry               string // the matching metadata entry, if any
 
-	wholeWord bool // the match is not part of a longer word or number; see wholeWordsFirst
+	wholeWord bool // the match is not part of a longer word or number; see sortWholeWordsFirst
 }
 
-// matchOf copies the displayed part of a match in a payload. entry is the matching metadata entry, if any.
-func matchOf(found search.Match, entry string) *match {
+// newMatchExcerpt copies the displayed part of a match in a payload. entry is the matching metadata entry, if any.
+func newMatchExcerpt(found search.Match, entry string) *matchExcerpt {
 	// Take previewBytes on each side, which is more than the excerpt shows, because collapsing the indentation
 	// shortens the text.
 	before := found.Before[max(0, len(found.Before)-previewBytes):]
@@ -43,7 +43,7 @@ func matchOf(found search.Match, entry string) *match {
 		after = trimPartialRune(after)
 	}
 
-	m := &match{
+	m := &matchExcerpt{
 		Text:      leadingText(found.Text, previewLength, false),
 		After:     leadingText(after, matchContext, cutAfter),
 		Entry:     leadingText([]byte(entry), previewLength, false),
@@ -83,10 +83,10 @@ func collapseSpace(text []byte) []rune {
 	return slices.CompactFunc(line, func(a, b rune) bool { return a == ' ' && b == ' ' })
 }
 
-// wholeWordsFirst sorts rows in place, so that whole-word matches come first: a search for 526 lists order 526 before
-// order 4526. The rows otherwise retain their sequence. It reports whether any row has moved, so that the page can say
-// so.
-func wholeWordsFirst(rows []row) bool {
+// sortWholeWordsFirst sorts rows in place, so that whole-word matches come first: a search for 526 lists order 526
+// before order 4526. The rows otherwise retain their sequence. It reports whether any row has moved, so that the page
+// can say so.
+func sortWholeWordsFirst(rows []row) bool {
 	rank := func(r row) int {
 		if r.Match != nil && r.Match.wholeWord {
 			return 0

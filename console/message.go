@@ -14,9 +14,9 @@ import (
 // This file serves the page of one stored message, and the download of its payload. The URL names the message by
 // its number, the seq column.
 
-// maxShown is the number of bytes that the console displays of a payload, and of metadata. Larger
+// maxShownBytes is the number of bytes that the console displays of a payload, and of metadata. Larger
 // content cannot be edited in the console.
-const maxShown = 256 << 10
+const maxShownBytes = 256 << 10
 
 // parseMessageNumber parses the message number in the request path. An invalid number names no message, so its error
 // is errMessageNotFound.
@@ -44,7 +44,7 @@ func (c *console) readMessagePage(ctx context.Context, r *http.Request, a Access
 		return p, err
 	}
 
-	err = c.share(ctx, func(ctx context.Context) (err error) {
+	err = c.inSharedTransaction(ctx, func(ctx context.Context) (err error) {
 		p.message, err = b.readMessage(ctx, seq, a.Payloads)
 		if err != nil {
 			return err
@@ -90,7 +90,7 @@ func (c *console) messageHandler(b *box) func(http.ResponseWriter, *http.Request
 		d := p.message
 
 		// Offer the actions of the list that has the message's state, except those that cannot change this message.
-		t, _ := tabOf(b, d.ActionState())
+		t, _ := lookupTab(b, d.ActionState())
 		actions := slices.DeleteFunc(c.offeredActions(b, t, a), func(candidate action) bool { return !candidate.appliesToMessage(d) })
 
 		// "Self" is the relative URL of this page. "Raw" says that the page shows the stored payload, which can then
@@ -102,11 +102,11 @@ func (c *console) messageHandler(b *box) func(http.ResponseWriter, *http.Request
 			"Findings": p.findings,
 			"Actions":  withReusedWarning(actions, d.row),
 			"Raw":      c.cfg.Payload == nil,
-			"State":    d.label(p.findings),
-			"CopyID":   copyID(d.MessageID),
+			"State":    d.headingState(p.findings),
+			"CopyID":   copyIDButton(d.MessageID),
 		}
 		if mayErase(a) && !d.Erased {
-			data["Erasure"] = erasureOf(d)
+			data["Erasure"] = erasureSelectionOf(d)
 		}
 
 		// A pause matters only for a message that can still be delivered, which includes a dead one after a
@@ -120,16 +120,16 @@ func (c *console) messageHandler(b *box) func(http.ResponseWriter, *http.Request
 			data["Payload"] = c.formatPayload(d)
 			data["Correlated"] = correlationQuery(decodeMetadata(d.Metadata))
 			data["Edit"] = mayEdit(a) && d.State == "dead"
-			data["Form"] = c.editForm(d)
+			data["Form"] = c.newEditForm(d)
 		}
 
-		data["Attempts"] = c.attemptsView(ctx, d, p.attempts, p.attemptsErr)
+		data["Attempts"] = c.newAttemptsView(ctx, d, p.attempts, p.attemptsErr)
 		c.writePage(w, r, a, "message", fmt.Sprintf("Message %d in the %s", d.Seq, b.name), data)
 	}
 }
 
-// readRequested returns the message whose number is in the path of r, with its payload.
-func (b *box) readRequested(ctx context.Context, r *http.Request) (seq int64, d messageDetail, err error) {
+// readMessageInPath returns the message whose number is in the path of r, with its payload.
+func (b *box) readMessageInPath(ctx context.Context, r *http.Request) (seq int64, d messageDetail, err error) {
 	seq, err = parseMessageNumber(r)
 	if err != nil {
 		return 0, messageDetail{}, err
@@ -152,7 +152,7 @@ func (c *console) downloadHandler(b *box) func(http.ResponseWriter, *http.Reques
 			return
 		}
 
-		_, d, err := b.readRequested(ctx, r)
+		_, d, err := b.readMessageInPath(ctx, r)
 		if err != nil {
 			c.writeQueryError(ctx, w, r, a, err)
 			return

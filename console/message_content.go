@@ -20,11 +20,11 @@ func decodeMetadata(text string) map[string]string {
 	return m
 }
 
-// withoutHeader returns an inbox message's metadata as JSON, without the internal entry in which
+// metadataWithoutInternalEntry returns an inbox message's metadata as JSON, without the internal entry in which
 // the library records how the message arrived.
 //
 // It returns metadata that is not valid JSON unchanged, so that the user can still see it.
-func withoutHeader(d messageDetail) string {
+func metadataWithoutInternalEntry(d messageDetail) string {
 	msg := message.NewMessage(d.MessageID, nil)
 	if json.Unmarshal([]byte(d.Metadata), &msg.Metadata) != nil {
 		return d.Metadata

@@ -15,7 +15,7 @@ import (
 //
 // Each consumer has two queues: one for accepted messages, and a retry queue for messages from a broker. The
 // counts of dead and retrying messages come from another source, the failure groups, which group failed messages
-// by error. withFailures combines the two sources.
+// by error. withFailureCounts combines the two sources.
 
 // messageCounts holds the message counts of one consumer or of the outbox.
 type messageCounts struct {
@@ -26,16 +26,16 @@ type messageCounts struct {
 	// The next three fields break down Delayed, the number of messages with a future due time:
 	//
 	//   - Scheduled counts those that have never failed.
-	//   - failed counts those that await a retry. It omits retry queues; readDelayedSplits says why.
-	//   - unrecorded counts the failed ones that have no row in the table of failed deliveries.
-	Scheduled          limitedCount
-	failed, unrecorded int64
+	//   - delayedRetrying counts those that await a retry. It omits retry queues; readDelayedBreakdowns says why.
+	//   - withoutFailureRecord counts the failed ones that have no row in the table of failed deliveries.
+	Scheduled                             limitedCount
+	delayedRetrying, withoutFailureRecord int64
 
 	// Cut reports that the query stopped after maxCounted messages with an ordering key. One scan counts those
 	// for Pending, Delayed and Running together, so all three are then lower bounds.
 	Cut bool
 
-	Throttle *throttle // nil unless pending messages wait for a limit
+	Throttle *reachedLimit // nil unless pending messages wait for a limit
 
 	Retrying, Dead limitedCount // from the failure groups, which are read less often
 }
@@ -69,7 +69,7 @@ func (s messageCounts) State() string {
 func (c *console) readCounts(ctx context.Context) ([]messageCounts, error) {
 	found := map[*box][]messageCounts{}
 	err := c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {
-		if b == c.in {
+		if b == c.inbox {
 			found[b], err = c.readInboxCounts(ctx)
 		} else {
 			found[b], err = c.readOutboxCounts(ctx)
@@ -78,26 +78,26 @@ func (c *console) readCounts(ctx context.Context) ([]messageCounts, error) {
 			return err
 		}
 
-		return b.splitDelayed(ctx, found[b])
+		return b.fillDelayedBreakdown(ctx, found[b])
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	return append(found[c.in], found[c.out]...), nil
+	return append(found[c.inbox], found[c.outbox]...), nil
 }
 
 // readInboxCounts returns the counts of each consumer, with Throttle set for those that wait for a limit. It may
-// refresh the cache in c.in.throttles.
+// refresh the cache in c.inbox.throttles.
 func (c *console) readInboxCounts(ctx context.Context) ([]messageCounts, error) {
-	all, err := c.in.readConsumerCounts(ctx)
+	all, err := c.inbox.readConsumerCounts(ctx)
 	if err != nil {
 		return nil, err
 	}
 
 	// The counts are useful without the throttles, so an error is only logged. The backlog of a throttled consumer
 	// can then raise an alert like any other.
-	if err := c.in.throttles.setThrottles(ctx, all); err != nil && ctx.Err() == nil {
+	if err := c.inbox.throttles.setThrottles(ctx, all); err != nil && ctx.Err() == nil {
 		logReadFailed.Log(c.cfg.Logger, err, nil)
 	}
 
@@ -107,8 +107,8 @@ func (c *console) readInboxCounts(ctx context.Context) ([]messageCounts, error) 
 // readOutboxCounts returns a single entry, which has the counts of all topics.
 func (c *console) readOutboxCounts(ctx context.Context) ([]messageCounts, error) {
 	var counts messageCounts
-	err := c.out.read(ctx, "outbox_overview", []any{maxCounted}, func(scan func(...any) error) error {
-		return counts.scan(scan)
+	err := c.outbox.queryEach(ctx, "outbox_overview", []any{maxCounted}, func(scan func(...any) error) error {
+		return counts.scanOverviewRow(scan)
 	})
 	if err != nil {
 		return nil, err
@@ -117,25 +117,25 @@ func (c *console) readOutboxCounts(ctx context.Context) ([]messageCounts, error)
 	return []messageCounts{counts}, nil
 }
 
-// delayedSplit breaks down the messages of one consumer, or of the outbox, that are not yet due. The
+// delayedBreakdown breaks down the messages of one consumer, or of the outbox, that are not yet due. The
 // first three counts mean the same as in [messageCounts].
-type delayedSplit struct {
-	scheduled, failed, unrecorded int64
-	read                          int64 // the rows that were examined
+type delayedBreakdown struct {
+	scheduled, retrying, withoutFailureRecord int64
+	rowsExamined                              int64 // the rows that were examined
 }
 
-// splitDelayed sets Scheduled, failed and unrecorded in each entry of all. It counts how many of the
-// messages with a future due time are scheduled, and how many await a retry. No index separates the
-// two, so it must read the rows. To limit the cost, it reads at most maxScanUnfinished rows per queue.
-func (b *box) splitDelayed(ctx context.Context, all []messageCounts) (err error) {
-	var splits map[string]delayedSplit
+// fillDelayedBreakdown sets Scheduled, delayedRetrying and withoutFailureRecord in each entry of all. It counts how
+// many of the messages with a future due time are scheduled, and how many await a retry. No index separates the two, so
+// it must read the rows. To limit the cost, it reads at most maxScanUnfinished rows per queue.
+func (b *box) fillDelayedBreakdown(ctx context.Context, all []messageCounts) (err error) {
+	var breakdowns map[string]delayedBreakdown
 	var end cursor
 	switch {
 	case !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Delayed.N > 0 }): // nothing to read
-	case b.hasDelayed:
-		splits, err = b.readDelayedSplits(ctx)
+	case b.hasDelayedStatement:
+		breakdowns, err = b.readDelayedBreakdowns(ctx)
 	default: // a dialect copied from an earlier release lacks the statement
-		splits, end, err = b.listDelayedSplits(ctx)
+		breakdowns, end, err = b.listDelayedBreakdowns(ctx)
 	}
 	if err != nil {
 		return err
@@ -143,79 +143,80 @@ func (b *box) splitDelayed(ctx context.Context, all []messageCounts) (err error)
 
 	for i := range all {
 		s := &all[i]
-		split := splits[s.Consumer]
+		breakdown := breakdowns[s.Consumer]
 
 		// Scheduled is a lower bound if the read missed rows. Reading fewer rows than Delayed does not prove that:
 		// Delayed comes from an earlier query, and some of its messages may have become due since. The read must also
 		// have been able to reach its row limit. Pending and running messages count toward that limit, because the
 		// statement scans all unfinished messages with an ordering key together.
 		mayHaveReachedLimit := !end.isZero() || s.Pending.N+s.Delayed.N+s.Running.N > maxScanUnfinished
-		uncounted := mayHaveReachedLimit && split.read < s.Delayed.N
-		s.Scheduled = limitedCount{N: split.scheduled, More: s.Delayed.More || uncounted}
-		s.failed = split.failed
-		s.unrecorded = split.unrecorded
+		uncounted := mayHaveReachedLimit && breakdown.rowsExamined < s.Delayed.N
+		s.Scheduled = limitedCount{N: breakdown.scheduled, More: s.Delayed.More || uncounted}
+		s.delayedRetrying = breakdown.retrying
+		s.withoutFailureRecord = breakdown.withoutFailureRecord
 	}
 
 	return nil
 }
 
-// readDelayedSplits returns the splits by consumer, as the database counts them. It adds up the two
+// readDelayedBreakdowns returns the breakdowns by consumer, as the database counts them. It adds up the two
 // queues of each consumer.
-func (b *box) readDelayedSplits(ctx context.Context) (map[string]delayedSplit, error) {
-	splits := map[string]delayedSplit{}
-	err := b.read(ctx, b.name+"_delayed", []any{maxScanUnfinished}, func(scan func(...any) error) error {
+func (b *box) readDelayedBreakdowns(ctx context.Context) (map[string]delayedBreakdown, error) {
+	breakdowns := map[string]delayedBreakdown{}
+	err := b.queryEach(ctx, b.name+"_delayed", []any{maxScanUnfinished}, func(scan func(...any) error) error {
 		var queue string
-		var n delayedSplit
-		if err := scan(&queue, &n.scheduled, &n.failed, &n.unrecorded); err != nil {
+		var n delayedBreakdown
+		if err := scan(&queue, &n.scheduled, &n.retrying, &n.withoutFailureRecord); err != nil {
 			return err
 		}
 
-		n.read = n.scheduled + n.failed
+		n.rowsExamined = n.scheduled + n.retrying
 		if rowformat.IsRetryQueue(queue) {
 			// The failure groups already count the messages in a retry queue. Their count is better, because it
 			// omits a message that a redelivery from the broker has processed in the meantime.
-			n.failed = 0
+			n.retrying = 0
 		}
 
 		consumer := rowformat.Consumer(queue)
-		sum := splits[consumer]
+		sum := breakdowns[consumer]
 		sum.scheduled += n.scheduled
-		sum.failed += n.failed
-		sum.unrecorded += n.unrecorded
-		sum.read += n.read
-		splits[consumer] = sum
+		sum.retrying += n.retrying
+		sum.withoutFailureRecord += n.withoutFailureRecord
+		sum.rowsExamined += n.rowsExamined
+		breakdowns[consumer] = sum
 
 		return nil
 	})
-	return splits, err
+	return breakdowns, err
 }
 
-// listDelayedSplits is like readDelayedSplits, for a dialect without its statement. It lists the messages that are
-// not yet due and counts them here, so it leaves unrecorded at 0. The cursor is set if the list reached its limit.
-func (b *box) listDelayedSplits(ctx context.Context) (map[string]delayedSplit, cursor, error) {
+// listDelayedBreakdowns is like readDelayedBreakdowns, for a dialect without its statement. It lists the messages that
+// are not yet due and counts them here, so it leaves withoutFailureRecord at 0. The cursor is set if the list reached
+// its limit.
+func (b *box) listDelayedBreakdowns(ctx context.Context) (map[string]delayedBreakdown, cursor, error) {
 	rows, end, err := b.scanNotYetDue(ctx, filter{}, maxScanUnfinished)
 	if err != nil {
 		return nil, cursor{}, err
 	}
 
-	splits := map[string]delayedSplit{}
+	breakdowns := map[string]delayedBreakdown{}
 	for _, r := range rows {
-		n := splits[r.Queue]
-		n.read++
+		n := breakdowns[r.Queue]
+		n.rowsExamined++
 		if r.isRetrying() {
-			n.failed++
+			n.retrying++
 		} else {
 			n.scheduled++
 		}
-		splits[r.Queue] = n
+		breakdowns[r.Queue] = n
 	}
 
-	return splits, end, nil
+	return breakdowns, end, nil
 }
 
-// scan reads a row of inbox_overview or outbox_overview into s. before has the destinations of the
+// scanOverviewRow reads a row of inbox_overview or outbox_overview into s. before has the destinations of the
 // columns that precede the counts.
-func (s *messageCounts) scan(scan func(...any) error, before ...any) error {
+func (s *messageCounts) scanOverviewRow(scan func(...any) error, before ...any) error {
 	var since storage.Time
 	if err := scan(append(before, &s.Pending.N, &s.Delayed.N, &s.Running.N, &since, &s.Cut)...); err != nil {
 		return err
@@ -232,10 +233,10 @@ func (s *messageCounts) scan(scan func(...any) error, before ...any) error {
 // readConsumerCounts returns the message counts of each inbox consumer, in no particular order.
 func (b *box) readConsumerCounts(ctx context.Context) (all []messageCounts, err error) {
 	known := map[string]*messageCounts{}
-	err = b.read(ctx, "inbox_overview", []any{maxCounted}, func(scan func(...any) error) error {
+	err = b.queryEach(ctx, "inbox_overview", []any{maxCounted}, func(scan func(...any) error) error {
 		var queue string
 		var ofQueue messageCounts
-		if err := ofQueue.scan(scan, &queue); err != nil {
+		if err := ofQueue.scanOverviewRow(scan, &queue); err != nil {
 			return err
 		}
 
@@ -279,34 +280,34 @@ func (b *box) readConsumerCounts(ctx context.Context) (all []messageCounts, err 
 	return all, nil
 }
 
-// byName orders by consumer name, with the outbox last.
-func byName(a, b messageCounts) int {
+// compareByConsumer orders by consumer name, with the outbox last.
+func compareByConsumer(a, b messageCounts) int {
 	if a.Consumer == "" || b.Consumer == "" { // the outbox's empty name would otherwise sort first
 		return cmp.Compare(b.Consumer, a.Consumer)
 	}
 	return cmp.Compare(a.Consumer, b.Consumer)
 }
 
-// withFailures returns a sorted copy of all with the retrying and dead counts filled in from found,
+// withFailureCounts returns a sorted copy of all with the retrying and dead counts filled in from found,
 // which groups failed messages by error. The counts are marked as lower bounds if found reached its
 // read limit, and as unknown if known is false.
-func withFailures(all []messageCounts, found failureGroups, known bool) []messageCounts {
+func withFailureCounts(all []messageCounts, found failureGroups, known bool) []messageCounts {
 	all = slices.Clone(all)
 
 	// A consumer whose deliveries have all failed may appear only in the failure groups.
-	for _, group := range found.in.Groups {
+	for _, group := range found.inbox.Groups {
 		if !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Consumer == group.Consumer }) {
 			all = append(all, messageCounts{Consumer: group.Consumer})
 		}
 	}
 
-	slices.SortStableFunc(all, byName)
+	slices.SortStableFunc(all, compareByConsumer)
 
 	for i := range all {
 		s := &all[i]
-		ofBox := found.in
+		ofBox := found.inbox
 		if s.Consumer == "" {
-			ofBox = found.out
+			ofBox = found.outbox
 		}
 
 		s.Retrying = limitedCount{More: ofBox.MoreFailing, Unknown: !known}
@@ -321,10 +322,10 @@ func withFailures(all []messageCounts, found failureGroups, known bool) []messag
 		}
 
 		// The failure groups can miss retrying messages in two ways, which the counts from the message table correct.
-		// They lack the messages without a row in the table of failed deliveries, so unrecorded is added. They also
-		// stop at their read limit, so the total is raised to at least failed. Both corrections come from the same
-		// read as Scheduled, and are lower bounds if Scheduled is one.
-		if n := max(s.Retrying.N+s.unrecorded, s.failed); n > s.Retrying.N {
+		// They lack the messages without a row in the table of failed deliveries, so withoutFailureRecord is added.
+		// They also stop at their read limit, so the total is raised to at least delayedRetrying. Both corrections come
+		// from the same read as Scheduled, and are lower bounds if Scheduled is one.
+		if n := max(s.Retrying.N+s.withoutFailureRecord, s.delayedRetrying); n > s.Retrying.N {
 			s.Retrying.N = n
 			s.Retrying.More = s.Retrying.More || s.Scheduled.More
 		}

@@ -59,7 +59,7 @@ func searchOffers(typed string, knownID bool, a Access) (all []searchOffer) {
 func searchOfferOf(text string, a Access) searchOffer {
 	link := func(q search.Query) template.URL {
 		f := filter{Search: q}
-		if f.allows(a) && q.Validate("", "") == nil {
+		if f.isPermittedFor(a) && q.Validate("", "") == nil {
 			return f.Everywhere()
 		}
 		return ""

@@ -17,19 +17,19 @@ import (
 // This file defines which messages an action, such as Replay or Discard, may change. The user either selects
 // messages by number (the seq column), or asks for all messages that match a filter. In the second case, the list
 // keeps changing while the user reads the confirmation page (confirm.go). The work order therefore records what
-// the list held at that time, and [workOrder.settled] and [workOrder.taken] restrict the action (change_apply.go)
-// to those messages.
+// the list held at that time, and [workOrder.filterAtConfirmation] and [workOrder.keepConfirmedRows] restrict the
+// action (change_apply.go) to those messages.
 //
 // A "reused-" row is a dead inbox message whose payload arrived with the ID of another message. The inbox stores
 // it under a generated ID with that prefix. Its replay may repeat the other message's effect, so a replay of all
 // matching messages skips such rows, and tells the user how many it skipped.
 
-// workOrder is a user's instruction to apply an action to a set of messages. This package calls it an order for
-// short, which has nothing to do with the ordering of messages. The templates call its exported methods.
+// workOrder is a user's instruction to apply an action to a set of messages. The templates call its exported
+// methods.
 //
-// The server retains no state between requests. The order travels in URLs and form fields from a list to the
+// The server retains no state between requests. The work order travels in URLs and form fields from a list to the
 // confirmation page, and then to the request that runs the action. If that request stops at a limit, the Continue
-// button of its result page submits the order again. parseWorkOrder and Form convert the order.
+// button of its result page submits the work order again. parseWorkOrder and Form convert the work order.
 type workOrder struct {
 	action
 	box     *box
@@ -42,10 +42,10 @@ type workOrder struct {
 	Skipped int       // "reused-" rows skipped so far
 
 	// listed, if set, holds the numbers of the messages that were in the list when the confirmation page was
-	// loaded. If the list was too long to record in full, rest is the cursor at which that page stopped.
-	// [workOrder.confirmed] decides whether the action covers the messages after that cursor.
-	listed numberSet
-	rest   cursor
+	// loaded. If the list was too long to record in full, unlistedAfter is the cursor at which that page stopped.
+	// [workOrder.wasListedAtConfirmation] decides whether the action covers the messages after that cursor.
+	listedSeqs    numberSet
+	unlistedAfter cursor
 
 	// countFrom is the cursor at which the confirmation page starts counting. It is set by the link "Continue
 	// searching", which the page shows if it reached a limit before its first match, and by the link of
@@ -58,7 +58,7 @@ type workOrder struct {
 }
 
 // parseWorkOrder is the inverse of [workOrder.Form]. It also reads the totals that a Continue button submits. It does
-// not check permissions; see [workOrder.allows].
+// not check permissions; see [workOrder.isPermittedFor].
 func (c *console) parseWorkOrder(v url.Values) (o workOrder, err error) {
 	known := false
 	o.action, known = c.lookupAction(v.Get("box"), v.Get("action"), v.Get("state"))
@@ -66,9 +66,9 @@ func (c *console) parseWorkOrder(v url.Values) (o workOrder, err error) {
 		return o, errInvalidForm
 	}
 
-	o.box = c.in
+	o.box = c.inbox
 	if v.Get("box") == "outbox" {
-		o.box = c.out
+		o.box = c.outbox
 	}
 
 	o.At = time.Now()
@@ -96,11 +96,11 @@ func (c *console) parseWorkOrder(v url.Values) (o workOrder, err error) {
 
 	// The action determines the list. For example, Replay applies to the dead list even if the form names no
 	// state.
-	o.filter.State = o.state
+	o.filter.State = o.listState
 
 	// A search needs search.sql, which a custom dialect may lack.
 	if o.filter.Search.Active() {
-		if err := o.box.contents.Err(); err != nil {
+		if err := o.box.contentReader.Err(); err != nil {
 			return o, err
 		}
 	}
@@ -113,14 +113,14 @@ func (c *console) parseWorkOrder(v url.Values) (o workOrder, err error) {
 	}
 
 	if rest := v.Get("rest"); rest != "" {
-		o.rest, err = parseCursor(rest)
+		o.unlistedAfter, err = parseCursor(rest)
 		if err != nil {
 			return o, errInvalidForm
 		}
 	}
 
 	if v.Has("listed") {
-		o.listed, err = parseNumberSet(v.Get("listed"))
+		o.listedSeqs, err = parseNumberSet(v.Get("listed"))
 		if err != nil {
 			return o, err
 		}
@@ -149,7 +149,7 @@ func (c *console) parseWorkOrder(v url.Values) (o workOrder, err error) {
 			return o, errors.New("no message is selected")
 		}
 
-		t, _ := tabOf(o.box, o.state)
+		t, _ := lookupTab(o.box, o.listState)
 
 		// Reject a filter that the list's scan would ignore, because the action would then change too many messages.
 		if err := o.filter.checkSupportedBy(t); err != nil {
@@ -165,12 +165,12 @@ func (c *console) parseWorkOrder(v url.Values) (o workOrder, err error) {
 	return o, nil
 }
 
-// Form returns the order as form fields.
+// Form returns the work order as form fields.
 func (o workOrder) Form() url.Values {
 	v := o.filter.Form()
 	v.Set("box", o.box.name)
 	v.Set("action", o.Name)
-	v.Set("state", o.state)
+	v.Set("state", o.listState)
 	v.Set("at", strconv.FormatInt(o.At.UnixMicro(), 10))
 	v.Set("last", strconv.FormatInt(o.Last, 10))
 
@@ -184,11 +184,11 @@ func (o workOrder) Form() url.Values {
 		v.Set("reused", strconv.Itoa(o.reusedBeforeCountFrom))
 	}
 
-	if o.listed != nil {
-		v.Set("listed", o.listed.String())
+	if o.listedSeqs != nil {
+		v.Set("listed", o.listedSeqs.String())
 	}
-	if !o.rest.isZero() {
-		v.Set("rest", o.rest.String())
+	if !o.unlistedAfter.isZero() {
+		v.Set("rest", o.unlistedAfter.String())
 	}
 	if len(o.Seqs) == 0 {
 		v.Set(o.filter.All(), "1")
@@ -201,29 +201,32 @@ func (o workOrder) Form() url.Values {
 	return v
 }
 
-// Query returns the order as a query string.
+// Query returns the work order as a query string.
 func (o workOrder) Query() template.URL { return template.URL(o.Form().Encode()) }
 
 // Rest returns the query string of a new confirmation for the part of the list that o does not cover, because the
-// list was too long to record in o.listed. The result page shows it as the link "Confirm the rest".
+// list was too long to record in o.listedSeqs. The result page shows it as the link "Confirm the rest".
 //
 // Rest returns "" if o covers the whole list. That is always so for dead messages: their list is ordered by the
-// time of death, so [workOrder.confirmed] can accept the part after o.rest without knowing its numbers.
+// time of death, so [workOrder.wasListedAtConfirmation] can accept the part after o.unlistedAfter without knowing its
+// numbers.
 func (o workOrder) Rest() template.URL {
-	if o.rest.isZero() || o.Dead() {
+	if o.unlistedAfter.isZero() || o.Dead() {
 		return ""
 	}
-	return o.filter.Query("box", o.box.name, "action", o.Name, o.filter.All(), "1", "count-from", o.rest.String())
+	return o.filter.Query("box", o.box.name, "action", o.Name, o.filter.All(), "1", "count-from", o.unlistedAfter.String())
 }
 
-// allows reports whether the user has the permissions for the action and for its filter.
-func (o workOrder) allows(a Access) bool { return o.permission(a) && o.filter.allows(a) }
+// isPermittedFor reports whether the user has the permissions for the action and for its filter.
+func (o workOrder) isPermittedFor(a Access) bool {
+	return o.permission(a) && o.filter.isPermittedFor(a)
+}
 
 // Box returns "inbox" or "outbox".
 func (o workOrder) Box() string { return o.box.name }
 
-// Dead reports whether the order applies to dead messages.
-func (o workOrder) Dead() bool { return o.state == "dead" }
+// Dead reports whether the work order applies to dead messages.
+func (o workOrder) Dead() bool { return o.listState == "dead" }
 
 // Describe returns the phrase that identifies the messages on the confirmation page.
 func (o workOrder) Describe() string {
@@ -233,7 +236,7 @@ func (o workOrder) Describe() string {
 
 	text := "in the " + o.box.name
 	if o.Name == "cancel" { // several lists offer it
-		text += ", in the state " + o.state
+		text += ", in the state " + o.listState
 	}
 
 	for _, part := range []struct{ name, value string }{
@@ -254,76 +257,77 @@ func (o workOrder) Describe() string {
 		text += " (" + o.filter.Search.Kind() + " search)"
 	}
 
-	if o.filter.period.isSet() {
-		t, _ := tabOf(o.box, o.state)
+	if o.filter.timeRange.isSet() {
+		t, _ := lookupTab(o.box, o.listState)
 		text += ", " + t.TimePhrase() + " " + o.filter.Period()
 	}
 
 	return text
 }
 
-// Back returns the relative URL of the list that the order applies to.
+// Back returns the relative URL of the list that the work order applies to.
 func (o workOrder) Back() template.URL { return template.URL(o.box.name) + "?" + o.filter.Query() }
 
-// allowedByState returns a copy of rows without the messages whose current state does not allow the action.
+// rowsInApplicableState returns a copy of rows without the messages whose current state does not allow the action.
 //
 // It is for messages that the user has selected by number. These are read individually, and may have reached any
-// state since the user saw them. For the rows that a scan of the order's list finds, use [workOrder.taken].
-func (o workOrder) allowedByState(rows []row) []row {
+// state since the user saw them. For the rows that a scan of the work order's list finds, use
+// [workOrder.keepConfirmedRows].
+func (o workOrder) rowsInApplicableState(rows []row) []row {
 	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !o.appliesToMessage(messageDetail{row: r}) })
 }
 
-// taken returns the rows that an action on all matching messages takes, that is, counts or changes. It removes
+// keepConfirmedRows returns the rows that an action on all matching messages counts or changes. It removes
 // the other rows in place, so the caller must not use the argument afterward.
 //
-// The rows come from a scan of the order's list, so unlike [workOrder.allowedByState], taken need not check their
-// state. It removes the rows of that list that the action cannot change, such as a message that only the broker
+// The rows come from a scan of the work order's list, so unlike [workOrder.rowsInApplicableState], it need not check
+// their state. It removes the rows of that list that the action cannot change, such as a message that only the broker
 // holds, and those that entered the list after the confirmation page was loaded.
-func (o workOrder) taken(rows []row) []row {
-	return slices.DeleteFunc(rows, func(r row) bool { return !o.appliesToRow(r) || !o.confirmed(r) })
+func (o workOrder) keepConfirmedRows(rows []row) []row {
+	return slices.DeleteFunc(rows, func(r row) bool { return !o.appliesToRow(r) || !o.wasListedAtConfirmation(r) })
 }
 
-// confirmed reports whether r was in the list when the confirmation page was loaded.
-func (o workOrder) confirmed(r row) bool {
+// wasListedAtConfirmation reports whether r was in the list when the confirmation page was loaded.
+func (o workOrder) wasListedAtConfirmation(r row) bool {
 	switch {
 	// A higher number means that the message was stored or replayed after the page was loaded.
 	case o.Last > 0 && r.Seq > o.Last:
 		return false
-	case o.listed == nil || o.listed.has(r.Seq):
+	case o.listedSeqs == nil || o.listedSeqs.has(r.Seq):
 		return true
 	}
 
 	// The page did not record the message. If it recorded the whole list, the message entered the list later. If
-	// it stopped at o.rest, an unfinished message may or may not have been there, so a second confirmation must
-	// cover it; see [workOrder.Rest].
-	if !o.Dead() || o.rest.isZero() {
+	// it stopped at o.unlistedAfter, an unfinished message may or may not have been there, so a second confirmation
+	// must cover it; see [workOrder.Rest].
+	if !o.Dead() || o.unlistedAfter.isZero() {
 		return false
 	}
 
-	// The dead list starts with the latest death. A message that follows o.rest therefore died before all the
+	// The dead list starts with the latest death. A message that follows o.unlistedAfter therefore died before all the
 	// recorded ones, and counts as confirmed.
-	return cmp.Or(r.At.Compare(o.rest.at), cmp.Compare(r.Seq, o.rest.seq)) < 0
+	return cmp.Or(r.At.Compare(o.unlistedAfter.at), cmp.Compare(r.Seq, o.unlistedAfter.seq)) < 0
 }
 
-// settled returns the order's filter with its time limits fixed at o.At, when the confirmation page was loaded.
-// Both the count and the action scan with this filter, so that the passing of time adds no messages that the user
-// did not confirm.
-func (o workOrder) settled() filter {
+// filterAtConfirmation returns the work order's filter with its time limits fixed at o.At, when the confirmation page
+// was loaded. Both the count and the action scan with this filter, so that the passing of time adds no messages that
+// the user did not confirm.
+func (o workOrder) filterAtConfirmation() filter {
 	f := o.filter
 	if o.Dead() {
 		// The query measures the minimum age from the current time. Adding the time since the confirmation
 		// excludes the messages that died, or became old enough, after the user saw the count.
-		f.older += time.Since(o.At)
+		f.minAge += time.Since(o.At)
 	}
 
 	// A scheduled message enters the pending list when it becomes due, and a retrying message can enter a time
 	// range by failing again. To exclude both, end the range at the confirmation, unless it already ends earlier.
-	// f.period.now is the time of the confirmation, because parseWorkOrder parses the filter relative to o.At.
-	endsAtConfirmation := o.state == "pending" || (o.state == "retrying" && f.period.isSet())
-	if endsAtConfirmation && !f.period.endsBefore(f.period.now) {
-		f.period.to = f.period.now
+	// f.timeRange.now is the time of the confirmation, because parseWorkOrder parses the filter relative to o.At.
+	endsAtConfirmation := o.listState == "pending" || (o.listState == "retrying" && f.timeRange.isSet())
+	if endsAtConfirmation && !f.timeRange.endsBefore(f.timeRange.now) {
+		f.timeRange.to = f.timeRange.now
 	}
 
-	f.skipDue = o.Name == "retry" // "Retry now" makes a message due, so it skips those that already are
+	f.skipsDueMessages = o.Name == "retry" // "Retry now" makes a message due, so it skips those that already are
 	return f
 }

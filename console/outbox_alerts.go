@@ -24,38 +24,38 @@ import (
 // is not enough, because canceled messages and the originals of edited ones have that state too.
 const maxPublishedRows = 100
 
-// outboxChecks runs the queries that can refute an alert about the outbox. They run only while such
+// outboxAlertQueries runs the queries that can refute an alert about the outbox. They run only while such
 // an alert is raised. If a query fails, the alert remains.
-type outboxChecks struct {
-	feature *optional.Feature       // the statements of summary.sql, which a custom dialect may lack
-	errors  *activity.PublishErrors // for withPublishErrors, which runs with or without an alert
+type outboxAlertQueries struct {
+	statements    *optional.Feature       // the statements of summary.sql, which a custom dialect may lack
+	publishErrors *activity.PublishErrors // for withPublishErrors, which runs with or without an alert
 
-	reading   chan struct{} // a semaphore that guards the following fields
-	backlog   cached[topicBacklog]
-	published cached[storage.Time]
+	semaphore     chan struct{} // a semaphore that guards the following fields
+	backlog       queryCache[topicBacklog]
+	lastPublished queryCache[storage.Time]
 }
 
-func newOutboxChecks(work *uow.UnitOfWork) *outboxChecks {
-	return &outboxChecks{
-		feature: optional.New(work, "summary.sql"),
-		errors:  activity.NewPublishErrors(work),
-		reading: make(chan struct{}, 1),
+func newOutboxAlertQueries(work *uow.UnitOfWork) *outboxAlertQueries {
+	return &outboxAlertQueries{
+		statements:    optional.New(work, "summary.sql"),
+		publishErrors: activity.NewPublishErrors(work),
+		semaphore:     make(chan struct{}, 1),
 	}
 }
 
-// topicBacklog is a row of the statement backlog. micros is how long the oldest unclaimed message of topic had been
-// due at the time of the query, in microseconds. head is the topic of the first unfinished message with the same
-// ordering key, for which that message waits. Without an ordering key, head equals topic.
+// topicBacklog is a row of the statement backlog. overdueMicros is how long the oldest unclaimed message of topic had
+// been due at the time of the query, in microseconds. blockingTopic is the topic of the first unfinished message with
+// the same ordering key, for which that message waits. Without an ordering key, blockingTopic equals topic.
 type topicBacklog struct {
-	topic, head string
-	micros      int64
+	topic, blockingTopic string
+	overdueMicros        int64
 }
 
-// cached holds the rows of a query.
-type cached[T any] struct {
-	rows    []T
-	expires time.Time
-	changes int // the sampler's count of changes before the query
+// queryCache holds the rows of a query.
+type queryCache[T any] struct {
+	rows       []T
+	expires    time.Time
+	generation int // the sampler's generation before the query
 }
 
 // read returns the rows of a statement in summary.sql, and whether they could be read. It reuses the
@@ -63,23 +63,23 @@ type cached[T any] struct {
 //
 // limit is the statement's only argument, the number of rows that it may examine. read stores new rows in cache, and
 // logs a failure unless ctx is done or the dialect lacks the statement.
-func (cache *cached[T]) read(
+func (cache *queryCache[T]) read(
 	ctx context.Context, c *console, name string, limit int, scan func(sqlrun.Scan) (T, error),
 ) ([]T, bool) {
 	select {
-	case c.outboxChecks.reading <- struct{}{}:
-		defer func() { <-c.outboxChecks.reading }()
+	case c.outboxAlerts.semaphore <- struct{}{}:
+		defer func() { <-c.outboxAlerts.semaphore }()
 	case <-ctx.Done():
 		return nil, false
 	}
 
-	_, changes := c.sampler.cached()
-	if cache.changes == changes && time.Now().Before(cache.expires) {
+	_, generation := c.sampler.snapshot()
+	if cache.generation == generation && time.Now().Before(cache.expires) {
 		return cache.rows, true
 	}
 
 	// Detach keeps the query out of any transaction of the application that ctx carries.
-	rows, err := optional.Query(uow.Detach(ctx), c.outboxChecks.feature, name, []any{limit}, scan)
+	rows, err := optional.Query(uow.Detach(ctx), c.outboxAlerts.statements, name, []any{limit}, scan)
 	if err != nil {
 		if ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported) {
 			logReadFailed.Log(c.cfg.Logger, err, nil)
@@ -87,7 +87,7 @@ func (cache *cached[T]) read(
 		return nil, false
 	}
 
-	*cache = cached[T]{rows: rows, expires: time.Now().Add(c.pace.details), changes: changes}
+	*cache = queryCache[T]{rows: rows, expires: time.Now().Add(c.intervals.detailsTTL), generation: generation}
 	return rows, true
 }
 
@@ -95,15 +95,15 @@ func (cache *cached[T]) read(
 // that time for all messages.
 func (c *console) unpausedBacklog(ctx context.Context, oldest time.Duration, paused pausesView) time.Duration {
 	// The query is needed only if there would be an alert, and a pause could explain it.
-	if oldest <= maxBacklog || len(paused.List) == 0 {
+	if oldest <= maxBacklogAge || len(paused.List) == 0 {
 		return oldest
 	}
 
 	scanBacklog := func(scan sqlrun.Scan) (b topicBacklog, err error) {
-		err = scan(&b.topic, &b.head, &b.micros)
+		err = scan(&b.topic, &b.blockingTopic, &b.overdueMicros)
 		return b, err
 	}
-	topics, ok := c.outboxChecks.backlog.read(ctx, c, "backlog", maxCounted, scanBacklog)
+	topics, ok := c.outboxAlerts.backlog.read(ctx, c, "backlog", maxCounted, scanBacklog)
 	if !ok {
 		return oldest
 	}
@@ -111,8 +111,8 @@ func (c *console) unpausedBacklog(ctx context.Context, oldest time.Duration, pau
 	var micros int64
 	for _, b := range topics {
 		// A pause also holds the messages that wait behind a paused topic's message with the same ordering key.
-		if !paused.holdsTopic(b.topic) && !paused.holdsTopic(b.head) {
-			micros = max(micros, b.micros)
+		if !paused.pausesTopic(b.topic) && !paused.pausesTopic(b.blockingTopic) {
+			micros = max(micros, b.overdueMicros)
 		}
 	}
 
@@ -120,8 +120,8 @@ func (c *console) unpausedBacklog(ctx context.Context, oldest time.Duration, pau
 	return time.Duration(min(micros, oldest.Microseconds())) * time.Microsecond
 }
 
-// holdsTopic reports whether one of the pauses, which must be those of the outbox, applies to topic.
-func (v pausesView) holdsTopic(topic string) bool {
+// pausesTopic reports whether one of the pauses, which must be those of the outbox, applies to topic.
+func (v pausesView) pausesTopic(topic string) bool {
 	return slices.ContainsFunc(v.List, func(p inbox.Pause) bool { return storage.OnlyTopics(p.Name).Selects(topic) })
 }
 
@@ -140,7 +140,7 @@ func (c *console) forwarderProcess(ctx context.Context, heartbeats []activity.He
 	}
 
 	// If the query fails, last is empty, and the alert remains.
-	last, _ := c.outboxChecks.published.read(ctx, c, "last_published", maxPublishedRows, scanTime)
+	last, _ := c.outboxAlerts.lastPublished.read(ctx, c, "last_published", maxPublishedRows, scanTime)
 
 	if len(last) > 0 && last[0].UTC().After(active) {
 		active = last[0].UTC()
@@ -155,9 +155,9 @@ func (c *console) forwarderProcess(ctx context.Context, heartbeats []activity.He
 func (c *console) withPublishErrors(ctx context.Context, found inbox.Failures, f filter, limit int) (inbox.Failures, error) {
 	selects := func(failure fingerprint.Failure, _ time.Time) bool {
 		inTopic := f.Topic == "" || f.Topic == failure.Topic
-		return inTopic && !f.period.startsAfter(failure.Last) && !f.period.endsBefore(failure.Last)
+		return inTopic && !f.timeRange.startsAfter(failure.Last) && !f.timeRange.endsBefore(failure.Last)
 	}
 
 	// Detach keeps the query out of any transaction of the application that ctx carries.
-	return c.outboxChecks.errors.AddTo(uow.Detach(ctx), found, limit, selects)
+	return c.outboxAlerts.publishErrors.AddTo(uow.Detach(ctx), found, limit, selects)
 }

@@ -14,8 +14,8 @@ import (
 // An overrun is a message whose handler is still running after HandleTimeout. Routers record them in a
 // table, and this file reads them for the overview.
 
-// namedOverruns is the number of messages that the summary names.
-const namedOverruns = 3
+// maxNamedOverruns is the number of messages that the summary names.
+const maxNamedOverruns = 3
 
 // overrunsRecheck is how long the console assumes that a missing table of overruns is still missing. Checking at
 // every refresh would cost extra statements.
@@ -24,7 +24,7 @@ const overrunsRecheck = time.Minute
 // overrunsView holds the messages that are still running after HandleTimeout, longest run first.
 type overrunsView struct {
 	list    []activity.Overrun
-	ids     map[int64]string // message IDs by Overrun.Seq, for each consumer's first namedOverruns overruns
+	ids     map[int64]string // message IDs by Overrun.Seq, for each consumer's first maxNamedOverruns overruns
 	missing bool             // the table is unavailable
 }
 
@@ -47,7 +47,7 @@ func (v overrunsView) count(consumer string) (n limitedCount) {
 func (v overrunsView) describe(rows []consumerRow) string {
 	var names []string
 	for _, o := range v.list {
-		if len(names) == namedOverruns {
+		if len(names) == maxNamedOverruns {
 			break
 		}
 		if !slices.ContainsFunc(rows, func(row consumerRow) bool { return row.Consumer == o.Consumer }) {
@@ -65,10 +65,10 @@ func (v overrunsView) describe(rows []consumerRow) string {
 }
 
 // readWithOverruns returns the routers' heartbeats and the overruns. That takes one round trip, plus one for each
-// message whose ID is not yet known. If the table of overruns is missing, it records that in c.overrunsMissing,
-// and reads only the heartbeats for the next minute. The caller holds c.reading.
+// message whose ID is not yet known. If the table of overruns is missing, it records that in c.overrunsMissingAt,
+// and reads only the heartbeats for the next minute. The caller holds c.semaphore.
 func (c *routersCache) readWithOverruns(ctx context.Context) ([]activity.Heartbeat, overrunsView, error) {
-	if c.overruns != nil && time.Since(c.overrunsMissing) > overrunsRecheck {
+	if c.overruns != nil && time.Since(c.overrunsMissingAt) > overrunsRecheck {
 		heartbeats, list, err := c.overruns.Read(ctx)
 		if err == nil {
 			return heartbeats, overrunsView{list: list, ids: c.messageIDs(ctx, list)}, nil
@@ -78,15 +78,15 @@ func (c *routersCache) readWithOverruns(ctx context.Context) ([]activity.Heartbe
 		}
 
 		// The database lacks the table of overruns, so read only the heartbeats.
-		c.overrunsMissing = time.Now()
+		c.overrunsMissingAt = time.Now()
 	}
 
-	heartbeats, err := c.table.ReadWithReports(ctx)
+	heartbeats, err := c.heartbeats.ReadWithReports(ctx)
 	return heartbeats, overrunsView{missing: c.overruns != nil}, err
 }
 
 // messageIDs returns the message IDs of each consumer's longest overruns, by message number. list must start with the
-// longest. The limit of namedOverruns applies per consumer, because describe may be asked about only some consumers.
+// longest. The limit of maxNamedOverruns applies per consumer, because describe may be asked about only some consumers.
 //
 // If a lookup fails, the ID is left out, and describe shows only the message's number.
 func (c *routersCache) messageIDs(ctx context.Context, list []activity.Overrun) map[int64]string {
@@ -94,7 +94,7 @@ func (c *routersCache) messageIDs(ctx context.Context, list []activity.Overrun) 
 	named := map[string]int{}
 	for _, o := range list {
 		named[o.Consumer]++
-		if named[o.Consumer] > namedOverruns {
+		if named[o.Consumer] > maxNamedOverruns {
 			continue
 		}
 

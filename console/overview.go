@@ -18,7 +18,7 @@ func (c *console) serveOverview(w http.ResponseWriter, r *http.Request, a Access
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 	defer cancel()
 
-	found, err := c.readReport(ctx, span)
+	found, err := c.readOverview(ctx, span)
 	if err != nil {
 		c.writeQueryError(ctx, w, r, a, err)
 		return

@@ -20,7 +20,7 @@ import (
 // submitted to pauseHandler.
 func (c *console) servePauseForm(w http.ResponseWriter, r *http.Request, a Access) {
 	name := r.URL.Query().Get("name")
-	if !c.validPause(w, r, a, c.in, name) {
+	if !c.validatePauseOrRespond(w, r, a, c.inbox, name) {
 		return
 	}
 
@@ -31,7 +31,7 @@ func (c *console) servePauseForm(w http.ResponseWriter, r *http.Request, a Acces
 // log. For the outbox, the result page warns if no stored message matches the topic or prefix.
 func (c *console) pauseHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
-		if !c.readForm(w, r, a) {
+		if !c.parseFormOrRespond(w, r, a) {
 			return
 		}
 
@@ -41,18 +41,18 @@ func (c *console) pauseHandler(b *box) func(http.ResponseWriter, *http.Request, 
 			Reason: inbox.Clean(strings.TrimSpace(r.PostForm.Get("reason")), inbox.MaxID),
 		}
 		note := "Its handlers stop starting within 5 s. Running handlers finish."
-		if b == c.out {
+		if b == c.outbox {
 			p.Name = strings.TrimSpace(p.Name) // a topic is typed by hand; a consumer's name comes from a link, and is exact
 			note = "Forwarders stop publishing it within 5 s. Its messages wait in the outbox."
 		}
 
-		if !c.validPause(w, r, a, b, p.Name) {
+		if !c.validatePauseOrRespond(w, r, a, b, p.Name) {
 			return
 		}
 
 		extendWriteDeadline(w)
-		changed, err := c.controls(b).Pause(r.Context(), p)
-		c.auditOne(a, "pause", b, watermill.LogFields{"name": p.Name, "reason": p.Reason}, changed, err)
+		changed, err := c.storeOf(b).Pause(r.Context(), p)
+		c.auditOneAndInvalidate(a, "pause", b, watermill.LogFields{"name": p.Name, "reason": p.Reason}, changed, err)
 
 		result := "is paused"
 		if !changed {
@@ -60,7 +60,7 @@ func (c *console) pauseHandler(b *box) func(http.ResponseWriter, *http.Request, 
 			note = "The existing pause and its reason were not changed."
 		}
 
-		if b == c.out && err == nil && c.lacksTopic(r.Context(), p.Name) {
+		if b == c.outbox && err == nil && c.lacksTopic(r.Context(), p.Name) {
 			note = "The outbox has no messages that match this name. If it is wrong, the pause stops nothing. Letter case matters."
 		}
 
@@ -74,7 +74,7 @@ func (c *console) pauseHandler(b *box) func(http.ResponseWriter, *http.Request, 
 // a custom dialect lacks it, lacksTopic returns false and there is no warning.
 func (c *console) lacksTopic(ctx context.Context, pattern string) bool {
 	// "*" matches every topic, so it cannot be mistyped.
-	if pattern == "*" || !c.out.hasNextTopic {
+	if pattern == "*" || !c.outbox.hasNextTopicStatement {
 		return false
 	}
 
@@ -85,7 +85,7 @@ func (c *console) lacksTopic(ctx context.Context, pattern string) bool {
 	// the pattern, that one does.
 	var next string
 	prefix := strings.TrimSuffix(pattern, "*")
-	err := c.out.read(ctx, "outbox_next_topic", []any{prefix}, func(scan func(...any) error) error {
+	err := c.outbox.queryEach(ctx, "outbox_next_topic", []any{prefix}, func(scan func(...any) error) error {
 		return scan(&next)
 	})
 	if err != nil {
@@ -99,18 +99,18 @@ func (c *console) lacksTopic(ctx context.Context, pattern string) bool {
 // the audit log. The name must be exactly that of the pause.
 func (c *console) resumeHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
-		if !c.readForm(w, r, a) {
+		if !c.parseFormOrRespond(w, r, a) {
 			return
 		}
 
 		name := r.PostForm.Get("name")
-		if !c.validPause(w, r, a, b, name) {
+		if !c.validatePauseOrRespond(w, r, a, b, name) {
 			return
 		}
 
 		extendWriteDeadline(w)
-		changed, err := c.controls(b).Resume(r.Context(), name)
-		c.auditOne(a, "resume", b, watermill.LogFields{"name": name}, changed, err)
+		changed, err := c.storeOf(b).Resume(r.Context(), name)
+		c.auditOneAndInvalidate(a, "resume", b, watermill.LogFields{"name": name}, changed, err)
 
 		result := "was resumed"
 		note := "Its handlers start again within a few seconds."
@@ -118,7 +118,7 @@ func (c *console) resumeHandler(b *box) func(http.ResponseWriter, *http.Request,
 		case !changed:
 			result = "has no pause to end"
 			note = ""
-		case b == c.out:
+		case b == c.outbox:
 			note = "Publishing continues within 5 s, unless another pause matches the topic."
 		}
 
@@ -126,12 +126,13 @@ func (c *console) resumeHandler(b *box) func(http.ResponseWriter, *http.Request,
 	}
 }
 
-// validPause reports whether name is well formed for a pause in b: a consumer name for the inbox, or a topic pattern
-// for the outbox. It does not check that the name is in use. If the name is invalid, it responds with an error page.
-func (c *console) validPause(w http.ResponseWriter, r *http.Request, a Access, b *box, name string) bool {
+// validatePauseOrRespond reports whether name is well formed for a pause in b: a consumer name for the inbox, or a
+// topic pattern for the outbox. It does not check that the name is in use. If the name is invalid, it responds with an
+// error page.
+func (c *console) validatePauseOrRespond(w http.ResponseWriter, r *http.Request, a Access, b *box, name string) bool {
 	subject := "The consumer name "
 	fault := rowformat.ConsumerProblem(name)
-	if b == c.out {
+	if b == c.outbox {
 		subject = "The pause "
 		fault = storage.OnlyTopics(name).Fault()
 		if name == "" {
@@ -149,10 +150,10 @@ func (c *console) validPause(w http.ResponseWriter, r *http.Request, a Access, b
 
 // pauseOutcome returns the result page of Pause or Resume. result completes the sentence "Consumer
 // “name” ...".
-func (c *console) pauseOutcome(b *box, name, result, note string) outcome {
+func (c *console) pauseOutcome(b *box, name, result, note string) outcomeView {
 	kind := "Consumer"
-	if b == c.out {
+	if b == c.outbox {
 		kind = "Topic"
 	}
-	return outcome{Result: fmt.Sprintf("%s “%s” %s.", kind, name, result), Note: note, Label: "Back to the overview"}
+	return outcomeView{Result: fmt.Sprintf("%s “%s” %s.", kind, name, result), Note: note, Label: "Back to the overview"}
 }

@@ -16,14 +16,14 @@ const missingTableTTL = 2 * time.Minute
 
 // pausesView holds the pauses of the inbox or the outbox. The overview shows each with its user,
 // time and reason. Lists and message pages show those that apply to them. A pause made by another
-// process appears after at most pace.details.
+// process appears after at most cacheIntervals.detailsTTL.
 type pausesView struct {
 	List            []inbox.Pause
 	Missing, Unread bool // Missing: the table is unavailable. Unread: the query failed or timed out.
 
-	readAt  time.Time
-	expires time.Time
-	changes int // the sampler's count of changes before the query
+	readAt     time.Time
+	expires    time.Time
+	generation int // the sampler's generation before the query
 }
 
 // Of returns the pause with exactly this name, or nil.
@@ -36,12 +36,12 @@ func (v pausesView) Of(name string) *inbox.Pause {
 
 // pausesCache holds the last result for each box.
 type pausesCache struct {
-	reading chan struct{} // a semaphore that guards views
-	views   map[*box]pausesView
+	semaphore chan struct{} // a semaphore that guards views
+	views     map[*box]pausesView
 }
 
 func newPausesCache() *pausesCache {
-	return &pausesCache{reading: make(chan struct{}, 1), views: map[*box]pausesView{}}
+	return &pausesCache{semaphore: make(chan struct{}, 1), views: map[*box]pausesView{}}
 }
 
 // readPauses returns the pauses of b from the cache, which it refreshes if necessary. b is nil if that box is not
@@ -55,20 +55,20 @@ func (c *console) readPauses(ctx context.Context, b *box) pausesView {
 	}
 
 	select {
-	case c.pauses.reading <- struct{}{}:
-		defer func() { <-c.pauses.reading }()
+	case c.pauses.semaphore <- struct{}{}:
+		defer func() { <-c.pauses.semaphore }()
 	case <-ctx.Done():
 		return pausesView{Unread: true}
 	}
 
-	// The sampler counts the changes that users make in this console. A cached view is valid only for the count
+	// Each change in this console starts a new generation. A cached view is valid only for the generation
 	// at which it was read, so a user sees a new pause immediately.
-	_, changes := c.sampler.cached()
-	if known := c.pauses.views[b]; known.changes == changes && time.Now().Before(known.expires) {
-		return known
+	_, generation := c.sampler.snapshot()
+	if cached := c.pauses.views[b]; cached.generation == generation && time.Now().Before(cached.expires) {
+		return cached
 	}
 
-	list, err := c.controls(b).Pauses(ctx)
+	list, err := c.storeOf(b).Pauses(ctx)
 	missing := errors.Is(err, errors.ErrUnsupported)
 	if err != nil && !missing {
 		if ctx.Err() == nil {
@@ -78,11 +78,11 @@ func (c *console) readPauses(ctx context.Context, b *box) pausesView {
 	}
 
 	v := pausesView{
-		List:    list,
-		Missing: missing,
-		readAt:  time.Now(),
-		expires: time.Now().Add(c.pace.details),
-		changes: changes,
+		List:       list,
+		Missing:    missing,
+		readAt:     time.Now(),
+		expires:    time.Now().Add(c.intervals.detailsTTL),
+		generation: generation,
 	}
 	if missing {
 		v.expires = time.Now().Add(missingTableTTL)
@@ -99,17 +99,17 @@ func (c *console) pausesAffecting(ctx context.Context, b *box, consumer, topic s
 	all := slices.Clone(c.readPauses(ctx, b).List) // the cache shares the array
 
 	return slices.DeleteFunc(all, func(p inbox.Pause) bool {
-		if b == c.in {
+		if b == c.inbox {
 			return consumer != "" && consumer != p.Name
 		}
 		return topic != "" && !storage.OnlyTopics(p.Name).Selects(topic)
 	})
 }
 
-// withPaused returns all, plus an entry for each paused consumer that has no messages.
+// withPausedConsumers returns all, plus an entry for each paused consumer that has no messages.
 //
 // Without the entry, the overview would have no row for that consumer.
-func withPaused(all []messageCounts, paused pausesView) []messageCounts {
+func withPausedConsumers(all []messageCounts, paused pausesView) []messageCounts {
 	all = slices.Clip(all) // the sampler shares the array
 	for _, p := range paused.List {
 		if !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Consumer == p.Name }) {

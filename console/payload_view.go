@@ -33,9 +33,9 @@ func copyButtonFor(name, shown string, truncated bool) (b copyButton) {
 	return b
 }
 
-// copyID returns the button that copies a message ID, as [displayText] displays it.
-func copyID(id string) copyButton {
-	b := copyButtonFor("ID", id, len(id) > maxField)
+// copyIDButton returns the button that copies a message ID, as [displayText] displays it.
+func copyIDButton(id string) copyButton {
+	b := copyButtonFor("ID", id, len(id) > maxFieldBytes)
 	b.Text = displayText(id)
 	return b
 }
@@ -53,7 +53,7 @@ func (v payloadView) LeadingNewline() bool { return strings.HasPrefix(v.Segments
 // textView returns the view of a payload's text, split into segments so that the user can collapse nested JSON
 // values. The caller must limit the size of shown, and sets truncated if that removed a part.
 func textView(shown string, truncated bool) payloadView {
-	return payloadView{Segments: fold(sanitize(shown)), Copy: copyButtonFor("payload", shown, truncated)}
+	return payloadView{Segments: splitAtFolds(sanitize(shown)), Copy: copyButtonFor("payload", shown, truncated)}
 }
 
 // formatPayload formats a payload for display. JSON is indented without changing its numbers. A binary
@@ -63,15 +63,15 @@ func textView(shown string, truncated bool) payloadView {
 func (c *console) formatPayload(d messageDetail) payloadView {
 	if c.cfg.Payload != nil {
 		custom := c.cfg.Payload(d.TopicName(), d.message())
-		return textView(truncate(custom, maxFormatted), len(custom) > maxFormatted)
+		return textView(truncate(custom, maxFormattedBytes), len(custom) > maxFormattedBytes)
 	}
 
 	payload := d.Payload
 	rest := ""
-	if len(payload) > maxShown {
+	if len(payload) > maxShownBytes {
 		// Cutting inside a character would leave invalid UTF-8, and the text would be taken for binary data below.
-		payload = trimPartialRune(payload[:maxShown])
-		rest = fmt.Sprintf("\n… and %d more bytes", len(d.Payload)-maxShown)
+		payload = trimPartialRune(payload[:maxShownBytes])
+		rest = fmt.Sprintf("\n… and %d more bytes", len(d.Payload)-maxShownBytes)
 	}
 
 	if !utf8.Valid(payload) {
@@ -83,7 +83,7 @@ func (c *console) formatPayload(d messageDetail) payloadView {
 		}
 	}
 
-	if indented, ok := indent(payload, indentLimit(len(payload))); ok {
+	if indented, ok := indentJSON(payload, indentLimit(len(payload))); ok {
 		return textView(indented+rest, rest != "")
 	}
 

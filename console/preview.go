@@ -21,13 +21,13 @@ const (
 	// previewBytes is how much of a payload a preview reads. It exceeds previewLength, because the indentation of a
 	// payload is collapsed and does not count toward that length.
 	previewBytes = 1 << 10
-	// previewLargest is the largest payload that gets a preview. SQLite loads a whole value to
+	// maxPreviewedSize is the largest payload that gets a preview. SQLite loads a whole value to
 	// return a part of it.
-	previewLargest = 1 << 20
-	// previewWhole limits the payload, and the metadata, of a message that is passed to
+	maxPreviewedSize = 1 << 20
+	// maxPayloadFuncInput limits the payload, and the metadata, of a message that is passed to
 	// Config.Payload. That function must get the whole message, because it could miss a secret in a
 	// truncated one.
-	previewWhole = 32 << 10
+	maxPayloadFuncInput = 32 << 10
 )
 
 // preview is one line about a payload. It has either the payload's beginning or a note. For a
@@ -35,12 +35,12 @@ const (
 // processed inbox message, has no preview.
 type preview struct {
 	Text, Note string
-	Match      *match
+	Match      *matchExcerpt
 }
 
 // With returns p with m, the place where a search matched the message. m is nil without a search. If the match is in
 // the payload, m.Text is set and replaces the payload's beginning. A match in only the metadata is shown in addition.
-func (p preview) With(m *match) preview {
+func (p preview) With(m *matchExcerpt) preview {
 	if m != nil && m.Text != "" {
 		return preview{Match: m}
 	}
@@ -67,7 +67,7 @@ func (c *console) readPreviewSources(ctx context.Context, b *box, rows []row, a 
 		}
 	}
 
-	if !maySeePayloads(a) || len(seqs) == 0 || !b.hasPreviews {
+	if !maySeePayloads(a) || len(seqs) == 0 || !b.hasPreviewsStatement {
 		return nil, nil
 	}
 
@@ -75,17 +75,17 @@ func (c *console) readPreviewSources(ctx context.Context, b *box, rows []row, a 
 	// content, and fits is false. Config.Payload must get the whole message with its metadata, so the two limits are
 	// then equal.
 	bytesToRead := previewBytes
-	sizeLimit := previewLargest
+	sizeLimit := maxPreviewedSize
 	withMetadata := c.cfg.Payload != nil
 	if withMetadata {
-		bytesToRead = previewWhole
-		sizeLimit = previewWhole
+		bytesToRead = maxPayloadFuncInput
+		sizeLimit = maxPayloadFuncInput
 	}
 	args := []any{sqlrun.JSON(seqs), bytesToRead, sizeLimit, withMetadata}
 
-	err = b.read(ctx, b.name+"_previews", args, func(scan func(...any) error) error {
-		var h previewSource
-		err := scan(&h.Seq, &h.Queue, &h.Topic, &h.MessageID, &h.Size, &h.fits, &h.Payload, &h.Metadata)
+	err = b.queryEach(ctx, b.name+"_previews", args, func(scan func(...any) error) error {
+		var source previewSource
+		err := scan(&source.Seq, &source.Queue, &source.Topic, &source.MessageID, &source.Size, &source.fits, &source.Payload, &source.Metadata)
 		if err != nil {
 			return err
 		}
@@ -93,9 +93,9 @@ func (c *console) readPreviewSources(ctx context.Context, b *box, rows []row, a 
 		// The statement does not return the state and the last error, so take them from the list's row. They identify
 		// the original of an edited message, whose stored queue or topic has a suffix that Config.Payload must not
 		// see.
-		h.State = listed[h.Seq].State
-		h.LastError = listed[h.Seq].LastError
-		all = append(all, h)
+		source.State = listed[source.Seq].State
+		source.LastError = listed[source.Seq].LastError
+		all = append(all, source)
 
 		return nil
 	})
@@ -114,27 +114,27 @@ func (c *console) readPreviewSources(ctx context.Context, b *box, rows []row, a 
 func (c *console) buildPreviews(ctx context.Context, sources []previewSource, readErr error) map[int64]preview {
 	var lastPanic error
 	all := map[int64]preview{}
-	for _, h := range sources {
+	for _, source := range sources {
 		if ctx.Err() != nil {
 			break
 		}
 
-		if !h.fits {
-			all[h.Seq] = preview{Note: "Too large for a preview"}
+		if !source.fits {
+			all[source.Seq] = preview{Note: "Too large for a preview"}
 			continue
 		}
 		if c.cfg.Payload == nil {
-			all[h.Seq] = rawPreview(h.messageDetail)
+			all[source.Seq] = rawPreview(source.messageDetail)
 			continue
 		}
 
-		text, err := c.callPayloadFunc(h.messageDetail)
+		text, err := c.callPayloadFunc(source.messageDetail)
 		if err != nil {
-			all[h.Seq] = preview{Note: "No preview; see the log"}
+			all[source.Seq] = preview{Note: "No preview; see the log"}
 			lastPanic = err
 			continue
 		}
-		all[h.Seq] = preview{Text: oneLine(truncate(text, maxFormatted), false)}
+		all[source.Seq] = preview{Text: oneLine(truncate(text, maxFormattedBytes), false)}
 	}
 
 	if err := errors.Join(readErr, lastPanic); err != nil && ctx.Err() == nil {
@@ -172,7 +172,7 @@ func (c *console) callPayloadFunc(d messageDetail) (text string, err error) {
 
 	// An inbox message's metadata has an internal entry of the library, which the application must not see.
 	if d.Queue != "" { // only an inbox message has a queue
-		d.Metadata = withoutHeader(d)
+		d.Metadata = metadataWithoutInternalEntry(d)
 	}
 
 	return c.cfg.Payload(d.TopicName(), d.message()), nil

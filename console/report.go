@@ -17,8 +17,8 @@ import (
 // A failure group is a set of failed messages with similar errors. An overrun is a message that is still running
 // after HandleTimeout. In rows and maps, the outbox has the empty consumer name.
 
-// report holds the data of the overview.
-type report struct {
+// overviewData holds the data of the overview.
+type overviewData struct {
 	sample                        sample
 	failures                      failureGroups
 	failuresUnread                bool // the query of the failure groups timed out
@@ -32,21 +32,21 @@ type report struct {
 // consumerRow is the overview's row for one consumer or for the outbox.
 type consumerRow struct {
 	messageCounts
-	Process  summary.Process
-	Activity activityRow
-	Overruns limitedCount
-	pauses   int64         // 1 for a paused consumer; for the outbox, the number of its pauses
-	backlog  time.Duration // like Oldest, without the messages that a pause or limit holds
+	Process    summary.Process
+	Activity   activityRow
+	Overruns   limitedCount
+	pauses     int64         // 1 for a paused consumer; for the outbox, the number of its pauses
+	backlogAge time.Duration // like Oldest, without the messages that a pause or limit holds
 
-	Unpublished unpublished // only for the outbox
+	Unpublished publishFailures // only for the outbox
 }
 
-// maxBacklog is how long a pending message may be due before the overview raises an alert. It equals the threshold in
-// docs/operations/alerts.yml.
-const maxBacklog = time.Minute
+// maxBacklogAge is how long a pending message may be due before the overview raises an alert. It equals the threshold
+// in docs/operations/alerts.yml.
+const maxBacklogAge = time.Minute
 
 // Late reports whether a pending message that no pause or limit holds has been due for too long.
-func (r consumerRow) Late() bool { return r.backlog > maxBacklog }
+func (r consumerRow) Late() bool { return r.backlogAge > maxBacklogAge }
 
 // Quiet reports whether the row has no known unfinished or dead messages, and no problem with its process. The
 // overview styles such a row differently.
@@ -55,20 +55,20 @@ func (r consumerRow) Quiet() bool {
 	return messages == 0 && !r.Process.Expired && !r.Process.TimingOut
 }
 
-// unpublished describes the outbox messages that fail to publish without using up attempts, because the broker is
+// publishFailures describes the outbox messages that fail to publish without using up attempts, because the broker is
 // unavailable or the error is unclassified. The lists show them as pending or scheduled, so the summary reports
 // them separately.
-type unpublished struct {
+type publishFailures struct {
 	limitedCount
 	cause string // the error of the largest group
 }
 
-// unpublished counts the outbox messages that fail to publish without using up attempts, which the failure groups
-// call Uncounted. It omits paused topics, because their messages are not attempted.
-func (r report) unpublished() (u unpublished) {
+// countPublishFailures counts the outbox messages that fail to publish without using up attempts, which the failure
+// groups call Uncounted. It omits paused topics, because their messages are not attempted.
+func (r overviewData) countPublishFailures() (u publishFailures) {
 	largest := 0
-	for _, g := range r.failures.out.Groups {
-		if r.pausedTopics.holdsTopic(g.Topic) {
+	for _, g := range r.failures.outbox.Groups {
+		if r.pausedTopics.pausesTopic(g.Topic) {
 			continue
 		}
 
@@ -79,7 +79,7 @@ func (r report) unpublished() (u unpublished) {
 		}
 	}
 
-	u.More = r.failures.out.MoreFailing
+	u.More = r.failures.outbox.MoreFailing
 	return u
 }
 
@@ -88,31 +88,31 @@ func (r consumerRow) processUnknown() bool {
 	return r.Consumer != "" && r.Process.Live == 0 && !r.Process.Expired
 }
 
-// readReport gathers the overview's data concurrently, from caches that it refreshes as needed. Reading the counts
+// readOverview gathers the overview's data concurrently, from caches that it refreshes as needed. Reading the counts
 // also starts or extends the background sampling. span is the period of the activity.
 //
 // It fails if the counts cannot be read, or if the query of the failure groups returns an error other than a timeout.
 // If that query times out, or any other part fails, the part is marked as unread, so that the rest can be shown.
-func (c *console) readReport(ctx context.Context, span activityRange) (r report, err error) {
+func (c *console) readOverview(ctx context.Context, span activityRange) (r overviewData, err error) {
 	failuresDone := runInBackground(func() (err error) {
-		r.failures, err = c.sampler.currentFailures(ctx, c.pace.failuresWith(c.in))
+		r.failures, err = c.sampler.currentFailures(ctx, c.intervals.overviewFailuresTTL(c.inbox))
 		return err
 	})
 
 	activityDone := runInBackground(func() (err error) {
-		r.activity, err = c.sampler.activity.view(ctx, span, c)
+		r.activity, err = c.sampler.activity.readView(ctx, span, c)
 		return err
 	})
 
 	controlsDone := runInBackground(func() error {
-		r.pausedConsumers = c.readPauses(ctx, c.in)
-		r.pausedTopics = c.readPauses(ctx, c.out)
+		r.pausedConsumers = c.readPauses(ctx, c.inbox)
+		r.pausedTopics = c.readPauses(ctx, c.outbox)
 		r.routers = c.readRouters(ctx)
 		r.rowSecurity = c.readRowSecurity(ctx)
 		return nil
 	})
 
-	r.sample, err = c.sampler.current(ctx, c.pace.counts)
+	r.sample, err = c.sampler.sampleForRequest(ctx, c.intervals.countsTTL)
 
 	// The goroutines write to r, so wait for all of them before returning, even after an error.
 	err = errors.Join(err, <-controlsDone)
@@ -121,7 +121,7 @@ func (c *console) readReport(ctx context.Context, span activityRange) (r report,
 
 	groupsFailed := groupErr != nil && !timedOut(ctx, groupErr)
 	if err != nil || groupsFailed {
-		return report{}, errors.Join(err, groupErr)
+		return overviewData{}, errors.Join(err, groupErr)
 	}
 	if activityErr != nil && ctx.Err() == nil {
 		logReadFailed.Log(c.cfg.Logger, activityErr, nil)
@@ -134,20 +134,20 @@ func (c *console) readReport(ctx context.Context, span activityRange) (r report,
 
 	// Derive from the routers' heartbeats whether each consumer has a live process.
 	var processes map[string]summary.Process
-	if c.in != nil {
-		lastActive := func(name string) time.Time { return r.activity.byName[name].activeAt }
-		processes = summary.Processes(r.routers.list, lastActive)
+	if c.inbox != nil {
+		lastActive := func(name string) time.Time { return r.activity.byName[name].unclampedLastActive }
+		processes = summary.Processes(r.routers.heartbeats, lastActive)
 	}
 
 	r.rows = r.consumerRows(processes)
 
 	// The outbox's row has no consumer, and its alerts need further queries.
 	outboxIndex := slices.IndexFunc(r.rows, func(row consumerRow) bool { return row.Consumer == "" })
-	if outboxIndex >= 0 && c.out != nil {
+	if outboxIndex >= 0 && c.outbox != nil {
 		row := &r.rows[outboxIndex]
-		row.Process = c.forwarderProcess(ctx, r.routers.list, row.Activity.activeAt)
-		row.backlog = c.unpausedBacklog(ctx, row.Oldest, r.pausedTopics)
-		row.Unpublished = r.unpublished()
+		row.Process = c.forwarderProcess(ctx, r.routers.heartbeats, row.Activity.unclampedLastActive)
+		row.backlogAge = c.unpausedBacklog(ctx, row.Oldest, r.pausedTopics)
+		row.Unpublished = r.countPublishFailures()
 	}
 
 	slices.SortStableFunc(r.rows, worstFirst)
@@ -155,9 +155,9 @@ func (c *console) readReport(ctx context.Context, span activityRange) (r report,
 }
 
 // age returns the age of the oldest cached counts, failures, pauses or heartbeats.
-func (r report) age() time.Duration {
+func (r overviewData) age() time.Duration {
 	return max(
-		ageOf(r.sample.at),
+		ageOf(r.sample.countsReadAt),
 		ageOf(r.failures.readAt),
 		ageOf(r.pausedConsumers.readAt),
 		ageOf(r.pausedTopics.readAt),
@@ -167,12 +167,12 @@ func (r report) age() time.Duration {
 
 // hasRetrying reports whether the summary counts retrying messages. The failure groups can lack
 // them, because the groups are cached for longer than the counts.
-func (r report) hasRetrying() bool {
+func (r overviewData) hasRetrying() bool {
 	return slices.ContainsFunc(r.rows, func(row consumerRow) bool { return row.Retrying.N > 0 })
 }
 
 // consumerRows returns a row for each name that has messages, failures, a pause, activity or a heartbeat.
-func (r report) consumerRows(processes map[string]summary.Process) (rows []consumerRow) {
+func (r overviewData) consumerRows(processes map[string]summary.Process) (rows []consumerRow) {
 	all := map[string]messageCounts{}
 	for name := range processes {
 		all[name] = messageCounts{Consumer: name}
@@ -187,31 +187,31 @@ func (r report) consumerRows(processes map[string]summary.Process) (rows []consu
 	}
 
 	// These come last, so that their counts replace the empty entries above.
-	for _, s := range withPaused(r.sample.counts, r.pausedConsumers) {
+	for _, s := range withPausedConsumers(r.sample.counts, r.pausedConsumers) {
 		all[s.Consumer] = s
 	}
 
-	for _, s := range withFailures(slices.Collect(maps.Values(all)), r.failures, !r.failuresUnread) {
+	for _, s := range withFailureCounts(slices.Collect(maps.Values(all)), r.failures, !r.failuresUnread) {
 		row := consumerRow{
 			messageCounts: s,
 			Process:       processes[s.Consumer],
 			Activity:      r.activity.byName[s.Consumer],
 			Overruns:      r.routers.overruns.count(s.Consumer),
-			backlog:       s.Oldest,
+			backlogAge:    s.Oldest,
 		}
 
 		// Messages that wait for a pause or a limit do not count as a backlog. A paused consumer is reported only
 		// as paused, even if it has recently reached a limit. In the outbox, a pause may hold only some topics, so
-		// readReport corrects that backlog with a query.
+		// readOverview corrects that backlog with a query.
 		switch {
 		case s.Consumer == "":
 			row.pauses = int64(len(r.pausedTopics.List))
 		case r.pausedConsumers.Of(s.Consumer) != nil:
 			row.pauses = 1
-			row.backlog = 0
+			row.backlogAge = 0
 			row.Throttle = nil
 		case s.Throttle != nil:
-			row.backlog = 0
+			row.backlogAge = 0
 		}
 
 		rows = append(rows, row)
@@ -231,7 +231,7 @@ func worstFirst(a, b consumerRow) int {
 			timingOut = 1
 		}
 		if r.Late() {
-			late = int64(r.backlog)
+			late = int64(r.backlogAge)
 		}
 
 		return []int64{expired, r.Unpublished.N, r.Overruns.N, timingOut, r.Dead.N, late, r.Retrying.N, r.pauses}
@@ -246,7 +246,7 @@ const overviewGroups = 5
 
 // newestFailures returns the groups that began last, so that a large old group does not hide a new
 // one. It also returns the number of all groups.
-func (r report) newestFailures() (newest inbox.Failures, total int) {
+func (r overviewData) newestFailures() (newest inbox.Failures, total int) {
 	newest = r.failures.all()
 	total = len(newest.Groups)
 

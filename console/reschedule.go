@@ -18,7 +18,7 @@ import (
 // log. If the typed time is invalid, it shows the form again with that text and the problem.
 func (c *console) rescheduleHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
-		if !c.readForm(w, r, a) {
+		if !c.parseFormOrRespond(w, r, a) {
 			return
 		}
 
@@ -34,32 +34,30 @@ func (c *console) rescheduleHandler(b *box) func(http.ResponseWriter, *http.Requ
 			c.render(w, r, a, http.StatusBadRequest, "reschedule", "Nothing was changed.", map[string]any{
 				"Self":    fmt.Sprintf("%s/%d", b.name, seq),
 				"Due":     inbox.Clean(input, inbox.MaxID),
-				"Problem": inbox.Clean(err.Error(), maxProblem),
+				"Problem": inbox.Clean(err.Error(), maxProblemBytes),
 			})
 			return
 		}
 
 		extendWriteDeadline(w)
 
-		// The URL has the message's number, but the stores reschedule by ID. changeByID reads the message as d, and
-		// calls setDueTime with its consumer or topic and its ID. If nothing was changed, unchanged is a sentence
-		// that says why. Otherwise it is empty.
+		// The URL has the message's number, but the stores reschedule by ID.
 		setDueTime := func(ctx context.Context, name, id string) (inbox.ChangeResult, error) {
-			return c.controls(b).Reschedule(ctx, name, id, due)
+			return c.storeOf(b).Reschedule(ctx, name, id, due)
 		}
-		d, unchanged, err := b.changeByID(r.Context(), seq, "rescheduled", setDueTime)
+		d, whyUnchanged, err := b.changeByID(r.Context(), seq, "rescheduled", setDueTime)
 
-		changed := err == nil && unchanged == ""
+		changed := err == nil && whyUnchanged == ""
 		fields := watermill.LogFields{
 			"numbers":       fmt.Sprint([]int64{seq}),
 			"message_uuids": d.MessageID,
 			"due":           due.Format(time.RFC3339),
 		}
-		c.auditOne(a, "reschedule", b, fields, changed, err)
+		c.auditOneAndInvalidate(a, "reschedule", b, fields, changed, err)
 
-		result := outcome{Result: unchanged, Back: fmt.Sprintf("%s/%d", b.name, seq), Label: "Back to the message"}
-		if unchanged == "" {
-			result.Result = fmt.Sprintf("Message %d was rescheduled to %s.", seq, utc(due))
+		result := outcomeView{Result: whyUnchanged, Back: fmt.Sprintf("%s/%d", b.name, seq), Label: "Back to the message"}
+		if whyUnchanged == "" {
+			result.Result = fmt.Sprintf("Message %d was rescheduled to %s.", seq, formatUTC(due))
 		}
 
 		if d.Seq == 0 { // the message was not found, so it has no page
@@ -90,7 +88,7 @@ func parseDue(input string, now time.Time) (time.Time, error) {
 
 	// Allow a minute, so that the current time is accepted when it is typed without seconds.
 	if due.Before(now.Add(-time.Minute)) {
-		return due, fmt.Errorf(`the due time %s is in the past; enter a later time, or "now"`, utc(due))
+		return due, fmt.Errorf(`the due time %s is in the past; enter a later time, or "now"`, formatUTC(due))
 	}
 
 	return due, nil

@@ -25,7 +25,7 @@ func (c *console) writeQueryError(ctx context.Context, w http.ResponseWriter, r 
 	switch {
 	case r.Context().Err() != nil: // the client has disconnected
 	case errors.Is(err, errMessageNotFound):
-		seq := displayText(inbox.Clean(r.PathValue("seq"), maxQuoted))
+		seq := displayText(inbox.Clean(r.PathValue("seq"), maxQuotedBytes))
 		c.writeError(w, r, a, http.StatusNotFound, "Message "+seq+" was not found.",
 			"A message gets a new number when it is replayed or requeued. Search for it by message ID.")
 	case timedOut(ctx, err):
@@ -37,16 +37,16 @@ func (c *console) writeQueryError(ctx context.Context, w http.ResponseWriter, r 
 	}
 }
 
-// maxProblem limits the explanation on an error page, which can quote the request.
-const maxProblem = 4 << 10
+// maxProblemBytes limits the explanation on an error page, which can quote the request.
+const maxProblemBytes = 4 << 10
 
-// maxQuoted limits the bytes of an invalid parameter that an error message quotes.
-const maxQuoted = 32
+// maxQuotedBytes limits the bytes of an invalid parameter that an error message quotes.
+const maxQuotedBytes = 32
 
 // writeError responds with an error page that has the title what and the explanation why. "refused" is the template
 // of all error pages.
 func (c *console) writeError(w http.ResponseWriter, r *http.Request, a Access, status int, what, why string) {
-	why = inbox.Clean(why, maxProblem)
+	why = inbox.Clean(why, maxProblemBytes)
 	c.render(w, r, a, status, "refused", what, map[string]any{"What": what, "Why": why})
 }
 
@@ -71,8 +71,8 @@ func (c *console) render(
 		"Data":      data,
 		"Now":       time.Now().UTC(),
 		"MayErase":  mayErase(a),
-		"HasInbox":  c.in != nil,
-		"HasOutbox": c.out != nil,
+		"HasInbox":  c.inbox != nil,
+		"HasOutbox": c.outbox != nil,
 		"Path":      strings.TrimPrefix(r.URL.Path, "/"),
 		"Search":    r.URL.Query().Get("id"), // the text of the search box in the header
 	})
@@ -97,9 +97,9 @@ func rootURL(r *http.Request) string {
 	return "./"
 }
 
-// readForm parses the request's form and reports whether it succeeded. On failure it responds with
+// parseFormOrRespond parses the request's form and reports whether it succeeded. On failure it responds with
 // an error page.
-func (c *console) readForm(w http.ResponseWriter, r *http.Request, a Access) bool {
+func (c *console) parseFormOrRespond(w http.ResponseWriter, r *http.Request, a Access) bool {
 	err := r.ParseForm()
 	if err == nil {
 		return true
@@ -119,8 +119,8 @@ func (c *console) readForm(w http.ResponseWriter, r *http.Request, a Access) boo
 
 // extendWriteDeadline replaces the server's WriteTimeout for a request that is about to change something. Otherwise
 // the timeout could cut off the result page, and the user would not learn what was changed. The new deadline is a
-// minute later than changeTime, the time limit of an action on many messages.
+// minute later than changeTimeLimit, the time limit of an action on many messages.
 func extendWriteDeadline(w http.ResponseWriter) {
 	// The error is ignored, because some ResponseWriters do not support deadlines.
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(changeTime + time.Minute))
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(changeTimeLimit + time.Minute))
 }

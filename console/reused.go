@@ -19,8 +19,8 @@ func (r row) Reused() bool {
 	return r.Queue != "" && r.State == "dead" && rowformat.IsReused(r.MessageID)
 }
 
-// reusedIn returns the number of "reused-" rows among rows if the action is Replay, and 0 for any other action.
-func (a action) reusedIn(rows ...row) int {
+// countReused returns the number of "reused-" rows among rows if the action is Replay, and 0 for any other action.
+func (a action) countReused(rows ...row) int {
 	_, n := a.withoutReused(rows)
 	return n
 }
@@ -39,7 +39,7 @@ func (a action) withoutReused(rows []row) (rest []row, skipped int) {
 // confirmation even for a single message. It modifies actions in place, and returns them.
 func withReusedWarning(actions []action, rows ...row) []action {
 	for i, a := range actions {
-		if a.reusedIn(rows...) > 0 {
+		if a.countReused(rows...) > 0 {
 			actions[i].Warning = msgstate.ReusedRisk
 		}
 	}

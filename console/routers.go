@@ -16,16 +16,16 @@ import (
 
 // routersView holds the heartbeats of the routers, newest first.
 type routersView struct {
-	list            []activity.Heartbeat
-	overruns        overrunsView
-	readAt          time.Time
-	Missing, Unread bool // Missing: the table is unavailable. Unread: the query failed or timed out.
-	noReports       bool // the tables for publish errors and timeouts (migration 8) are unavailable
+	heartbeats        []activity.Heartbeat
+	overruns          overrunsView
+	readAt            time.Time
+	Missing, Unread   bool // Missing: the table is unavailable. Unread: the query failed or timed out.
+	lacksReportTables bool // the tables for publish errors and timeouts (migration 8) are unavailable
 }
 
 // ByName returns the heartbeats in an order that does not change at each refresh.
 func (v routersView) ByName() []activity.Heartbeat {
-	return slices.SortedFunc(slices.Values(v.list), func(a, b activity.Heartbeat) int {
+	return slices.SortedFunc(slices.Values(v.heartbeats), func(a, b activity.Heartbeat) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Host, b.Host), cmp.Compare(a.ID, b.ID))
 	})
 }
@@ -44,7 +44,7 @@ func (v routersView) expiredWithoutConsumers() (names []string) {
 
 // purgeLag returns the longest time by which a live router reports the purge of expired rows to be behind.
 func (v routersView) purgeLag() (lag time.Duration) {
-	for _, h := range v.list {
+	for _, h := range v.heartbeats {
 		if h.Live() {
 			lag = max(lag, h.PurgeLag)
 		}
@@ -52,16 +52,16 @@ func (v routersView) purgeLag() (lag time.Duration) {
 	return lag
 }
 
-// routersCache holds the last result of readRouters, which also creates table and overruns on its first call. A
-// result expires after freshFor, or after pace.details if the table of heartbeats was missing.
+// routersCache holds the last result of readRouters, which also creates heartbeats and overruns on its first call. A
+// result expires after minCacheTTL, or after cacheIntervals.detailsTTL if the table of heartbeats was missing.
 type routersCache struct {
-	reading chan struct{} // a semaphore that guards the other fields
-	table   *activity.Routers
-	view    routersView
-	expires time.Time
+	semaphore  chan struct{} // a semaphore that guards the other fields
+	heartbeats *activity.Routers
+	view       routersView
+	expires    time.Time
 
-	overruns        *activity.Overruns // nil without an inbox
-	overrunsMissing time.Time          // when that table was last unavailable
+	overruns          *activity.Overruns // nil without an inbox
+	overrunsMissingAt time.Time          // when that table was last unavailable
 }
 
 // readRouters returns the heartbeats and the overruns from the cache, which it refreshes if that has expired.
@@ -71,8 +71,8 @@ type routersCache struct {
 func (c *console) readRouters(ctx context.Context) routersView {
 	cache := c.sampler.routers
 	select {
-	case cache.reading <- struct{}{}:
-		defer func() { <-cache.reading }()
+	case cache.semaphore <- struct{}{}:
+		defer func() { <-cache.semaphore }()
 	case <-ctx.Done():
 		return routersView{Unread: true}
 	}
@@ -81,18 +81,18 @@ func (c *console) readRouters(ctx context.Context) routersView {
 		return cache.view
 	}
 
-	if cache.table == nil {
+	if cache.heartbeats == nil {
 		// The heartbeats are read from the inbox's database, or from the outbox's if there is no inbox.
-		cache.table = activity.NewRouters(cmp.Or(c.in, c.out).work)
-		if c.in != nil {
-			cache.overruns = activity.NewOverruns(c.in.work)
+		cache.heartbeats = activity.NewRouters(cmp.Or(c.inbox, c.outbox).unitOfWork)
+		if c.inbox != nil {
+			cache.overruns = activity.NewOverruns(c.inbox.unitOfWork)
 		}
 	}
 
 	list, overruns, err := cache.readWithOverruns(ctx)
 	if errors.Is(err, errors.ErrUnsupported) {
 		cache.view = routersView{Missing: true}
-		cache.expires = time.Now().Add(c.pace.details)
+		cache.expires = time.Now().Add(c.intervals.detailsTTL)
 		return cache.view
 	}
 	if err != nil {
@@ -105,8 +105,8 @@ func (c *console) readRouters(ctx context.Context) routersView {
 	// Drop the expired heartbeats that newer ones have replaced, so that a restart does not look like a lost
 	// process.
 	list, _ = activity.SplitObsolete(list)
-	cache.view = routersView{list: list, overruns: overruns, noReports: cache.table.LacksReports(), readAt: time.Now()}
-	cache.expires = time.Now().Add(freshFor)
+	cache.view = routersView{heartbeats: list, overruns: overruns, lacksReportTables: cache.heartbeats.LacksReports(), readAt: time.Now()}
+	cache.expires = time.Now().Add(minCacheTTL)
 
 	return cache.view
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/urllimit"
 )
 
-// handler returns the console's routes, each with the permission that it requires. Static files
+// routes returns the console's routes, each with the permission that it requires. Static files
 // require none.
-func (c *console) handler() http.Handler {
+func (c *console) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /{$}", c.requirePermission(maySee, c.serveOverview))
 	mux.Handle("GET /failures", c.requirePermission(maySee, c.serveFailures))
@@ -22,12 +22,12 @@ func (c *console) handler() http.Handler {
 	mux.Handle("POST /erase/dry-run", c.requirePermission(mayErase, c.serveEraseDryRun))
 	mux.Handle("POST /erase", c.requirePermission(mayErase, c.serveErase))
 
-	if c.in != nil {
+	if c.inbox != nil {
 		// The permission to replay also covers pausing, resuming and rescheduling.
 		mux.Handle("GET /inbox/pause", c.requirePermission(mayReplay, c.servePauseForm))
 	}
 
-	for _, b := range []*box{c.in, c.out} {
+	for _, b := range []*box{c.inbox, c.outbox} {
 		if b == nil {
 			continue
 		}
@@ -44,7 +44,7 @@ func (c *console) handler() http.Handler {
 		mux.Handle("POST /"+b.name+"/resume", c.requirePermission(mayReplay, c.resumeHandler(b)))
 	}
 
-	assets, _ := fs.Sub(embedded, "assets") // cannot fail: "assets" is a valid path
+	assets, _ := fs.Sub(assetFiles, "assets") // cannot fail: "assets" is a valid path
 	for _, name := range []string{"style.css", "script.js", "robots.txt"} {
 		mux.HandleFunc("GET /"+name, func(w http.ResponseWriter, r *http.Request) {
 			// This replaces the "no-store" of withProtections, because static files hold no message data.
@@ -62,9 +62,9 @@ func (c *console) handler() http.Handler {
 	return urllimit.Handler(withProtections(http.NewCrossOriginProtection().Handler(mux)))
 }
 
-// maxForm limits the size of a request body. It leaves room for an edited payload and the other
+// maxFormBytes limits the size of a request body. It leaves room for an edited payload and the other
 // form fields.
-const maxForm = 4 << 20
+const maxFormBytes = 4 << 20
 
 // withProtections sets the security headers, disables caching and limits the request body. It also
 // normalizes the path that remains after http.StripPrefix.
@@ -95,7 +95,7 @@ func withProtections(next http.Handler) http.Handler {
 			r.URL.RawPath = ""
 		}
 
-		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+		r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 		next.ServeHTTP(w, r)
 	})
 }

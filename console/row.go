@@ -19,11 +19,11 @@ import (
 type row struct {
 	msgrow.Row
 
-	msgrow.Mark        // set by readMarks
-	Hold        string // "blocked", "paused" or empty; set by readHolds
-	Match       *match // where a search matched the content; set by searcher.keepMatches
+	msgrow.Mark               // set by fillMarks
+	Hold        string        // "blocked", "paused" or empty; set by fillHolds
+	Match       *matchExcerpt // where a search matched the content; set by searcher.keepMatches
 
-	part             int  // which scan found the row, if its list has several; see chainScans
+	scanIndex        int  // which scan found the row, if its list has several; see chainScans
 	hasFailureRecord bool // the stored message also has a row in the table of failed deliveries
 }
 
@@ -33,8 +33,8 @@ const (
 	// records failed deliveries, so the message itself may not be stored.
 	stateFailureRecord = "failing"
 	// stateWithFailureRecord is returned for an unclaimed message in inbox_stored that also has a row in the table of
-	// failed deliveries. box.list converts it to "accepted" and sets hasFailureRecord. The retrying list reads both
-	// tables, and uses that field to show the message only once.
+	// failed deliveries. box.queryList converts it to "accepted" and sets hasFailureRecord. The retrying list reads
+	// both tables, and uses that field to show the message only once.
 	stateWithFailureRecord = "recorded"
 )
 
@@ -49,7 +49,7 @@ func (r row) cursor() cursor {
 	// Most lists break ties in time by message number. Those of failure records and of inbox rows use the consumer
 	// and ID instead, because their messages may have no number. A failure record that has a number is no exception.
 	if r.Seq != 0 && r.State != stateFailureRecord {
-		return cursor{at: r.At, seq: r.Seq, part: r.part}
+		return cursor{at: r.At, seq: r.Seq, scanIndex: r.scanIndex}
 	}
 	return cursor{at: r.At, consumer: r.Queue, id: r.MessageID}
 }

@@ -21,8 +21,8 @@ type rowSecurityView struct {
 	unread bool // the query failed or timed out
 }
 
-// items returns a warning for each finding. report.summary appends its other items to the result, which is never nil,
-// so that a summary without problems is an empty list.
+// items returns a warning for each finding. overviewData.summary appends its other items to the result, which is never
+// nil, so that a summary without problems is an empty list.
 func (v rowSecurityView) items() []summary.Item {
 	items := []summary.Item{}
 	for _, active := range v.active {
@@ -37,22 +37,22 @@ func (v rowSecurityView) items() []summary.Item {
 
 // rowSecurityCache holds the last result.
 type rowSecurityCache struct {
-	reading chan struct{} // a semaphore that guards the other fields
-	view    rowSecurityView
-	expires time.Time
+	semaphore chan struct{} // a semaphore that guards the other fields
+	view      rowSecurityView
+	expires   time.Time
 }
 
 func newRowSecurityCache() *rowSecurityCache {
-	return &rowSecurityCache{reading: make(chan struct{}, 1)}
+	return &rowSecurityCache{semaphore: make(chan struct{}, 1)}
 }
 
 // readRowSecurity checks whether policies apply in the databases of the inbox and the outbox, and caches the result
-// for pace.details. The overview is useful without it, so a failed check is logged and reported as unread.
+// for cacheIntervals.detailsTTL. The overview is useful without it, so a failed check is logged and reported as unread.
 func (c *console) readRowSecurity(ctx context.Context) (view rowSecurityView) {
 	cache := c.rowSecurity
 	select {
-	case cache.reading <- struct{}{}:
-		defer func() { <-cache.reading }()
+	case cache.semaphore <- struct{}{}:
+		defer func() { <-cache.semaphore }()
 	case <-ctx.Done():
 		return rowSecurityView{unread: true}
 	}
@@ -62,15 +62,15 @@ func (c *console) readRowSecurity(ctx context.Context) (view rowSecurityView) {
 	}
 
 	var checked *uow.UnitOfWork
-	for _, b := range []*box{c.in, c.out} {
-		if b == nil || b.work == checked {
+	for _, b := range []*box{c.inbox, c.outbox} {
+		if b == nil || b.unitOfWork == checked {
 			continue
 		}
 
-		checked = b.work // the boxes often share a unit of work
+		checked = b.unitOfWork // the boxes often share a unit of work
 
 		// Detach keeps the query out of any transaction of the application that ctx carries.
-		active, err := backend.Of(b.work).RowSecurity(uow.Detach(ctx))
+		active, err := backend.Of(b.unitOfWork).RowSecurity(uow.Detach(ctx))
 		if err != nil {
 			view.unread = true
 			if ctx.Err() == nil {
@@ -88,7 +88,7 @@ func (c *console) readRowSecurity(ctx context.Context) (view rowSecurityView) {
 	// An incomplete result is not cached, so the next request checks again.
 	if !view.unread {
 		cache.view = view
-		cache.expires = time.Now().Add(c.pace.details)
+		cache.expires = time.Now().Add(c.intervals.detailsTTL)
 	}
 
 	return view

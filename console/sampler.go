@@ -13,14 +13,14 @@ import (
 // cached beside the counts, but are read only for requests.
 
 const (
-	// freshFor is the shortest time for which the overview caches a result.
-	freshFor = 4 * time.Second
-	// sampleEvery is the shortest interval between background samples, and also the timeout of each.
-	sampleEvery = 10 * time.Second
+	// minCacheTTL is the shortest time for which the overview caches a result.
+	minCacheTTL = 4 * time.Second
+	// minSampleInterval is the shortest interval between background samples, and also the timeout of each.
+	minSampleInterval = 10 * time.Second
 
-	// sampleShare limits the load on a slow database. The next background sample waits at least this many times the
-	// duration of the last read, so sampling takes at most about 5% of the time.
-	sampleShare = 20
+	// sampleDelayFactor limits the load on a slow database. The next background sample waits at least this many times
+	// the duration of the last read, so sampling takes at most about 5% of the time.
+	sampleDelayFactor = 20
 	// chartSpan is the time span of a chart, and how long sampling continues after the last
 	// request.
 	chartSpan = time.Hour
@@ -35,85 +35,85 @@ type chartPoint struct {
 
 // sample holds the cached counts, chart history and failure groups.
 type sample struct {
-	at      time.Time // when the counts were read; zero if they must be read again
-	counts  []messageCounts
-	history map[string][]chartPoint // by consumer; "" is the outbox
+	countsReadAt time.Time // when the counts were read; zero if they must be read again
+	counts       []messageCounts
+	history      map[string][]chartPoint // by consumer; "" is the outbox
 
-	failures  failureGroups
-	groupedAt time.Time // when the failures were read
+	failures       failureGroups
+	failuresReadAt time.Time // when the failures were read
 }
 
 // sampler caches the overview's data for all users, and records the chart history in the process's memory. It samples
 // in the background from the first request until chartSpan after the last.
 type sampler struct {
-	pace         pace
+	intervals    cacheIntervals
 	readCounts   func(context.Context) ([]messageCounts, error)
 	readFailures func(context.Context) (failureGroups, error)
 
 	activity *activityCache
 	routers  *routersCache
 
-	readingCounts, readingFailures chan struct{} // semaphores that allow one read of each kind at a time
+	countsSemaphore, failuresSemaphore chan struct{} // semaphores that allow one read of each kind at a time
 
 	mu          sync.Mutex
-	last        sample
-	lastRequest time.Time // when current was last called
-	changes     int       // how often invalidate was called; a read that overlaps a call is not reused
+	latest      sample
+	lastRequest time.Time // when sampleForRequest was last called
+	generation  int       // how often invalidate was called; a read that overlaps a call is not reused
 	timer       *time.Timer
 }
 
 func newSampler(
-	p pace,
+	p cacheIntervals,
 	readCounts func(context.Context) ([]messageCounts, error),
 	readFailures func(context.Context) (failureGroups, error),
 ) *sampler {
 	return &sampler{
-		pace:            p,
-		readCounts:      readCounts,
-		readFailures:    readFailures,
-		activity:        newActivityCache(),
-		routers:         &routersCache{reading: make(chan struct{}, 1)},
-		readingCounts:   make(chan struct{}, 1),
-		readingFailures: make(chan struct{}, 1),
-		last:            sample{history: map[string][]chartPoint{}},
+		intervals:         p,
+		readCounts:        readCounts,
+		readFailures:      readFailures,
+		activity:          newActivityCache(),
+		routers:           &routersCache{semaphore: make(chan struct{}, 1)},
+		countsSemaphore:   make(chan struct{}, 1),
+		failuresSemaphore: make(chan struct{}, 1),
+		latest:            sample{history: map[string][]chartPoint{}},
 	}
 }
 
-// current returns the current sample. It queries the database if the cached counts have reached maxAge.
+// sampleForRequest returns the current sample. It queries the database if the cached counts have reached maxAge.
 //
 // It also records the time of the request, which keeps the background sampling going for another hour.
-func (s *sampler) current(ctx context.Context, maxAge time.Duration) (sample, error) {
+func (s *sampler) sampleForRequest(ctx context.Context, maxAge time.Duration) (sample, error) {
 	s.mu.Lock()
 	s.lastRequest = time.Now()
 	s.mu.Unlock()
-	return s.refresh(ctx, maxAge)
+	return s.refreshCounts(ctx, maxAge)
 }
 
 // invalidate expires the cached counts and failure groups after a user has changed something, so that the next
-// request sees the change. It also increments s.changes, which expires the caches of pauses and outbox checks,
+// request sees the change. It also increments s.generation, which expires the caches of pauses and outbox alerts,
 // and keeps a query that is already running from caching its outdated result.
 func (s *sampler) invalidate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.last.at = time.Time{}
-	s.last.groupedAt = time.Time{}
-	s.last.failures = failureGroups{} // their error texts may have been erased
-	s.changes++
+	s.latest.countsReadAt = time.Time{}
+	s.latest.failuresReadAt = time.Time{}
+	s.latest.failures = failureGroups{} // their error texts may have been erased
+	s.generation++
 }
 
 // currentFailures returns the counts of dead and retrying messages by error, for all consumers and topics. It reuses
 // a result that is younger than maxAge. Otherwise it queries the database and caches the result.
 func (s *sampler) currentFailures(ctx context.Context, maxAge time.Duration) (failureGroups, error) {
 	select {
-	case s.readingFailures <- struct{}{}:
-		defer func() { <-s.readingFailures }()
+	case s.failuresSemaphore <- struct{}{}:
+		defer func() { <-s.failuresSemaphore }()
 	case <-ctx.Done():
 		return failureGroups{}, ctx.Err()
 	}
 
-	known, changes := s.cached()
-	if time.Since(known.groupedAt) < maxAge {
-		return known.failures, nil
+	cached, generation := s.snapshot()
+	if time.Since(cached.failuresReadAt) < maxAge {
+		return cached.failures, nil
 	}
 
 	found, err := s.readFailures(ctx)
@@ -126,30 +126,30 @@ func (s *sampler) currentFailures(ctx context.Context, maxAge time.Duration) (fa
 	defer s.mu.Unlock()
 
 	// If a user changed something during the query, the result may predate that change, so it is not cached.
-	if s.changes == changes {
-		s.last.failures = found
-		s.last.groupedAt = time.Now()
+	if s.generation == generation {
+		s.latest.failures = found
+		s.latest.failuresReadAt = time.Now()
 	}
 
 	return found, nil
 }
 
-// refresh returns the cached sample if its counts are younger than maxAge. Otherwise it reads and caches the counts,
-// adds chart points, and schedules the next background sample.
+// refreshCounts returns the cached sample if its counts are younger than maxAge. Otherwise it reads and caches the
+// counts, adds chart points, and schedules the next background sample.
 //
 // If the read fails, it still schedules that sample, and returns the last one together with the error. If ctx is done
 // during the wait for another read, the returned sample is empty.
-func (s *sampler) refresh(ctx context.Context, maxAge time.Duration) (sample, error) {
+func (s *sampler) refreshCounts(ctx context.Context, maxAge time.Duration) (sample, error) {
 	select {
-	case s.readingCounts <- struct{}{}:
-		defer func() { <-s.readingCounts }()
+	case s.countsSemaphore <- struct{}{}:
+		defer func() { <-s.countsSemaphore }()
 	case <-ctx.Done():
 		return sample{}, ctx.Err()
 	}
 
-	known, changes := s.cached()
-	if time.Since(known.at) < maxAge {
-		return known, nil
+	cached, generation := s.snapshot()
+	if time.Since(cached.countsReadAt) < maxAge {
+		return cached, nil
 	}
 
 	began := time.Now()
@@ -157,28 +157,28 @@ func (s *sampler) refresh(ctx context.Context, maxAge time.Duration) (sample, er
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil {
-		s.last.at = time.Now()
-		s.last.counts = counts
+		s.latest.countsReadAt = time.Now()
+		s.latest.counts = counts
 		s.addChartPoints()
 	}
 
-	snapshot := s.last.copy()
+	snapshot := s.latest.copy()
 
 	// A change during the query may have outdated the counts, so the next request must read them again.
-	if s.changes != changes {
-		s.last.at = time.Time{}
+	if s.generation != generation {
+		s.latest.countsReadAt = time.Time{}
 	}
 
-	s.schedule(max(s.pace.charts, sampleShare*time.Since(began)))
+	s.scheduleSample(max(s.intervals.betweenSamples, sampleDelayFactor*time.Since(began)))
 	return snapshot, err
 }
 
-// cached returns the cached sample and how often the cache has been invalidated. Callers compare
-// that count before and after a query, so that they do not cache an outdated result.
-func (s *sampler) cached() (last sample, changes int) {
+// snapshot returns the cached sample and its generation, which each invalidation increments. Callers compare
+// the generation before and after a query, so that they do not cache an outdated result.
+func (s *sampler) snapshot() (last sample, generation int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.last.copy(), s.changes
+	return s.latest.copy(), s.generation
 }
 
 // copy returns a snapshot of the sample. It can share the points, because they are never modified.
@@ -191,39 +191,39 @@ func (s sample) copy() sample {
 	return s
 }
 
-// addChartPoints appends the counts in s.last to each chart whose last point is old enough, and drops expired points.
+// addChartPoints appends the counts in s.latest to each chart whose last point is old enough, and drops expired points.
 // It also deletes the charts that have had no new point for chartSpan. The caller holds s.mu.
 func (s *sampler) addChartPoints() {
-	maps.DeleteFunc(s.last.history, func(_ string, points []chartPoint) bool {
+	maps.DeleteFunc(s.latest.history, func(_ string, points []chartPoint) bool {
 		newest := points[len(points)-1]
-		return s.last.at.Sub(newest.at) > chartSpan
+		return s.latest.countsReadAt.Sub(newest.at) > chartSpan
 	})
 
-	for _, counts := range s.last.counts {
-		points := s.last.history[counts.Consumer]
+	for _, counts := range s.latest.counts {
+		points := s.latest.history[counts.Consumer]
 
 		// Requests can refresh the counts more often than the timer does, so limit the density of the points. The
-		// minimum gap is shorter than sampleEvery, so a request's sample that comes slightly early still adds a
+		// minimum gap is shorter than minSampleInterval, so a request's sample that comes slightly early still adds a
 		// point.
-		if n := len(points); n > 0 && s.last.at.Sub(points[n-1].at) < sampleEvery-freshFor {
+		if n := len(points); n > 0 && s.latest.countsReadAt.Sub(points[n-1].at) < minSampleInterval-minCacheTTL {
 			continue
 		}
 
-		for len(points) > 0 && s.last.at.Sub(points[0].at) > chartSpan {
+		for len(points) > 0 && s.latest.countsReadAt.Sub(points[0].at) > chartSpan {
 			points = points[1:]
 		}
 
-		s.last.history[counts.Consumer] = append(points, chartPoint{
-			at:     s.last.at,
+		s.latest.history[counts.Consumer] = append(points, chartPoint{
+			at:     s.latest.countsReadAt,
 			depth:  counts.Pending.N + counts.Running.N,
 			oldest: counts.Oldest,
 		})
 	}
 }
 
-// schedule cancels the pending background sample, and starts a timer that takes the next one after pause. It starts
-// no timer if the last request is older than chartSpan, which ends the sampling. The caller holds s.mu.
-func (s *sampler) schedule(pause time.Duration) {
+// scheduleSample cancels the pending background sample, and starts a timer that takes the next one after delay. It
+// starts no timer if the last request is older than chartSpan, which ends the sampling. The caller holds s.mu.
+func (s *sampler) scheduleSample(delay time.Duration) {
 	if s.timer != nil {
 		s.timer.Stop()
 	}
@@ -231,10 +231,10 @@ func (s *sampler) schedule(pause time.Duration) {
 		return
 	}
 
-	s.timer = time.AfterFunc(pause, func() {
-		ctx, cancel := context.WithTimeout(context.Background(), sampleEvery)
+	s.timer = time.AfterFunc(delay, func() {
+		ctx, cancel := context.WithTimeout(context.Background(), minSampleInterval)
 		defer cancel()
-		_, _ = s.refresh(ctx, freshFor) // a failed sample only omits a point; requests report errors
+		_, _ = s.refreshCounts(ctx, minCacheTTL) // a failed sample only omits a point; requests report errors
 	})
 }
 
@@ -245,8 +245,8 @@ func (s *sampler) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	// With no recent request, schedule stops the timer and starts no other, here and in a refresh that is still
+	// With no recent request, scheduleSample stops the timer and starts no other, here and in a refresh that is still
 	// running.
 	s.lastRequest = time.Time{}
-	s.schedule(0)
+	s.scheduleSample(0)
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // This file reads the lists of messages. Each statement examines a limited number of rows, whether or
-// not they match the filter, and reports where it stopped. walk repeats it from there, so the cost of
+// not they match the filter, and reports where it stopped. scanInSteps repeats it from there, so the cost of
 // a statement does not depend on the size of the table. console.sql documents the statements' arguments.
 //
 // A scan's rows parameter is that limit. A failure record is a row in the inbox's table of failed deliveries. It
@@ -21,12 +21,12 @@ import (
 const (
 	// pageSize is the number of rows on one page of a list.
 	pageSize = 50
-	// pageScanTime limits how long a page scans for matching rows. The page then reports how far it
+	// pageScanTimeLimit limits how long a page scans for matching rows. The page then reports how far it
 	// got.
-	pageScanTime = 150 * time.Millisecond
-	// briefSteps limits the scans for the first page of an unfiltered retrying or scheduled list.
+	pageScanTimeLimit = 150 * time.Millisecond
+	// maxFirstPageSteps limits the scans for the first page of an unfiltered retrying or scheduled list.
 	// After this many, the page is shown even if it is not full. That covers about 1,500 rows.
-	briefSteps = 3
+	maxFirstPageSteps = 3
 	// maxScanFinished is the most rows that one query scans in a list of finished messages, such as
 	// dead or processed ones. maxScanUnfinished is the limit for unfinished messages. It is lower, because
 	// it applies to each consumer separately. At 10,000 rows, PostgreSQL would compile the query with JIT.
@@ -54,18 +54,18 @@ func (f filter) startCursor(first time.Time) cursor {
 // that is set. Otherwise it is the longest fixed text in f.Group, an error pattern with
 // placeholders for numbers and IDs.
 //
-// The substring only narrows the query. walk compares the whole pattern afterward.
+// The substring only narrows the query. scanInSteps compares the whole pattern afterward.
 func (f filter) errorSubstring() string { return cmp.Or(f.Error, fingerprint.Literal(f.Group)) }
 
 // scanFinished returns the scan of the messages whose state column has the value state, which is
 // "dead", "processed" or "forwarded". The messages that finished last come first.
 func scanFinished(state string) listScan {
 	return func(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
-		from := f.startCursor(f.period.descendingStart())
-		found, end, err := b.list(ctx, b.name+"_finished",
-			state, f.Consumer, f.Topic, f.errorSubstring(), f.older.Microseconds(),
+		from := f.startCursor(f.timeRange.descendingStart())
+		found, end, err := b.queryList(ctx, b.name+"_finished",
+			state, f.Consumer, f.Topic, f.errorSubstring(), f.minAge.Microseconds(),
 			from.at.UnixMicro(), from.seq, rows)
-		return f.period.limitDescending(found, end, err)
+		return f.timeRange.limitDescending(found, end, err)
 	}
 }
 
@@ -83,11 +83,11 @@ const (
 // ignores it for claimed ones. Passing RetrySuffix makes the statement include the retry queues.
 func scanUnfinished(state string, dueInFuture bool) listScan {
 	return func(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
-		from := f.startCursor(f.period.from)
-		found, end, err := b.list(ctx, b.name+"_open",
+		from := f.startCursor(f.timeRange.from)
+		found, end, err := b.queryList(ctx, b.name+"_open",
 			state, f.Consumer, f.Topic, f.errorSubstring(), dueInFuture,
 			from.at.UnixMicro(), from.seq, rows, rowformat.RetrySuffix)
-		return f.period.limitAscending(found, end, err)
+		return f.timeRange.limitAscending(found, end, err)
 	}
 }
 
@@ -126,11 +126,11 @@ func (b *box) scanNotYetDue(ctx context.Context, f filter, rows int) ([]row, cur
 		suffix = rowformat.RetrySuffix // the outbox has no retry queues, but outbox_open omits rows if this is empty
 	}
 
-	from := f.startCursor(f.period.from)
-	found, end, err := b.list(ctx, b.name+"_open",
+	from := f.startCursor(f.timeRange.from)
+	found, end, err := b.queryList(ctx, b.name+"_open",
 		state, f.Consumer, f.Topic, f.errorSubstring(), notYetDue,
 		from.at.UnixMicro(), from.seq, rows, suffix)
-	return f.period.limitAscending(found, end, err)
+	return f.timeRange.limitAscending(found, end, err)
 }
 
 // scanRetrying returns the scan that lists retrying messages. No index covers all of them, so it reads
@@ -151,14 +151,14 @@ func scanRetrying(state string, first ...listScan) listScan {
 func scanStoredRetries(state string, dueInFuture bool) listScan {
 	return func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
 		// The time range refers to the last failure, but these rows have only a due time, so the range is converted.
-		// The scan is unnecessary if no due time can match, or if "Retry now" has set skipDue and these rows are
-		// already due.
-		dueTimes, canMatch := f.period.dueTimes()
-		skipped := f.skipDue && !dueInFuture
+		// The scan is unnecessary if no due time can match, or if "Retry now" has set skipsDueMessages and these rows
+		// are already due.
+		dueTimes, canMatch := f.timeRange.dueTimes()
+		skipped := f.skipsDueMessages && !dueInFuture
 		if !canMatch || skipped {
 			return nil, cursor{}, nil
 		}
-		f.period = dueTimes
+		f.timeRange = dueTimes
 
 		scan := scanUnfinished(state, dueInFuture)
 		found, end, err := scan(c, ctx, b, f, rows)
@@ -177,8 +177,8 @@ func scanStoredRetries(state string, dueInFuture bool) listScan {
 // in each row too, so that a cursor can also be made from a row.
 func chainScans(parts ...listScan) listScan {
 	return func(c *console, ctx context.Context, b *box, f filter, rows int) (all []row, _ cursor, _ error) {
-		firstPart := f.after.part // from a URL, so it can be out of range
-		f.after.part = 0
+		firstPart := f.after.scanIndex // from a URL, so it can be out of range
+		f.after.scanIndex = 0
 
 		for part := firstPart; part >= 0 && part < len(parts); part++ {
 			found, end, err := parts[part](c, ctx, b, f, rows)
@@ -187,12 +187,12 @@ func chainScans(parts ...listScan) listScan {
 			}
 
 			for _, r := range found {
-				r.part = part
+				r.scanIndex = part
 				all = append(all, r)
 			}
 
 			if !end.isZero() {
-				end.part = part
+				end.scanIndex = part
 				return all, end, nil
 			}
 
@@ -205,11 +205,11 @@ func chainScans(parts ...listScan) listScan {
 
 // scanFailureRecords scans the inbox's table of failed deliveries, latest failure first.
 func (c *console) scanFailureRecords(ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
-	from := f.startCursor(f.period.descendingStart())
-	found, end, err := b.list(ctx, "inbox_failed",
-		f.Consumer, f.Topic, f.errorSubstring(), f.older.Microseconds(),
+	from := f.startCursor(f.timeRange.descendingStart())
+	found, end, err := b.queryList(ctx, "inbox_failed",
+		f.Consumer, f.Topic, f.errorSubstring(), f.minAge.Microseconds(),
 		from.at.UnixMicro(), from.consumer, from.id, rows)
-	return f.period.limitDescending(found, end, err)
+	return f.timeRange.limitDescending(found, end, err)
 }
 
 // scanProcessed scans the inbox rows of the messages that were processed in the last 24 hours, latest
@@ -217,24 +217,24 @@ func (c *console) scanFailureRecords(ctx context.Context, b *box, f filter, rows
 func (c *console) scanProcessed(ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
 	// Inbox rows have no content, so a search scans the stored messages of the same period.
 	if f.Search.Active() {
-		if dayAgo := f.period.now.Add(-24 * time.Hour); f.period.from.Before(dayAgo) {
-			f.period.from = dayAgo
+		if dayAgo := f.timeRange.now.Add(-24 * time.Hour); f.timeRange.from.Before(dayAgo) {
+			f.timeRange.from = dayAgo
 		}
 		scan := scanFinished("processed")
 		return scan(c, ctx, b, f, rows)
 	}
 
-	from := f.startCursor(f.period.descendingStart())
-	found, end, err := b.list(ctx, "inbox_handled", f.Consumer, from.at.UnixMicro(), from.consumer, from.id, rows)
-	return f.period.limitDescending(found, end, err)
+	from := f.startCursor(f.timeRange.descendingStart())
+	found, end, err := b.queryList(ctx, "inbox_handled", f.Consumer, from.at.UnixMicro(), from.consumer, from.id, rows)
+	return f.timeRange.limitDescending(found, end, err)
 }
 
-// walk scans a list in steps of growing size. It passes the matching rows and the cursor of every
+// scanInSteps scans a list in steps of growing size. It passes the matching rows and the cursor of every
 // step to the callback, until that returns false or s reaches a limit.
 //
 // The first step is small, because an unfiltered page needs no more. Later steps grow, so that a filter that
 // rarely matches takes few queries. s applies the search of payloads and metadata, and may be nil.
-func (c *console) walk(
+func (c *console) scanInSteps(
 	ctx context.Context, b *box, t tab, f filter, s *searcher,
 	each func(found []row, end cursor) (more bool, err error),
 ) error {
@@ -242,7 +242,7 @@ func (c *console) walk(
 
 	// The first step reads one row more than a page holds, which shows whether another page follows.
 	for rows := pageSize + 1; ; rows = min(growth*rows, t.maxScanRows) {
-		found, end, err := t.scan(c, ctx, b, f, s.reserve(rows))
+		found, end, err := t.scan(c, ctx, b, f, s.reserveRows(rows))
 		if err != nil {
 			return err
 		}
@@ -264,7 +264,7 @@ func (c *console) walk(
 		if err != nil {
 			return err
 		}
-		if !more || end.isZero() || s.exhausted() {
+		if !more || end.isZero() || s.hasReachedLimit() {
 			return nil
 		}
 

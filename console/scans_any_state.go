@@ -37,7 +37,7 @@ var anyTabs = map[string]tab{
 // the number in the cursor of f, and returns those that match its consumer, topic and error filters. end is zero if
 // no messages follow.
 func (*console) scanAnyState(ctx context.Context, b *box, f filter, rows int) (found []row, end cursor, _ error) {
-	listed, err := b.contents.Newest(ctx, cmp.Or(f.after.seq, math.MaxInt64), rows)
+	listed, err := b.contentReader.Newest(ctx, cmp.Or(f.after.seq, math.MaxInt64), rows)
 	if err != nil {
 		return nil, cursor{}, err
 	}

@@ -14,11 +14,11 @@ import (
 // numbers instead of in the order of their lists.
 //
 // The console's own statements are ordered by time, so these scans read the stores' list methods instead. They
-// convert the results to rows and cursors, so that walk can use them like any other scan.
+// convert the results to rows and cursors, so that scanInSteps can use them like any other scan.
 
-// byNumberPart is the value of cursor.part in the cursors of a scan by number. It tells them apart from the
+// byNumberScanIndex is the value of cursor.scanIndex in the cursors of a scan by number. It tells them apart from the
 // cursors of a scan by time, which an earlier release may have put into the Continue form of the same action.
-const byNumberPart = 1
+const byNumberScanIndex = 1
 
 // listToScan returns the list that an action on all matching messages scans. That is the list that the
 // user saw, with two exceptions, which scan by number:
@@ -31,16 +31,16 @@ const byNumberPart = 1
 //
 // s is the request's search of payloads and metadata, or nil.
 func (o workOrder) listToScan(s *searcher) tab {
-	t, _ := tabOf(o.box, o.state)
+	t, _ := lookupTab(o.box, o.listState)
 	scan := &numberScan{workOrder: o, search: s}
 	switch {
 	case o.Name == "replay":
 		t.scan = func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
-			return scan.dead(ctx, c, b, f, rows)
+			return scan.scanDead(ctx, c, b, f, rows)
 		}
-	case o.Name == "give-up" && o.state == "retrying" && !o.filter.period.isSet() && s == nil:
+	case o.Name == "give-up" && o.listState == "retrying" && !o.filter.timeRange.isSet() && s == nil:
 		t.scan = func(c *console, ctx context.Context, _ *box, f filter, rows int) ([]row, cursor, error) {
-			return scan.retrying(ctx, c, f, rows)
+			return scan.scanRetrying(ctx, c, f, rows)
 		}
 	default:
 		return t
@@ -59,9 +59,9 @@ func (o workOrder) listToScan(s *searcher) tab {
 // Given a filter, a store examines as many rows as it takes to fill a page. A search must stay within its row limit,
 // so it requests pages without the topic, error and age filters, and applies those afterward.
 type numberScan struct {
-	workOrder workOrder
-	search    *searcher
-	diedBy    time.Time // in a search, the latest time of death that matches; set by the first call of dead
+	workOrder   workOrder
+	search      *searcher
+	latestDeath time.Time // in a search, the latest time of death that matches; set by the first call of scanDead
 }
 
 // storeFilter returns the store's filter for a page of up to rows messages after the cursor of f. age is how long a
@@ -71,7 +71,7 @@ func (n *numberScan) storeFilter(f filter, age time.Duration, rows int) inboxsto
 
 	// Any other cursor is unset, or is a position by time from an earlier release. The scan then starts at the
 	// lowest number.
-	if f.after.part == byNumberPart {
+	if f.after.scanIndex == byNumberScanIndex {
 		page.After = f.after.seq
 	}
 
@@ -84,16 +84,16 @@ func (n *numberScan) storeFilter(f filter, age time.Duration, rows int) inboxsto
 	return page
 }
 
-// retrying scans the inbox's stored messages that await a retry. ListWaiting also returns messages that have never
+// scanRetrying scans the inbox's stored messages that await a retry. ListWaiting also returns messages that have never
 // failed, such as those blocked behind an ordering key. They have no attempts, and are removed.
-func (n *numberScan) retrying(ctx context.Context, c *console, f filter, rows int) (found []row, end cursor, err error) {
+func (n *numberScan) scanRetrying(ctx context.Context, c *console, f filter, rows int) (found []row, end cursor, err error) {
 	page, err := c.cfg.Inbox.ListWaiting(ctx, n.storeFilter(f, 0, rows))
 	if err != nil {
 		return nil, cursor{}, err
 	}
 
 	for _, r := range page {
-		found = append(found, n.row(r.Envelope, msgrow.Row{
+		found = append(found, n.completeRow(r.Envelope, msgrow.Row{
 			Seq:       r.Seq,
 			Queue:     r.Consumer,
 			State:     "accepted",
@@ -108,28 +108,28 @@ func (n *numberScan) retrying(ctx context.Context, c *console, f filter, rows in
 	return slices.DeleteFunc(found, func(r row) bool { return r.Attempts == 0 }), end, nil
 }
 
-// dead scans the dead messages of b that match f and had died when the user confirmed. In a search, its first call
-// also sets n.diedBy.
-func (n *numberScan) dead(ctx context.Context, c *console, b *box, f filter, rows int) (found []row, end cursor, err error) {
+// scanDead scans the dead messages of b that match f and had died when the user confirmed. In a search, its first call
+// also sets n.latestDeath.
+func (n *numberScan) scanDead(ctx context.Context, c *console, b *box, f filter, rows int) (found []row, end cursor, err error) {
 	// The minimum age grows with the time since the confirmation, so it is computed again for each page. That
 	// keeps out the messages that died after the user confirmed.
-	age := max(0, n.workOrder.settled().older)
+	age := max(0, n.workOrder.filterAtConfirmation().minAge)
 
 	// A search applies the age filter itself, after the query. The times of death come from the database's clock,
 	// so the limit must too. It is read once per request.
-	if n.search != nil && n.diedBy.IsZero() {
-		now, err := b.contents.Now(ctx)
+	if n.search != nil && n.latestDeath.IsZero() {
+		now, err := b.contentReader.Now(ctx)
 		if err != nil {
 			return nil, end, err
 		}
-		n.diedBy = now.Add(-age)
+		n.latestDeath = now.Add(-age)
 	}
 
-	by := n.storeFilter(f, age, rows)
-	if b == c.in {
-		found, err = n.deadInInbox(ctx, c.cfg.Inbox, by)
+	storeFilter := n.storeFilter(f, age, rows)
+	if b == c.inbox {
+		found, err = n.deadInInbox(ctx, c.cfg.Inbox, storeFilter)
 	} else {
-		found, err = n.deadInOutbox(ctx, c.cfg.Outbox, by)
+		found, err = n.deadInOutbox(ctx, c.cfg.Outbox, storeFilter)
 	}
 	if err != nil {
 		return nil, cursor{}, err
@@ -138,23 +138,23 @@ func (n *numberScan) dead(ctx context.Context, c *console, b *box, f filter, row
 	// The cursor follows the whole page, so it is computed before rows are removed.
 	end = pageEnd(f, found, rows)
 	if n.search != nil {
-		found = slices.DeleteFunc(found, func(r row) bool { return f.excludes(r) || r.At.After(n.diedBy) })
+		found = slices.DeleteFunc(found, func(r row) bool { return f.excludes(r) || r.At.After(n.latestDeath) })
 	}
 
-	return f.period.within(found), end, nil
+	return f.timeRange.within(found), end, nil
 }
 
-// deadInInbox reads one page of the inbox's dead messages that match by. Their metadata counts toward the byte limit
-// of a search.
-func (n *numberScan) deadInInbox(ctx context.Context, store *inboxstore.Store, by inboxstore.DeadFilter) ([]row, error) {
-	page, err := store.ListDead(ctx, by)
+// deadInInbox reads one page of the inbox's dead messages that match storeFilter. Their metadata counts toward the byte
+// limit of a search.
+func (n *numberScan) deadInInbox(ctx context.Context, store *inboxstore.Store, storeFilter inboxstore.DeadFilter) ([]row, error) {
+	page, err := store.ListDead(ctx, storeFilter)
 	if err != nil {
 		return nil, err
 	}
 
 	var found []row
 	for _, r := range page {
-		found = append(found, n.row(r.Envelope, msgrow.Row{
+		found = append(found, n.completeRow(r.Envelope, msgrow.Row{
 			Seq:       r.Seq,
 			Queue:     r.Consumer,
 			State:     "dead",
@@ -166,16 +166,16 @@ func (n *numberScan) deadInInbox(ctx context.Context, store *inboxstore.Store, b
 	return found, nil
 }
 
-// deadInOutbox reads one page of the outbox's dead messages that match by. Their metadata counts toward the byte limit
-// of a search.
-func (n *numberScan) deadInOutbox(ctx context.Context, store *outboxstore.Store, by inboxstore.DeadFilter) ([]row, error) {
+// deadInOutbox reads one page of the outbox's dead messages that match storeFilter. Their metadata counts toward the
+// byte limit of a search.
+func (n *numberScan) deadInOutbox(ctx context.Context, store *outboxstore.Store, storeFilter inboxstore.DeadFilter) ([]row, error) {
 	page, err := store.List(ctx, outboxstore.Filter{
 		State: outboxstore.Dead,
-		Topic: by.Topic,
-		Error: by.Error,
-		Age:   by.Age,
-		After: by.After,
-		Limit: by.Limit,
+		Topic: storeFilter.Topic,
+		Error: storeFilter.Error,
+		Age:   storeFilter.Age,
+		After: storeFilter.After,
+		Limit: storeFilter.Limit,
 	})
 	if err != nil {
 		return nil, err
@@ -183,7 +183,7 @@ func (n *numberScan) deadInOutbox(ctx context.Context, store *outboxstore.Store,
 
 	var found []row
 	for _, r := range page {
-		found = append(found, n.row(r.Envelope, msgrow.Row{
+		found = append(found, n.completeRow(r.Envelope, msgrow.Row{
 			Seq:       r.Seq,
 			State:     "dead",
 			LastError: r.LastError,
@@ -194,12 +194,12 @@ func (n *numberScan) deadInOutbox(ctx context.Context, store *outboxstore.Store,
 	return found, nil
 }
 
-// row completes r from its envelope, whose metadata counts toward the byte limit of a search.
-func (n *numberScan) row(e outboxstore.Envelope, r msgrow.Row) row {
-	n.search.countMetadata(e.Message.Metadata)
+// completeRow completes r from its envelope, whose metadata counts toward the byte limit of a search.
+func (n *numberScan) completeRow(e outboxstore.Envelope, r msgrow.Row) row {
+	n.search.addMetadataBytes(e.Message.Metadata)
 	r.Topic = e.Topic
 	r.MessageID = e.Message.UUID
-	return row{Row: r, part: byNumberPart}
+	return row{Row: r, scanIndex: byNumberScanIndex}
 }
 
 // pageEnd returns the cursor after a full page, or the zero cursor if the page is the last.
@@ -211,5 +211,5 @@ func pageEnd(f filter, page []row, limit int) cursor {
 	if len(page) < limit {
 		return cursor{}
 	}
-	return cursor{at: f.period.descendingStart(), seq: page[limit-1].Seq, part: byNumberPart}
+	return cursor{at: f.timeRange.descendingStart(), seq: page[limit-1].Seq, scanIndex: byNumberScanIndex}
 }

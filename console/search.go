@@ -9,15 +9,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
 )
 
-// A search filters a list by payload or metadata. The list's query cannot do that, so walk (scans.go) lists rows
+// A search filters a list by payload or metadata. The list's query cannot do that, so scanInSteps (scans.go) lists rows
 // in steps, and the searcher reads and compares their contents. Each request stops at a limit of rows, bytes or
-// time, and returns a cursor from which the user can continue. The methods that walk calls accept a nil searcher,
-// so that it needs no separate path for a list without a search.
+// time, and returns a cursor from which the user can continue. The methods that scanInSteps calls accept a nil
+// searcher, so that it needs no separate path for a list without a search.
 
 const (
-	// searchRows and searchBytes limit the search of one request.
-	searchRows  = 50_000
-	searchBytes = 64 << 20
+	// maxSearchRows and maxSearchBytes limit the search of one request.
+	maxSearchRows  = 50_000
+	maxSearchBytes = 64 << 20
 	// searchStep is the most rows that a search lists before it reads their contents.
 	searchStep = 1_000
 	// searchStepWithMetadata replaces searchStep for the scans by number (scans_by_number.go). Their lists return
@@ -29,14 +29,14 @@ const (
 // It is nil if the request has neither filter. Use it outside a transaction, so that Config.Payload
 // does not hold a connection.
 type searcher struct {
-	query    search.Query
-	matcher  *search.Matcher
-	reader   *search.Reader
-	redact   func(messageDetail) (string, error) // calls Config.Payload; nil if that is not set
-	deadline time.Time
+	query            search.Query
+	matcher          *search.Matcher
+	reader           *search.Reader
+	displayedPayload func(messageDetail) (string, error) // calls Config.Payload; nil if that is not set
+	deadline         time.Time
 
-	rows, bytes int // scanned so far
-	displayable int // how many further matches get a row.Match, which only a displayed row needs
+	rowsScanned, bytesRead int // scanned so far
+	excerptsLeft           int // how many further matches get a row.Match, which only a displayed row needs
 
 	Searched   int // messages whose content was read
 	Unreadable int // messages for which Config.Payload panicked
@@ -51,44 +51,48 @@ func newSearcher(c *console, b *box, f filter, limit time.Duration, displayed in
 	}
 
 	s := &searcher{
-		query:       f.Search,
-		matcher:     f.Search.Matcher(),
-		reader:      b.contents,
-		deadline:    time.Now().Add(limit),
-		displayable: displayed,
+		query:        f.Search,
+		matcher:      f.Search.Matcher(),
+		reader:       b.contentReader,
+		deadline:     time.Now().Add(limit),
+		excerptsLeft: displayed,
 	}
 	if c.cfg.Payload != nil {
-		s.redact = c.callPayloadFunc
+		s.displayedPayload = c.callPayloadFunc
 	}
 	return s
 }
 
-// reserve returns the number of rows that the next step may scan, which is at most rows, and counts them toward
+// reserveRows returns the number of rows that the next step may scan, which is at most rows, and counts them toward
 // the request's row limit.
 //
 // The result is at least 1, so that every step advances. Without a search, it is rows.
-func (s *searcher) reserve(rows int) int {
+func (s *searcher) reserveRows(rows int) int {
 	if s != nil {
-		rows = max(1, min(rows, searchStep, searchRows-s.rows))
-		s.rows += rows
+		rows = max(1, min(rows, searchStep, maxSearchRows-s.rowsScanned))
+		s.rowsScanned += rows
 	}
 	return rows
 }
 
-// countMetadata counts metadata that a list has read toward the byte limit.
-func (s *searcher) countMetadata(metadata map[string]string) {
+// addMetadataBytes counts metadata that a list has read toward the byte limit.
+func (s *searcher) addMetadataBytes(metadata map[string]string) {
 	if s != nil {
 		for key, value := range metadata {
-			s.bytes += len(key) + len(value)
+			s.bytesRead += len(key) + len(value)
 		}
 	}
 }
 
-// exhausted reports whether the request must not start another step.
-func (s *searcher) exhausted() bool { return s != nil && (s.rows >= searchRows || s.mustStop()) }
+// hasReachedLimit reports whether the request must not start another step.
+func (s *searcher) hasReachedLimit() bool {
+	return s != nil && (s.rowsScanned >= maxSearchRows || s.isOutOfBytesOrTime())
+}
 
-// mustStop reports whether the request must not read another message.
-func (s *searcher) mustStop() bool { return s.bytes >= searchBytes || time.Now().After(s.deadline) }
+// isOutOfBytesOrTime reports whether the request must not read another message.
+func (s *searcher) isOutOfBytesOrTime() bool {
+	return s.bytesRead >= maxSearchBytes || time.Now().After(s.deadline)
+}
 
 // keepMatches reads the contents of rows, the result of one step, and returns the rows that match. It modifies rows,
 // and updates the searcher's counts. It reads at least one message, so every request advances.
@@ -121,16 +125,16 @@ func (s *searcher) keepMatches(ctx context.Context, rows []row, end cursor) (mat
 		}
 
 		if payload, found := s.matches(m); found {
-			if s.displayable > 0 {
-				s.displayable--
-				rows[read].Match = matchOf(s.matcher.Locate(payload), s.matcher.Entry(m))
+			if s.excerptsLeft > 0 {
+				s.excerptsLeft--
+				rows[read].Match = newMatchExcerpt(s.matcher.Locate(payload), s.matcher.Entry(m))
 			}
 			matches = append(matches, rows[read])
 		}
 
-		s.bytes += len(m.Payload) + len(m.Metadata)
+		s.bytesRead += len(m.Payload) + len(m.Metadata)
 		read++
-		if read < len(rows) && s.mustStop() {
+		if read < len(rows) && s.isOutOfBytesOrTime() {
 			end = rows[read-1].cursor()
 			break
 		}
@@ -149,8 +153,8 @@ func (s *searcher) matches(m search.Message) (payload []byte, found bool) {
 		return nil, false
 	}
 
-	if s.redact != nil && s.query.Payload != "" && len(m.Payload) > 0 { // an erased message has no payload
-		text, err := s.redact(messageDetail{
+	if s.displayedPayload != nil && s.query.Payload != "" && len(m.Payload) > 0 { // an erased message has no payload
+		text, err := s.displayedPayload(messageDetail{
 			row:     row{Row: m.Row},
 			Details: msgrow.Details{Metadata: m.Metadata, Payload: m.Payload},
 		})
@@ -167,7 +171,7 @@ func (s *searcher) matches(m search.Message) (payload []byte, found bool) {
 // Caveat returns the note that a list shows if the search found nothing. It says why an existing message may not
 // match.
 func (s *searcher) Caveat() string {
-	if s.redact != nil {
+	if s.displayedPayload != nil {
 		return s.query.Caveat() + " This console searches payloads as it displays them, so decoded text can match, and redacted text cannot."
 	}
 	return s.query.Caveat()

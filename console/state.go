@@ -40,10 +40,10 @@ func (d messageDetail) ActionState() string {
 	return d.finding().StateName()
 }
 
-// label returns the state name for the heading of the message page. It prefers the message's entry in found, the
+// headingState returns the state name for the heading of the message page. It prefers the message's entry in found, the
 // result of the stores' Find, because only that entry knows whether the message is paused or blocked. The page
 // also shows found, so the two must agree. An erased message keeps the name from ActionState.
-func (d messageDetail) label(found []inbox.Finding) string {
+func (d messageDetail) headingState(found []inbox.Finding) string {
 	for _, f := range found {
 		if f.Seq == d.Seq && f.Consumer == d.Consumer() && !d.Erased {
 			return f.StateName()
@@ -52,19 +52,19 @@ func (d messageDetail) label(found []inbox.Finding) string {
 	return d.ActionState()
 }
 
-// readHolds sets Hold in the rows that are due but cannot start: "paused" if their consumer or topic is paused,
+// fillHolds sets Hold in the rows that are due but cannot start: "paused" if their consumer or topic is paused,
 // and "blocked" if they wait for an earlier message with the same ordering key. The lists' queries report both as
 // pending.
 //
 // Explain queries the pauses and the ordering keys, and sets Paused and Blocked in found. Detach keeps those queries
 // out of any transaction of the application, but lets them share the list's own.
-func (b *box) readHolds(ctx context.Context, rows []row) error {
+func (b *box) fillHolds(ctx context.Context, rows []row) error {
 	found := make([]inbox.Finding, len(rows))
 	for i, r := range rows {
 		found[i] = r.finding()
 	}
 
-	err := b.states.Explain(b.db.Detach(ctx), found)
+	err := b.stateReader.Explain(b.statements.Detach(ctx), found)
 	for i, f := range found {
 		if f.Blocked || f.Paused {
 			rows[i].Hold = f.StateName()

@@ -11,7 +11,7 @@ import (
 
 // This file builds the summary at the top of the overview: the list of what needs attention.
 //
-// The command "watermill-inbox stats" prints the same summary, through summarize. Each row of the report is a
+// The command "watermill-inbox stats" prints the same summary, through summarize. Each row of the overview is a
 // consumer, or the outbox if its Consumer is empty.
 
 // maxPurgeLag is how far the purge of expired rows may be behind before the summary reports it. It equals the
@@ -24,8 +24,8 @@ const timeoutRemedy = "Raise the timeout, reduce the number of messages in fligh
 // summarize returns the summary for [summary.Console], without an HTTP request. If consumers is not empty, it omits
 // the other consumers, but keeps the outbox. It stops the background sampling that reading the counts starts.
 func (c *console) summarize(ctx context.Context, consumers []string) ([]summary.Item, error) {
-	// readReport needs a period for the activity, so pass the first one that the overview offers.
-	r, err := c.readReport(ctx, activityRanges[0])
+	// readOverview needs a period for the activity, so pass the first one that the overview offers.
+	r, err := c.readOverview(ctx, activityRanges[0])
 	c.sampler.stop()
 	if err != nil {
 		return nil, err
@@ -46,19 +46,19 @@ func (c *console) summarize(ctx context.Context, consumers []string) ([]summary.
 	return r.summary(), nil
 }
 
-// rowRule describes an item of the summary that applies to some rows of the overview.
-type rowRule struct {
+// summaryRule describes an item of the summary that applies to some rows of the overview.
+type summaryRule struct {
 	kind    summary.Kind
 	affects func(consumerRow) bool
-	text    func(totals) string // gets the totals of the affected rows
-	detail  string              // the item's Detail, if any
+	text    func(rowTotals) string // gets the totals of the affected rows
+	detail  string                 // the item's Detail, if any
 }
 
 // appendItem returns items plus one item that names all the rows that rule affects. If it affects none, items is
 // returned unchanged.
-func (r report) appendItem(items []summary.Item, rule rowRule) []summary.Item {
+func (r overviewData) appendItem(items []summary.Item, rule summaryRule) []summary.Item {
 	item := summary.Item{Kind: rule.kind, Detail: rule.detail}
-	var sum totals
+	var sum rowTotals
 	for _, row := range r.rows {
 		if !rule.affects(row) {
 			continue
@@ -80,21 +80,21 @@ func (r report) appendItem(items []summary.Item, rule rowRule) []summary.Item {
 }
 
 // summary returns what needs attention, most urgent first.
-func (r report) summary() []summary.Item {
+func (r overviewData) summary() []summary.Item {
 	items := r.rowSecurity.items() // first, because it makes the other items unreliable
 
-	items = r.appendItem(items, rowRule{
+	items = r.appendItem(items, summaryRule{
 		kind:    summary.NoLiveProcess,
 		affects: func(row consumerRow) bool { return row.Consumer != "" && row.Process.Expired },
-		text: func(t totals) string {
-			return "No live process seen for " + t.rows.withNoun("consumer") + "; last heartbeat " + formatDuration(t.heartbeat) + " ago"
+		text: func(t rowTotals) string {
+			return "No live process seen for " + t.rows.withNoun("consumer") + "; last heartbeat " + formatDuration(t.latestHeartbeatAge) + " ago"
 		},
 	})
-	items = r.appendItem(items, rowRule{
+	items = r.appendItem(items, summaryRule{
 		kind:    summary.NoLiveProcess,
 		affects: func(row consumerRow) bool { return row.Consumer == "" && row.Process.Expired },
-		text: func(t totals) string {
-			return "No live forwarder seen; last heartbeat " + formatDuration(t.heartbeat) + " ago"
+		text: func(t rowTotals) string {
+			return "No live forwarder seen; last heartbeat " + formatDuration(t.latestHeartbeatAge) + " ago"
 		},
 	})
 	if names := r.routers.expiredWithoutConsumers(); len(names) > 0 {
@@ -102,47 +102,47 @@ func (r report) summary() []summary.Item {
 		items = append(items, summary.Item{Kind: summary.NoLiveProcess, Text: text, Routers: names})
 	}
 
-	items = r.appendItem(items, rowRule{
+	items = r.appendItem(items, summaryRule{
 		kind:    summary.PublishFailing,
 		affects: func(row consumerRow) bool { return row.Unpublished.N > 0 },
-		text: func(t totals) string {
-			return "Publishing is failing for at least " + t.unpublished.withNoun("message")
+		text: func(t rowTotals) string {
+			return "Publishing is failing for at least " + t.publishFailures.withNoun("message")
 		},
-		detail: msgstate.DisplayError(r.unpublished().cause),
+		detail: msgstate.DisplayError(r.countPublishFailures().cause),
 	})
-	items = r.appendItem(items, rowRule{
+	items = r.appendItem(items, summaryRule{
 		kind:    summary.LongRunning,
 		affects: func(row consumerRow) bool { return row.Overruns.N > 0 },
-		text:    func(t totals) string { return t.overruns.withNoun("message") + " running longer than HandleTimeout" },
+		text:    func(t rowTotals) string { return t.overruns.withNoun("message") + " running longer than HandleTimeout" },
 		detail:  r.routers.overruns.describe(r.rows),
 	})
-	items = r.appendItem(items, rowRule{
+	items = r.appendItem(items, summaryRule{
 		kind:    summary.TimingOut,
 		affects: func(row consumerRow) bool { return row.Process.TimingOut },
-		text:    func(totals) string { return "Deliveries keep timing out before their handler starts" },
+		text:    func(rowTotals) string { return "Deliveries keep timing out before their handler starts" },
 		detail:  timeoutRemedy,
 	})
 
-	items = r.appendItem(items, rowRule{
+	items = r.appendItem(items, summaryRule{
 		kind:    summary.Dead,
 		affects: func(row consumerRow) bool { return row.Dead.N > 0 },
-		text:    func(t totals) string { return t.dead.withNoun("dead message") },
+		text:    func(t rowTotals) string { return t.dead.withNoun("dead message") },
 	})
-	items = r.appendItem(items, rowRule{
+	items = r.appendItem(items, summaryRule{
 		kind:    summary.OldBacklog,
 		affects: consumerRow.Late,
-		text:    func(t totals) string { return "Backlog up to " + formatDuration(t.oldest) + " old" },
+		text:    func(t rowTotals) string { return "Backlog up to " + formatDuration(t.oldestBacklog) + " old" },
 	})
-	items = r.appendItem(items, rowRule{
+	items = r.appendItem(items, summaryRule{
 		kind:    summary.Retrying,
 		affects: func(row consumerRow) bool { return row.Retrying.N > 0 },
-		text:    func(t totals) string { return t.retrying.withNoun("retrying message") },
+		text:    func(t rowTotals) string { return t.retrying.withNoun("retrying message") },
 	})
 
-	items = r.appendItem(items, rowRule{
+	items = r.appendItem(items, summaryRule{
 		kind:    summary.Paused,
 		affects: func(row consumerRow) bool { return row.pauses > 0 },
-		text:    func(t totals) string { return t.pauses.withNoun("pause") },
+		text:    func(t rowTotals) string { return t.pauses.withNoun("pause") },
 	})
 	for _, row := range r.rows {
 		if row.Throttle != nil {
@@ -154,38 +154,38 @@ func (r report) summary() []summary.Item {
 		items = append(items, summary.Item{Kind: summary.PurgeLag, Text: "The purge is " + formatDuration(lag) + " behind"})
 	}
 
-	if text := r.omission(); text != "" {
+	if text := r.incompleteReason(); text != "" {
 		items = append(items, summary.Item{Kind: summary.Incomplete, Text: text})
 	}
 
 	// Without heartbeats, every process is unknown, so one item gives the cause instead of naming each consumer.
 	switch {
-	case r.routers.Unread: // omission has reported it
+	case r.routers.Unread: // incompleteReason has reported it
 	case r.routers.Missing:
 		items = append(items, summary.Item{
 			Kind: summary.UnknownProcess,
 			Text: "Processes unknown: heartbeats need migration 6 and privileges on its table",
 		})
-	case len(r.routers.list) == 0:
+	case len(r.routers.heartbeats) == 0:
 		items = append(items, summary.Item{
 			Kind: summary.UnknownProcess,
 			Text: "Processes unknown: no router has written a heartbeat",
 		})
 	default:
-		items = r.appendItem(items, rowRule{
+		items = r.appendItem(items, summaryRule{
 			kind:    summary.UnknownProcess,
 			affects: consumerRow.processUnknown,
-			text:    func(t totals) string { return "Process unknown for " + t.rows.withNoun("consumer") },
+			text:    func(t rowTotals) string { return "Process unknown for " + t.rows.withNoun("consumer") },
 		})
 	}
 
 	return items
 }
 
-// omission explains why the summary may omit a problem. If several reasons apply, it returns only the first. It
+// incompleteReason explains why the summary may omit a problem. If several reasons apply, it returns only the first. It
 // returns "" if the summary is complete.
-func (r report) omission() string {
-	var sum totals
+func (r overviewData) incompleteReason() string {
+	var sum rowTotals
 	for _, row := range r.rows {
 		sum.add(row)
 	}
@@ -195,8 +195,8 @@ func (r report) omission() string {
 
 	// If the inbox's failure groups stopped at their row limit, a count of 0 does not prove that there are no such
 	// messages. A higher count already has its own item.
-	mayMissDead := sum.dead.N == 0 && r.failures.in.MoreDead
-	mayMissRetrying := sum.retrying.N == 0 && r.failures.in.MoreFailing
+	mayMissDead := sum.dead.N == 0 && r.failures.inbox.MoreDead
+	mayMissRetrying := sum.retrying.N == 0 && r.failures.inbox.MoreFailing
 
 	switch {
 	case queryFailed:
@@ -205,7 +205,7 @@ func (r report) omission() string {
 		return "Pauses unknown: they need migration 3 and privileges on its tables"
 	case mayMissDead || mayMissRetrying:
 		return "This summary is incomplete, because there are too many failed messages to count"
-	case r.routers.noReports:
+	case r.routers.lacksReportTables:
 		return "Publish errors and timeouts unknown: they need migration 8 and privileges on its tables"
 	case r.routers.overruns.missing:
 		return "Hung handlers unknown: they need migration 9 and privileges on its table"
@@ -214,25 +214,25 @@ func (r report) omission() string {
 	return ""
 }
 
-// totals aggregates the rows of one summary item.
-type totals struct {
+// rowTotals aggregates the rows of one summary item.
+type rowTotals struct {
 	rows, dead, retrying, pauses limitedCount
-	unpublished, overruns        limitedCount
-	oldest                       time.Duration
-	heartbeat                    time.Duration // the age of the latest heartbeat
+	publishFailures, overruns    limitedCount
+	oldestBacklog                time.Duration
+	latestHeartbeatAge           time.Duration // the age of the latest heartbeat
 }
 
 // add includes row in the totals. It sums the counts, and keeps the oldest backlog and the latest heartbeat.
-func (t *totals) add(row consumerRow) {
+func (t *rowTotals) add(row consumerRow) {
 	t.rows.N++
-	if t.rows.N == 1 || row.Process.Age < t.heartbeat {
-		t.heartbeat = row.Process.Age
+	if t.rows.N == 1 || row.Process.Age < t.latestHeartbeatAge {
+		t.latestHeartbeatAge = row.Process.Age
 	}
 
 	t.dead = t.dead.plus(row.Dead)
 	t.retrying = t.retrying.plus(row.Retrying)
-	t.oldest = max(t.oldest, row.backlog)
-	t.unpublished = t.unpublished.plus(row.Unpublished.limitedCount)
+	t.oldestBacklog = max(t.oldestBacklog, row.backlogAge)
+	t.publishFailures = t.publishFailures.plus(row.Unpublished.limitedCount)
 	t.overruns = t.overruns.plus(row.Overruns)
 	t.pauses.N += row.pauses
 }

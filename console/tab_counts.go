@@ -9,8 +9,8 @@ import (
 // Each tab above a list shows the number of its messages. The counts come from the sampler's cache, which the
 // overview also uses. They are less important than the list, so the page waits only briefly for them.
 
-// countsWait is how long after the start of its request a list still waits for the tab counts.
-const countsWait = 100 * time.Millisecond
+// tabCountsWait is how long after the start of its request a list still waits for the tab counts.
+const tabCountsWait = 100 * time.Millisecond
 
 // tabCounts returns the counts for the tabs of b, by state. It starts a refresh of the sampler's cache, waits for it
 // until the deadline, and then uses what is cached. The Processed and Published tabs have no count.
@@ -26,23 +26,23 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 
 	// A refresh that misses the deadline continues in the background, and this page uses older counts.
 	select {
-	case err := <-runInBackground(func() error { return c.refreshCounts(ctx) }):
+	case err := <-runInBackground(func() error { return c.refreshTabCounts(ctx) }):
 		if err != nil { // the list is useful without counts; the overview reports errors of the same queries
 			return nil
 		}
 	case <-time.After(time.Until(deadline)):
 	}
 
-	known, _ := c.sampler.cached()
+	known, _ := c.sampler.snapshot()
 
-	// tabFailures is the longer of the two cache times for tabs. Twice that time lets a page show expired counts
+	// tabFailuresTTL is the longer of the two cache times for tabs. Twice that time lets a page show expired counts
 	// while their refresh is still running. Older counts are not shown.
-	expiry := 2 * c.pace.tabFailures
-	if time.Since(known.at) > expiry {
+	expiry := 2 * c.intervals.tabFailuresTTL
+	if time.Since(known.countsReadAt) > expiry {
 		return nil
 	}
 
-	// If the consumer has no counts, add an empty entry. withFailures then marks its dead and retrying
+	// If the consumer has no counts, add an empty entry. withFailureCounts then marks its dead and retrying
 	// counts as lower bounds if the failure groups have reached their limit.
 	all := known.counts
 	if !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Consumer == consumer }) {
@@ -50,7 +50,7 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 	}
 
 	var sum messageCounts
-	for _, s := range withFailures(all, known.failures, true) {
+	for _, s := range withFailureCounts(all, known.failures, true) {
 		if c.countsBelongTo(s, b, consumer) {
 			sum.Pending = sum.Pending.plus(s.Pending)
 			sum.Scheduled = sum.Scheduled.plus(s.Scheduled)
@@ -63,7 +63,7 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 	counts := map[string]limitedCount{"pending": sum.Pending, "scheduled": sum.Scheduled, "running": sum.Running}
 
 	// The dead and retrying counts come from the failure groups, which are read separately and can be too old alone.
-	if time.Since(known.groupedAt) <= expiry {
+	if time.Since(known.failuresReadAt) <= expiry {
 		counts["dead"] = sum.Dead
 		counts["retrying"] = sum.Retrying
 	}
@@ -71,25 +71,25 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 	return counts
 }
 
-// refreshCounts updates the sampler's counts and failure groups, if they are too old for the tabs. It also starts or
+// refreshTabCounts updates the sampler's counts and failure groups, if they are too old for the tabs. It also starts or
 // extends the background sampling.
 //
 // It ignores the cancellation of ctx, so that a count that is too slow for this page is ready for the next.
 // Config.Timeout limits the refresh instead.
-func (c *console) refreshCounts(ctx context.Context) error {
+func (c *console) refreshTabCounts(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.Timeout)
 	defer cancel()
 
-	known, err := c.sampler.current(ctx, c.pace.tabCounts)
+	known, err := c.sampler.sampleForRequest(ctx, c.intervals.tabCountsTTL)
 	if err != nil {
 		return err
 	}
-	if time.Since(known.groupedAt) < c.pace.tabFailures {
+	if time.Since(known.failuresReadAt) < c.intervals.tabFailuresTTL {
 		return nil
 	}
 
 	// The groups were too old for the tabs. They are not read again if another request has refreshed them meanwhile.
-	_, err = c.sampler.currentFailures(ctx, c.pace.failures)
+	_, err = c.sampler.currentFailures(ctx, c.intervals.failuresTTL)
 	return err
 }
 
@@ -97,15 +97,15 @@ func (c *console) refreshCounts(ctx context.Context) error {
 // all of them.
 func (c *console) countsBelongTo(s messageCounts, b *box, consumer string) bool {
 	ofOutbox := s.Consumer == ""
-	sameBox := ofOutbox == (b == c.out)
+	sameBox := ofOutbox == (b == c.outbox)
 
 	return sameBox && (consumer == "" || consumer == s.Consumer)
 }
 
-// reconciled returns the cached count n, corrected so that it does not contradict the first page of its list, which
-// has rows messages. whole reports that the page has every message of the list, so rows is the exact count. Otherwise
-// rows is a lower bound, which replaces n only if n is smaller.
-func (n limitedCount) reconciled(rows int, whole bool) limitedCount {
+// correctedByPage returns the cached count n, corrected so that it does not contradict the first page of its list,
+// which has rows messages. whole reports that the page has every message of the list, so rows is the exact count.
+// Otherwise rows is a lower bound, which replaces n only if n is smaller.
+func (n limitedCount) correctedByPage(rows int, whole bool) limitedCount {
 	if whole || n.N < int64(rows) {
 		return limitedCount{N: int64(rows), More: !whole}
 	}

@@ -53,18 +53,18 @@ func (t tab) TimePhrase() string {
 	return "with a due time"
 }
 
-// reached describes the position at which a scan of the list stopped. A scan in order of the message numbers has no
-// meaningful time, so its position is a number. The list of all states scans in that way, and so do some bulk
+// describePosition describes the position at which a scan of the list stopped. A scan in order of the message numbers
+// has no meaningful time, so its position is a number. The list of all states scans in that way, and so do some bulk
 // actions, whose cursors have endOfTime unless their time range has an end; see pageEnd.
-func (t tab) reached(end cursor) string {
+func (t tab) describePosition(end cursor) string {
 	if t.State == anyState || end.at.Equal(endOfTime) {
 		return fmt.Sprintf("message %d", end.seq)
 	}
-	return "messages dated " + utc(end.at)
+	return "messages dated " + formatUTC(end.at)
 }
 
-// inFuture reports whether the list of a state has only messages that are not yet due.
-func inFuture(state string) bool { return state == "scheduled" || state == "delayed" }
+// listsFutureTimes reports whether the list of a state has only messages that are not yet due.
+func listsFutureTimes(state string) bool { return state == "scheduled" || state == "delayed" }
 
 // tabs holds the tabs of the inbox and the outbox. The first tab is the default.
 //
@@ -179,13 +179,13 @@ var tabs = map[string][]tab{
 	},
 }
 
-// formerTabs holds lists that earlier releases had, so that old bookmarks and forms still work.
+// legacyTabs holds lists that earlier releases had, so that old bookmarks and forms still work.
 // Such a list appears in the tab bar only while the user is viewing it.
 //
 // "failing" has the inbox messages that have a recorded failure and are neither processed nor dead.
 // "delayed" has the scheduled and retrying messages that are not yet due, except those that the
 // broker will redeliver.
-var formerTabs = map[string][]tab{
+var legacyTabs = map[string][]tab{
 	"inbox": {
 		{
 			State:       "failing",
@@ -226,12 +226,12 @@ var stateAliases = map[string]string{
 	"paused":  "pending",
 }
 
-// tabOf returns the list of a state, and reports whether the state exists. It ignores letter case. An empty state
+// lookupTab returns the list of a state, and reports whether the state exists. It ignores letter case. An empty state
 // selects the default tab. For an unknown state, it returns that tab too, with false.
-func tabOf(b *box, state string) (tab, bool) {
+func lookupTab(b *box, state string) (tab, bool) {
 	state = strings.ToLower(state)
 	state = cmp.Or(stateAliases[state], state)
-	all := slices.Concat(tabs[b.name], formerTabs[b.name], []tab{anyTabs[b.name]})
+	all := slices.Concat(tabs[b.name], legacyTabs[b.name], []tab{anyTabs[b.name]})
 	i := slices.IndexFunc(all, func(t tab) bool { return t.State == state })
 	if i < 0 {
 		return all[0], state == ""
@@ -239,10 +239,10 @@ func tabOf(b *box, state string) (tab, bool) {
 	return all[i], true
 }
 
-// tabsWith returns the tab bar for a page that shows the list t with the filter f: the standard tabs, plus "Any
+// tabBarFor returns the tab bar for a page that shows the list t with the filter f: the standard tabs, plus "Any
 // state" during a search, plus t if it is none of those. It clips before appending, because all requests share the
 // slices in tabs.
-func tabsWith(b *box, t tab, f filter) []tab {
+func tabBarFor(b *box, t tab, f filter) []tab {
 	all := tabs[b.name]
 	if f.Search.Active() {
 		all = append(slices.Clip(all), anyTabs[b.name])

@@ -21,10 +21,10 @@ import (
 // wait, claims record the limit several times in this period.
 const throttledFor = 30 * time.Second
 
-// throttle is the limit of package router/throttle that a consumer last reached.
-type throttle struct {
-	consumer, limit string // limit is a key of limitNames, unless it is unknown to this release
-	sinceStart      *int64 // microseconds since a message last started; nil if none has
+// reachedLimit is the limit of package router/throttle that a consumer last reached.
+type reachedLimit struct {
+	consumer, limit      string // limit is a key of limitNames, unless it is unknown to this release
+	microsSinceLastStart *int64 // microseconds since a message last started; nil if none has
 }
 
 // limitNames maps the stored name of each limit to its description.
@@ -37,7 +37,7 @@ var limitNames = map[string]string{
 
 // item returns the summary's line. A concurrency limit is reached both by a busy consumer and by hung handlers.
 // For such a limit, the line says when a message last started, which tells the two apart.
-func (t *throttle) item() summary.Item {
+func (t *reachedLimit) item() summary.Item {
 	item := summary.Item{
 		Kind:      summary.Throttled,
 		Text:      "Throttled by " + cmp.Or(limitNames[t.limit], "a limit"),
@@ -46,8 +46,8 @@ func (t *throttle) item() summary.Item {
 	}
 	if t.limit == "running" || t.limit == "tenant_running" {
 		item.Detail = "No message has started under this limit."
-		if t.sinceStart != nil {
-			age := time.Duration(max(0, *t.sinceStart)) * time.Microsecond
+		if t.microsSinceLastStart != nil {
+			age := time.Duration(max(0, *t.microsSinceLastStart)) * time.Microsecond
 			item.Detail = "A message last started " + formatDuration(age) + " ago."
 		}
 	}
@@ -58,19 +58,19 @@ func (t *throttle) item() summary.Item {
 // throttlesCache holds the limits that consumers have reached. It needs no lock: setThrottles runs only while the
 // sampler reads the counts, and the sampler allows one such read at a time.
 type throttlesCache struct {
-	feature *optional.Feature // the statements of throttle_operator.sql, which a custom dialect may lack
-	limited []throttle
-	expires time.Time
+	statements    *optional.Feature // the statements of throttle_operator.sql, which a custom dialect may lack
+	reachedLimits []reachedLimit
+	expires       time.Time
 
-	// installed reports that the last read succeeded, so the throttle tables exist. It is atomic, because requests
-	// also read it outside the sampler, in pace.failuresWith.
-	installed atomic.Bool
+	// tablesExist reports that the last read succeeded, so the throttle tables exist. It is atomic, because requests
+	// also read it outside the sampler, in cacheIntervals.overviewFailuresTTL.
+	tablesExist atomic.Bool
 }
 
 // setThrottles sets Throttle for the consumers whose messages wait for a limit. It runs no query if no message
 // is pending.
 //
-// It refreshes the cache if that has expired, and records in c.installed whether the throttle tables could be
+// It refreshes the cache if that has expired, and records in c.tablesExist whether the throttle tables could be
 // read. Missing tables are not an error.
 func (c *throttlesCache) setThrottles(ctx context.Context, all []messageCounts) (err error) {
 	if !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Pending.N > 0 }) {
@@ -78,8 +78,8 @@ func (c *throttlesCache) setThrottles(ctx context.Context, all []messageCounts) 
 	}
 
 	if !time.Now().Before(c.expires) {
-		c.limited, err = c.read(ctx)
-		c.installed.Store(err == nil)
+		c.reachedLimits, err = c.read(ctx)
+		c.tablesExist.Store(err == nil)
 
 		switch {
 		case errors.Is(err, errors.ErrUnsupported):
@@ -92,7 +92,7 @@ func (c *throttlesCache) setThrottles(ctx context.Context, all []messageCounts) 
 		}
 	}
 
-	for _, t := range c.limited {
+	for _, t := range c.reachedLimits {
 		i := slices.IndexFunc(all, func(s messageCounts) bool { return s.Consumer == t.consumer && s.Pending.N > 0 })
 		if i >= 0 {
 			all[i].Throttle = &t
@@ -107,9 +107,9 @@ func (c *throttlesCache) setThrottles(ctx context.Context, all []messageCounts) 
 //
 // Unless the last read succeeded, it first asks the catalog whether the tables are available, because the server
 // would log an error for a query of a missing table.
-func (c *throttlesCache) read(ctx context.Context) ([]throttle, error) {
-	if !c.installed.Load() {
-		available, err := optional.Query(ctx, c.feature, "available", nil, sqlrun.Column[bool])
+func (c *throttlesCache) read(ctx context.Context) ([]reachedLimit, error) {
+	if !c.tablesExist.Load() {
+		available, err := optional.Query(ctx, c.statements, "available", nil, sqlrun.Column[bool])
 		if !slices.Contains(available, true) {
 			if err != nil {
 				return nil, err
@@ -118,9 +118,9 @@ func (c *throttlesCache) read(ctx context.Context) ([]throttle, error) {
 		}
 	}
 
-	scanThrottle := func(scan sqlrun.Scan) (t throttle, err error) {
-		err = scan(&t.consumer, &t.limit, &t.sinceStart)
+	scanThrottle := func(scan sqlrun.Scan) (t reachedLimit, err error) {
+		err = scan(&t.consumer, &t.limit, &t.microsSinceLastStart)
 		return t, err
 	}
-	return optional.Query(ctx, c.feature, "limited", []any{throttledFor.Microseconds()}, scanThrottle)
+	return optional.Query(ctx, c.statements, "limited", []any{throttledFor.Microseconds()}, scanThrottle)
 }

@@ -36,18 +36,18 @@ func parseTimeRange(from, to string, now time.Time) (s timeRange, err error) {
 		return s, fmt.Errorf(`invalid "From" value %q: %w`, inbox.Clean(from, maxQuotedTime), err)
 	}
 
-	var day bool
-	s.to, day, err = parseTime(to, s.now)
+	var isDateOnly bool
+	s.to, isDateOnly, err = parseTime(to, s.now)
 	if err != nil {
 		return s, fmt.Errorf(`invalid "To" value %q: %w`, inbox.Clean(to, maxQuotedTime), err)
 	}
 
-	if day { // a date in To includes that whole day
+	if isDateOnly { // a date in To includes that whole day
 		s.to = s.to.Add(24*time.Hour - time.Microsecond)
 	}
 	if !s.to.IsZero() && s.from.After(s.to) {
 		return s, fmt.Errorf(`"From" (%s) is later than "To" (%s); swap the values, or enter an earlier "From"`,
-			utc(s.from), utc(s.to))
+			formatUTC(s.from), formatUTC(s.to))
 	}
 
 	return s, nil
@@ -60,9 +60,9 @@ var (
 	// The groups are the duration before "ago", the direction, and the duration after the direction.
 	relativeTime = regexp.MustCompile(`^(?:(\d[\d.a-z]*)ago|(in|\+|-|now\+|now-)?(\d[\d.a-z]*))$`)
 
-	// months matches a capital M as a unit, as in "3M". parseTime rejects it before it converts the text to lower
+	// monthUnit matches a capital M as a unit, as in "3M". parseTime rejects it before it converts the text to lower
 	// case, which would turn it into minutes.
-	months = regexp.MustCompile(`\d ?M\b`)
+	monthUnit = regexp.MustCompile(`\d ?M\b`)
 
 	// unitNames shortens the names of units to the letters that timeutil.ParseAge accepts.
 	unitNames = strings.NewReplacer(
@@ -76,7 +76,7 @@ var (
 var errTimeFormat = errors.New("use a date such as 2026-01-31, a UTC time such as 2026-01-31 14:30, " +
 	"a time with an offset such as 2026-01-31T14:30:00+02:00, an age such as 90m or 7d, or a future time such as \"in 2h\"")
 
-// parseTime parses one bound. It returns zero for empty text. day reports that the text is a date
+// parseTime parses one bound. It returns zero for empty text. isDateOnly reports that the text is a date
 // without a time. Formats whose meaning depends on the locale, such as 01/02/2026, are rejected.
 //
 // The accepted forms are:
@@ -84,8 +84,8 @@ var errTimeFormat = errors.New("use a date such as 2026-01-31, a UTC time such a
 //   - "2026-01-31": the start of that day in UTC; parseTimeRange moves To to the end of the day
 //   - "90m", "36h", "7d" or "2 hours ago": that long ago
 //   - "now" or "in 2h": the current time, or a future time
-func parseTime(text string, now time.Time) (at time.Time, day bool, err error) {
-	if months.MatchString(text) {
+func parseTime(text string, now time.Time) (at time.Time, isDateOnly bool, err error) {
+	if monthUnit.MatchString(text) {
 		return at, false, errors.New(`"M" could mean minutes or months; use "m" for minutes, or a number of days such as 30d`)
 	}
 
@@ -125,7 +125,7 @@ func parseTime(text string, now time.Time) (at time.Time, day bool, err error) {
 // parseAbsolute converts the groups of absoluteTime to a time in UTC. Its results are those of parseTime.
 //
 // hours and minutes belong to the offset, and zone is a trailing "z" or "utc". Every argument but date may be empty.
-func parseAbsolute(date, clock, seconds, sign, hours, minutes, zone string) (at time.Time, day bool, err error) {
+func parseAbsolute(date, clock, seconds, sign, hours, minutes, zone string) (at time.Time, isDateOnly bool, err error) {
 	offset := "Z"
 	if sign != "" {
 		offset = strings.Replace(sign, " ", "+", 1) + hours + ":" + cmp.Or(minutes, "00")
@@ -156,12 +156,12 @@ func (s timeRange) String() string {
 	case !s.isSet():
 		return ""
 	case s.to.IsZero():
-		return "from " + utc(s.from) + " onward"
+		return "from " + formatUTC(s.from) + " onward"
 	case s.from.IsZero():
-		return "up to " + utc(s.to)
+		return "up to " + formatUTC(s.to)
 	}
 
-	return "from " + utc(s.from) + " to " + utc(s.to)
+	return "from " + formatUTC(s.from) + " to " + formatUTC(s.to)
 }
 
 // startsAfter reports whether at is earlier than the range. It is false if the range has no start.

@@ -14,30 +14,29 @@ import (
 // After an action, the result page says why each remaining message was not changed, for example because it had
 // been processed in the meantime. This file works out those sentences.
 
-// maxInspected is the most messages that one request rereads after an action, to tell the user why
+// maxReread is the most messages that one request rereads after an action, to tell the user why
 // they were not changed. It is large enough for a fully selected list page.
-const maxInspected = 2 * pageSize
+const maxReread = 2 * pageSize
 
-// explainUnchanged adds a sentence to all.Unchanged for each message in seqs that the action did not change. It
-// counts its reads in all.inspected, so that maxInspected limits the whole request.
+// explainUnchanged adds a sentence to result.Unchanged for each message in seqs that the action did not change. It
+// counts its reads in result.rereadCount, so that maxReread limits the whole request.
 //
-// result is the store's answer for seqs, which has only counts. To learn which messages are unchanged, it rereads
+// counts is the store's answer for seqs. To learn which messages are unchanged, it rereads
 // each and compares it with its row in before, which was read before the action. It can miss some, for example after
 // a concurrent change, a read error or too many reads. The result page shows only a count for those.
 func (c *console) explainUnchanged(
-	ctx context.Context, o workOrder, all *changeResult, seqs []int64, before []row, result outboxstore.Changed,
+	ctx context.Context, o workOrder, result *changeResult, seqs []int64, before []row, counts outboxstore.Changed,
 ) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 
-	// left is the number of unchanged messages that have no sentence yet.
-	left := result.Asked - result.Changed
+	unexplained := counts.Asked - counts.Changed
 	for _, seq := range seqs {
-		if left == 0 || all.inspected == maxInspected {
+		if unexplained == 0 || result.rereadCount == maxReread {
 			return
 		}
 
-		all.inspected++
+		result.rereadCount++
 		after, err := o.box.readMessage(ctx, seq, withoutPayload)
 		if err != nil && !errors.Is(err, errMessageNotFound) {
 			return
@@ -51,9 +50,9 @@ func (c *console) explainUnchanged(
 		// only if it looks as it did before the action.
 		stillMissing := !existed && !exists
 		stillInState := existed && exists && sameState(before[i], after.row)
-		if result.Changed == 0 || stillMissing || stillInState {
-			all.Unchanged = append(all.Unchanged, c.unchangedSentence(ctx, o.box, o.action, seq, after))
-			left--
+		if counts.Changed == 0 || stillMissing || stillInState {
+			result.Unchanged = append(result.Unchanged, c.unchangedSentence(ctx, o.box, o.action, seq, after))
+			unexplained--
 		}
 	}
 }
@@ -86,7 +85,7 @@ func (c *console) unchangedSentence(ctx context.Context, b *box, a action, seq i
 		state = "the original of an edited message"
 
 	// Apart from Discard, the actions on dead messages replay them. The inbox can reject a replay as a duplicate.
-	case state == "dead" && a.Name != "discard" && a.state == "dead" && b == c.in:
+	case state == "dead" && a.Name != "discard" && a.listState == "dead" && b == c.inbox:
 		state = "still dead. A message cannot be replayed while another message or a delivery in progress holds its ID or idempotency key"
 	case state == "canceled" && a.Name == "cancel":
 		state = "already canceled"
@@ -102,7 +101,7 @@ func (c *console) unchangedSentence(ctx context.Context, b *box, a action, seq i
 // or "running" instead.
 func (c *console) actualState(ctx context.Context, b *box, d messageDetail) string {
 	state := d.ActionState()
-	if b != c.in || (state != "dead" && state != "retrying") {
+	if b != c.inbox || (state != "dead" && state != "retrying") {
 		return state
 	}
 

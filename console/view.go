@@ -31,7 +31,7 @@ func parseTemplates() map[string]*template.Template {
 	pages := map[string]*template.Template{}
 	for _, name := range names {
 		files := []string{"assets/layout.html", "assets/parts.html", "assets/controls.html", "assets/" + name + ".html"}
-		pages[name] = template.Must(template.New(name).Funcs(templateFuncs).ParseFS(embedded, files...))
+		pages[name] = template.Must(template.New(name).Funcs(templateFuncs).ParseFS(assetFiles, files...))
 	}
 
 	return pages
@@ -41,8 +41,8 @@ func parseTemplates() map[string]*template.Template {
 var templateFuncs = template.FuncMap{
 	"text":       displayText,
 	"sanitize":   sanitize,
-	"ago":        ago,
-	"utc":        utc,
+	"ago":        formatRelativeTime,
+	"utc":        formatUTC,
 	"short":      formatDuration,
 	"count":      formatCount,
 	"query":      queryString,
@@ -56,7 +56,7 @@ var templateFuncs = template.FuncMap{
 }
 
 // displayText truncates and sanitizes a stored field for display.
-func displayText(value any) string { return sanitize(truncate(fmt.Sprint(value), maxField)) }
+func displayText(value any) string { return sanitize(truncate(fmt.Sprint(value), maxFieldBytes)) }
 
 // sanitize replaces invalid UTF-8, bidirectional controls, and control characters other than newline
 // and tab. The caller must limit the size of value.
@@ -95,8 +95,9 @@ func editorName(stored string) string {
 	return stored
 }
 
-// ago formats a time relative to now, such as "5 min ago" or "in 2 h". It returns a dash for the zero time.
-func ago(now, at time.Time) string {
+// formatRelativeTime formats a time relative to now, such as "5 min ago" or "in 2 h". It returns a dash for the zero
+// time.
+func formatRelativeTime(now, at time.Time) string {
 	switch d := now.Sub(at); {
 	case at.IsZero():
 		return "–"
@@ -127,8 +128,8 @@ func formatDuration(d time.Duration) string {
 	return fmt.Sprintf("%d s", d/time.Second)
 }
 
-// utc formats a time for display, in UTC. It returns "" for the zero time.
-func utc(at time.Time) string {
+// formatUTC formats a time for display, in UTC. It returns "" for the zero time.
+func formatUTC(at time.Time) string {
 	if at.IsZero() {
 		return ""
 	}
@@ -162,7 +163,7 @@ func queryString(pairs ...any) template.URL {
 	v := url.Values{}
 	for i := 0; i+1 < len(pairs); i += 2 {
 		if value := fmt.Sprint(pairs[i+1]); value != "" {
-			v.Set(fmt.Sprint(pairs[i]), truncate(value, maxField))
+			v.Set(fmt.Sprint(pairs[i]), truncate(value, maxFieldBytes))
 		}
 	}
 	return template.URL(v.Encode())

@@ -28,7 +28,7 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 			return []Finding{warn(check, err.Error(), "check the database log")}
 		}
 
-		pauses, _ := db.Inbox.Pauses(ctx) // checkControls reports why they are unreadable
+		pauses, _ := db.Inbox.Pauses(ctx) // checkOptionalTables reports why they are unreadable
 		for _, b := range backlog {
 			paused := slices.ContainsFunc(pauses, func(p inbox.Pause) bool { return p.Name == b.Consumer })
 			cause := fmt.Sprintf("consumer %q has %d unfinished and %d dead messages", b.Consumer, b.Pending, b.Dead)
@@ -41,7 +41,7 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 			}
 
 			switch {
-			case slices.ContainsFunc(handlers, func(handler string) bool { return serves(handler, b) }):
+			case slices.ContainsFunc(handlers, func(handler string) bool { return handlerReceives(handler, b) }):
 				// A deployed handler receives these messages.
 				continue
 
@@ -76,9 +76,9 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 	}
 }
 
-// serves reports whether handler, a value of --handler such as CONSUMER or CONSUMER=TOPIC, would receive the messages
-// that b counts. The consumer must match, and so must the topic if both have one.
-func serves(handler string, b inboxstore.Backlog) bool {
+// handlerReceives reports whether handler, a value of --handler such as CONSUMER or CONSUMER=TOPIC, would receive the
+// messages that b counts. The consumer must match, and so must the topic if both have one.
+func handlerReceives(handler string, b inboxstore.Backlog) bool {
 	topic, hasTopic := strings.CutPrefix(handler, b.Consumer+"=")
 	return handler == b.Consumer || (hasTopic && (b.Topic == "" || topic == b.Topic))
 }

@@ -42,7 +42,7 @@ func fail(check, cause, remedy string) Finding {
 
 // retentionFlags holds the values of --retention, which is how long the deduplication record of a processed message is
 // retained, and of --retry-horizon, which is the longest delay before a redelivery.
-type retentionFlags struct{ processed, retry *config.Age }
+type retentionFlags struct{ processed, retryHorizon *config.Age }
 
 // checkTimeout limits all checks together, so that an unresponsive database results in a finding instead of a hang.
 const checkTimeout = 30 * time.Second
@@ -63,7 +63,7 @@ func Command(app *cli.App) *cobra.Command {
 	flags := retentionFlags{
 		processed: config.AgeFlag(cmd.Flags(), "retention", 7*24*time.Hour,
 			"how long the service retains deduplication records (its Retention.Processed)"),
-		retry: config.AgeFlag(cmd.Flags(), "retry-horizon", 0,
+		retryHorizon: config.AgeFlag(cmd.Flags(), "retry-horizon", 0,
 			"maximum delay before a message can be redelivered, including consumer downtime and dead-letter replays"),
 	}
 
@@ -129,12 +129,12 @@ func runChecks(ctx context.Context, app *cli.App, flags retentionFlags, handlers
 		checkVersion,
 		checkPrivileges,
 		checkStores,
-		checkControls,
+		checkOptionalTables,
 		checkThrottling,
-		checkWarnings,
+		checkStartupWarnings,
 		checkCharsets(app),
 		checkCluster,
-		checkNotices,
+		checkRiskySettings,
 		checkIndexes,
 		checkPooler,
 		Backlog(handlers),
@@ -171,15 +171,15 @@ func writeFindings(w io.Writer, findings []Finding) {
 // checkRetention verifies that a deduplication record outlives the last possible redelivery of its message.
 func checkRetention(flags retentionFlags) Finding {
 	processed := time.Duration(*flags.processed)
-	retry := time.Duration(*flags.retry)
+	retry := time.Duration(*flags.retryHorizon)
 	if processed == 0 || retry == 0 || processed > retry { // 0 means unlimited retention, or no horizon
 		return pass("retention")
 	}
 
 	return fail("retention",
 		fmt.Sprintf("deduplication records are retained for %s, but a message can be redelivered after %s and would then be handled twice",
-			flags.processed, flags.retry),
-		fmt.Sprintf("set Retention.Processed to more than %s, or shorten the retry horizon", flags.retry))
+			flags.processed, flags.retryHorizon),
+		fmt.Sprintf("set Retention.Processed to more than %s, or shorten the retry horizon", flags.retryHorizon))
 }
 
 // checkVersion verifies that the schema is not older than this release requires. It accepts any
@@ -192,7 +192,7 @@ func checkVersion(ctx context.Context, db *database.DB) []Finding {
 	if database.SQLState(err) == database.InsufficientPrivilege {
 		cause := fmt.Sprintf("this role lacks SELECT on table %s or USAGE on its schema (%v)",
 			db.Dialect.Names().Version, err)
-		return []Finding{fail("privileges", cause, "run as the table owner: "+grantStatements(ctx, db))}
+		return []Finding{fail("privileges", cause, "run as the table owner: "+postgresGrantScript(ctx, db))}
 	}
 	if err != nil {
 		cause := fmt.Sprintf("cannot read the schema version (%v)", err)

@@ -12,17 +12,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
-// This file checks the optional tables, which the names here call control tables. A service runs without any of them,
-// so a problem is only a warning.
+// This file checks the optional tables. A service runs without any of them, so a problem is only a warning.
 //
 // The tables of migration 3 provide the operator controls, such as pausing and canceling, and migration 4 adds a table
-// for recurring messages. The tables of migrations 6 to 9 are called minor: each serves one small feature, so a
-// warning names only that feature.
+// for recurring messages. Migrations 6 to 9 add feature tables: each serves one small feature, so a warning names only
+// that feature.
 
-// controlTables returns the tables of migrations 3, 4 and 6 to 9, which a service can run without.
+// optionalTables returns the tables of migrations 3, 4 and 6 to 9, which a service can run without.
 // They are in the order of their migrations, so the first absent table identifies the first missing migration.
-func controlTables(names dialect.Names) []probedTable {
-	return []probedTable{
+func optionalTables(names dialect.Names) []tableWithColumn {
+	return []tableWithColumn{
 		// Migration 3
 		{name: names.Version + "_pauses", column: "box"},
 		{name: names.Version + "_activity", column: "box"},
@@ -34,7 +33,7 @@ func controlTables(names dialect.Names) []probedTable {
 		// Migration 4
 		{name: names.Outbox + "_recurring", column: "name"},
 
-		// Migrations 6 to 9; see minorTables
+		// Migrations 6 to 9; see featureTables
 		{name: names.Version + "_routers", column: "id"},
 		{name: names.Outbox + "_unclassified", column: "seq"},
 		{name: names.Version + "_reports", column: "id"},
@@ -44,56 +43,56 @@ func controlTables(names dialect.Names) []probedTable {
 	}
 }
 
-// A minorTable is an optional table that no operator control needs.
-type minorTable struct {
-	migration int
-	effect    string // of running without the table
+// A featureTable is an optional table that no operator control needs.
+type featureTable struct {
+	migration   int
+	lostFeature string // of running without the table
 }
 
-// minorTables returns the tables of migrations 6 to 9 by name.
-func minorTables(names dialect.Names) map[string]minorTable {
-	return map[string]minorTable{
+// featureTables returns the tables of migrations 6 to 9 by name.
+func featureTables(names dialect.Names) map[string]featureTable {
+	return map[string]featureTable{
 		names.Version + "_routers": {
-			migration: 6,
-			effect:    "the console and stats cannot show whether a consumer has a live process",
+			migration:   6,
+			lostFeature: "the console and stats cannot show whether a consumer has a live process",
 		},
 		names.Outbox + "_unclassified": {
-			migration: 7,
-			effect:    "unclassified publish errors count toward the limit of 5 rejections",
+			migration:   7,
+			lostFeature: "unclassified publish errors count toward the limit of 5 rejections",
 		},
 		names.Version + "_reports": {
-			migration: 8,
-			effect:    "the console and stats cannot show stopped forwarders, or deliveries that time out before their handler",
+			migration:   8,
+			lostFeature: "the console and stats cannot show stopped forwarders, or deliveries that time out before their handler",
 		},
 		names.Stored + "_expiries": {
-			migration: 8,
-			effect:    "a stored message that crashes its process is redelivered indefinitely",
+			migration:   8,
+			lostFeature: "a stored message that crashes its process is redelivered indefinitely",
 		},
 		names.Outbox + "_errors": {
-			migration: 8,
-			effect:    "the console, stats and failures omit publish errors that are not rejections",
+			migration:   8,
+			lostFeature: "the console, stats and failures omit publish errors that are not rejections",
 		},
 		names.Stored + "_overruns": {
-			migration: 9,
-			effect:    "the console and stats cannot show messages that run longer than HandleTimeout",
+			migration:   9,
+			lostFeature: "the console and stats cannot show messages that run longer than HandleTimeout",
 		},
 	}
 }
 
-// minorEffects returns a clause such as ", so EFFECT" for the missing privileges, each of which has the form "SELECT
-// on TABLE". It returns "" unless all of them are on minor tables. The caller then describes the loss of the
+// describeLostFeatures returns a clause such as ", so EFFECT" for the missing privileges, each of which has the form
+// "SELECT on TABLE". It returns "" unless all of them are on feature tables. The caller then describes the loss of the
 // operator controls instead, which matters more.
-func minorEffects(minor map[string]minorTable, missing []string) string {
+func describeLostFeatures(features map[string]featureTable, missing []string) string {
 	var effects []string
 	for _, privilege := range missing {
-		for name, table := range minor {
+		for name, table := range features {
 			if strings.Contains(privilege, name) {
-				effects = append(effects, table.effect)
+				effects = append(effects, table.lostFeature)
 			}
 		}
 	}
 
-	// A privilege without an effect is on a table that is not minor.
+	// A privilege without an effect is on a table of migration 3 or 4.
 	if len(effects) < len(missing) {
 		return ""
 	}
@@ -102,14 +101,14 @@ func minorEffects(minor map[string]minorTable, missing []string) string {
 	return ", so " + strings.Join(slices.Compact(effects), ", and ")
 }
 
-// controlTablesExcept returns the optional tables whose names are not in absent.
-func controlTablesExcept(names dialect.Names, absent []string) []probedTable {
-	return slices.DeleteFunc(controlTables(names), func(t probedTable) bool { return slices.Contains(absent, t.name) })
+// optionalTablesExcept returns the optional tables whose names are not in absent.
+func optionalTablesExcept(names dialect.Names, absent []string) []tableWithColumn {
+	return slices.DeleteFunc(optionalTables(names), func(t tableWithColumn) bool { return slices.Contains(absent, t.name) })
 }
 
-// checkControls warns if optional tables or the privileges on them are missing. It names only the
+// checkOptionalTables warns if optional tables or the privileges on them are missing. It names only the
 // first missing migration.
-func checkControls(ctx context.Context, db *database.DB) []Finding {
+func checkOptionalTables(ctx context.Context, db *database.DB) []Finding {
 	const (
 		check  = "operator controls"
 		effect = "; a service ignores pauses without access to these tables, and cannot cancel, reschedule or erase messages, send recurring messages or record activity"
@@ -123,17 +122,17 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 		)}
 	}
 
-	minor := minorTables(db.Dialect.Names())
+	features := featureTables(db.Dialect.Names())
 
 	// The remedy for a missing migration runs these grants after migrating, so they cover every optional table.
-	grants := strings.Join(controlGrants(db, nil), "; ") + ";"
+	grants := strings.Join(optionalGrants(db, nil), "; ") + ";"
 
-	absent, err := absentControlTables(ctx, db)
+	absent, err := absentOptionalTables(ctx, db)
 	if err != nil {
 		return cannotCheck(err)
 	}
 
-	// If migration 3 or 4 is missing, that is the only warning. If only minor tables are absent, unmigrated holds
+	// If migration 3 or 4 is missing, that is the only warning. If only feature tables are absent, unmigrated holds
 	// their warning, and the privileges on the existing tables are still checked.
 	var unmigrated []Finding
 	if len(absent) > 0 {
@@ -149,23 +148,23 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 			)}
 		}
 
-		table, isMinor := minor[absent[0]]
-		if !isMinor {
+		table, isFeatureTable := features[absent[0]]
+		if !isFeatureTable {
 			cause := "migration 3 is not applied; these tables do not exist: " + strings.Join(absent, ", ") + effect
 			return []Finding{warn(check, cause, remedy)}
 		}
 
-		cause := fmt.Sprintf("migration %d is not applied, so %s", table.migration, table.effect)
+		cause := fmt.Sprintf("migration %d is not applied, so %s", table.migration, table.lostFeature)
 		unmigrated = []Finding{warn(check, cause, remedy)}
 
 		// The remedy for missing privileges applies to the database as it is, so it must not name an absent table.
-		grants = strings.Join(controlGrants(db, absent), "; ") + ";"
+		grants = strings.Join(optionalGrants(db, absent), "; ") + ";"
 	}
 
 	// SQLite has no privileges, so nothing is missing there.
 	var missing []string
 	var remedy string
-	tables := controlTablesExcept(db.Dialect.Names(), absent)
+	tables := optionalTablesExcept(db.Dialect.Names(), absent)
 	switch db.Dialect.Name {
 	case dialect.MySQL.Name:
 		missing, err = missingMySQLPrivileges(ctx, db, tables)
@@ -180,7 +179,7 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 	}
 
 	if len(missing) > 0 {
-		cause := "this role lacks " + strings.Join(missing, ", ") + cmp.Or(minorEffects(minor, missing), effect)
+		cause := "this role lacks " + strings.Join(missing, ", ") + cmp.Or(describeLostFeatures(features, missing), effect)
 		return append(unmigrated, warn(check, cause, remedy+grants))
 	}
 	if len(unmigrated) > 0 {
@@ -190,10 +189,10 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 	return []Finding{pass(check)}
 }
 
-// absentControlTables returns the optional tables that are known not to exist, in the order of controlTables.
-func absentControlTables(ctx context.Context, db *database.DB) (absent []string, err error) {
+// absentOptionalTables returns the optional tables that are known not to exist, in the order of optionalTables.
+func absentOptionalTables(ctx context.Context, db *database.DB) (absent []string, err error) {
 	names := db.Dialect.Names()
-	for _, table := range controlTables(names) {
+	for _, table := range optionalTables(names) {
 		exists := true
 		if db.Dialect.Name == dialect.Postgres.Name { // the catalog is readable without USAGE on the schema
 			const query = `SELECT EXISTS (SELECT FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace
@@ -218,7 +217,7 @@ func absentControlTables(ctx context.Context, db *database.DB) (absent []string,
 }
 
 // readWriteOn lists the privileges to read and change each of tables.
-func readWriteOn(tables []probedTable) []tablePrivileges {
+func readWriteOn(tables []tableWithColumn) []tablePrivileges {
 	needed := make([]tablePrivileges, len(tables))
 	for i, table := range tables {
 		needed[i] = tablePrivileges{table: table.name, needed: readWrite}

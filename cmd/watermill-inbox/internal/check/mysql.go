@@ -20,8 +20,8 @@ const (
 )
 
 // withoutSafeUpdates is a prefix that only MariaDB executes. A server with sql_safe_updates rejects an UPDATE or
-// DELETE that uses no key, such as those of mysqlProbes. On MariaDB, this prefix exempts the statement. MySQL exempts
-// a statement with a LIMIT, so those probes also have LIMIT 1.
+// DELETE that uses no key, such as those of mysqlPrivilegeTests. On MariaDB, this prefix exempts the statement. MySQL
+// exempts a statement with a LIMIT, so those probes also have LIMIT 1.
 const withoutSafeUpdates = "/*M! SET STATEMENT sql_safe_updates = 0 FOR */ "
 
 // checkMySQLTransactions detects a read-only replica.
@@ -46,7 +46,7 @@ func checkMySQLTransactions(ctx context.Context, db *database.DB) []Finding {
 }
 
 // checkCluster reports a pass if the server is a Galera or Group Replication node with the required settings. It
-// returns nothing for other servers, and for a node with a wrong setting, about which checkWarnings has already
+// returns nothing for other servers, and for a node with a wrong setting, about which checkStartupWarnings has already
 // warned.
 func checkCluster(ctx context.Context, db *database.DB) []Finding {
 	if db.Dialect.Name != dialect.MySQL.Name {
@@ -104,8 +104,8 @@ func readCharsets(ctx context.Context, app *cli.App) (c mysqlserver.Charsets, er
 	return c, err
 }
 
-// probedTable is a table, with a column that a statement can name to test a privilege.
-type probedTable struct {
+// tableWithColumn is a table, with a column that a statement can name to test a privilege.
+type tableWithColumn struct {
 	name   string
 	column string
 }
@@ -114,7 +114,7 @@ type probedTable struct {
 // format that rejects the library's writes.
 func checkMySQLPrivileges(ctx context.Context, db *database.DB) []Finding {
 	names := db.Dialect.Names()
-	tables := []probedTable{
+	tables := []tableWithColumn{
 		{name: names.Inbox, column: "consumer"},
 		{name: names.Stored, column: "seq"},
 		{name: names.Failures, column: "consumer"},
@@ -139,15 +139,15 @@ func checkMySQLPrivileges(ctx context.Context, db *database.DB) []Finding {
 	if len(missing) > 0 {
 		grants := mysqlGrants(names, tables)
 		grants = append(grants, "GRANT SELECT ON "+qualifiedMySQLName(names, names.Version)+" TO <user>")
-		remedy := "run as a user with GRANT OPTION: " + withControlGrants(ctx, db, grants)
+		remedy := "run as a user with GRANT OPTION: " + scriptWithOptionalGrants(ctx, db, grants)
 		return []Finding{fail("privileges", "this user lacks "+strings.Join(missing, ", "), remedy)}
 	}
 
 	return []Finding{pass("privileges")}
 }
 
-// mysqlProbes are statements that need one privilege and change no row. Each format takes a table and a column.
-var mysqlProbes = []struct{ privilege, format string }{
+// mysqlPrivilegeTests are statements that need one privilege and change no row. Each format takes a table and a column.
+var mysqlPrivilegeTests = []struct{ privilege, format string }{
 	{privilege: "SELECT", format: "SELECT 1 FROM %[1]s WHERE false"},
 	{privilege: "INSERT", format: "INSERT IGNORE INTO %[1]s (%[2]s) SELECT 1 FROM DUAL WHERE false"},
 	{privilege: "UPDATE", format: withoutSafeUpdates + "UPDATE %[1]s SET %[2]s = 1 WHERE false LIMIT 1"},
@@ -156,7 +156,7 @@ var mysqlProbes = []struct{ privilege, format string }{
 
 // missingMySQLPrivileges runs no-op statements in transactions that it rolls back. It does not query
 // the grants, because MySQL and MariaDB report role privileges differently.
-func missingMySQLPrivileges(ctx context.Context, db *database.DB, tables []probedTable) (missing []string, err error) {
+func missingMySQLPrivileges(ctx context.Context, db *database.DB, tables []tableWithColumn) (missing []string, err error) {
 	// try runs one statement, and adds the privilege to missing if the server denies it.
 	try := func(privilege, table, statement string) error {
 		tx, err := db.BeginTx(ctx, nil)
@@ -176,7 +176,7 @@ func missingMySQLPrivileges(ctx context.Context, db *database.DB, tables []probe
 
 	for _, table := range tables {
 		quoted := qualifiedMySQLName(db.Dialect.Names(), table.name)
-		for _, probe := range mysqlProbes {
+		for _, probe := range mysqlPrivilegeTests {
 			if err := try(probe.privilege, table.name, fmt.Sprintf(probe.format, quoted, table.column)); err != nil {
 				return nil, fmt.Errorf("cannot test the privileges on %s (%w)", table.name, err)
 			}

@@ -13,9 +13,9 @@ import (
 // tablePrivileges lists the privileges that a service needs on a table. If sequence is set, the service
 // also needs USAGE on the table's sequence.
 type tablePrivileges struct {
-	table    string
-	needed   []string
-	sequence bool
+	table         string
+	needed        []string
+	needsSequence bool
 }
 
 var readWrite = []string{"SELECT", "INSERT", "UPDATE", "DELETE"}
@@ -25,9 +25,9 @@ var readWrite = []string{"SELECT", "INSERT", "UPDATE", "DELETE"}
 func requiredPrivileges(names dialect.Names) []tablePrivileges {
 	return []tablePrivileges{
 		{table: names.Inbox, needed: readWrite},
-		{table: names.Stored, needed: readWrite, sequence: true},
+		{table: names.Stored, needed: readWrite, needsSequence: true},
 		{table: names.Failures, needed: readWrite},
-		{table: names.Outbox, needed: readWrite, sequence: true},
+		{table: names.Outbox, needed: readWrite, needsSequence: true},
 		{table: names.Version, needed: []string{"SELECT"}},
 	}
 }
@@ -46,12 +46,12 @@ func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 	if err != nil {
 		remedy := "if the table is missing, check the --table-… flags; " +
 			"if a newer release removed the table, upgrade this program; " +
-			"if the table exists, run as the table owner: " + grantStatements(ctx, db)
+			"if the table exists, run as the table owner: " + postgresGrantScript(ctx, db)
 		return []Finding{fail("privileges", err.Error(), remedy)}
 	}
 
 	if len(missing) > 0 {
-		remedy := "run as the table owner: " + grantStatements(ctx, db)
+		remedy := "run as the table owner: " + postgresGrantScript(ctx, db)
 		return []Finding{fail("privileges", "this role lacks "+strings.Join(missing, ", "), remedy)}
 	}
 
@@ -63,7 +63,7 @@ func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 func missingPostgresPrivileges(ctx context.Context, db *database.DB, required []tablePrivileges) (missing []string, err error) {
 	names := db.Dialect.Names()
 	for _, p := range required {
-		table := qualifiedName(names, p.table)
+		table := qualifiedPostgresName(names, p.table)
 		for _, privilege := range p.needed {
 			var has bool
 			err := db.QueryRowContext(ctx, "SELECT has_table_privilege($1, $2)", table, privilege).Scan(&has)
@@ -76,7 +76,7 @@ func missingPostgresPrivileges(ctx context.Context, db *database.DB, required []
 			}
 		}
 
-		if p.sequence {
+		if p.needsSequence {
 			var has sql.NullBool // NULL if the column owns no sequence
 			const query = "SELECT has_sequence_privilege(pg_get_serial_sequence($1, 'seq'), 'USAGE')"
 			err := db.QueryRowContext(ctx, query, table).Scan(&has)
@@ -93,9 +93,9 @@ func missingPostgresPrivileges(ctx context.Context, db *database.DB, required []
 	return missing, nil
 }
 
-// qualifiedName returns the quoted table name with its schema. Validated names contain no quotes,
+// qualifiedPostgresName returns the quoted table name with its schema. Validated names contain no quotes,
 // so nothing is escaped.
-func qualifiedName(names dialect.Names, table string) string {
+func qualifiedPostgresName(names dialect.Names, table string) string {
 	if names.Schema == "" {
 		return quoteIdentifier(table)
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 // throttleTables returns the tables that "migrate throttle" creates for rate and concurrency limits.
-func throttleTables(names dialect.Names) []probedTable {
-	return []probedTable{
+func throttleTables(names dialect.Names) []tableWithColumn {
+	return []tableWithColumn{
 		{name: names.Stored + "_throttles", column: "consumer"},
 		{name: names.Stored + "_rates", column: "tenant_id"},
 	}

@@ -20,11 +20,11 @@ func warn(check, cause, remedy string) Finding {
 	return Finding{Check: check, OK: true, Warning: true, Cause: cause, Remedy: remedy}
 }
 
-// checkWarnings reports the warnings about database settings that the router logs at startup.
+// checkStartupWarnings reports the warnings about database settings that the router logs at startup.
 //
 // Each warning names its own check, such as "durability" or "cluster". If no warning is about durability,
-// checkWarnings adds a pass for that check. It adds no pass for the others.
-func checkWarnings(ctx context.Context, db *database.DB) []Finding {
+// checkStartupWarnings adds a pass for that check. It adds no pass for the others.
+func checkStartupWarnings(ctx context.Context, db *database.DB) []Finding {
 	const check = "durability"
 	warnings, err := db.UnitOfWork.Warnings(ctx)
 	if err != nil {
@@ -51,9 +51,9 @@ func checkWarnings(ctx context.Context, db *database.DB) []Finding {
 	return found
 }
 
-// checkNotices warns about database settings that are risky but may be intentional, such as other
+// checkRiskySettings warns about database settings that are risky but may be intentional, such as other
 // roles having access to the messages. The router does not log these warnings at startup.
-func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
+func checkRiskySettings(ctx context.Context, db *database.DB) (found []Finding) {
 	// The statement "notices" returns a row for each warning, with the check's name, the cause and the remedy. Not
 	// every dialect has it.
 	statements := db.Diagnostics("database.sql")

@@ -10,9 +10,9 @@ type Filter struct {
 	// user may expect every value to apply.
 	Overridden bool
 
-	// set reports whether Set has been called. The first call replaces only the flag's default, which is no
+	// wasSet is needed because the first call of Set replaces only the flag's default, which is no
 	// repetition.
-	set bool
+	wasSet bool
 }
 
 // Set sets the wrapped value, and records whether that replaces a different value from the command line.
@@ -20,10 +20,10 @@ func (f *Filter) Set(text string) error {
 	previous := f.String()
 	err := f.Value.Set(text)
 
-	if f.set && f.String() != previous {
+	if f.wasSet && f.String() != previous {
 		f.Overridden = true
 	}
-	f.set = true
+	f.wasSet = true
 
 	return err
 }

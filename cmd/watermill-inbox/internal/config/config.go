@@ -67,7 +67,7 @@ func Load(app *cli.App, cmd *cobra.Command) error {
 // loadFlag sets a flag that is not on the command line from its environment variable, or else from fromFile, and
 // records that source in app.Sources. An empty value counts as unset. A flag that is on the command line
 // (flag.Changed) keeps its value. loadFlag rejects a variable reference from any of the three sources.
-func loadFlag(app *cli.App, flags *pflag.FlagSet, flag *pflag.Flag, fromFile setting) error {
+func loadFlag(app *cli.App, flags *pflag.FlagSet, flag *pflag.Flag, fromFile fileSetting) error {
 	variable := flag.Annotations[EnvAnnotation][0]
 
 	value := flag.Value.String()

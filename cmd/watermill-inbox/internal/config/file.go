@@ -14,8 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 )
 
-// setting is a value in the settings file, with its line number.
-type setting struct {
+// fileSetting is a value in the settings file, with its line number.
+type fileSetting struct {
 	value  string
 	line   int
 	merged bool // from a YAML merge key (<<); explicit keys override it
@@ -23,7 +23,7 @@ type setting struct {
 
 // readFile reads the settings file. All commands share the file, so it rejects only the keys that
 // no command knows. Errors give the line number and omit the value, which may be a secret.
-func readFile(app *cli.App, root *cobra.Command) (map[string]setting, error) {
+func readFile(app *cli.App, root *cobra.Command) (map[string]fileSetting, error) {
 	path := app.ConfigFile
 	if path == "" {
 		return nil, nil
@@ -87,13 +87,13 @@ const maxErrors = 10
 
 // parseFile returns the settings in text by flag name. known holds the valid names. It continues
 // after an invalid setting, so that the error lists up to maxErrors of them.
-func parseFile(text string, known map[string]bool) (map[string]setting, error) {
+func parseFile(text string, known map[string]bool) (map[string]fileSetting, error) {
 	top, err := parseMapping(normalizeLines(strings.Split(text, "\n"), known))
 	if err != nil {
 		return nil, err
 	}
 
-	settings := map[string]setting{}
+	settings := map[string]fileSetting{}
 	var errs []error
 	invalid := 0
 	addError := func(line int, format string, args ...any) {
@@ -140,13 +140,13 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 			addError(key.Line, "sets %s, which is already set on line %d; remove one of the lines", name, previous.line)
 		case value.Tag == "!!null":
 			// A key without a value leaves the setting unset. It is still recorded, so that a duplicate is found.
-			settings[name] = setting{line: key.Line}
+			settings[name] = fileSetting{line: key.Line}
 		default:
 			text := value.Value
 			if value.Tag == "!!binary" {
 				_ = value.Decode(&text) // invalid base64 is used verbatim
 			}
-			settings[name] = setting{value: text, line: key.Line}
+			settings[name] = fileSetting{value: text, line: key.Line}
 		}
 	}
 
@@ -160,11 +160,11 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 
 // addMerged adds the entries of a YAML merge key (<<) on the given line, unless they are already set. It does not
 // validate their names, so an unknown name has no effect.
-func addMerged(settings map[string]setting, merged map[string]string, line int) {
+func addMerged(settings map[string]fileSetting, merged map[string]string, line int) {
 	for key, value := range merged {
 		name := settingName(key)
 		if _, exists := settings[name]; !exists {
-			settings[name] = setting{value: value, line: line, merged: true}
+			settings[name] = fileSetting{value: value, line: line, merged: true}
 		}
 	}
 }

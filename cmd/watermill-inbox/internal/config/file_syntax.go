@@ -14,25 +14,25 @@ import (
 
 var (
 	// settingLine captures the name and the value in "name: value" or "name=value".
-	settingLine = regexp.MustCompile(`^` + blank + `([A-Za-z_-]+)` + blank + `[:=]` + blank + `(.*?)` + blank + `$`)
+	settingLine = regexp.MustCompile(`^` + blankPattern + `([A-Za-z_-]+)` + blankPattern + `[:=]` + blankPattern + `(.*?)` + blankPattern + `$`)
 	// smartQuotes captures the text between typographic quotes, and a comma or comment after them.
 	smartQuotes = regexp.MustCompile(`^[“”„‘’‚]([^“”‘’]*)[“”‘’](,|\s+#.*)?$`)
-	// wideComment matches the start of a comment after any Unicode spaces.
-	wideComment = regexp.MustCompile(`\p{Zs}+#`)
+	// commentAfterUnicodeSpace matches the start of a comment after any Unicode spaces.
+	commentAfterUnicodeSpace = regexp.MustCompile(`\p{Zs}+#`)
 	// codeFence matches the first or last line of a Markdown code block.
-	codeFence = regexp.MustCompile("^" + blank + "```\\w*" + blank + "$")
+	codeFence = regexp.MustCompile("^" + blankPattern + "```\\w*" + blankPattern + "$")
 	// documentMarker matches a YAML "---" or "..." line.
-	documentMarker = regexp.MustCompile(`^` + blank + `(---|\.\.\.)` + blank + `$`)
+	documentMarker = regexp.MustCompile(`^` + blankPattern + `(---|\.\.\.)` + blankPattern + `$`)
 	// trailingComma matches a setting with a quoted value that ends in a comma, as in JSON.
 	trailingComma = regexp.MustCompile(`^\s*["']?[\w-]+["']?\s*:\s*["'].*["']\s*,\s*(#.*)?$`)
-	// openQuote matches a setting whose value starts with a quote.
-	openQuote = regexp.MustCompile(`^[^:]*:\s*["']`)
-	// yamlLine captures the line number in the parser's error.
-	yamlLine = regexp.MustCompile(`^yaml: line (\d+):`)
+	// startsWithQuote matches a setting whose value starts with a quote.
+	startsWithQuote = regexp.MustCompile(`^[^:]*:\s*["']`)
+	// yamlErrorLine captures the line number in the parser's error.
+	yamlErrorLine = regexp.MustCompile(`^yaml: line (\d+):`)
 )
 
-// blank matches whitespace and the invisible characters in text copied from web pages.
-const blank = `[\s\p{Zs}\p{Cf}]*`
+// blankPattern matches whitespace and the invisible characters in text copied from web pages.
+const blankPattern = `[\s\p{Zs}\p{Cf}]*`
 
 // normalizeLines corrects unambiguous mistakes in place: indented settings, separators other than ": ", smart
 // quotes, code fences and leading document markers. It rewrites a setting only if its name is in known. A removed
@@ -65,9 +65,9 @@ func normalizeLines(lines []string, known map[string]bool) []string {
 // Smart quotes around a value become double quotes, because YAML would keep them as part of the value.
 func normalizeValue(value string) string {
 	if strings.HasPrefix(value, `"`) {
-		value = yamlEscapes(value)
+		value = toYAMLEscapes(value)
 	} else if !strings.HasPrefix(value, "'") {
-		value = wideComment.ReplaceAllString(value, " #")
+		value = commentAfterUnicodeSpace.ReplaceAllString(value, " #")
 	}
 
 	return smartQuotes.ReplaceAllString(value, `"$1"$2`)
@@ -96,7 +96,7 @@ func syntaxError(lines []string, err error) error {
 		}
 	}
 
-	if m := yamlLine.FindStringSubmatch(err.Error()); m != nil {
+	if m := yamlErrorLine.FindStringSubmatch(err.Error()); m != nil {
 		return fmt.Errorf("invalid YAML or JSON near line %s", m[1])
 	}
 
@@ -108,7 +108,7 @@ func lineError(line string, number int, err error) error {
 	switch {
 	case strings.Contains(err.Error(), "escape"), strings.Contains(err.Error(), "hexdecimal"): // the parser's spelling
 		return fmt.Errorf("line %d has an invalid escape sequence; double each backslash, or use single quotes", number)
-	case openQuote.MatchString(line):
+	case startsWithQuote.MatchString(line):
 		return fmt.Errorf("line %d has unbalanced quotes", number)
 	default:
 		return fmt.Errorf("line %d has special characters; put its value in quotes", number)

@@ -56,12 +56,12 @@ func parseJSON(text string) *yaml.Node {
 	return object
 }
 
-// escape matches a surrogate pair or any other escape sequence.
-var escape = regexp.MustCompile(`(?i)\\ud[89ab][0-9a-f]{2}\\ud[c-f][0-9a-f]{2}|\\.`)
+// escapeSequence matches a surrogate pair or any other escape sequence.
+var escapeSequence = regexp.MustCompile(`(?i)\\ud[89ab][0-9a-f]{2}\\ud[c-f][0-9a-f]{2}|\\.`)
 
-// yamlEscapes rewrites the JSON escapes in a double-quoted value that the YAML parser does not know.
-func yamlEscapes(value string) string {
-	return escape.ReplaceAllStringFunc(value, func(sequence string) string {
+// toYAMLEscapes rewrites the JSON escapes in a double-quoted value that the YAML parser does not know.
+func toYAMLEscapes(value string) string {
+	return escapeSequence.ReplaceAllStringFunc(value, func(sequence string) string {
 		isSurrogatePair := strings.Count(sequence, `\u`) == 2
 		if sequence != `\/` && !isSurrogatePair {
 			return sequence

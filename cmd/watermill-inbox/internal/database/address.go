@@ -18,7 +18,7 @@ import (
 type Address struct {
 	driver, DSN string
 	connector   driver.Connector // PostgreSQL only; replaces driver and DSN
-	file        string           // SQLite only; the path as given
+	sqliteFile  string           // SQLite only; the path as given
 	Dialect     dialect.Dialect
 }
 
@@ -58,9 +58,9 @@ func ParseAddress(app *cli.App) (Address, error) {
 	return parseSQLiteDSN(app)
 }
 
-// connect opens the pool, which connects only on first use. For MySQL, it also disables the driver's log for the whole
+// openPool opens the pool, which connects only on first use. For MySQL, it also disables the driver's log for the whole
 // process, and uses mysqluow, which corrects the connection's character sets.
-func (a Address) connect() (*sql.DB, error) {
+func (a Address) openPool() (*sql.DB, error) {
 	if a.connector != nil {
 		return sql.OpenDB(a.connector), nil
 	}

@@ -20,7 +20,7 @@ import (
 // DB is an open connection pool with its stores.
 type DB struct {
 	*sql.DB
-	file       string // SQLite only
+	sqliteFile string // SQLite only
 	Dialect    dialect.Dialect
 	UnitOfWork *uow.UnitOfWork
 	Inbox      *inboxstore.Store
@@ -49,7 +49,7 @@ func Open(app *cli.App, create bool) (*DB, error) {
 
 	if create {
 		// Do not create a SQLite file with a name such as localhost:5432.
-		if _, err := os.Stat(a.file); err != nil && serverAddress.MatchString(a.file) {
+		if _, err := os.Stat(a.sqliteFile); err != nil && serverAddress.MatchString(a.sqliteFile) {
 			return nil, cli.Usagef("%s looks like a server address without a scheme; use postgres://host:port/database or mysql://host:port/database",
 				app.Source("dsn"))
 		}
@@ -57,7 +57,7 @@ func Open(app *cli.App, create bool) (*DB, error) {
 		a = a.withoutCreate()
 	}
 
-	db, err := a.connect()
+	db, err := a.openPool()
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func Open(app *cli.App, create bool) (*DB, error) {
 	// This program does not know the service's MaxPayload, so use the highest allowed value.
 	// Otherwise "outbox edit" could reject a payload that the service accepts.
 	outbox := outboxstore.New(work, outboxstore.MaxPayload(input.MaxPayload))
-	return &DB{DB: db, file: a.file, Dialect: d, UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outbox}, nil
+	return &DB{DB: db, sqliteFile: a.sqliteFile, Dialect: d, UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outbox}, nil
 }
 
 // With opens an existing database, calls fn with it and closes it. See [DB.Run].
@@ -91,7 +91,7 @@ func (db *DB) Run(ctx context.Context, fn func(context.Context, *DB) error) erro
 
 	// SQLite opens its file on first use. Connect now, so that a wrong path gets a diagnosis instead of the driver's
 	// bare error from the command's first query.
-	if db.file != "" {
+	if db.sqliteFile != "" {
 		if err := db.PingContext(ctx); isCannotOpen(err) {
 			cause, remedy := db.Diagnose(err)
 			return fmt.Errorf("%s; %s", cause, remedy)

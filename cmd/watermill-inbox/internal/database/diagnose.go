@@ -60,14 +60,14 @@ func (db *DB) Diagnose(err error) (cause, remedy string) {
 	code := SQLState(err)
 	text := err.Error()
 	switch {
-	// SQLite; db.file is empty for the other databases
-	case serverAddress.MatchString(db.file) && isCannotOpen(err):
-		return fmt.Sprintf("%s has no URL scheme, so it was treated as a SQLite file, which does not exist", db.file),
+	// SQLite; db.sqliteFile is empty for the other databases
+	case serverAddress.MatchString(db.sqliteFile) && isCannotOpen(err):
+		return fmt.Sprintf("%s has no URL scheme, so it was treated as a SQLite file, which does not exist", db.sqliteFile),
 			"for PostgreSQL, use postgres://host:port/database; for MySQL, use mysql://host:port/database"
-	case db.file != "" && isCannotOpen(err):
-		return fmt.Sprintf("the database file %s does not exist or is not accessible", db.file),
+	case db.sqliteFile != "" && isCannotOpen(err):
+		return fmt.Sprintf("the database file %s does not exist or is not accessible", db.sqliteFile),
 			"check the path and permissions, or run watermill-inbox migrate up, which creates the file but not its directory"
-	case db.file != "":
+	case db.sqliteFile != "":
 		return detail("the database file cannot be opened"),
 			"check that it is a SQLite database, and check the parameters after the question mark"
 

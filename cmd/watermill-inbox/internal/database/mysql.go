@@ -14,16 +14,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// registeredName matches the driver's errors for a tls or serverPubKey value that it does not know. A service can
-// define such values in its code, with RegisterTLSConfig and RegisterServerPubKey. Its connection string is then valid
-// there, but not in this program.
-var registeredName = regexp.MustCompile(`unknown (config|server pub key) name`)
+// unregisteredNameError matches the driver's errors for a tls or serverPubKey value that it does not know. A service
+// can define such values in its code, with RegisterTLSConfig and RegisterServerPubKey. Its connection string is then
+// valid there, but not in this program.
+var unregisteredNameError = regexp.MustCompile(`unknown (config|server pub key) name`)
 
 // parseMySQLDSN parses the driver's own format, user:password@tcp(host:port)/database.
 func parseMySQLDSN(app *cli.App) (Address, error) {
 	cfg, err := mysql.ParseDSN(app.DSN)
 	if err != nil {
-		if registeredName.MatchString(err.Error()) {
+		if unregisteredNameError.MatchString(err.Error()) {
 			return Address{}, cli.Usagef("%s has a tls or serverPubKey value that only the service has registered; remove serverPubKey, use tls=true, and set SSL_CERT_FILE for a private CA",
 				app.Source("dsn"))
 		}

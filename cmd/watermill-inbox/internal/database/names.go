@@ -26,7 +26,7 @@ type nameIndex struct {
 // more than maxNames. wanted is the name or prefix that the caller looks for: if a consumer starts with it, the list
 // includes the first such consumer despite that limit.
 func (db *DB) Consumers(ctx context.Context, wanted string) ([]string, error) {
-	return db.names(ctx, wanted,
+	return db.distinctNames(ctx, wanted,
 		nameIndex{table: "inbox_messages", column: "consumer"},
 		nameIndex{table: "inbox_stored", column: "consumer"},
 		nameIndex{table: "inbox_failures", column: "consumer"},
@@ -38,14 +38,14 @@ func (db *DB) Topics(ctx context.Context, wanted string) ([]string, error) {
 	// On MySQL, the message table has no index on the topic. The table that keeps IDs unique has one: its key for a
 	// message ID consists of "i", the topic, a zero byte and the ID.
 	if db.Dialect.Name == dialect.MySQL.Name {
-		return db.names(ctx, wanted, nameIndex{table: "outbox_messages_ids", column: "identity", prefix: "i"})
+		return db.distinctNames(ctx, wanted, nameIndex{table: "outbox_messages_ids", column: "identity", prefix: "i"})
 	}
-	return db.names(ctx, wanted, nameIndex{table: "outbox_messages", column: "topic"})
+	return db.distinctNames(ctx, wanted, nameIndex{table: "outbox_messages", column: "topic"})
 }
 
-// names returns the consumers or topics in indexes; see [DB.Consumers] for wanted. It skips from one name to the next
-// in each index, so its cost does not depend on the number of messages.
-func (db *DB) names(ctx context.Context, wanted string, indexes ...nameIndex) (names []string, err error) {
+// distinctNames returns the consumers or topics in indexes; see [DB.Consumers] for wanted. It skips from one name to
+// the next in each index, so its cost does not depend on the number of messages.
+func (db *DB) distinctNames(ctx context.Context, wanted string, indexes ...nameIndex) (names []string, err error) {
 	// The column also holds internal names. A retry queue and the original version of an edited message use their
 	// owner's name with a suffix, so add lists the owner instead. It omits the names under which dead hooks are
 	// recorded.

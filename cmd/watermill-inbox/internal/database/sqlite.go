@@ -45,10 +45,10 @@ func parseSQLiteDSN(app *cli.App) (Address, error) {
 	}
 
 	return Address{
-		driver:  "sqlite",
-		DSN:     path + "?" + strings.TrimPrefix(parameters, "&"),
-		file:    file,
-		Dialect: dialect.SQLite,
+		driver:     "sqlite",
+		DSN:        path + "?" + strings.TrimPrefix(parameters, "&"),
+		sqliteFile: file,
+		Dialect:    dialect.SQLite,
 	}, nil
 }
 
@@ -58,7 +58,7 @@ var fileMode = regexp.MustCompile(`[?&]mode=([^&#]*)`)
 // withoutCreate prevents SQLite from creating the file, because a mistyped path would look like an
 // empty database. Read-only and in-memory modes are preserved.
 func (a Address) withoutCreate() Address {
-	if a.file == "" {
+	if a.sqliteFile == "" {
 		return a
 	}
 

@@ -36,8 +36,8 @@ func parseSeqs(args []string) ([]int64, error) {
 	return seqs, nil
 }
 
-// exactlyOneArg requires one argument. The error omits the arguments, which may be secrets.
-func exactlyOneArg(cmd *cobra.Command, args []string) error {
+// requireOneNumber requires one argument. The error omits the arguments, which may be secrets.
+func requireOneNumber(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
 		return cli.Usagef("%s requires exactly one message number", cmd.CommandPath())
 	}
@@ -82,19 +82,19 @@ func parseTime(flag, text string) (time.Time, error) {
 		flag, output.Clean(text, output.MaxQuoted), problem)
 }
 
-// onceValue is a string flag that counts its uses, so that its command can reject a repetition. An ordinary flag keeps
-// only its last value, so "erase --id a --id b" would appear to erase both messages, but erase only b.
-type onceValue struct {
+// countedString is a string flag that counts its uses, so that its command can reject a repetition. An ordinary flag
+// keeps only its last value, so "erase --id a --id b" would appear to erase both messages, but erase only b.
+type countedString struct {
 	value *string
-	times int
+	uses  int
 }
 
-func (v *onceValue) Type() string { return "string" }
+func (v *countedString) Type() string { return "string" }
 
-func (v *onceValue) String() string { return *v.value }
+func (v *countedString) String() string { return *v.value }
 
-func (v *onceValue) Set(value string) error {
+func (v *countedString) Set(value string) error {
 	*v.value = value
-	v.times++
+	v.uses++
 	return nil
 }

@@ -30,25 +30,25 @@ type messageBox struct {
 	// nameKind is what the box groups its messages by: "consumer" or "topic". It is the word in texts for the user,
 	// and also the name of the flag that takes such a name.
 	nameKind       string
-	example        string // a consumer or topic for the help
+	exampleName    string // a consumer or topic for the help
 	allowsPrefixes bool   // whether a pause that ends in * matches a prefix
 	store          func(*database.DB) controlStore
-	// names returns the consumers or topics that have rows; see [database.DB.Consumers].
-	names func(db *database.DB, ctx context.Context, wanted string) ([]string, error)
+	// listNames returns the consumers or topics that have rows; see [database.DB.Consumers].
+	listNames func(db *database.DB, ctx context.Context, wanted string) ([]string, error)
 	// nameProblem describes what is wrong with the name of a pause, or returns "".
 	nameProblem func(name string) string
-	// identify returns the target for a message number. Its ID is empty if there is no such row.
-	identify func(ctx context.Context, db *database.DB, seq int64) (amendmentTarget, error)
+	// targetOfNumber returns the target for a message number. Its ID is empty if there is no such row.
+	targetOfNumber func(ctx context.Context, db *database.DB, seq int64) (amendmentTarget, error)
 }
 
 var inboxBox = messageBox{
-	name:        "inbox",
-	nameKind:    "consumer",
-	example:     "billing",
-	store:       func(db *database.DB) controlStore { return db.Inbox },
-	names:       (*database.DB).Consumers,
-	nameProblem: rowformat.ConsumerProblem,
-	identify:    identifyInboxRow,
+	name:           "inbox",
+	nameKind:       "consumer",
+	exampleName:    "billing",
+	store:          func(db *database.DB) controlStore { return db.Inbox },
+	listNames:      (*database.DB).Consumers,
+	nameProblem:    rowformat.ConsumerProblem,
+	targetOfNumber: identifyInboxRow,
 }
 
 // outboxBox describes the outbox. The name of its pause is a topic pattern, so nameProblem builds a topic filter only
@@ -56,12 +56,12 @@ var inboxBox = messageBox{
 var outboxBox = messageBox{
 	name:           "outbox",
 	nameKind:       "topic",
-	example:        "orders",
+	exampleName:    "orders",
 	allowsPrefixes: true,
 	store:          func(db *database.DB) controlStore { return db.Outbox },
-	names:          (*database.DB).Topics,
+	listNames:      (*database.DB).Topics,
 	nameProblem:    func(name string) string { return storage.ExceptTopics(name).Fault() },
-	identify:       identifyOutboxRow,
+	targetOfNumber: identifyOutboxRow,
 }
 
 // identifyInboxRow translates a message number into the consumer and message ID that Cancel and Reschedule take. If
@@ -78,7 +78,7 @@ func identifyInboxRow(ctx context.Context, db *database.DB, seq int64) (amendmen
 	consumer, hasSuffix := rowformat.OriginalOwner(rowformat.Consumer(row.Queue))
 	isOriginal := hasSuffix && row.State == "processed"
 
-	return amendmentTarget{seq: seq, name: consumer, id: row.MessageID, original: isOriginal}, nil
+	return amendmentTarget{seq: seq, consumerOrTopic: consumer, messageID: row.MessageID, isOriginalVersion: isOriginal}, nil
 }
 
 // identifyOutboxRow is like identifyInboxRow for a topic and message ID. It lists the first row from seq on, because
@@ -93,5 +93,5 @@ func identifyOutboxRow(ctx context.Context, db *database.DB, seq int64) (amendme
 	}
 
 	m := newMessageJSON(rows[0].Envelope, messageParts{})
-	return amendmentTarget{seq: seq, name: m.Topic, id: m.MessageID, original: rows[0].State == outboxstore.Edited}, nil
+	return amendmentTarget{seq: seq, consumerOrTopic: m.Topic, messageID: m.MessageID, isOriginalVersion: rows[0].State == outboxstore.Edited}, nil
 }

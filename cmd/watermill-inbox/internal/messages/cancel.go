@@ -71,12 +71,12 @@ func cancelCommand(app *cli.App, b messageBox) *cobra.Command {
 			"message stays in use until its row is purged. Canceling a canceled message succeeds." + b.amendHelp(),
 		Example: cli.Examples(
 			b.name+" cancel 17", "Cancel message number 17",
-			b.name+" cancel --"+b.nameKind+" "+b.example+" --id timeout-4711", "Cancel a message by its ID",
+			b.name+" cancel --"+b.nameKind+" "+b.exampleName+" --id timeout-4711", "Cancel a message by its ID",
 		),
 	}
 
 	s.addFlags(cmd, b)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error { return runAmendment(cmd, args, app, b, s, nil) }
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return cancelOrReschedule(cmd, args, app, b, s, nil) }
 	return app.WithYesFlag(cmd)
 }
 
@@ -88,9 +88,9 @@ type amendment struct {
 	due              time.Time // the new due time, which confirm sets; zero for cancel
 }
 
-// runAmendment reschedules the selected messages to the time that due returns, or cancels them if
+// cancelOrReschedule reschedules the selected messages to the time that due returns, or cancels them if
 // due is nil.
-func runAmendment(
+func cancelOrReschedule(
 	cmd *cobra.Command,
 	args []string,
 	app *cli.App,
@@ -102,12 +102,12 @@ func runAmendment(
 	}
 
 	return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-		targets, err := s.targets(ctx, app, db, b)
+		targets, err := s.resolveTargets(ctx, app, db, b)
 		if err != nil {
 			return err
 		}
 
-		noteFilters(app, cmd)
+		printFilters(app, cmd)
 		a := amendment{box: b, store: b.store(db), verb: "cancel", participle: "canceled"}
 		if due != nil {
 			a.verb = "reschedule"
@@ -118,19 +118,19 @@ func runAmendment(
 			return err
 		}
 
-		return a.run(ctx, app, targets)
+		return a.applyAll(ctx, app, targets)
 	})
 }
 
-// isCandidate reports whether t is passed to the store, which decides whether the change is in time. A message that
+// canPassToStore reports whether t is passed to the store, which decides whether the change is in time. A message that
 // was not found is not passed. Neither is the saved original version of an edited message: the store selects by ID,
 // which both versions share, so it would change the new version instead.
-func (t amendmentTarget) isCandidate() bool { return t.finding.State != "" && !t.original }
+func (t amendmentTarget) canPassToStore() bool { return t.finding.State != "" && !t.isOriginalVersion }
 
 // confirm lists the messages with their states, and asks for confirmation. For reschedule, it also sets a.due to the
 // result of due, so that the stored time is the one that the prompt showed. due is nil for cancel.
 func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []amendmentTarget, due func(now time.Time) time.Time) error {
-	candidates := slices.DeleteFunc(slices.Clone(targets), func(t amendmentTarget) bool { return !t.isCandidate() })
+	candidates := slices.DeleteFunc(slices.Clone(targets), func(t amendmentTarget) bool { return !t.canPassToStore() })
 	if len(candidates) == 0 {
 		// There is nothing to confirm. A script that lacks --yes must still fail now, and not only on the day when a
 		// message is found.
@@ -156,9 +156,9 @@ func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []amendme
 	return app.Confirm(ctx, "reschedule %s to %s, unless it is too late", count, output.Time(a.due))
 }
 
-// run changes each message in its own transaction, and prints the results. A message that is too late or not found
+// applyAll changes each message in its own transaction, and prints the results. A message that is too late or not found
 // does not stop the others, but makes the command fail. After an error, run stops and prints the results so far.
-func (a *amendment) run(ctx context.Context, app *cli.App, targets []amendmentTarget) error {
+func (a *amendment) applyAll(ctx context.Context, app *cli.App, targets []amendmentTarget) error {
 	result := amendmentsJSON{
 		changedJSON: changedJSON{Asked: len(targets)},
 		DueAt:       output.JSONTime(a.due),
@@ -185,7 +185,7 @@ func (a *amendment) run(ctx context.Context, app *cli.App, targets []amendmentTa
 
 	err := app.Print(result, func(w io.Writer) {
 		for i, j := range result.Messages {
-			output.Row(w, targets[i].label()+": "+lineBreaks.Replace(j.Sentence))
+			output.Row(w, targets[i].label()+": "+lineBreaksToSpaces.Replace(j.Sentence))
 		}
 		output.Row(w, fmt.Sprintf("%d of %s %s", result.Changed, pluralize(result.Asked, "messages"), a.participle))
 	})
@@ -206,11 +206,11 @@ func (a *amendment) run(ctx context.Context, app *cli.App, targets []amendmentTa
 func (a *amendment) apply(ctx context.Context, app *cli.App, t amendmentTarget) (j amendmentJSON, changed bool, err error) {
 	before := t.finding.State
 	result := inbox.ChangeResult{State: before}
-	if t.isCandidate() {
+	if t.canPassToStore() {
 		if a.verb == "cancel" {
-			result, err = a.store.Cancel(ctx, t.name, t.id)
+			result, err = a.store.Cancel(ctx, t.consumerOrTopic, t.messageID)
 		} else {
-			result, err = a.store.Reschedule(ctx, t.name, t.id, a.due)
+			result, err = a.store.Reschedule(ctx, t.consumerOrTopic, t.messageID, a.due)
 		}
 		if err != nil {
 			return j, false, err
@@ -219,12 +219,12 @@ func (a *amendment) apply(ctx context.Context, app *cli.App, t amendmentTarget) 
 		// Canceling a canceled message succeeds, but changes nothing.
 		changed = result.InTime && before != inbox.StateCanceled
 		if changed {
-			app.Audit(a.box.name+" "+a.verb, t.name+" "+t.id, 1)
+			app.Audit(a.box.name+" "+a.verb, t.consumerOrTopic+" "+t.messageID, 1)
 		}
 
 		// Read the message again, into t.finding, to describe it. If that fails, the result of the change is still
 		// valid. The finding from before the change is then cleared, so that describe uses the result's state instead.
-		if _, err := t.lookUp(ctx, a.store, result.State); err != nil {
+		if _, err := t.loadFinding(ctx, a.store, result.State); err != nil {
 			app.Notef("%v", err)
 			t.finding = inbox.Finding{}
 		}
@@ -232,14 +232,14 @@ func (a *amendment) apply(ctx context.Context, app *cli.App, t amendmentTarget) 
 
 	j = amendmentJSON{
 		Seq:       cmp.Or(t.seq, t.finding.Seq),
-		MessageID: t.id,
+		MessageID: t.messageID,
 		InTime:    result.InTime,
 		State:     string(result.State),
 	}
 	if a.box.name == "outbox" {
-		j.Topic = t.name
+		j.Topic = t.consumerOrTopic
 	} else {
-		j.Consumer = t.name
+		j.Consumer = t.consumerOrTopic
 	}
 
 	j.Sentence = a.describe(t, result, changed)
@@ -262,7 +262,7 @@ func (a *amendment) describe(t amendmentTarget, result inbox.ChangeResult, chang
 	switch {
 	case result.State == "":
 		return "not found"
-	case t.original:
+	case t.isOriginalVersion:
 		return "not " + a.participle + ", because this is the original version of an edited message"
 	case changed && a.verb == "cancel":
 		return state

@@ -20,9 +20,9 @@ import (
 
 // amendmentTarget is a message that cancel or reschedule selected.
 type amendmentTarget struct {
-	seq      int64  // 0 if the message was selected by ID
-	name, id string // name is the consumer or topic
-	original bool   // the row is the original version of an edited message
+	seq                        int64 // 0 if the message was selected by ID
+	consumerOrTopic, messageID string
+	isOriginalVersion          bool // the row is the original version of an edited message
 	// finding is the state of the message. Its State is empty if the message was not found.
 	finding inbox.Finding
 }
@@ -31,25 +31,25 @@ type amendmentTarget struct {
 func (t amendmentTarget) label() string {
 	switch {
 	case t.seq == 0:
-		return fmt.Sprintf("ID %q", t.id)
-	case t.id == "":
+		return fmt.Sprintf("ID %q", t.messageID)
+	case t.messageID == "":
 		return fmt.Sprintf("number %d", t.seq)
 	}
-	return fmt.Sprintf("number %d (ID %q)", t.seq, t.id)
+	return fmt.Sprintf("number %d (ID %q)", t.seq, t.messageID)
 }
 
 // amendmentSelection holds the message numbers, or the values of --id and of --consumer or --topic. An
 // argument is never an ID, because an ID can look like a number.
 type amendmentSelection struct {
-	seqs []int64
-	ids  []string
-	name string // the consumer or topic of the IDs; empty if the user gave none
+	seqs            []int64
+	ids             []string
+	consumerOrTopic string // the consumer or topic of the IDs; empty if the user gave none
 }
 
 func (s *amendmentSelection) addFlags(cmd *cobra.Command, b messageBox) {
 	cmd.Flags().StringArrayVar(&s.ids, "id", nil, "select a message by its ID instead of its number (repeatable)")
 	cmd.Flags().Var(
-		&onceValue{value: &s.name},
+		&countedString{value: &s.consumerOrTopic},
 		b.nameKind,
 		b.nameKind+" of the messages that --id selects; required if an ID has several",
 	)
@@ -57,7 +57,7 @@ func (s *amendmentSelection) addFlags(cmd *cobra.Command, b messageBox) {
 
 // parse validates the selection, and sets s.seqs from args.
 func (s *amendmentSelection) parse(cmd *cobra.Command, b messageBox, args []string) (err error) {
-	nameFlagUses := cmd.Flags().Lookup(b.nameKind).Value.(*onceValue).times
+	nameFlagUses := cmd.Flags().Lookup(b.nameKind).Value.(*countedString).uses
 	hasNameFlag := nameFlagUses > 0
 	switch {
 	case len(args) == 0 && len(s.ids) == 0:
@@ -67,7 +67,7 @@ func (s *amendmentSelection) parse(cmd *cobra.Command, b messageBox, args []stri
 			b.nameKind)
 	case nameFlagUses > 1: // the last value would apply to every ID
 		return cli.Usagef("--%s is repeated; run the command once for each %[1]s", b.nameKind)
-	case hasNameFlag && s.name == "":
+	case hasNameFlag && s.consumerOrTopic == "":
 		return cli.Usagef("--%s is empty; set a value, or omit the flag", b.nameKind)
 	}
 
@@ -88,16 +88,16 @@ func (s *amendmentSelection) parse(cmd *cobra.Command, b messageBox, args []stri
 	return nil
 }
 
-// targets returns each selected message once, with its current state. A message that does not exist is returned with
-// an empty state. An ambiguous number or ID is a usage error, which stops the command before it changes anything.
-func (s *amendmentSelection) targets(
+// resolveTargets returns each selected message once, with its current state. A message that does not exist is returned
+// with an empty state. An ambiguous number or ID is a usage error, which stops the command before it changes anything.
+func (s *amendmentSelection) resolveTargets(
 	ctx context.Context,
 	app *cli.App,
 	db *database.DB,
 	b messageBox,
 ) (targets []amendmentTarget, err error) {
 	for _, seq := range slices.Compact(slices.Sorted(slices.Values(s.seqs))) {
-		t, err := b.identify(ctx, db, seq)
+		t, err := b.targetOfNumber(ctx, db, seq)
 		if err != nil {
 			return nil, fmt.Errorf("read message %d: %w", seq, err)
 		}
@@ -112,26 +112,27 @@ func (s *amendmentSelection) targets(
 	for i, id := range s.ids {
 		isRepeated := slices.Index(s.ids, id) < i
 		if !isRepeated {
-			targets = append(targets, amendmentTarget{name: s.name, id: id})
+			targets = append(targets, amendmentTarget{consumerOrTopic: s.consumerOrTopic, messageID: id})
 		}
 	}
 
 	for i := range targets {
 		t := &targets[i]
 
-		// lookUp fills t.finding, and t.name if the user gave no name and only one consumer or topic has the ID.
-		namesWithID, err := t.lookUp(ctx, b.store(db), "")
+		// loadFinding fills t.finding, and t.consumerOrTopic if the user gave no name and only one consumer or topic
+		// has the ID.
+		namesWithID, err := t.loadFinding(ctx, b.store(db), "")
 		if err != nil {
 			return nil, err
 		}
 
-		list := strings.Join(convert(namesWithID, strconv.Quote), ", ")
+		list := strings.Join(mapSlice(namesWithID, strconv.Quote), ", ")
 		switch {
-		case t.name == "" && len(namesWithID) > 1:
+		case t.consumerOrTopic == "" && len(namesWithID) > 1:
 			return nil, cli.Usagef("%s has several %ss: %s; choose one with --%s; nothing was changed",
 				t.label(), b.nameKind, list, b.nameKind)
 		case t.finding.State == "" && len(namesWithID) > 0:
-			app.Notef("%s was not found for %s %q, but exists for %s.", t.label(), b.nameKind, t.name, list)
+			app.Notef("%s was not found for %s %q, but exists for %s.", t.label(), b.nameKind, t.consumerOrTopic, list)
 		}
 	}
 
@@ -147,28 +148,29 @@ func (t amendmentTarget) rejectIfAlsoID(ctx context.Context, store controlStore)
 		return err
 	}
 
-	if len(found) == 0 || t.id == number {
+	if len(found) == 0 || t.messageID == number {
 		return nil
 	}
-	if t.id == "" {
+	if t.messageID == "" {
 		return cli.Usagef("%s is a message ID, not a message number; use --id %[1]s; nothing was changed", number)
 	}
 
 	return cli.Usagef("%s is both a message ID and the number of the message with ID %q; use --id with one of these IDs; nothing was changed",
-		number, t.id)
+		number, t.messageID)
 }
 
-// lookUp reads the message's current state into t.finding, which is empty if the message is not found. It returns
-// all consumers or topics that have the ID. If t.name is empty and there is exactly one, it also sets t.name.
+// loadFinding reads the message's current state into t.finding, which is empty if the message is not found. It returns
+// all consumers or topics that have the ID. If t.consumerOrTopic is empty and there is exactly one, it also sets
+// t.consumerOrTopic.
 //
-// Find can return several findings for one name. lookUp takes one with the state prefer, or else the first. After a
-// change, the caller passes the state that the store reported, so that the description agrees with the result.
-func (t *amendmentTarget) lookUp(ctx context.Context, store controlStore, prefer inbox.State) (names []string, err error) {
-	if t.id == "" {
+// Find can return several findings for one name. loadFinding takes one with the state prefer, or else the first. After
+// a change, the caller passes the state that the store reported, so that the description agrees with the result.
+func (t *amendmentTarget) loadFinding(ctx context.Context, store controlStore, prefer inbox.State) (names []string, err error) {
+	if t.messageID == "" {
 		return nil, nil
 	}
 
-	found, err := findWithoutReused(ctx, store, inbox.Lookup{MessageID: t.id})
+	found, err := findWithoutReused(ctx, store, inbox.Lookup{MessageID: t.messageID})
 	if err != nil {
 		return nil, fmt.Errorf("look up %s: %w", t.label(), err)
 	}
@@ -178,21 +180,21 @@ func (t *amendmentTarget) lookUp(ctx context.Context, store controlStore, prefer
 	// An edited message shares its ID with its saved original versions. If t is such a version, keep only its own row.
 	// Otherwise drop the original versions, which have StateEdited.
 	found = slices.DeleteFunc(found, func(f inbox.Finding) bool {
-		if t.original {
+		if t.isOriginalVersion {
 			return f.Seq != t.seq
 		}
 		return f.State == inbox.StateEdited
 	})
 
-	names = slices.Compact(slices.Sorted(slices.Values(convert(found, nameOf))))
-	if t.name == "" && len(names) == 1 {
-		t.name = names[0]
+	names = slices.Compact(slices.Sorted(slices.Values(mapSlice(found, nameOf))))
+	if t.consumerOrTopic == "" && len(names) == 1 {
+		t.consumerOrTopic = names[0]
 	}
 
 	t.finding = inbox.Finding{}
 	for _, f := range found {
 		isBest := t.finding.State == "" || f.State == prefer
-		if nameOf(f) == t.name && isBest {
+		if nameOf(f) == t.consumerOrTopic && isBest {
 			t.finding = f
 		}
 	}

@@ -29,26 +29,27 @@ import (
 // editor reads and edits dead messages of the inbox or the outbox.
 type editor struct {
 	verb string // "replay" or "requeue", for the prompt
-	// resend is the replay or requeue operation, which sends a message again without an edit. The edit command never
-	// applies it, but borrows its wording and reports, so that both explain a message in the same way.
-	resend operation
+	// resendOperation is the replay or requeue operation, which sends a message again without an edit. The edit command
+	// never applies it, but borrows its wording and reports, so that both explain a message in the same way.
+	resendOperation operation
 
-	// status returns the state of the row seq, and read returns its message. Both only read.
-	status func(ctx context.Context, db *database.DB, seq int64) (rowStatus, error)
-	read   func(ctx context.Context, seq int64) (*message.Message, error)
+	// readStatus returns the state of the row seq, and readMessage returns its message. Both only read.
+	readStatus  func(ctx context.Context, db *database.DB, seq int64) (rowStatus, error)
+	readMessage func(ctx context.Context, seq int64) (*message.Message, error)
 
-	// edit stores the new version of a dead message and makes it due. It changes nothing if the message is not dead.
-	edit func(ctx context.Context, seq int64, edit inbox.Edit) (outboxstore.Changed, error)
+	// saveEdit stores the new version of a dead message and makes it due. It changes nothing if the message is not
+	// dead.
+	saveEdit func(ctx context.Context, seq int64, edit inbox.Edit) (outboxstore.Changed, error)
 }
 
 func inboxEditCommand(app *cli.App) *cobra.Command {
 	return editCommand(app, "inbox", "Replay a dead message with a new payload or metadata", func(db *database.DB) editor {
 		return editor{
-			verb:   "replay",
-			resend: inboxReplay(db),
-			status: readInboxStatus,
-			edit:   db.Inbox.EditDead,
-			read: func(ctx context.Context, seq int64) (*message.Message, error) {
+			verb:            "replay",
+			resendOperation: inboxReplay(db),
+			readStatus:      readInboxStatus,
+			saveEdit:        db.Inbox.EditDead,
+			readMessage: func(ctx context.Context, seq int64) (*message.Message, error) {
 				row, err := db.Inbox.ReadDead(ctx, seq)
 				return row.Envelope.Message, err
 			},
@@ -59,11 +60,11 @@ func inboxEditCommand(app *cli.App) *cobra.Command {
 func outboxEditCommand(app *cli.App) *cobra.Command {
 	return editCommand(app, "outbox", "Requeue a dead message with a new payload or metadata", func(db *database.DB) editor {
 		return editor{
-			verb:   "requeue",
-			resend: outboxRequeue(db),
-			status: readOutboxStatus,
-			edit:   db.Outbox.Edit,
-			read: func(ctx context.Context, seq int64) (*message.Message, error) {
+			verb:            "requeue",
+			resendOperation: outboxRequeue(db),
+			readStatus:      readOutboxStatus,
+			saveEdit:        db.Outbox.Edit,
+			readMessage: func(ctx context.Context, seq int64) (*message.Message, error) {
 				row, err := db.Outbox.Read(ctx, seq)
 				return row.Envelope.Message, err
 			},
@@ -78,7 +79,7 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 	cmd := &cobra.Command{
 		Use:   "edit NUMBER",
 		Short: short,
-		Args:  exactlyOneArg,
+		Args:  requireOneNumber,
 		Long: short + ". The message ID does not change.\n\n" +
 			"If the old payload is a JSON object or array, the new payload must be valid JSON. A byte order mark is\n" +
 			"removed, and UTF-16 and UTF-32 are converted to UTF-8. Any other payload is stored byte for byte.\n" +
@@ -95,8 +96,8 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 		"file that contains the new payload, or - for standard input; at most 256 MiB")
 	cmd.Flags().BoolVar(&flags.force, "force", false,
 		"store the new payload byte for byte, even if it replaces JSON and is not valid JSON")
-	cmd.Flags().StringArrayVar(&flags.set, "metadata", nil, "metadata to add or change, as key=value (repeatable)")
-	cmd.Flags().StringArrayVar(&flags.without, "without", nil, "metadata key to remove (repeatable)")
+	cmd.Flags().StringArrayVar(&flags.setMetadata, "metadata", nil, "metadata to add or change, as key=value (repeatable)")
+	cmd.Flags().StringArrayVar(&flags.removeMetadata, "without", nil, "metadata key to remove (repeatable)")
 	cmd.Flags().StringVar(&flags.by, "by", "", "name to record as the editor (default: the current user)")
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -124,11 +125,11 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 
 // editFlags holds the flags of edit.
 type editFlags struct {
-	payloadFile string
-	force       bool
-	set         []string // key=value entries of --metadata
-	without     []string // metadata keys to remove
-	by          string
+	payloadFile    string
+	force          bool
+	setMetadata    []string // key=value entries of --metadata
+	removeMetadata []string // metadata keys to remove
+	by             string
 }
 
 // newEdit validates the flags, and returns an edit with the editor's name and the new payload, if
@@ -138,7 +139,7 @@ func (f editFlags) newEdit(app *cli.App) (inbox.Edit, error) {
 	switch {
 	case f.payloadFile == "" && !f.changesMetadata():
 		return inbox.Edit{}, cli.Usagef("specify --payload, --metadata or --without; to send the message again unchanged, use \"inbox replay\" or \"outbox requeue\"")
-	case slices.ContainsFunc(f.set, func(entry string) bool { return !strings.Contains(entry, "=") }):
+	case slices.ContainsFunc(f.setMetadata, func(entry string) bool { return !strings.Contains(entry, "=") }):
 		return inbox.Edit{}, cli.Usagef("--metadata must have the form key=value")
 	case edit.By == "":
 		return inbox.Edit{}, cli.Usagef("cannot determine the current user; set --by")
@@ -156,19 +157,19 @@ func (f editFlags) newEdit(app *cli.App) (inbox.Edit, error) {
 }
 
 // changesMetadata reports whether the flags set or remove any metadata key.
-func (f editFlags) changesMetadata() bool { return len(f.set) > 0 || len(f.without) > 0 }
+func (f editFlags) changesMetadata() bool { return len(f.setMetadata) > 0 || len(f.removeMetadata) > 0 }
 
 // editedMetadata returns a copy of stored with --metadata and --without applied.
 func (f editFlags) editedMetadata(stored message.Metadata) (map[string]string, error) {
 	// An edit replaces all metadata, so start with the stored entries, converted to text. For an entry whose text is
 	// not changed, the store keeps the original bytes.
 	metadata := rowformat.TextMetadata(stored)
-	for _, entry := range f.set {
+	for _, entry := range f.setMetadata {
 		key, value, _ := strings.Cut(entry, "=")
 		metadata[key] = value
 	}
 
-	for _, key := range f.without {
+	for _, key := range f.removeMetadata {
 		// Removing an absent key is harmless. But a key with a carriage return or a byte order mark probably comes
 		// from a Windows script, and the key that the user meant would silently stay.
 		if _, found := stored[key]; !found && cli.HasStray(key) {
@@ -189,11 +190,11 @@ type editRequest struct {
 }
 
 // run reads the message, completes the edit, asks for confirmation, and stores the edit.
-func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, store editor) error {
-	// The borrowed reports then say "edited and replayed" or "edited and requeued". store is a copy.
-	store.resend.participle = "edited and " + store.resend.participle
+func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, ed editor) error {
+	// The borrowed reports then say "edited and replayed" or "edited and requeued". ed is a copy.
+	ed.resendOperation.participle = "edited and " + ed.resendOperation.participle
 
-	msg, err := store.read(ctx, r.seq)
+	msg, err := ed.readMessage(ctx, r.seq)
 	missing := errors.Is(err, inboxstore.ErrNoRow) || errors.Is(err, outboxstore.ErrNoRow)
 	if err != nil && !missing {
 		return fmt.Errorf("read message %d: %w", r.seq, err)
@@ -201,12 +202,12 @@ func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, sto
 
 	// The inbox reports ErrNoRow also for a row that exists but is not dead, so read the status even if the message is
 	// missing. The 1 in the reports below is the number of messages that the command selects.
-	status, err := store.status(ctx, db, r.seq)
+	status, err := ed.readStatus(ctx, db, r.seq)
 	if err != nil {
 		return fmt.Errorf("read message %d: %w", r.seq, err)
 	}
 	if missing {
-		store.resend.reportSkipped(app, []rowStatus{status}, 1, "nothing was edited")
+		ed.resendOperation.reportSkipped(app, []rowStatus{status}, 1, "nothing was edited")
 		return cli.ErrReported
 	}
 
@@ -224,13 +225,13 @@ func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, sto
 	// The read above does not prove that the message is dead. The outbox reads rows in any state, and the broker may
 	// have redelivered a dead inbox message.
 	if !isDead(status) {
-		store.resend.reportSkipped(app, []rowStatus{status}, 1, "nothing was edited")
+		ed.resendOperation.reportSkipped(app, []rowStatus{status}, 1, "nothing was edited")
 
 		// No prompt follows, but a script that lacks --yes gets the same usage error as for a dead message.
 		if err := app.CanConfirm(); err != nil {
 			return err
 		}
-		return showEditResult(app, store, 0)
+		return showEditResult(app, ed, 0)
 	}
 
 	if r.edit.Payload != nil {
@@ -241,15 +242,15 @@ func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, sto
 	}
 
 	// A "reused-" row may duplicate another message, so the user must know before sending it again.
-	store.resend.warnOfReused(app, []rowStatus{status})
-	changes := describeEdit(r.edit, r.flags.set, r.flags.without)
+	ed.resendOperation.warnOfReused(app, []rowStatus{status})
+	changes := describeEdit(r.edit, r.flags.setMetadata, r.flags.removeMetadata)
 	err = app.Confirm(ctx, "%s message %d (ID %s) with %s, and record %s as the editor",
-		store.verb, r.seq, output.Clean(msg.UUID, inbox.MaxID), changes, r.edit.By)
+		ed.verb, r.seq, output.Clean(msg.UUID, inbox.MaxID), changes, r.edit.By)
 	if err != nil {
 		return err
 	}
 
-	result, err := store.edit(ctx, r.seq, r.edit)
+	result, err := ed.saveEdit(ctx, r.seq, r.edit)
 	if err != nil {
 		return err
 	}
@@ -257,14 +258,14 @@ func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, sto
 
 	// The store reports only a count, so read the state again to explain an unchanged message.
 	if result.Changed == 0 {
-		status, err = store.status(ctx, db, r.seq)
+		status, err = ed.readStatus(ctx, db, r.seq)
 		if err != nil {
 			return fmt.Errorf("message %d was not edited: %w", r.seq, err)
 		}
-		store.resend.reportUnchanged(app, []rowStatus{status}, 1, 1)
+		ed.resendOperation.reportUnchanged(app, []rowStatus{status}, 1, 1)
 	}
 
-	return showEditResult(app, store, result.Changed)
+	return showEditResult(app, ed, result.Changed)
 }
 
 // preparePayload returns the bytes that replace the payload old, and tells the user about any conversion.
@@ -283,8 +284,8 @@ func preparePayload(app *cli.App, old, edited []byte, force bool) ([]byte, error
 }
 
 // showEditResult prints the result of an edit. It fails the command if nothing was changed.
-func showEditResult(app *cli.App, store editor, changed int) error {
-	if err := showChanged(app, store.resend, changedJSON{Asked: 1, Changed: changed}); err != nil {
+func showEditResult(app *cli.App, ed editor, changed int) error {
+	if err := showChanged(app, ed.resendOperation, changedJSON{Asked: 1, Changed: changed}); err != nil {
 		return err
 	}
 	if changed == 0 {

@@ -93,15 +93,15 @@ are possible copies and messages with an unknown tenant, which the command skips
 	}
 
 	flags := cmd.Flags()
-	flags.Var(&onceValue{value: &e.MessageID}, "id", "erase the messages with this ID (not a message number)")
-	flags.Var(&onceValue{value: &e.Tenant}, "tenant", "erase the messages of this tenant")
-	flags.Var(&onceValue{value: &e.Consumer}, "consumer",
+	flags.Var(&countedString{value: &e.MessageID}, "id", "erase the messages with this ID (not a message number)")
+	flags.Var(&countedString{value: &e.Tenant}, "tenant", "erase the messages of this tenant")
+	flags.Var(&countedString{value: &e.Consumer}, "consumer",
 		"erase only in this inbox consumer, and in --topic if that is set")
-	flags.Var(&onceValue{value: &e.Topic}, "topic", "erase only in this outbox topic, and in --consumer if that is set")
+	flags.Var(&countedString{value: &e.Topic}, "topic", "erase only in this outbox topic, and in --consumer if that is set")
 	flags.BoolVar(&e.DryRun, "dry-run", false, "count the data, and change nothing")
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		selectors, err := erasureSelectors(cmd)
+		selectors, err := describeErasureFlags(cmd)
 		if err != nil {
 			return err
 		}
@@ -110,7 +110,7 @@ are possible copies and messages with an unknown tenant, which the command skips
 		}
 
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-			noteFilters(app, cmd)
+			printFilters(app, cmd)
 			return runErasure(ctx, app, db, e, selectors)
 		})
 	}
@@ -118,16 +118,16 @@ are possible copies and messages with an unknown tenant, which the command skips
 	return app.WithYesFlag(cmd)
 }
 
-// erasureSelectors validates the flags that select messages. It returns them as text such as
+// describeErasureFlags validates the flags that select messages. It returns them as text such as
 // "id=order-4711 consumer=billing", for the prompt and the audit line.
-func erasureSelectors(cmd *cobra.Command) (string, error) {
+func describeErasureFlags(cmd *cobra.Command) (string, error) {
 	var selectors []string
 	for _, name := range []string{"id", "tenant", "consumer", "topic"} {
-		value := cmd.Flags().Lookup(name).Value.(*onceValue)
-		if value.times == 0 {
+		value := cmd.Flags().Lookup(name).Value.(*countedString)
+		if value.uses == 0 {
 			continue
 		}
-		if value.times > 1 {
+		if value.uses > 1 {
 			return "", cli.Usagef("--%s is repeated; run erase once for each value", name)
 		}
 

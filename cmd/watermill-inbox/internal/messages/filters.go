@@ -82,8 +82,8 @@ func describeFilters(cmd *cobra.Command) string {
 		case *searchText:
 			filters = append(filters, fmt.Sprintf("--%s (%s search, text hidden)", flag.Name, searchKind(cmd)))
 
-		// An onceValue is a selecting flag of erase, cancel or reschedule, which must not be repeated.
-		case *cli.Filter, *onceValue:
+		// An countedString is a selecting flag of erase, cancel or reschedule, which must not be repeated.
+		case *cli.Filter, *countedString:
 			// quoteValue quotes strings, so the bare words true and false come only from a boolean flag.
 			switch value := quoteValue(flag); value {
 			case `""`, "false":
@@ -99,10 +99,10 @@ func describeFilters(cmd *cobra.Command) string {
 	return strings.Join(filters, ", ")
 }
 
-// noteFilters prints the filters that apply, so that the user sees the scope of a change before confirming it. For
+// printFilters prints the filters that apply, so that the user sees the scope of a change before confirming it. For
 // --all without filters, it prints "none". It prints nothing for messages that are selected only by number or by a
 // list of IDs.
-func noteFilters(app *cli.App, cmd *cobra.Command) {
+func printFilters(app *cli.App, cmd *cobra.Command) {
 	all, _ := cmd.Flags().GetBool("all") // false if the command has no such flag
 	if filters := describeFilters(cmd); filters != "" || all {
 		app.Notef("Filters: %s.", cmp.Or(filters, "none"))

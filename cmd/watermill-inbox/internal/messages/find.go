@@ -154,10 +154,10 @@ const invalidIDHint = `A message with an invalid ID or key is stored as dead, un
 // cli.ErrReported. byKey is set for a lookup by idempotency key. Each line then starts with the message ID, which the
 // user does not know yet.
 func showFindings(app *cli.App, found []inbox.Finding, byKey bool) error {
-	list := convert(found, newFindingJSON)
+	list := mapSlice(found, newFindingJSON)
 	err := app.Print(findJSON{Findings: list}, func(w io.Writer) {
 		for _, f := range list {
-			f.Sentence = lineBreaks.Replace(f.Sentence)
+			f.Sentence = lineBreaksToSpaces.Replace(f.Sentence)
 			if byKey {
 				output.Row(w, f.MessageID+":", f.Sentence)
 				continue

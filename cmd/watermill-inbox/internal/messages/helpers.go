@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// convert returns the result of f for each row.
-func convert[Row, Result any](rows []Row, f func(Row) Result) []Result {
+// mapSlice returns the result of f for each row.
+func mapSlice[Row, Result any](rows []Row, f func(Row) Result) []Result {
 	results := make([]Result, len(rows))
 	for i, row := range rows {
 		results[i] = f(row)

@@ -16,7 +16,7 @@ import (
 
 // This file implements "inbox forget", which prepares a rebuild: the operator rewinds the broker, so that a consumer
 // handles its messages again and recreates its data. The consumer would skip them as duplicates, so the command
-// deletes its deduplication records. Dead and unfinished messages stay stored; warnAboutStored explains their
+// deletes its deduplication records. Dead and unfinished messages stay stored; warnAboutRebuildObstacles explains their
 // effect.
 
 // forgetJSON is the output of forget.
@@ -34,7 +34,7 @@ func inboxForgetCommand(app *cli.App) *cobra.Command {
 	return app.WithYesFlag(&cobra.Command{
 		Use:   "forget CONSUMER",
 		Short: "Let a consumer handle its processed messages again",
-		Args:  inboxBox.oneName,
+		Args:  inboxBox.requireOneName,
 		Long: `Delete the deduplication records and stored copies of a consumer's processed messages, to rebuild a
 projection. The consumer's name includes its service prefix, as in shop/timeline. Rebuild only a
 consumer that publishes no messages and has no dead hook.
@@ -72,7 +72,7 @@ func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string)
 	}
 
 	result := forgetJSON{Consumer: consumer}
-	result.Unknown, result.Suggestions = warnAboutForgottenName(ctx, app, db, consumer)
+	result.Unknown, result.Suggestions = warnIfConsumerUnknown(ctx, app, db, consumer)
 
 	// Stored counts the dead and unfinished messages, which the command does not delete.
 	before, err := db.Inbox.Stored(ctx, consumer)
@@ -80,7 +80,7 @@ func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string)
 		return fmt.Errorf("count the stored messages; nothing was changed: %w", err)
 	}
 
-	warnAboutStored(app, consumer, before)
+	warnAboutRebuildObstacles(app, consumer, before)
 	app.Notef("Rebuild only a consumer that publishes no messages and has no OnDead hook: both can repeat or undo finished work.\n" +
 		"Stop the consumer; on Kafka, a pause is not enough. After this command, rewind the broker before you empty the projection.")
 
@@ -113,7 +113,7 @@ func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string)
 
 		if after != before {
 			app.Notef("The counts of stored messages have changed.")
-			warnAboutStored(app, consumer, after)
+			warnAboutRebuildObstacles(app, consumer, after)
 		}
 	}
 
@@ -122,9 +122,9 @@ func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string)
 	})
 }
 
-// warnAboutForgottenName warns if the name may be wrong, and returns similar names. It cannot reject an
+// warnIfConsumerUnknown warns if the name may be wrong, and returns similar names. It cannot reject an
 // unknown name, because a consumer that was just forgotten has no rows either.
-func warnAboutForgottenName(
+func warnIfConsumerUnknown(
 	ctx context.Context,
 	app *cli.App,
 	db *database.DB,

@@ -13,13 +13,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// warnAboutStored reports the stored messages that would spoil a rebuild, and how to resolve them. The rebuild can
-// skip a message that is stored as dead. An unfinished message is delivered from the database, independently of the
-// rewound broker, so it can run before older messages.
+// warnAboutRebuildObstacles reports the stored messages that would spoil a rebuild, and how to resolve them. The
+// rebuild can skip a message that is stored as dead. An unfinished message is delivered from the database,
+// independently of the rewound broker, so it can run before older messages.
 //
 // It only prints. In stored, Accepted and Leased count the unclaimed and the running messages that the service stored
 // with Accept. Waiting counts the unfinished messages from a broker, and the accepted ones that are retrying.
-func warnAboutStored(app *cli.App, consumer string, stored inboxstore.Stored) {
+func warnAboutRebuildObstacles(app *cli.App, consumer string, stored inboxstore.Stored) {
 	warn := func(n int64, noun, effect string) {
 		if n <= 0 {
 			return
@@ -45,9 +45,9 @@ func warnAboutStored(app *cli.App, consumer string, stored inboxstore.Stored) {
 
 		// discard deletes only dead messages, so give-up must first mark the waiting ones as dead.
 		if stored.Waiting > 0 {
-			app.Notef("  watermill-inbox inbox give-up --consumer %s", consumerArgument(consumer))
+			app.Notef("  watermill-inbox inbox give-up --consumer %s", shellQuoteConsumer(consumer))
 		}
-		app.Notef("  watermill-inbox inbox discard --consumer %s", consumerArgument(consumer))
+		app.Notef("  watermill-inbox inbox discard --consumer %s", shellQuoteConsumer(consumer))
 		app.Notef("That loses a message that the broker no longer has, or that Accept stored. To retain such a message, select the others by number.")
 	}
 
@@ -64,9 +64,9 @@ func warnAboutStored(app *cli.App, consumer string, stored inboxstore.Stored) {
 // shellWord matches a name that a shell takes literally without quotes.
 var shellWord = regexp.MustCompile(`^[\w./:-]+$`)
 
-// consumerArgument formats a consumer's name for a command line that the user can copy into a POSIX shell. It returns
+// shellQuoteConsumer formats a consumer's name for a command line that the user can copy into a POSIX shell. It returns
 // a placeholder if the name has an unprintable character.
-func consumerArgument(name string) string {
+func shellQuoteConsumer(name string) string {
 	switch {
 	case shellWord.MatchString(name):
 		return name

@@ -127,16 +127,16 @@ messages without a number, because the inbox does not store their payload or met
 
 			s := newSearcher(app, db, optional.Inbox, *query)
 			err := list(ctx, app, db, f, s)
-			return s.explainList(ctx, strings.ToLower(state), err)
+			return s.finishList(ctx, strings.ToLower(state), err)
 		})
 	}
 
 	return cmd
 }
 
-// listInbox returns up to f.Limit rows that match f and the search s, and records the matches in s. list is the
+// listInboxMatches returns up to f.Limit rows that match f and the search s, and records the matches in s. list is the
 // store's query, which a search may call several times, and seq returns a row's message number.
-func listInbox[Row any](ctx context.Context, s *searcher, f inboxstore.DeadFilter,
+func listInboxMatches[Row any](ctx context.Context, s *searcher, f inboxstore.DeadFilter,
 	list func(context.Context, inboxstore.DeadFilter) ([]Row, error), seq func(Row) int64,
 ) ([]Row, error) {
 	return listMatches(ctx, s, f.After, f.Limit, seq, func(after int64, limit int) ([]Row, error) {
@@ -150,7 +150,7 @@ func waitingSeq(row inboxstore.WaitingRow) int64 { return row.Seq }
 
 // listDead prints a page of dead messages. It is the default list, so an empty result suggests other states.
 func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter, s *searcher) error {
-	rows, err := listInbox(ctx, s, f, db.Inbox.ListDead, func(row inboxstore.DeadRow) int64 { return row.Seq })
+	rows, err := listInboxMatches(ctx, s, f, db.Inbox.ListDead, func(row inboxstore.DeadRow) int64 { return row.Seq })
 	if err != nil {
 		return err
 	}
@@ -184,7 +184,7 @@ func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.D
 	}
 
 	// An empty later page only ends the list. A search gets no hint here, because suggestOtherState does not apply
-	// the search, and explainList reports a search without matches.
+	// the search, and finishList reports a search without matches.
 	isEmptyList := len(rows) == 0 && f.After == 0
 	if isEmptyList && s == nil {
 		return suggestOtherState(ctx, app, db, f)
@@ -218,11 +218,11 @@ func suggestOtherState(ctx context.Context, app *cli.App, db *database.DB, f inb
 
 // listWaiting prints a page of the messages that "inbox give-up --all" selects.
 func listWaiting(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter, s *searcher) error {
-	rows, err := listInbox(ctx, s, f, db.Inbox.ListWaiting, waitingSeq)
+	rows, err := listInboxMatches(ctx, s, f, db.Inbox.ListWaiting, waitingSeq)
 	if err != nil {
 		return err
 	}
-	return showRetries(ctx, app, db, rows, nil, f.Limit)
+	return showWaitingAndUnstored(ctx, app, db, rows, nil, f.Limit)
 }
 
 // listRetrying prints a page of the retrying messages that the inbox stores, ordered by number. If
@@ -241,14 +241,14 @@ func listRetrying(ctx context.Context, app *cli.App, db *database.DB, f inboxsto
 		return rows, err
 	}
 
-	rows, err := listInbox(ctx, s, f, listFailed, waitingSeq)
+	rows, err := listInboxMatches(ctx, s, f, listFailed, waitingSeq)
 	if err != nil {
 		return err
 	}
 
 	// Messages without a number follow the last stored message, so a full page omits them.
 	if len(rows) == f.Limit || s != nil { // a search cannot match a message that is not stored
-		return showRetries(ctx, app, db, rows, nil, f.Limit)
+		return showWaitingAndUnstored(ctx, app, db, rows, nil, f.Limit)
 	}
 
 	unstored, more, err := unstoredFailures(ctx, db, f, rows)
@@ -257,7 +257,7 @@ func listRetrying(ctx context.Context, app *cli.App, db *database.DB, f inboxsto
 	}
 
 	room := f.Limit - len(rows)
-	err = showRetries(ctx, app, db, rows, unstored[:min(len(unstored), room)], f.Limit)
+	err = showWaitingAndUnstored(ctx, app, db, rows, unstored[:min(len(unstored), room)], f.Limit)
 
 	if more || len(unstored) > room {
 		app.Notef("There may be more retrying messages without a number. To see them, raise --limit or add filters.")
@@ -345,11 +345,11 @@ func eachWaiting(
 	}
 }
 
-// showRetries prints the stored messages in rows, followed by the failed messages in unstored,
+// showWaitingAndUnstored prints the stored messages in rows, followed by the failed messages in unstored,
 // which the broker will redeliver.
 //
 // If rows has limit entries, it also tells the user how to get the next page.
-func showRetries(
+func showWaitingAndUnstored(
 	ctx context.Context,
 	app *cli.App,
 	db *database.DB,

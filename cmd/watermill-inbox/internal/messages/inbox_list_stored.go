@@ -23,8 +23,8 @@ import (
 
 // This file implements "inbox list" for the states that the store has no list method for. Those states are not
 // stored in a column, so a list narrows its rows in steps, from the cheapest to the most expensive:
-//   - pages reads the rows that can have the state.
-//   - candidates applies the filters, and the state as far as it can be found for a whole page.
+//   - candidatePages reads the rows that can have the state.
+//   - keepCandidates applies the filters, and the state as far as it can be found for a whole page.
 //   - The searcher, unless it is nil, compares payloads and metadata.
 //   - currentFinding calls Find for each remaining row, because a redelivery from the broker may have changed its
 //     state.
@@ -41,12 +41,12 @@ func (l storedList) includes(m inbox.Finding) bool {
 
 // show prints one page of the list.
 func (l storedList) show(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter, s *searcher) error {
-	found, err := l.read(ctx, app, db, f, s)
+	found, err := l.readMatches(ctx, app, db, f, s)
 	if err != nil {
 		return err
 	}
 
-	err = app.Print(newListJSON(convert(found, newFindingJSON)), func(w io.Writer) {
+	err = app.Print(newListJSON(mapSlice(found, newFindingJSON)), func(w io.Writer) {
 		output.Row(w, "NUMBER", "STATE", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", l.timeHeading(), "LAST ERROR")
 		for _, m := range found {
 			output.Row(
@@ -86,10 +86,10 @@ func (l storedList) timeHeading() string {
 	}
 }
 
-// read returns up to f.Limit messages that have the list's state and match f and s. It records them in s, and reports
-// its progress on standard error. The cheap tests come first: only a row that passes them is looked up for its
+// readMatches returns up to f.Limit messages that have the list's state and match f and s. It records them in s, and
+// reports its progress on standard error. The cheap tests come first: only a row that passes them is looked up for its
 // current state.
-func (l storedList) read(
+func (l storedList) readMatches(
 	ctx context.Context,
 	app *cli.App,
 	db *database.DB,
@@ -98,18 +98,18 @@ func (l storedList) read(
 ) (found []inbox.Finding, err error) {
 	progress := app.NewProgress("read")
 	read := 0
-	for page, err := range l.pages(ctx, db, f.After) {
+	for page, err := range l.candidatePages(ctx, db, f.After) {
 		if err != nil {
 			return nil, err
 		}
 
 		read += len(page)
-		page, err = l.candidates(ctx, db, f, page)
+		page, err = l.keepCandidates(ctx, db, f, page)
 		if err != nil {
 			return nil, err
 		}
 
-		for stored, err := range matching(ctx, s, page, func(m inbox.Finding) int64 { return m.Seq }) {
+		for stored, err := range matchingRows(ctx, s, page, func(m inbox.Finding) int64 { return m.Seq }) {
 			if err != nil {
 				return nil, err
 			}
@@ -144,17 +144,17 @@ func (l storedList) read(
 	return found, nil
 }
 
-// pages yields the rows after the given number that can have the list's state, in order of their numbers. Most rows
-// are processed, so the lists processed and any page through the whole table. The other lists first collect the
+// candidatePages yields the rows after the given number that can have the list's state, in order of their numbers. Most
+// rows are processed, so the lists processed and any page through the whole table. The other lists first collect the
 // numbers of their few rows, and then read those rows.
-func (l storedList) pages(ctx context.Context, db *database.DB, after int64) iter.Seq2[[]inbox.Finding, error] {
+func (l storedList) candidatePages(ctx context.Context, db *database.DB, after int64) iter.Seq2[[]inbox.Finding, error] {
 	statements := optional.New(db.UnitOfWork, "state.sql")
 	if l == stateProcessed || l == stateAny {
 		return tablePages(ctx, statements, after)
 	}
 
 	return func(yield func([]inbox.Finding, error) bool) {
-		seqs, err := l.numbers(ctx, db)
+		seqs, err := l.candidateNumbers(ctx, db)
 		if err != nil {
 			yield(nil, err)
 			return
@@ -193,9 +193,9 @@ func tablePages(ctx context.Context, statements *optional.Feature, after int64) 
 	}
 }
 
-// numbers returns the numbers of all rows that can have the list's state, unsorted. No index has these rows in order
-// of their numbers, so a query cannot read only the next page.
-func (l storedList) numbers(ctx context.Context, db *database.DB) ([]int64, error) {
+// candidateNumbers returns the numbers of all rows that can have the list's state, unsorted. No index has these rows in
+// order of their numbers, so a query cannot read only the next page.
+func (l storedList) candidateNumbers(ctx context.Context, db *database.DB) ([]int64, error) {
 	query := func(file, name string, args ...any) ([]int64, error) {
 		return optional.Query(ctx, optional.New(db.UnitOfWork, file), name, args, scanSeq)
 	}
@@ -247,10 +247,10 @@ func scanStored(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	return f, err
 }
 
-// candidates returns the rows of page that match f and have the list's state.
+// keepCandidates returns the rows of page that match f and have the list's state.
 //
 // It filters page in place, and updates the states of its rows.
-func (l storedList) candidates(
+func (l storedList) keepCandidates(
 	ctx context.Context,
 	db *database.DB,
 	f inboxstore.DeadFilter,
@@ -265,12 +265,12 @@ func (l storedList) candidates(
 	// The row alone does not show whether a pending message is blocked or paused, or whether a
 	// processed message was canceled.
 	switch {
-	case isHealthyAndDue(string(l)):
+	case isDueWithoutFailure(string(l)):
 		err = msgstate.NewReader(db.UnitOfWork, optional.Inbox).Explain(ctx, page)
 
 	case l == stateProcessed, l == stateCanceled:
 		var marks map[int64]msgrow.Mark
-		marks, err = readMarks(ctx, db, optional.Inbox, convert(page, func(m inbox.Finding) int64 { return m.Seq }))
+		marks, err = readMarks(ctx, db, optional.Inbox, mapSlice(page, func(m inbox.Finding) int64 { return m.Seq }))
 		for i, m := range page {
 			if marks[m.Seq].Canceled {
 				page[i].State = inbox.StateCanceled

@@ -16,8 +16,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
-// This file defines the bulk changes of the inbox. Each command fills in an operation, which says which rows it
-// accepts, which method of the store changes them, and what to tell the user. runOperation runs it.
+// This file defines the bulk changes of the inbox. Each command fills in an operation, which says which rows are
+// eligible, which method of the store changes them, and what to tell the user. runOperation runs it.
 
 func inboxReplayCommand(app *cli.App) *cobra.Command {
 	const long = `Deliver dead messages to their consumer again. The running service handles them. Each message gets
@@ -40,17 +40,17 @@ To replay such a row, give its number.`
 // inboxReplay returns the operation of replay. edit also uses it, to explain an unchanged message.
 func inboxReplay(db *database.DB) operation {
 	return operation{
-		action:        "replay %s",
-		participle:    "replayed",
-		wanted:        stateDead,
-		accepts:       isDead,
-		removesNumber: true,
-		guardsReused:  true,
-		apply:         db.Inbox.ReplayDead,
-		listInbox:     deadLister(db),
-		changedHint:   pollingHint,
-		pauseHint:     pauseHint(db),
-		refusedHint:   "A dead message cannot be replayed while it is locked by a delivery in progress or while a copy of it is retrying. A replay is also refused if the consumer has a deduplication record with the same ID or idempotency key.",
+		promptFormat:            "replay %s",
+		participle:              "replayed",
+		requiredState:           stateDead,
+		isEligible:              isDead,
+		removesNumber:           true,
+		requiresNumberForReused: true,
+		apply:                   db.Inbox.ReplayDead,
+		listInboxPage:           deadLister(db),
+		changedHint:             pollingHint,
+		pauseHint:               pauseHint(db),
+		unchangedHint:           "A dead message cannot be replayed while it is locked by a delivery in progress or while a copy of it is retrying. A replay is also refused if the consumer has a deduplication record with the same ID or idempotency key.",
 	}
 }
 
@@ -60,22 +60,22 @@ func inboxDiscardCommand(app *cli.App) *cobra.Command {
 
 	discard := func(db *database.DB) operation {
 		return operation{
-			action:     "permanently delete %s",
-			participle: "deleted",
-			wanted:     stateDead,
-			// Unlike replay, discard also accepts a dead row whose message the broker has since redelivered, so that
+			promptFormat:  "permanently delete %s",
+			participle:    "deleted",
+			requiredState: stateDead,
+			// Unlike replay, discard also applies to a dead row whose message the broker has since redelivered, so that
 			// the leftover row can be deleted.
-			accepts:       hasDeadRow,
+			isEligible:    hasDeadRow,
 			removesNumber: true,
 			apply:         db.Inbox.DiscardDead,
-			listInbox:     deadLister(db),
-			refusedHint:   lockedHint,
+			listInboxPage: deadLister(db),
+			unchangedHint: lockedHint,
 			cancelHint:    cancelHint("inbox"),
 		}
 	}
 
 	cmd := inboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages", long, discard)
-	return asDeletion(cmd)
+	return withEmptyFiltersRejected(cmd)
 }
 
 const lockedHint = "A delivery in progress may have locked the message. Run the command again."
@@ -103,13 +103,13 @@ func pauseHint(db *database.DB) func(context.Context, map[string]bool) string {
 func deadLister(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
 	return func(ctx context.Context, f inboxstore.DeadFilter) ([]rowStatus, error) {
 		rows, err := db.Inbox.ListDead(ctx, f)
-		return convert(rows, func(row inboxstore.DeadRow) rowStatus {
+		return mapSlice(rows, func(row inboxstore.DeadRow) rowStatus {
 			return rowStatus{
-				seq:      row.Seq,
-				consumer: row.Consumer,
-				state:    stateDead,
-				dead:     true,
-				reused:   rowformat.IsReused(row.Envelope.Message.UUID),
+				seq:          row.Seq,
+				consumer:     row.Consumer,
+				state:        stateDead,
+				storedAsDead: true,
+				reused:       rowformat.IsReused(row.Envelope.Message.UUID),
 			}
 		}), err
 	}
@@ -140,24 +140,24 @@ func waitingLister(db *database.DB) func(context.Context, inboxstore.DeadFilter)
 		}
 
 		now := dbTime.Add(time.Since(readAt))
-		return convert(rows, func(row inboxstore.WaitingRow) rowStatus {
+		return mapSlice(rows, func(row inboxstore.WaitingRow) rowStatus {
 			due := row.Envelope.DueAt
 			finding := inbox.Finding{State: inbox.StateWaiting, Seq: row.Seq, Attempts: row.Attempts, At: due, Now: now}
 			return rowStatus{
-				seq:      row.Seq,
-				consumer: row.Consumer,
-				state:    finding.StateName(),
-				delayed:  due.After(now),
-				waiting:  true,
-				failed:   row.Attempts > 0,
+				seq:              row.Seq,
+				consumer:         row.Consumer,
+				state:            finding.StateName(),
+				canRetryNow:      due.After(now),
+				canGiveUp:        true,
+				hasFailedAttempt: row.Attempts > 0,
 			}
 		}), nil
 	}
 }
 
 // retryLister returns a function like that of waitingLister, for retry. Store.RetryNow does not change a message that
-// has no stored error, such as a blocked one that was rescheduled. The function therefore does not report such a row
-// as delayed, which agrees with readInboxStatus.
+// has no stored error, such as a blocked one that was rescheduled. The function therefore clears canRetryNow for such a
+// row, which agrees with readInboxStatus.
 func retryLister(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
 	listWaiting := waitingLister(db)
 
@@ -168,7 +168,7 @@ func retryLister(db *database.DB) func(context.Context, inboxstore.DeadFilter) (
 		}
 
 		for i, status := range page {
-			if !status.delayed || status.failed {
+			if !status.canRetryNow || status.hasFailedAttempt {
 				continue
 			}
 
@@ -180,7 +180,7 @@ func retryLister(db *database.DB) func(context.Context, inboxstore.DeadFilter) (
 			}
 
 			// Outside the retry queue, ListWaiting returns only rows with a stored error, even if its text is empty.
-			page[i].delayed = row.LastError != "" || !rowformat.IsRetryQueue(row.Queue)
+			page[i].canRetryNow = row.LastError != "" || !rowformat.IsRetryQueue(row.Queue)
 		}
 
 		return page, nil
@@ -197,17 +197,17 @@ Without --failed, this command also applies to replayed messages that were resch
 	failed := new(bool)
 	retry := func(db *database.DB) operation {
 		return operation{
-			action:      "skip the backoff of %s",
-			participle:  "retried",
-			wanted:      stateRetrying,
-			accepts:     isDelayed,
-			apply:       db.Inbox.RetryNow,
-			listInbox:   retryLister(db),
-			refusedHint: lockedHint,
-			changedHint: pollingHint,
-			pauseHint:   pauseHint(db),
-			dueHint:     "If a due message is not handled, check that a handler is running for its consumer and topic, and that no earlier message with the same ordering key is blocking it.",
-			failedFlag:  failed,
+			promptFormat:   "skip the backoff of %s",
+			participle:     "retried",
+			requiredState:  stateRetrying,
+			isEligible:     canRetryNow,
+			apply:          db.Inbox.RetryNow,
+			listInboxPage:  retryLister(db),
+			unchangedHint:  lockedHint,
+			changedHint:    pollingHint,
+			pauseHint:      pauseHint(db),
+			alreadyDueHint: "If a due message is not handled, check that a handler is running for its consumer and topic, and that no earlier message with the same ordering key is blocking it.",
+			failedFlag:     failed,
 		}
 	}
 
@@ -237,14 +237,14 @@ To see which messages --all selects, run "inbox list --state waiting".`
 	failed := new(bool)
 	giveUp := func(db *database.DB) operation {
 		return operation{
-			action:        "mark %s as dead",
+			promptFormat:  "mark %s as dead",
 			participle:    "marked as dead",
-			wanted:        stateRetrying,
+			requiredState: stateRetrying,
 			apply:         db.Inbox.GiveUp,
-			listInbox:     waitingLister(db),
+			listInboxPage: waitingLister(db),
 			lastPageFirst: true,
-			accepts:       func(s rowStatus) bool { return s.waiting },
-			refusedHint:   lockedHint,
+			isEligible:    func(s rowStatus) bool { return s.canGiveUp },
+			unchangedHint: lockedHint,
 			changedHint:   pollingHint + "\n" + `Run "watermill-inbox inbox list" to see the dead messages.`,
 			failedFlag:    failed,
 		}
@@ -258,7 +258,8 @@ To see which messages --all selects, run "inbox list --state waiting".`
 // messages that its numbers or filters select.
 //
 // The operation's functions are methods of a store, so newOperation runs only once the database is open. It must set
-// listInbox. The command adds the fields that all inbox operations share: search, pagesByNumber, read and list.
+// listInboxPage. The command adds the fields that all inbox operations share: search, pagesByNumber, readStatus and
+// listPage.
 func inboxOperationCommand(
 	app *cli.App,
 	use, short, long string,
@@ -287,13 +288,13 @@ func inboxOperationCommand(
 			o := newOperation(db)
 			o.search = newSearcher(app, db, optional.Inbox, *query)
 			o.pagesByNumber = true
-			o.read = func(ctx context.Context, seq int64) (rowStatus, error) { return readInboxStatus(ctx, db, seq) }
+			o.readStatus = func(ctx context.Context, seq int64) (rowStatus, error) { return readInboxStatus(ctx, db, seq) }
 
-			o.list = func(ctx context.Context, after int64) ([]rowStatus, error) {
+			o.listPage = func(ctx context.Context, after int64) ([]rowStatus, error) {
 				f := filter()
 				f.After = after
 				f.Limit = inboxstore.MaxPage
-				return o.listInbox(ctx, f)
+				return o.listInboxPage(ctx, f)
 			}
 
 			return runOperation(ctx, app, cmd, o, seqs)

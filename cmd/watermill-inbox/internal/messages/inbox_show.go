@@ -21,7 +21,7 @@ func inboxShowCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show NUMBER",
 		Short: "Show the details of a dead or retrying message",
-		Args:  exactlyOneArg,
+		Args:  requireOneNumber,
 		Long: `Show the details of an inbox message, such as its last error. To get the NUMBER of a dead or
 retrying message, run "inbox list".
 
@@ -79,18 +79,18 @@ func showNotDead(ctx context.Context, app *cli.App, db *database.DB, seq int64, 
 		return fmt.Errorf("read message %d: %w", seq, err)
 	}
 	if status.state == "" {
-		return notFound(app, seq)
+		return reportNotFound(app, seq)
 	}
 
 	// Try ReadWaiting, and then ReadEdited. An error from either fails the command only if status says that the
-	// method should have found the row. Otherwise cannotShow's explanation of the state applies.
+	// method should have found the row. Otherwise reportCannotShow's explanation of the state applies.
 	waiting, err := db.Inbox.ReadWaiting(ctx, seq)
 	if err == nil {
 		j := newWaitingJSON(waiting, messageParts{metadata: true, payload: payload})
 		j.AttemptErrors = readAttempts(ctx, app, db.Inbox, j.Consumer, j.MessageID)
 		return showWaiting(app, j, waiting, status.state)
 	}
-	if status.waiting && !errors.Is(err, inboxstore.ErrNoRow) {
+	if status.canGiveUp && !errors.Is(err, inboxstore.ErrNoRow) {
 		return fmt.Errorf("read message %d: %w", seq, err)
 	}
 
@@ -106,11 +106,11 @@ func showNotDead(ctx context.Context, app *cli.App, db *database.DB, seq int64, 
 		return fmt.Errorf("read message %d: %w", seq, err)
 	}
 
-	return cannotShow(app, status)
+	return reportCannotShow(app, status)
 }
 
-// cannotShow reports that the store cannot read a message in its state, and fails the command.
-func cannotShow(app *cli.App, status rowStatus) error {
+// reportCannotShow reports that the store cannot read a message in its state, and fails the command.
+func reportCannotShow(app *cli.App, status rowStatus) error {
 	if status.erased {
 		state := status.state
 		if state == stateEdited {

@@ -123,12 +123,12 @@ func (m messageJSON) writePayload(w io.Writer) {
 	}
 }
 
-// lineBreaks joins the lines of an error. output.Row would show a replacement character for each break.
-var lineBreaks = strings.NewReplacer("\r\n", " ", "\n", " ", "\t", " ")
+// lineBreaksToSpaces joins the lines of an error. output.Row would show a replacement character for each break.
+var lineBreaksToSpaces = strings.NewReplacer("\r\n", " ", "\n", " ", "\t", " ")
 
 // errorCell formats an error, which may have several lines, for one cell of a table.
 func errorCell(text string) string {
-	return output.Truncate(lineBreaks.Replace(text))
+	return output.Truncate(lineBreaksToSpaces.Replace(text))
 }
 
 // withoutPlaceholder returns the last error of a waiting inbox message for display. For a message that has never

@@ -18,68 +18,69 @@ import (
 // itself as an operation. runOperation then selects the rows (operation_select.go), asks for confirmation, changes
 // the rows in pages of up to outboxstore.MaxPage, and reports the result (operation_report.go).
 //
-// A selected row is accepted if the operation applies to its state, and skipped otherwise. An accepted row can still
+// A selected row is eligible if the operation applies to its state, and skipped otherwise. An eligible row can still
 // stay unchanged, for example because a delivery has locked it. A row's seq is its message number.
 
 // operation is a bulk change of rows that are selected by number or by filter.
 type operation struct {
-	action     string // completes "This will", with %s for the messages
-	participle string // such as "requeued"
-	wanted     string // the states that the operation applies to, such as "dead"
+	promptFormat  string // completes "This will", with %s for the messages
+	participle    string // such as "requeued"
+	requiredState string // the states that the operation applies to, such as "dead"
 
-	// accepts reports whether the operation applies to a row in its current state.
-	accepts func(rowStatus) bool
+	// isEligible reports whether the operation applies to a row in its current state.
+	isEligible func(rowStatus) bool
 	// removesNumber is true if the operation deletes a row or moves it to a new number. findUnchanged then knows
 	// that a row which still has its number was not changed.
 	removesNumber bool
 	// lastPageFirst makes applyPages start with the highest numbers. give-up needs that: marking a message as dead
 	// unblocks the next one with its ordering key, which a handler could take before its own page is changed.
 	lastPageFirst bool
-	// pagesByNumber is true if list can start after any number. Many rows can then be read with one call of list
-	// instead of a call of read for each. It is false for republish, whose list returns all rows together.
+	// pagesByNumber is true if listPage can start after any number. Many rows can then be read with one call of
+	// listPage instead of a call of readStatus for each. It is false for republish, whose list returns all rows
+	// together.
 	pagesByNumber bool
 
-	// search, if not nil, narrows the rows of list.
+	// search, if not nil, narrows the rows of listPage.
 	search *searcher
-	// list returns the next page of rows that match the filter and whose number is greater than the argument, in
+	// listPage returns the next page of rows that match the filter and whose number is greater than the argument, in
 	// ascending order. An empty page ends the list.
-	list func(ctx context.Context, after int64) ([]rowStatus, error)
-	// read returns the status of one row, in any state.
-	read func(ctx context.Context, seq int64) (rowStatus, error)
+	listPage func(ctx context.Context, after int64) ([]rowStatus, error)
+	// readStatus returns the status of one row, in any state.
+	readStatus func(ctx context.Context, seq int64) (rowStatus, error)
 	// apply changes up to one page of rows.
 	apply func(ctx context.Context, seqs ...int64) (outboxstore.Changed, error)
 
-	// listInbox is the query from which inboxOperationCommand builds list.
-	listInbox func(ctx context.Context, filter inboxstore.DeadFilter) ([]rowStatus, error)
-	// outboxState is the stored state from which outboxOperationCommand builds list. It defaults to dead.
+	// listInboxPage is the query from which inboxOperationCommand builds listPage.
+	listInboxPage func(ctx context.Context, filter inboxstore.DeadFilter) ([]rowStatus, error)
+	// outboxState is the stored state from which outboxOperationCommand builds listPage. It defaults to dead.
 	outboxState outboxstore.State
 
-	refusedHint string // why the store may leave an accepted row unchanged
-	dueHint     string // printed if a skipped row is already due
-	cancelHint  string // printed if a skipped row is pending or scheduled
-	changedHint string // printed if any row was changed
-	warning     string // printed before the prompt
+	unchangedHint  string // why the store may leave an eligible row unchanged
+	alreadyDueHint string // printed if a skipped row is already due
+	cancelHint     string // printed if a skipped row is pending or scheduled
+	changedHint    string // printed if any row was changed
+	warning        string // printed before the prompt
 	// pauseHint, if not nil, returns a text that replaces changedHint, or "" if no consumer is paused.
 	pauseHint func(ctx context.Context, consumers map[string]bool) string
 
 	// failedFlag points to the value of --failed, which limits the operation to rows that have failed. It is nil if
 	// the command does not have that flag.
 	failedFlag *bool
-	// guardsReused is true if the operation skips "reused-" rows unless they are selected by number.
+	// requiresNumberForReused is true if the operation skips "reused-" rows unless they are selected by number.
 	// Such a row holds a payload that arrived with the ID of another message.
 	//
 	// Replaying it may repeat that message's effect, so the user must choose each such row.
-	guardsReused bool
+	requiresNumberForReused bool
 }
 
 // hasFailed reports whether a row has a failed attempt since it was stored, replayed or requeued.
-func hasFailed(s rowStatus) bool { return s.failed }
+func hasFailed(s rowStatus) bool { return s.hasFailedAttempt }
 
 // isDead reports whether the current state of a row's message is dead. See also hasDeadRow.
 func isDead(s rowStatus) bool { return s.state == stateDead }
 
-// isDelayed reports whether a row has a future due time that a retry command can set to now.
-func isDelayed(s rowStatus) bool { return s.delayed }
+// canRetryNow reports whether a row has a future due time that a retry command can set to now.
+func canRetryNow(s rowStatus) bool { return s.canRetryNow }
 
 // isReused reports whether a row is an inbox row whose ID starts with "reused-". Such a row holds a payload that
 // arrived with the ID of another message.
@@ -87,7 +88,7 @@ func isReused(s rowStatus) bool { return s.reused }
 
 // hasDeadRow reports whether a row is stored as dead. Unlike isDead, it is true even if the broker
 // has since redelivered the message and it is now running or processed.
-func hasDeadRow(s rowStatus) bool { return s.dead }
+func hasDeadRow(s rowStatus) bool { return s.storedAsDead }
 
 // changedJSON is the output of retry, give-up, replay, edit, requeue, republish and discard.
 type changedJSON struct {
@@ -96,25 +97,25 @@ type changedJSON struct {
 	Skipped int `json:"skipped,omitempty"` // reused- rows that a replay by filter left dead; not part of asked
 }
 
-// maxListed is the most message numbers that a prompt lists. If messages are selected by filter, it
+// maxListedNumbers is the most message numbers that a prompt lists. If messages are selected by filter, it
 // is also the most unchanged messages that are reported individually.
-const maxListed = 10
+const maxListedNumbers = 10
 
 // interruptGrace is how long the current page may take after an interrupt. Canceling it immediately
 // could lose the result of its commit, and the reported count would be too low.
 const interruptGrace = 5 * time.Second
 
 // runOperation reads the selected rows, asks for confirmation, and applies o to those whose state allows it. seqs
-// holds the numbers from the command line; if it is empty, o.list selects the rows. runOperation then prints the
+// holds the numbers from the command line; if it is empty, o.listPage selects the rows. runOperation then prints the
 // result and writes an audit line. It fails the command if rows were selected but none was changed.
 //
 // The selection is fixed before the prompt. A row that starts to match the filter later is not changed, so the
 // command ends even if replayed messages die again.
 func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o operation, seqs []int64) error {
 	if o.onlyFailed() {
-		accepts := o.accepts
-		o.wanted = stateRetrying
-		o.accepts = func(s rowStatus) bool { return s.failed && accepts(s) }
+		isEligible := o.isEligible
+		o.requiredState = stateRetrying
+		o.isEligible = func(s rowStatus) bool { return s.hasFailedAttempt && isEligible(s) }
 	}
 
 	selected, err := selectRows(ctx, app, o, seqs)
@@ -122,7 +123,7 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 		return fmt.Errorf("nothing was %s: %w", o.participle, preferInterrupt(ctx, err))
 	}
 
-	noteFilters(app, cmd)
+	printFilters(app, cmd)
 	o.search.suggestIgnoreCase()
 
 	total := changedJSON{Asked: selected.asked}
@@ -138,20 +139,20 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 		case total.Skipped > 0:
 			// skipReused has reported the rows that matched.
 		case o.search != nil:
-			o.search.explainEmpty(o.wanted)
+			o.search.explainEmpty(o.requiredState)
 		default:
-			app.Notef("No %s messages match.", o.wanted)
+			app.Notef("No %s messages match.", o.requiredState)
 		}
 
 		return showChanged(app, o, total)
 	}
 
 	// Rows were selected, but the operation applies to none of them.
-	if len(selected.seqs) == 0 {
+	if len(selected.eligibleSeqs) == 0 {
 		o.explainSkipped(app, selected.skipped, "nothing was "+o.participle)
 
 		// No prompt follows, but --yes is still required. A script that lacks it would otherwise get its usage error
-		// only on the day when a row is accepted.
+		// only on the day when a row is eligible.
 		if err := app.CanConfirm(); err != nil {
 			return err
 		}
@@ -168,10 +169,10 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 	// Pages that committed before an error stay changed, so the audit line is written in that case too.
 	defer func() { app.AuditCommand(cmd, total.Changed) }()
 
-	// The report names as many unchanged rows as skipped ones: all of a selection by number, or else maxListed.
+	// The report names as many unchanged rows as skipped ones: all of a selection by number, or else maxListedNumbers.
 	limit := selected.skipped.limit
 	var unchanged []rowStatus
-	total.Changed, unchanged, err = o.applyPages(ctx, app, selected.seqs, limit)
+	total.Changed, unchanged, err = o.applyPages(ctx, app, selected.eligibleSeqs, limit)
 	if err != nil {
 		if ctx.Err() != nil {
 			_ = showChanged(app, o, total) // the error below repeats the count
@@ -185,7 +186,7 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 		return err
 	}
 
-	o.reportUnchanged(app, unchanged, len(selected.seqs)-total.Changed, limit)
+	o.reportUnchanged(app, unchanged, len(selected.eligibleSeqs)-total.Changed, limit)
 	if total.Changed == 0 {
 		return cli.ErrReported
 	}
@@ -212,20 +213,20 @@ func preferInterrupt(ctx context.Context, err error) error {
 // onlyFailed reports whether the user passed --failed, which limits the operation to rows that have failed.
 func (o operation) onlyFailed() bool { return o.failedFlag != nil && *o.failedFlag }
 
-// confirm prints the skipped rows and the warnings, and asks whether to change the accepted rows. It returns an error
+// confirm prints the skipped rows and the warnings, and asks whether to change the eligible rows. It returns an error
 // unless the user confirms.
 func (o operation) confirm(ctx context.Context, app *cli.App, selected *selectedRows) error {
 	o.explainSkipped(app, selected.skipped, "it will not be "+o.participle)
-	if o.failedFlag != nil && selected.healthy.n > 0 {
+	if o.failedFlag != nil && selected.neverFailed.total > 0 {
 		app.Notef("Selected, but not retrying: %s. To select only failed messages, add --failed.",
-			selected.healthy.describe())
+			selected.neverFailed.describe())
 	}
 	if o.warning != "" {
 		app.Notef("%s", o.warning)
 	}
 
 	o.warnOfReused(app, selected.reused)
-	return app.Confirm(ctx, o.action, selected.accepted.describe())
+	return app.Confirm(ctx, o.promptFormat, selected.eligible.describe())
 }
 
 // applyPages changes the rows page by page, and reports its progress. It returns the number of changed

@@ -19,10 +19,10 @@ func withFailedFlag(failed *bool, cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// asDeletion makes cmd reject a filter flag with an empty value, adds that rule to its help, and returns cmd. It
-// replaces cmd.Args, which cobra calls before RunE. Other commands ignore such a filter with a warning. If a deletion
-// did that, an unset variable in a script would remove more than was intended.
-func asDeletion(cmd *cobra.Command) *cobra.Command {
+// withEmptyFiltersRejected makes cmd reject a filter flag with an empty value, adds that rule to its help, and returns
+// cmd. It replaces cmd.Args, which cobra calls before RunE. Other commands ignore such a filter with a warning. If a
+// deletion did that, an unset variable in a script would remove more than was intended.
+func withEmptyFiltersRejected(cmd *cobra.Command) *cobra.Command {
 	cmd.Long += "\n\nAn empty filter is rejected, because an unset variable in a script would widen the deletion."
 	cmd.Args = func(cmd *cobra.Command, _ []string) error { return rejectEmptyFilters(cmd) }
 	return cmd

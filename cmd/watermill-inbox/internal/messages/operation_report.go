@@ -12,28 +12,28 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 )
 
-// explain returns a sentence that reports the state of a skipped or unchanged row, followed by outcome.
+// explainRow returns a sentence that reports the state of a skipped or unchanged row, followed by outcome.
 //
 // outcome is a clause such as "nothing was replayed". A row with an empty state does not exist, and needs no outcome.
-func (o operation) explain(row rowStatus, outcome string) string {
+func (o operation) explainRow(row rowStatus, outcome string) string {
 	switch {
 	case row.state == "":
-		return row.describe(o.wanted) + "."
-	case o.accepts(row):
+		return row.describe(o.requiredState) + "."
+	case o.isEligible(row):
 		return fmt.Sprintf("Message %d is still %s; %s.", row.seq, row.state, outcome)
-	case o.alreadyDue(row):
+	case o.skipsAsAlreadyDue(row):
 		return fmt.Sprintf("Message %d is %s and already due; %s.", row.seq, row.state, outcome)
 	}
 
-	return row.describe(o.wanted) + "; " + outcome + "."
+	return row.describe(o.requiredState) + "; " + outcome + "."
 }
 
-// alreadyDue reports whether o is a retry command that skips row because it is already due.
+// skipsAsAlreadyDue reports whether o is a retry command that skips row because it is already due.
 //
-// Only the retry commands have a dueHint. They accept every retrying row whose due time is in the future, so a
-// retrying row that they skip is due.
-func (o operation) alreadyDue(row rowStatus) bool {
-	return o.dueHint != "" && (isHealthyAndDue(row.state) || row.state == stateRetrying)
+// Only the retry commands have an alreadyDueHint. They apply to every retrying row whose due time is in the future, so
+// a retrying row that they skip is due.
+func (o operation) skipsAsAlreadyDue(row rowStatus) bool {
+	return o.alreadyDueHint != "" && (isDueWithoutFailure(row.state) || row.state == stateRetrying)
 }
 
 // reportSkipped is explainSkipped for the edit command, which reads its row itself and has no skippedRows.
@@ -47,23 +47,23 @@ func (o operation) reportSkipped(app *cli.App, rows []rowStatus, limit int, outc
 
 // explainSkipped prints the state of the first skipped rows, a count of the others, and the hints that apply.
 func (o operation) explainSkipped(app *cli.App, skipped skippedRows, outcome string) {
-	for _, row := range skipped.first {
-		app.Notef("%s", o.explain(row, outcome))
+	for _, row := range skipped.reportedSingly {
+		app.Notef("%s", o.explainRow(row, outcome))
 	}
 
-	if skipped.rest.n > 0 {
-		app.Notef("Also skipped: %s.", skipped.rest.describe())
+	if skipped.countedOnly.total > 0 {
+		app.Notef("Also skipped: %s.", skipped.countedOnly.describe())
 	}
 
 	// Only the states of the remaining rows were recorded. The hints depend on nothing else, so one stand-in row for
 	// each state is enough.
-	rest := convert(skipped.rest.states, func(state string) rowStatus { return rowStatus{state: state} })
-	rows := slices.Concat(skipped.first, rest)
-	if slices.ContainsFunc(rows, o.alreadyDue) {
-		app.Notef("%s", o.dueHint)
+	rest := mapSlice(skipped.countedOnly.states, func(state string) rowStatus { return rowStatus{state: state} })
+	rows := slices.Concat(skipped.reportedSingly, rest)
+	if slices.ContainsFunc(rows, o.skipsAsAlreadyDue) {
+		app.Notef("%s", o.alreadyDueHint)
 	}
 
-	isCancelable := func(s rowStatus) bool { return isHealthyAndDue(s.state) || s.state == stateScheduled }
+	isCancelable := func(s rowStatus) bool { return isDueWithoutFailure(s.state) || s.state == stateScheduled }
 	if o.cancelHint != "" && slices.ContainsFunc(rows, isCancelable) {
 		app.Notef("%s", o.cancelHint)
 	}
@@ -76,7 +76,7 @@ const renumberedHint = "A message gets a new number when it is replayed or reque
 // noteRenumbering explains that a replayed or requeued message gets a new number. It prints this
 // hint if o applies to dead messages and one of rows was not found.
 func (o operation) noteRenumbering(app *cli.App, rows []rowStatus) {
-	if o.wanted == stateDead && slices.ContainsFunc(rows, func(row rowStatus) bool { return row.state == "" }) {
+	if o.requiredState == stateDead && slices.ContainsFunc(rows, func(row rowStatus) bool { return row.state == "" }) {
 		app.Notef("%s", renumberedHint)
 	}
 }
@@ -89,7 +89,7 @@ func (o operation) noteRenumbering(app *cli.App, rows []rowStatus) {
 // change them. Another process must have done so.
 func (o operation) reportUnchanged(app *cli.App, rows []rowStatus, n, limit int) {
 	for _, row := range rows {
-		app.Notef("%s", o.explain(row, "it was not "+o.participle))
+		app.Notef("%s", o.explainRow(row, "it was not "+o.participle))
 	}
 
 	if n != len(rows) {
@@ -102,8 +102,8 @@ func (o operation) reportUnchanged(app *cli.App, rows []rowStatus, n, limit int)
 	}
 
 	// The hint explains only a row that the store left unchanged although the operation still applies to its state.
-	if o.refusedHint != "" && slices.ContainsFunc(rows, o.accepts) {
-		app.Notef("%s", o.refusedHint)
+	if o.unchangedHint != "" && slices.ContainsFunc(rows, o.isEligible) {
+		app.Notef("%s", o.unchangedHint)
 	}
 
 	o.noteRenumbering(app, rows)

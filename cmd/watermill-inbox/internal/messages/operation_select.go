@@ -11,7 +11,7 @@ import (
 )
 
 // This file reads the rows of a bulk change (an operation) before the prompt, and finds the rows that stayed
-// unchanged afterward. A selected row is accepted if the operation applies to its state, and skipped otherwise. A
+// unchanged afterward. A selected row is eligible if the operation applies to its state, and skipped otherwise. A
 // row's seq is its message number. A "reused-" row holds a payload that arrived with the ID of another message, so
 // its replay may repeat that message's effect.
 
@@ -20,21 +20,21 @@ import (
 const maxReadSingly = 100
 
 // selectedRows summarizes the rows that an operation has selected. It stores only the number of each
-// accepted row, because a filter can match millions.
+// eligible row, because a filter can match millions.
 type selectedRows struct {
-	// asked counts the accepted and the skipped rows.
-	asked     int
-	seqs      []int64 // the accepted rows, in ascending order
-	accepted  stateTally
-	healthy   stateTally // the accepted rows that have not failed
-	skipped   skippedRows
-	reused    []rowStatus     // the "reused-" rows, if the operation has guardsReused
-	consumers map[string]bool // of the accepted rows
+	// asked counts the eligible and the skipped rows.
+	asked        int
+	eligibleSeqs []int64 // the eligible rows, in ascending order
+	eligible     stateTally
+	neverFailed  stateTally // the eligible rows that have not failed
+	skipped      skippedRows
+	reused       []rowStatus     // the "reused-" rows, if the operation has requiresNumberForReused
+	consumers    map[string]bool // of the eligible rows
 }
 
 // selectRows reads the rows with the numbers seqs or, if seqs is empty, those that match the filter.
 func selectRows(ctx context.Context, app *cli.App, o operation, seqs []int64) (*selectedRows, error) {
-	s := &selectedRows{skipped: skippedRows{limit: maxListed}, consumers: map[string]bool{}}
+	s := &selectedRows{skipped: skippedRows{limit: maxListedNumbers}, consumers: map[string]bool{}}
 	progress := app.NewProgress("found")
 
 	if len(seqs) > 0 {
@@ -49,7 +49,7 @@ func (s *selectedRows) addNumbered(ctx context.Context, o operation, seqs []int6
 	s.skipped.limit = len(seqs)
 
 	return o.readNumbered(ctx, seqs, func(row rowStatus) {
-		if o.guardsReused && row.reused && o.accepts(row) {
+		if o.requiresNumberForReused && row.reused && o.isEligible(row) {
 			s.reused = append(s.reused, row)
 		}
 		s.add(o, row)
@@ -62,7 +62,7 @@ func (s *selectedRows) addNumbered(ctx context.Context, o operation, seqs []int6
 func (s *selectedRows) addMatching(ctx context.Context, o operation, progress *cli.Progress) error {
 	var after int64
 	for {
-		page, err := o.list(ctx, after)
+		page, err := o.listPage(ctx, after)
 		if err != nil {
 			return err
 		}
@@ -73,15 +73,15 @@ func (s *selectedRows) addMatching(ctx context.Context, o operation, progress *c
 
 		// With --failed, a row that has never failed does not match the filters, so it is not reported as skipped.
 		if o.onlyFailed() {
-			page = slices.DeleteFunc(page, func(row rowStatus) bool { return !row.failed })
+			page = slices.DeleteFunc(page, func(row rowStatus) bool { return !row.hasFailedAttempt })
 		}
 
-		for row, err := range matching(ctx, o.search, page, func(row rowStatus) int64 { return row.seq }) {
+		for row, err := range matchingRows(ctx, o.search, page, func(row rowStatus) int64 { return row.seq }) {
 			if err != nil {
 				return err
 			}
 
-			if o.guardsReused && row.reused {
+			if o.requiresNumberForReused && row.reused {
 				s.reused = append(s.reused, row)
 			} else {
 				s.add(o, row)
@@ -92,20 +92,20 @@ func (s *selectedRows) addMatching(ctx context.Context, o operation, progress *c
 	}
 }
 
-// add counts row, and records it as accepted or skipped.
+// add counts row, and records it as eligible or skipped.
 func (s *selectedRows) add(o operation, row rowStatus) {
 	s.asked++
-	if !o.accepts(row) {
+	if !o.isEligible(row) {
 		s.skipped.add(row)
 		return
 	}
 
-	s.seqs = append(s.seqs, row.seq)
+	s.eligibleSeqs = append(s.eligibleSeqs, row.seq)
 	s.consumers[row.consumer] = true
-	s.accepted.add(row)
+	s.eligible.add(row)
 
-	if !row.failed {
-		s.healthy.add(row)
+	if !row.hasFailedAttempt {
+		s.neverFailed.add(row)
 	}
 }
 
@@ -125,7 +125,7 @@ func (o operation) readNumbered(ctx context.Context, seqs []int64, fn func(rowSt
 		}
 
 		if listing && len(page) == 0 {
-			page, err = o.list(ctx, seq-1)
+			page, err = o.listPage(ctx, seq-1)
 			if err != nil {
 				return err
 			}
@@ -137,7 +137,7 @@ func (o operation) readNumbered(ctx context.Context, seqs []int64, fn func(rowSt
 			continue
 		}
 
-		row, err := o.read(ctx, seq)
+		row, err := o.readStatus(ctx, seq)
 		if err != nil {
 			return err
 		}
@@ -158,7 +158,7 @@ func (o operation) findUnchanged(ctx context.Context, page []int64, changed, lim
 	// If nothing was changed, the first rows are the answer. Otherwise the few unchanged rows can be anywhere in the
 	// page, and reading a large page row by row would be slow.
 	if limit > 0 && changed > 0 && len(page) > maxReadSingly {
-		page, err = o.stillListed(ctx, page)
+		page, err = o.stillEligibleNumbers(ctx, page)
 		if err != nil {
 			return nil, err
 		}
@@ -169,7 +169,7 @@ func (o operation) findUnchanged(ctx context.Context, page []int64, changed, lim
 			break
 		}
 
-		row, err := o.read(ctx, seq)
+		row, err := o.readStatus(ctx, seq)
 		if err != nil {
 			return nil, err
 		}
@@ -178,7 +178,7 @@ func (o operation) findUnchanged(ctx context.Context, page []int64, changed, lim
 		// operation still applies to its state, or if it still exists although the operation would have deleted or
 		// renumbered it.
 		notRemoved := o.removesNumber && row.state != ""
-		if changed == 0 || o.accepts(row) || notRemoved {
+		if changed == 0 || o.isEligible(row) || notRemoved {
 			rows = append(rows, row)
 		}
 	}
@@ -186,31 +186,31 @@ func (o operation) findUnchanged(ctx context.Context, page []int64, changed, lim
 	return rows, nil
 }
 
-// stillListed narrows a large page that was partly changed to the numbers that are worth rereading. A changed row
-// leaves o.list or is no longer accepted, so those are the accepted rows that the list still has. page must be sorted
-// and have more than maxReadSingly numbers.
+// stillEligibleNumbers narrows a large page that was partly changed to the numbers that are worth rereading. A changed
+// row leaves o.listPage or is no longer eligible, so those are the eligible rows that the list still has. page must be
+// sorted and have more than maxReadSingly numbers.
 //
-// If the list cannot start at a number, stillListed returns the first maxReadSingly numbers instead. The report then
-// names only the unchanged rows among those.
-func (o operation) stillListed(ctx context.Context, page []int64) (seqs []int64, _ error) {
+// If the list cannot start at a number, stillEligibleNumbers returns the first maxReadSingly numbers instead. The
+// report then names only the unchanged rows among those.
+func (o operation) stillEligibleNumbers(ctx context.Context, page []int64) (seqs []int64, _ error) {
 	if !o.pagesByNumber {
 		return page[:maxReadSingly], nil
 	}
 
 	after := page[0] - 1
 	for {
-		rows, err := o.list(ctx, after)
+		rows, err := o.listPage(ctx, after)
 		if err != nil {
 			return nil, err
 		}
 
 		for _, row := range rows {
-			if _, selected := slices.BinarySearch(page, row.seq); selected && o.accepts(row) {
+			if _, selected := slices.BinarySearch(page, row.seq); selected && o.isEligible(row) {
 				seqs = append(seqs, row.seq)
 			}
 		}
 
-		// o.list does not apply the search, so the rows that a search has selected can be spread over many pages of
+		// o.listPage does not apply the search, so the rows that a search has selected can be spread over many pages of
 		// the list. In that case, read on until the last number of page. Without a search, only one page of the list
 		// is read.
 		if o.search == nil || len(rows) == 0 {
@@ -226,31 +226,31 @@ func (o operation) stillListed(ctx context.Context, page []int64) (seqs []int64,
 
 // skippedRows holds the first rows that an operation does not apply to, and counts the others.
 type skippedRows struct {
-	limit int
-	first []rowStatus
-	rest  stateTally
+	limit          int
+	reportedSingly []rowStatus
+	countedOnly    stateTally
 }
 
-// add stores row in s.first. Once that holds s.limit rows, add counts row in s.rest instead.
+// add stores row in s.reportedSingly. Once that holds s.limit rows, add counts row in s.countedOnly instead.
 func (s *skippedRows) add(row rowStatus) {
-	if len(s.first) < s.limit {
-		s.first = append(s.first, row)
+	if len(s.reportedSingly) < s.limit {
+		s.reportedSingly = append(s.reportedSingly, row)
 	} else {
-		s.rest.add(row)
+		s.countedOnly.add(row)
 	}
 }
 
-// stateTally counts rows by state, and remembers the first maxListed numbers, for a prompt or a report.
+// stateTally counts rows by state, and remembers the first maxListedNumbers numbers, for a prompt or a report.
 type stateTally struct {
-	n       int
+	total   int
 	states  []string // in order of appearance
 	counts  map[string]int
 	numbers []string // of the first rows
 }
 
 func (t *stateTally) add(row rowStatus) {
-	t.n++
-	if t.n == 1 {
+	t.total++
+	if t.total == 1 {
 		t.counts = map[string]int{}
 	}
 
@@ -258,21 +258,21 @@ func (t *stateTally) add(row rowStatus) {
 	if t.counts[row.state] == 1 {
 		t.states = append(t.states, row.state)
 	}
-	if t.n <= maxListed {
+	if t.total <= maxListedNumbers {
 		t.numbers = append(t.numbers, strconv.FormatInt(row.seq, 10))
 	}
 }
 
 // describe returns a text such as "1 scheduled and 2 retrying messages (numbers 4, 7, 9)".
 func (t *stateTally) describe() string {
-	states := convert(t.states, func(state string) string { return fmt.Sprintf("%d %s", t.counts[state], state) })
+	states := mapSlice(t.states, func(state string) string { return fmt.Sprintf("%d %s", t.counts[state], state) })
 	format := "%s messages (numbers %s)"
 	list := strings.Join(t.numbers, ", ")
 	switch {
-	case t.n == 1:
+	case t.total == 1:
 		format = "%s message (number %s)"
-	case t.n > maxListed:
-		list += fmt.Sprintf(" and %d more", t.n-maxListed)
+	case t.total > maxListedNumbers:
+		list += fmt.Sprintf(" and %d more", t.total-maxListedNumbers)
 	}
 
 	return fmt.Sprintf(format, strings.Join(states, " and "), list)

@@ -32,13 +32,13 @@ func newDeadRows(n int64) *deadRows {
 func (d *deadRows) replay(ctx context.Context, seqs ...int64) (stdout, stderr string, err error) {
 	status := func(seq int64) rowStatus { return rowStatus{seq: seq, state: stateDead} }
 	o := operation{
-		action: "replay %s", participle: "replayed", wanted: stateDead, accepts: isDead, removesNumber: true, pagesByNumber: true,
-		list: func(_ context.Context, after int64) ([]rowStatus, error) {
+		promptFormat: "replay %s", participle: "replayed", requiredState: stateDead, isEligible: isDead, removesNumber: true, pagesByNumber: true,
+		listPage: func(_ context.Context, after int64) ([]rowStatus, error) {
 			d.queries++
 			i, _ := slices.BinarySearch(d.seqs, after+1)
-			return convert(d.seqs[i:min(len(d.seqs), i+outboxstore.MaxPage)], status), nil
+			return mapSlice(d.seqs[i:min(len(d.seqs), i+outboxstore.MaxPage)], status), nil
 		},
-		read: func(_ context.Context, seq int64) (rowStatus, error) {
+		readStatus: func(_ context.Context, seq int64) (rowStatus, error) {
 			d.queries++
 			if slices.Contains(d.seqs, seq) {
 				return status(seq), nil
@@ -84,7 +84,7 @@ func TestB7_InterruptedCommandReportsItsCountAndCanBeRepeated(t *testing.T) {
 func TestB7_CommandEndsIfReplayedMessagesDieAgain(t *testing.T) {
 	d := newDeadRows(2500)
 	d.applied = func(_ context.Context, seqs []int64) {
-		d.seqs = append(d.seqs, convert(seqs, func(seq int64) int64 { return seq + 2500 })...)
+		d.seqs = append(d.seqs, mapSlice(seqs, func(seq int64) int64 { return seq + 2500 })...)
 	}
 	stdout, _, err := d.replay(t.Context())
 	require.NoError(t, err)
@@ -118,7 +118,7 @@ func TestB7_GiveUpStartsWithTheLastPage(t *testing.T) {
 		return outboxstore.Changed{Asked: len(seqs), Changed: len(seqs)}, nil
 	}}
 
-	total, _, err := o.applyPages(t.Context(), &cli.App{Stderr: new(bytes.Buffer)}, newDeadRows(2500).seqs, maxListed)
+	total, _, err := o.applyPages(t.Context(), &cli.App{Stderr: new(bytes.Buffer)}, newDeadRows(2500).seqs, maxListedNumbers)
 	require.NoError(t, err)
 	require.Equal(t, 2500, total)
 	require.Equal(t, []int64{2001, 1001, 1}, firsts)

@@ -21,8 +21,8 @@ import (
 // outboxSelection defines the rows that a value of "outbox list --state" selects: the stored states
 // to query, and a filter for the results.
 type outboxSelection struct {
-	states []outboxstore.State
-	keep   func(rowStatus) bool // nil keeps all rows
+	states        []outboxstore.State
+	matchesStatus func(rowStatus) bool // nil keeps all rows
 }
 
 // outboxSelections maps each value of --state to its rows. The table stores fewer states than users see: a blocked,
@@ -34,15 +34,15 @@ type outboxSelection struct {
 var outboxSelections = map[string]outboxSelection{
 	stateAny:       {states: []outboxstore.State{""}},
 	statePending:   {states: []outboxstore.State{outboxstore.Pending}}, // unfiltered, because scripts rely on that
-	stateBlocked:   {states: []outboxstore.State{outboxstore.Pending}, keep: inState(stateBlocked)},
-	statePaused:    {states: []outboxstore.State{outboxstore.Pending}, keep: inState(statePaused)},
-	stateScheduled: {states: []outboxstore.State{outboxstore.Pending}, keep: inState(stateScheduled)},
-	stateRetrying:  {states: []outboxstore.State{outboxstore.Pending, outboxstore.Leased}, keep: hasFailed},
+	stateBlocked:   {states: []outboxstore.State{outboxstore.Pending}, matchesStatus: inState(stateBlocked)},
+	statePaused:    {states: []outboxstore.State{outboxstore.Pending}, matchesStatus: inState(statePaused)},
+	stateScheduled: {states: []outboxstore.State{outboxstore.Pending}, matchesStatus: inState(stateScheduled)},
+	stateRetrying:  {states: []outboxstore.State{outboxstore.Pending, outboxstore.Leased}, matchesStatus: hasFailed},
 	stateRunning:   {states: []outboxstore.State{outboxstore.Leased}},
 	"leased":       {states: []outboxstore.State{outboxstore.Leased}},
-	statePublished: {states: []outboxstore.State{outboxstore.Forwarded}, keep: inState(statePublished)},
-	"forwarded":    {states: []outboxstore.State{outboxstore.Forwarded}, keep: inState(statePublished)},
-	stateCanceled:  {states: []outboxstore.State{outboxstore.Forwarded}, keep: inState(stateCanceled)},
+	statePublished: {states: []outboxstore.State{outboxstore.Forwarded}, matchesStatus: inState(statePublished)},
+	"forwarded":    {states: []outboxstore.State{outboxstore.Forwarded}, matchesStatus: inState(statePublished)},
+	stateCanceled:  {states: []outboxstore.State{outboxstore.Forwarded}, matchesStatus: inState(stateCanceled)},
 	stateDead:      {states: []outboxstore.State{outboxstore.Dead}},
 	stateEdited:    {states: []outboxstore.State{outboxstore.Edited}},
 }
@@ -115,10 +115,10 @@ is full, which is slow if few messages match.` + searchHelp,
 			s := newSearcher(app, db, optional.Outbox, *query)
 			rows, err := listMatches(ctx, s, after, limit, func(row outboxRow) int64 { return row.Seq }, listPage)
 			if err != nil {
-				return s.explainList(ctx, name, err)
+				return s.finishList(ctx, name, err)
 			}
 
-			list := convert(rows, func(row outboxRow) outboxJSON { return newOutboxJSON(row.Row, messageParts{}) })
+			list := mapSlice(rows, func(row outboxRow) outboxJSON { return newOutboxJSON(row.Row, messageParts{}) })
 			if err := app.Print(newListJSON(list), func(w io.Writer) { writeOutbox(w, rows) }); err != nil {
 				return err
 			}
@@ -127,7 +127,7 @@ is full, which is slow if few messages match.` + searchHelp,
 				noteNextPage(app, rows[len(rows)-1].Seq)
 			}
 
-			return s.explainList(ctx, name, nil)
+			return s.finishList(ctx, name, nil)
 		})
 	}
 
@@ -139,7 +139,7 @@ is full, which is slow if few messages match.` + searchHelp,
 func (s outboxSelection) list(ctx context.Context, db *database.DB, f outboxstore.Filter) (rows []outboxRow, err error) {
 	for _, state := range s.states {
 		f.State = state
-		page, err := listOutbox(ctx, db, f, s.keep)
+		page, err := listOutbox(ctx, db, f, s.matchesStatus)
 		if err != nil {
 			return nil, err
 		}
@@ -213,13 +213,13 @@ func writeOutbox(w io.Writer, rows []outboxRow) {
 			state += ", erased"
 		}
 
-		label, at := outboxEvent(row.Row)
+		label, at := outboxTimestamp(row.Row)
 		output.Row(w, row.Seq, state, m.Topic, m.MessageID, row.Rejections, label+" "+output.Time(at), errorCell(failure))
 	}
 }
 
-// outboxEvent returns the timestamp to display for a row, with a label such as "died at".
-func outboxEvent(row outboxstore.Row) (label string, at time.Time) {
+// outboxTimestamp returns the timestamp to display for a row, with a label such as "died at".
+func outboxTimestamp(row outboxstore.Row) (label string, at time.Time) {
 	switch row.State {
 	case outboxstore.Leased:
 		return "leased until", row.LeaseUntil

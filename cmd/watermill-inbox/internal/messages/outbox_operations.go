@@ -13,7 +13,7 @@ import (
 )
 
 // This file defines the bulk changes of the outbox, except republish. Each command fills in an operation, which says
-// which rows it accepts, which method of the store changes them, and what to tell the user. runOperation runs it.
+// which rows are eligible, which method of the store changes them, and what to tell the user. runOperation runs it.
 
 func outboxRequeueCommand(app *cli.App) *cobra.Command {
 	return outboxOperationCommand(app, "requeue [NUMBER...]", "Queue dead messages for publishing again",
@@ -24,10 +24,10 @@ new number, and its rejection count is reset.`, outboxRequeue)
 // outboxRequeue returns the operation of requeue. edit also uses it, to explain an unchanged message.
 func outboxRequeue(db *database.DB) operation {
 	return operation{
-		action:        "requeue %s",
+		promptFormat:  "requeue %s",
 		participle:    "requeued",
-		wanted:        stateDead,
-		accepts:       isDead,
+		requiredState: stateDead,
+		isEligible:    isDead,
 		removesNumber: true,
 		apply:         db.Outbox.Requeue,
 	}
@@ -43,15 +43,15 @@ them early cannot be undone.`
 	failed := new(bool)
 	retry := func(db *database.DB) operation {
 		return operation{
-			action:      "publish %s ahead of schedule. This cannot be undone",
-			participle:  "queued for publishing",
-			wanted:      "scheduled or retrying",
-			accepts:     isDelayed,
-			apply:       db.Outbox.RetryNow,
-			outboxState: outboxstore.Pending,
-			dueHint:     "If a due message is not published, check the forwarder, the broker, and earlier messages with the same ordering key.",
-			warning:     "Each retry uses an attempt. A message becomes dead if the broker rejects its last attempt.",
-			failedFlag:  failed,
+			promptFormat:   "publish %s ahead of schedule. This cannot be undone",
+			participle:     "queued for publishing",
+			requiredState:  "scheduled or retrying",
+			isEligible:     canRetryNow,
+			apply:          db.Outbox.RetryNow,
+			outboxState:    outboxstore.Pending,
+			alreadyDueHint: "If a due message is not published, check the forwarder, the broker, and earlier messages with the same ordering key.",
+			warning:        "Each retry uses an attempt. A message becomes dead if the broker rejects its last attempt.",
+			failedFlag:     failed,
 		}
 	}
 
@@ -65,10 +65,10 @@ func outboxDiscardCommand(app *cli.App) *cobra.Command {
 
 	discard := func(db *database.DB) operation {
 		return operation{
-			action:        "permanently delete %s",
+			promptFormat:  "permanently delete %s",
 			participle:    "deleted",
-			wanted:        stateDead,
-			accepts:       isDead,
+			requiredState: stateDead,
+			isEligible:    isDead,
 			removesNumber: true,
 			apply:         db.Outbox.Discard,
 			cancelHint:    cancelHint("outbox"),
@@ -76,14 +76,14 @@ func outboxDiscardCommand(app *cli.App) *cobra.Command {
 	}
 
 	cmd := outboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages", long, discard)
-	return asDeletion(cmd)
+	return withEmptyFiltersRejected(cmd)
 }
 
 // outboxOperationCommand returns a command that applies the result of newOperation to the outbox
 // messages that its numbers or filters select.
 //
 // The operation's functions are methods of a store, so newOperation runs only once the database is open. The command
-// adds the fields that these operations share: search, pagesByNumber, read and list.
+// adds the fields that these operations share: search, pagesByNumber, readStatus and listPage.
 func outboxOperationCommand(
 	app *cli.App,
 	use, short, long string,
@@ -111,9 +111,9 @@ func outboxOperationCommand(
 			o := newOperation(db)
 			o.search = newSearcher(app, db, optional.Outbox, *query)
 			o.pagesByNumber = true
-			o.read = func(ctx context.Context, seq int64) (rowStatus, error) { return readOutboxStatus(ctx, db, seq) }
+			o.readStatus = func(ctx context.Context, seq int64) (rowStatus, error) { return readOutboxStatus(ctx, db, seq) }
 
-			o.list = func(ctx context.Context, after int64) ([]rowStatus, error) {
+			o.listPage = func(ctx context.Context, after int64) ([]rowStatus, error) {
 				f := filter()
 
 				// Only retry sets outboxState. requeue and discard apply to dead rows.
@@ -122,9 +122,9 @@ func outboxOperationCommand(
 				f.Limit = outboxstore.MaxPage
 
 				// A stored state can be wider than the operation's: retry lists the pending rows, but applies only
-				// to those that are not due yet. Passing o.accepts keeps the others out of a selection by filter.
-				rows, err := listOutbox(ctx, db, f, o.accepts)
-				return convert(rows, func(row outboxRow) rowStatus { return row.status }), err
+				// to those that are not due yet. Passing o.isEligible keeps the others out of a selection by filter.
+				rows, err := listOutbox(ctx, db, f, o.isEligible)
+				return mapSlice(rows, func(row outboxRow) rowStatus { return row.status }), err
 			}
 
 			return runOperation(ctx, app, cmd, o, seqs)

@@ -84,17 +84,17 @@ narrow. A second run also selects the messages that the first run has sent.`,
 
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			republish := operation{
-				action:     "send %s again. This cannot be undone",
-				participle: "queued for publishing",
-				wanted:     statePublished,
-				accepts:    func(s rowStatus) bool { return s.state == statePublished && !s.erased },
-				apply:      db.Outbox.Republish,
-				warning:    republishWarning,
-				search:     newSearcher(app, db, optional.Outbox, *query),
-				read: func(ctx context.Context, seq int64) (rowStatus, error) {
+				promptFormat:  "send %s again. This cannot be undone",
+				participle:    "queued for publishing",
+				requiredState: statePublished,
+				isEligible:    func(s rowStatus) bool { return s.state == statePublished && !s.erased },
+				apply:         db.Outbox.Republish,
+				warning:       republishWarning,
+				search:        newSearcher(app, db, optional.Outbox, *query),
+				readStatus: func(ctx context.Context, seq int64) (rowStatus, error) {
 					return readOutboxStatus(ctx, db, seq)
 				},
-				list: func(ctx context.Context, after int64) ([]rowStatus, error) {
+				listPage: func(ctx context.Context, after int64) ([]rowStatus, error) {
 					// selection.list reads by publication time, so it cannot continue after a number. It returns all
 					// rows in the first call, and the empty result of the second call ends the list.
 					if after > 0 {
@@ -113,12 +113,12 @@ narrow. A second run also selects the messages that the first run has sent.`,
 
 // publishedSince selects recently published messages.
 type publishedSince struct {
-	topic string
-	start time.Time     // the earliest publication time; if --since is an age, zero until list computes it
-	age   time.Duration // zero if --since is a time
+	topic    string
+	earliest time.Time     // the earliest publication time; if --since is an age, zero until list computes it
+	age      time.Duration // zero if --since is a time
 }
 
-// parse sets s.start or s.age from the value of --since. A time such as 2026-03-02T10:00:00Z has a colon, and an age
+// parse sets s.earliest or s.age from the value of --since. A time such as 2026-03-02T10:00:00Z has a colon, and an age
 // such as 90m has none.
 func (s *publishedSince) parse(since string) error {
 	isTime := strings.Contains(since, ":")
@@ -131,7 +131,7 @@ func (s *publishedSince) parse(since string) error {
 			return cli.Usagef("--since is in the future; use a past time, or an age such as 90m")
 		}
 
-		s.start = start
+		s.earliest = start
 		return nil
 	}
 
@@ -149,18 +149,18 @@ func (s *publishedSince) parse(since string) error {
 func (s *publishedSince) includes(row msgrow.Row) bool {
 	_, _, _, isOriginal := rowformat.ParseOriginal(row.Topic, row.LastError)
 	topicMatches := s.topic == "" || s.topic == row.Topic
-	return !isOriginal && !row.At.Before(s.start) && topicMatches
+	return !isOriginal && !row.At.Before(s.earliest) && topicMatches
 }
 
 // list returns the selected rows in order of their numbers. It reads the published rows from the newest to the start
-// time, so older rows cost nothing. If --since was an age, it also sets s.start.
+// time, so older rows cost nothing. If --since was an age, it also sets s.earliest.
 func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []rowStatus, err error) {
 	statements := optional.New(db.UnitOfWork, "console.sql")
 
 	// outbox_finished returns the rows before a position, newest first. A position is the time at which a row was
 	// published and the row's number. cursor starts later than every row, and then holds the last row read.
 	cursor := msgrow.Row{At: time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)}
-	for !cursor.At.Before(s.start) {
+	for !cursor.At.Before(s.earliest) {
 		args := []any{
 			string(outboxstore.Forwarded),
 			"", // any consumer
@@ -188,8 +188,8 @@ func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []
 
 		// --since was an age. Publication times come from the database's clock, so the start must too. Reading that
 		// clock takes the ID of an existing message, which the first page provides.
-		if s.start.IsZero() {
-			s.start = databaseTime(ctx, db.Outbox.Find, page[0].MessageID).Add(-s.age)
+		if s.earliest.IsZero() {
+			s.earliest = databaseTime(ctx, db.Outbox.Find, page[0].MessageID).Add(-s.age)
 		}
 
 		var seqs []int64

@@ -16,7 +16,7 @@ import (
 
 func outboxShowCommand(app *cli.App) *cobra.Command {
 	var payload bool
-	cmd := &cobra.Command{Use: "show NUMBER", Short: "Show the details of an outbox message", Args: exactlyOneArg}
+	cmd := &cobra.Command{Use: "show NUMBER", Short: "Show the details of an outbox message", Args: requireOneNumber}
 	cmd.Long = cmd.Short + "." + rawHelp
 	cmd.Flags().BoolVar(&payload, "payload", false, "include the payload")
 
@@ -29,7 +29,7 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			row, err := db.Outbox.Read(ctx, seqs[0])
 			if errors.Is(err, outboxstore.ErrNoRow) {
-				return notFound(app, seqs[0])
+				return reportNotFound(app, seqs[0])
 			}
 			if err != nil {
 				return fmt.Errorf("read message %d: %w", seqs[0], err)
@@ -65,7 +65,7 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 
 				// The event of a pending row is its due time, which is printed above.
 				if row.State != outboxstore.Pending {
-					label, at := outboxEvent(row)
+					label, at := outboxTimestamp(row)
 					output.Field(w, label, output.Time(at))
 				}
 
@@ -81,9 +81,9 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 	return withRawFlags(app, cmd, "outbox", readOutboxPayload)
 }
 
-// notFound reports that no row has the number seq, and fails the command. A rowStatus without a state describes
+// reportNotFound reports that no row has the number seq, and fails the command. A rowStatus without a state describes
 // itself as not found. The hint follows because a replay or requeue may have renumbered the message.
-func notFound(app *cli.App, seq int64) error {
+func reportNotFound(app *cli.App, seq int64) error {
 	app.Notef("%s.", rowStatus{seq: seq}.describe(""))
 	app.Notef("%s", renumberedHint)
 	return cli.ErrReported

@@ -50,7 +50,7 @@ func pauseCommand(app *cli.App, b messageBox) *cobra.Command {
 	long := `Stop a consumer's handlers on every replica within 5 seconds, until "inbox resume". Running handlers
 finish. Messages wait, and use no attempts. The consumer's name includes its service prefix, as in
 shop/billing.`
-	examples := []string{b.name + " pause " + b.example + ` --reason "incident 42"`, "Pause a " + b.nameKind}
+	examples := []string{b.name + " pause " + b.exampleName + ` --reason "incident 42"`, "Pause a " + b.nameKind}
 	if b.allowsPrefixes {
 		long = `Stop every forwarder from publishing a topic within 5 seconds, until "outbox resume". Producers can
 still add messages. A name that ends in * is a prefix, and * alone pauses all topics.`
@@ -60,7 +60,7 @@ still add messages. A name that ends in * is a prefix, and * alone pauses all to
 	cmd := &cobra.Command{
 		Use:     "pause " + strings.ToUpper(b.nameKind),
 		Short:   "Pause a " + b.nameKind + " on every replica",
-		Args:    b.oneName,
+		Args:    b.requireOneName,
 		Example: cli.Examples(examples...),
 		Long:    long + "\n\nThe pause survives restarts. \"stats\" lists all pauses." + pauseNameHelp + "\n\n" + pauseScopeNote,
 	}
@@ -123,10 +123,10 @@ func resumeCommand(app *cli.App, b messageBox) *cobra.Command {
 	return app.WithYesFlag(&cobra.Command{
 		Use:   "resume " + strings.ToUpper(b.nameKind),
 		Short: "End the pause of a " + b.nameKind,
-		Args:  b.oneName,
+		Args:  b.requireOneName,
 		Long: "End a pause on every replica within 5 seconds. Use the exact name of the pause, which \"stats\" shows.\n\n" +
 			"If there is no pause with that name, the command lists the pauses and exits with code 1.",
-		Example: cli.Examples(b.name+" resume "+b.example, "Resume a "+b.nameKind),
+		Example: cli.Examples(b.name+" resume "+b.exampleName, "Resume a "+b.nameKind),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 				return b.resume(ctx, app, db, args[0])
@@ -178,7 +178,7 @@ func (b messageBox) resume(ctx context.Context, app *cli.App, db *database.DB, n
 
 	for _, p := range pauses {
 		// Another pause can still cover the name, as "orders.*" covers "orders.eu".
-		if b.matches(p.Name, name) {
+		if b.pauseCovers(p.Name, name) {
 			app.Notef("WARNING: %s %q stays paused, because the pause %q matches it.", b.nameKind, name, p.Name)
 		}
 	}
@@ -212,9 +212,9 @@ func (b messageBox) showPauseResult(
 	})
 }
 
-// oneName requires exactly one argument, which must be valid as the name of a pause: a consumer or a topic. "inbox
-// forget" uses it too.
-func (b messageBox) oneName(cmd *cobra.Command, args []string) error {
+// requireOneName requires exactly one argument, which must be valid as the name of a pause: a consumer or a topic.
+// "inbox forget" uses it too.
+func (b messageBox) requireOneName(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
 		hint := ""
 		if b.allowsPrefixes && len(args) > 1 {
@@ -235,8 +235,8 @@ func (b messageBox) oneName(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// matches reports whether the pause named pause applies to name.
-func (b messageBox) matches(pause, name string) bool {
+// pauseCovers reports whether the pause named pause applies to name.
+func (b messageBox) pauseCovers(pause, name string) bool {
 	prefix, isPrefix := strings.CutSuffix(pause, "*")
 	return pause == name || (b.allowsPrefixes && isPrefix && strings.HasPrefix(name, prefix))
 }
@@ -244,7 +244,7 @@ func (b messageBox) matches(pause, name string) bool {
 // readPauses returns the paused consumers if b is the inbox, or the paused topics if it is the outbox.
 func (b messageBox) readPauses(ctx context.Context, db *database.DB) ([]pauseJSON, error) {
 	pauses, err := b.store(db).Pauses(ctx)
-	return convert(pauses, func(p inbox.Pause) pauseJSON {
+	return mapSlice(pauses, func(p inbox.Pause) pauseJSON {
 		return pauseJSON{Box: b.name, Name: p.Name, By: p.By, Reason: p.Reason, Since: output.JSONTime(p.Since)}
 	}), err
 }

@@ -36,16 +36,16 @@ func (b messageBox) warnIfUnknown(
 	ctx, cancel := context.WithTimeout(ctx, namesTimeout)
 	defer cancel()
 
-	// b.names omits some names if there are very many, but it includes one that starts with wanted, if any exists.
+	// b.listNames omits some names if there are very many, but it includes one that starts with wanted, if any exists.
 	// The list therefore suffices to check both a name and a prefix such as "orders.*".
 	wanted := strings.TrimSuffix(pause, "*")
-	names, err := b.names(db, ctx, wanted)
+	names, err := b.listNames(db, ctx, wanted)
 	if err != nil {
 		app.Notef("WARNING: could not check whether %s %q exists: %v", b.nameKind, pause, err)
 		return false, nil
 	}
 
-	if slices.ContainsFunc(names, func(name string) bool { return b.matches(pause, name) }) {
+	if slices.ContainsFunc(names, func(name string) bool { return b.pauseCovers(pause, name) }) {
 		// Setting Config.Service renames the consumer billing to shop/billing, and the rows of the former name
 		// remain. The name can therefore exist although a pause of it would stop nothing.
 		if b.name == inboxBox.name {
@@ -99,7 +99,7 @@ func suggestNames(app *cli.App, wanted string, names []string) []string {
 
 // quoteAlternatives returns a text such as `"a" or "b"`.
 func quoteAlternatives(names []string) string {
-	return strings.Join(convert(names, strconv.Quote), " or ")
+	return strings.Join(mapSlice(names, strconv.Quote), " or ")
 }
 
 // withServicePrefix returns the names that consist of a service prefix and consumer, such as shop/billing for

@@ -71,13 +71,13 @@ func outboxPurgeCommand(app *cli.App) *cobra.Command {
 	})
 }
 
-// purgeCommand completes cmd with its help, its RunE and a flag for each kind, which sets that kind's age. chunk
+// purgeCommand completes cmd with its help, its RunE and a flag for each kind, which sets that kind's age. purgeChunk
 // deletes up to database.PurgeChunk rows of each kind, and returns the number of deleted rows.
 func purgeCommand(
 	app *cli.App,
 	cmd *cobra.Command,
 	kinds []*purgeKind,
-	chunk func(context.Context, *database.DB) (int64, error),
+	purgeChunk func(context.Context, *database.DB) (int64, error),
 ) *cobra.Command {
 	cmd.Long = cmd.Short + ". Specify at least one age."
 	for _, kind := range kinds {
@@ -114,20 +114,20 @@ func purgeCommand(
 
 			// A pace depends only on the dialect, so the inbox's unit of work also serves the outbox's purge.
 			pace := purge.NewPace(db.Inbox.UnitOfWork())
-			return purgeAll(ctx, app, cmd, pace, func() (int64, error) { return chunk(ctx, db) })
+			return purgeAll(ctx, app, cmd, pace, func() (int64, error) { return purgeChunk(ctx, db) })
 		})
 	}
 
 	return app.WithYesFlag(cmd)
 }
 
-// purgeAll calls chunk until it deletes fewer than database.PurgeChunk rows, prints the total, and writes an audit
+// purgeAll calls purgeChunk until it deletes fewer than database.PurgeChunk rows, prints the total, and writes an audit
 // line. It does not wait for a call that deletes nothing: on a busy database, more rows reach their age during every
 // call, so the command would never end.
 //
 // SQLite has a single write lock, which the service needs too. There, pace sleeps after each chunk for as long as the
 // chunk took.
-func purgeAll(ctx context.Context, app *cli.App, cmd *cobra.Command, pace *purge.Pace, chunk func() (int64, error)) error {
+func purgeAll(ctx context.Context, app *cli.App, cmd *cobra.Command, pace *purge.Pace, purgeChunk func() (int64, error)) error {
 	var total int64
 	defer func() { app.AuditCommand(cmd, int(total)) }() // also after an error
 
@@ -136,7 +136,7 @@ func purgeAll(ctx context.Context, app *cli.App, cmd *cobra.Command, pace *purge
 		var err error
 		more = pace.Do(ctx, func() bool {
 			var n int64
-			n, err = chunk()
+			n, err = purgeChunk()
 			total += n
 			if err != nil {
 				return false

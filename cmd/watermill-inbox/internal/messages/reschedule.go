@@ -11,7 +11,7 @@ import (
 
 // rescheduleCommand returns "inbox reschedule" or "outbox reschedule", which changes the due time of messages. The
 // code calls a reschedule or a cancellation an amendment. Both share the flags of amendmentSelection, and
-// runAmendment, which selects the messages, asks for confirmation and changes them.
+// cancelOrReschedule, which selects the messages, asks for confirmation and changes them.
 func rescheduleCommand(app *cli.App, b messageBox) *cobra.Command {
 	var s amendmentSelection
 
@@ -35,7 +35,7 @@ position in its ordering key, so later messages with that key wait for it.` + b.
 			return cli.Usagef("specify either --at or --in; see %s --help", cmd.CommandPath())
 		}
 
-		// runAmendment calls due with the database's time, so that --in does not depend on this machine's clock.
+		// cancelOrReschedule calls due with the database's time, so that --in does not depend on this machine's clock.
 		due := func(now time.Time) time.Time { return now.Add(time.Duration(*in)) }
 		if cmd.Flags().Changed("at") {
 			t, err := parseTime("--at", *at)
@@ -45,7 +45,7 @@ position in its ordering key, so later messages with that key wait for it.` + b.
 			due = func(time.Time) time.Time { return t }
 		}
 
-		return runAmendment(cmd, args, app, b, s, due)
+		return cancelOrReschedule(cmd, args, app, b, s, due)
 	}
 
 	return app.WithYesFlag(cmd)

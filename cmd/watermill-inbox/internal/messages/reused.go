@@ -15,9 +15,9 @@ import (
 // repeat the other message's effect. Replay therefore applies to such a row only if the user gives its number.
 
 // reusedRows returns the "reused-" rows among rows, which it leaves unchanged. It returns nil unless o is a replay,
-// the only operation with guardsReused, because only a replay can repeat an effect.
+// the only operation with requiresNumberForReused, because only a replay can repeat an effect.
 func (o operation) reusedRows(rows []rowStatus) []rowStatus {
-	if !o.guardsReused {
+	if !o.requiresNumberForReused {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(rows), func(row rowStatus) bool { return !isReused(row) })

@@ -35,7 +35,7 @@ type searcher struct {
 	reader   *search.Reader
 	progress *cli.Progress
 
-	// searched counts the candidates that matching has finished with, whether or not they matched.
+	// searched counts the candidates that matchingRows has finished with, whether or not they matched.
 	searched int
 	// lastSeq is the seq of the last such candidate. A search can continue after it without missing a match.
 	lastSeq int64
@@ -59,13 +59,13 @@ func newSearcher(app *cli.App, db *database.DB, box optional.Box, q search.Query
 	}
 }
 
-// matching yields the candidates that match the search, or all of them if s is nil. seqOf returns a row's seq. An
+// matchingRows yields the candidates that match the search, or all of them if s is nil. seqOf returns a row's seq. An
 // error ends the sequence.
 //
-// After each candidate, matching updates s.searched and s.lastSeq, and reports the progress on standard error. For a
-// match, that happens only when the caller's loop asks for the next row. If the caller fails while it handles a
+// After each candidate, matchingRows updates s.searched and s.lastSeq, and reports the progress on standard error. For
+// a match, that happens only when the caller's loop asks for the next row. If the caller fails while it handles a
 // match, s.lastSeq is therefore still before that row, and a continued search finds the row again.
-func matching[Row any](ctx context.Context, s *searcher, candidates []Row, seqOf func(Row) int64) iter.Seq2[Row, error] {
+func matchingRows[Row any](ctx context.Context, s *searcher, candidates []Row, seqOf func(Row) int64) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		if s == nil {
 			for _, row := range candidates {
@@ -79,7 +79,7 @@ func matching[Row any](ctx context.Context, s *searcher, candidates []Row, seqOf
 		// The reader yields exactly one message for each seq, in the same order, even if the row was deleted
 		// meanwhile. The message m therefore belongs to candidates[i].
 		i := 0
-		for m, err := range s.reader.Messages(ctx, convert(candidates, seqOf)) {
+		for m, err := range s.reader.Messages(ctx, mapSlice(candidates, seqOf)) {
 			row := candidates[i]
 			if err != nil {
 				yield(row, err)
@@ -118,7 +118,7 @@ func listMatches[Row any](ctx context.Context, s *searcher, afterSeq int64, limi
 			return nil, err
 		}
 
-		for row, err := range matching(ctx, s, candidates, seqOf) {
+		for row, err := range matchingRows(ctx, s, candidates, seqOf) {
 			if err != nil {
 				return nil, err
 			}
@@ -139,18 +139,18 @@ func listMatches[Row any](ctx context.Context, s *searcher, afterSeq int64, limi
 }
 
 // recordMatch records a row that a list command will print. A command that fails prints no rows, so explainStop
-// reports the recorded ones instead. explainList also uses them to recognize an empty result.
+// reports the recorded ones instead. finishList also uses them to recognize an empty result.
 func (s *searcher) recordMatch(seq int64) {
 	if s != nil {
 		s.matchedSeqs = append(s.matchedSeqs, seq)
 	}
 }
 
-// explainList ends a list command: it prints the notes about the search, and returns the command's error. state is
+// finishList ends a list command: it prints the notes about the search, and returns the command's error. state is
 // the value of --state, and err is the error with which the command has failed, if any.
 //
 // If an interrupt has canceled ctx during a failed search, it returns the context's error instead of err.
-func (s *searcher) explainList(ctx context.Context, state string, err error) error {
+func (s *searcher) finishList(ctx context.Context, state string, err error) error {
 	if s == nil {
 		return err
 	}
@@ -176,7 +176,7 @@ func (s *searcher) explainStop(state string) {
 	}
 
 	s.suggestIgnoreCase()
-	numbers := strings.Join(convert(s.matchedSeqs, func(seq int64) string { return strconv.FormatInt(seq, 10) }), ", ")
+	numbers := strings.Join(mapSlice(s.matchedSeqs, func(seq int64) string { return strconv.FormatInt(seq, 10) }), ", ")
 	s.app.Notef("The search stopped after %s. Numbers of the matches so far: %s. To continue, add --after %d",
 		s.describe(state), cmp.Or(numbers, "none"), s.lastSeq)
 }

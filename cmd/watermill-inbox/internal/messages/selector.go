@@ -122,7 +122,7 @@ func (s Selector) inOutbox(ctx context.Context, db *database.DB) (bool, error) {
 		return false, nil
 	}
 
-	l, isLookup := s.lookup()
+	l, isLookup := s.asLookup()
 	switch {
 	case isLookup:
 		return nonEmpty(db.Outbox.Find(ctx, l))
@@ -131,7 +131,7 @@ func (s Selector) inOutbox(ctx context.Context, db *database.DB) (bool, error) {
 		matches := func(name string) bool {
 			// "outbox pause" also accepts a prefix, such as "orders.*". No topic has that name, so the value counts
 			// as found if the new pause would cover an existing topic.
-			wouldCover := s.cmd.Name() == "pause" && outboxBox.matches(s.value, name)
+			wouldCover := s.cmd.Name() == "pause" && outboxBox.pauseCovers(s.value, name)
 			return name == s.value || wouldCover
 		}
 		return slices.ContainsFunc(names, matches), err
@@ -155,7 +155,7 @@ func (s Selector) inInbox(ctx context.Context, app *cli.App, db *database.DB) (b
 		return false, nil
 	}
 
-	l, isLookup := s.lookup()
+	l, isLookup := s.asLookup()
 	switch {
 	case isLookup:
 		return nonEmpty(db.Inbox.Find(ctx, l))
@@ -174,7 +174,7 @@ func (s Selector) inInbox(ctx context.Context, app *cli.App, db *database.DB) (b
 	// are the values of "inbox list --state" that storedList serves, because the store has no list for them.
 	switch state := strings.ToLower(s.flagValue("state")); state {
 	case statePending, stateBlocked, statePaused, stateScheduled, stateRunning, stateProcessed, stateCanceled, stateEdited, stateAny:
-		return nonEmpty(storedList(state).read(ctx, app, db, f, nil))
+		return nonEmpty(storedList(state).readMatches(ctx, app, db, f, nil))
 	}
 
 	// With any other --state, or without that flag, the command works on the store's own lists: dead messages,
@@ -185,11 +185,11 @@ func (s Selector) inInbox(ctx context.Context, app *cli.App, db *database.DB) (b
 	return len(dead)+len(waiting)+len(failing) > 0, errors.Join(deadErr, waitingErr, failingErr)
 }
 
-// lookup returns the argument of Find, and true if the selector is an ID, an idempotency key or the tenant of a key.
+// asLookup returns the argument of Find, and true if the selector is an ID, an idempotency key or the tenant of a key.
 // For other selectors it returns false, and the Lookup must not be used.
 //
 // A key is unique only within its tenant, so the selectors of --key and --tenant both look up the pair.
-func (s Selector) lookup() (inbox.Lookup, bool) {
+func (s Selector) asLookup() (inbox.Lookup, bool) {
 	if key := s.flagValue("key"); key != "" && (s.kind == "key" || s.kind == "tenant") {
 		return inbox.Lookup{IdempotencyKey: key, Tenant: s.flagValue("tenant")}, true
 	}

@@ -125,10 +125,10 @@ func readInboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq in
 		return nil, fmt.Errorf("read message %d: %w", seq, err)
 	}
 	if status.state == "" {
-		return nil, notFound(app, seq)
+		return nil, reportNotFound(app, seq)
 	}
 	if status.state != stateEdited || status.erased {
-		return nil, cannotShow(app, status)
+		return nil, reportCannotShow(app, status)
 	}
 
 	original, err := db.Inbox.ReadEdited(ctx, seq)
@@ -144,7 +144,7 @@ func readInboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq in
 func readOutboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq int64) ([]byte, error) {
 	row, err := db.Outbox.Read(ctx, seq)
 	if errors.Is(err, outboxstore.ErrNoRow) {
-		return nil, notFound(app, seq)
+		return nil, reportNotFound(app, seq)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read message %d: %w", seq, err)
@@ -155,7 +155,7 @@ func readOutboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq i
 		if err != nil {
 			return nil, err
 		}
-		return nil, cannotShow(app, withStatus[0].status)
+		return nil, reportCannotShow(app, withStatus[0].status)
 	}
 
 	return row.Envelope.Message.Payload, nil

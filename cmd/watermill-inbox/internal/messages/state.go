@@ -45,25 +45,25 @@ type rowStatus struct {
 	seq      int64
 	state    string // empty if the row does not exist
 	consumer string // inbox only
-	// dead reports whether the row is stored as dead. state can still be "running" or "processed",
+	// storedAsDead reports whether the row is stored as dead. state can still be "running" or "processed",
 	// if the broker redelivered the message after it died.
-	dead bool
-	// delayed reports whether the row has a future due time that a retry command can set to now.
-	delayed bool
-	// waiting reports whether the row is an unfinished inbox message that has failed, or that came
+	storedAsDead bool
+	// canRetryNow reports whether the row has a future due time that a retry command can set to now.
+	canRetryNow bool
+	// canGiveUp reports whether the row is an unfinished inbox message that has failed, or that came
 	// from a broker and was replayed or is blocked by its ordering key. "inbox give-up" applies to
 	// these rows.
-	waiting bool
-	// failed reports whether the row has a failed attempt since it was stored, replayed or requeued.
-	failed bool
-	erased bool
+	canGiveUp bool
+	// hasFailedAttempt reports whether the row has a failed attempt since it was stored, replayed or requeued.
+	hasFailedAttempt bool
+	erased           bool
 	// reused reports whether the row is an inbox row whose ID starts with "reused-". Such a row holds a payload that
 	// arrived with the ID of another message.
 	reused bool
 }
 
-// isHealthyAndDue reports whether a message in this state is unclaimed, is due, and has not failed.
-func isHealthyAndDue(state string) bool {
+// isDueWithoutFailure reports whether a message in this state is unclaimed, is due, and has not failed.
+func isDueWithoutFailure(state string) bool {
 	return state == statePending || state == stateBlocked || state == statePaused
 }
 
@@ -100,7 +100,7 @@ type outboxRow struct {
 // counts failures, which for the outbox are the broker's rejections.
 func withOutboxStatus(ctx context.Context, db *database.DB, rows ...outboxstore.Row) ([]outboxRow, error) {
 	now := outboxTime(ctx, db, rows...)
-	found := convert(rows, func(row outboxstore.Row) inbox.Finding {
+	found := mapSlice(rows, func(row outboxstore.Row) inbox.Finding {
 		f := inbox.Finding{
 			State:    msgstate.Of(string(row.State)),
 			Seq:      row.Seq,
@@ -122,12 +122,12 @@ func withOutboxStatus(ctx context.Context, db *database.DB, rows ...outboxstore.
 	result := make([]outboxRow, len(rows))
 	for i, row := range rows {
 		status := rowStatus{
-			seq:     row.Seq,
-			state:   found[i].StateName(),
-			dead:    row.State == outboxstore.Dead,
-			failed:  row.Rejections > 0,
-			erased:  row.Erased,
-			delayed: row.State == outboxstore.Pending && row.Envelope.DueAt.After(now),
+			seq:              row.Seq,
+			state:            found[i].StateName(),
+			storedAsDead:     row.State == outboxstore.Dead,
+			hasFailedAttempt: row.Rejections > 0,
+			erased:           row.Erased,
+			canRetryNow:      row.State == outboxstore.Pending && row.Envelope.DueAt.After(now),
 		}
 		result[i] = outboxRow{Row: row, status: status}
 	}
@@ -138,7 +138,7 @@ func withOutboxStatus(ctx context.Context, db *database.DB, rows ...outboxstore.
 // waitingStatuses is like withOutboxStatus for waiting inbox rows.
 func waitingStatuses(ctx context.Context, db *database.DB, rows []inboxstore.WaitingRow) ([]rowStatus, error) {
 	now := waitingTime(ctx, db, rows...)
-	found := convert(rows, func(row inboxstore.WaitingRow) inbox.Finding {
+	found := mapSlice(rows, func(row inboxstore.WaitingRow) inbox.Finding {
 		return inbox.Finding{
 			State:    inbox.StateWaiting,
 			Seq:      row.Seq,
@@ -153,14 +153,14 @@ func waitingStatuses(ctx context.Context, db *database.DB, rows []inboxstore.Wai
 		return nil, err
 	}
 
-	return convert(found, func(f inbox.Finding) rowStatus {
+	return mapSlice(found, func(f inbox.Finding) rowStatus {
 		return rowStatus{
-			seq:      f.Seq,
-			consumer: f.Consumer,
-			state:    f.StateName(),
-			delayed:  f.At.After(now),
-			waiting:  true,
-			failed:   f.Attempts > 0,
+			seq:              f.Seq,
+			consumer:         f.Consumer,
+			state:            f.StateName(),
+			canRetryNow:      f.At.After(now),
+			canGiveUp:        true,
+			hasFailedAttempt: f.Attempts > 0,
 		}
 	}), nil
 }
@@ -240,7 +240,7 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 		if _, original := rowformat.OriginalOwner(row.Queue); original {
 			s.state = stateEdited
 		}
-		return withMarks(ctx, db, s, row)
+		return correctedByMarks(ctx, db, s, row)
 	}
 
 	// Find adds what the row does not show: the database's time, a block or pause, and a redelivery.
@@ -258,14 +258,14 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 		now = found[0].Now
 	}
 
-	// Unlike s.failed, failedBefore also covers a row that has an error but no counted attempt. The retry queue holds
-	// the stored messages that came from a broker, which count as waiting even if they have never failed. An
-	// unclaimed row is stored as "accepted", and row.At is its due time.
+	// Unlike s.hasFailedAttempt, failedBefore also covers a row that has an error but no counted attempt. The retry
+	// queue holds the stored messages that came from a broker, which count as waiting even if they have never failed.
+	// An unclaimed row is stored as "accepted", and row.At is its due time.
 	failedBefore := row.Attempts > 0 || row.LastError != ""
-	s.waiting = row.State != "dead" && (failedBefore || rowformat.IsRetryQueue(row.Queue))
-	s.dead = row.State == "dead"
-	s.failed = row.Attempts > 0
-	s.delayed = row.State == "accepted" && failedBefore && row.At.After(now)
+	s.canGiveUp = row.State != "dead" && (failedBefore || rowformat.IsRetryQueue(row.Queue))
+	s.storedAsDead = row.State == "dead"
+	s.hasFailedAttempt = row.Attempts > 0
+	s.canRetryNow = row.State == "accepted" && failedBefore && row.At.After(now)
 
 	s.state = inbox.Finding{State: msgstate.Of(row.State), Attempts: row.Attempts, At: row.At, Now: now}.StateName()
 
@@ -275,7 +275,7 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 		switch {
 		case f.State == inbox.StateHandled && f.Seq == 0:
 			s.state = stateProcessed
-			s.waiting = false
+			s.canGiveUp = false
 		case f.State == inbox.StateRunning:
 			s.state = stateRunning
 		case f.Seq == seq && s.state == statePending: // Find knows whether it is blocked or paused
@@ -286,9 +286,9 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	return s, nil
 }
 
-// withMarks returns s, the status of a finished inbox row, corrected if the message was canceled or erased. The row
-// itself shows neither, so withMarks takes both facts from Find.
-func withMarks(ctx context.Context, db *database.DB, s rowStatus, row msgrow.Row) (rowStatus, error) {
+// correctedByMarks returns s, the status of a finished inbox row, corrected if the message was canceled or erased. The
+// row itself shows neither, so correctedByMarks takes both facts from Find.
+func correctedByMarks(ctx context.Context, db *database.DB, s rowStatus, row msgrow.Row) (rowStatus, error) {
 	l := inbox.Lookup{MessageID: row.MessageID}
 	if l.Validate() != nil {
 		return s, nil //nolint:nilerr // a row with an invalid ID cannot be looked up

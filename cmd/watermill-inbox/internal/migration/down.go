@@ -43,7 +43,7 @@ messages.`,
 
 				// Unlike "migrate status", this command succeeds even if the resulting schema is missing or
 				// incompatible.
-				_, err = showVersion(ctx, app, db)
+				_, err = printSchemaStatus(ctx, app, db)
 				return err
 			})
 		},
@@ -54,7 +54,7 @@ messages.`,
 }
 
 // dropTables asks for confirmation, and rolls back all migrations, which drops the tables with their messages.
-// audited writes the audit line.
+// runAndAudit writes the audit line.
 func dropTables(ctx context.Context, app *cli.App, db *database.DB) error {
 	names := db.Dialect.Names()
 	err := app.Confirm(ctx, "drop the tables %s, %s, %s, %s and %s.\n"+
@@ -64,10 +64,10 @@ func dropTables(ctx context.Context, app *cli.App, db *database.DB) error {
 		return err
 	}
 
-	return audited(ctx, app, db, "migrate down", func() error { return migrate.Down(ctx, db.DB, db.Dialect) })
+	return runAndAudit(ctx, app, db, "migrate down", func() error { return migrate.Down(ctx, db.DB, db.Dialect) })
 }
 
-// rollBackTo asks for confirmation, and rolls back the migrations whose number is greater than version. audited
+// rollBackTo asks for confirmation, and rolls back the migrations whose number is greater than version. runAndAudit
 // writes the audit line.
 func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int64) error {
 	current, err := migrate.Version(ctx, db.DB, db.Dialect)
@@ -93,5 +93,5 @@ func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int6
 		return err
 	}
 
-	return audited(ctx, app, db, "migrate down", func() error { return migrate.BackTo(ctx, db.DB, db.Dialect, version) })
+	return runAndAudit(ctx, app, db, "migrate down", func() error { return migrate.BackTo(ctx, db.DB, db.Dialect, version) })
 }

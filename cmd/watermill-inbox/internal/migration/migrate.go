@@ -62,7 +62,7 @@ must apply them. The exit code is 1 if the resulting schema is incompatible with
 
 			return db.Run(cmd.Context(), func(ctx context.Context, db *database.DB) error {
 				up := func() error { return migrate.Up(ctx, db.DB, db.Dialect) }
-				if err := audited(ctx, app, db, "migrate up", up); err != nil {
+				if err := runAndAudit(ctx, app, db, "migrate up", up); err != nil {
 					return err
 				}
 				warnIfSkipped(ctx, app, db)
@@ -73,7 +73,7 @@ must apply them. The exit code is 1 if the resulting schema is incompatible with
 					}
 				}
 
-				return showStatus(ctx, app, db)
+				return printStatusAndRequireCompatible(ctx, app, db)
 			})
 		},
 	}
@@ -87,7 +87,7 @@ must apply them. The exit code is 1 if the resulting schema is incompatible with
 func warnIfSkipped(ctx context.Context, app *cli.App, db *database.DB) {
 	version, err := migrate.Version(ctx, db.DB, db.Dialect)
 	if err != nil {
-		return // showStatus reports an unreadable history
+		return // printStatusAndRequireCompatible reports an unreadable history
 	}
 
 	next := version + 1
@@ -125,10 +125,10 @@ func buildIndexes(ctx context.Context, app *cli.App, db *database.DB) error {
 	return err
 }
 
-// audited runs change, which applies or rolls back migrations, and returns its error. It writes an audit line if the
-// number of the latest applied migration has changed. It does so even after an error, because the migrations before
+// runAndAudit runs change, which applies or rolls back migrations, and returns its error. It writes an audit line if
+// the number of the latest applied migration has changed. It does so even after an error, because the migrations before
 // the failed one have taken effect.
-func audited(ctx context.Context, app *cli.App, db *database.DB, action string, change func() error) error {
+func runAndAudit(ctx context.Context, app *cli.App, db *database.DB, action string, change func() error) error {
 	before, _ := migrate.Version(ctx, db.DB, db.Dialect) // change reports an unreadable history
 	err := change()
 

@@ -36,10 +36,10 @@ type schemaJSON struct {
 	MissingIndexes []string `json:"missing_indexes,omitempty"`
 }
 
-// showVersion prints the schema's status and its missing indexes. current reports whether the schema is compatible
-// with this release, even if optional migrations are missing. An incompatible schema is not an error, so that the
-// caller decides whether the command fails.
-func showVersion(ctx context.Context, app *cli.App, db *database.DB) (current bool, err error) {
+// printSchemaStatus prints the schema's status and its missing indexes. current reports whether the schema is
+// compatible with this release, even if optional migrations are missing. An incompatible schema is not an error, so
+// that the caller decides whether the command fails.
+func printSchemaStatus(ctx context.Context, app *cli.App, db *database.DB) (current bool, err error) {
 	s := schemaJSON{Dialect: db.Dialect.Name, Wanted: dialect.SchemaVersion}
 	s.Version, err = db.SchemaVersion(ctx)
 	if err != nil {
@@ -159,15 +159,15 @@ func statusCommand(app *cli.App) *cobra.Command {
 The exit code is 1 if the tables are missing or incompatible with this release.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-				return showStatus(ctx, app, db)
+				return printStatusAndRequireCompatible(ctx, app, db)
 			})
 		},
 	}
 }
 
-// showStatus prints the schema version and fails if the schema is incompatible with this release.
-func showStatus(ctx context.Context, app *cli.App, db *database.DB) error {
-	current, err := showVersion(ctx, app, db)
+// printStatusAndRequireCompatible prints the schema version and fails if the schema is incompatible with this release.
+func printStatusAndRequireCompatible(ctx context.Context, app *cli.App, db *database.DB) error {
+	current, err := printSchemaStatus(ctx, app, db)
 	if err != nil {
 		return err
 	}

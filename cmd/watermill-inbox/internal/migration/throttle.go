@@ -43,7 +43,7 @@ For another migration tool, use "migrate print --throttle".`,
 				}
 
 				app.Notef("The throttle tables and indexes are ready.")
-				return showStatus(ctx, app, db)
+				return printStatusAndRequireCompatible(ctx, app, db)
 			})
 		},
 	}

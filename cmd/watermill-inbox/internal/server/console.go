@@ -18,9 +18,9 @@ import (
 
 // ConsoleConfig holds the flags of the console command.
 type ConsoleConfig struct {
-	listen, UserHeader string
-	ReadOnly           bool
-	user               string // the user who started the program; changes are logged under this name unless UserHeader is set
+	listenAddress, UserHeader string
+	ReadOnly                  bool
+	user                      string // the user who started the program; changes are logged under this name unless UserHeader is set
 }
 
 // ConsoleCommand returns the console command.
@@ -46,7 +46,7 @@ By default, the console accepts only localhost or a loopback IP address in the H
 	}
 
 	f := cmd.Flags()
-	f.StringVar(&c.listen, "listen", "127.0.0.1:9465", "address to listen on")
+	f.StringVar(&c.listenAddress, "listen", "127.0.0.1:9465", "address to listen on")
 	f.BoolVar(&c.ReadOnly, "read-only", false, "disable all changes and hide payloads and metadata")
 	f.StringVar(&c.UserHeader, "user-header", "",
 		"header in which an authenticating proxy passes the user name, such as X-Forwarded-User")
@@ -71,7 +71,7 @@ func runConsole(ctx context.Context, app *cli.App, db *database.DB, c ConsoleCon
 		return err
 	}
 
-	server, err := listen(app, c.listen, handler)
+	server, err := listen(app, c.listenAddress, handler)
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func runConsole(ctx context.Context, app *cli.App, db *database.DB, c ConsoleCon
 	if !loopback && allowsAnonymousChanges {
 		_ = server.listener.Close()
 		return cli.Usagef("--listen %q would expose the console to other machines without authentication; listen on 127.0.0.1, set --read-only, or use an authenticating proxy with --user-header",
-			output.Clean(c.listen, output.MaxQuoted))
+			output.Clean(c.listenAddress, output.MaxQuoted))
 	}
 
 	server.WriteTimeout = time.Minute // allows large payload downloads

@@ -25,8 +25,8 @@ type ForwardConfig struct {
 	URL, Exchange, routingKey string
 	files                     brokerFiles
 	allowUnroutable           bool
-	listen                    string
-	level                     string
+	listenAddress             string
+	logLevel                  string
 	version                   string // program version for the startup log
 	keepForwarded, keepDead   *config.Age
 }
@@ -127,9 +127,9 @@ func (c *ForwardConfig) addFlags(f *pflag.FlagSet) {
 	f.BoolVar(&c.allowUnroutable, "allow-unroutable", false,
 		"treat a message as published even if it is not routed to any queue")
 
-	f.StringVar(&c.listen, "listen", "",
+	f.StringVar(&c.listenAddress, "listen", "",
 		"address on which to serve /healthz, /readyz and /metrics, such as :9464 (default: disabled)")
-	f.StringVar(&c.level, "log-level", "info", "minimum log level: debug, info, warn or error")
+	f.StringVar(&c.logLevel, "log-level", "info", "minimum log level: debug, info, warn or error")
 
 	f.StringVar(&c.Owner, "owner", "",
 		"name recorded on the rows that this forwarder leases (default: host name, process ID and a random suffix)")
@@ -156,7 +156,7 @@ func (c *ForwardConfig) addFlags(f *pflag.FlagSet) {
 // runForwarder validates the settings, and publishes the outbox until ctx is canceled. The purge loop
 // and the endpoints of --listen run beside the forwarder.
 func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardConfig) (err error) {
-	logger, err := app.Logger(c.level)
+	logger, err := app.Logger(c.logLevel)
 	if err != nil {
 		return err
 	}
@@ -170,7 +170,7 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 		}
 	}
 
-	if err := c.files.check(app, c.URL); err != nil {
+	if err := c.files.validate(app, c.URL); err != nil {
 		return err
 	}
 
@@ -212,8 +212,8 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 		wg.Wait()
 	}()
 
-	if c.listen != "" {
-		server, err := listen(app, c.listen, Endpoints(db, publisher, metrics.Handler))
+	if c.listenAddress != "" {
+		server, err := listen(app, c.listenAddress, Endpoints(db, publisher, metrics.Handler))
 		if err != nil {
 			return err
 		}
@@ -274,7 +274,7 @@ func (c ForwardConfig) Publisher() rabbitmq.PublisherConfig {
 		ConfirmTimeout:  confirmTimeout,
 	}
 
-	if c.files.credentials != "" {
+	if c.files.credentialsPath != "" {
 		cfg.Credentials = c.files.readCredentials
 	}
 

@@ -20,19 +20,19 @@ import (
 // brokerFiles holds the paths of the credentials and TLS files for RabbitMQ. An empty path means that the flag is not
 // set. The files are read again for each connection, so they can be rotated without a restart.
 type brokerFiles struct {
-	credentials string
-	ca          string
-	cert        string
-	key         string
+	credentialsPath string
+	caPath          string
+	certPath        string
+	keyPath         string
 }
 
 func (b *brokerFiles) addFlags(f *pflag.FlagSet) {
-	f.StringVar(&b.credentials, "amqp-credentials-file", "",
+	f.StringVar(&b.credentialsPath, "amqp-credentials-file", "",
 		"file that contains user:password on one line without percent-encoding, read for each connection (default: the credentials in the URL)")
-	f.StringVar(&b.ca, "amqp-ca-file", "",
+	f.StringVar(&b.caPath, "amqp-ca-file", "",
 		"PEM file of the CA certificates that verify RabbitMQ, read for each connection (default: the system's)")
-	f.StringVar(&b.cert, "amqp-cert-file", "", "PEM file of the TLS client certificate, read for each connection")
-	f.StringVar(&b.key, "amqp-key-file", "", "PEM file of the client certificate's private key, read for each connection")
+	f.StringVar(&b.certPath, "amqp-cert-file", "", "PEM file of the TLS client certificate, read for each connection")
+	f.StringVar(&b.keyPath, "amqp-key-file", "", "PEM file of the client certificate's private key, read for each connection")
 }
 
 // addBrokerSecrets registers the URLs in list, the value of --amqp-url, for redaction from errors and logs. It skips
@@ -49,17 +49,17 @@ func addBrokerSecrets(app *cli.App, list string) {
 	}
 }
 
-// check reads the files once, so that a wrong path or format fails at startup.
+// validate reads the files once, so that a wrong path or format fails at startup.
 //
 // list is the value of --amqp-url, which can hold several URLs.
-func (b *brokerFiles) check(app *cli.App, list string) error {
-	if b.credentials != "" {
+func (b *brokerFiles) validate(app *cli.App, list string) error {
+	if b.credentialsPath != "" {
 		if _, _, err := b.readCredentials(context.Background()); err != nil {
 			return cli.Usagef("%s cannot be used: %w", app.Source("amqp-credentials-file"), err)
 		}
 	}
 
-	if b.ca != "" {
+	if b.caPath != "" {
 		if err := b.checkCA(); err != nil {
 			return cli.Usagef("%s cannot be used: %w", app.Source("amqp-ca-file"), withoutPath(err))
 		}
@@ -67,17 +67,17 @@ func (b *brokerFiles) check(app *cli.App, list string) error {
 
 	cert := app.Source("amqp-cert-file")
 	key := app.Source("amqp-key-file")
-	if (b.cert == "") != (b.key == "") {
+	if (b.certPath == "") != (b.keyPath == "") {
 		return cli.Usagef("%s and %s must be set together", cert, key)
 	}
 
-	if b.cert != "" {
+	if b.certPath != "" {
 		if err := b.checkKeyPair(); err != nil {
 			return cli.Usagef("%s and %s cannot be used: %w", cert, key, withoutPath(err))
 		}
 	}
 
-	hasTLSFiles := b.ca != "" || b.cert != ""
+	hasTLSFiles := b.caPath != "" || b.certPath != ""
 	if hasTLSFiles && strings.HasPrefix(strings.ToLower(amqpurl.Split(list)[0]), "amqp://") {
 		return cli.Usagef("%s starts with amqp://, which does not use the TLS files; use amqps://", app.Source("amqp-url"))
 	}
@@ -87,7 +87,7 @@ func (b *brokerFiles) check(app *cli.App, list string) error {
 
 // checkCA returns an error unless the file of --amqp-ca-file is readable and contains a PEM certificate.
 func (b *brokerFiles) checkCA() error {
-	pem, err := input.ReadFile(b.ca, input.MaxSettings)
+	pem, err := input.ReadFile(b.caPath, input.MaxSettings)
 	if err != nil {
 		return err
 	}
@@ -101,12 +101,12 @@ func (b *brokerFiles) checkCA() error {
 // checkKeyPair returns an error unless the files of --amqp-cert-file and --amqp-key-file are readable and contain a
 // certificate and its private key.
 func (b *brokerFiles) checkKeyPair() error {
-	cert, err := input.ReadFile(b.cert, input.MaxSettings)
+	cert, err := input.ReadFile(b.certPath, input.MaxSettings)
 	if err != nil {
 		return err
 	}
 
-	key, err := input.ReadFile(b.key, input.MaxSettings)
+	key, err := input.ReadFile(b.keyPath, input.MaxSettings)
 	if err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func withoutPath(err error) error {
 
 // readCredentials reads the credentials file. Its errors never quote the file's content.
 func (b *brokerFiles) readCredentials(context.Context) (username, password string, err error) {
-	content, err := input.ReadFile(b.credentials, input.MaxSettings)
+	content, err := input.ReadFile(b.credentialsPath, input.MaxSettings)
 	if err != nil {
 		return "", "", withoutPath(err)
 	}
@@ -157,7 +157,7 @@ func (b *brokerFiles) readCredentials(context.Context) (username, password strin
 // parameters.
 func (b *brokerFiles) withTLS(list string) string {
 	params := url.Values{}
-	for name, path := range map[string]string{"cacertfile": b.ca, "certfile": b.cert, "keyfile": b.key} {
+	for name, path := range map[string]string{"cacertfile": b.caPath, "certfile": b.certPath, "keyfile": b.keyPath} {
 		if path != "" {
 			params.Set(name, path)
 		}

@@ -16,8 +16,8 @@ import (
 type Metrics struct {
 	provider *sdk.MeterProvider
 	Handler  http.Handler
-	// stop ends [outboxstore.Store.Observe], which reports the outbox's gauges and saves its activity counts.
-	stop func()
+	// stopObserving ends [outboxstore.Store.Observe], which reports the outbox's gauges and saves its activity counts.
+	stopObserving func()
 }
 
 // NewMetrics starts to observe the outbox, and returns its metrics. Observing also saves the activity counts that
@@ -34,14 +34,14 @@ func NewMetrics(outbox *outboxstore.Store) (*Metrics, error) {
 
 	// With ContinueOnError, a metric that cannot be collected does not fail the whole scrape.
 	return &Metrics{
-		provider: provider,
-		Handler:  promhttp.HandlerFor(registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}),
-		stop:     outbox.Observe(provider),
+		provider:      provider,
+		Handler:       promhttp.HandlerFor(registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}),
+		stopObserving: outbox.Observe(provider),
 	}, nil
 }
 
 // Close stops observing the outbox, and shuts down the meter provider.
 func (m *Metrics) Close() {
-	m.stop()
+	m.stopObserving()
 	_ = m.provider.Shutdown(context.Background())
 }
