@@ -55,7 +55,7 @@ func (d messageDetail) Cancelable() bool {
 // explanation.
 func (c *console) cancelEach(ctx context.Context, b *box, total *changeResult, seqs []int64) error {
 	for _, seq := range slices.Compact(slices.Sorted(slices.Values(seqs))) {
-		total.Asked++
+		total.counts.Asked++
 		_, whyUnchanged, err := b.changeByID(ctx, seq, "canceled", c.storeOf(b).Cancel)
 		if err != nil {
 			return err
@@ -63,7 +63,7 @@ func (c *console) cancelEach(ctx context.Context, b *box, total *changeResult, s
 
 		switch {
 		case whyUnchanged == "":
-			total.Changed.Changed++
+			total.counts.Changed++
 		case len(total.Unchanged) < maxReread:
 			total.Unchanged = append(total.Unchanged, whyUnchanged)
 		}

@@ -54,10 +54,10 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 		}
 	}
 
-	// The searcher compares payloads and metadata, and is nil if the filter has no search. It prepares 0 excerpts of
-	// matches, because the result page shows none.
 	extendWriteDeadline(w)
-	s := newSearcher(c, o.box, o.filter, changeTimeLimit, 0)
+
+	const excerpts = 0 // the result page shows no matches
+	s := newSearcher(c, o.box, o.filter, changeTimeLimit, excerpts)
 	result, err := c.applyWorkOrder(r.Context(), o, s)
 
 	// An action that fails may have changed some messages, so its result is logged and shown too.
@@ -70,9 +70,9 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 	}
 
 	// The Continue button submits the work order again, so the work order carries the totals and the position.
-	o.Asked += result.Asked
-	o.Changed += result.Changed.Changed
-	o.Skipped += result.Skipped
+	o.Asked += result.counts.Asked
+	o.Changed += result.counts.Changed
+	o.Skipped += result.counts.Skipped
 	o.filter.after = result.continueAfter
 
 	// o.listedSeqs holds the numbers that the user has confirmed, and result.visitedSeqs those that this request has
@@ -106,14 +106,14 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 		"Search":    s,
 		"Reached":   result.continueAfter.seq,
 		"Unchanged": result.Unchanged,
-		"Others":    result.Asked - result.Changed.Changed - len(result.Unchanged),
+		"Others":    result.counts.Asked - result.counts.Changed - len(result.Unchanged),
 		"Reload":    reload,
 	})
 }
 
 // auditFields returns the log fields that describe the selection of a work order and its result.
 func auditFields(o workOrder, result changeResult) watermill.LogFields {
-	fields := watermill.LogFields{"asked": result.Asked, "changed": result.Changed.Changed}
+	fields := watermill.LogFields{"asked": result.counts.Asked, "changed": result.counts.Changed}
 	if len(o.Seqs) > 0 {
 		fields["numbers"] = fmt.Sprint(o.Seqs)
 	} else {

@@ -16,8 +16,7 @@ import (
 
 // changeResult is the result of one request.
 type changeResult struct {
-	// The embedded Changed has the counts Asked and Changed, so the latter is written Changed.Changed.
-	outboxstore.Changed
+	counts        outboxstore.Changed
 	messageIDs    []string // the IDs of the first messages, for the log
 	continueAfter cursor   // where to continue, if the request reached a limit
 	// visitedSeqs holds the unfinished messages that the action has reached. A retried message that fails
@@ -66,12 +65,12 @@ func (c *console) applyToSelected(ctx context.Context, o workOrder) (result chan
 		return result, err
 	}
 
-	result.Changed, err = o.apply(ctx, o.Seqs...)
+	result.counts, err = o.apply(ctx, o.Seqs...)
 	if err != nil {
 		return result, err
 	}
 
-	c.explainUnchanged(ctx, o, &result, seqs, before, result.Changed)
+	c.explainUnchanged(ctx, o, &result, seqs, before, result.counts)
 	return result, nil
 }
 
@@ -96,7 +95,7 @@ func (c *console) applyToMatching(ctx context.Context, o workOrder, s *searcher)
 			// A replay skips the dead messages that arrived with another message's ID, because it might repeat
 			// that message's effect.
 			rows, skipped := o.withoutReused(chunk)
-			result.Skipped += skipped
+			result.counts.Skipped += skipped
 			result.addIDs(rows)
 
 			seqs := make([]int64, len(rows))
@@ -142,8 +141,8 @@ func (c *console) applyChunk(ctx context.Context, o workOrder, result *changeRes
 
 	// The counts include the changes that the store committed before an error.
 	changed, err := o.apply(ctx, seqs...)
-	result.Asked += changed.Asked
-	result.Changed.Changed += changed.Changed
+	result.counts.Asked += changed.Asked
+	result.counts.Changed += changed.Changed
 	if err != nil {
 		return err
 	}

@@ -188,12 +188,13 @@ func (f filter) Everywhere() template.URL { return filter{State: anyState, Searc
 func (f filter) IgnoringCase() template.URL {
 	f.Search.IgnoreCase = true
 
-	// The arguments are the field names for the error text, which is not shown here.
-	if f.Search.Validate("", "") != nil {
+	if !isValidSearch(f.Search) {
 		return ""
 	}
 	return f.Query()
 }
+
+func isValidSearch(q search.Query) bool { return q.Validate("payload", "metadata") == nil }
 
 // Continued reports whether the list starts at a cursor.
 func (f filter) Continued() bool { return !f.after.isZero() }

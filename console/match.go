@@ -43,10 +43,11 @@ func newMatchExcerpt(found search.Match, entry string) *matchExcerpt {
 		after = trimPartialRune(after)
 	}
 
+	const alreadyCut = false // the match and the entry are passed whole
 	m := &matchExcerpt{
-		Text:      leadingText(found.Text, previewLength, false),
+		Text:      leadingText(found.Text, previewLength, alreadyCut),
 		After:     leadingText(after, matchContext, cutAfter),
-		Entry:     leadingText([]byte(entry), previewLength, false),
+		Entry:     leadingText([]byte(entry), previewLength, alreadyCut),
 		wholeWord: found.WholeWord,
 	}
 

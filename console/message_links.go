@@ -63,8 +63,7 @@ func correlationQuery(metadata map[string]string) template.URL {
 	id := metadata[delivery.CorrelationKey]
 	f := filter{State: anyState, Search: search.Query{Metadata: delivery.CorrelationKey + "=" + id}}
 
-	// The arguments of Validate only name the fields in its error, which is not shown.
-	if id == "" || f.Search.Validate("", "") != nil {
+	if id == "" || !isValidSearch(f.Search) {
 		return ""
 	}
 	return f.Query()

@@ -27,9 +27,7 @@ type searchOffer struct {
 func searchOffers(typed string, knownID bool, a Access) (all []searchOffer) {
 	typed = strings.TrimFunc(typed, search.IsSpace)
 
-	// Offer nothing for text that a search would reject. The arguments of Validate only name the fields in its error,
-	// which is not shown.
-	if typed == "" || (search.Query{Payload: typed}).Validate("", "") != nil {
+	if typed == "" || !isValidSearch(search.Query{Payload: typed}) {
 		return nil
 	}
 
@@ -59,7 +57,7 @@ func searchOffers(typed string, knownID bool, a Access) (all []searchOffer) {
 func searchOfferOf(text string, a Access) searchOffer {
 	link := func(q search.Query) template.URL {
 		f := filter{Search: q}
-		if f.isPermittedFor(a) && q.Validate("", "") == nil {
+		if f.isPermittedFor(a) && isValidSearch(q) {
 			return f.Everywhere()
 		}
 		return ""

@@ -134,7 +134,9 @@ func (c *console) buildPreviews(ctx context.Context, sources []previewSource, re
 			lastPanic = err
 			continue
 		}
-		all[source.Seq] = preview{Text: oneLine(truncate(text, maxFormattedBytes), false)}
+
+		const alreadyCut = false
+		all[source.Seq] = preview{Text: oneLine(truncate(text, maxFormattedBytes), alreadyCut)}
 	}
 
 	if err := errors.Join(readErr, lastPanic); err != nil && ctx.Err() == nil {

@@ -49,8 +49,9 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 		all = append(slices.Clip(all), messageCounts{Consumer: consumer})
 	}
 
+	const failuresKnown = true // their age is checked below
 	var sum messageCounts
-	for _, s := range withFailureCounts(all, known.failures, true) {
+	for _, s := range withFailureCounts(all, known.failures, failuresKnown) {
 		if c.countsBelongTo(s, b, consumer) {
 			sum.Pending = sum.Pending.plus(s.Pending)
 			sum.Scheduled = sum.Scheduled.plus(s.Scheduled)

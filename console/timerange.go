@@ -91,7 +91,15 @@ func parseTime(text string, now time.Time) (at time.Time, isDateOnly bool, err e
 
 	words := strings.Fields(strings.ToLower(text))
 	if m := absoluteTime.FindStringSubmatch(strings.Join(words, " ")); m != nil {
-		return parseAbsolute(m[1], m[2], m[3], m[4], m[5], m[6], m[7])
+		return parseAbsolute(absoluteTimeParts{
+			date:          m[1],
+			clock:         m[2],
+			seconds:       m[3],
+			offsetSign:    m[4],
+			offsetHours:   m[5],
+			offsetMinutes: m[6],
+			utcSuffix:     m[7],
+		})
 	}
 
 	text = strings.Join(words, "")
@@ -122,28 +130,33 @@ func parseTime(text string, now time.Time) (at time.Time, isDateOnly bool, err e
 	return now.Add(-age).Truncate(time.Microsecond), false, nil
 }
 
-// parseAbsolute converts the groups of absoluteTime to a time in UTC. Its results are those of parseTime.
-//
-// hours and minutes belong to the offset, and zone is a trailing "z" or "utc". Every argument but date may be empty.
-func parseAbsolute(date, clock, seconds, sign, hours, minutes, zone string) (at time.Time, isDateOnly bool, err error) {
+// absoluteTimeParts holds the groups of absoluteTime. Every field but date may be empty.
+type absoluteTimeParts struct {
+	date, clock, seconds                   string
+	offsetSign, offsetHours, offsetMinutes string
+	utcSuffix                              string // "z" or "utc"
+}
+
+// parseAbsolute converts p to a time in UTC. Its results are those of parseTime.
+func parseAbsolute(p absoluteTimeParts) (at time.Time, isDateOnly bool, err error) {
 	offset := "Z"
-	if sign != "" {
-		offset = strings.Replace(sign, " ", "+", 1) + hours + ":" + cmp.Or(minutes, "00")
+	if p.offsetSign != "" {
+		offset = strings.Replace(p.offsetSign, " ", "+", 1) + p.offsetHours + ":" + cmp.Or(p.offsetMinutes, "00")
 	}
 
 	// Without minutes, a number after a space may be a mistyped time instead of an offset.
-	ambiguousOffset := sign == " " && minutes == ""
-	offsetContradictsUTC := zone != "" && offset != "Z" && offset != "+00:00"
+	ambiguousOffset := p.offsetSign == " " && p.offsetMinutes == ""
+	offsetContradictsUTC := p.utcSuffix != "" && offset != "Z" && offset != "+00:00"
 	if ambiguousOffset || offsetContradictsUTC {
 		return at, false, errTimeFormat
 	}
 
-	at, err = time.Parse(time.RFC3339, date+"T"+cmp.Or(clock, "00:00")+cmp.Or(seconds, ":00")+offset)
+	at, err = time.Parse(time.RFC3339, p.date+"T"+cmp.Or(p.clock, "00:00")+cmp.Or(p.seconds, ":00")+offset)
 	if err != nil {
 		return at, false, errors.New("there is no such date or time; use the order year-month-day and a 24-hour clock")
 	}
 
-	return at.UTC().Truncate(time.Microsecond), clock == "", nil
+	return at.UTC().Truncate(time.Microsecond), p.clock == "", nil
 }
 
 // isSet reports whether the range has a start, an end or both.

@@ -201,13 +201,13 @@ func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, ed 
 	}
 
 	// The inbox reports ErrNoRow also for a row that exists but is not dead, so read the status even if the message is
-	// missing. The 1 in the reports below is the number of messages that the command selects.
+	// missing.
 	status, err := ed.readStatus(ctx, db, r.seq)
 	if err != nil {
 		return fmt.Errorf("read message %d: %w", r.seq, err)
 	}
 	if missing {
-		ed.resendOperation.reportSkipped(app, []rowStatus{status}, 1, "nothing was edited")
+		ed.resendOperation.reportSkipped(app, status, "nothing was edited")
 		return cli.ErrReported
 	}
 
@@ -225,7 +225,7 @@ func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, ed 
 	// The read above does not prove that the message is dead. The outbox reads rows in any state, and the broker may
 	// have redelivered a dead inbox message.
 	if !isDead(status) {
-		ed.resendOperation.reportSkipped(app, []rowStatus{status}, 1, "nothing was edited")
+		ed.resendOperation.reportSkipped(app, status, "nothing was edited")
 
 		// No prompt follows, but a script that lacks --yes gets the same usage error as for a dead message.
 		if err := app.CanConfirm(); err != nil {
@@ -262,7 +262,9 @@ func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, ed 
 		if err != nil {
 			return fmt.Errorf("message %d was not edited: %w", r.seq, err)
 		}
-		ed.resendOperation.reportUnchanged(app, []rowStatus{status}, 1, 1)
+
+		rows := []rowStatus{status}
+		ed.resendOperation.reportUnchanged(app, rows, len(rows), maxListedNumbers)
 	}
 
 	return showEditResult(app, ed, result.Changed)

@@ -104,18 +104,19 @@ duplicate, so its replay may repeat the message's effect.`,
 	cli.MarkFilters(cmd.Flags(), "consumer", "key", "tenant")
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		hasID := len(args) == 1
+		hasKey := l.IdempotencyKey != ""
+
 		switch {
 		case len(args) > 1:
 			return cli.Usagef("find takes only one message ID; see watermill-inbox find --help")
-
-		// Both an ID and a key were given, or neither.
-		case (len(args) == 1) == (l.IdempotencyKey != ""):
+		case hasID == hasKey: // both or neither
 			return cli.Usagef("specify either a message ID or --key; see watermill-inbox find --help")
-		case len(args) == 1 && l.Tenant != "":
+		case hasID && l.Tenant != "":
 			return cli.Usagef("--tenant can be used only with --key")
-		case len(args) == 1 && args[0] == "":
+		case hasID && args[0] == "":
 			return cli.Usagef("the message ID is empty\n%s", invalidIDHint)
-		case len(args) == 1:
+		case hasID:
 			l.MessageID = args[0]
 		}
 

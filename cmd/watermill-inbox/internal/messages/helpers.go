@@ -5,6 +5,9 @@ import (
 	"strings"
 )
 
+// unknownTotal is the total for cli.Progress.Report if the number of rows is not known.
+const unknownTotal = 0
+
 // mapSlice returns the result of f for each row.
 func mapSlice[Row, Result any](rows []Row, f func(Row) Result) []Result {
 	results := make([]Result, len(rows))

@@ -92,7 +92,7 @@ func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string)
 	}
 
 	progress := app.NewProgress("forgotten")
-	result.Forgotten, err = db.Inbox.ForgetProcessed(ctx, consumer, func(n int64) { progress.Report(n, 0) })
+	result.Forgotten, err = db.Inbox.ForgetProcessed(ctx, consumer, func(n int64) { progress.Report(n, unknownTotal) })
 	app.Audit("inbox forget", consumer, int(result.Forgotten)) // also after an error
 
 	count := pluralize(int(result.Forgotten), "messages")

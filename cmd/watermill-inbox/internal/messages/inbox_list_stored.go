@@ -137,7 +137,7 @@ func (l storedList) readMatches(
 
 		// A search reports its own progress for each candidate, but is silent for a page without candidates.
 		if s == nil || len(page) == 0 {
-			progress.Report(int64(read), 0)
+			progress.Report(int64(read), unknownTotal)
 		}
 	}
 

@@ -37,12 +37,8 @@ func (o operation) skipsAsAlreadyDue(row rowStatus) bool {
 }
 
 // reportSkipped is explainSkipped for the edit command, which reads its row itself and has no skippedRows.
-func (o operation) reportSkipped(app *cli.App, rows []rowStatus, limit int, outcome string) {
-	skipped := skippedRows{limit: limit}
-	for _, row := range rows {
-		skipped.add(row)
-	}
-	o.explainSkipped(app, skipped, outcome)
+func (o operation) reportSkipped(app *cli.App, row rowStatus, outcome string) {
+	o.explainSkipped(app, skippedRows{reportedSingly: []rowStatus{row}}, outcome)
 }
 
 // explainSkipped prints the state of the first skipped rows, a count of the others, and the hints that apply.

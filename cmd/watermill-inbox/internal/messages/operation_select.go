@@ -53,7 +53,7 @@ func (s *selectedRows) addNumbered(ctx context.Context, o operation, seqs []int6
 			s.reused = append(s.reused, row)
 		}
 		s.add(o, row)
-		progress.Report(int64(s.asked), 0)
+		progress.Report(int64(s.asked), unknownTotal)
 	})
 }
 
@@ -88,7 +88,7 @@ func (s *selectedRows) addMatching(ctx context.Context, o operation, progress *c
 			}
 		}
 
-		progress.Report(int64(s.asked), 0)
+		progress.Report(int64(s.asked), unknownTotal)
 	}
 }
 

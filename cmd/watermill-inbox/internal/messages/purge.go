@@ -145,7 +145,7 @@ func purgeAll(ctx context.Context, app *cli.App, cmd *cobra.Command, pace *purge
 				return false
 			}
 
-			p.Report(total, 0)
+			p.Report(total, unknownTotal)
 			return true
 		})
 

@@ -94,7 +94,7 @@ func matchingRows[Row any](ctx context.Context, s *searcher, candidates []Row, s
 			i++
 			s.searched++
 			s.lastSeq = seqOf(row)
-			s.progress.Report(int64(s.searched), 0)
+			s.progress.Report(int64(s.searched), unknownTotal)
 		}
 	}
 }
