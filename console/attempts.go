@@ -36,10 +36,8 @@ func (c *console) newAttemptsView(ctx context.Context, d messageDetail, list []i
 
 	missing := errors.Is(err, errors.ErrUnsupported)
 	unread := err != nil && !missing
-
-	// A timeout or a disconnected client is not a database error, so it is not logged.
-	if unread && ctx.Err() == nil {
-		logReadFailed.Log(c.cfg.Logger, err, nil)
+	if unread {
+		c.logQueryError(ctx, err)
 	}
 
 	return &attemptsView{List: list, Missing: missing, Unread: unread}

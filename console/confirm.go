@@ -260,19 +260,8 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 		return
 	}
 
-	// The page's form and links encode the work order, so record in it what was counted.
+	o = o.withCount(count)
 	more := !count.uncountedAfter.isZero()
-	switch {
-	case count.total == 0 && more: // the page offers to continue searching
-		o.countFrom = count.uncountedAfter
-		o.reusedBeforeCountFrom = count.reusedRows
-	case count.total == 0: // there is nothing to confirm
-	case len(o.Seqs) == 0: // restrict the action to the messages that are in the list now
-		o.listedSeqs = count.listedSeqs
-		o.unlistedAfter = count.unlistedAfter
-	case count.total == len(count.sample): // the sample has every selected message that the action applies to; drop the others
-		o.Seqs = appendNumbers(nil, count.sample)
-	}
 
 	var previews map[int64]preview
 	if s != nil { // show why the messages match
@@ -312,4 +301,29 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 		"Reached":   t.describePosition(count.uncountedAfter),
 		"ByNumber":  byNumber,
 	})
+}
+
+// withCount returns o with the result of counting. The confirmation page encodes o in its form and links, which is how
+// the next request learns what the user has seen.
+func (o workOrder) withCount(count confirmationCount) workOrder {
+	switch {
+	case count.total == 0 && !count.uncountedAfter.isZero():
+		// The page offers to continue searching.
+		o.countFrom = count.uncountedAfter
+		o.reusedBeforeCountFrom = count.reusedRows
+
+	case count.total == 0:
+		// There is nothing to confirm.
+
+	case len(o.Seqs) == 0:
+		// Restrict the action to the messages that are in the list now.
+		o.listedSeqs = count.listedSeqs
+		o.unlistedAfter = count.unlistedAfter
+
+	case count.total == len(count.sample):
+		// The sample has every selected message that the action applies to, so drop the others.
+		o.Seqs = appendNumbers(nil, count.sample)
+	}
+
+	return o
 }

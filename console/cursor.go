@@ -41,6 +41,14 @@ func (p cursor) String() string {
 	return fmt.Sprintf("%d.0:%s:%s", p.at.UnixMicro(), url.QueryEscape(p.consumer), url.QueryEscape(p.id))
 }
 
+// parseOptionalCursor is like parseCursor, but returns the zero cursor for empty text.
+func parseOptionalCursor(text string) (cursor, error) {
+	if text == "" {
+		return cursor{}, nil
+	}
+	return parseCursor(text)
+}
+
 // parseCursor is the inverse of [cursor.String]. It returns errInvalidForm for invalid text.
 func parseCursor(text string) (p cursor, err error) {
 	if rest, chained := strings.CutPrefix(text, "p"); chained {

@@ -243,9 +243,7 @@ func (c *console) eraseInBoxes(ctx context.Context, a Access, e erasureSelection
 			// A dry run has changed nothing and has no audit line, so its database error is that of a query.
 			if e.DryRun && status == http.StatusServiceUnavailable {
 				why = "A query failed. See the log for the error."
-				if ctx.Err() == nil {
-					logReadFailed.Log(c.cfg.Logger, err, nil)
-				}
+				c.logQueryError(ctx, err)
 			}
 
 			results.status = cmp.Or(results.status, status)

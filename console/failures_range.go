@@ -26,7 +26,9 @@ func (c *console) readFailuresInRange(ctx context.Context, f filter) (found fail
 		if b == c.inbox {
 			found.inbox, err = c.groupFailuresOfScans(ctx, b, f, (*console).scanFailureRecords)
 		} else if f.Consumer == "" {
-			found.outbox, err = c.groupFailuresOfScans(ctx, b, f, scanStoredRetries("pending", notYetDue), scanStoredRetries("pending", alreadyDue))
+			inBackoff := scanStoredRetries("pending", notYetDue)
+			due := scanStoredRetries("pending", alreadyDue)
+			found.outbox, err = c.groupFailuresOfScans(ctx, b, f, inBackoff, due)
 		}
 		return err
 	})

@@ -31,12 +31,11 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 			return
 		}
 
-		// search is nil if the filter has no search text. It stops after
-		// half of the timeout. It prepares excerpts for two pages of matches, because a retrying list can find a
-		// message twice.
 		var p listPage
 		f := requested // becomes the filter that selected p
-		search := newSearcher(c, b, requested, c.cfg.Timeout/2, 2*pageSize)
+
+		const excerpts = 2 * pageSize // a retrying list can find a message twice
+		search := newSearcher(c, b, requested, c.cfg.Timeout/2, excerpts)
 
 		// A search calls the application's Config.Payload. It therefore runs before the transaction below, which would
 		// hold a connection during those calls. Its separate timeout leaves time to show the results.

@@ -97,8 +97,8 @@ func (c *console) readInboxCounts(ctx context.Context) ([]messageCounts, error) 
 
 	// The counts are useful without the throttles, so an error is only logged. The backlog of a throttled consumer
 	// can then raise an alert like any other.
-	if err := c.inbox.throttles.setThrottles(ctx, all); err != nil && ctx.Err() == nil {
-		logReadFailed.Log(c.cfg.Logger, err, nil)
+	if err := c.inbox.throttles.setThrottles(ctx, all); err != nil {
+		c.logQueryError(ctx, err)
 	}
 
 	return all, nil
@@ -130,8 +130,10 @@ type delayedBreakdown struct {
 func (b *box) fillDelayedBreakdown(ctx context.Context, all []messageCounts) (err error) {
 	var breakdowns map[string]delayedBreakdown
 	var end cursor
+	anyDelayed := slices.ContainsFunc(all, func(s messageCounts) bool { return s.Delayed.N > 0 })
+
 	switch {
-	case !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Delayed.N > 0 }): // nothing to read
+	case !anyDelayed: // nothing to read
 	case b.hasDelayedStatement:
 		breakdowns, err = b.readDelayedBreakdowns(ctx)
 	default: // a dialect copied from an earlier release lacks the statement

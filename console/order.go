@@ -71,21 +71,9 @@ func (c *console) parseWorkOrder(v url.Values) (o workOrder, err error) {
 		o.box = c.outbox
 	}
 
-	o.At = time.Now()
-
-	// A link from a list has neither "at" nor "last". The confirmation page then fixes both, and Form passes them
-	// on to the later requests.
-	if at := v.Get("at"); at != "" {
-		micros, err := strconv.ParseInt(at, 10, 64)
-		if err != nil {
-			return o, errInvalidForm
-		}
-		o.At = time.UnixMicro(micros)
-
-		o.Last, err = strconv.ParseInt(cmp.Or(v.Get("last"), "0"), 10, 64)
-		if err != nil {
-			return o, errInvalidForm
-		}
+	o.At, o.Last, err = parseConfirmationPoint(v)
+	if err != nil {
+		return o, err
 	}
 
 	// Ages are relative to the confirmation, so the time range does not move while the user decides.
@@ -105,18 +93,14 @@ func (c *console) parseWorkOrder(v url.Values) (o workOrder, err error) {
 		}
 	}
 
-	if from := v.Get("count-from"); from != "" {
-		o.countFrom, err = parseCursor(from)
-		if err != nil {
-			return o, errInvalidForm
-		}
+	o.countFrom, err = parseOptionalCursor(v.Get("count-from"))
+	if err != nil {
+		return o, err
 	}
 
-	if rest := v.Get("rest"); rest != "" {
-		o.unlistedAfter, err = parseCursor(rest)
-		if err != nil {
-			return o, errInvalidForm
-		}
+	o.unlistedAfter, err = parseOptionalCursor(v.Get("rest"))
+	if err != nil {
+		return o, err
 	}
 
 	if v.Has("listed") {
@@ -126,17 +110,9 @@ func (c *console) parseWorkOrder(v url.Values) (o workOrder, err error) {
 		}
 	}
 
-	for _, text := range v["seq"] {
-		seq, err := strconv.ParseInt(text, 10, 64)
-		if err != nil {
-			return o, errInvalidForm
-		}
-
-		// Message numbers start at 1, and a selection may have at most MaxPage of them.
-		if seq < 1 || len(o.Seqs) == outboxstore.MaxPage {
-			return o, errInvalidForm
-		}
-		o.Seqs = append(o.Seqs, seq)
+	o.Seqs, err = parseSelectedNumbers(v["seq"])
+	if err != nil {
+		return o, err
 	}
 
 	// An empty selection means all matching messages only if the form says so.
@@ -163,6 +139,45 @@ func (c *console) parseWorkOrder(v url.Values) (o workOrder, err error) {
 	o.reusedBeforeCountFrom, _ = strconv.Atoi(v.Get("reused"))
 
 	return o, nil
+}
+
+// parseConfirmationPoint returns the time at which the confirmation page was loaded, and the highest message number at
+// that time. A link from a list has neither, so the result is then the current time and 0. The confirmation page fixes
+// both, and [workOrder.Form] passes them on to the later requests.
+func parseConfirmationPoint(v url.Values) (at time.Time, lastSeq int64, err error) {
+	if v.Get("at") == "" {
+		return time.Now(), 0, nil
+	}
+
+	micros, err := strconv.ParseInt(v.Get("at"), 10, 64)
+	if err != nil {
+		return time.Time{}, 0, errInvalidForm
+	}
+
+	lastSeq, err = strconv.ParseInt(cmp.Or(v.Get("last"), "0"), 10, 64)
+	if err != nil {
+		return time.Time{}, 0, errInvalidForm
+	}
+
+	return time.UnixMicro(micros), lastSeq, nil
+}
+
+// parseSelectedNumbers parses the numbers of the messages that the user has selected, which may be at most one page of
+// the stores.
+func parseSelectedNumbers(texts []string) (seqs []int64, _ error) {
+	if len(texts) > outboxstore.MaxPage {
+		return nil, errInvalidForm
+	}
+
+	for _, text := range texts {
+		seq, err := strconv.ParseInt(text, 10, 64)
+		if err != nil || seq < 1 {
+			return nil, errInvalidForm
+		}
+		seqs = append(seqs, seq)
+	}
+
+	return seqs, nil
 }
 
 // Form returns the work order as form fields.

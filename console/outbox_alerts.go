@@ -81,8 +81,8 @@ func (cache *queryCache[T]) read(
 	// Detach keeps the query out of any transaction of the application that ctx carries.
 	rows, err := optional.Query(uow.Detach(ctx), c.outboxAlerts.statements, name, []any{limit}, scan)
 	if err != nil {
-		if ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported) {
-			logReadFailed.Log(c.cfg.Logger, err, nil)
+		if !errors.Is(err, errors.ErrUnsupported) {
+			c.logQueryError(ctx, err)
 		}
 		return nil, false
 	}

@@ -71,9 +71,7 @@ func (c *console) readPauses(ctx context.Context, b *box) pausesView {
 	list, err := c.storeOf(b).Pauses(ctx)
 	missing := errors.Is(err, errors.ErrUnsupported)
 	if err != nil && !missing {
-		if ctx.Err() == nil {
-			logReadFailed.Log(c.cfg.Logger, err, nil)
-		}
+		c.logQueryError(ctx, err)
 		return pausesView{Unread: true}
 	}
 

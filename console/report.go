@@ -123,8 +123,8 @@ func (c *console) readOverview(ctx context.Context, span activityRange) (r overv
 	if err != nil || groupsFailed {
 		return overviewData{}, errors.Join(err, groupErr)
 	}
-	if activityErr != nil && ctx.Err() == nil {
-		logReadFailed.Log(c.cfg.Logger, activityErr, nil)
+	if activityErr != nil {
+		c.logQueryError(ctx, activityErr)
 	}
 
 	r.failuresUnread = groupErr != nil

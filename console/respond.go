@@ -19,6 +19,14 @@ func timedOut(ctx context.Context, err error) bool {
 	return err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
 }
 
+// logQueryError logs the error of a query that ran with ctx, unless ctx is done. A timeout or a disconnected client is
+// not a database error.
+func (c *console) logQueryError(ctx context.Context, err error) {
+	if ctx.Err() == nil {
+		logReadFailed.Log(c.cfg.Logger, err, nil)
+	}
+}
+
 // writeQueryError responds with the error page for a failed query, and logs the error unless it is a timeout or a
 // missing message. ctx must be the query's context, which shows whether it timed out.
 func (c *console) writeQueryError(ctx context.Context, w http.ResponseWriter, r *http.Request, a Access, err error) {

@@ -96,9 +96,7 @@ func (c *console) readRouters(ctx context.Context) routersView {
 		return cache.view
 	}
 	if err != nil {
-		if ctx.Err() == nil {
-			logReadFailed.Log(c.cfg.Logger, err, nil)
-		}
+		c.logQueryError(ctx, err)
 		return routersView{Unread: true}
 	}
 

@@ -73,9 +73,7 @@ func (c *console) readRowSecurity(ctx context.Context) (view rowSecurityView) {
 		active, err := backend.Of(b.unitOfWork).RowSecurity(uow.Detach(ctx))
 		if err != nil {
 			view.unread = true
-			if ctx.Err() == nil {
-				logReadFailed.Log(c.cfg.Logger, err, nil)
-			}
+			c.logQueryError(ctx, err)
 			continue
 		}
 

@@ -33,12 +33,15 @@ const byNumberScanIndex = 1
 func (o workOrder) listToScan(s *searcher) tab {
 	t, _ := lookupTab(o.box, o.listState)
 	scan := &numberScan{workOrder: o, search: s}
+	givesUpRetrying := o.Name == "give-up" && o.listState == "retrying"
+	needsListFilters := o.filter.timeRange.isSet() || s != nil
+
 	switch {
 	case o.Name == "replay":
 		t.scan = func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
 			return scan.scanDead(ctx, c, b, f, rows)
 		}
-	case o.Name == "give-up" && o.listState == "retrying" && !o.filter.timeRange.isSet() && s == nil:
+	case givesUpRetrying && !needsListFilters:
 		t.scan = func(c *console, ctx context.Context, _ *box, f filter, rows int) ([]row, cursor, error) {
 			return scan.scanRetrying(ctx, c, f, rows)
 		}
@@ -87,7 +90,8 @@ func (n *numberScan) storeFilter(f filter, age time.Duration, rows int) inboxsto
 // scanRetrying scans the inbox's stored messages that await a retry. ListWaiting also returns messages that have never
 // failed, such as those blocked behind an ordering key. They have no attempts, and are removed.
 func (n *numberScan) scanRetrying(ctx context.Context, c *console, f filter, rows int) (found []row, end cursor, err error) {
-	page, err := c.cfg.Inbox.ListWaiting(ctx, n.storeFilter(f, 0, rows))
+	const anyAge = 0
+	page, err := c.cfg.Inbox.ListWaiting(ctx, n.storeFilter(f, anyAge, rows))
 	if err != nil {
 		return nil, cursor{}, err
 	}

@@ -80,12 +80,14 @@ func (c *console) unchangedSentence(ctx context.Context, b *box, a action, seq i
 	}
 
 	state := c.actualState(ctx, b, d)
+
+	// Apart from Discard, the actions on dead messages replay them. The inbox can reject a replay as a duplicate.
+	replaysInInbox := b == c.inbox && a.listState == "dead" && a.Name != "discard"
+
 	switch {
 	case d.IsOriginal():
 		state = "the original of an edited message"
-
-	// Apart from Discard, the actions on dead messages replay them. The inbox can reject a replay as a duplicate.
-	case state == "dead" && a.Name != "discard" && a.listState == "dead" && b == c.inbox:
+	case state == "dead" && replaysInInbox:
 		state = "still dead. A message cannot be replayed while another message or a delivery in progress holds its ID or idempotency key"
 	case state == "canceled" && a.Name == "cancel":
 		state = "already canceled"
