@@ -106,65 +106,40 @@ func optionalTablesExcept(names dialect.Names, absent []string) []tableWithColum
 	return slices.DeleteFunc(optionalTables(names), func(t tableWithColumn) bool { return slices.Contains(absent, t.name) })
 }
 
-// checkOptionalTables warns if optional tables or the privileges on them are missing. It names only the
-// first missing migration.
-func checkOptionalTables(ctx context.Context, db *database.DB) []Finding {
-	const (
-		check  = "operator controls"
-		effect = "; a service ignores pauses without access to these tables, and cannot cancel, reschedule or erase messages, send recurring messages or record activity"
-	)
+const (
+	optionalTablesCheck = "operator controls"
+	// lostControls ends the cause of a warning about the tables of migration 3.
+	lostControls = "; a service ignores pauses without access to these tables, and cannot cancel, reschedule or erase messages, send recurring messages or record activity"
+)
 
+// checkOptionalTables warns if optional tables or the privileges on them are missing.
+func checkOptionalTables(ctx context.Context, db *database.DB) (found []Finding) {
 	cannotCheck := func(err error) []Finding {
-		return []Finding{warn(
-			check,
-			fmt.Sprintf("cannot check the tables of migration 3 (%v)", err),
-			"check the database log",
-		)}
+		cause := fmt.Sprintf("cannot check the tables of migration 3 (%v)", err)
+		return []Finding{warn(optionalTablesCheck, cause, "check the database log")}
 	}
 
-	features := featureTables(db.Dialect.Names())
-
-	// The remedy for a missing migration runs these grants after migrating, so they cover every optional table.
-	grants := strings.Join(optionalGrants(db, nil), "; ") + ";"
+	names := db.Dialect.Names()
+	features := featureTables(names)
 
 	absent, err := absentOptionalTables(ctx, db)
 	if err != nil {
 		return cannotCheck(err)
 	}
 
-	// If migration 3 or 4 is missing, that is the only warning. If only feature tables are absent, unmigrated holds
-	// their warning, and the privileges on the existing tables are still checked.
-	var unmigrated []Finding
 	if len(absent) > 0 {
-		remedy := "run watermill-inbox migrate up"
-		if db.Dialect.Name != dialect.SQLite.Name {
-			remedy += " as the table owner; if the service uses another role, then run: " + grants
-		}
-		if absent[0] == db.Dialect.Names().Outbox+"_recurring" {
-			return []Finding{warn(
-				check,
-				"migration 4 is not applied, so a recurring message can send past ticks after a change of its expression or service name",
-				remedy,
-			)}
-		}
+		found = append(found, missingMigrationWarning(db, absent))
 
-		table, isFeatureTable := features[absent[0]]
-		if !isFeatureTable {
-			cause := "migration 3 is not applied; these tables do not exist: " + strings.Join(absent, ", ") + effect
-			return []Finding{warn(check, cause, remedy)}
+		// If migration 3 or 4 is missing, that is the only warning.
+		if _, isFeatureTable := features[absent[0]]; !isFeatureTable {
+			return found
 		}
-
-		cause := fmt.Sprintf("migration %d is not applied, so %s", table.migration, table.lostFeature)
-		unmigrated = []Finding{warn(check, cause, remedy)}
-
-		// The remedy for missing privileges applies to the database as it is, so it must not name an absent table.
-		grants = strings.Join(optionalGrants(db, absent), "; ") + ";"
 	}
 
 	// SQLite has no privileges, so nothing is missing there.
 	var missing []string
 	var remedy string
-	tables := optionalTablesExcept(db.Dialect.Names(), absent)
+	tables := optionalTablesExcept(names, absent)
 	switch db.Dialect.Name {
 	case dialect.MySQL.Name:
 		missing, err = missingMySQLPrivileges(ctx, db, tables)
@@ -179,14 +154,43 @@ func checkOptionalTables(ctx context.Context, db *database.DB) []Finding {
 	}
 
 	if len(missing) > 0 {
-		cause := "this role lacks " + strings.Join(missing, ", ") + cmp.Or(describeLostFeatures(features, missing), effect)
-		return append(unmigrated, warn(check, cause, remedy+grants))
-	}
-	if len(unmigrated) > 0 {
-		return unmigrated
+		effect := cmp.Or(describeLostFeatures(features, missing), lostControls)
+		cause := "this role lacks " + strings.Join(missing, ", ") + effect
+
+		// This remedy applies to the database as it is, so it must not name an absent table.
+		remedy += strings.Join(optionalGrants(db, absent), "; ") + ";"
+		found = append(found, warn(optionalTablesCheck, cause, remedy))
 	}
 
-	return []Finding{pass(check)}
+	if len(found) == 0 {
+		return []Finding{pass(optionalTablesCheck)}
+	}
+	return found
+}
+
+// missingMigrationWarning names the first missing migration, which is that of the first table in absent.
+func missingMigrationWarning(db *database.DB, absent []string) Finding {
+	names := db.Dialect.Names()
+
+	remedy := "run watermill-inbox migrate up"
+	if db.Dialect.Name != dialect.SQLite.Name {
+		// The grants run after the migration, so they cover every optional table.
+		grants := strings.Join(readWriteGrants(db, optionalTables(names)), "; ") + ";"
+		remedy += " as the table owner; if the service uses another role, then run: " + grants
+	}
+
+	var cause string
+	table, isFeatureTable := featureTables(names)[absent[0]]
+	switch {
+	case absent[0] == names.Outbox+"_recurring":
+		cause = "migration 4 is not applied, so a recurring message can send past ticks after a change of its expression or service name"
+	case isFeatureTable:
+		cause = fmt.Sprintf("migration %d is not applied, so %s", table.migration, table.lostFeature)
+	default:
+		cause = "migration 3 is not applied; these tables do not exist: " + strings.Join(absent, ", ") + lostControls
+	}
+
+	return warn(optionalTablesCheck, cause, remedy)
 }
 
 // absentOptionalTables returns the optional tables that are known not to exist, in the order of optionalTables.

@@ -145,17 +145,7 @@ func describeErasureFlags(cmd *cobra.Command) (string, error) {
 // runErasure counts the data that e selects, asks for confirmation, erases the data, and writes the audit line. With
 // e.DryRun, it only counts. selectors describes e for the prompt and the audit line.
 func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Erasure, selectors string) error {
-	// A consumer narrows only the inbox, and a topic only the outbox. If the user narrows one box, the other is left
-	// out, because the erasure would apply to all of its consumers or topics.
-	boxes := []messageBox{inboxBox, outboxBox}
-	switch {
-	case e.Consumer != "" && e.Topic == "":
-		boxes = []messageBox{inboxBox}
-		app.Notef("The outbox is not included, because --consumer is set without --topic.")
-	case e.Topic != "" && e.Consumer == "":
-		boxes = []messageBox{outboxBox}
-		app.Notef("The inbox is not included, because --topic is set without --consumer.")
-	}
+	boxes := selectBoxes(app, e)
 
 	// Count first, so that the user sees what the erasure cancels before confirming it.
 	dryRun := e
@@ -228,6 +218,22 @@ func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Eras
 	}
 
 	return erased.show(app)
+}
+
+// selectBoxes returns the boxes that e applies to, and tells the user if it leaves one out. A consumer narrows only the
+// inbox, and a topic only the outbox. If the user narrows one box, the other is left out, because the erasure would
+// apply to all of its consumers or topics.
+func selectBoxes(app *cli.App, e inbox.Erasure) []messageBox {
+	switch {
+	case e.Consumer != "" && e.Topic == "":
+		app.Notef("The outbox is not included, because --consumer is set without --topic.")
+		return []messageBox{inboxBox}
+	case e.Topic != "" && e.Consumer == "":
+		app.Notef("The inbox is not included, because --topic is set without --consumer.")
+		return []messageBox{outboxBox}
+	}
+
+	return []messageBox{inboxBox, outboxBox}
 }
 
 // eraseBoxes runs an erasure or a dry run. After an error, the result counts the work that was done.

@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
 )
 
 // This file implements "inbox list". Its lists come from three methods of the store:
@@ -83,34 +84,14 @@ messages without a number, because the inbox does not store their payload or met
 	addPagingFlags(cmd, &after, &limit)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		// Choose the list before connecting, so that a usage error needs no database. Every list takes a DeadFilter,
-		// whatever its state.
-		var list func(context.Context, *cli.App, *database.DB, inboxstore.DeadFilter, *searcher) error
-		switch strings.ToLower(state) {
-		case stateDead:
-			list = listDead
-		case stateRetrying:
-			list = listRetrying
-		case "waiting":
-			list = listWaiting
-		case "failing":
-			if after != 0 {
-				return cli.Usagef("--after cannot be used with --state failing, which lists no message numbers; use --state retrying, or --limit and filters")
-			}
-			if query.Active() {
-				return cli.Usagef("--payload-contains and --metadata cannot be used with --state failing, whose records have no payload or metadata; use --state retrying")
-			}
-			list = listFailing
-		case statePending, stateBlocked, statePaused, stateScheduled, stateRunning, stateProcessed, stateCanceled, stateEdited, stateAny:
-			if f := filter(); f.Group != "" || f.Age != 0 {
-				return cli.Usagef("--group and --older-than select failures, so they cannot be used with --state %s; use --consumer, --topic or --error",
-					state)
-			}
-			list = storedList(strings.ToLower(state)).show
-		case statePublished:
-			return cli.Usagef(`only outbox messages are published; use --state processed, or "watermill-inbox outbox list --state published"`)
-		default:
-			return cli.Usagef("--state is %q; use %s", output.Clean(state, output.MaxQuoted), inboxStates)
+		// Choose the list before connecting, so that a usage error needs no database.
+		f := filter()
+		f.After = after
+		f.Limit = limit
+
+		printList, err := chooseInboxList(state, f, *query)
+		if err != nil {
+			return err
 		}
 
 		if err := validateLimit(limit); err != nil {
@@ -120,18 +101,58 @@ messages without a number, because the inbox does not store their payload or met
 		warnAboutFilters(app, cmd)
 
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-			f := filter()
 			warnAboutConsumerFilter(ctx, app, db, f.Consumer)
-			f.After = after
-			f.Limit = limit
 
 			s := newSearcher(app, db, optional.Inbox, *query)
-			err := list(ctx, app, db, f, s)
+			err := printList(ctx, app, db, f, s)
 			return s.finishList(ctx, strings.ToLower(state), err)
 		})
 	}
 
 	return cmd
+}
+
+// inboxListPrinter prints one page of a list. Every list takes a DeadFilter, whatever its state.
+type inboxListPrinter func(context.Context, *cli.App, *database.DB, inboxstore.DeadFilter, *searcher) error
+
+// chooseInboxList returns the printer for a value of --state. It returns a usage error if the state is unknown, or if
+// its list cannot apply f or query.
+func chooseInboxList(state string, f inboxstore.DeadFilter, query search.Query) (inboxListPrinter, error) {
+	switch name := strings.ToLower(state); name {
+	case stateDead:
+		return listDead, nil
+
+	case stateRetrying:
+		return listRetrying, nil
+
+	case "waiting":
+		return listWaiting, nil
+
+	case "failing":
+		if f.After != 0 {
+			return nil, cli.Usagef("--after cannot be used with --state failing, which lists no message numbers; use --state retrying, or --limit and filters")
+		}
+		if query.Active() {
+			return nil, cli.Usagef("--payload-contains and --metadata cannot be used with --state failing, whose records have no payload or metadata; use --state retrying")
+		}
+
+		return listFailing, nil
+
+	case statePending, stateBlocked, statePaused, stateScheduled, stateRunning,
+		stateProcessed, stateCanceled, stateEdited, stateAny:
+		if f.Group != "" || f.Age != 0 {
+			return nil, cli.Usagef("--group and --older-than select failures, so they cannot be used with --state %s; use --consumer, --topic or --error",
+				state)
+		}
+
+		return storedList(name).show, nil
+
+	case statePublished:
+		return nil, cli.Usagef(`only outbox messages are published; use --state processed, or "watermill-inbox outbox list --state published"`)
+
+	default:
+		return nil, cli.Usagef("--state is %q; use %s", output.Clean(state, output.MaxQuoted), inboxStates)
+	}
 }
 
 // listInboxMatches returns up to f.Limit rows that match f and the search s, and records the matches in s. list is the

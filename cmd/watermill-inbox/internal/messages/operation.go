@@ -82,10 +82,6 @@ func isDead(s rowStatus) bool { return s.state == stateDead }
 // canRetryNow reports whether a row has a future due time that a retry command can set to now.
 func canRetryNow(s rowStatus) bool { return s.canRetryNow }
 
-// isReused reports whether a row is an inbox row whose ID starts with "reused-". Such a row holds a payload that
-// arrived with the ID of another message.
-func isReused(s rowStatus) bool { return s.reused }
-
 // hasDeadRow reports whether a row is stored as dead. Unlike isDead, it is true even if the broker
 // has since redelivered the message and it is now running or processed.
 func hasDeadRow(s rowStatus) bool { return s.storedAsDead }
@@ -128,16 +124,17 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 
 	total := changedJSON{Asked: selected.asked}
 
-	// A selection by filter has left its "reused-" rows out. Report them, and empty selected.reused, so that the
-	// prompt does not warn that they will be replayed.
+	// A selection by filter has left its "reused-" rows out, so the prompt must not warn that they will be replayed.
 	if len(seqs) == 0 {
-		selected.reused, total.Skipped = o.skipReused(app, selected.reused)
+		reportSkippedReused(app, selected.reused)
+		total.Skipped = len(selected.reused)
+		selected.reused = nil
 	}
 
 	if total.Asked == 0 {
 		switch {
 		case total.Skipped > 0:
-			// skipReused has reported the rows that matched.
+			// The rows that matched were reported above.
 		case o.search != nil:
 			o.search.explainEmpty(o.requiredState)
 		default:
@@ -166,6 +163,18 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 		return err
 	}
 
+	return o.applyAndReport(ctx, app, cmd, selected, total)
+}
+
+// applyAndReport changes the eligible rows, prints the result and writes an audit line. total holds the counts of the
+// selection. It fails the command if no row was changed.
+func (o operation) applyAndReport(
+	ctx context.Context,
+	app *cli.App,
+	cmd *cobra.Command,
+	selected *selectedRows,
+	total changedJSON,
+) (err error) {
 	// Pages that committed before an error stay changed, so the audit line is written in that case too.
 	defer func() { app.AuditCommand(cmd, total.Changed) }()
 
