@@ -96,7 +96,7 @@ func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) 
 		reload = "find?" + queryString("id", result.messageIDs[0])
 	}
 
-	// "Reached" is the number at which the action paused. "Others" counts the unchanged messages that have no sentence
+	// "Reached" is the number at which the action stopped. "Others" counts the unchanged messages that have no sentence
 	// in "Unchanged".
 	c.render(w, r, a, status, "changed", o.Phrase("messages"), map[string]any{
 		"Order":     o,

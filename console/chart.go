@@ -40,11 +40,10 @@ func polylinePoints(points []chartPoint, now time.Time, value func(chartPoint) f
 	return strings.TrimSpace(out.String())
 }
 
-// depthOf and oldestOf select the value that a chart draws from each point. Ages are cut to whole seconds, so a queue
-// whose messages wait less than a second gets no chart of its age.
 func depthOf(p chartPoint) float64 { return float64(p.depth) }
 
-// oldestOf returns how long the oldest pending message had been due at p, in whole seconds.
+// oldestOf returns how long the oldest pending message had been due at p. It counts whole seconds, so a queue whose
+// messages wait less than a second gets no chart of its age.
 func oldestOf(p chartPoint) float64 { return p.oldest.Truncate(time.Second).Seconds() }
 
 // lineCharts holds the two charts of a consumer or of the outbox: the number of pending and running

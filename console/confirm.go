@@ -238,7 +238,7 @@ func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Ac
 		o.Last = last
 	}
 
-	// The search pauses after half of the timeout, so that it normally stops between queries, and can be continued. It
+	// The search gets half of the timeout, so that it normally stops between queries, and can be continued. It
 	// prepares excerpts only for the sample.
 	s := newSearcher(c, o.box, o.filter, c.cfg.Timeout/2, sampleSize)
 	count, err := c.countForConfirmation(r.Context(), o, s)

@@ -73,13 +73,11 @@ type operation struct {
 	requiresNumberForReused bool
 }
 
-// hasFailed reports whether a row has a failed attempt since it was stored, replayed or requeued.
 func hasFailed(s rowStatus) bool { return s.hasFailedAttempt }
 
 // isDead reports whether the current state of a row's message is dead. See also hasDeadRow.
 func isDead(s rowStatus) bool { return s.state == stateDead }
 
-// canRetryNow reports whether a row has a future due time that a retry command can set to now.
 func canRetryNow(s rowStatus) bool { return s.canRetryNow }
 
 // hasDeadRow reports whether a row is stored as dead. Unlike isDead, it is true even if the broker

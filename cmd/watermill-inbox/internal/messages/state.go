@@ -50,9 +50,8 @@ type rowStatus struct {
 	storedAsDead bool
 	// canRetryNow reports whether the row has a future due time that a retry command can set to now.
 	canRetryNow bool
-	// canGiveUp reports whether the row is an unfinished inbox message that has failed, or that came
-	// from a broker and was replayed or is blocked by its ordering key. "inbox give-up" applies to
-	// these rows.
+	// canGiveUp reports whether Store.ListWaiting has the row: it is an unfinished inbox message that has a stored
+	// error, as after a failure or a replay, or that came from a broker.
 	canGiveUp bool
 	// hasFailedAttempt reports whether the row has a failed attempt since it was stored, replayed or requeued.
 	hasFailedAttempt bool
