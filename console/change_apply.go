@@ -85,7 +85,8 @@ func (c *console) applyToMatching(ctx context.Context, o workOrder, s *searcher)
 
 	result.visitedSeqs = map[int64]bool{}
 
-	err = c.scanInSteps(ctx, o.box, o.listToScan(s), o.filterAtConfirmation(), s, func(found []row, end cursor) (bool, error) {
+	list := o.listToScan(s)
+	err = c.scanInSteps(ctx, o.box, list, o.filterAtConfirmation(), s, func(found []row, end cursor) (bool, error) {
 		// Keep the confirmed rows that the action can change, and that this request has not reached before.
 		remaining := slices.DeleteFunc(o.keepConfirmedRows(found), func(r row) bool { return result.visitedSeqs[r.Seq] })
 		for len(remaining) > 0 {

@@ -139,7 +139,9 @@ func (c *console) countUpToLimit(ctx context.Context, o workOrder, s *searcher) 
 //
 // Listing may take as long as an action, even if Config.Timeout is shorter. A timeout is an error only if there is no
 // progress to report.
-func (c *console) listRemainingNumbers(ctx context.Context, o workOrder, t tab, count *confirmationCount, each func([]row)) error {
+func (c *console) listRemainingNumbers(
+	ctx context.Context, o workOrder, t tab, count *confirmationCount, each func([]row),
+) error {
 	ctx, cancel := context.WithTimeout(ctx, max(changeTimeLimit, c.cfg.Timeout))
 	defer cancel()
 

@@ -47,7 +47,9 @@ func (c *console) auditAndInvalidate(a Access, action string, b *box, fields wat
 
 // auditOneAndInvalidate is like audit, for a change of one message or one pause. It adds the counts "asked" and
 // "changed" to fields, in place, so that the line has the same form as that of an action on many messages.
-func (c *console) auditOneAndInvalidate(a Access, action string, b *box, fields watermill.LogFields, changed bool, err error) {
+func (c *console) auditOneAndInvalidate(
+	a Access, action string, b *box, fields watermill.LogFields, changed bool, err error,
+) {
 	fields["asked"] = 1
 	fields["changed"] = 0
 	if changed {
@@ -76,7 +78,9 @@ type outcomeView struct {
 }
 
 // writeOutcome responds with the result of a change, or with its error.
-func (c *console) writeOutcome(w http.ResponseWriter, r *http.Request, a Access, title string, result outcomeView, err error) {
+func (c *console) writeOutcome(
+	w http.ResponseWriter, r *http.Request, a Access, title string, result outcomeView, err error,
+) {
 	if err != nil {
 		status, why := describeChangeError(err)
 		c.writeError(w, r, a, status, title, why)

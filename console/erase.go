@@ -156,7 +156,11 @@ func (c *console) serveEraseDryRun(w http.ResponseWriter, r *http.Request, a Acc
 		step = "form"
 	}
 
-	c.writeErasurePage(w, r, a, cmp.Or(results.status, http.StatusOK), map[string]any{"Step": step, "Erasure": e, "Result": results})
+	c.writeErasurePage(w, r, a, cmp.Or(results.status, http.StatusOK), map[string]any{
+		"Step":    step,
+		"Erasure": e,
+		"Result":  results,
+	})
 }
 
 // serveErase runs the erasure if the user has typed eraseConfirmationWord, and otherwise asks again. It selects the
@@ -179,7 +183,11 @@ func (c *console) serveErase(w http.ResponseWriter, r *http.Request, a Access) {
 	}
 
 	results := c.eraseInBoxes(r.Context(), a, e)
-	c.writeErasurePage(w, r, a, cmp.Or(results.status, http.StatusOK), map[string]any{"Step": "done", "Erasure": e, "Result": results})
+	c.writeErasurePage(w, r, a, cmp.Or(results.status, http.StatusOK), map[string]any{
+		"Step":    "done",
+		"Erasure": e,
+		"Result":  results,
+	})
 }
 
 // parseErasureOrRespond parses the form and reports whether it is valid. If not, it responds with the error.
@@ -195,7 +203,11 @@ func (c *console) parseErasureOrRespond(w http.ResponseWriter, r *http.Request, 
 		// The page shows the form again with these values, which may be too long or not valid text.
 		e.MessageID = inbox.Clean(e.MessageID, inbox.MaxID)
 		e.Tenant = inbox.Clean(e.Tenant, inbox.MaxID)
-		c.writeErasurePage(w, r, a, http.StatusBadRequest, map[string]any{"Step": "form", "Erasure": e, "Fault": err.Error()})
+		c.writeErasurePage(w, r, a, http.StatusBadRequest, map[string]any{
+			"Step":    "form",
+			"Erasure": e,
+			"Fault":   err.Error(),
+		})
 		return e, false
 	}
 

@@ -50,7 +50,9 @@ func (c *console) readFailuresInRange(ctx context.Context, f filter) (found fail
 
 // groupFailuresOfScans groups the dead messages of b, and the retrying messages that the given scans find. Each scan
 // runs once, from the start of its list. If one reaches its limit, the result is marked as incomplete.
-func (c *console) groupFailuresOfScans(ctx context.Context, b *box, f filter, retrying ...listScan) (found inbox.Failures, err error) {
+func (c *console) groupFailuresOfScans(
+	ctx context.Context, b *box, f filter, retrying ...listScan,
+) (found inbox.Failures, err error) {
 	f.after = cursor{}
 	var groups fingerprint.Groups
 	for i, scan := range slices.Concat([]listScan{scanFinished("dead")}, retrying) {

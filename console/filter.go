@@ -28,7 +28,7 @@ type filter struct {
 
 	minAge           time.Duration // Older, parsed
 	timeRange        timeRange     // From and To, parsed
-	skipsDueMessages bool          // set for "Retry now", which ignores messages that are already due, so their scan is skipped
+	skipsDueMessages bool          // set for "Retry now", which ignores messages that are already due
 	after            cursor        // where the list continues; zero for the first page
 }
 

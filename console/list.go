@@ -167,7 +167,9 @@ func parseListFilter(b *box, v url.Values, now time.Time) (filter, tab, error) {
 // readPageOrTrimmed reads a page of a list. If f selects no message, it tries again without spaces
 // around the consumer and the topic. It also returns the filter that it used last. A page that is
 // returned with an error has the rows that were read before that error.
-func (c *console) readPageOrTrimmed(ctx context.Context, b *box, t tab, f filter, search *searcher) (listPage, filter, error) {
+func (c *console) readPageOrTrimmed(
+	ctx context.Context, b *box, t tab, f filter, search *searcher,
+) (listPage, filter, error) {
 	p, err := c.readPage(ctx, b, t, f, search)
 	if err != nil {
 		return p, f, err

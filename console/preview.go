@@ -85,7 +85,10 @@ func (c *console) readPreviewSources(ctx context.Context, b *box, rows []row, a 
 
 	err = b.queryEach(ctx, b.name+"_previews", args, func(scan func(...any) error) error {
 		var source previewSource
-		err := scan(&source.Seq, &source.Queue, &source.Topic, &source.MessageID, &source.Size, &source.fits, &source.Payload, &source.Metadata)
+		err := scan(
+			&source.Seq, &source.Queue, &source.Topic, &source.MessageID,
+			&source.Size, &source.fits, &source.Payload, &source.Metadata,
+		)
 		if err != nil {
 			return err
 		}

@@ -103,7 +103,12 @@ func (c *console) readRouters(ctx context.Context) routersView {
 	// Drop the expired heartbeats that newer ones have replaced, so that a restart does not look like a lost
 	// process.
 	list, _ = activity.SplitObsolete(list)
-	cache.view = routersView{heartbeats: list, overruns: overruns, lacksReportTables: cache.heartbeats.LacksReports(), readAt: time.Now()}
+	cache.view = routersView{
+		heartbeats:        list,
+		overruns:          overruns,
+		lacksReportTables: cache.heartbeats.LacksReports(),
+		readAt:            time.Now(),
+	}
 	cache.expires = time.Now().Add(minCacheTTL)
 
 	return cache.view

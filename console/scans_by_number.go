@@ -89,7 +89,9 @@ func (n *numberScan) storeFilter(f filter, age time.Duration, rows int) inboxsto
 
 // scanRetrying scans the inbox's stored messages that await a retry. ListWaiting also returns messages that have never
 // failed, such as those blocked behind an ordering key. They have no attempts, and are removed.
-func (n *numberScan) scanRetrying(ctx context.Context, c *console, f filter, rows int) (found []row, end cursor, err error) {
+func (n *numberScan) scanRetrying(
+	ctx context.Context, c *console, f filter, rows int,
+) (found []row, end cursor, err error) {
 	const anyAge = 0
 	page, err := c.cfg.Inbox.ListWaiting(ctx, n.storeFilter(f, anyAge, rows))
 	if err != nil {
@@ -114,7 +116,9 @@ func (n *numberScan) scanRetrying(ctx context.Context, c *console, f filter, row
 
 // scanDead scans the dead messages of b that match f and had died when the user confirmed. In a search, its first call
 // also sets n.latestDeath.
-func (n *numberScan) scanDead(ctx context.Context, c *console, b *box, f filter, rows int) (found []row, end cursor, err error) {
+func (n *numberScan) scanDead(
+	ctx context.Context, c *console, b *box, f filter, rows int,
+) (found []row, end cursor, err error) {
 	// The minimum age grows with the time since the confirmation, so it is computed again for each page. That
 	// keeps out the messages that died after the user confirmed.
 	age := max(0, n.workOrder.filterAtConfirmation().minAge)
@@ -150,7 +154,9 @@ func (n *numberScan) scanDead(ctx context.Context, c *console, b *box, f filter,
 
 // deadInInbox reads one page of the inbox's dead messages that match storeFilter. Their metadata counts toward the byte
 // limit of a search.
-func (n *numberScan) deadInInbox(ctx context.Context, store *inboxstore.Store, storeFilter inboxstore.DeadFilter) ([]row, error) {
+func (n *numberScan) deadInInbox(
+	ctx context.Context, store *inboxstore.Store, storeFilter inboxstore.DeadFilter,
+) ([]row, error) {
 	page, err := store.ListDead(ctx, storeFilter)
 	if err != nil {
 		return nil, err
@@ -172,7 +178,9 @@ func (n *numberScan) deadInInbox(ctx context.Context, store *inboxstore.Store, s
 
 // deadInOutbox reads one page of the outbox's dead messages that match storeFilter. Their metadata counts toward the
 // byte limit of a search.
-func (n *numberScan) deadInOutbox(ctx context.Context, store *outboxstore.Store, storeFilter inboxstore.DeadFilter) ([]row, error) {
+func (n *numberScan) deadInOutbox(
+	ctx context.Context, store *outboxstore.Store, storeFilter inboxstore.DeadFilter,
+) ([]row, error) {
 	page, err := store.List(ctx, outboxstore.Filter{
 		State: outboxstore.Dead,
 		Topic: storeFilter.Topic,

@@ -87,7 +87,8 @@ func (r overviewData) summary() []summary.Item {
 		kind:    summary.NoLiveProcess,
 		affects: func(row consumerRow) bool { return row.Consumer != "" && row.Process.Expired },
 		text: func(t rowTotals) string {
-			return "No live process seen for " + t.rows.withNoun("consumer") + "; last heartbeat " + formatDuration(t.latestHeartbeatAge) + " ago"
+			return "No live process seen for " + t.rows.withNoun("consumer") +
+				"; last heartbeat " + formatDuration(t.latestHeartbeatAge) + " ago"
 		},
 	})
 	items = r.appendItem(items, summaryRule{

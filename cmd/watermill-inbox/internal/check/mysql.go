@@ -156,7 +156,9 @@ var mysqlPrivilegeTests = []struct{ privilege, format string }{
 
 // missingMySQLPrivileges runs no-op statements in transactions that it rolls back. It does not query
 // the grants, because MySQL and MariaDB report role privileges differently.
-func missingMySQLPrivileges(ctx context.Context, db *database.DB, tables []tableWithColumn) (missing []string, err error) {
+func missingMySQLPrivileges(
+	ctx context.Context, db *database.DB, tables []tableWithColumn,
+) (missing []string, err error) {
 	// try runs one statement, and adds the privilege to missing if the server denies it.
 	try := func(privilege, table, statement string) error {
 		tx, err := db.BeginTx(ctx, nil)

@@ -14,7 +14,8 @@ import (
 
 var (
 	// settingLine captures the name and the value in "name: value" or "name=value".
-	settingLine = regexp.MustCompile(`^` + blankPattern + `([A-Za-z_-]+)` + blankPattern + `[:=]` + blankPattern + `(.*?)` + blankPattern + `$`)
+	settingLine = regexp.MustCompile(`^` + blankPattern + `([A-Za-z_-]+)` + blankPattern + `[:=]` +
+		blankPattern + `(.*?)` + blankPattern + `$`)
 	// smartQuotes captures the text between typographic quotes, and a comma or comment after them.
 	smartQuotes = regexp.MustCompile(`^[“”„‘’‚]([^“”‘’]*)[“”‘’](,|\s+#.*)?$`)
 	// commentAfterUnicodeSpace matches the start of a comment after any Unicode spaces.

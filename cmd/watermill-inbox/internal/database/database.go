@@ -71,7 +71,14 @@ func Open(app *cli.App, create bool) (*DB, error) {
 	// This program does not know the service's MaxPayload, so use the highest allowed value.
 	// Otherwise "outbox edit" could reject a payload that the service accepts.
 	outbox := outboxstore.New(work, outboxstore.MaxPayload(input.MaxPayload))
-	return &DB{DB: db, sqliteFile: a.sqliteFile, Dialect: d, UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outbox}, nil
+	return &DB{
+		DB:         db,
+		sqliteFile: a.sqliteFile,
+		Dialect:    d,
+		UnitOfWork: work,
+		Inbox:      inboxstore.New(work),
+		Outbox:     outbox,
+	}, nil
 }
 
 // With opens an existing database, calls fn with it and closes it. See [DB.Run].

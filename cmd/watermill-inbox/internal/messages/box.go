@@ -78,7 +78,12 @@ func identifyInboxRow(ctx context.Context, db *database.DB, seq int64) (amendmen
 	consumer, hasSuffix := rowformat.OriginalOwner(rowformat.Consumer(row.Queue))
 	isOriginal := hasSuffix && row.State == "processed"
 
-	return amendmentTarget{seq: seq, consumerOrTopic: consumer, messageID: row.MessageID, isOriginalVersion: isOriginal}, nil
+	return amendmentTarget{
+		seq:               seq,
+		consumerOrTopic:   consumer,
+		messageID:         row.MessageID,
+		isOriginalVersion: isOriginal,
+	}, nil
 }
 
 // identifyOutboxRow is like identifyInboxRow for a topic and message ID. It lists the first row from seq on, because
@@ -93,5 +98,10 @@ func identifyOutboxRow(ctx context.Context, db *database.DB, seq int64) (amendme
 	}
 
 	m := newMessageJSON(rows[0].Envelope, messageParts{})
-	return amendmentTarget{seq: seq, consumerOrTopic: m.Topic, messageID: m.MessageID, isOriginalVersion: rows[0].State == outboxstore.Edited}, nil
+	return amendmentTarget{
+		seq:               seq,
+		consumerOrTopic:   m.Topic,
+		messageID:         m.MessageID,
+		isOriginalVersion: rows[0].State == outboxstore.Edited,
+	}, nil
 }

@@ -165,7 +165,9 @@ func (t amendmentTarget) rejectIfAlsoID(ctx context.Context, store controlStore)
 //
 // Find can return several findings for one name. loadFinding takes one with the state prefer, or else the first. After
 // a change, the caller passes the state that the store reported, so that the description agrees with the result.
-func (t *amendmentTarget) loadFinding(ctx context.Context, store controlStore, prefer inbox.State) (names []string, err error) {
+func (t *amendmentTarget) loadFinding(
+	ctx context.Context, store controlStore, prefer inbox.State,
+) (names []string, err error) {
 	if t.messageID == "" {
 		return nil, nil
 	}

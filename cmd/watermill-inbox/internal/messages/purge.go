@@ -127,7 +127,9 @@ func purgeCommand(
 //
 // SQLite has a single write lock, which the service needs too. There, pace sleeps after each chunk for as long as the
 // chunk took.
-func purgeAll(ctx context.Context, app *cli.App, cmd *cobra.Command, pace *purge.Pace, purgeChunk func() (int64, error)) error {
+func purgeAll(
+	ctx context.Context, app *cli.App, cmd *cobra.Command, pace *purge.Pace, purgeChunk func() (int64, error),
+) error {
 	var total int64
 	defer func() { app.AuditCommand(cmd, int(total)) }() // also after an error
 
