@@ -64,21 +64,21 @@ type activityView struct {
 	Ranges          []activityRange
 	Missing, Unread bool // Missing: the activity table is unavailable. Unread: the query failed or timed out.
 
-	byName map[string]activityRow // the rows of both boxes, under the names that activity.Table.Read returns
+	byName map[string]activityRow // the rows of both boxes, under the names that activity.CountsTable.Read returns
 	readAt time.Time              // when the view was read, for the cache
 }
 
 // activityCache holds the last result for each range.
 type activityCache struct {
-	semaphore chan struct{}            // a semaphore that guards the other fields
-	tables    map[*box]*activity.Table // each box's reader, created on first use
+	semaphore chan struct{}                  // a semaphore that guards the other fields
+	tables    map[*box]*activity.CountsTable // each box's reader, created on first use
 	views     map[activityRange]activityView
 }
 
 func newActivityCache() *activityCache {
 	return &activityCache{
 		semaphore: make(chan struct{}, 1),
-		tables:    map[*box]*activity.Table{},
+		tables:    map[*box]*activity.CountsTable{},
 		views:     map[activityRange]activityView{},
 	}
 }
@@ -107,7 +107,7 @@ func (c *activityCache) readView(ctx context.Context, r activityRange, owner *co
 			return nil
 		}
 		if c.tables[b] == nil {
-			c.tables[b] = activity.NewTable(b.unitOfWork)
+			c.tables[b] = activity.NewCountsTable(b.unitOfWork)
 		}
 
 		all, err := c.tables[b].Read(ctx, optional.Box(b.name), r.span)

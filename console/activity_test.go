@@ -29,7 +29,7 @@ func TestE10_OverviewShowsActivity(t *testing.T) {
 	b := onSQLite(t)
 	work := b.inbox.UnitOfWork()
 	count := func(name string, counts activity.Counts) {
-		defer activity.Start(work, nil)()
+		defer activity.StartRecording(work, nil)()
 		for kind, n := range counts {
 			activity.Count(work, name, activity.Kind(kind), n)
 		}

@@ -80,7 +80,7 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 //
 // The query is never repeated once a row has arrived, because the caller would get that row twice.
 func (b *box) queryEach(ctx context.Context, name string, args []any, each func(scan func(...any) error) error) error {
-	if b.statements.Sharing(ctx) {
+	if b.statements.HasSharedReadTx(ctx) {
 		return b.statements.Each(ctx, name, args, each)
 	}
 
@@ -105,20 +105,20 @@ func (b *box) queryEach(ctx context.Context, name string, args []any, each func(
 	inTransaction := func() error {
 		return b.unitOfWork.Do(ctx, b.statements.WithoutScans(attempt), uow.ReadOnly(), uow.Retry(1))
 	}
-	if b.statements.HasSettings() {
+	if b.statements.HasPlannerSettings() {
 		return inTransaction()
 	}
 
-	err := b.statements.LookEach(ctx, name, args, receiveRow)
+	err := b.statements.EachWithoutTx(ctx, name, args, receiveRow)
 	if receivedRow {
 		return err
 	}
 
-	return b.statements.Fallback(sqlrun.IfRetryable, err, inTransaction)
+	return b.statements.RetryInTx(sqlrun.IfRetryable, err, inTransaction)
 }
 
 // inSharedTransaction runs fn, which may read both boxes, so that its queries share one read-only transaction and set
-// the planner settings only once; see [sqlrun.Runner.Share]. fn can run twice, because Share repeats it without a
+// the planner settings only once; see [sqlrun.Runner.InSharedReadTx]. fn can run twice, because Share repeats it without a
 // transaction after some failures.
 //
 // It begins no transaction if the boxes have separate units of work. These may use the same pool of one connection,
@@ -127,7 +127,7 @@ func (c *console) inSharedTransaction(ctx context.Context, fn func(context.Conte
 	if c.inbox != nil && c.outbox != nil && c.inbox.unitOfWork != c.outbox.unitOfWork {
 		return fn(ctx)
 	}
-	return cmp.Or(c.inbox, c.outbox).statements.Share(ctx, fn)
+	return cmp.Or(c.inbox, c.outbox).statements.InSharedReadTx(ctx, fn)
 }
 
 // eachBox calls fn for the inbox and then the outbox, in as few shared transactions as possible.
@@ -140,7 +140,7 @@ func (c *console) eachBox(ctx context.Context, fn func(context.Context, *box) er
 
 			// If c.inSharedTransaction has begun a transaction, this call joins it. Otherwise each box gets a separate
 			// one.
-			err := b.statements.Share(ctx, func(ctx context.Context) error { return fn(ctx, b) })
+			err := b.statements.InSharedReadTx(ctx, func(ctx context.Context) error { return fn(ctx, b) })
 			if err != nil {
 				return err
 			}

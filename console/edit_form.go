@@ -36,7 +36,7 @@ func (c *console) newEditForm(d messageDetail) editForm {
 	if payload := string(d.Payload); c.cfg.Payload == nil && isEditable(payload) {
 		form.Payload = payload
 		form.Editable = true
-		form.JSON = jsonedit.Applies(d.Payload)
+		form.JSON = jsonedit.ChecksEditsOf(d.Payload)
 	}
 
 	return form

@@ -119,7 +119,7 @@ func (results erasureResults) Empty() bool {
 
 // Unattributed returns the number of inbox messages that were skipped because their tenant is unknown.
 func (results erasureResults) Unattributed() int {
-	return cmp.Or(results.Inbox, &erasing.Box{}).Unattributed
+	return cmp.Or(results.Inbox, &erasing.StoreResult{}).Unattributed
 }
 
 // serveEraseForm serves the page that asks for a message ID or a tenant. It runs no query.
@@ -229,7 +229,7 @@ func (c *console) eraseInBoxes(ctx context.Context, a Access, e erasureSelection
 
 	results.Result = storeapi.Erase(ctx, in, out, e.Erasure)
 	boxes := []*box{c.inbox, c.outbox}
-	for i, boxResult := range []*erasing.Box{results.Inbox, results.Outbox} {
+	for i, boxResult := range []*erasing.StoreResult{results.Inbox, results.Outbox} {
 		if boxResult == nil {
 			continue
 		}

@@ -22,7 +22,7 @@ type cacheIntervals struct {
 // stays under one round trip per second.
 func cacheIntervalsFor(boxes ...*box) cacheIntervals {
 	for _, b := range boxes {
-		if b != nil && b.statements.HasSettings() {
+		if b != nil && b.statements.HasPlannerSettings() {
 			return cacheIntervals{
 				betweenSamples: time.Minute,
 				countsTTL:      15 * time.Second,

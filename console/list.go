@@ -63,7 +63,7 @@ func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, A
 
 		// These queries share one transaction, which saves round trips. The page can do without previews, so their
 		// error is held apart, in previewsErr.
-		err = b.statements.Share(ctx, func(ctx context.Context) error {
+		err = b.statements.InSharedReadTx(ctx, func(ctx context.Context) error {
 			var pageErr error
 			if search == nil {
 				p, f, pageErr = c.readPageOrTrimmed(ctx, b, t, requested, search)
@@ -215,7 +215,7 @@ func (b *box) listsByIndex(ctx context.Context) bool {
 	if !b.hasIndexedListStatement {
 		return false
 	}
-	indexed, err := b.statements.Indexed(ctx)
+	indexed, err := b.statements.HasOptionalIndexes(ctx)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return !b.statements.LacksIndexes(ctx)
 	}

@@ -49,7 +49,7 @@ func (b *box) fillMarks(ctx context.Context, rows []row) error {
 
 	// Detach keeps the query out of a transaction of the application, but lets it join the page's shared transaction.
 	// ErrUnsupported means that the tables of marks are unavailable.
-	marked, err := optional.Query(b.statements.Detach(ctx), b.markStatements, statement, []any{list}, msgrow.ScanMarked)
+	marked, err := optional.Query(b.statements.DetachUnlessShared(ctx), b.markStatements, statement, []any{list}, msgrow.ScanMarked)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return nil
 	}

@@ -36,9 +36,9 @@ func (v overrunsView) count(consumer string) (n limitedCount) {
 		}
 	}
 
-	// The query returns at most OverrunsRead rows for all consumers together, so a full list may lack some of this
+	// The query returns at most MaxOverrunsRead rows for all consumers together, so a full list may lack some of this
 	// one.
-	n.More = len(v.list) == activity.OverrunsRead
+	n.More = len(v.list) == activity.MaxOverrunsRead
 	return n
 }
 

@@ -134,7 +134,7 @@ func (c *console) validatePauseOrRespond(w http.ResponseWriter, r *http.Request,
 	fault := rowformat.ConsumerProblem(name)
 	if b == c.outbox {
 		subject = "The pause "
-		fault = storage.OnlyTopics(name).Fault()
+		fault = storage.OnlyTopics(name).Problem()
 		if name == "" {
 			fault = `has no topic; enter a topic, or a prefix such as "orders.*"`
 		}

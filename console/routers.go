@@ -56,7 +56,7 @@ func (v routersView) purgeLag() (lag time.Duration) {
 // result expires after minCacheTTL, or after cacheIntervals.detailsTTL if the table of heartbeats was missing.
 type routersCache struct {
 	semaphore  chan struct{} // a semaphore that guards the other fields
-	heartbeats *activity.Routers
+	heartbeats *activity.HeartbeatTable
 	view       routersView
 	expires    time.Time
 
@@ -83,7 +83,7 @@ func (c *console) readRouters(ctx context.Context) routersView {
 
 	if cache.heartbeats == nil {
 		// The heartbeats are read from the inbox's database, or from the outbox's if there is no inbox.
-		cache.heartbeats = activity.NewRouters(cmp.Or(c.inbox, c.outbox).unitOfWork)
+		cache.heartbeats = activity.NewHeartbeatTable(cmp.Or(c.inbox, c.outbox).unitOfWork)
 		if c.inbox != nil {
 			cache.overruns = activity.NewOverruns(c.inbox.unitOfWork)
 		}

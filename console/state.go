@@ -15,7 +15,7 @@ import (
 // canceled message is stored as processed or published, so only r.Canceled identifies it.
 func (r row) finding() inbox.Finding {
 	f := inbox.Finding{
-		State:    msgstate.Of(r.State),
+		State:    msgstate.FromColumn(r.State),
 		Seq:      r.Seq,
 		Consumer: r.Consumer(),
 		Topic:    r.Topic,
@@ -64,7 +64,7 @@ func (b *box) fillHolds(ctx context.Context, rows []row) error {
 		found[i] = r.finding()
 	}
 
-	err := b.stateReader.Explain(b.statements.Detach(ctx), found)
+	err := b.stateReader.SetPausedAndBlocked(b.statements.DetachUnlessShared(ctx), found)
 	for i, f := range found {
 		if f.Blocked || f.Paused {
 			rows[i].Hold = f.StateName()

@@ -75,9 +75,9 @@ func TestGivenUpMessageIsNotDescribedAsBlocked(t *testing.T) {
 	_, err = b.inbox.GiveUp(t.Context(), 1)
 	require.NoError(t, err)
 
-	for _, path := range []string{"", "inbox?state=dead", "inbox?state=dead&group=" + url.QueryEscape(msgstate.NoError), "inbox/1", "find?id=m"} {
+	for _, path := range []string{"", "inbox?state=dead", "inbox?state=dead&group=" + url.QueryEscape(msgstate.NeverFailedText), "inbox/1", "find?id=m"} {
 		text := textBetween(b.get(t, path, http.StatusOK), "<main", "</main>")
 		require.Contains(t, text, msgstate.GivenUp, path)
-		require.NotContains(t, text, msgstate.NoError, path)
+		require.NotContains(t, text, msgstate.NeverFailedText, path)
 	}
 }

@@ -29,7 +29,7 @@ func TestE11_OverviewSummary(t *testing.T) {
 	b := openBench(t, dialect.SQLite, "sqlite", sqliteFile(t))
 	work := b.inbox.UnitOfWork()
 	beat := func(lag time.Duration, consumers ...string) {
-		require.NoError(t, activity.NewRouters(work).Write(t.Context(), activity.Heartbeat{ID: consumers[0], Consumers: consumers, PurgeLag: lag}, false))
+		require.NoError(t, activity.NewHeartbeatTable(work).Write(t.Context(), activity.Heartbeat{ID: consumers[0], Consumers: consumers, PurgeLag: lag}, false))
 	}
 	uncached := func() string { b.mount(t); return b.get(t, "", http.StatusOK) }
 	beat(time.Minute, "killed", "rolled-back", "idle")
@@ -39,7 +39,7 @@ func TestE11_OverviewSummary(t *testing.T) {
 	_, err := b.db.Exec(`UPDATE inbox_schema_routers SET seen_at = seen_at - 5400000000; UPDATE outbox_messages SET due_at = due_at - 9000000000`)
 	require.NoError(t, err)
 	beat(3*time.Hour, "idle", "paused", "billing")
-	stop := activity.Start(work, nil)
+	stop := activity.StartRecording(work, nil)
 	activity.Count(work, "rolled-back", activity.Processed, 1)
 	stop()
 	b.die(t, "previous-release", "m", "no rate")
@@ -73,7 +73,7 @@ func TestE11_TimeoutDoesNotLookHealthy(t *testing.T) {
 func TestE11_RouterWithoutConsumersIsReported(t *testing.T) {
 	b := openBench(t, dialect.SQLite, "sqlite", sqliteFile(t))
 	beat := func(id, name string) {
-		require.NoError(t, activity.NewRouters(b.inbox.UnitOfWork()).Write(t.Context(), activity.Heartbeat{ID: id, Name: name}, false))
+		require.NoError(t, activity.NewHeartbeatTable(b.inbox.UnitOfWork()).Write(t.Context(), activity.Heartbeat{ID: id, Name: name}, false))
 	}
 	uncached := func() string { b.mount(t); return summaryText(b.get(t, "", http.StatusOK)) }
 	beat("killed", "checkout")

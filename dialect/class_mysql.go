@@ -101,5 +101,5 @@ func MySQLNumber(err error) (number uint64) {
 // isMySQLConnectionFailure reports whether err wraps the MySQL driver's ErrInvalidConn, which means that the connection
 // has failed. The library imports no driver, so it compares the text of each wrapped error.
 func isMySQLConnectionFailure(err error) bool {
-	return introspect.Within(err, func(err error) bool { return err.Error() == "invalid connection" })
+	return introspect.AnyInChain(err, func(err error) bool { return err.Error() == "invalid connection" })
 }

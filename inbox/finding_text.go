@@ -141,7 +141,7 @@ func (f Finding) describeLastError() string {
 
 	// An operator can give up a message that has never failed, such as a blocked or paused one. GiveUp then stores
 	// this placeholder as its error, even if no ordering key was involved, so the sentence does not quote it. The text
-	// repeats msgstate.NoError, which this package cannot import.
+	// repeats msgstate.NeverFailedText, which this package cannot import.
 	case "waits behind a failed message of its ordering key":
 		return "given up before any attempt failed"
 	}

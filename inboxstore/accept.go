@@ -157,7 +157,7 @@ func (s *Store) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results [
 		return nil, err
 	}
 
-	err = s.db.OwnPlain(ctx, func(ctx context.Context) error {
+	err = s.db.InNewTxAllowingScans(ctx, func(ctx context.Context) error {
 		results, err = s.Accept(ctx, envelopes...)
 		return err
 	})

@@ -119,8 +119,8 @@ func (p publisher) accept(ctx context.Context, envelopes []Envelope) ([]Result, 
 	// A handler that publishes without passing on its context loses its transaction, so Accept has failed above.
 	// Report recognizes that error and logs context_lost. It returns true only if the check is in a dry run, which
 	// commits the message separately instead of rejecting it.
-	if lostcontext.Report(ctx, work, err) {
-		ctx, cancel := lostcontext.Separate(ctx)
+	if lostcontext.LogIfLost(ctx, work, err) {
+		ctx, cancel := lostcontext.ForSeparateCommit(ctx)
 		defer cancel()
 		return p.store.AcceptOwn(ctx, envelopes...)
 	}

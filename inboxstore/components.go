@@ -17,7 +17,7 @@ type components struct {
 	storeID   any
 	queue     queueComponent
 	retries   retriesComponent
-	ordering  delivery.Lanes
+	ordering  delivery.OrderingLookup
 	listeners *listeners
 	public    publicStore // the store itself, without the application's wrappers
 }

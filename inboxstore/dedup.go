@@ -36,7 +36,7 @@ type sqlDedup struct {
 
 // dedupStatements holds the statements that differ between dialects; see dialect/statements.go.
 type dedupStatements struct {
-	// Statement names. A name is [sqlrun.Skip] if the dialect lacks an optional statement, and running it then does
+	// Statement names. A name is [sqlrun.NoStatement] if the dialect lacks an optional statement, and running it then does
 	// nothing and returns no row.
 	//
 	// begin inserts an inbox row. find and findBatch read existing inbox rows by message ID or idempotency key.
@@ -84,18 +84,18 @@ func newSQLDedup(db *sqlrun.Runner, lockWait time.Duration, paused *pauses.Table
 	// fence_ledger runs with the arguments of the fence before it, and accepts only the JSON list that fence takes.
 	// fence_one takes other arguments, so a dialect that has fence_ledger cannot use it.
 	sql := dedupStatements{
-		begin: statementVariants{general: "begin", keyless: db.Choose("begin_keyless", "begin")},
+		begin: statementVariants{general: "begin", keyless: db.FirstAvailable("begin_keyless", "begin")},
 		find: statementVariants{
 			general: "find_first",
-			keyless: db.Choose("find_first_keyless", "find_first"),
+			keyless: db.FirstAvailable("find_first_keyless", "find_first"),
 		},
 		findColumns:       2,
 		findBatch:         "find_batch_first",
 		findBatchColumns:  3,
-		retryLeased:       db.Choose("retry_leased", "retry_exists"),
-		leaseLeft:         db.Choose("lease_left"),
-		fenceInboxRows:    db.Choose("fence_ledger"),
-		insertMarker:      db.Choose("name_consumer"),
+		retryLeased:       db.FirstAvailable("retry_leased", "retry_exists"),
+		leaseLeft:         db.FirstAvailable("lease_left"),
+		fenceInboxRows:    db.FirstAvailable("fence_ledger"),
+		insertMarker:      db.FirstAvailable("name_consumer"),
 		hasKeylessBatch:   db.Has("begin_batch_keyless"),
 		hasFenceOne:       db.Has("fence_one") && !db.Has("fence_ledger"),
 		hasRestoringFence: db.Has("fence_one_restoring"),
@@ -334,7 +334,7 @@ func (s *sqlDedup) isUnprocessed(ctx context.Context, key inbox.Key) (bool, erro
 	var state string
 	var found bool
 
-	err := s.db.OwnPlain(ctx, func(ctx context.Context) (err error) {
+	err := s.db.InNewTxAllowingScans(ctx, func(ctx context.Context) (err error) {
 		found, err = s.db.Row(ctx, stmtReadInboxState, []any{key.Consumer, key.MessageID}, &state)
 		return err
 	})
@@ -390,7 +390,7 @@ func (s *sqlDedup) seen(ctx context.Context, key inbox.Key) (bool, error) {
 
 // peekState is like find, but uses no transaction.
 func (s *sqlDedup) peekState(ctx context.Context, key inbox.Key) (state, id string, err error) {
-	_, err = s.db.LookRow(ctx, s.sql.find.forKey(key), findArgs(key), []any{&state, &id}[:s.sql.findColumns]...)
+	_, err = s.db.RowWithoutTx(ctx, s.sql.find.forKey(key), findArgs(key), []any{&state, &id}[:s.sql.findColumns]...)
 	return state, id, err
 }
 
@@ -435,7 +435,7 @@ func (s *sqlDedup) undoInsertIfStale(
 	opts delivery.BeginOptions,
 ) (stale bool, err error) {
 	claim := retryClaim(ctx, s.db.Work(), key, opts)
-	if claim == nil || s.sql.retryLeased == sqlrun.Skip {
+	if claim == nil || s.sql.retryLeased == sqlrun.NoStatement {
 		return false, nil
 	}
 
@@ -454,7 +454,7 @@ func (s *sqlDedup) undoInsertIfStale(
 
 	// Borrowed disables table scans for the statement, and then restores the
 	// settings of the handler's transaction.
-	err = s.db.Borrowed(func(ctx context.Context) error {
+	err = s.db.WithoutScansThenRestore(func(ctx context.Context) error {
 		_, err := s.db.Exec(ctx, stmtDeleteInboxRow, key.Consumer, key.MessageID)
 		return err
 	})(ctx)

@@ -208,7 +208,7 @@ func (s *sqlDedup) runFence(ctx context.Context, statement string, args []any, r
 		return nil
 	}
 
-	return s.db.Restore(ctx, settings)
+	return s.db.RestoreSettings(ctx, settings)
 }
 
 // fencedRow is a result of the fence statement.

@@ -84,7 +84,7 @@ func (s *Store) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Lea
 
 // changeLease runs a statement that changes the message's inbox row only if the lease token matches, and returns
 // [inbox.ErrLeaseLost] if it does not. more holds the statement's arguments after the consumer, ID and token.
-// WhileSmall disables table scans only while the table is small, which saves round trips on a large one.
+// WithoutScansIfSmall disables table scans only while the table is small, which saves round trips on a large one.
 func (s *sqlDedup) changeLease(
 	ctx context.Context,
 	statement string,
@@ -93,7 +93,7 @@ func (s *sqlDedup) changeLease(
 	more ...any,
 ) error {
 	var n int64
-	err := s.db.WhileSmall(ctx, "before_lease", func() (err error) {
+	err := s.db.WithoutScansIfSmall(ctx, "before_lease", func() (err error) {
 		n, err = s.db.Exec(ctx, statement, append([]any{key.Consumer, key.MessageID, lease.Receipt}, more...)...)
 		return err
 	})
@@ -128,10 +128,10 @@ func (s *sqlDedup) deleteExpiredLeases(ctx context.Context, key inbox.Key) (free
 	var restored *string
 	var deleted, current int64
 
-	// Borrowed always disables table scans, unlike WhileSmall in changeLease, whose size limit suits only
+	// Borrowed always disables table scans, unlike WithoutScansIfSmall in changeLease, whose size limit suits only
 	// statements that look up one row. This statement looks up two. It runs only after a conflict with a leased
 	// row, so it can afford the extra round trips.
-	err = s.db.Borrowed(func(ctx context.Context) error {
+	err = s.db.WithoutScansThenRestore(func(ctx context.Context) error {
 		_, err := s.db.Row(ctx, "expire", args, &deleted, &current, &restored)
 		return err
 	})(ctx)

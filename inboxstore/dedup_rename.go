@@ -43,7 +43,7 @@ func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (k
 		s.allFormerNames.Store(consumer, former)
 	}
 
-	err = s.db.Own(ctx, func(ctx context.Context) error {
+	err = s.db.InNewTx(ctx, func(ctx context.Context) error {
 		if err := s.insertRenameMarker(ctx, consumer, former); err != nil {
 			return err
 		}
@@ -91,7 +91,7 @@ func (s *sqlDedup) insertRenameMarker(ctx context.Context, consumer, former stri
 	}
 
 	// ErrUnsupported means that the store cannot pause consumers, so there is no pause to copy.
-	if err := s.pauses.Copy(ctx, former, consumer); !errors.Is(err, errors.ErrUnsupported) {
+	if err := s.pauses.CopyPause(ctx, former, consumer); !errors.Is(err, errors.ErrUnsupported) {
 		return err
 	}
 
@@ -119,7 +119,7 @@ func (s *sqlDedup) seenFormerly(ctx context.Context, key inbox.Key, former strin
 	}
 
 	readState := func() error {
-		return s.db.Read(ctx, func(ctx context.Context) error {
+		return s.db.InReadTx(ctx, func(ctx context.Context) error {
 			state, _, err := s.findFormer(ctx, key, former)
 			// If key.Claim is set, the inbox is delivering a message that Accept stored, and the caller would finish
 			// that message as a duplicate if seen were true. A row that is only accepted under the former name is not
@@ -130,11 +130,11 @@ func (s *sqlDedup) seenFormerly(ctx context.Context, key inbox.Key, former strin
 	}
 
 	// The query without a transaction shows only that a row exists. A claimed message also needs its state.
-	seen, err = s.db.LookRow(ctx, "find_former", formerArgs(key, former), new(int))
+	seen, err = s.db.RowWithoutTx(ctx, "find_former", formerArgs(key, former), new(int))
 	if seen && key.Claim != nil {
 		err = readState()
 	} else {
-		err = s.db.Fallback(sqlrun.IfRetryable, err, readState)
+		err = s.db.RetryInTx(sqlrun.IfRetryable, err, readState)
 	}
 	if err != nil {
 		return false, wrap("check for a duplicate under the former consumer name", err)

@@ -24,7 +24,7 @@ type sqlParts struct {
 // MarkSplitting inserts the consumer's split marker. The stages call it when they see a part with the ID of its
 // message. It uses a separate transaction, so the marker stays if the delivery rolls back.
 func (p sqlParts) MarkSplitting(ctx context.Context, consumer string) error {
-	return p.dedup.db.Own(ctx, func(ctx context.Context) error { return p.dedup.insertSplitMarker(ctx, consumer) })
+	return p.dedup.db.InNewTx(ctx, func(ctx context.Context) error { return p.dedup.insertSplitMarker(ctx, consumer) })
 }
 
 // insertSplitMarker inserts the consumer's split marker, an inbox row with the reserved ID [rowformat.SplitMarker].

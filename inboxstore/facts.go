@@ -24,7 +24,7 @@ type sqlFacts struct {
 	db    *sqlrun.Runner
 	marks *optional.Feature // inbox_cancel.sql
 
-	// These name the statements that find rows with derived IDs; see facts_copies.go. They are [sqlrun.Skip] if the
+	// These name the statements that find rows with derived IDs; see facts_copies.go. They are [sqlrun.NoStatement] if the
 	// dialect lacks them.
 	findCopies, reusedQueues string
 	errNoMessageRows         error // set if the dialect cannot support readMessageRows
@@ -34,11 +34,11 @@ func newSQLFacts(db *sqlrun.Runner) *sqlFacts {
 	s := &sqlFacts{
 		db:               db,
 		marks:            optional.New(db.Work(), "inbox_cancel.sql"),
-		findCopies:       db.Choose("find_copies"),
+		findCopies:       db.FirstAvailable("find_copies"),
 		errNoMessageRows: errUnlessSupported(db, updatesInPlace(db) && db.Has("find_message"), "dialect %s needs find.sql, lifecycle.sql and retry.sql"),
 	}
 	if db.Has("find_reused") {
-		s.reusedQueues = db.Choose("reused_queues")
+		s.reusedQueues = db.FirstAvailable("reused_queues")
 	}
 	return s
 }

@@ -23,7 +23,7 @@ type sqlIntakes struct {
 	db    *sqlrun.Runner
 	dedup *sqlDedup
 
-	// These statement names are [sqlrun.Skip] if a custom dialect lacks the statement. findRecord reads the number and
+	// These statement names are [sqlrun.NoStatement] if a custom dialect lacks the statement. findRecord reads the number and
 	// state of a stored row by its queue and message ID. findUnprocessed also reads the content, but omits a processed
 	// row. relabelRecord changes a stored row's ID, metadata and error. countWrites counts the transaction's writes.
 	findRecord      string
@@ -36,10 +36,10 @@ func newSQLIntakes(db *sqlrun.Runner, dedup *sqlDedup) sqlIntakes {
 	return sqlIntakes{
 		db:              db,
 		dedup:           dedup,
-		findRecord:      db.Choose("find_record"),
-		findUnprocessed: db.Choose("find_unprocessed"),
-		relabelRecord:   db.Choose("relabel_record"),
-		countWrites:     db.Choose("count_writes"),
+		findRecord:      db.FirstAvailable("find_record"),
+		findUnprocessed: db.FirstAvailable("find_unprocessed"),
+		relabelRecord:   db.FirstAvailable("relabel_record"),
+		countWrites:     db.FirstAvailable("count_writes"),
 	}
 }
 
@@ -132,7 +132,7 @@ func (s sqlIntakes) commitIfLeased(ctx context.Context, claim *rowClaim, fn func
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), detachedTimeout)
 	defer cancel()
 
-	err := s.db.Own(ctx, func(ctx context.Context) error {
+	err := s.db.InNewTx(ctx, func(ctx context.Context) error {
 		if err := fn(ctx); err != nil {
 			return err
 		}

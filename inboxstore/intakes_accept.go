@@ -125,7 +125,7 @@ func (q intakeQueue) appendStored(
 	// differ. A replay of that row would run the message again, so discard_dead deletes it, unless appendSuperseding
 	// has kept it as a "reused-" row. queryConsumers serves only to run that statement.
 	if known != nil && !keptKnown && known.message.UUID != e.Message.UUID {
-		err = q.db.Borrowed(func(ctx context.Context) error {
+		err = q.db.WithoutScansThenRestore(func(ctx context.Context) error {
 			_, err := queryConsumers(ctx, q.db, "discard_dead", seqList(known.seq))
 			return err
 		})(ctx)
@@ -139,7 +139,7 @@ func (q intakeQueue) appendStored(
 // committed under the intake's name, so that it does not run again for the target.
 func (q intakeQueue) buildOrigin(ctx context.Context) (rowformat.Origin, error) {
 	in := q.opts.Intake
-	if q.opts.MayBeHooked && in.HasRow() {
+	if q.opts.DeadHookMayHaveRun && in.HasRow() {
 		state, _, err := q.dedup.find(ctx, in.HookKey())
 		if err != nil {
 			return rowformat.Origin{}, err
@@ -205,12 +205,12 @@ func (q intakeQueue) findUnprocessed(ctx context.Context, id string) (*record, e
 }
 
 // isRedelivery reports whether msg is an unchanged redelivery of the stored message known, which it must then
-// not replace; see [delivery.IntakeOptions.KeepIdentical]. A requeue from a dead-letter topic has the same
+// not replace; see [delivery.IntakeOptions.AckIfStoredUnchanged]. A requeue from a dead-letter topic has the same
 // payload too, so only its position or metadata distinguishes it from a redelivery.
 func (q intakeQueue) isRedelivery(msg *message.Message, known *record) bool {
 	in := &q.opts.Intake
 	from := known.origin.Intake
-	if !q.opts.KeepIdentical || !q.isSameMessage(from) {
+	if !q.opts.AckIfStoredUnchanged || !q.isSameMessage(from) {
 		return false
 	}
 
@@ -269,7 +269,7 @@ func (q intakeQueue) finishDuplicate(ctx context.Context, e outboxstore.Envelope
 	return q.deleteNewIntakeRow(ctx)
 }
 
-// requireNotReturning returns [delivery.ErrReturning] if the original is running or dead, and has already deleted its
+// requireNotReturning returns [delivery.ErrLastAttemptUnfinished] if the original is running or dead, and has already deleted its
 // inbox row in the intake. The original is then leaving the target, for example to go back to a broker. The new
 // delivery may be that very message, so skipping it as a duplicate could lose it.
 func (q intakeQueue) requireNotReturning(ctx context.Context, originalID string, from *rowformat.Intake) error {
@@ -297,18 +297,18 @@ func (q intakeQueue) requireNotReturning(ctx context.Context, originalID string,
 		}
 	}
 
-	return delivery.ErrReturning
+	return delivery.ErrLastAttemptUnfinished
 }
 
 // deleteNewIntakeRow deletes the inbox row that this delivery has inserted in the intake, after the target has skipped
 // the message as a duplicate. No stored message refers to that row, so nothing would delete it if the original became
 // dead. The intake would then keep skipping an ID or key that is free again in the target.
 func (q intakeQueue) deleteNewIntakeRow(ctx context.Context) error {
-	if !q.opts.HoldsRow {
+	if !q.opts.IntakeRowIsProcessed {
 		return nil
 	}
 
-	release := q.db.Borrowed(func(ctx context.Context) error {
+	release := q.db.WithoutScansThenRestore(func(ctx context.Context) error {
 		return q.intakes.deleteInboxRow(ctx, &q.opts.Intake)
 	})
 	return wrap("accept", release(ctx))

@@ -36,7 +36,7 @@ func TestB18_IntakeComparesContent(t *testing.T) {
 // A redelivery leaves a dead message dead. Any other message with its ID must run.
 func TestB18_IntakeRecognizesOnlyAnUnchangedRedelivery(t *testing.T) {
 	in := rowformat.Intake{Consumer: "billing", MessageID: "m"}
-	q := intakeQueue{&sqlQueue{dedup: &sqlDedup{}}, delivery.IntakeOptions{Intake: in, KeepIdentical: true}}
+	q := intakeQueue{&sqlQueue{dedup: &sqlDedup{}}, delivery.IntakeOptions{Intake: in, AckIfStoredUnchanged: true}}
 	plain := messageWithKeys()
 	requeued := messageWithKeys(middleware.PoisonedTopicKey)
 

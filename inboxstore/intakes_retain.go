@@ -80,7 +80,7 @@ func (s sqlIntakes) setRetained(ctx context.Context, target, id string, in rowfo
 	// header without the flag, and would delete the intake's inbox row if the message became dead. This run must
 	// therefore fail, and be repeated when that delivery has ended.
 	if r == nil || r.origin.Intake == nil {
-		return delivery.ErrReturning
+		return delivery.ErrLastAttemptUnfinished
 	}
 
 	r.origin.Intake.Retained = true

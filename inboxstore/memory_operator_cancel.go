@@ -410,7 +410,7 @@ func (o *memoryOperator) setDue(id identity, due time.Time) {
 
 	// Release ends the subscriber's lease, and Unclaim undoes the attempt that the claim has counted. The result is
 	// ignored: the release fails if the message is not claimed, and there is then no lease to end.
-	unclaim := storage.WithOptions(context.Background(), storage.Options{Unclaim: true})
+	unclaim := storage.WithOptions(context.Background(), storage.Options{UndoAttempt: true})
 	_, _ = queue.Release(unclaim, []outboxstore.Release{{Lease: row.accepted.lease}})
 
 	// The replacement is built from the queue's copy and not from row.accepted.envelope, because only that copy has

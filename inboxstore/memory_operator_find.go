@@ -64,7 +64,7 @@ func (o *memoryOperator) find(ctx context.Context, l inbox.Lookup) (found []inbo
 	}
 
 	// Add why a message is not running: its consumer is paused, or an earlier message has its ordering key.
-	msgstate.Explain(found, paused, o.ordering.isBlocked)
+	msgstate.SetPausedAndBlocked(found, paused, o.ordering.isBlocked)
 	return found, nil
 }
 

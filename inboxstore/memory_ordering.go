@@ -24,7 +24,7 @@ import (
 // "The lock" is the mutex that all components of a Memory share.
 
 // memoryOrdering keeps messages with the same ordering key in order, across accepted messages and the
-// retry queue. It implements [delivery.Lanes].
+// retry queue. It implements [delivery.OrderingLookup].
 type memoryOrdering struct {
 	mu      *sync.Mutex
 	records *memoryRecords
@@ -46,7 +46,7 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy b
 }
 
 // storeIfBlocked stores p in the retry queue if an earlier message with its ordering key is unprocessed. The options in
-// [delivery.Queueing] add exceptions. The results are those of [Store.Behind]:
+// [delivery.BehindOptions] add exceptions. The results are those of [Store.Behind]:
 //   - kept: the inbox has the message, so the caller acks it without running the handler.
 //   - hasCopy: the message's own retry is the head. The caller runs the handler, and then calls Retire.
 //   - Neither: the caller runs the handler.
@@ -73,22 +73,22 @@ func (o *memoryOrdering) storeIfBlocked(p inbox.Postponed, opts callOptions) (ke
 	head := o.pruneAndFindHead(p)
 	row := o.dedup.rows[id]
 
-	// With KeepStored, any retrying or dead message with this ID stands in for the delivery, which is acked.
-	if known != nil && queueing.KeepStored {
+	// With AckIfStored, any retrying or dead message with this ID stands in for the delivery, which is acked.
+	if known != nil && queueing.AckIfStored {
 		return true, false, nil
 	}
 
-	// With KeepIdentical, the stored message stands in only for an unchanged redelivery. If that message is being
+	// With AckIfStoredUnchanged, the stored message stands in only for an unchanged redelivery. If that message is being
 	// delivered, the redelivery gets leasedErr instead of an ack.
 	if r.isSkippableRedelivery(known, queueing) {
 		return leasedErr == nil, false, leasedErr
 	}
 
 	// With Check, the caller wants to determine the identity of a new, blocked message before it is stored.
-	if head != "" && queueing.Check && !r.isUnchanged(known) {
+	if head != "" && queueing.CheckOnly && !r.isUnchanged(known) {
 		return false, false, delivery.ErrBlocked
 	}
-	if head == "" && !queueing.Force { // nothing blocks the message
+	if head == "" && !queueing.AlwaysStore { // nothing blocks the message
 		return false, false, nil
 	}
 
@@ -100,7 +100,7 @@ func (o *memoryOrdering) storeIfBlocked(p inbox.Postponed, opts callOptions) (ke
 	}
 
 	// From here on, p would be stored. With Refuse, the caller wants an error instead.
-	if queueing.Refuse {
+	if queueing.FailIfBlocked {
 		return false, false, delivery.ErrBlocked
 	}
 	if idTakenErr != nil {
@@ -108,10 +108,10 @@ func (o *memoryOrdering) storeIfBlocked(p inbox.Postponed, opts callOptions) (ke
 	}
 
 	// If the broker redelivers a failed message whose retry is the head, the redelivery overtakes nothing. It may run
-	// now instead of that retry. With KeepFirst, the retry must wait for its full backoff, and with Force, the
+	// now instead of that retry. With AckIfStoredFirst, the retry must wait for its full backoff, and with Force, the
 	// message must be stored in any case.
 	ownRetryIsFirst := head == p.Key.MessageID
-	if ownRetryIsFirst && !queueing.KeepFirst && !queueing.Force && yieldsToRedelivery(known) {
+	if ownRetryIsFirst && !queueing.AckIfStoredFirst && !queueing.AlwaysStore && yieldsToRedelivery(known) {
 		return false, true, nil
 	}
 
@@ -122,7 +122,7 @@ func (o *memoryOrdering) storeIfBlocked(p inbox.Postponed, opts callOptions) (ke
 	// The verdict Keep means that p is a duplicate of a stored message that has not run yet, whose row stays as it
 	// is. Otherwise p is stored. If it replaces a row and has no idempotency key, inheritKey preserves the key and
 	// tenant of that row.
-	if verdict != ident.Keep {
+	if verdict != ident.LeaveRow {
 		r.inheritKey(known)
 		o.retries.enqueue(r)
 	}
@@ -246,7 +246,7 @@ func (o *memoryOrdering) Lane(_ context.Context, p inbox.Postponed, details deli
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	merged := o.mergeKeys(&p, details)
-	return delivery.Lane{Key: p.OrderingKey, Head: o.pruneAndFindHead(p), Merged: merged}, nil
+	return delivery.Lane{Key: p.OrderingKey, FirstMessageID: o.pruneAndFindHead(p), UsesSharedKey: merged}, nil
 }
 
 // Summarize returns the zero Summary, which rules out no stored message, so the stages check each message

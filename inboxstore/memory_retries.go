@@ -317,7 +317,7 @@ func (rs *memoryRetries) bury(
 	rs.queue.listeners.afterBury(claim, failed)
 
 	// Run what the hook has deferred until the message is dead, such as the erasure of that message.
-	return hook.handling.Finish(ctx)
+	return hook.handling.RunDeferred(ctx)
 }
 
 // requireUnusedKey returns [delivery.ErrDuplicate] if the key is processed or accepted, and [inbox.ErrInFlight] if

@@ -94,25 +94,25 @@ func (rs *memoryRetries) countFailure(ctx context.Context, f inbox.Failure, opts
 // it first passes that delivery to enqueue. The stored retry can then take the delivery's metadata and idempotency
 // key, which the producer may have corrected. A provisional count, made before the handler runs, writes nothing.
 func (rs *memoryRetries) refreshIfAlreadyStored(opts callOptions) error {
-	if opts.Copy == nil {
+	if opts.BrokerMessage == nil {
 		return nil
 	}
 
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 
-	r := newRecord(*opts.Copy, opts)
-	id := messageIdentityOf(opts.Copy.Key)
+	r := newRecord(*opts.BrokerMessage, opts)
+	id := messageIdentityOf(opts.BrokerMessage.Key)
 
 	// The inbox stage will skip this delivery as a duplicate of the accepted message, so it needs no count in
 	// advance.
-	if row := rs.dedup.rows[id]; opts.Provisional && row != nil && row.isAccepted() {
+	if row := rs.dedup.rows[id]; opts.CountsInAdvance && row != nil && row.isAccepted() {
 		return delivery.ErrAlreadyStored
 	}
 
 	known := rs.records.retryingOrDead(id)
 	err := r.requireCountable(known)
-	if !opts.Provisional && errors.Is(err, delivery.ErrAlreadyStored) {
+	if !opts.CountsInAdvance && errors.Is(err, delivery.ErrAlreadyStored) {
 		r.inheritKey(known)
 		rs.enqueue(r)
 	}
@@ -125,7 +125,7 @@ func (m *Memory) Uncount(ctx context.Context, consumer, messageID string) error 
 	if err := m.requireInit(); err != nil {
 		return err
 	}
-	m.retries.uncount(messageIdentity(consumer, messageID), optionsOf(ctx).KeepRecord)
+	m.retries.uncount(messageIdentity(consumer, messageID), optionsOf(ctx).RetainFirstCount)
 	return nil
 }
 

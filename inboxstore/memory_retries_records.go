@@ -135,7 +135,7 @@ func (t *memoryRecords) copiesOfID(consumer, messageID string) (found []identity
 		// message.
 		ofConsumer := consumer == "" || id.consumer == consumer
 		inRange := from <= id.value && id.value < to
-		if ofConsumer && inRange && ident.OfRow(id.value, t.retryingOrDead(id).origin) == messageID {
+		if ofConsumer && inRange && ident.MessageIDOfRow(id.value, t.retryingOrDead(id).origin) == messageID {
 			found = append(found, id)
 		}
 	}

@@ -21,9 +21,9 @@ type sqlOperator struct {
 
 	// These need the tables of migration 3 or later. An optional.Feature runs the statements of one SQL file, and
 	// returns errors.ErrUnsupported if their tables are unavailable.
-	pauses  *pauses.Table     // the paused consumers
-	states  *msgstate.Reader  // tells Find why a message is not running
-	routers *activity.Routers // the heartbeats, from which ForgetProcessed learns which consumers run
+	pauses  *pauses.Table            // the paused consumers
+	states  *msgstate.Reader         // tells Find why a message is not running
+	routers *activity.HeartbeatTable // the heartbeats, from which ForgetProcessed learns which consumers run
 
 	// These run the statements of Erase, of ForgetProcessed, and of Resume's extension of grace periods.
 	eraseSQL, forgetSQL, graceSQL *optional.Feature
@@ -32,7 +32,7 @@ type sqlOperator struct {
 }
 
 // operatorStatements holds the statements that differ between dialects; see dialect/statements.go. Each string is a
-// statement's name, or [sqlrun.Skip] if the dialect lacks the statement.
+// statement's name, or [sqlrun.NoStatement] if the dialect lacks the statement.
 type operatorStatements struct {
 	listWaiting     string // lists a page of retrying messages
 	retryNow        string // makes failed messages due now
@@ -78,7 +78,7 @@ func newSQLOperator(
 		facts:       facts,
 		pauses:      paused,
 		states:      msgstate.NewReader(work, optional.Inbox),
-		routers:     activity.NewRouters(work),
+		routers:     activity.NewHeartbeatTable(work),
 		eraseSQL:    optional.New(work, "inbox_erase.sql"),
 		forgetSQL:   optional.New(work, "inbox_forget.sql"),
 		graceSQL:    optional.New(work, "failures.sql"),
@@ -86,14 +86,14 @@ func newSQLOperator(
 	}
 
 	s.sql = operatorStatements{
-		listWaiting:      db.Choose("list_postponed"),
-		retryNow:         db.Choose("retry_now"),
-		readEdited:       db.Choose("read_as_was"),
-		swapLockTimeout:  facts.marks.Choose("lock_wait"),
-		scanStored:       s.eraseSQL.Choose("scan_messages", "scan_stored"),
-		readPayload:      s.eraseSQL.Choose("payload"),
-		lockStored:       s.forgetSQL.Choose("lock_stored"),
-		listWriters:      s.forgetSQL.Choose("writers"),
+		listWaiting:      db.FirstAvailable("list_postponed"),
+		retryNow:         db.FirstAvailable("retry_now"),
+		readEdited:       db.FirstAvailable("read_as_was"),
+		swapLockTimeout:  facts.marks.FirstAvailable("lock_wait"),
+		scanStored:       s.eraseSQL.FirstAvailable("scan_messages", "scan_stored"),
+		readPayload:      s.eraseSQL.FirstAvailable("payload"),
+		lockStored:       s.forgetSQL.FirstAvailable("lock_stored"),
+		listWriters:      s.forgetSQL.FirstAvailable("writers"),
 		hasUnclaim:       facts.marks.Has("unclaim"),
 		hasExtendGrace:   db.Has("extend_grace"),
 		hasScanProcessed: s.eraseSQL.Has("scan_processed"),
@@ -107,7 +107,7 @@ func newSQLOperator(
 
 	// The rows of insert_stripped exist only to carry the marks of mark_stripped, so a dialect needs both statements.
 	if s.eraseSQL.Has("mark_stripped") {
-		s.sql.insertStripped = s.eraseSQL.Choose("insert_stripped")
+		s.sql.insertStripped = s.eraseSQL.FirstAvailable("insert_stripped")
 	}
 
 	return s

@@ -151,7 +151,7 @@ func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
 // filter's limit, usually with setDefaultsAndValidate. The filter's Group is not applied here; see listInGroup.
 func (s *sqlOperator) listDead(ctx context.Context, f DeadFilter, payload bool) (found []DeadRow, err error) {
 	args := []any{f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
-	return sqlrun.OwnAll(ctx, s.db, "list_dead", args, scanDead, uow.ReadOnly())
+	return sqlrun.AllInNewTx(ctx, s.db, "list_dead", args, scanDead, uow.ReadOnly())
 }
 
 // scanDead reads a row of the statement list_dead.
@@ -332,7 +332,7 @@ func (s *sqlOperator) changePage(
 	page []int64,
 	operation pageOperation,
 ) (changed []string, err error) {
-	err = s.db.Own(ctx, func(ctx context.Context) (err error) {
+	err = s.db.InNewTx(ctx, func(ctx context.Context) (err error) {
 		changed, err = operation(ctx, page)
 		return err
 	})

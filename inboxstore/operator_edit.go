@@ -117,8 +117,8 @@ func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, escape escape
 
 	// keep_as_was inserts the copy of the original. edit then replaces the payload and metadata of the dead row.
 	statements := storage.EditStatements{
-		Keep: "keep_as_was",
-		Edit: "edit",
+		SaveOriginal: "keep_as_was",
+		Edit:         "edit",
 		Exec: func(statement string, args ...any) (int64, error) {
 			return s.db.Exec(ctx, statement, args...)
 		},
@@ -169,7 +169,7 @@ func (s *Store) ReadEdited(ctx context.Context, seq int64) (EditedRow, error) {
 // OriginalMark, and the editor's name in the first line of its last error. readEdited returns both columns without
 // these additions. A row that lacks either is an ordinary processed message, and yields ErrNoRow.
 func (s *sqlOperator) readEdited(ctx context.Context, seq int64) (EditedRow, error) {
-	rows, err := sqlrun.OwnAll(ctx, s.db, s.sql.readEdited, []any{seq, rowformat.OriginalMark}, scanDead, uow.ReadOnly())
+	rows, err := sqlrun.AllInNewTx(ctx, s.db, s.sql.readEdited, []any{seq, rowformat.OriginalMark}, scanDead, uow.ReadOnly())
 	if err != nil {
 		return EditedRow{}, wrap("read original of edited message", err)
 	}

@@ -81,7 +81,7 @@ func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, 
 	return result, err
 }
 
-// erase is like Erase, but also erases the copies of sources; see [erasure.Inbox].
+// erase is like Erase, but also erases the copies of sources; see [erasure.EraseInboxFunc].
 func (s *Store) erase(
 	ctx context.Context,
 	e inbox.Erasure,
@@ -132,7 +132,7 @@ type lockedMessage struct {
 func (r *eraser) eraseAll(ctx context.Context) error {
 	// Apart removes the caller's transaction from ctx, unless a second transaction would have to wait for it, as on
 	// SQLite.
-	apart := optional.Apart(ctx, r.operator.db.Work())
+	apart := optional.DetachIfPossible(ctx, r.operator.db.Work())
 	if err := r.eraseOthers(apart); err != nil {
 		return err
 	}
@@ -296,7 +296,7 @@ func (r *eraser) eraseEach(ctx context.Context, messages []messageRef) error {
 // eraseCopies erases the rows that hold the message under an ID of the form "ID#DIGEST", in the queues of all
 // consumers. A delivery gets such a row if sharing the row of its ID could lose a message.
 func (r *eraser) eraseCopies(ctx context.Context) error {
-	if r.operator.facts.findCopies == sqlrun.Skip { // a custom dialect can lack the statement
+	if r.operator.facts.findCopies == sqlrun.NoStatement { // a custom dialect can lack the statement
 		return nil
 	}
 
@@ -427,7 +427,7 @@ func (r *eraser) eraseCandidate(ctx context.Context, m messageRef) error {
 
 	// Load queries the outbox for whether other messages share the ID, and does nothing if m has no source. It runs
 	// before the transaction of eraseMessage begins, where it could need a second connection.
-	if err := r.sourceOf(m.id).Load(ctx); err != nil {
+	if err := r.sourceOf(m.id).LoadShared(ctx); err != nil {
 		return err
 	}
 
@@ -586,8 +586,8 @@ func (r *eraser) planWithSources(
 	case anyTenantPlan.isEmpty():
 		plan.needsMarkRow = anyTenantPlan.needsMarkRow
 	case ofOtherTenant:
-		plan.unverified = matches || (source.Erased && !source.Shared)
-	case matches, onlyErrorTexts && !source.Shared:
+		plan.unverified = matches || (source.Erased && !source.IDIsShared)
+	case matches, onlyErrorTexts && !source.IDIsShared:
 		plan = anyTenantPlan
 	default:
 		plan.unverified = true

@@ -95,7 +95,7 @@ func (c eraseCaller) yieldsTo(m messageRef) bool {
 
 // eraseOrYield erases a message m for which yieldsTo is true, and adds it to the erasure's counts. It returns
 // errYield if another transaction keeps m locked. ctx is the context for separate transactions; see
-// [optional.Apart].
+// [optional.DetachIfPossible].
 func (r *eraser) eraseOrYield(ctx context.Context, m messageRef) error {
 	// minWait is the shortest lock timeout. Statements take whole milliseconds, and zero would mean no limit.
 	const minWait = time.Millisecond
@@ -147,7 +147,7 @@ func (r *eraser) eraseCallersMessage(ctx context.Context, m messageRef) error {
 		// Defer fails if the handler has already returned, so the message is erased now, like any other. Apart
 		// removes any transaction from ctx, unless a second transaction would have to wait for that one.
 		if !deferred {
-			return r.countResult(r.eraseMessage(optional.Apart(ctx, r.operator.db.Work()), e, m, r.operator.dedup.lockWait))
+			return r.countResult(r.eraseMessage(optional.DetachIfPossible(ctx, r.operator.db.Work()), e, m, r.operator.dedup.lockWait))
 		}
 	}
 
@@ -156,6 +156,6 @@ func (r *eraser) eraseCallersMessage(ctx context.Context, m messageRef) error {
 	// asIfFinished corrects.
 	dry := e
 	dry.DryRun = true
-	plan, err := r.eraseMessage(optional.Apart(ctx, r.operator.db.Work()), dry, m, r.operator.dedup.lockWait)
+	plan, err := r.eraseMessage(optional.DetachIfPossible(ctx, r.operator.db.Work()), dry, m, r.operator.dedup.lockWait)
 	return r.countResult(plan.asIfFinished(), err)
 }

@@ -70,7 +70,7 @@ func (r *eraser) coversProcessed(ctx context.Context, id, tenant string) (bool, 
 	if tenant != "" || source == nil {
 		return tenant == r.erasure.Tenant, nil
 	}
-	err := source.Load(ctx)
+	err := source.LoadShared(ctx)
 	return source.IdentifiesCopy(), err
 }
 

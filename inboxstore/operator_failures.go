@@ -43,7 +43,7 @@ func (s *Store) Failing(ctx context.Context, filter DeadFilter) (found []Failing
 // failing lists retrying messages. SQL cannot evaluate a group's pattern, so the statement preselects rows by
 // a substring, and the exact match is checked here.
 func (s *sqlOperator) failing(ctx context.Context, filter DeadFilter) (found []Failing, err error) {
-	err = s.db.Read(ctx, func(ctx context.Context) error {
+	err = s.db.InReadTx(ctx, func(ctx context.Context) error {
 		found = nil
 
 		// The statement takes one substring. With a group, the exact match discards some of the rows, so the
@@ -139,14 +139,14 @@ func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (fou
 		return s.db.Each(ctx, "dead_errors", args, dead.scan)
 	}
 
-	err = s.queue.expiries.table.Do(txmark.Separate(ctx), func(ctx context.Context, tx optional.Tx) error {
+	err = s.queue.expiries.table.Do(txmark.OutsideTransaction(ctx), func(ctx context.Context, tx optional.Tx) error {
 		if err := readDead(ctx); err != nil {
 			return err
 		}
 		return tx.Each(ctx, "errors", args, failing.scan)
 	}, uow.ReadOnly())
 	if errors.Is(err, errors.ErrUnsupported) {
-		err = s.db.Read(ctx, func(ctx context.Context) error {
+		err = s.db.InReadTx(ctx, func(ctx context.Context) error {
 			if err := readDead(ctx); err != nil {
 				return err
 			}

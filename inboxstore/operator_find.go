@@ -78,15 +78,15 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 			found = append(found, rows.findings(message.consumer)...)
 		}
 
-		return s.states.Explain(ctx, found)
+		return s.states.SetPausedAndBlocked(ctx, found)
 	}
 
 	// Find normally reads in a separate transaction. It uses that of ctx only if the library has begun it for
 	// several reads.
-	if s.db.Sharing(ctx) {
+	if s.db.HasSharedReadTx(ctx) {
 		err = find(ctx)
 	} else {
-		err = s.db.Read(ctx, find)
+		err = s.db.InReadTx(ctx, find)
 	}
 	if err != nil {
 		return nil, wrap("find", err)

@@ -139,7 +139,7 @@ func (f *forgetter) deleteAll(ctx context.Context, guard *forgetGuard) error {
 	}
 
 	// pace delays the chunks on SQLite, so that other writers get their turn. Its Do returns whether to continue.
-	pace := purge.NewPace(f.operator.db.Work())
+	pace := purge.NewPacer(f.operator.db.Work())
 	leased := false
 	after := ""
 	for more := true; more; {
@@ -323,7 +323,7 @@ func (tx forgetTx) lockAndFindMarked(ctx context.Context, messages []forgetRow) 
 // lockAndSearch reports whether ForgetProcessed would delete a row of the consumer for which match is true. It changes
 // nothing, but briefly locks each page's stored rows, because it reads the pages as deletePage does.
 func (f *forgetter) lockAndSearch(ctx context.Context, consumer string, match func(forgetRow) bool) (found bool, err error) {
-	pace := purge.NewPace(f.operator.db.Work())
+	pace := purge.NewPacer(f.operator.db.Work())
 	after := ""
 	for more := true; more; {
 		more = pace.Do(ctx, func() bool {

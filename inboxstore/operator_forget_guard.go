@@ -89,7 +89,7 @@ func (s *sqlOperator) now(ctx context.Context) (time.Time, error) {
 		return time.Time{}, s.sql.errNoClock
 	}
 	var micros int64
-	_, err := s.retention.sql.db.ReadRow(ctx, "clock", nil, &micros)
+	_, err := s.retention.sql.db.RowInReadTx(ctx, "clock", nil, &micros)
 	return time.UnixMicro(micros), err
 }
 
@@ -152,7 +152,7 @@ func (g *forgetGuard) requireStopped(ctx context.Context) error {
 	for _, h := range list {
 		if h.Live() && slices.Contains(h.Consumers, g.consumer) {
 			return fmt.Errorf("%w: host %q reported it %s ago; stop it and wait %s, or pause it unless it reads from Kafka",
-				ErrConsumerRunning, h.Host, h.Age.Round(time.Second), activity.Expiry)
+				ErrConsumerRunning, h.Host, h.Age.Round(time.Second), activity.HeartbeatExpiry)
 		}
 	}
 
@@ -163,7 +163,7 @@ func (g *forgetGuard) requireStopped(ctx context.Context) error {
 // longer than maxHandlerWait.
 func awaitHandlers(ctx context.Context, running func() (bool, error)) error {
 	deadline := time.Now().Add(maxHandlerWait)
-	for delay := time.Millisecond; ; delay = min(2*delay, pauses.Tick) {
+	for delay := time.Millisecond; ; delay = min(2*delay, pauses.CheckInterval) {
 		stillRunning, err := running()
 		if err != nil {
 			return err

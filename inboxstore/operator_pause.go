@@ -104,7 +104,7 @@ func (s *sqlOperator) resume(ctx context.Context, consumer string) (changed bool
 
 	// The resume joins the caller's transaction if ctx has one, and otherwise runs in a new one.
 	if _, noTx := s.db.Work().Conn(ctx); noTx != nil {
-		err = s.db.Own(ctx, end, uow.At(sql.LevelReadCommitted))
+		err = s.db.InNewTx(ctx, end, uow.At(sql.LevelReadCommitted))
 	} else {
 		err = s.db.Work().Do(ctx, end)
 	}

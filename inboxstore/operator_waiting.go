@@ -77,13 +77,13 @@ func (s *Store) ReadWaiting(ctx context.Context, seq int64) (WaitingRow, error) 
 
 // blockedErrorText is the error text shown for a message that has not failed, but waits for an earlier
 // message with the same ordering key.
-const blockedErrorText = msgstate.NoError
+const blockedErrorText = msgstate.NeverFailedText
 
 // listWaiting returns one page of retrying messages, with their payloads if payload is set. The caller must have
 // set the filter's limit, usually with setDefaultsAndValidate. The filter's Group is not applied here; see listInGroup.
 func (s *sqlOperator) listWaiting(ctx context.Context, f DeadFilter, payload bool) (found []WaitingRow, err error) {
 	args := []any{rowformat.RetrySuffix, f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
-	found, err = sqlrun.OwnAll(ctx, s.db, s.sql.listWaiting, args, scanWaiting, uow.ReadOnly())
+	found, err = sqlrun.AllInNewTx(ctx, s.db, s.sql.listWaiting, args, scanWaiting, uow.ReadOnly())
 	return found, wrap("list retrying messages", err)
 }
 

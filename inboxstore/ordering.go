@@ -14,10 +14,10 @@ import (
 
 // A message from a broker must not overtake a stored message with the same ordering key. Behind therefore puts it
 // in the retry queue, where it waits for its turn. The stored messages that it must wait for are its lane, and the
-// first of them is the head. The options in [delivery.Queueing] add exceptions to that rule.
+// first of them is the head. The options in [delivery.BehindOptions] add exceptions to that rule.
 
 // sqlOrdering keeps a broker's messages behind the stored messages with the same ordering key. It
-// implements [delivery.Lanes].
+// implements [delivery.OrderingLookup].
 type sqlOrdering struct {
 	db        *sqlrun.Runner
 	dedup     *sqlDedup
@@ -39,7 +39,7 @@ func newSQLOrdering(db *sqlrun.Runner, dedup *sqlDedup, retries *sqlRetries, lis
 		dedup:         dedup,
 		retries:       retries,
 		listeners:     listeners,
-		summarizeSQL:  db.Choose("summarize_stored"),
+		summarizeSQL:  db.FirstAvailable("summarize_stored"),
 		sharesLookups: db.Has("find_stored"),
 		hasRecordKeys: db.Has("topic_head"),
 		mergesKeys:    db.Has("topic_head", "merge_keys"),
@@ -78,10 +78,10 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 	opts := optionsOf(ctx)
 	queueing := opts.Queueing
 
-	// KeepIdentical needs a search for the message's own stored row. Without the shared query, that search would cost
-	// a transaction for every message, so its limited form, OnlyAhead, is dropped.
-	if queueing.OnlyAhead && !s.sharesLookups {
-		queueing.KeepIdentical = false
+	// AckIfStoredUnchanged needs a search for the message's own stored row. Without the shared query, that search would cost
+	// a transaction for every message, so its limited form, OnlyAheadOfOffset, is dropped.
+	if queueing.OnlyAheadOfOffset && !s.sharesLookups {
+		queueing.AckIfStoredUnchanged = false
 	}
 
 	head, unaffected, err := s.findLaneShared(ctx, &p, &opts.Details)
@@ -91,7 +91,7 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 
 	// The usual case ends here, after one round trip: nothing is ahead of the message. Three options can have the
 	// inbox keep a message even then, and need the transaction below unless the shared query has ruled them out.
-	mayKeepUnblocked := queueing.Force || queueing.KeepStored || queueing.KeepIdentical
+	mayKeepUnblocked := queueing.AlwaysStore || queueing.AckIfStored || queueing.AckIfStoredUnchanged
 	if unaffected || (head == "" && !mayKeepUnblocked) {
 		return false, false, nil
 	}
@@ -100,7 +100,7 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 	// before it is stored. If another message is the head, that answer needs no transaction. The shortcut is not
 	// taken if a middleware changes IDs, because different messages can then arrive with one ID.
 	behindOtherMessage := head != "" && head != p.Key.MessageID
-	if queueing.Check && behindOtherMessage && opts.IDs != delivery.IDsChanged {
+	if queueing.CheckOnly && behindOtherMessage && opts.IDStability != delivery.IDsChanged {
 		return false, false, delivery.ErrBlocked
 	}
 
@@ -122,7 +122,7 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 	// The head may have finished while the new message was being stored. Its wakeup then came before the new row was
 	// visible, and that row would wait for the next poll. So wake the subscribers if the head has changed or cannot
 	// be read. With Force, there may be no earlier message whose end would wake them.
-	if now, known := s.peekHead(ctx, p); !known || now != head || queueing.Force {
+	if now, known := s.peekHead(ctx, p); !known || now != head || queueing.AlwaysStore {
 		s.listeners.wakeUnblocked(p.Key.Consumer)
 	}
 
@@ -135,12 +135,12 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 func (s *sqlOrdering) storeIfBlocked(
 	ctx context.Context,
 	r *record,
-	queueing delivery.Queueing,
+	queueing delivery.BehindOptions,
 	escape escapeFunc,
 ) (kept, hasCopy bool, err error) {
-	// With KeepStored or KeepIdentical, the delivery is acked if the inbox already stores this message as retrying or
-	// dead. KeepIdentical also requires the same content.
-	if queueing.KeepStored {
+	// With AckIfStored or AckIfStoredUnchanged, the delivery is acked if the inbox already stores this message as retrying or
+	// dead. AckIfStoredUnchanged also requires the same content.
+	if queueing.AckIfStored {
 		seq, _, err := s.retries.transitions.findRetryingOrDead(ctx, r)
 		if err != nil {
 			return false, false, err
@@ -150,7 +150,7 @@ func (s *sqlOrdering) storeIfBlocked(
 		}
 	}
 
-	if queueing.KeepIdentical {
+	if queueing.AckIfStoredUnchanged {
 		known, err := s.retries.transitions.readRetryingOrDead(ctx, r)
 		if err != nil {
 			return false, false, err
@@ -165,12 +165,12 @@ func (s *sqlOrdering) storeIfBlocked(
 	if err != nil {
 		return false, false, err
 	}
-	if head == "" && !queueing.Force { // nothing blocks the message
+	if head == "" && !queueing.AlwaysStore { // nothing blocks the message
 		return false, false, nil
 	}
 
 	// The message must wait. With Check, the caller identifies a new message first, and then calls Behind again.
-	if queueing.Check {
+	if queueing.CheckOnly {
 		isNew, err := s.retries.transitions.isNew(ctx, r)
 		if err != nil {
 			return false, false, err
@@ -192,7 +192,7 @@ func (s *sqlOrdering) storeIfBlocked(
 	}
 
 	// With Refuse, the caller does not want a blocked message stored.
-	if queueing.Refuse {
+	if queueing.FailIfBlocked {
 		return false, false, delivery.ErrBlocked
 	}
 
@@ -205,7 +205,7 @@ func (s *sqlOrdering) storeIfBlocked(
 	// If the broker redelivers a failed message whose retry is the head, the redelivery overtakes nothing. It may
 	// run now instead of that retry.
 	ownRetryIsFirst := head == r.key.MessageID
-	if ownRetryIsFirst && !queueing.KeepFirst && !queueing.Force {
+	if ownRetryIsFirst && !queueing.AckIfStoredFirst && !queueing.AlwaysStore {
 		retry, err := s.retries.transitions.readRetryingOrDead(ctx, r)
 		if err != nil {
 			return false, false, err
@@ -222,7 +222,7 @@ func (s *sqlOrdering) storeIfBlocked(
 	}
 
 	// Keep means that r is a duplicate of a stored message that has not run yet, whose row stays as it is.
-	if verdict == ident.Keep {
+	if verdict == ident.LeaveRow {
 		return true, false, s.retries.rows.deleteSuperseded(ctx, r)
 	}
 
@@ -266,7 +266,7 @@ func (s *sqlOrdering) pruneAndFindHead(ctx context.Context, r *record) (id strin
 // peekHead returns the ID of the first unfinished message of an ordering key, or "", without using
 // a transaction. known is false if the query fails or the driver does not support it.
 func (s *sqlOrdering) peekHead(ctx context.Context, p inbox.Postponed) (id string, known bool) {
-	_, err := s.db.LookRow(ctx, stmtReadKeyHead, []any{rowformat.RetryQueue(p.Key.Consumer), p.OrderingKey}, &id)
+	_, err := s.db.RowWithoutTx(ctx, stmtReadKeyHead, []any{rowformat.RetryQueue(p.Key.Consumer), p.OrderingKey}, &id)
 	return id, err == nil
 }
 
@@ -281,7 +281,7 @@ func (s *Store) Retire(ctx context.Context, key inbox.Key) error {
 // deleteRetry deletes the retry of a message that a redelivery has processed. It wakes the subscribers, because the next
 // message with that ordering key can now run.
 func (s *sqlOrdering) deleteRetry(ctx context.Context, key inbox.Key) error {
-	err := s.db.Own(ctx, func(ctx context.Context) error {
+	err := s.db.InNewTx(ctx, func(ctx context.Context) error {
 		return s.retries.rows.deleteRetry(ctx, key)
 	})
 	if err != nil {
@@ -308,34 +308,34 @@ func (s *sqlOrdering) findLane(
 ) (lane delivery.Lane, err error) {
 	if details.RecordKeys.Record != "" && s.hasRecordKeys {
 		own := p.OrderingKey
-		lane.Head, err = s.findRecordLane(ctx, p, details.RecordKeys)
-		lane.Merged = p.OrderingKey != own && own == details.RecordKeys.Record
+		lane.FirstMessageID, err = s.findRecordLane(ctx, p, details.RecordKeys)
+		lane.UsesSharedKey = p.OrderingKey != own && own == details.RecordKeys.Record
 		return lane, err
 	}
 
 	queue := rowformat.RetryQueue(p.Key.Consumer)
 	topic := storedTopic(p.Topic)
 	if details.TopicKey != "" && s.mergesKeys {
-		err = peekRow(ctx, s.db, "topic_head", []any{queue, p.OrderingKey, topic, details.TopicKey}, &lane.Head, &lane.Merged)
+		err = peekRow(ctx, s.db, "topic_head", []any{queue, p.OrderingKey, topic, details.TopicKey}, &lane.FirstMessageID, &lane.UsesSharedKey)
 	} else {
-		err = peekRow(ctx, s.db, stmtReadKeyHead, []any{queue, p.OrderingKey}, &lane.Head)
+		err = peekRow(ctx, s.db, stmtReadKeyHead, []any{queue, p.OrderingKey}, &lane.FirstMessageID)
 	}
 	if err != nil {
 		return lane, err
 	}
-	if !lane.Merged {
+	if !lane.UsesSharedKey {
 		return lane, nil
 	}
 
 	// Both kinds of keys are in use. Give the topic's key to p and to the stored messages, and find its head.
 	p.OrderingKey = details.TopicKey
-	lane.Head = ""
-	err = s.db.Own(ctx, func(ctx context.Context) error {
+	lane.FirstMessageID = ""
+	err = s.db.InNewTx(ctx, func(ctx context.Context) error {
 		if _, err := s.db.Exec(ctx, "merge_keys", queue, details.TopicKey, topic); err != nil {
 			return err
 		}
 
-		_, err := s.db.Row(ctx, stmtReadKeyHead, []any{queue, details.TopicKey}, &lane.Head)
+		_, err := s.db.Row(ctx, stmtReadKeyHead, []any{queue, details.TopicKey}, &lane.FirstMessageID)
 		return err
 	})
 
@@ -408,7 +408,7 @@ func mergeKeysAndRequireHead(ctx context.Context, claim *rowClaim, e outboxstore
 	if err != nil {
 		return outboxstore.Rejected(err)
 	}
-	if lane.Merged && lane.Head != claim.key.MessageID {
+	if lane.UsesSharedKey && lane.FirstMessageID != claim.key.MessageID {
 		return errNotFirst
 	}
 

@@ -37,14 +37,14 @@ func newLookupCall(p *inbox.Postponed, details *delivery.Details) (l lookupCall,
 	hasTopicKey := details.TopicKey != "" && details.TopicKey == p.OrderingKey
 
 	// The shared query cannot rule anything out for these calls. With Force, the message is stored in any case.
-	// With KeepStored, the call checks its stored row itself. With the topic's key, a row with any other key
+	// With AckIfStored, the call checks its stored row itself. With the topic's key, a row with any other key
 	// affects it.
-	if queueing.Force || queueing.KeepStored || hasTopicKey {
+	if queueing.AlwaysStore || queueing.AckIfStored || hasTopicKey {
 		return l, false
 	}
 
 	l.keys = [...]string{p.OrderingKey, details.TopicKey, details.RecordKeys.Record, details.RecordKeys.Partition}
-	if queueing.KeepIdentical {
+	if queueing.AckIfStoredUnchanged {
 		l.id = p.Key.MessageID
 	}
 
@@ -75,7 +75,7 @@ func (s *sqlOrdering) findLaneShared(
 	details *delivery.Details,
 ) (head string, unaffected bool, err error) {
 	var lane delivery.Lane
-	d := delivery.In(ctx)
+	d := delivery.FromContext(ctx)
 	l, ok := newLookupCall(p, details)
 
 	// Outside a router, the context of each call may select another database.
@@ -106,7 +106,7 @@ func (s *sqlOrdering) findLaneShared(
 			})
 
 			if ranOwn {
-				return lane.Head, false, err
+				return lane.FirstMessageID, false, err
 			}
 		}
 
@@ -119,7 +119,7 @@ func (s *sqlOrdering) findLaneShared(
 	}
 
 	lane, err = s.findLane(ctx, p, *details)
-	return lane.Head, false, err
+	return lane.FirstMessageID, false, err
 }
 
 // findStored runs the shared query. It returns nil on failure, and leaves it to each call's own
@@ -163,11 +163,11 @@ func (s *sqlOrdering) findStored(ctx context.Context, g *lookupGroup) *lookupRes
 
 	args := []any{rowformat.RetryQueue(g.scope.consumer), g.scope.consumer, sqlrun.JSON(keys), sqlrun.JSON(ids)}
 
-	// LookEach reads without a transaction. If Fallback repeats the read in one, the rows of the failed read stay in
+	// EachWithoutTx reads without a transaction. If Fallback repeats the read in one, the rows of the failed read stay in
 	// result. That is safe, because an extra entry only makes a call run its own statements.
-	err := s.db.LookEach(ctx, "find_stored", args, add)
-	err = s.db.Fallback(sqlrun.IfRetryable, err, func() error {
-		return s.db.Read(ctx, func(ctx context.Context) error { return s.db.Each(ctx, "find_stored", args, add) })
+	err := s.db.EachWithoutTx(ctx, "find_stored", args, add)
+	err = s.db.RetryInTx(sqlrun.IfRetryable, err, func() error {
+		return s.db.InReadTx(ctx, func(ctx context.Context) error { return s.db.Each(ctx, "find_stored", args, add) })
 	})
 	if err != nil {
 		return nil
@@ -185,15 +185,15 @@ const (
 	summaryIDs  = 2 // a message ID
 )
 
-// Summarize implements [delivery.Lanes]. It lists the ordering keys and message IDs that have stored rows, and
+// Summarize implements [delivery.OrderingLookup]. It lists the ordering keys and message IDs that have stored rows, and
 // returns the zero Summary on failure. ctx belongs to a router's delivery.
 //
 // The stages use the result to rule out stored messages for many waiting deliveries, without a query for each.
 func (s *sqlOrdering) Summarize(ctx context.Context, consumer string) (summary delivery.Summary) {
-	ctx = delivery.WithValuesOf(ctx, delivery.In(ctx).Subscription) // as for findStored
+	ctx = delivery.WithValuesOf(ctx, delivery.FromContext(ctx).Subscription) // as for findStored
 	listed := map[int][]string{}
 
-	err := s.db.LookEach(ctx, s.summarizeSQL, []any{rowformat.RetryQueue(consumer), consumer}, func(scan sqlrun.Scan) error {
+	err := s.db.EachWithoutTx(ctx, s.summarizeSQL, []any{rowformat.RetryQueue(consumer), consumer}, func(scan sqlrun.Scan) error {
 		var kind int
 		var text string
 		err := scan(&kind, &text)

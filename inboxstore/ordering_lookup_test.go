@@ -64,11 +64,11 @@ func (f *lookupFixture) hold() (release func()) {
 // start calls Behind as a router does, and returns when the call has finished or is waiting. The result
 // is [delivery.ErrBlocked] if the message must wait.
 func (f *lookupFixture) start(ctx context.Context, orderingKey string, details delivery.Details) <-chan error {
-	if delivery.In(ctx) == nil {
+	if delivery.FromContext(ctx) == nil {
 		ctx = f.deliverTo(ctx, f)
 	}
 
-	details.Queueing.Check = true
+	details.Queueing.CheckOnly = true
 	result := make(chan error, 1)
 	go func() {
 		_, _, err := f.store.Behind(delivery.WithStoreOptions(ctx, details), inbox.Postponed{Key: key, Topic: "t", OrderingKey: orderingKey})
@@ -99,7 +99,7 @@ func (f *lookupFixture) requireCost(queries, transactions int32) {
 	require.Equal(f.t, transactions, f.transactions.Swap(0), "transactions")
 }
 
-var redelivery = delivery.Details{Queueing: delivery.Queueing{KeepIdentical: true}}
+var redelivery = delivery.Details{Queueing: delivery.BehindOptions{AckIfStoredUnchanged: true}}
 
 func TestB6_SharedLookup(t *testing.T) {
 	untilCanceled := func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }

@@ -66,13 +66,13 @@ func newSQLQueue(db *sqlrun.Runner, stored *outboxstore.Store, dedup *sqlDedup, 
 		subscribed: map[string]*outboxstore.Store{},
 	}
 	s.sql = queueStatements{
-		beforePoll:      db.Choose("before_poll"),
+		beforePoll:      db.FirstAvailable("before_poll"),
 		hasPoll:         db.Has("poll"),
 		hasFirstKeyed:   db.Has("first_keyed"),
 		hasCountQueues:  db.Has("count_queues"),
-		countRetrying:   db.Choose("count_retrying"),
-		countByTopic:    db.Choose("count_by_topic"),
-		findUnprocessed: db.Choose("find_unprocessed"),
+		countRetrying:   db.FirstAvailable("count_retrying"),
+		countByTopic:    db.FirstAvailable("count_by_topic"),
+		findUnprocessed: db.FirstAvailable("find_unprocessed"),
 	}
 
 	s.intakes = newSQLIntakes(db, dedup)
@@ -270,7 +270,7 @@ func (q sqlAcceptedQueue) Complete(ctx context.Context, leases []outboxstore.Lea
 func (s *sqlQueue) completeSeparately(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), detachedTimeout)
 	defer cancel()
-	err = s.db.OwnPlain(ctx, func(ctx context.Context) error {
+	err = s.db.InNewTxAllowingScans(ctx, func(ctx context.Context) error {
 		seqs, err = s.dedup.markProcessedIfLeased(ctx, leases)
 		return err
 	})
@@ -285,7 +285,7 @@ func (s *sqlQueue) removeFiltered(ctx context.Context, claim *rowClaim) error {
 	// Record in claim that a transaction is about to finish its row. endFence records whether it did.
 	claim.beginFence()
 
-	err := s.db.Own(ctx, func(ctx context.Context) error {
+	err := s.db.InNewTx(ctx, func(ctx context.Context) error {
 		// If the message came through a throttled consumer's intake, delete its inbox row there too.
 		if err := s.intakes.deleteInboxRow(ctx, claim.stored.Intake); err != nil {
 			return err
@@ -350,7 +350,7 @@ func (s *sqlQueue) checkLeaseWithoutStart(ctx context.Context, claim *rowClaim) 
 // recordStart marks the lease as started, so that Cancel and Reschedule can no longer end it. It returns false
 // if claim has lost its lease.
 func (s *sqlQueue) recordStart(ctx context.Context, claim *rowClaim) (current bool, err error) {
-	err = s.db.Own(ctx, func(ctx context.Context) (err error) {
+	err = s.db.InNewTx(ctx, func(ctx context.Context) (err error) {
 		args := []any{claim.lease.Seq, claim.lease.Receipt, rowformat.ClaimedSuffix}
 		current, err = s.db.Row(ctx, "start", args, new(int64))
 		return err

@@ -82,7 +82,7 @@ func (s *sqlQueue) backlogOf(
 		}
 
 		args := []any{consumer, outboxstore.StatsLimit}
-		byTopic, err = sqlrun.OwnAll(ctx, s.db, s.sql.countByTopic, args, scanTopic, uow.ReadOnly())
+		byTopic, err = sqlrun.AllInNewTx(ctx, s.db, s.sql.countByTopic, args, scanTopic, uow.ReadOnly())
 		if err != nil {
 			return nil, err
 		}

@@ -70,7 +70,7 @@ func countStored(ctx context.Context, store queueCounter, consumer string) (Stor
 
 // countRetrying counts the accepted messages that are retrying.
 func (s *sqlQueue) countRetrying(ctx context.Context, consumer string) (n int64, err error) {
-	_, err = s.db.ReadRow(ctx, s.sql.countRetrying, []any{consumer, outboxstore.StatsLimit}, &n)
+	_, err = s.db.RowInReadTx(ctx, s.sql.countRetrying, []any{consumer, outboxstore.StatsLimit}, &n)
 	return n, err
 }
 
@@ -85,7 +85,7 @@ func (s *Store) StoredConsumers(ctx context.Context) (names []string, err error)
 
 // storedConsumers lists the queues that have rows, and reduces their names to those of their consumers.
 func (s *sqlQueue) storedConsumers(ctx context.Context) (names []string, err error) {
-	names, err = sqlrun.OwnAll(ctx, s.db, stmtListQueues, nil, sqlrun.Column[string], uow.ReadOnly())
+	names, err = sqlrun.AllInNewTx(ctx, s.db, stmtListQueues, nil, sqlrun.Column[string], uow.ReadOnly())
 	if err != nil {
 		return nil, wrap("list consumers", err)
 	}
@@ -159,7 +159,7 @@ func prefetchCounts(ctx context.Context, store queueCounter, consumers []string)
 // countQueues counts the named queues with one statement. A result row identifies its queue by its position in
 // queues, counted from 1.
 func (s *sqlQueue) countQueues(ctx context.Context, queues []string) (byQueue map[string]queueCount, err error) {
-	err = s.db.Read(ctx, func(ctx context.Context) error {
+	err = s.db.InReadTx(ctx, func(ctx context.Context) error {
 		byQueue = make(map[string]queueCount, len(queues))
 		return s.db.Each(ctx, "count_queues", []any{outboxstore.StatsLimit, sqlrun.JSON(queues)}, func(scan sqlrun.Scan) error {
 			var position int

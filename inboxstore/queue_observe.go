@@ -42,7 +42,7 @@ func (s *Store) Observe(provider metric.MeterProvider, consumers func() []string
 	if s.Validate() == nil {
 		defer s.operator.observers.addUntilStop(&stop, consumers)
 	}
-	defer activity.Accompany(s.UnitOfWork(), &stop)
+	defer activity.StartAndChainStop(s.UnitOfWork(), &stop)
 
 	return observe(provider, func(ctx context.Context) ([]string, error) {
 		own := consumerNames(consumers)

@@ -322,9 +322,9 @@ func (s *sqlQueue) dueQueues(ctx context.Context, queues []*polledQueue) (due []
 		names[i] = q.name
 	}
 
-	err = s.db.OwnPlain(ctx, func(ctx context.Context) error {
+	err = s.db.InNewTxAllowingScans(ctx, func(ctx context.Context) error {
 		due = nil // the transaction can be retried
-		if err := s.db.Setup(ctx, s.sql.beforePoll); err != nil {
+		if err := s.db.RunOrDefer(ctx, s.sql.beforePoll); err != nil {
 			return err
 		}
 

@@ -52,7 +52,9 @@ func optionsOf(ctx context.Context) callOptions {
 // attemptNumber returns the attempt number of a delivery whose message has the given failure count. If the delivery
 // was counted before its handler ran, that earlier number is the limit, because the count may since have grown
 // through other deliveries of the message.
-func (o callOptions) attemptNumber(count int) int { return min(count, cmp.Or(o.Number, count)) }
+func (o callOptions) attemptNumber(count int) int {
+	return min(count, cmp.Or(o.MaxReturnedCount, count))
+}
 
 // uncountedPeriod returns the period after a message's first failure in which the given attempt is not counted. That is
 // the longer of the grace period and the total backoff that should have preceded the attempt. A broker that
@@ -61,10 +63,10 @@ func (o callOptions) uncountedPeriod(attempt int) time.Duration {
 	switch {
 	case attempt <= 1:
 		return 0
-	case o.Earliest == nil:
+	case o.MinTotalBackoff == nil:
 		return o.Grace
 	}
-	return max(o.Grace, o.Earliest(attempt-1))
+	return max(o.Grace, o.MinTotalBackoff(attempt-1))
 }
 
 // record is the in-memory form of a row in inbox_stored. A record that inPlaceTransitions.lock returns has no
@@ -78,11 +80,11 @@ type record struct {
 	origin             rowformat.Origin
 
 	// These fields are set only for a new delivery, from the options of its call.
-	idChanges             delivery.IDs // whether the application's middlewares are known to change message IDs
-	keepPayloads          bool         // the delivery must not replace a row that has its ID but another payload
-	movedFrom             string       // the ID of a retrying or dead row that this dead row replaces, if any
-	calledDirectly        bool         // the application has called the store, and cannot choose another ID
-	callerSkipsRetryQueue bool         // the caller does not deliver the retry queue
+	idChanges             delivery.IDStability // whether the application's middlewares are known to change message IDs
+	keepPayloads          bool                 // the delivery must not replace a row that has its ID but another payload
+	movedFrom             string               // the ID of a retrying or dead row that this dead row replaces, if any
+	calledDirectly        bool                 // the application has called the store, and cannot choose another ID
+	callerSkipsRetryQueue bool                 // the caller does not deliver the retry queue
 
 	dueAt               time.Time // set only for a row of the retry queue that a delivery is compared with
 	attempts            int       // the number of failed deliveries
@@ -110,8 +112,8 @@ func newRecord(p inbox.Postponed, opts callOptions) *record {
 		orderingKey:           p.OrderingKey,
 		message:               msg,
 		origin:                opts.Origin,
-		idChanges:             opts.IDs,
-		keepPayloads:          opts.KeepPayloads,
+		idChanges:             opts.IDStability,
+		keepPayloads:          opts.ProtectOtherPayload,
 		calledDirectly:        opts.calledDirectly,
 		callerSkipsRetryQueue: opts.SkipsStored,
 	}
@@ -287,11 +289,11 @@ func (r *record) decode() {
 // asCopy returns the form of r that package identity compares.
 func (r *record) asCopy() ident.Copy {
 	return ident.Copy{
-		Origin:       r.origin,
-		Key:          r.key,
-		Message:      r.message,
-		Failed:       r.attempts > 0 || r.lastError.Valid || r.state == storedDead,
-		KeepPayloads: r.keepPayloads,
+		Origin:              r.origin,
+		Key:                 r.key,
+		Message:             r.message,
+		Failed:              r.attempts > 0 || r.lastError.Valid || r.state == storedDead,
+		ProtectOtherPayload: r.keepPayloads,
 	}
 }
 
@@ -301,14 +303,14 @@ func (r *record) asCopy() ident.Copy {
 // because its caller cannot choose another ID.
 func (r *record) compare(known *record) (ident.Verdict, error) {
 	if known == nil || r.calledDirectly {
-		return ident.Replace, nil
+		return ident.ReplaceRow, nil
 	}
 
 	verdict := ident.Compare(known.asCopy(), r.asCopy(), r.idChanges)
-	if verdict == ident.Apart && ident.IsSecondPayload(known.asCopy(), r.asCopy()) {
+	if verdict == ident.SeparateRow && ident.IsSecondPayload(known.asCopy(), r.asCopy()) {
 		return verdict, delivery.ErrSecondPayload
 	}
-	if verdict == ident.Apart {
+	if verdict == ident.SeparateRow {
 		return verdict, delivery.ErrIDTaken
 	}
 
@@ -316,9 +318,9 @@ func (r *record) compare(known *record) (ident.Verdict, error) {
 }
 
 // isSkippableRedelivery reports whether r is an unchanged redelivery of known that must not run now; see
-// [delivery.Queueing.KeepIdentical]. known may be nil.
-func (r *record) isSkippableRedelivery(known *record, queueing delivery.Queueing) bool {
-	return queueing.KeepIdentical && r.isUnchanged(known) && (!queueing.OnlyAhead || known.origin.AheadOfOffset)
+// [delivery.BehindOptions.AckIfStoredUnchanged]. known may be nil.
+func (r *record) isSkippableRedelivery(known *record, queueing delivery.BehindOptions) bool {
+	return queueing.AckIfStoredUnchanged && r.isUnchanged(known) && (!queueing.OnlyAheadOfOffset || known.origin.AheadOfOffset)
 }
 
 // isUnchanged reports whether r has the content of known, which may be nil.
@@ -346,7 +348,7 @@ func (r *record) requireSafeToAck(known *record) error {
 }
 
 // requireCountable returns an error if the failure of r must not be counted, because r is an unchanged copy of
-// the retrying message known; see [delivery.Details.Copy]. known may be nil.
+// the retrying message known; see [delivery.Details.BrokerMessage]. known may be nil.
 func (r *record) requireCountable(known *record) error {
 	if !r.isUnchanged(known) || known.state == storedDead {
 		return nil

@@ -107,7 +107,7 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 // series purges the history, which holds the activity counts and the errors of failed attempts.
 func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (int64, error) {
 	// MySQL allocates row numbers from a table that grows with each append. That table has no retention.
-	if err := purge.Numbers(ctx, s.db, s.sql.purgeNumbers, limit); err != nil {
+	if err := purge.DeleteUsedSequenceNumbers(ctx, s.db, s.sql.purgeNumbers, limit); err != nil {
 		return 0, wrap("purge sequence numbers", err)
 	}
 
@@ -156,19 +156,19 @@ func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 		return s.sql.deleteStored(ctx, c, storedDead)
 	}
 
-	// Own disables table scans in its transaction. Inbox rows use OwnPlain, which does not, because deleteInboxRows
+	// Own disables table scans in its transaction. Inbox rows use InNewTxAllowingScans, which does not, because deleteInboxRows
 	// may need a scan.
 	return []purge.Kind{
-		{Name: "processed", Age: keep.Processed, Delete: inTx(s.db.OwnPlain, s.purgeProcessed), Oldest: "oldest_inbox"},
+		{Name: "processed", Retention: keep.Processed, Delete: inTx(s.db.InNewTxAllowingScans, s.purgeProcessed), OldestStatement: "oldest_inbox"},
 		{
-			Name:   "stored",
-			Age:    keep.Stored,
-			Delete: inTx(s.db.Own, s.purgeStored),
-			Oldest: "oldest_stored",
-			Args:   []any{storedProcessed},
+			Name:            "stored",
+			Retention:       keep.Stored,
+			Delete:          inTx(s.db.InNewTx, s.purgeStored),
+			OldestStatement: "oldest_stored",
+			Args:            []any{storedProcessed},
 		},
-		{Name: "dead", Age: keep.Dead, Delete: inTx(s.db.Own, deleteDead), Oldest: "oldest_stored", Args: []any{storedDead}},
-		{Name: "failure", Age: keep.failureCountAge(), Delete: inTx(s.db.Own, s.sql.deleteFailures), Oldest: "oldest_failure"},
+		{Name: "dead", Retention: keep.Dead, Delete: inTx(s.db.InNewTx, deleteDead), OldestStatement: "oldest_stored", Args: []any{storedDead}},
+		{Name: "failure", Retention: keep.failureCountAge(), Delete: inTx(s.db.InNewTx, s.sql.deleteFailures), OldestStatement: "oldest_failure"},
 	}
 }
 
@@ -230,7 +230,7 @@ func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (key
 
 		// Scan reads each deleted row into key, and then calls collect.
 		collect := func(purge.Cursor) { keys = append(keys, key) }
-		_, err = c.Scan(ctx, s.sql.db, "delete_inbox", nil, []any{&key.Consumer, &key.MessageID}, collect)
+		_, err = c.DeleteAndScan(ctx, s.sql.db, "delete_inbox", nil, []any{&key.Consumer, &key.MessageID}, collect)
 		return keys, err
 	}
 
@@ -239,7 +239,7 @@ func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (key
 		return nil, err
 	}
 
-	err = s.db.Each(ctx, "purge", []any{c.Age.Microseconds(), c.Limit}, func(scan sqlrun.Scan) error {
+	err = s.db.Each(ctx, "purge", []any{c.Retention.Microseconds(), c.Limit}, func(scan sqlrun.Scan) error {
 		err := scan(&key.Consumer, &key.MessageID)
 		keys = append(keys, key)
 		return err

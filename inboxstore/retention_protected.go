@@ -24,7 +24,7 @@ import (
 // are the handler's row and the dead hook's row. A purge of such a row does not delete r, because the IDs differ, so
 // a replay of r could then repeat the handler or the dead hook.
 func (r *record) protectedKeys() (keys []inbox.Key) {
-	for _, id := range ident.Others(r.key.MessageID, r.origin) {
+	for _, id := range ident.OtherMessageIDs(r.key.MessageID, r.origin) {
 		keys = append(keys, inbox.Key{
 			Consumer:  r.key.Consumer,
 			MessageID: id,
@@ -56,7 +56,7 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 	p.mu.Unlock()
 
 	// A custom dialect can lack both statements that list copies. It then protects no rows.
-	canListCopies := s.sql.listCopiesIndexed != sqlrun.Skip || s.sql.listCopies != sqlrun.Skip
+	canListCopies := s.sql.listCopiesIndexed != sqlrun.NoStatement || s.sql.listCopies != sqlrun.NoStatement
 	if len(purged) == 0 || !canListCopies {
 		return nil
 	}
@@ -139,16 +139,16 @@ func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, e
 
 	// The statement copies needs the index of migration 5. list_copies works without it, but reads all dead and
 	// retrying rows.
-	indexed, err := s.db.Indexed(ctx)
+	indexed, err := s.db.HasOptionalIndexes(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	hasFallback := s.sql.listCopies != sqlrun.Skip
-	canUseIndex := indexed && s.sql.listCopiesIndexed != sqlrun.Skip
+	hasFallback := s.sql.listCopies != sqlrun.NoStatement
+	canUseIndex := indexed && s.sql.listCopiesIndexed != sqlrun.NoStatement
 	if canUseIndex || !hasFallback {
 		err := s.sql.db.Each(ctx, s.sql.listCopiesIndexed, nil, read)
-		if !s.db.Dropped(err) {
+		if !s.db.RecordIfIndexDropped(err) {
 			return keys, err
 		}
 

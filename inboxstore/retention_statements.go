@@ -32,7 +32,7 @@ type purgeStatements struct {
 	// canDeleteInboxByAge is set if the dialect can delete inbox rows in order of age, from a cursor.
 	canDeleteInboxByAge bool
 
-	// These are statement names, or sqlrun.Skip if the dialect lacks the statement. purgeNumbers deletes used row
+	// These are statement names, or sqlrun.NoStatement if the dialect lacks the statement. purgeNumbers deletes used row
 	// numbers from the table in which MySQL allocates them. findAgeIndex checks for the index that canDeleteInboxByAge
 	// needs. beforePurge sets the planner's options for deleting inbox rows without a cursor.
 	purgeNumbers, findAgeIndex, beforePurge string
@@ -58,17 +58,17 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 		if db.Has(name) {
 			return listStatement{db: db, name: name}
 		}
-		return listStatement{db: older, name: older.Choose(olderName), args: olderArgs}
+		return listStatement{db: older, name: older.FirstAvailable(olderName), args: olderArgs}
 	}
 
 	p := purgeStatements{
 		db:                  db,
 		canDeleteInboxByAge: db.Has("delete_inbox"),
-		purgeNumbers:        older.Choose("purge_numbers"),
-		findAgeIndex:        db.Choose("has_age_index"),
-		beforePurge:         older.Choose("before_purge"),
-		listCopiesIndexed:   db.Choose("copies"),
-		listCopies:          older.Choose("list_copies"),
+		purgeNumbers:        older.FirstAvailable("purge_numbers"),
+		findAgeIndex:        db.FirstAvailable("has_age_index"),
+		beforePurge:         older.FirstAvailable("before_purge"),
+		listCopiesIndexed:   db.FirstAvailable("copies"),
+		listCopies:          older.FirstAvailable("list_copies"),
 		maxListLength:       math.MaxInt,
 		deleteRelated: []listStatement{
 			// Failure counts, dead rows and stripped rows.
@@ -76,7 +76,7 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 			// Rows in retry queues.
 			either("delete_retries", "purge_waiting", rowformat.RetrySuffix),
 			// Failure counts, in a dialect such as SQLite that needs a separate statement for them.
-			{db: older, name: older.Choose("purge_rest_failures")},
+			{db: older, name: older.FirstAvailable("purge_rest_failures")},
 		},
 		deleteStored: func(ctx context.Context, c *purge.Chunk, state string) (int64, error) {
 			return c.Delete(ctx, db, "delete_stored", c.From.Seq, state)
@@ -92,13 +92,13 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 
 	if !db.Has("delete_stored") {
 		p.deleteStored = func(ctx context.Context, c *purge.Chunk, state string) (int64, error) {
-			return older.Exec(ctx, "purge_stored", state, c.Age.Microseconds(), c.Limit)
+			return older.Exec(ctx, "purge_stored", state, c.Retention.Microseconds(), c.Limit)
 		}
 	}
 
 	if !db.Has("delete_failures") {
 		p.deleteFailures = func(ctx context.Context, c *purge.Chunk) (int64, error) {
-			return older.Exec(ctx, "purge_failures", c.Age.Microseconds(), c.Limit)
+			return older.Exec(ctx, "purge_failures", c.Retention.Microseconds(), c.Limit)
 		}
 	}
 
@@ -110,7 +110,7 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 	switch {
 	case db.Has("lock_stored"):
 		p.lockStored = func(ctx context.Context, _ optional.Tx, c *purge.Chunk, marked *int64, add func(purge.Cursor)) error {
-			_, err := c.Scan(ctx, db, "lock_stored", []any{c.From.Seq}, []any{marked}, add)
+			_, err := c.DeleteAndScan(ctx, db, "lock_stored", []any{c.From.Seq}, []any{marked}, add)
 			return err
 		}
 	case marks.Has("expired"):
@@ -123,7 +123,7 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 // lockExpired is lockStored for a dialect without the statement lock_stored. Its statement takes no cursor, so each
 // chunk searches from the start.
 func lockExpired(ctx context.Context, tx optional.Tx, c *purge.Chunk, marked *int64, add func(purge.Cursor)) error {
-	return tx.Each(ctx, "expired", []any{c.Age.Microseconds(), c.Limit}, func(scan sqlrun.Scan) error {
+	return tx.Each(ctx, "expired", []any{c.Retention.Microseconds(), c.Limit}, func(scan sqlrun.Scan) error {
 		var row purge.Cursor
 		err := scan(&row.Seq, marked)
 		add(row)

@@ -65,9 +65,9 @@ func newSQLRetries(db *sqlrun.Runner, dedup *sqlDedup, queue *sqlQueue, facts *s
 		queue:             queue,
 		facts:             facts,
 		failures:          newSQLFailures(db, dedup, facts),
-		rows:              &storedRows{db: db, dedup: dedup, intakes: queue.intakes, deleteRowSQL: db.Choose(stmtDeleteStoredRow)},
+		rows:              &storedRows{db: db, dedup: dedup, intakes: queue.intakes, deleteRowSQL: db.FirstAvailable(stmtDeleteStoredRow)},
 		hasRetryQueue:     db.Has("postpone"),
-		fenceBuryInboxRow: db.Choose("fence_bury_ledger"),
+		fenceBuryInboxRow: db.FirstAvailable("fence_bury_ledger"),
 	}
 
 	// An older custom dialect lacks the statements that change a row in place. Its transitions copy the message to a
@@ -84,8 +84,8 @@ func newSQLRetries(db *sqlrun.Runner, dedup *sqlDedup, queue *sqlQueue, facts *s
 		s.transitions = &copyingTransitions{
 			db:             db,
 			rows:           s.rows,
-			deleteRetrying: db.Choose("give_up"),
-			describeDead:   db.Choose("describe_dead"),
+			deleteRetrying: db.FirstAvailable("give_up"),
+			describeDead:   db.FirstAvailable("describe_dead"),
 		}
 	}
 
@@ -249,21 +249,21 @@ func (s *sqlRetries) countFailure(ctx context.Context, f inbox.Failure) (attempt
 }
 
 // requireCountable returns an error if the failed delivery is an unchanged copy of a message that the inbox
-// already stores; see [delivery.Details.Copy]. That error rolls back the count.
+// already stores; see [delivery.Details.BrokerMessage]. That error rolls back the count.
 //
 // Call it after incrementing the count. If two copies fail at the same time, the first one locks the failure record
 // until it has stored its retry. The second one waits for that lock in its increment, so its check then finds the
 // retry.
 func (s *sqlRetries) requireCountable(ctx context.Context, opts callOptions) error {
-	if opts.Copy == nil || !updatesInPlace(s.db) {
+	if opts.BrokerMessage == nil || !updatesInPlace(s.db) {
 		return nil
 	}
 
-	r := newRecord(*opts.Copy, opts)
+	r := newRecord(*opts.BrokerMessage, opts)
 
 	// A provisional count precedes the handler. It is not needed if Accept has stored the message, because the
 	// inbox stage will skip this delivery as a duplicate.
-	if opts.Provisional {
+	if opts.CountsInAdvance {
 		_, state, err := s.rows.findRecord(ctx, r.key.Consumer, r.key.MessageID)
 		if err != nil {
 			return err
@@ -294,12 +294,12 @@ func (s *sqlRetries) requireCountable(ctx context.Context, opts callOptions) err
 // producer may have corrected them. If a subscriber has taken the row meanwhile, it returns [delivery.ErrRowLeased], so
 // that the caller repeats the count. A provisional count, which precedes the handler, refreshes nothing.
 func (s *sqlRetries) refreshIfAlreadyStored(ctx context.Context, opts callOptions, countErr error) error {
-	if opts.Provisional || !errors.Is(countErr, delivery.ErrAlreadyStored) {
+	if opts.CountsInAdvance || !errors.Is(countErr, delivery.ErrAlreadyStored) {
 		return countErr
 	}
 
 	err := writeSeparately(ctx, s.db, func(ctx context.Context, escape escapeFunc) error {
-		r := newRecord(*opts.Copy, opts)
+		r := newRecord(*opts.BrokerMessage, opts)
 		known, err := s.transitions.readRetryingOrDead(ctx, r)
 		if err != nil {
 			return err
@@ -504,7 +504,7 @@ func (s *sqlRetries) buryAccepted(ctx context.Context, claim *rowClaim, failed *
 //
 // The stages compare a new delivery with this stored form to decide whether both are the same message.
 func (s *sqlRetries) readCopy(ctx context.Context, key inbox.Key) (c ident.Copy, err error) {
-	err = s.db.Own(ctx, func(ctx context.Context) error {
+	err = s.db.InNewTx(ctx, func(ctx context.Context) error {
 		known, err := s.transitions.readRetryingOrDead(ctx, &record{queue: rowformat.RetryQueue(key.Consumer), key: key})
 		if known != nil {
 			c = known.asCopy()

@@ -24,12 +24,12 @@ func (s *inPlaceTransitions) compareOrInsert(
 ) (*record, ident.Verdict, error) {
 	// An application that calls the store itself cannot choose another ID, so its message always replaces the row.
 	if r.calledDirectly {
-		return nil, ident.Replace, nil
+		return nil, ident.ReplaceRow, nil
 	}
 
 	known, err := s.readRetryingOrDead(ctx, r)
 	if err != nil {
-		return nil, ident.Replace, err
+		return nil, ident.ReplaceRow, err
 	}
 
 	// Two concurrent deliveries can both find the ID free, and the second would then overwrite the first without a
@@ -39,16 +39,16 @@ func (s *inPlaceTransitions) compareOrInsert(
 	failedAndIdentified := r.lastError.Valid && r.origin.KeyConfirmed && r.idChanges != delivery.IDsChanged
 	if known == nil && !failedAndIdentified {
 		if _, err := s.db.Exec(ctx, stmtInsertBlocked, append(r.contentArgs(escape), r.keyArgs()...)...); err != nil {
-			return nil, ident.Replace, err
+			return nil, ident.ReplaceRow, err
 		}
 
 		known, err = s.readRetryingOrDead(ctx, r) // nil if the message has been processed in the meantime
 		if err != nil {
-			return nil, ident.Replace, err
+			return nil, ident.ReplaceRow, err
 		}
 	}
 	if known == nil {
-		return nil, ident.Replace, nil
+		return nil, ident.ReplaceRow, nil
 	}
 
 	verdict, err := r.compare(known)

@@ -43,7 +43,7 @@ func newSQLFailures(db *sqlrun.Runner, dedup *sqlDedup, facts *sqlFacts) *sqlFai
 		dedup:              dedup,
 		facts:              facts,
 		history:            activity.NewHistory(db.Work(), optional.Inbox),
-		clearBacklogKeySQL: db.Choose("leave_backlog"),
+		clearBacklogKeySQL: db.FirstAvailable("leave_backlog"),
 	}
 
 	// At Serializable, PostgreSQL would abort concurrent failures of different messages because each
@@ -151,13 +151,13 @@ func (s *Store) Uncount(ctx context.Context, consumer, messageID string) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	return s.retries.failures.uncount(ctx, consumer, messageID, optionsOf(ctx).KeepRecord)
+	return s.retries.failures.uncount(ctx, consumer, messageID, optionsOf(ctx).RetainFirstCount)
 }
 
 // uncount takes back a provisional count, in a separate transaction. With keepRecord, a count of 1 stays, because it
 // records the failure of an earlier delivery whose message is already stored.
 func (s *sqlFailures) uncount(ctx context.Context, consumer, messageID string, keepRecord bool) error {
-	err := s.db.Own(ctx, func(ctx context.Context) error {
+	err := s.db.InNewTx(ctx, func(ctx context.Context) error {
 		n, err := s.db.Exec(ctx, "uncount", consumer, messageID)
 		if err != nil {
 			return err
@@ -183,7 +183,7 @@ func (s *Store) Forget(ctx context.Context, consumer, messageID string) error {
 
 // deleteCount deletes the failure count of a message.
 func (s *sqlFailures) deleteCount(ctx context.Context, consumer, messageID string) error {
-	_, err := s.db.OwnExec(ctx, stmtDeleteFailureCount, consumer, messageID)
+	_, err := s.db.ExecInNewTx(ctx, stmtDeleteFailureCount, consumer, messageID)
 	return wrap("reset failure count", err)
 }
 
@@ -244,7 +244,7 @@ func (s *sqlFailures) count(ctx context.Context, key inbox.Key) (n int, err erro
 	if optional.InTransaction(ctx, s.db.Work()) {
 		return s.readCount(ctx, key)
 	}
-	err = s.db.Read(ctx, func(ctx context.Context) (err error) {
+	err = s.db.InReadTx(ctx, func(ctx context.Context) (err error) {
 		n, err = s.readCount(ctx, key)
 		return err
 	})
@@ -268,7 +268,7 @@ func (s *sqlFailures) addAttemptIfRunning(
 	opts callOptions,
 	escape escapeFunc,
 ) error {
-	if opts.Provisional {
+	if opts.CountsInAdvance {
 		return nil
 	}
 
@@ -314,8 +314,8 @@ func (s *sqlFailures) addAttempt(
 		Error:     cause,
 		Number:    number,
 	}
-	d := delivery.In(ctx)
-	if d != nil && d.Recorded.Load() == f {
+	d := delivery.FromContext(ctx)
+	if d != nil && d.LastRecordedFailure.Load() == f {
 		return nil
 	}
 
@@ -323,7 +323,7 @@ func (s *sqlFailures) addAttempt(
 
 	// The delivery remembers the entry only after the commit, so that a rolled-back entry is written again.
 	if added && d != nil {
-		_ = uow.AfterCommit(ctx, func() { d.Recorded.Store(f) })
+		_ = uow.AfterCommit(ctx, func() { d.LastRecordedFailure.Store(f) })
 	}
 
 	return err
@@ -373,7 +373,7 @@ func (s *sqlFailures) requireUnerased(ctx context.Context, consumer, id string, 
 func needsErasureCheck(ctx context.Context, consumer, id string, opts callOptions) bool {
 	idMayChange := opts.Broker && !opts.KeyConfirmed && !opts.GeneratedID
 	shared := idMayChange && deliveryClaim(ctx, inbox.Key{Consumer: consumer, MessageID: id}) == nil
-	return !opts.Provisional && !shared
+	return !opts.CountsInAdvance && !shared
 }
 
 // mayHaveBacklogKey reports whether f is the failure of a message that may be part of a paused backlog, which is a row
@@ -381,7 +381,7 @@ func needsErasureCheck(ctx context.Context, consumer, id string, opts callOption
 // it leaves the message in its place.
 func mayHaveBacklogKey(ctx context.Context, f inbox.Failure, opts callOptions) bool {
 	claim := deliveryClaim(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID})
-	return claim != nil && claim.inRetryQueue && claim.hasOrderingKey && !opts.Provisional
+	return claim != nil && claim.inRetryQueue && claim.hasOrderingKey && !opts.CountsInAdvance
 }
 
 // clearBacklogKey lets the rest of a paused backlog overtake a message, if the message is part of one. The

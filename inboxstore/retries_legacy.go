@@ -42,7 +42,7 @@ func (*copyingTransitions) findRetryingOrDead(context.Context, *record) (seq int
 
 // compareOrInsert reads no earlier row, and always lets the caller store the record.
 func (*copyingTransitions) compareOrInsert(context.Context, *record, escapeFunc) (*record, ident.Verdict, error) {
-	return nil, ident.Replace, nil
+	return nil, ident.ReplaceRow, nil
 }
 
 // isNew always returns false, because the dialect cannot show that a message has no stored row.

@@ -49,7 +49,7 @@ func (q sqlRetryQueue) Claim(
 ) (claimed []outboxstore.Claimed, err error) {
 	ctx, opts := storage.TakeOptions(ctx)
 	err = storage.RetryEscaped(func(escape escapeFunc) (err error) {
-		claimOpts := storage.Options{Topic: escape(q.topic), Expired: opts.Expired, Gate: opts.Gate}
+		claimOpts := storage.Options{Topic: escape(q.topic), OnExpiredLease: opts.OnExpiredLease, Gate: opts.Gate}
 		claimed, err = q.Store.Claim(storage.WithOptions(ctx, claimOpts), request)
 		return err
 	})
@@ -61,7 +61,7 @@ func (q sqlRetryQueue) Claim(
 	// writeSeparately escapes all text of a row when any field needs it. Look for that spelling too.
 	if escaped := storage.EscapeASCII(q.topic); len(claimed) == 0 && escaped != q.topic {
 		// No gate is needed here, because a throttled subscription has no topic.
-		claimOpts := storage.Options{Topic: escaped, Expired: opts.Expired}
+		claimOpts := storage.Options{Topic: escaped, OnExpiredLease: opts.OnExpiredLease}
 		return q.escaped.Claim(storage.WithOptions(ctx, claimOpts), request)
 	}
 
@@ -96,7 +96,7 @@ func (q sqlRetryQueue) Complete(ctx context.Context, leases []outboxstore.Lease,
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), detachedTimeout)
 	defer cancel()
 
-	if _, err := q.db.OwnExec(ctx, stmtDeleteLeasedRetries, leaseList(leases)); err != nil {
+	if _, err := q.db.ExecInNewTx(ctx, stmtDeleteLeasedRetries, leaseList(leases)); err != nil {
 		return 0, wrap("complete", err)
 	}
 

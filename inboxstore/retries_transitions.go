@@ -389,7 +389,7 @@ func (s *inPlaceTransitions) update(ctx context.Context, r *record, delay time.D
 // A message without a last error was stored only to wait, for example behind an ordering key. An attempt count of 0
 // cannot show that, because a replay resets the count.
 func (s *inPlaceTransitions) neverFailed(ctx context.Context, claim *rowClaim) (never bool, err error) {
-	err = s.db.Own(ctx, func(ctx context.Context) error {
+	err = s.db.InNewTx(ctx, func(ctx context.Context) error {
 		r, err := s.lock(ctx, claim.lease)
 		never = err == nil && !r.lastError.Valid
 		return err

@@ -80,7 +80,7 @@ func writeWithAppCode(
 ) error {
 	began := false
 	err := storage.RetryEscaped(func(escape escapeFunc) error {
-		return db.OwnPlain(ctx, func(ctx context.Context) error {
+		return db.InNewTxAllowingScans(ctx, func(ctx context.Context) error {
 			restore, err := db.UseIndexes(ctx)
 			if err != nil {
 				return err
@@ -99,16 +99,16 @@ func writeWithAppCode(
 // writeInSavepoint is like writeSeparately, but runs fn in a savepoint of the transaction of ctx.
 func writeInSavepoint(ctx context.Context, db *sqlrun.Runner, fn func(ctx context.Context, escape escapeFunc) error) error {
 	return storage.RetryEscaped(func(escape escapeFunc) error {
-		return db.Work().Do(ctx, db.Borrowed(func(ctx context.Context) error { return fn(ctx, escape) }))
+		return db.Work().Do(ctx, db.WithoutScansThenRestore(func(ctx context.Context) error { return fn(ctx, escape) }))
 	})
 }
 
 // peekRow scans the first row of a query, if there is one. It first runs the query without a transaction, which saves
 // round trips. Some drivers cannot do that, so after a failure it repeats the query in a separate transaction.
 func peekRow(ctx context.Context, db *sqlrun.Runner, name string, args []any, dest ...any) error {
-	_, err := db.LookRow(ctx, name, args, dest...)
-	return db.Fallback(sqlrun.IfFailed, err, func() error {
-		return db.Own(ctx, func(ctx context.Context) error {
+	_, err := db.RowWithoutTx(ctx, name, args, dest...)
+	return db.RetryInTx(sqlrun.IfFailed, err, func() error {
+		return db.InNewTx(ctx, func(ctx context.Context) error {
 			_, err := db.Row(ctx, name, args, dest...)
 			return err
 		})

@@ -28,14 +28,14 @@ func (s *Store) Check(ctx context.Context) error {
 	var level string
 	busyTimeout := 1
 	problem := ""
-	err := s.db.Read(ctx, func(ctx context.Context) error {
+	err := s.db.InReadTx(ctx, func(ctx context.Context) error {
 		if _, err := s.db.Row(ctx, "isolation", nil, &level); err != nil {
 			return err
 		}
 
 		// The statement "patience" reads SQLite's busy timeout. Other dialects lack it, so Row does nothing, and
 		// busyTimeout keeps the initial value 1, which passes the check below.
-		if _, err := s.db.Row(ctx, s.db.Choose("patience"), nil, &busyTimeout); err != nil {
+		if _, err := s.db.Row(ctx, s.db.FirstAvailable("patience"), nil, &busyTimeout); err != nil {
 			return err
 		}
 
@@ -69,7 +69,7 @@ func (s *Store) Check(ctx context.Context) error {
 func (s *Store) tableProblem(ctx context.Context) (problem string, err error) {
 	// The statement "faults" returns a description if the table has lost a unique index that deduplication needs. If a
 	// dialect lacks one of the statements in this function, Row finds no row.
-	found, err := s.db.Row(ctx, s.db.Choose("faults"), nil, &problem)
+	found, err := s.db.Row(ctx, s.db.FirstAvailable("faults"), nil, &problem)
 	if err != nil {
 		return problem, err
 	}
@@ -79,7 +79,7 @@ func (s *Store) tableProblem(ctx context.Context) (problem string, err error) {
 
 	// A trigger can redirect inserts to other tables. The insert of an inbox row would then no longer show whether
 	// a message is new.
-	hasTrigger, err := s.db.Row(ctx, s.db.Choose("redirecting_trigger"), nil, &problem)
+	hasTrigger, err := s.db.Row(ctx, s.db.FirstAvailable("redirecting_trigger"), nil, &problem)
 	if err != nil {
 		return "", err
 	}
@@ -89,7 +89,7 @@ func (s *Store) tableProblem(ctx context.Context) (problem string, err error) {
 
 	// If the table itself has rows, not counting its child tables, the trigger has let inserts pass and is harmless.
 	var hasOwnRows bool
-	if _, err := s.db.Row(ctx, s.db.Choose("has_own_rows"), nil, &hasOwnRows); err != nil {
+	if _, err := s.db.Row(ctx, s.db.FirstAvailable("has_own_rows"), nil, &hasOwnRows); err != nil {
 		return "", err
 	}
 	if hasOwnRows {

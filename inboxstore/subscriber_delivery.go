@@ -130,7 +130,7 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 	// watchdog's timer for a hung handler, and begins only once all waits are over.
 	watched := &watchedRun{watchdog: d.watchdog, claim: claim}
 	if plan.StartsLate {
-		state.Stored.Start = sync.OnceValue(func() error {
+		state.Stored.RecordStart = sync.OnceValue(func() error {
 			err := d.recordStart(ctx, claim)
 			claim.lostBeforeStart.Store(errors.Is(err, errLostBeforeStart))
 			if err == nil {
@@ -154,7 +154,7 @@ func (d *deliverer) deliver(ctx context.Context, msg *message.Message, row outbo
 	}
 
 	state.Stored.TimedOut = func() bool {
-		totalWait := waited + time.Duration(state.Stored.Waited.Load())
+		totalWait := waited + time.Duration(state.Stored.InFlightWait.Load())
 		hadFullTime := totalWait < limit/10
 		return hadFullTime && ctx.Err() != nil && d.subscriptionCtx.Err() == nil
 	}
@@ -208,7 +208,7 @@ func (d *deliverer) finishDelivery(
 	case acked:
 		d.noteIfHandlerFences(claim, state)
 		return d.handleAck(claim, state, row)
-	case state.Pause.Nacked.Load():
+	case state.Pause.CausedNack.Load():
 		return errPaused
 	case d.subscriptionCtx.Err() != nil:
 		handlerCanceled := started && (ctx.Err() != nil || d.isRouterInterrupted())
@@ -260,8 +260,8 @@ func (d *deliverer) registerDelivery(
 		Topic:       e.Topic,
 		OrderingKey: e.OrderingKey,
 		Claim:       claim,
-		Retry:       claim.inRetryQueue || row.Attempt > 1,
-		Failed:      claim.failedBefore,
+		IsRetry:     claim.inRetryQueue || row.Attempt > 1,
+		HasFailed:   claim.failedBefore,
 		OnlyWaited:  neverWaited,
 	}
 
@@ -370,13 +370,13 @@ func (d *deliverer) handleAck(claim *rowClaim, state *delivery.Delivery, row out
 	// The stored message already includes the changes of the subscriber decorators. They run again on a retry, and one
 	// of them may ack its own output as invalid. The message then never enters the inbox middlewares, and completing it
 	// would lose it.
-	ackedBeforeInbox := outcome == delivery.Unknown && state.Stored.Decorated && !state.Entry().Set
+	ackedBeforeInbox := outcome == delivery.Unknown && state.Stored.Decorated && !state.Entry().IsRecorded
 
 	var err error
 	switch {
 	// The stages have decided to delete the message unprocessed: it has only waited and a middleware has swallowed its
 	// error, or it is a copy of another row. Only its failure count must be deleted here.
-	case state.Stored.Dropped.Load():
+	case state.Stored.MustDelete.Load():
 		err = store.public.Forget(ctx, key.Consumer, key.MessageID)
 
 	case outcome == delivery.Failed, ackedBeforeInbox:

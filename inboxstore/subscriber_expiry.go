@@ -105,7 +105,7 @@ func (q *expiryBackoff) Claim(ctx context.Context, request outboxstore.ClaimRequ
 	// of that delivery was recorded.
 	started := map[int64]bool{}
 	ctx, opts := storage.TakeOptions(ctx)
-	opts.Expired = func(seq int64, recorded bool) { started[seq] = recorded }
+	opts.OnExpiredLease = func(seq int64, recorded bool) { started[seq] = recorded }
 
 	rows, err := q.Source.Claim(storage.WithOptions(ctx, opts), request)
 	if len(started) == 0 {

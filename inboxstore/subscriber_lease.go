@@ -99,7 +99,7 @@ func deliveryClaim(ctx context.Context, key inbox.Key) *rowClaim {
 	// The lease can be in three places: in the caller's key, in the delivery of ctx, or in the key that the subscriber
 	// has put into the message's context.
 	claim := key.Claim
-	if d := delivery.In(ctx); claim == nil && d != nil && d.Stored != nil {
+	if d := delivery.FromContext(ctx); claim == nil && d != nil && d.Stored != nil {
 		claim = d.Stored.Claim
 	}
 
@@ -122,7 +122,7 @@ func deliveryClaim(ctx context.Context, key inbox.Key) *rowClaim {
 // Deprecated: WasAccepted is internal plumbing. It keeps working, but applications should not use
 // it.
 func WasAccepted(ctx context.Context, key inbox.Key) bool {
-	if d := delivery.In(ctx); d != nil && d.Stored != nil {
+	if d := delivery.FromContext(ctx); d != nil && d.Stored != nil {
 		return !d.Stored.Broker
 	}
 	return key.Claim != nil

@@ -65,7 +65,7 @@ func (s *trackedQueue) signalNotRenewed(err error) {
 	}
 }
 
-// NotRenewed implements [delivery.Starter]. The channel receives a value whenever a renewal reports the lease
+// NotRenewed implements [delivery.LeaseStarter]. The channel receives a value whenever a renewal reports the lease
 // as lost.
 func (c *rowClaim) NotRenewed() <-chan struct{} {
 	c.mu.Lock()

@@ -56,7 +56,7 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 					time.Sleep(lease)
 				}
 				if test.fail {
-					state.Report(delivery.Failed, errNacked)
+					state.SetOutcome(delivery.Failed, errNacked)
 				}
 
 				if test.cancel {

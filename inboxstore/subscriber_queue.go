@@ -295,7 +295,7 @@ func (pausableQueue) Subscribed() {}
 // because the caller measures their leases from the start of the call.
 func (q pausableQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	// Verify would query in a transaction that ctx carries, which Detach removes.
-	paused, err := q.pauses.Verify(uow.Detach(ctx), q.consumer)
+	paused, err := q.pauses.PausedInTransaction(uow.Detach(ctx), q.consumer)
 	if err != nil {
 		return nil, err
 	}
@@ -307,7 +307,7 @@ func (q pausableQueue) Claim(ctx context.Context, request outboxstore.ClaimReque
 		return nil, nil
 	}
 
-	resumed := q.pauses.Wait(ctx, q.consumer, nil)
+	resumed := q.pauses.WaitForResume(ctx, q.consumer, nil)
 
 	// This call returns no messages, so the wake-up makes the forwarder claim again without waiting for its next poll.
 	if resumed {

@@ -99,7 +99,7 @@ func (d *deliverer) noteIfHandlerFences(claim *rowClaim, state *delivery.Deliver
 	}
 }
 
-// Start implements [delivery.Starter]. It records the start of a handler in leased mode, which has no
+// Start implements [delivery.LeaseStarter]. It records the start of a handler in leased mode, which has no
 // transaction for a fence. The handler may run only if the outcome is [inbox.Fresh].
 func (c *rowClaim) Start(ctx context.Context) (inbox.Outcome, error) {
 	current, err := c.store.queue.startDelivery(ctx, c)

@@ -175,7 +175,7 @@ func findKeyedRetries(ctx context.Context, store *components, consumer string) (
 		return found, found, err
 	}
 
-	found, err = s.db.ReadRow(ctx, "first_keyed", []any{queue}, &due)
+	found, err = s.db.RowInReadTx(ctx, "first_keyed", []any{queue}, &due)
 	return found, due, err
 }
 

@@ -97,7 +97,7 @@ func (r *watchedRun) report() {
 	r.mu.Unlock()
 
 	if !ended && r.overruns != nil {
-		r.overruns.Report(ctx, activity.Overrun{
+		r.overruns.ReportUntilCanceled(ctx, activity.Overrun{
 			Consumer: r.claim.key.Consumer,
 			Seq:      r.claim.lease.Seq,
 			Running:  r.timeout,

@@ -111,7 +111,7 @@ func newPipelineAttempts(store FailureStore, cfg AttemptsConfig, application pip
 	a.application = &application
 
 	// Without middlewares, a message keeps the identity with which it was delivered.
-	a.ids.Final = application.None
+	a.ids.HasNoMiddlewares = application.HasNoMiddlewares
 	return a
 }
 
@@ -126,7 +126,7 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 		metrics:          telemetry.NewInbox(cfg.MeterProvider),
 		forcedStoreSlots: make(chan struct{}, maxForcedStores),
 	}
-	a.ids.Functions = cfg.identityFunctions()
+	a.ids.KeyFunctions = cfg.identityFunctions()
 	a.rewritingState = newRewritingConsumers(store, cfg)
 	a.backoffs.ends.Limit = maxBackoffs
 
@@ -157,21 +157,21 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 // attemptsStage is the state that the deliveries of one [Attempts] middleware share.
 type attemptsStage struct {
 	store           FailureStore
-	retryQueue      Postponer           // nil if the store is not a Postponer
-	inbox           InboxStore          // nil if the store is not an InboxStore
-	duplicateLookup Seer                // nil if the store is not a Seer
-	finder          messageFinder       // nil if the store is not a finder
-	lanes           delivery.Lanes      // nil for a custom store
-	readCopy        identity.CopyReader // nil for a custom store
+	retryQueue      Postponer               // nil if the store is not a Postponer
+	inbox           InboxStore              // nil if the store is not an InboxStore
+	duplicateLookup Seer                    // nil if the store is not a Seer
+	finder          messageFinder           // nil if the store is not a finder
+	lanes           delivery.OrderingLookup // nil for a custom store
+	readCopy        identity.CopyReader     // nil for a custom store
 	cfg             AttemptsConfig
 	application     *pipeline.Application // nil outside a pipeline
 	metrics         *telemetry.Inbox
 	loggedWarnings  sync.Map // see recordFirstWarning
 
-	ids            identity.Resolver   // identifies a message before the application's middlewares
-	rewritingState *rewritingConsumers // see strategyChooser
-	payloads       identity.Payloads   // detects an ID that arrives with different payloads
-	payloadSaver   *payloadSaver       // nil without Config.Strict
+	ids            identity.Resolver      // identifies a message before the application's middlewares
+	rewritingState *rewritingConsumers    // see strategyChooser
+	payloads       identity.ReuseDetector // detects an ID that arrives with different payloads
+	payloadSaver   *payloadSaver          // nil without Config.Strict
 
 	// emptyMessages counts empty messages on a plain Watermill router. A closing AMQP channel yields a
 	// few spurious ones, so only a high count shows that a producer really sent an empty message.

@@ -27,8 +27,8 @@ var errCopyOfFailed = fmt.Errorf("%w: the message has failed under its own ID, s
 //
 // It runs inside the application's middlewares, where the message's final ID is known.
 func (a *attemptsStage) dropIfCopyOfFailed(msg *message.Message) error {
-	d := delivery.In(msg.Context())
-	isDoubtful := d != nil && d.Stored != nil && identity.IsDoubtful(d.Stored)
+	d := delivery.FromContext(msg.Context())
+	isDoubtful := d != nil && d.Stored != nil && identity.MayBeRedundantRow(d.Stored)
 	if !isDoubtful || a.readCopy == nil || executorOf(msg) == nil {
 		return nil
 	}
@@ -50,7 +50,7 @@ func (a *attemptsStage) dropIfCopyOfFailed(msg *message.Message) error {
 
 	// The copy is dropped if it has failed before, or if it was stored only to wait for its first run. A copy to which
 	// neither applies has been replayed by an operator, which resets Failed, so it must run.
-	if !d.Stored.Failed {
+	if !d.Stored.HasFailed {
 		onlyWaited, err := d.Stored.OnlyWaited()
 		if err != nil {
 			return fmt.Errorf("%w: %w", inbox.ErrStore, err)
@@ -61,6 +61,6 @@ func (a *attemptsStage) dropIfCopyOfFailed(msg *message.Message) error {
 	}
 
 	// [executor.afterAttempt] reads this flag, and acks the delivery as a duplicate whatever the middlewares return.
-	d.Stored.Dropped.Store(true)
+	d.Stored.MustDelete.Store(true)
 	return errCopyOfFailed
 }

@@ -168,6 +168,6 @@ func (e *ackDeadlineTracker) mayBeRedeliveryOf(earlier *delivery.Delivery) bool 
 
 	// If the ID is missing, or a middleware changes IDs, equal content does not prove that the messages are the same.
 	// The delivery then waits only if the earlier deadline has expired, which makes the broker redeliver.
-	hasRealID := e.record.Key.MessageID != "" && !e.record.Changes.ID.Load()
+	hasRealID := e.record.Key.MessageID != "" && !e.record.Changes.IDChanged.Load()
 	return hasRealID || earlier.MissedAckDeadline()
 }

@@ -87,7 +87,7 @@ type disposition struct {
 	// if the action is retryLater.
 	useRetryQueue bool
 	// uncountedInGrace and uncountedIfEarly keep the failure from counting as an attempt, if it comes too soon after
-	// the first failure; see [delivery.Details.Grace] and [delivery.Details.Earliest].
+	// the first failure; see [delivery.Details.Grace] and [delivery.Details.MinTotalBackoff].
 	uncountedInGrace, uncountedIfEarly bool
 
 	backoff time.Duration // the backoff, without jitter

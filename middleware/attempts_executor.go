@@ -16,7 +16,7 @@ import (
 
 // A stored message is one that the inbox delivers from its own table, instead of a broker. An advance count is the
 // failure that CountBeforeStart records before the handler runs, so that a crash counts as an attempt. A sighting is
-// the record of one delivery in [identity.Payloads], which detects an ID that arrives with different payloads.
+// the record of one delivery in [identity.ReuseDetector], which detects an ID that arrives with different payloads.
 
 // executor runs one delivery in [Attempts]. This file has the steps before and after the handler, and
 // attempts_executor_failure.go the steps after a failure. There, [decide] chooses the outcome, the writer stores it,
@@ -56,19 +56,19 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 
 	// The inbox store calls [attemptsStage.ReportReusedID] through this field, if an intake of package throttle
 	// finds that its ID belongs to another payload.
-	if d.Reuse == nil {
-		d.Reuse = a
+	if d.ReuseReporter == nil {
+		d.ReuseReporter = a
 	}
 
-	// These details accompany the writes of the message to the store. KeepPayloads forbids replacing a row that has the
+	// These details accompany the writes of the message to the store. ProtectOtherPayload forbids replacing a row that has the
 	// same ID and another payload. TopicKey and RecordKeys let the store order the message behind those that were
 	// stored under other ordering settings.
 	details := &j.record.Details
-	details.KeepPayloads = a.payloadSaver != nil && d.Stored == nil
+	details.ProtectOtherPayload = a.payloadSaver != nil && d.Stored == nil
 	details.OrderingKey = j.policy.OrderingKey
 	if details.OrderingKey != "" {
-		details.TopicKey = d.Hold.TopicKey
-		details.RecordKeys = d.Hold.RecordKeys
+		details.TopicKey = d.Ordering.TopicKey
+		details.RecordKeys = d.Ordering.RecordKeys
 	}
 
 	e.holder = newHolder(j)
@@ -81,7 +81,7 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 	// The chooser switches strategies if a middleware changes IDs or splits messages. Without middlewares (ids.Final),
 	// only the row of a stored message can call for that.
 	j.strategy = identity.Plain{Entered: &j.record}
-	if !a.ids.Final || d.Stored != nil {
+	if !a.ids.HasNoMiddlewares || d.Stored != nil {
 		e.chooser.startWatcher()
 	}
 
@@ -97,7 +97,7 @@ func executorOf(msg *message.Message) *executor {
 
 	// An in-process broker can pass on the context of another handler's delivery. The executor in that context belongs
 	// to the other delivery.
-	if n.executor.record.Delivery != delivery.Of(msg) {
+	if n.executor.record.Delivery != delivery.OfMessage(msg) {
 		return nil
 	}
 	return n.executor
@@ -144,7 +144,7 @@ func (e *executor) handle() (_ []*message.Message, err error) {
 	for {
 		produced, err := e.runAttempt()
 		if errors.Is(err, errRetryDue) {
-			e.record.Entered.Restore(e.msg)
+			e.record.BeforeMiddlewares.Restore(e.msg)
 			continue
 		}
 		if err != nil {
@@ -212,10 +212,10 @@ func (e *executor) runAttempt() ([]*message.Message, error) {
 
 	// An earlier attempt in this delivery may have left its outcome, and the error with which it abandoned a running
 	// statement. Both are cleared, so that afterAttempt sees only this attempt.
-	e.record.Delivery.Report(delivery.Unknown, nil)
+	e.record.Delivery.SetOutcome(delivery.Unknown, nil)
 	e.record.Delivery.SetAbandonedBy(nil)
 
-	sighting := e.payloads.Arrive(e.record.Delivery)
+	sighting := e.payloads.BeginDelivery(e.record.Delivery)
 	produced, hasSeveralPayloads, err := e.callNext(sighting)
 	e.msg.SetContext(e.ctx)
 
@@ -231,13 +231,13 @@ func (e *executor) runAttempt() ([]*message.Message, error) {
 // A nil error does not prove a success, because the application's middlewares can drop an error or skip the
 // handler. The outcome that the inner stages have reported decides.
 func (e *executor) afterAttempt(
-	sighting identity.Sighting,
+	sighting identity.TrackedDelivery,
 	hasAdvanceCount bool,
 	produced []*message.Message,
 	err error,
 ) ([]*message.Message, error) {
 	d := e.record.Delivery
-	if d.Stored != nil && d.Stored.Dropped.Load() { // dropIfCopyOfFailed has found that another row has this message
+	if d.Stored != nil && d.Stored.MustDelete.Load() { // dropIfCopyOfFailed has found that another row has this message
 		reportDuplicate(e.msg, e.metrics, e.record.Key, nil, e.cfg.Logger)
 		return nil, nil
 	}
@@ -252,13 +252,13 @@ func (e *executor) afterAttempt(
 		// A middleware has skipped the handler, although it passed the message on in an earlier run that did not
 		// process it. A deduplicating middleware does that, and an ack would lose the message. It becomes dead
 		// instead.
-		_, err = e.resolveFailure(e.strategy.Failed(e.ctx), e.newFailure(droppedByMiddleware, errDropped, noAdvanceCount))
+		_, err = e.resolveFailure(e.strategy.RecordForFailed(e.ctx), e.newFailure(droppedByMiddleware, errDropped, noAdvanceCount))
 		return nil, err
 
 	case outcome == delivery.Unknown && d.HasInbox:
 		// A middleware has filtered the message. A copy in the retry queue is not deleted: the middleware may have
 		// skipped this delivery only because it has seen that copy, which still has to run.
-		d.Report(delivery.Filtered, nil)
+		d.SetOutcome(delivery.Filtered, nil)
 
 	case outcome != delivery.Failed:
 		// The message is finished. A copy in the retry queue would keep blocking its ordering key.
@@ -277,7 +277,7 @@ func (e *executor) afterAttempt(
 
 		// The message was stored only to wait, and has never failed. Swallowing the error would have dropped it on the
 		// delivery from the broker, so the flag makes the inbox subscriber delete its row.
-		d.Stored.Dropped.Store(true)
+		d.Stored.MustDelete.Store(true)
 	}
 
 	if hasAdvanceCount { // the delivery is acked, so the advance count is obsolete
@@ -292,7 +292,7 @@ func (e *executor) afterAttempt(
 }
 
 // callNext runs the following stages, and then ends the sighting s. hasSeveralPayloads describes the message's ID.
-func (e *executor) callNext(s identity.Sighting) (produced []*message.Message, hasSeveralPayloads bool, err error) {
+func (e *executor) callNext(s identity.TrackedDelivery) (produced []*message.Message, hasSeveralPayloads bool, err error) {
 	// Under Config.Strict, a success must not hide a failed message with the same ID and another payload. If there may
 	// be one, the payloadSaver runs the stages instead, and retains that message.
 	if e.payloadSaver != nil && e.payloadSaver.maySupersede(e.record.Delivery, s) {
@@ -300,7 +300,7 @@ func (e *executor) callNext(s identity.Sighting) (produced []*message.Message, h
 	}
 
 	// Leave is deferred, because other deliveries of the ID can wait for it, even after a panic.
-	defer func() { hasSeveralPayloads = e.payloads.Leave(s, e.record.Delivery) }()
+	defer func() { hasSeveralPayloads = e.payloads.EndDelivery(s, e.record.Delivery) }()
 	produced, err = e.chooser.callAndWatch(e.next)
 	return produced, false, err
 }
@@ -314,7 +314,7 @@ func (e *executor) beginAttempt() (hasAdvanceCount, ok bool, err error) {
 	// An invalid message is in the retry queue only because its dead hook has failed, so only the hook is retried.
 	if d.Stored != nil && d.Stored.Invalid != "" {
 		cause := errors.New(d.Stored.Invalid)
-		d.Report(delivery.Failed, cause)
+		d.SetOutcome(delivery.Failed, cause)
 		_, err = e.resolveFailure(e.record, e.newFailure(invalidMessage, cause, noAdvanceCount))
 		return false, false, err
 	}
@@ -322,7 +322,7 @@ func (e *executor) beginAttempt() (hasAdvanceCount, ok bool, err error) {
 	// A stored message whose leases keep expiring may be crashing the process.
 	if d.Stored != nil && !e.policy.allowsExpiredLeases(d.Stored.ExpiredLeases) {
 		cause := delivery.ExpiredLeasesError(d.Stored.ExpiredLeases)
-		d.Report(delivery.Failed, cause)
+		d.SetOutcome(delivery.Failed, cause)
 		err = e.buryCrashed(e.newFailure(tooManyExpiredLeases, cause, noAdvanceCount), d.Stored.ExpiredLeases)
 		return false, false, err
 	}
@@ -378,7 +378,7 @@ func (e *executor) finishDelivery(err error) error {
 	// The summary lists the IDs and ordering keys of the stored messages, and later deliveries skip their lookup if it
 	// shows nothing that blocks them. Unless this message was handled or filtered, it may now be stored, and the
 	// summary would let later messages overtake it. Only a subscriber that sets Hold.Arrived uses summaries.
-	if usesSummaries := !d.Hold.Arrived.IsZero(); usesSummaries {
+	if usesSummaries := !d.Ordering.ArrivedAt.IsZero(); usesSummaries {
 		outcome, _ = d.Outcome()
 		storedNothing := err == nil && (outcome == delivery.Handled || outcome == delivery.Filtered)
 		if !storedNothing {
@@ -394,7 +394,7 @@ func (e *executor) finishDelivery(err error) error {
 // Storing the message can break its order, but the nack would lose it. A phantom is no real message, and is not stored.
 func (e *executor) storeIfNackDiscards(cause error) bool {
 	d := e.record.Delivery
-	nackDiscards := d.Discards != nil && d.Discards(cause)
+	nackDiscards := d.NackDiscards != nil && d.NackDiscards(cause)
 	if !nackDiscards || errors.Is(cause, inbox.ErrPhantom) || !e.canStore() {
 		return false
 	}
@@ -412,10 +412,10 @@ func (e *executor) storeIfNackDiscards(cause error) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(e.ctx), failureWriteTimeout)
 	defer cancel()
 
-	e.record.Entered.Restore(e.msg)
+	e.record.BeforeMiddlewares.Restore(e.msg)
 
 	// Another process may have found that the consumer splits messages, which changes how the row is named. If that
 	// cannot be read in time, the current strategy names the row.
 	_ = e.chooser.reloadSplitMark(time.Second) // forceStore logs an unavailable database
-	return e.queuer.forceStore(ctx, e.strategy.Failed(ctx), e.policy.OrderingKey)
+	return e.queuer.forceStore(ctx, e.strategy.RecordForFailed(ctx), e.policy.OrderingKey)
 }

@@ -17,7 +17,7 @@ import (
 // resolveFailure has the writer decide and store the outcome, and applyDisposition then acks, nacks or holds the
 // delivery.
 //
-// These methods return the error of the delivery. nil acks it. errRetryDue and [pipeline.ErrNackDue] run the handler
+// These methods return the error of the delivery. nil acks it. errRetryDue and [pipeline.ErrNackBackoffElapsed] run the handler
 // again without a redelivery. Any other error leads to a nack.
 //
 // An advance count is the failure that CountBeforeStart records before the handler runs. The strategy chooses the ID
@@ -54,9 +54,9 @@ func (e *executor) newFailure(kind failureKind, cause error, hasAdvanceCount boo
 const noAdvanceCount = false
 
 // afterError returns the result of a delivery for which the following stages have returned cause. s is the delivery's
-// entry in [identity.Payloads], which detects an ID that arrives with different payloads.
-func (e *executor) afterError(s identity.Sighting, cause error, hasAdvanceCount bool) error {
-	e.record.Delivery.Report(delivery.Failed, cause)
+// entry in [identity.ReuseDetector], which detects an ID that arrives with different payloads.
+func (e *executor) afterError(s identity.TrackedDelivery, cause error, hasAdvanceCount bool) error {
+	e.record.Delivery.SetOutcome(delivery.Failed, cause)
 
 	// Storing the message outdates the cached summary of the stored messages. [executor.finishDelivery] normally
 	// discards that summary after a failure, but a run that outlasts the delivery can overwrite the outcome that
@@ -71,7 +71,7 @@ func (e *executor) afterError(s identity.Sighting, cause error, hasAdvanceCount 
 	// A closing AMQP channel yields only a few empty messages. If they keep arriving, a producer has
 	// sent one, and it is dead because it has no ID.
 	isEmpty := errors.Is(cause, inbox.ErrPhantom) && isSpurious(e.msg, e.record.Key)
-	if isEmpty && e.emptyMessages.Sent(message.SubscriberNameFromCtx(e.ctx)) {
+	if isEmpty && e.emptyMessages.CountAndCheckReal(message.SubscriberNameFromCtx(e.ctx)) {
 		f := e.newFailure(invalidMessage, invalidKeyError{inbox.ErrNoMessageID}, noAdvanceCount)
 		_, err := e.resolveFailure(e.record, f)
 		return err
@@ -85,7 +85,7 @@ func (e *executor) afterError(s identity.Sighting, cause error, hasAdvanceCount 
 	e.ackDeadline.setStoringFailure(true)
 	defer e.ackDeadline.setStoringFailure(false)
 
-	r := e.strategy.Failed(e.ctx)
+	r := e.strategy.RecordForFailed(e.ctx)
 	if r.Key.MessageID != e.record.Key.MessageID {
 		hasAdvanceCount = false // countBeforeStart has counted under the delivered ID
 	}
@@ -138,7 +138,7 @@ func (e *executor) afterTransient(f failure) error {
 	}
 
 	if d.action == retryLater {
-		_, err := e.resolveFailure(e.strategy.Failed(e.ctx), f)
+		_, err := e.resolveFailure(e.strategy.RecordForFailed(e.ctx), f)
 		return err
 	}
 
@@ -158,7 +158,7 @@ func (e *executor) afterLostLease(f failure) error {
 
 	d := decide(e.policy, f)
 	if d.backoff > 0 {
-		res, err := e.writer.storeFailure(e.strategy.Failed(e.ctx), f)
+		res, err := e.writer.storeFailure(e.strategy.RecordForFailed(e.ctx), f)
 		if err == nil {
 			return e.applyDisposition(res)
 		}
@@ -175,8 +175,8 @@ func (e *executor) afterLostLease(f failure) error {
 //   - A middleware returns an error, and a pause of the consumer then stops the immediate retry.
 func (e *executor) isProcessedDespite(cause error) bool {
 	r := e.record.Delivery.Result()
-	failedAfterSuccess := r.Runs.Passed && r.Runs.LastErr != nil
-	stoppedAfterSuccess := r.PassedInside && (isPaused(cause) || errors.Is(cause, errNacked))
+	failedAfterSuccess := r.Runs.Succeeded && r.Runs.LastErr != nil
+	stoppedAfterSuccess := r.SucceededInside && (isPaused(cause) || errors.Is(cause, errNacked))
 	if !failedAfterSuccess && !stoppedAfterSuccess {
 		return false
 	}
@@ -198,7 +198,7 @@ func (e *executor) afterSwallowed(handlerErr error, hasAdvanceCount bool) error 
 		return err
 	}
 
-	_, err := e.resolveFailure(e.strategy.Failed(e.ctx), e.newFailure(swallowedByMiddleware, cause, hasAdvanceCount))
+	_, err := e.resolveFailure(e.strategy.RecordForFailed(e.ctx), e.newFailure(swallowedByMiddleware, cause, hasAdvanceCount))
 	if errors.Is(err, delivery.ErrDuplicate) { // the message is already processed or accepted
 		return nil
 	}
@@ -213,7 +213,7 @@ func (e *executor) buryCrashed(f failure, attempts int) error {
 	}
 
 	f.attempts = attempts
-	_, err := e.resolveFailure(e.strategy.Failed(e.ctx), f)
+	_, err := e.resolveFailure(e.strategy.RecordForFailed(e.ctx), f)
 	return err
 }
 
@@ -318,7 +318,7 @@ func (e *executor) holdUntilRetry(res writtenFailure) error {
 	end := e.holder.awaitNewBackoff(wait)
 	if end == holdDelaysOthers {
 		if !countsAsAttempt { // after a nack, afterTransient has not named the message's row
-			res.record = e.strategy.Failed(e.ctx)
+			res.record = e.strategy.RecordForFailed(e.ctx)
 		}
 		if moved := e.moveToRetryQueue(res); moved {
 			return nil
@@ -335,11 +335,11 @@ func (e *executor) holdUntilRetry(res writtenFailure) error {
 	}
 
 	// An uncounted failure is the handler's nack, or a lost lease that [decideLostLease] does not record. Watermill
-	// cannot undo a nack, so ErrNackDue asks the outer stages to run a fresh copy of the message. HoldUntil passes the
+	// cannot undo a nack, so ErrNackBackoffElapsed asks the outer stages to run a fresh copy of the message. HoldUntil passes the
 	// hold limit on to that run, because the broker's delivery stays unacked.
 	if !countsAsAttempt {
 		e.record.Delivery.HoldUntil = e.holder.holdLimit
-		return pipeline.ErrNackDue
+		return pipeline.ErrNackBackoffElapsed
 	}
 
 	if isNacked(e.msg) {

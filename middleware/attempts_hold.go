@@ -20,7 +20,7 @@ type holder struct {
 	delaysOthers <-chan struct{}
 }
 
-// newHolder starts the hold limit of a delivery. After [pipeline.ErrNackDue], the pipeline runs the same unacked
+// newHolder starts the hold limit of a delivery. After [pipeline.ErrNackBackoffElapsed], the pipeline runs the same unacked
 // message again. The broker's ack timeout has kept running, so newHolder takes the previous run's limit from
 // Delivery.HoldUntil, and clears that field.
 func newHolder(j *job) holder {

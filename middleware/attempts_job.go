@@ -34,7 +34,7 @@ type deliveryPolicy struct {
 	RetryPolicy
 	gracePeriod time.Duration // for this long after the first failure, errors that request a delay do not count
 	// keepsOrderInRetryQueue is set if the subscription preserves the order through the retry queue; see
-	// [delivery.Hold].
+	// [delivery.OrderingPlan].
 	keepsOrderInRetryQueue bool
 }
 
@@ -61,10 +61,10 @@ func (j *job) newPolicy() deliveryPolicy {
 	// of staying unacked. If the application has set Aside itself, the policy stays as the application has configured
 	// it.
 	d := j.record.Delivery
-	if d.Hold.Key != "" && !p.Aside && j.retryQueue != nil {
+	if d.Ordering.DefaultKey != "" && !p.Aside && j.retryQueue != nil {
 		p.keepsOrderInRetryQueue = true
-		p.Aside = !d.Hold.Unacked
-		p.OrderingKey = cmp.Or(p.OrderingKey, d.Hold.Key)
+		p.Aside = !d.Ordering.LeavesUnacked
+		p.OrderingKey = cmp.Or(p.OrderingKey, d.Ordering.DefaultKey)
 	}
 
 	// If package kafka is used without package router, the Kafka record's key becomes the ordering key, so that later
@@ -82,10 +82,10 @@ func (j *job) newPolicy() deliveryPolicy {
 func (j *job) inFlightSlot() delivery.Slot {
 	// If the message arrived with the context of another delivery, an in-process broker has passed that context on. The
 	// slot in it belongs to the other delivery.
-	if delivery.In(j.record.Delivery.Context) != nil {
+	if delivery.FromContext(j.record.Delivery.Context) != nil {
 		return nil
 	}
-	return delivery.ReceiptIn(j.ctx).Slot
+	return delivery.BrokerInfoIn(j.ctx).Slot
 }
 
 // canStore reports whether the message can be stored in the retry queue before its handler runs.
@@ -157,7 +157,7 @@ func (j *job) isKnownDuplicate(ctx context.Context, key inbox.Key) bool {
 		}
 	}
 
-	if formerly := j.record.Delivery.SeenFormerly; formerly != nil {
+	if formerly := j.record.Delivery.SeenUnderFormerName; formerly != nil {
 		found, err := formerly(ctx, key)
 		return found && err == nil
 	}
@@ -190,7 +190,7 @@ var errLookupOnly = errors.New("the savepoint only looks for an inbox row")
 // isConfirmedKeyDuplicate asks the store whether the message is processed or accepted. It uses the confirmed key, which
 // is the key that the message had after the application's middlewares.
 func (j *job) isConfirmedKeyDuplicate() bool {
-	key, _ := j.record.Delivery.Confirmed()
+	key, _ := j.record.Delivery.ConfirmedKey()
 	ctx, cancel := j.storeContext(j.record)
 	defer cancel()
 	return j.isKnownDuplicate(ctx, key)
@@ -208,7 +208,7 @@ func (j *job) isDuplicateFailedInMiddleware() bool {
 	defer cancel()
 
 	isKnown := func(key inbox.Key) bool { return j.isKnownDuplicate(ctx, key) }
-	_, duplicate := plain.Duplicate(plain.Failed(j.ctx), isKnown)
+	_, duplicate := plain.Duplicate(plain.RecordForFailed(j.ctx), isKnown)
 	return duplicate
 }
 

@@ -33,7 +33,7 @@ import (
 // joined transaction at Repeatable Read or Serializable, which does not see the failures that
 // another replica has recorded since it began.
 func Attempt(ctx context.Context) (int, error) {
-	d := delivery.In(ctx)
+	d := delivery.FromContext(ctx)
 	n, _ := ctx.Value(attemptKey{}).(*attemptContext)
 	if d == nil {
 		return 0, nil

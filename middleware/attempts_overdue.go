@@ -81,7 +81,7 @@ func (e *ackDeadlineTracker) rememberIfOverdue(rowID string) {
 		return
 	}
 
-	key, identified := d.Confirmed()
+	key, identified := d.ConfirmedKey()
 	m := &identity.Overdue{
 		ID:    e.record.Key.MessageID,
 		RowID: rowID,
@@ -89,10 +89,10 @@ func (e *ackDeadlineTracker) rememberIfOverdue(rowID string) {
 		Err:   cmp.Or(d.Result().Runs.LastErr, cause),
 		Cause: context.Cause(e.ctx),
 	}
-	m.Payload, m.Content = e.digests()
+	m.PayloadDigest, m.ContentDigest = e.digests()
 
 	// Without a confirmed key, the deadline has expired in a middleware, before the message reached the inbox stage.
-	m.Slow.Store(!identified)
+	m.MiddlewareTooSlow.Store(!identified)
 	e.overdue.add(m)
 }
 
@@ -109,18 +109,18 @@ func (e *ackDeadlineTracker) skipOverdueRedelivery() (stored bool, err error) {
 
 	d := e.record.Delivery
 	key := e.record.Key
-	details := delivery.Details{Queueing: delivery.Queueing{KeepStored: true}}
+	details := delivery.Details{Queueing: delivery.BehindOptions{AckIfStored: true}}
 	key.MessageID = matches[len(matches)-1].RowID
 
-	// With KeepStored, Behind reports whether the row is still retrying or dead. The row is that of the latest match.
+	// With AckIfStored, Behind reports whether the row is still retrying or dead. The row is that of the latest match.
 	err = e.retryUntilAvailable(func() (err error) {
 		ctx := delivery.WithStoreOptions(e.ctx, details)
-		stored, _, err = e.retryQueue.Behind(ctx, d.Postponed(key, e.record.Topic, details))
+		stored, _, err = e.retryQueue.Behind(ctx, d.ToPostponed(key, e.record.Topic, details))
 		return err
 	})
 
 	if stored {
-		d.Report(delivery.Blocked, nil)
+		d.SetOutcome(delivery.Blocked, nil)
 	}
 
 	for _, m := range matches { // unless this delivery is acked in time, the broker sends another
@@ -143,7 +143,7 @@ func (e *ackDeadlineTracker) matchOverdue() []*identity.Overdue {
 	waitedForOverdue := e.timed != nil && e.timed.waitedForOverdue
 	payload, content := e.digests()
 	samePayload = slices.DeleteFunc(samePayload, func(m *identity.Overdue) bool {
-		if m.Payload != payload {
+		if m.PayloadDigest != payload {
 			return true
 		}
 		return m.Acked.Load() && !waitedForOverdue
@@ -153,9 +153,9 @@ func (e *ackDeadlineTracker) matchOverdue() []*identity.Overdue {
 	}
 
 	// The strategy decides whether the metadata must be equal too.
-	hasOtherContent := func(m *identity.Overdue) bool { return m.Content != content }
+	hasOtherContent := func(m *identity.Overdue) bool { return m.ContentDigest != content }
 	sameContent := slices.DeleteFunc(slices.Clone(samePayload), hasOtherContent)
-	return e.strategy.Repeats(e.ctx, samePayload, sameContent)
+	return e.strategy.RedeliveryOf(e.ctx, samePayload, sameContent)
 }
 
 // digests returns two digests of the message as it was delivered. payload covers its key and payload. content also

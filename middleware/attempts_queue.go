@@ -69,14 +69,14 @@ func (q *queuer) storeIfBlocked() (stored bool, err error) {
 	// A message without an ordering key can still be blocked by the messages that a pause has stored.
 	key := q.policy.OrderingKey
 	behindBacklog := false
-	mayWaitForBacklog := key == "" && d.Hold.Backlog.Pending() && d.Stored == nil
+	mayWaitForBacklog := key == "" && d.Ordering.Backlog.Pending() && d.Stored == nil
 	if mayWaitForBacklog && q.canStore() {
 		key, behindBacklog = q.refreshBacklog()
 	}
 
-	// KeepIdentical is set for a redelivery from a subscriber that orders by key. If the inbox already stores that
+	// AckIfStoredUnchanged is set for a redelivery from a subscriber that orders by key. If the inbox already stores that
 	// message, later messages may have run, so it must not run now. It needs the lookup even without an ordering key.
-	needsLookup := key != "" || d.KeepIdentical
+	needsLookup := key != "" || d.AckIfStoredUnchanged
 	if !needsLookup || !q.canStore() || q.summaryRulesOut(key) {
 		return false, nil
 	}
@@ -84,7 +84,7 @@ func (q *queuer) storeIfBlocked() (stored bool, err error) {
 		q.ackDelayStart = time.Now()
 	}
 
-	usesSubscriptionKey := q.policy.keepsOrderInRetryQueue && key == d.Hold.Key // the application has set no ordering key
+	usesSubscriptionKey := q.policy.keepsOrderInRetryQueue && key == d.Ordering.DefaultKey // the application has set no ordering key
 
 	// A log line about ordering keys would confuse an application that has set none.
 	line := logOrderingLookupFailed
@@ -92,15 +92,15 @@ func (q *queuer) storeIfBlocked() (stored bool, err error) {
 		line = logDatabaseUnavailable
 	}
 
-	// If the stored copy of a redelivered message is first in its lane, nothing blocks the redelivery. KeepFirst acks
+	// If the stored copy of a redelivered message is first in its lane, nothing blocks the redelivery. AckIfStoredFirst acks
 	// it nevertheless, so that the copy waits out its full backoff.
 	//
 	// Refuse makes a blocked message wait unacked instead of being stored. The subscription asks for that with
 	// Hold.Unacked. It applies only to the keys that the subscription provides: its own key, or a Kafka record's key.
 	hasRecordKey := q.record.Details.RecordKeys.Record != ""
-	queueing := delivery.Queueing{
-		KeepFirst: q.policy.keepsOrderInRetryQueue || behindBacklog || d.KeepFirst,
-		Refuse:    (usesSubscriptionKey || hasRecordKey) && d.Hold.Unacked,
+	queueing := delivery.BehindOptions{
+		AckIfStoredFirst: q.policy.keepsOrderInRetryQueue || behindBacklog || d.AckIfStoredFirst,
+		FailIfBlocked:    (usesSubscriptionKey || hasRecordKey) && d.Ordering.LeavesUnacked,
 	}
 
 	stored, err = q.storeOrWait(key, queueing, line)
@@ -122,7 +122,7 @@ func (q *queuer) storeIfBlocked() (stored bool, err error) {
 // storeOrWait looks for earlier messages with the ordering key, until the message is either stored or free to run.
 // The delivery waits unacked while the database is unavailable, which is logged as line. It also waits while the
 // message's row is leased, or while the message is blocked and queueing.Refuse forbids storing it.
-func (q *queuer) storeOrWait(key string, queueing delivery.Queueing, line logline.Error) (stored bool, _ error) {
+func (q *queuer) storeOrWait(key string, queueing delivery.BehindOptions, line logline.Error) (stored bool, _ error) {
 	var named *identity.Record
 	tryStore := func() (err error) {
 		stored, named, err = q.tryStoreBehind(named, key, queueing)
@@ -155,10 +155,10 @@ func (q *queuer) storeOrWait(key string, queueing delivery.Queueing, line loglin
 			return stored, errBlocked
 		case holdDelaysOthers:
 			// Without Refuse, the delivery has waited for its own leased row, so storing it cannot end the wait.
-			if !queueing.Refuse {
+			if !queueing.FailIfBlocked {
 				return stored, errBlocked
 			}
-			queueing.Refuse = false // the wait delays other messages, so the next call stores the message
+			queueing.FailIfBlocked = false // the wait delays other messages, so the next call stores the message
 		case holdElapsed:
 		}
 	}
@@ -182,9 +182,9 @@ var errBlocked = fmt.Errorf("%w: %w", inbox.ErrInterrupted, delivery.ErrBlocked)
 func (q *queuer) tryStoreBehind(
 	named *identity.Record,
 	key string,
-	queueing delivery.Queueing,
+	queueing delivery.BehindOptions,
 ) (stored bool, _ *identity.Record, err error) {
-	if queueing.Refuse || q.record.Details.KeyConfirmed {
+	if queueing.FailIfBlocked || q.record.Details.KeyConfirmed {
 		stored, err = q.storeBehind(q.ctx, q.record, key, queueing)
 		return stored, named, err
 	}
@@ -192,7 +192,7 @@ func (q *queuer) tryStoreBehind(
 	// The check uses the delivered ID, so it is skipped if the message may be stored under an ID from the middlewares.
 	if !q.chooser.mayBeStoredUnderChangedID() {
 		check := queueing
-		check.Check = true
+		check.CheckOnly = true
 
 		stored, err = q.storeBehind(q.ctx, q.record, key, check)
 		if !errors.Is(err, delivery.ErrBlocked) {
@@ -202,7 +202,7 @@ func (q *queuer) tryStoreBehind(
 
 	if named == nil {
 		q.chooser.updateBeforeStoring()
-		r := q.strategy.Waiting(q.ctx)
+		r := q.strategy.RecordForWaiting(q.ctx)
 		named = &r
 	}
 
@@ -217,7 +217,7 @@ func (q *queuer) storeBehind(
 	ctx context.Context,
 	r identity.Record,
 	key string,
-	queueing delivery.Queueing,
+	queueing delivery.BehindOptions,
 ) (stored bool, err error) {
 	r, stored, hasCopy, err := q.writer.writeBehind(ctx, r, key, queueing)
 	if hasCopy {
@@ -226,7 +226,7 @@ func (q *queuer) storeBehind(
 
 	// Behind looks for duplicates only under the consumer's current name. If the message was processed
 	// under its former name, delete the copy that was just stored.
-	if stored && r.Delivery.SeenFormerly != nil && q.isKnownDuplicate(ctx, idOnlyKey(r.Message())) {
+	if stored && r.Delivery.SeenUnderFormerName != nil && q.isKnownDuplicate(ctx, idOnlyKey(r.MessageKey())) {
 		reportDuplicate(q.msg, q.metrics, r.Key, nil, q.cfg.Logger)
 		q.writer.deleteRetryRow(r.Key)
 	}
@@ -254,7 +254,7 @@ func (q *queuer) summaryRulesOut(key string) bool {
 
 	// A summary applies only if the subscriber has reported when the message arrived. An ordered subscription always
 	// makes the lookup, and a custom store has no summaries.
-	if d.Hold.Arrived.IsZero() || q.policy.keepsOrderInRetryQueue || q.lanes == nil {
+	if d.Ordering.ArrivedAt.IsZero() || q.policy.keepsOrderInRetryQueue || q.lanes == nil {
 		return false
 	}
 
@@ -262,19 +262,19 @@ func (q *queuer) summaryRulesOut(key string) bool {
 	id := ""
 	partition := q.record.Details.RecordKeys.Partition
 
-	// With KeepIdentical, a stored message with the same ID also requires the lookup.
-	if d.KeepIdentical {
+	// With AckIfStoredUnchanged, a stored message with the same ID also requires the lookup.
+	if d.AckIfStoredUnchanged {
 		id = q.record.Key.MessageID
 	}
 
 	// shareSummary is set if this delivery must read a new summary, which later deliveries then share.
-	if shareSummary := q.summaries.Begin(d.Hold.Arrived, now); shareSummary != nil {
+	if shareSummary := q.summaries.BeginReadIfDue(d.Ordering.ArrivedAt, now); shareSummary != nil {
 		summary := q.lanes.Summarize(q.ctx, q.record.Key.Consumer)
 		shareSummary(summary)
 		return summary.RulesOut(id, key, partition)
 	}
 
-	return q.summaries.RulesOut(d.Hold.Arrived, now, id, key, partition)
+	return q.summaries.RulesOut(d.Ordering.ArrivedAt, now, id, key, partition)
 }
 
 // queryLane returns the messages that the inbox stores under an ordering key. ok is false if they are unknown.
@@ -295,12 +295,12 @@ func (q *queuer) queryLane(ctx context.Context, key string, details delivery.Det
 func (q *queuer) waitsForWholeTopic() bool {
 	details := &q.record.Details
 	mayBeMerged := details.TopicKey != "" || details.RecordKeys.Record != ""
-	if q.record.Delivery.Hold.AckDelay <= 0 || !mayBeMerged {
+	if q.record.Delivery.Ordering.AckDelay <= 0 || !mayBeMerged {
 		return false
 	}
 
 	lane, ok := q.queryLane(q.ctx, q.policy.OrderingKey, q.record.Details)
-	return ok && lane.Merged
+	return ok && lane.UsesSharedKey
 }
 
 // refreshBacklog returns the ordering key of the messages that a pause has moved from the subscription to the inbox.
@@ -311,8 +311,8 @@ func (q *queuer) refreshBacklog() (key string, pending bool) {
 	key = rowformat.BacklogKey(q.record.Topic)
 
 	lane, ok := q.queryLane(q.ctx, key, delivery.Details{})
-	if drained := ok && lane.Head == ""; drained {
-		q.record.Delivery.Hold.Backlog.SetPending(false)
+	if drained := ok && lane.FirstMessageID == ""; drained {
+		q.record.Delivery.Ordering.Backlog.SetPending(false)
 		return "", false
 	}
 	return key, true
@@ -324,10 +324,10 @@ func (q *queuer) refreshBacklog() (key string, pending bool) {
 // In that case, joinBacklog marks the backlog as pending, so that later deliveries queue behind it.
 func (q *queuer) joinBacklog() (key string) {
 	d := q.record.Delivery
-	if q.policy.OrderingKey != "" || !d.Hold.Backlog.Ordered() || d.Stored != nil {
+	if q.policy.OrderingKey != "" || !d.Ordering.Backlog.Ordered() || d.Stored != nil {
 		return q.policy.OrderingKey
 	}
-	d.Hold.Backlog.SetPending(true)
+	d.Ordering.Backlog.SetPending(true)
 	return rowformat.BacklogKey(q.record.Topic)
 }
 
@@ -353,9 +353,9 @@ func (q *queuer) storePaused() bool {
 		return known
 	}
 
-	r, duplicate, err := q.strategy.Paused(q.ctx, isKnown)
+	r, duplicate, err := q.strategy.RecordForPaused(q.ctx, isKnown)
 	if duplicate {
-		reportDuplicate(q.msg, q.metrics, r.Message(), firsts, q.cfg.Logger)
+		reportDuplicate(q.msg, q.metrics, r.MessageKey(), firsts, q.cfg.Logger)
 		return true
 	}
 	if err != nil { // the message must stay in its broker
@@ -365,7 +365,7 @@ func (q *queuer) storePaused() bool {
 	var stored bool
 	err = q.holder.retryWhileRowLeased(func() (err error) {
 		q.withForcedStoreSlot(q.ctx, func() {
-			_, stored, _, err = q.writer.writeBehind(q.ctx, r, key, delivery.Queueing{Force: true})
+			_, stored, _, err = q.writer.writeBehind(q.ctx, r, key, delivery.BehindOptions{AlwaysStore: true})
 		})
 		return err
 	})
@@ -380,7 +380,7 @@ func (q *queuer) storePaused() bool {
 // delivery can be acked. If the message cannot be stored, it is handled as usual. The application's middlewares do not
 // run first, because they may be crashing the process.
 func (q *queuer) storeIfNearDeliveryLimit() bool {
-	if !q.record.Delivery.Rescue {
+	if !q.record.Delivery.NearDeliveryLimit {
 		return false
 	}
 	key := q.joinBacklog()
@@ -391,7 +391,7 @@ func (q *queuer) storeIfNearDeliveryLimit() bool {
 func (q *queuer) forceStore(ctx context.Context, r identity.Record, key string) (stored bool) {
 	q.withForcedStoreSlot(ctx, func() {
 		var err error
-		stored, err = q.storeBehind(ctx, r, key, delivery.Queueing{Force: true})
+		stored, err = q.storeBehind(ctx, r, key, delivery.BehindOptions{AlwaysStore: true})
 		if err != nil {
 			q.writer.logNotStored(err, q.record)
 		}
@@ -436,7 +436,7 @@ func (q *queuer) delayAck() {
 		delaysOthers = nil
 	}
 
-	end := q.ackDelayStart.Add(q.record.Delivery.Hold.AckDelay)
+	end := q.ackDelayStart.Add(q.record.Delivery.Ordering.AckDelay)
 	ctx, cancel := context.WithDeadline(q.ctx, end)
 	defer cancel()
 
@@ -448,7 +448,7 @@ func (q *queuer) delayAck() {
 		}
 
 		lane, _ := q.queryLane(ctx, key, details)
-		if lane.Head == "" { // no message is left, or the lookup has failed
+		if lane.FirstMessageID == "" { // no message is left, or the lookup has failed
 			return
 		}
 

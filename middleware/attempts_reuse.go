@@ -19,7 +19,7 @@ import (
 // This file handles an ID that arrives with different payloads. The inbox handles only one of them, and skips the
 // others as duplicates. Every consumer gets a warning, and Config.Strict adds a [payloadSaver].
 //
-// [identity.Payloads] detects the reuse. A sighting is its record of one delivery.
+// [identity.ReuseDetector] detects the reuse. A sighting is its record of one delivery.
 //
 // A success supersedes a failed message if it processes another payload under that message's ID. The store would then
 // treat the failed message as a duplicate, and its payload would be lost. The payloadSaver therefore moves it to a dead
@@ -27,18 +27,18 @@ import (
 
 // warnIfIDReused logs a warning if the ID of a delivery belongs to another payload. err is the result of the delivery's
 // run.
-func warnIfIDReused(j *job, s identity.Sighting, err error) {
+func warnIfIDReused(j *job, s identity.TrackedDelivery, err error) {
 	d := j.record.Delivery
 
 	// A skipped payload is lost, and a failed message can replace the other in the retry queue.
 	failedOrSkipped := err != nil || d.Result().Outcome == delivery.Duplicate
-	if failedOrSkipped && j.payloads.Differs(s, d) {
+	if failedOrSkipped && j.payloads.MayDiffer(s, d) {
 		warnOfReusedID(j)
 		return
 	}
 
 	// This payload is handled, after others have arrived with its ID and were not.
-	if s.Contested && d.Stored == nil && identity.HandledAsDelivered(d) {
+	if s.MayHaveOtherPayloadStored && d.Stored == nil && identity.HandledAsDelivered(d) {
 		warnOfReusedID(j)
 	}
 }
@@ -76,15 +76,15 @@ type payloadSaver struct {
 
 // saveIfSkipped stores a message as dead if it was skipped as the duplicate of another payload. It returns nil if the
 // delivery can be acked.
-func (k *payloadSaver) saveIfSkipped(e *executor, s identity.Sighting) error {
+func (k *payloadSaver) saveIfSkipped(e *executor, s identity.TrackedDelivery) error {
 	d := e.record.Delivery
 
 	// A message that an operator has edited has no sighting, so its row shows whether it is a second payload.
-	edited := d.Stored != nil && d.Stored.Edited && d.Stored.SecondPayload && !identity.ChangedID(d)
+	edited := d.Stored != nil && d.Stored.Edited && d.Stored.SecondPayload && !identity.ReachedInboxWithOtherID(d)
 	if d.Result().Outcome != delivery.Duplicate {
 		return nil
 	}
-	if !edited && !e.payloads.Differs(s, d) {
+	if !edited && !e.payloads.MayDiffer(s, d) {
 		return nil
 	}
 
@@ -93,7 +93,7 @@ func (k *payloadSaver) saveIfSkipped(e *executor, s identity.Sighting) error {
 
 	// Resolve waits for the concurrent deliveries of the ID in this process. If none of them has processed the ID, this
 	// process cannot know which payload was processed. The message is then stored with a warning.
-	differs, certain := e.payloads.Resolve(s)
+	differs, certain := e.payloads.AwaitAndCompare(s)
 	if certain && !differs {
 		return nil
 	}
@@ -113,14 +113,14 @@ func (k *payloadSaver) saveIfSkipped(e *executor, s identity.Sighting) error {
 		return nil
 	}
 
-	if _, err := e.resolveFailure(e.record.Reused(), e.newFailure(reusedID, cause, noAdvanceCount)); err != nil {
+	if _, err := e.resolveFailure(e.record.AsReusedRow(), e.newFailure(reusedID, cause, noAdvanceCount)); err != nil {
 		return err
 	}
 
 	// resolveFailure has set the delivery's outcome to failed. If the inbox has delivered the message, its subscriber
 	// would then mark the delivered row as dead too, so the outcome is set back.
 	if d.Stored != nil {
-		d.Report(delivery.Duplicate, nil)
+		d.SetOutcome(delivery.Duplicate, nil)
 	}
 	return nil
 }
@@ -132,16 +132,16 @@ func (k *payloadSaver) saveIfSkipped(e *executor, s identity.Sighting) error {
 //   - The other delivery succeeds, and supersedes the failed message without knowing of it.
 //
 // saveIfSuperseded can set the delivery's confirmed key and its outcome, because saveIfSkipped reads both.
-func (k *payloadSaver) saveIfSuperseded(e *executor, s identity.Sighting, r identity.Record) error {
+func (k *payloadSaver) saveIfSuperseded(e *executor, s identity.TrackedDelivery, r identity.Record) error {
 	d := e.record.Delivery
 
 	// key has the ID of the message's row. A failed duplicate got no row, so key then has the message's own ID.
-	key := r.Distinct().Key
+	key := r.WithRowID().Key
 	if d.Result().Outcome == delivery.Duplicate {
-		key = r.Message()
+		key = r.MessageKey()
 	}
 
-	_, confirmed := d.Confirmed()
+	_, confirmed := d.ConfirmedKey()
 	hasOtherID := key.MessageID != d.Entry().Key.MessageID
 	if hasOtherID && (!confirmed || d.Stored == nil) {
 		return nil // no success supersedes a row with another ID
@@ -150,13 +150,13 @@ func (k *payloadSaver) saveIfSuperseded(e *executor, s identity.Sighting, r iden
 	// A delivery that failed before the inbox stage has no confirmed key, from which saveIfSkipped derives the dead
 	// row. The delivered key takes its place.
 	if !confirmed {
-		d.Confirm(d.Entry().Key)
+		d.ConfirmKey(d.Entry().Key)
 	}
 
 	// If another payload has succeeded meanwhile, this delivery counts as skipped, so saveIfSkipped stores it.
-	if e.payloads.Differs(s, d) {
-		if differs, certain := e.payloads.Resolve(s); differs && certain {
-			d.Report(delivery.Duplicate, nil)
+	if e.payloads.MayDiffer(s, d) {
+		if differs, certain := e.payloads.AwaitAndCompare(s); differs && certain {
+			d.SetOutcome(delivery.Duplicate, nil)
 		}
 	}
 
@@ -166,8 +166,8 @@ func (k *payloadSaver) saveIfSuperseded(e *executor, s identity.Sighting, r iden
 // maySupersede reports whether the success of d could hide a failed message with its ID.
 //
 // [executor.callNext] uses it to spare all other deliveries the query for that failed message.
-func (k *payloadSaver) maySupersede(d *delivery.Delivery, s identity.Sighting) bool {
-	suspect := s.Contested
+func (k *payloadSaver) maySupersede(d *delivery.Delivery, s identity.TrackedDelivery) bool {
+	suspect := s.MayHaveOtherPayloadStored
 	if d.Stored != nil { // only a separate row can have another payload
 		suspect = d.Stored.DeliveredID != ""
 	}
@@ -179,7 +179,7 @@ func (k *payloadSaver) maySupersede(d *delivery.Delivery, s identity.Sighting) b
 // ID is processed.
 func (k *payloadSaver) callNextAndSave(
 	e *executor,
-	s identity.Sighting,
+	s identity.TrackedDelivery,
 ) (produced []*message.Message, hasSeveralPayloads bool, err error) {
 	d := e.record.Delivery
 
@@ -192,7 +192,7 @@ func (k *payloadSaver) callNextAndSave(
 	// Leave tells e.payloads that this delivery has ended. The closure makes it run even after a panic, and before
 	// mayHaveCommitted. That method waits for all running deliveries of the ID, and would otherwise wait for this one.
 	run := func() ([]*message.Message, error) {
-		defer func() { hasSeveralPayloads = e.payloads.Leave(s, d) }()
+		defer func() { hasSeveralPayloads = e.payloads.EndDelivery(s, d) }()
 
 		if err := e.retryUntilAvailable(readFailed); err != nil {
 			return nil, err
@@ -203,7 +203,7 @@ func (k *payloadSaver) callNextAndSave(
 
 	// A handler that commits the transaction itself and then fails has bypassed the move in that transaction.
 	if failedCopy.Message != nil && identity.Supersedes(d, failedCopy) && k.mayHaveCommitted(e, s) {
-		r := e.record.Superseded(failedCopy)
+		r := e.record.AsSupersededRow(failedCopy)
 		cause := withMayBeProcessedWarning(logIDReused.Err(e.cfg.Logger, keyFields(d.Entry().Key)))
 		k.moveAfterCommit(e, r, cause)
 	}
@@ -222,7 +222,7 @@ func (k *payloadSaver) withSupersededMove(e *executor, failedCopy identity.Copy)
 	}
 
 	d := e.record.Delivery
-	r := e.record.Superseded(failedCopy)
+	r := e.record.AsSupersededRow(failedCopy)
 	cause := logIDReused.Err(e.cfg.Logger, keyFields(d.Entry().Key))
 
 	// An operator has replaced the failed message's payload, so the original may have been equal to the delivered one.
@@ -284,7 +284,7 @@ func (k *payloadSaver) withSupersededMove(e *executor, failedCopy identity.Copy)
 }
 
 // mayHaveCommitted reports whether the handler may have committed the transaction itself in a failed run.
-func (k *payloadSaver) mayHaveCommitted(e *executor, s identity.Sighting) bool {
+func (k *payloadSaver) mayHaveCommitted(e *executor, s identity.TrackedDelivery) bool {
 	d := e.record.Delivery
 	if k.moveCopy == nil || e.duplicateLookup == nil {
 		return false
@@ -318,7 +318,7 @@ func (k *payloadSaver) mayHaveCommitted(e *executor, s identity.Sighting) bool {
 
 	// The ID is processed, or the lookup has failed. If this process has handled another delivery of the ID, that
 	// delivery explains the processed ID. Resolve reports that in its second result.
-	_, byAnother := e.payloads.Resolve(s)
+	_, byAnother := e.payloads.AwaitAndCompare(s)
 	return !byAnother
 }
 
@@ -330,7 +330,7 @@ func (k *payloadSaver) moveAfterCommit(e *executor, r identity.Record, cause err
 
 	// The write changes the delivery's outcome, for example to a duplicate if the message has been replayed.
 	outcome, outcomeCause := d.Outcome()
-	defer d.Report(outcome, outcomeCause)
+	defer d.SetOutcome(outcome, outcomeCause)
 
 	_ = e.retryUntilAvailable(func() error { // each failure is logged, and this delivery has committed
 		_, err := e.writer.storeFailure(r, e.newFailure(reusedID, cause, noAdvanceCount))

@@ -37,9 +37,9 @@ type rewritingConsumers = rewriting.Consumers
 // newRewritingConsumers returns the state for middlewares that change IDs or split messages; see [rewriting.Consumers].
 func newRewritingConsumers(store FailureStore, cfg AttemptsConfig) *rewritingConsumers {
 	return &rewritingConsumers{
-		Functions: cfg.identityFunctions(),
-		Parts:     storeapi.InboxOf(store).Parts,
-		ReadCopy:  storeapi.InboxOf(store).ReadCopy,
+		KeyFunctions: cfg.identityFunctions(),
+		Parts:        storeapi.InboxOf(store).Parts,
+		ReadCopy:     storeapi.InboxOf(store).ReadCopy,
 	}
 }
 
@@ -47,7 +47,7 @@ func newRewritingConsumers(store FailureStore, cfg AttemptsConfig) *rewritingCon
 // The watcher is then needed only for a stored message whose row records a changed ID or parts.
 func (s *strategyChooser) startWatcher() {
 	e := s.executor
-	if e.ids.Final && !rewriting.InRow(e.record.Delivery.Stored) {
+	if e.ids.HasNoMiddlewares && !rewriting.RowRecordsRewrite(e.record.Delivery.Stored) {
 		return
 	}
 
@@ -70,8 +70,8 @@ func (s *strategyChooser) updateStrategy() (plain bool) {
 		return false
 	}
 
-	wantsProbes := e.application != nil && e.application.Probe
-	if !s.watcher.Found() && !wantsProbes {
+	wantsProbes := e.application != nil && e.application.ProbeMiddlewares
+	if !s.watcher.NeedsStrategy() && !wantsProbes {
 		return true
 	}
 
@@ -101,7 +101,7 @@ func (s *strategyChooser) callAndWatch(next message.HandlerFunc) ([]*message.Mes
 	r := &s.executor.record
 	plain := s.updateStrategy()
 	if plain && r.KeyWasWrong() {
-		r.Changes.Key.Store(true)
+		r.Changes.KeyChanged.Store(true)
 		s.warnOfProvisionalKey()
 	}
 
@@ -147,7 +147,7 @@ func (s *strategyChooser) examineFailure(cause error) (done bool, err error) {
 	if !s.hasWatcher {
 		return false, nil
 	}
-	if err := s.watcher.CheckFailure(cause); err != nil {
+	if err := s.watcher.ExamineFailure(cause); err != nil {
 		return true, errors.Join(cause, err)
 	}
 	return s.storeFailedRemainder(cause)
@@ -174,12 +174,12 @@ func (s *strategyChooser) storeFailedRemainder(cause error) (done bool, err erro
 // mayBeStoredUnderChangedID reports whether a redelivery may already be stored under an ID that the middlewares give
 // it. [queuer.tryStoreBehind] must then name the row before its lookup, which needs a probe.
 //
-// KeepIdentical is set for a redelivery, and also if the subscriber only reports that the message may repeat. Such a
+// AckIfStoredUnchanged is set for a redelivery, and also if the subscriber only reports that the message may repeat. Such a
 // report can cover a whole backlog, which would need a probe for every message. mayBeStoredUnderChangedID returns false
 // for those messages, and [attemptsStage.SkipStored] checks them during their ordinary run instead.
 func (s *strategyChooser) mayBeStoredUnderChangedID() bool {
 	r := &s.executor.record
-	return r.Delivery.KeepIdentical && r.Changes.ID.Load() && !delivery.ReceiptIn(s.executor.ctx).MayRepeat
+	return r.Delivery.AckIfStoredUnchanged && r.Changes.IDChanged.Load() && !delivery.BrokerInfoIn(s.executor.ctx).MayHaveBeenAcked
 }
 
 // coversWholeMessage reports whether a run that has passed the inbox stage has covered the whole message. If not, a
@@ -206,7 +206,7 @@ func (a *attemptsStage) MayDeadLetter(msg *message.Message) bool {
 	}
 
 	d := e.record.Delivery
-	if d.Result().PassedInside {
+	if d.Result().SucceededInside {
 		// A run has processed or skipped the message, and a middleware has failed afterwards. Only an accepted message
 		// has Key.Claim. That run has finished its row, which the lookup would not show. For any other message, the
 		// store must confirm the success.
@@ -232,7 +232,7 @@ func (a *attemptsStage) NextPart(msg *message.Message) error {
 // handler if its final ID shows that it is already retrying or dead in another row. dropIfCopyOfFailed checks that for
 // a message from the inbox, and IsStored for a message from a broker.
 func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc {
-	if a.ids.Final {
+	if a.ids.HasNoMiddlewares {
 		return next
 	}
 
@@ -257,8 +257,8 @@ func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc
 // isProbe reports whether msg belongs to a probe. A library middleware among the application's
 // middlewares must not record it as processed.
 func isProbe(msg *message.Message) bool {
-	d := delivery.In(msg.Context())
-	return d != nil && d.Probe != nil && delivery.Of(msg) != nil
+	d := delivery.FromContext(msg.Context())
+	return d != nil && d.Probe != nil && delivery.OfMessage(msg) != nil
 }
 
 // realDelivery returns d, or the delivery for which d is a probe. It lets a middleware call [Attempt] during a probe.
@@ -267,7 +267,7 @@ func isProbe(msg *message.Message) bool {
 // finds the ID that those middlewares give the message.
 func realDelivery(d *delivery.Delivery) *delivery.Delivery {
 	if d.Probe != nil {
-		return d.Probe.Of
+		return d.Probe.RealDelivery
 	}
 	return d
 }
@@ -278,7 +278,7 @@ type rewritingHost struct{ executor *executor }
 func (h rewritingHost) State(key inbox.Key) (inbox.State, error) {
 	return h.executor.queryFinalState(key)
 }
-func (h rewritingHost) UntilAvailable(call func() error) error {
+func (h rewritingHost) RetryUntilAvailable(call func() error) error {
 	return h.executor.retryUntilAvailable(call)
 }
 func (h rewritingHost) Uncount()             { h.executor.writer.revertAdvanceCount() }
@@ -295,7 +295,7 @@ func (h rewritingHost) LogUnrecorded(err error, operation string) {
 	h.executor.logWriteFailure(err, operation, h.executor.record.Key)
 }
 
-func (h rewritingHost) Known(key inbox.Key) bool {
+func (h rewritingHost) IsKnownDuplicate(key inbox.Key) bool {
 	ctx, cancel := h.executor.storeContext(h.executor.record)
 	defer cancel()
 	return h.executor.isKnownDuplicate(ctx, key)

@@ -121,8 +121,8 @@ func (w storeWriter) postpone(r identity.Record, f failure) (res writtenFailure,
 
 	// If different messages can have this ID, the row needs an ID with a digest. A failure that is only
 	// counted gets no row.
-	if r.Distinction != "" && decide(w.policy, f).action == retryLater {
-		r = r.Distinct()
+	if r.DigestSource != "" && decide(w.policy, f).action == retryLater {
+		r = r.WithRowID()
 	}
 
 	// Only the store knows the new count, so it asks for the backoff inside its transaction.
@@ -134,7 +134,7 @@ func (w storeWriter) postpone(r identity.Record, f failure) (res writtenFailure,
 
 	var attempts int
 	var wait time.Duration
-	r, err = withFreeID(r, identity.Record.Apart, func(r identity.Record, idChanged bool) error {
+	r, err = withFreeID(r, identity.Record.InSeparateRow, func(r identity.Record, idChanged bool) error {
 		if idChanged { // an earlier count was written under the previous ID
 			f.alreadyCounted = false
 		}
@@ -186,7 +186,7 @@ func (w storeWriter) postpone(r identity.Record, f failure) (res writtenFailure,
 // advance count.
 func (w storeWriter) writeCount(r identity.Record, f failure, count func(context.Context, inbox.Postponed) error) error {
 	d := decide(w.policy, f)
-	p := r.Delivery.Postponed(r.Key, r.Topic, r.Details)
+	p := r.Delivery.ToPostponed(r.Key, r.Topic, r.Details)
 	p.Error = f.cause.Error()
 
 	// Counted tells the store not to increase the count, because the delivery is either already counted or no attempt.
@@ -194,7 +194,7 @@ func (w storeWriter) writeCount(r identity.Record, f failure, count func(context
 
 	// Let the store recognize a copy of a stored retry. It then returns ErrAlreadyStored instead of counting.
 	if f.mayBeAckedAsCopy() {
-		r.Details.Copy = &p
+		r.Details.BrokerMessage = &p
 		r.Details.SkipsStored = !w.hasInboxSubscriber()
 	}
 
@@ -202,7 +202,7 @@ func (w storeWriter) writeCount(r identity.Record, f failure, count func(context
 	// Number limits the count that the store returns to this delivery's advance count, so that those do not use up its
 	// attempts.
 	if f.alreadyCounted {
-		r.Details.Number = f.advanceCount
+		r.Details.MaxReturnedCount = f.advanceCount
 	}
 
 	// Grace and Earliest make the store leave the count unchanged if this failure comes too soon after the first one.
@@ -212,7 +212,7 @@ func (w storeWriter) writeCount(r identity.Record, f failure, count func(context
 		r.Details.Grace = w.policy.gracePeriod
 	}
 	if d.uncountedIfEarly {
-		r.Details.Earliest = w.policy.minTotalBackoff
+		r.Details.MinTotalBackoff = w.policy.minTotalBackoff
 	}
 
 	err := w.holder.retryWhileRowLeased(func() error {
@@ -236,8 +236,8 @@ func (w storeWriter) resolveAsCopy(r identity.Record, f failure) writtenFailure 
 	d := decide(w.policy, f)
 	if d.count == revertCount {
 		w.writeOrLog("take back", func(ctx context.Context) error {
-			// KeepRecord leaves a count of 1 in place, because that count belongs to the stored message.
-			ctx = delivery.WithStoreOptions(ctx, delivery.Details{KeepRecord: true})
+			// RetainFirstCount leaves a count of 1 in place, because that count belongs to the stored message.
+			ctx = delivery.WithStoreOptions(ctx, delivery.Details{RetainFirstCount: true})
 			return w.store.Uncount(ctx, r.Key.Consumer, r.Key.MessageID)
 		})
 	}
@@ -333,7 +333,7 @@ func (w storeWriter) bury(res writtenFailure) (_ writtenFailure, err error) {
 		return w.writeDead(row, res)
 	}
 
-	res.record, err = withFreeID(res.record, identity.Record.Apart, func(r identity.Record, idChanged bool) error {
+	res.record, err = withFreeID(res.record, identity.Record.InSeparateRow, func(r identity.Record, idChanged bool) error {
 		if idChanged { // an earlier count was written under the previous ID
 			res.alreadyCounted = false
 		}
@@ -344,7 +344,7 @@ func (w storeWriter) bury(res writtenFailure) (_ writtenFailure, err error) {
 
 	// A processed ID makes the delivery a duplicate. That does not hold if Distinction is set, which means that
 	// different messages can have that ID.
-	if errors.Is(err, delivery.ErrDuplicate) && row.Distinction == "" {
+	if errors.Is(err, delivery.ErrDuplicate) && row.DigestSource == "" {
 		reportDuplicate(w.msg, w.metrics, row.Key, nil, w.cfg.Logger)
 		w.resetCount(w.record.Key)
 		res.action = ackDuplicate
@@ -361,7 +361,7 @@ func (w storeWriter) bury(res writtenFailure) (_ writtenFailure, err error) {
 
 	res.rowID = row.Key.MessageID
 	w.resetCountOfDeliveredID(row)
-	row.Delivery.Report(delivery.Failed, res.cause)
+	row.Delivery.SetOutcome(delivery.Failed, res.cause)
 	w.reportDead(row, res)
 
 	return res, nil
@@ -420,8 +420,8 @@ func (w storeWriter) assignStorableID(res writtenFailure) writtenFailure {
 
 	// WithGeneratedID derives its result from the invalid ID, or chooses a random ID if there is none. A UUID that was
 	// derived from a Kafka record's position is the same in each redelivery, so it can stand in for a missing ID.
-	if r.Key.MessageID == "" && identity.HasDerivedUUID(r.Entered.Message(w.ctx)) {
-		r.Key.MessageID = r.Entered.UUID
+	if r.Key.MessageID == "" && identity.HasDerivedUUID(r.BeforeMiddlewares.Message(w.ctx)) {
+		r.Key.MessageID = r.BeforeMiddlewares.UUID
 	}
 
 	// If the dead hook fails, the message waits in the retry queue. Invalid then tells its next delivery to retry only
@@ -465,41 +465,41 @@ func (w storeWriter) writeBehind(
 	ctx context.Context,
 	r identity.Record,
 	orderingKey string,
-	queueing delivery.Queueing,
+	queueing delivery.BehindOptions,
 ) (_ identity.Record, stored, hasCopy bool, err error) {
 	d := r.Delivery
 
-	// With KeepIdentical, Behind acks a delivery if the inbox already stores the same message. A subscriber that orders
+	// With AckIfStoredUnchanged, Behind acks a delivery if the inbox already stores the same message. A subscriber that orders
 	// by key needs that for its redeliveries.
 	//
 	// Such a subscriber can also ack a Kafka record ahead of the committed offset. If the service then changes to
-	// watermill-kafka, which Hold.Partitioned identifies, it receives that record again. OnlyAhead applies
-	// KeepIdentical to just those records.
-	queueing.OnlyAhead = !d.KeepIdentical && d.Hold.Partitioned
-	queueing.KeepIdentical = d.KeepIdentical || queueing.OnlyAhead
+	// watermill-kafka, which Hold.Partitioned identifies, it receives that record again. OnlyAheadOfOffset applies
+	// AckIfStoredUnchanged to just those records.
+	queueing.OnlyAheadOfOffset = !d.AckIfStoredUnchanged && d.Ordering.Partitioned
+	queueing.AckIfStoredUnchanged = d.AckIfStoredUnchanged || queueing.OnlyAheadOfOffset
 
 	withOtherID := func(r identity.Record, idTakenErr error) identity.Record {
-		return w.strategy.Taken(ctx, r, idTakenErr)
+		return w.strategy.RecordAfterIDTaken(ctx, r, idTakenErr)
 	}
-	r, err = withFreeID(w.strategy.Queued(ctx, r), withOtherID, func(r identity.Record, _ bool) (err error) {
+	r, err = withFreeID(w.strategy.RecordForQueue(ctx, r), withOtherID, func(r identity.Record, _ bool) (err error) {
 		r.Details.OrderingKey = orderingKey
 		r.Details.Queueing = queueing
 		r.Details.PassedOn = r.Details.PassedOn || d.Result().PassedOn
 
 		storeCtx := delivery.WithStoreOptions(ctx, r.Details)
-		stored, hasCopy, err = w.retryQueue.Behind(storeCtx, d.Postponed(r.Key, r.Topic, r.Details))
+		stored, hasCopy, err = w.retryQueue.Behind(storeCtx, d.ToPostponed(r.Key, r.Topic, r.Details))
 
 		// If an inbox subscriber is delivering the message's row, the broker's copy is normally nacked. If a nack could
 		// discard the copy, ErrIDTaken makes withFreeID store it in a separate row instead.
-		nackMayDiscard := d.Rescue || d.Discards != nil
-		if queueing.Force && nackMayDiscard && errors.Is(err, delivery.ErrRowLeased) {
+		nackMayDiscard := d.NearDeliveryLimit || d.NackDiscards != nil
+		if queueing.AlwaysStore && nackMayDiscard && errors.Is(err, delivery.ErrRowLeased) {
 			return delivery.ErrIDTaken
 		}
 		return err
 	})
 
 	if stored {
-		d.Report(delivery.Blocked, nil)
+		d.SetOutcome(delivery.Blocked, nil)
 	}
 
 	return r, stored, hasCopy, err
@@ -517,10 +517,10 @@ func (w storeWriter) countBeforeStart() (n int, isCopy bool) {
 	}
 
 	r := &w.record
-	details := delivery.Details{Provisional: true}
+	details := delivery.Details{CountsInAdvance: true}
 	if r.Delivery.Stored == nil {
-		p := r.Delivery.Postponed(r.Key, r.Topic, r.Details)
-		details.Copy = &p
+		p := r.Delivery.ToPostponed(r.Key, r.Topic, r.Details)
+		details.BrokerMessage = &p
 		details.SkipsStored = !w.hasInboxSubscriber()
 	}
 

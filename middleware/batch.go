@@ -156,7 +156,7 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 
 		// The handler's error counts as an attempt even if it resembles a transient error of the library. The
 		// exception is a nack, which [batcher.callHandler] has marked as excused.
-		return produced, pipeline.BlameUnexcused(err)
+		return produced, pipeline.CountAsAttemptUnlessLibraryError(err)
 	}
 
 	if cfg.Outbox != nil {

@@ -93,7 +93,7 @@ func (t *batchTx) transact() error {
 	// The batch has the context values of its first message. The wrappers remove what applies to that message alone:
 	// its cancellation, its transaction, and its correlation ID, which all outgoing messages would otherwise inherit.
 	first := t.members[0]
-	values := delivery.ForSeveral(uow.Detach(context.WithoutCancel(first.ctx)))
+	values := delivery.WithoutCorrelationID(uow.Detach(context.WithoutCancel(first.ctx)))
 
 	// Cancel the transaction if the context of any message in the batch is canceled. The messages
 	// are then handled separately, each with its own context.
@@ -224,17 +224,17 @@ func (t *batchTx) runHandler(ctx context.Context) error {
 // duplicate, and effects with that context are recorded there.
 func (t *batchTx) beginEffects() {
 	for _, m := range t.members {
-		delivery.In(m.ctx).Effects().Begin()
+		delivery.FromContext(m.ctx).Effects().Begin()
 	}
 }
 
 // endEffects gives every message the effects of the whole batch. A batch handler can write for one message with the
 // context of another.
 func (t *batchTx) endEffects(hasOutput bool) {
-	found := slices.ContainsFunc(t.members, func(m *member) bool { return delivery.In(m.ctx).Effects().Found() })
+	found := slices.ContainsFunc(t.members, func(m *member) bool { return delivery.FromContext(m.ctx).Effects().Any() })
 
 	for _, m := range t.members {
-		delivery.In(m.ctx).Effects().End(found || hasOutput)
+		delivery.FromContext(m.ctx).Effects().End(found || hasOutput)
 	}
 }
 
@@ -253,7 +253,7 @@ func commonTenant(members []*member) string {
 func claimsOf(members []*member) map[string]inbox.Claim {
 	claims := map[string]inbox.Claim{}
 	for _, m := range members {
-		if d := delivery.In(m.ctx); d != nil && d.Stored != nil {
+		if d := delivery.FromContext(m.ctx); d != nil && d.Stored != nil {
 			claims[m.key.MessageID] = d.Stored.Claim
 		}
 	}
@@ -273,7 +273,7 @@ func (b *batcher) callHandler(ctx context.Context, messages []*message.Message) 
 	// A message that the handler has nacked fails the batch. Excuse keeps the nack from counting as an attempt.
 	for i, msg := range messages {
 		if isNacked(msg) {
-			return nil, BatchError{i: pipeline.Excuse(errNacked)}
+			return nil, BatchError{i: pipeline.MarkAsLibraryError(errNacked)}
 		}
 	}
 

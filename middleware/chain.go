@@ -166,7 +166,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		cfg.Transaction.Consumer = deliveryConsumer
 	}
 
-	application := pipeline.Application{None: len(cfg.Application) == 0, Probe: cfg.ProbeMiddlewares}
+	application := pipeline.Application{HasNoMiddlewares: len(cfg.Application) == 0, ProbeMiddlewares: cfg.ProbeMiddlewares}
 	attempts := AttemptsConfig{
 		InboxConfig: cfg.InboxConfig,
 		Retry:       func(*message.Message) RetryPolicy { return cfg.Policy },
@@ -174,7 +174,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	}
 	s := pipeline.Stages{
 		Application: application,
-		Redelivery:  cfg.redeliverySettings(),
+		Rerun:       cfg.redeliverySettings(),
 		Pause:       cfg.pauseStages(),
 		Outages:     new(pipeline.Outages),
 		Telemetry:   Telemetry(cfg.InboxConfig),
@@ -200,7 +200,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	if cfg.Transaction.Joiner != nil {
 		joined := cfg.Transaction
 		joined.Joiner = s.SubscriberTx.Join
-		s.Abandoned = Abandoned
+		s.AckAfterJoinedRollback = Abandoned
 		s.Transaction = UnitOfWork(cfg.UnitOfWork, joined)
 	}
 
@@ -219,7 +219,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		s.Work = cfg.UnitOfWork
 		s.Replies = cfg.Outbox
 	} else if !cfg.AcceptOutputLoss {
-		s.RefuseOutput = RefuseOutput
+		s.RejectOutput = RefuseOutput
 	}
 
 	return slices.Concat(
@@ -241,15 +241,15 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 //   - The message has arrived during the backoff of an earlier delivery, which shows that the broker does requeue it.
 //   - The handler has nacked the message itself. That nack reaches the broker after Policy.Hold, because the handler
 //     may be waiting for a later message, and a chain cannot tell whether the subscriber requeues.
-func (c ChainConfig) redeliverySettings() pipeline.Redelivery {
-	return pipeline.Redelivery{
-		Discards: func(ctx context.Context, first, latest error) bool {
+func (c ChainConfig) redeliverySettings() pipeline.RerunPolicy {
+	return pipeline.RerunPolicy{
+		NackDiscards: func(ctx context.Context, first, latest error) bool {
 			requeuedBefore := errors.Is(first, errStillInBackoff) // an earlier delivery began the backoff
 			mayDiscard := transport.NackMayDiscard(message.SubscriberNameFromCtx(ctx))
 			return mayDiscard && !requeuedBefore && !errors.Is(latest, errNacked)
 		},
-		NackHold: cmp.Or(c.Policy.Hold, defaultHold),
-		Ending:   c.Transaction.Closing,
+		HoldLimit: cmp.Or(c.Policy.Hold, defaultHold),
+		Ending:    c.Transaction.Closing,
 	}
 }
 
@@ -270,11 +270,11 @@ func beginDelivery(
 			ctx := msg.Context()
 			defer msg.SetContext(ctx)
 
-			route := delivery.RouteIn(ctx).For(inbox.ConsumerFrom(ctx))
+			route := delivery.RouteIn(ctx).ForConsumer(inbox.ConsumerFrom(ctx))
 
 			// An in-process broker can pass on the publishing handler's context, including that
 			// handler's consumer name. Ignore such an inherited name.
-			inherited := delivery.In(ctx) != nil && delivery.StoredOf(msg) == nil
+			inherited := delivery.FromContext(ctx) != nil && delivery.StoredOf(msg) == nil
 			if route.Consumer == "" || inherited {
 				route.Consumer = configured(msg)
 			}
@@ -282,15 +282,15 @@ func beginDelivery(
 				route.Handler = onDead
 			}
 
-			// A subscriber can report that the message may have been delivered before. KeepIdentical then acks the
+			// A subscriber can report that the message may have been delivered before. AckIfStoredUnchanged then acks the
 			// message if the inbox already stores it. If ctx already has a delivery, an in-process broker has passed it
 			// on, and the report is about that other message.
-			mayRepeat := delivery.ReceiptIn(ctx).MayRepeat && delivery.In(ctx) == nil
+			mayRepeat := delivery.BrokerInfoIn(ctx).MayHaveBeenAcked && delivery.FromContext(ctx) == nil
 			delivery.Begin(msg, delivery.Pipeline{
-				Route:         route,
-				HasInbox:      true,
-				Hold:          backlogs.holdSettings(msg),
-				KeepIdentical: mayRepeat,
+				Route:                route,
+				HasInbox:             true,
+				Ordering:             backlogs.holdSettings(msg),
+				AckIfStoredUnchanged: mayRepeat,
 			})
 
 			return next(msg)
@@ -305,7 +305,7 @@ func deliveryConsumer(msg *message.Message) string { return delivery.RouteIn(msg
 // consumer name through that context, and report their outcome through it.
 func requireDelivery(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		if delivery.In(msg.Context()) == nil {
+		if delivery.FromContext(msg.Context()) == nil {
 			return nil, pipeline.ErrContextLost
 		}
 		return next(msg)
@@ -357,7 +357,7 @@ func (c ChainConfig) warnOfSkippedDeadHook() {
 // Validate returns all configuration errors, joined.
 func (c ChainConfig) Validate() error {
 	p := pipeline.Problems{Prefix: "chain: "}
-	p.Check(c.Inbox == nil, "Inbox is nil; pass inboxstore.New(work)")
+	p.AddIf(c.Inbox == nil, "Inbox is nil; pass inboxstore.New(work)")
 
 	var inboxErr, outboxErr error
 	if c.Inbox != nil {
@@ -369,32 +369,32 @@ func (c ChainConfig) Validate() error {
 
 	if c.Inbox != nil && inboxErr == nil {
 		work := c.Inbox.UnitOfWork()
-		p.Isolation("Transaction.Isolation", c.Transaction.Isolation, work)
+		p.CheckIsolation("Transaction.Isolation", c.Transaction.Isolation, work)
 
 		workDiffers := c.UnitOfWork != nil && c.UnitOfWork != work
-		p.Check(workDiffers, "UnitOfWork must be the unit of work of Inbox; leave UnitOfWork unset, because it defaults to Inbox.UnitOfWork()")
+		p.AddIf(workDiffers, "UnitOfWork must be the unit of work of Inbox; leave UnitOfWork unset, because it defaults to Inbox.UnitOfWork()")
 
 		outboxDiffers := c.Outbox != nil && outboxErr == nil && c.Outbox.UnitOfWork() != work
-		p.Check(outboxDiffers, "Outbox and Inbox use different units of work; create both with the same unit of work")
+		p.AddIf(outboxDiffers, "Outbox and Inbox use different units of work; create both with the same unit of work")
 	}
 
 	for i, m := range c.Application {
-		p.Check(m == nil, "Application[%d] is nil; remove it from the list", i)
+		p.AddIf(m == nil, "Application[%d] is nil; remove it from the list", i)
 	}
 
 	hasTopic := c.DeadLetterTopic != ""
 	hasPublisher := c.DeadLetterPublisher != nil
-	p.Check(hasTopic != hasPublisher, "only one of DeadLetterTopic and DeadLetterPublisher is set; set both or neither")
+	p.AddIf(hasTopic != hasPublisher, "only one of DeadLetterTopic and DeadLetterPublisher is set; set both or neither")
 
-	p.Tries("Retry", c.Retry.Tries, c.Retry.Interval, c.Retry.MaxInterval)
-	p.Backoff("Policy", c.Policy.Pauses, c.Policy.MaxAttempts)
-	p.Duration("Policy.Longest", c.Policy.Longest)
-	p.Duration("Policy.Hold", c.Policy.Hold)
+	p.CheckTries("Retry", c.Retry.Tries, c.Retry.Interval, c.Retry.MaxInterval)
+	p.CheckBackoff("Policy", c.Policy.Pauses, c.Policy.MaxAttempts)
+	p.CheckDuration("Policy.Longest", c.Policy.Longest)
+	p.CheckDuration("Policy.Hold", c.Policy.Hold)
 
-	p.Check(c.Transaction.Retries < 0,
+	p.AddIf(c.Transaction.Retries < 0,
 		"Transaction.Retries must not be negative, got %d; use 0 for the default", c.Transaction.Retries)
-	p.Duration("Transaction.WaitInitial", c.Transaction.WaitInitial)
-	p.Duration("Transaction.WaitMax", c.Transaction.WaitMax)
+	p.CheckDuration("Transaction.WaitInitial", c.Transaction.WaitInitial)
+	p.CheckDuration("Transaction.WaitMax", c.Transaction.WaitMax)
 
 	return pipeline.JoinDistinct(append(p.Errors, inboxErr, outboxErr)...)
 }

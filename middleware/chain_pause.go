@@ -42,37 +42,37 @@ func (c ChainConfig) planPauseAndSuspend(msg *message.Message, cache *pauses.Cac
 	ctx := msg.Context()
 	consumer := c.Consumer(msg)
 	name := message.SubscriberNameFromCtx(ctx)
-	traits := transport.Inspect("", DefaultAttempts, transport.Named(name))
+	traits := transport.Inspect("", DefaultAttempts, transport.NamedSubscriber(name))
 
 	// Safe means that the message can wait in its broker during the pause, so it need not be stored.
-	plan := pipeline.PausePlan{Hold: cmp.Or(c.Policy.Hold, defaultHold), Safe: traits.KeepsBacklog()}
+	plan := pipeline.PausePlan{HoldLimit: cmp.Or(c.Policy.Hold, defaultHold), BrokerRetainsMessage: traits.KeepsBacklog()}
 
 	// A message may be stored only if an inbox subscriber will deliver it, and only Policy.Aside shows that there is
 	// one. A chain with a Joiner never stores paused messages.
-	plan.Store = c.Policy.Aside && c.Transaction.Joiner == nil && !plan.Safe
+	plan.Store = c.Policy.Aside && c.Transaction.Joiner == nil && !plan.BrokerRetainsMessage
 
 	// A subscriber that can stop consuming puts a suspension in the context. d.Context is the context with which the
 	// message arrived. If it already had a delivery, an in-process broker has passed it on, and the suspension belongs
 	// to another subscriber.
-	d := delivery.In(ctx)
+	d := delivery.FromContext(ctx)
 	s := transport.SuspensionIn(ctx)
-	canSuspend := s != nil && delivery.In(d.Context) == nil
+	canSuspend := s != nil && delivery.FromContext(d.Context) == nil
 
 	switch {
 	case canSuspend:
-		s.While(func() bool { return cache.Paused(context.Background(), consumer) })
-		plan.Hold = cmp.Or(c.Policy.Hold, transport.PauseHold)
-		plan.Safe = s.Safe
+		s.SuspendWhile(func() bool { return cache.Paused(context.Background(), consumer) })
+		plan.HoldLimit = cmp.Or(c.Policy.Hold, transport.PauseHoldLimit)
+		plan.BrokerRetainsMessage = s.RetainsBacklog
 		plan.Requeue = func() { s.Requeue(d.Message) }
 	case transport.NackMayDiscard(name):
-		plan.Hold = 0 // no limit, so the message is never nacked
-	case traits.Serial, c.Transaction.Joiner != nil:
+		plan.HoldLimit = 0 // no limit, so the message is never nacked
+	case traits.DeliversSerially, c.Transaction.Joiner != nil:
 		// The subscriber may keep a transaction open while the message is unacked, so the hold is short.
-		plan.Hold = min(plan.Hold, transport.TransactionHold)
+		plan.HoldLimit = min(plan.HoldLimit, transport.TransactionHoldLimit)
 	case traits.Ordering == transport.Unknown && c.Policy.Hold == 0 && ctx.Done() != nil:
 		// Each nack could count toward a delivery limit of this unknown broker. The message therefore stays unacked
 		// without a limit, provided that the subscriber can end the wait by canceling ctx.
-		plan.Hold = 0
+		plan.HoldLimit = 0
 	}
 
 	return plan
@@ -91,16 +91,16 @@ func (c ChainConfig) newBacklogs() *chainBacklogs {
 	if !c.Policy.Aside || c.Transaction.Joiner != nil || c.pauseStages() == nil {
 		return nil
 	}
-	return &chainBacklogs{ackDelay: min(cmp.Or(c.Policy.Hold, defaultHold), transport.ShortHold)}
+	return &chainBacklogs{ackDelay: min(cmp.Or(c.Policy.Hold, defaultHold), transport.ShortHoldLimit)}
 }
 
 // holdSettings returns the settings that keep a pause from reordering the subscription of msg. c may be nil.
 //
 // The first call for a handler creates its backlog. Each call can also record whether msg overlaps the previous
 // message, because a subscription with concurrent messages has no order to keep.
-func (c *chainBacklogs) holdSettings(msg *message.Message) delivery.Hold {
+func (c *chainBacklogs) holdSettings(msg *message.Message) delivery.OrderingPlan {
 	if c == nil || delivery.StoredOf(msg) != nil {
-		return delivery.Hold{}
+		return delivery.OrderingPlan{}
 	}
 
 	type subscription struct {
@@ -112,19 +112,19 @@ func (c *chainBacklogs) holdSettings(msg *message.Message) delivery.Hold {
 	found, ok := c.byHandler.Load(handler)
 	if !ok {
 		name := message.SubscriberNameFromCtx(msg.Context())
-		traits := transport.Inspect("", DefaultAttempts, transport.Named(name))
+		traits := transport.Inspect("", DefaultAttempts, transport.NamedSubscriber(name))
 		found, _ = c.byHandler.LoadOrStore(handler, &subscription{Traits: traits})
 	}
 
 	s := found.(*subscription)
 	if s.KeepsBacklog() { // paused messages stay in the broker
-		return delivery.Hold{}
+		return delivery.OrderingPlan{}
 	}
 
 	// Unless the subscriber is known to deliver one message at a time, watch whether it has an order to keep.
 	if s.InFlight != 1 {
-		s.Observe(msg)
+		s.RecordArrival(msg)
 	}
 
-	return delivery.Hold{AckDelay: c.ackDelay, Backlog: &s.Backlog}
+	return delivery.OrderingPlan{AckDelay: c.ackDelay, Backlog: &s.Backlog}
 }

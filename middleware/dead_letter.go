@@ -58,7 +58,7 @@ func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (mes
 // decompressed twice.
 func reportFailureAndRestore(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		d := delivery.Of(msg)
+		d := delivery.OfMessage(msg)
 		produced, err := next(msg)
 		if err == nil {
 			return produced, nil
@@ -69,7 +69,7 @@ func reportFailureAndRestore(next message.HandlerFunc) message.HandlerFunc {
 			return produced, err
 		}
 
-		d.Report(delivery.Failed, err)
+		d.SetOutcome(delivery.Failed, err)
 		if !bytes.Equal(msg.Payload, d.Original.Payload) {
 			restoreOriginal(msg, d)
 		}

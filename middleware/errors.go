@@ -24,9 +24,9 @@ var errNacked = pipeline.ErrNacked
 
 // countErrorsAsAttempts is a middleware that makes the handler's errors count as attempts. A handler can get a
 // transient error from its own calls, such as inbox.ErrInFlight from Erase. The outer stages would take that error for
-// their own, and redeliver the message indefinitely. Only errors that a stage has marked with [pipeline.Excuse] stay
+// their own, and redeliver the message indefinitely. Only errors that a stage has marked with [pipeline.MarkAsLibraryError] stay
 // transient.
-var countErrorsAsAttempts = pipeline.MapError(pipeline.BlameUnexcused)
+var countErrorsAsAttempts = pipeline.MapError(pipeline.CountAsAttemptUnlessLibraryError)
 
 // errorOrNack returns the error of a run whose handler has returned err. A run that has nacked msg fails even
 // if err is nil.
@@ -81,9 +81,9 @@ func (c *UnitOfWorkConfig) reportExpiredBeforeStart(
 	}
 
 	err = fmt.Errorf("%w; the timeout starts when the message is delivered, so raise it or reduce the number of messages in flight", err)
-	activity.TimedOut(work, c.Consumer(msg))
+	activity.RecordTimeout(work, c.Consumer(msg))
 
-	if d := delivery.Of(msg); d != nil {
+	if d := delivery.OfMessage(msg); d != nil {
 		d.FailureLogged.Store(true)
 	}
 
@@ -132,7 +132,7 @@ func Interrupted(next message.HandlerFunc) message.HandlerFunc {
 		if alreadyClassified {
 			return produced, err
 		}
-		return nil, explainInterruption(delivery.In(ctx), err)
+		return nil, explainInterruption(delivery.FromContext(ctx), err)
 	}
 }
 
@@ -142,7 +142,7 @@ func explainInterruption(d *delivery.Delivery, err error) error {
 	if d.ExceededHandleTimeout() {
 		return fmt.Errorf("the delivery exceeded the HandleTimeout of the inbox subscriber: %w", err)
 	}
-	if d.ExceededAckDeadline() {
+	if d.FailedAfterFullAckDeadline() {
 		return fmt.Errorf("%w: %w", delivery.ErrAckDeadline, err)
 	}
 	return fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)

@@ -69,8 +69,8 @@ func (c *InboxConfig) setDefaults() {
 }
 
 // identityFunctions returns the functions that identify a message, with the default for MessageID.
-func (c InboxConfig) identityFunctions() identity.Functions {
-	f := identity.Functions{
+func (c InboxConfig) identityFunctions() identity.KeyFunctions {
+	f := identity.KeyFunctions{
 		Consumer:       c.Consumer,
 		MessageID:      c.MessageID,
 		IdempotencyKey: c.IdempotencyKey,
@@ -91,7 +91,7 @@ func recordFinalKey(msg *message.Message, cfg InboxConfig) inbox.Key {
 
 // defaultConsumer is the default for [InboxConfig.Consumer].
 func defaultConsumer(msg *message.Message) string {
-	return delivery.Consumer(msg, message.HandlerNameFromCtx(msg.Context()))
+	return delivery.StoredConsumerOr(msg, message.HandlerNameFromCtx(msg.Context()))
 }
 
 // Inbox returns a middleware that deduplicates messages per consumer. It inserts the message's
@@ -168,7 +168,7 @@ func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc)
 	// A handler can call throttle.Intake, which stores the message for a throttled consumer. If the message dies there,
 	// the library deletes this inbox row, so that the message can pass the handler again. The row must stay if that run
 	// would repeat other effects, such as writes or output. effects records whether there are any.
-	effects := delivery.In(run.ctx).Effects()
+	effects := delivery.FromContext(run.ctx).Effects()
 	effects.Begin()
 	produced, run.handlerErr = next(msg)
 	effects.End(len(produced) > 0)
@@ -297,7 +297,7 @@ func (run *inboxRun) countFailure() {
 
 // complete runs the steps between the handler's return and the commit.
 //
-// The handler has succeeded before these steps, so their errors pass [pipeline.AfterSuccess]. It marks an error that
+// The handler has succeeded before these steps, so their errors pass [pipeline.MarkIfUncommitted]. It marks an error that
 // shows an unusable transaction, so that the dead hook does not compensate for work that may be done.
 func (run *inboxRun) complete(msg *message.Message) error {
 	run.phaseStart = run.metrics.Handler.Since(run.ctx, run.phaseStart, run.key.Consumer) // the commit phase starts here
@@ -310,7 +310,7 @@ func (run *inboxRun) complete(msg *message.Message) error {
 	}
 
 	if err := run.store.Complete(run.ctx, run.key); err != nil {
-		return fmt.Errorf("inbox: complete: %w", pipeline.AfterSuccess(err))
+		return fmt.Errorf("inbox: complete: %w", pipeline.MarkIfUncommitted(err))
 	}
 
 	if run.inJoinedTx {
@@ -327,17 +327,17 @@ func (run *inboxRun) complete(msg *message.Message) error {
 //   - [Attempts] stores a message that this commit would hide or lose: another payload with the same ID, or the
 //     remaining parts of a message that a middleware has split.
 func writeBeforeCommit(ctx context.Context, key inbox.Key) error {
-	d := delivery.In(ctx)
+	d := delivery.FromContext(ctx)
 	if d == nil {
 		return nil
 	}
 
 	if err := d.Effects().BeforeCommit(ctx); err != nil {
-		return pipeline.AfterSuccess(err)
+		return pipeline.MarkIfUncommitted(err)
 	}
 
 	if call := d.BeforeCommit.Load(); call != nil {
-		return pipeline.AfterSuccess((*call)(ctx, key))
+		return pipeline.MarkIfUncommitted((*call)(ctx, key))
 	}
 	return nil
 }
@@ -347,7 +347,7 @@ func writeBeforeCommit(ctx context.Context, key inbox.Key) error {
 // [unitOfWork.handleJoined] calls once the handler's savepoint has succeeded. Without that list, it counts now.
 func (run *inboxRun) countJoined(msg *message.Message) {
 	count := func() { run.metrics.Handled.Add(run.ctx, 1, run.key.Consumer) }
-	if d := delivery.Of(msg); d != nil {
+	if d := delivery.OfMessage(msg); d != nil {
 		if pending := d.AfterJoin.Load(); pending != nil {
 			*pending = append(*pending, count)
 			return
@@ -441,5 +441,5 @@ func IsPhantom(msg *message.Message) bool {
 // isSpurious reports whether msg is a spurious empty message, such as a closing AMQP channel yields. It
 // returns false for an empty message that is known to come from a producer.
 func isSpurious(msg *message.Message, key inbox.Key) bool {
-	return key.MessageID == "" && IsPhantom(msg) && !delivery.RouteIn(msg.Context()).Sent
+	return key.MessageID == "" && IsPhantom(msg) && !delivery.RouteIn(msg.Context()).KnownFromProducer
 }

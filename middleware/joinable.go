@@ -124,7 +124,7 @@ func (j *joinable) forward(ctx context.Context, in <-chan *message.Message, out 
 		// Mark saves the subscriber's context as a value. The Joiner reads it, even after middlewares have replaced the
 		// message's context, to learn when the subscriber ends its transaction.
 		delivered := msg.Context()
-		msg.SetContext(delivery.Mark(delivered))
+		msg.SetContext(delivery.WithDeliveredContext(delivered))
 
 		select {
 		case out <- msg:

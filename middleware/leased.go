@@ -150,7 +150,7 @@ func (l *leasedMiddleware) handle(msg *message.Message, next message.HandlerFunc
 		return nil, invalidKeyError{err}
 	}
 
-	h := &hold{leasedMiddleware: l, key: key, leaseDuration: l.cfg.Lease(msg)}
+	h := &leasedRun{leasedMiddleware: l, key: key, leaseDuration: l.cfg.Lease(msg)}
 	outcome, err := h.acquire(msg)
 	if err != nil {
 		return nil, err
@@ -177,7 +177,7 @@ func (l *leasedMiddleware) handle(msg *message.Message, next message.HandlerFunc
 // run calls the handler, then marks the message processed or, on any failure, releases the lease.
 //
 // Package lostcontext recognizes a leased handler by this method's name on the call stack.
-func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*message.Message, err error) {
+func (h *leasedRun) run(msg *message.Message, next message.HandlerFunc) (produced []*message.Message, err error) {
 	ctx := msg.Context()
 	asDelivered := delivery.Capture(msg)
 
@@ -245,7 +245,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 
 	// Record whether the handler does anything besides calling throttle.Intake. If it does, its inbox row must stay
 	// when the throttled message dies, because another run would repeat those effects.
-	effects := delivery.In(ctx).Effects()
+	effects := delivery.FromContext(ctx).Effects()
 	effects.Begin()
 
 	err = errDidNotReturn // remains if the handler panics
@@ -296,7 +296,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 
 	insertOutgoing := func(ctx context.Context) error {
 		// Finish makes the writes that the handler's calls have deferred until the message is marked as processed.
-		if err := handling.Finish(ctx); err != nil {
+		if err := handling.RunDeferred(ctx); err != nil {
 			return err
 		}
 
@@ -304,7 +304,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 			// The handler replied with an error (see Watermill's package requestreply). Mark the
 			// command as processed and publish that reply, but discard the handler's other outgoing
 			// messages.
-			return errorReplies.Stage(ctx, h.cfg.Outbox)
+			return errorReplies.InsertInto(ctx, h.cfg.Outbox)
 		}
 
 		if err := insertPublished(ctx); err != nil {
@@ -342,7 +342,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 //
 // Such an error becomes a [delivery.UnrecordedError], with which the message is retried as usual, but dies without the
 // hook. No rollback undoes a leased handler's effects, so a compensation would undo a success.
-func (h *hold) classifyCommitError(err error) error {
+func (h *leasedRun) classifyCommitError(err error) error {
 	if inbox.Transient(err) {
 		return err
 	}
@@ -367,7 +367,7 @@ func (h *hold) classifyCommitError(err error) error {
 //
 // It returns the run's error. If an outage has caused the loss, that error includes errRenewalOutage, so that
 // [Attempts] does not make the message back off.
-func (h *hold) reportLostLease(err error) error {
+func (h *leasedRun) reportLostLease(err error) error {
 	h.metrics.LeaseLost.Add(context.Background(), 1, h.key.Consumer)
 	logLeaseLost.Log(h.cfg.Inbox.Logger, keyFields(h.key).Add(watermill.LogFields{
 		"lease": h.leaseDuration.String(),
@@ -380,12 +380,12 @@ func (h *hold) reportLostLease(err error) error {
 	return fmt.Errorf("%w (the handler had already started)", err)
 }
 
-// hold is the lease on one message while its handler runs.
+// leasedRun is the lease on one message while its handler runs.
 //
 // If the message is delivered from the inbox table and key.Claim is set, the inbox subscriber
 // already holds and renews a lease on it. hold then takes no second lease, and uses the
 // subscriber's lease to mark the message as processed.
-type hold struct {
+type leasedRun struct {
 	*leasedMiddleware
 	key           inbox.Key
 	leaseDuration time.Duration
@@ -397,7 +397,7 @@ type hold struct {
 // acquire acquires the lease in a separate transaction, unless the inbox subscriber already holds one.
 // It retries while the database is unavailable. If an earlier try committed but its response was
 // lost, acquire recognizes that lease by its token and uses it.
-func (h *hold) acquire(msg *message.Message) (outcome inbox.Outcome, err error) {
+func (h *leasedRun) acquire(msg *message.Message) (outcome inbox.Outcome, err error) {
 	if h.key.Claim != nil {
 		return h.startUnderClaim(msg.Context())
 	}
@@ -444,8 +444,8 @@ func (h *hold) acquire(msg *message.Message) (outcome inbox.Outcome, err error) 
 //
 // Start also records in the message's row that the handler has started, after which it is too late to
 // cancel the message. A claim without Start cannot be checked here, so only markProcessed detects its loss.
-func (h *hold) startUnderClaim(ctx context.Context) (inbox.Outcome, error) {
-	claim, ok := h.key.Claim.(delivery.Starter)
+func (h *leasedRun) startUnderClaim(ctx context.Context) (inbox.Outcome, error) {
+	claim, ok := h.key.Claim.(delivery.LeaseStarter)
 	if !ok {
 		return inbox.Fresh, nil
 	}
@@ -463,8 +463,8 @@ func (h *hold) startUnderClaim(ctx context.Context) (inbox.Outcome, error) {
 //
 // Giving up would repeat the remote call. commitSuccess therefore renews the lease while it waits, and ignores the
 // timeouts of the application's middlewares.
-func (h *hold) commitSuccess(msg *message.Message, insertOutgoing func(context.Context) error) error {
-	if d := delivery.Of(msg); d != nil {
+func (h *leasedRun) commitSuccess(msg *message.Message, insertOutgoing func(context.Context) error) error {
+	if d := delivery.OfMessage(msg); d != nil {
 		ctx, cancel := context.WithCancel(context.WithoutCancel(msg.Context()))
 		defer cancel()
 
@@ -511,7 +511,7 @@ func (h *hold) commitSuccess(msg *message.Message, insertOutgoing func(context.C
 
 // markProcessed marks the message as processed in the transaction of ctx. It returns [inbox.ErrLeaseLost] if this
 // delivery no longer has the lease.
-func (h *hold) markProcessed(ctx context.Context) error {
+func (h *leasedRun) markProcessed(ctx context.Context) error {
 	if h.key.Claim == nil {
 		err := h.store.CompleteLease(ctx, h.key, h.lease)
 		if err != nil && !errors.Is(err, inbox.ErrLeaseLost) {

@@ -15,7 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file renews and releases the lease of a [hold], which is one run of a leased handler.
+// This file renews and releases the lease of a [leasedRun], which is one run of a leased handler.
 //
 // A lease reserves a message for one delivery, and its token proves the ownership to the store. An accepted message
 // (one stored with Accept) already has the lease of the inbox subscriber that delivers it. That lease is called a
@@ -27,11 +27,11 @@ var errRenewalOutage = errors.New("the database was unavailable")
 
 // startRenewing extends the lease every quarter of its duration, until stop is called or ctx is canceled.
 // It calls cancelHandler if the handler must stop.
-func (h *hold) startRenewing(ctx context.Context, cancelHandler context.CancelCauseFunc) (stop func()) {
+func (h *leasedRun) startRenewing(ctx context.Context, cancelHandler context.CancelCauseFunc) (stop func()) {
 	ctx = txmark.Unobserved(ctx) // a renewal is no effect of the handler
 
 	// The inbox subscriber renews the lease of an accepted message.
-	if claim, ok := h.key.Claim.(delivery.Starter); ok {
+	if claim, ok := h.key.Claim.(delivery.LeaseStarter); ok {
 		return h.watchClaim(ctx, claim, cancelHandler)
 	}
 	if h.key.Claim != nil {
@@ -86,9 +86,9 @@ func (h *hold) startRenewing(ctx context.Context, cancelHandler context.CancelCa
 
 // watchClaim is startRenewing for a lease that the inbox subscriber renews. It calls cancelHandler only if the store
 // confirms the loss.
-func (h *hold) watchClaim(
+func (h *leasedRun) watchClaim(
 	ctx context.Context,
-	claim delivery.Starter,
+	claim delivery.LeaseStarter,
 	cancelHandler context.CancelCauseFunc,
 ) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -118,7 +118,7 @@ func (h *hold) watchClaim(
 
 // renewOnce renews the lease once, in a separate transaction. Its timeout is the interval between renewals, so that a
 // slow renewal does not delay the next. If the pool is full, ForLease lets it use a connection outside the pool.
-func (h *hold) renewOnce(ctx context.Context) error {
+func (h *leasedRun) renewOnce(ctx context.Context) error {
 	const minTimeout = 50 * time.Millisecond
 	ctx, cancel := context.WithTimeout(connpool.ForLease(ctx, h.leaseDuration), max(h.leaseDuration/4, minTimeout))
 	defer cancel()
@@ -134,7 +134,7 @@ func (h *hold) renewOnce(ctx context.Context) error {
 // startRenewing lets the handler continue in that case. The handler's own work may be what keeps the database busy, so
 // canceling it would only lead to another run that ends in the same way. The lease token stays valid after the lease
 // has expired, until another delivery takes over.
-func (h *hold) isDatabaseOnlyBusy(ctx context.Context, err error) bool {
+func (h *leasedRun) isDatabaseOnlyBusy(ctx context.Context, err error) bool {
 	onlyWaited := errors.Is(err, context.DeadlineExceeded) || h.work.Class(err) == dialect.Retryable
 	return onlyWaited && h.respondsOutsidePool(ctx)
 }
@@ -149,7 +149,7 @@ const (
 // If the lease remained, the next run would find the message in flight, as if another delivery had it. That error
 // counts no attempt, and would replace the handler's failure. release therefore retries while the database is only
 // busy, until the lease expires.
-func (h *hold) release(ctx context.Context) (lost bool) {
+func (h *leasedRun) release(ctx context.Context) (lost bool) {
 	// The inbox subscriber releases a claim itself, after the nack. ReleaseLease writes nothing for a claim, and only
 	// notes in memory that this run has stored no result.
 	if h.key.Claim != nil {
@@ -194,7 +194,7 @@ func (h *hold) release(ctx context.Context) (lost bool) {
 // isClaimLost reports whether the store confirms that an inbox subscriber has lost its lease. claim may be nil.
 // d is the duration of the lease, which [connpool.ForLease] needs to get a connection in time.
 func isClaimLost(ctx context.Context, claim inbox.Claim, d time.Duration) bool {
-	starter, ok := claim.(delivery.Starter)
+	starter, ok := claim.(delivery.LeaseStarter)
 	if !ok {
 		return false
 	}
@@ -212,8 +212,8 @@ func isClaimLost(ctx context.Context, claim inbox.Claim, d time.Duration) bool {
 //
 // A canceled delivery stops waiting, unless the cause is its ack deadline. Without a [delivery.Delivery], the cause is
 // unknown, so any cancellation of ctx ends the wait.
-func (h *hold) shouldRetryRelease(ctx context.Context, err error) bool {
-	d := delivery.In(ctx)
+func (h *leasedRun) shouldRetryRelease(ctx context.Context, err error) bool {
+	d := delivery.FromContext(ctx)
 	if d == nil && ctx.Err() != nil {
 		return false
 	}

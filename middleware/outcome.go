@@ -27,7 +27,7 @@ func reportDuplicate(
 	logger watermill.LoggerAdapter,
 ) {
 	ctx := msg.Context()
-	delivery.Of(msg).Report(delivery.Duplicate, nil)
+	delivery.OfMessage(msg).SetOutcome(delivery.Duplicate, nil)
 	metrics.Skipped.Add(ctx, 1, key.Consumer)
 
 	if span := trace.SpanFromContext(ctx); span.IsRecording() {
@@ -57,7 +57,7 @@ func reportDuplicate(
 // an application's middleware replaces or drops the error.
 func reportingResult(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) (produced []*message.Message, err error) {
-		d := delivery.Of(msg)
+		d := delivery.OfMessage(msg)
 
 		// The middleware is used without the outer stages, so nothing would read the result.
 		if d == nil {
@@ -69,9 +69,9 @@ func reportingResult(next message.HandlerFunc) message.HandlerFunc {
 		}
 
 		// Clear the outcome of an earlier run. Leave then records this run as handled, duplicate or failed.
-		d.Report(delivery.Unknown, nil)
+		d.SetOutcome(delivery.Unknown, nil)
 		err = errDidNotReturn // remains if next panics
-		defer func() { d.Leave(err) }()
+		defer func() { d.RecordInnerResult(err) }()
 
 		return next(msg)
 	}
@@ -87,7 +87,7 @@ func earlierErrorIfCanceled(msg *message.Message) error {
 	if msg.Context().Err() == nil {
 		return nil
 	}
-	if previous := delivery.Of(msg).Result(); previous.FailedInside {
+	if previous := delivery.OfMessage(msg).Result(); previous.FailedInside {
 		return previous.Cause
 	}
 	return nil

@@ -65,7 +65,7 @@ func Retry(retry RetryConfig, cfg InboxConfig) message.HandlerMiddleware {
 func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
-		d := delivery.Of(msg)
+		d := delivery.OfMessage(msg)
 		original := delivery.Capture(msg)
 
 		delays := backoff.ExponentialBackOff{
@@ -81,7 +81,7 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 			original.Restore(msg)
 
 			// Clear the previous try's outcome, which would remain if a middleware skipped the handler in this try.
-			d.Report(delivery.Unknown, nil)
+			d.SetOutcome(delivery.Unknown, nil)
 
 			abandoned := d.Result().AbandonedBy
 			produced, err := next(msg)
@@ -101,7 +101,7 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 				return produced, nil
 			}
 
-			d.Report(delivery.Failed, err)
+			d.SetOutcome(delivery.Failed, err)
 
 			// A pause of the consumer has stopped the run. The message is stored or continues after the pause, so the
 			// changes of the middlewares must be undone. The error is transient, so the next check returns it.
@@ -199,7 +199,7 @@ func logFailedRun(_ context.Context, logger watermill.LoggerAdapter, err error, 
 // logFailedDelivery logs a failed delivery. It sets FailureLogged, so that package router does not log the failure
 // again.
 func logFailedDelivery(ctx context.Context, logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
-	if d := delivery.In(ctx); d != nil {
+	if d := delivery.FromContext(ctx); d != nil {
 		d.FailureLogged.Store(true)
 	}
 	logHandlerFailed.LogRepeating(logger, err, fields)

@@ -273,7 +273,7 @@ func (s *sharedMiddleware) handleSeparately(m *member) ([]*message.Message, erro
 // message needs a separate transaction.
 func (s *sharedMiddleware) enqueue(m *member) bool {
 	// A message that has failed before is likely to fail again, which would roll back the other messages.
-	if s.driverSafety.Load() == driverUnsafe || s.failedBefore.has(m.key.MessageID) || delivery.In(m.ctx).IsRetry() {
+	if s.driverSafety.Load() == driverUnsafe || s.failedBefore.has(m.key.MessageID) || delivery.FromContext(m.ctx).IsRetry() {
 		return false
 	}
 

@@ -428,7 +428,7 @@ func (t *sharedTx) runHandler(ctx context.Context, i int) error {
 
 	// Record whether the handler does anything besides calling throttle.Intake. If it does, its inbox row must stay
 	// when the throttled message dies, because another run would repeat those effects.
-	effects := delivery.In(m.ctx).Effects()
+	effects := delivery.FromContext(m.ctx).Effects()
 	effects.Begin()
 	produced, err := t.callHandler(runCtx, m.msg)
 	effects.End(len(produced) > 0)

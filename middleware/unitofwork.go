@@ -237,7 +237,7 @@ func (r *txRunner) runWithConflictRetries() error {
 		options = r.cfg.txOptions()
 	} else {
 		// The short transactions of leased mode run no handler, so the pool's limit does not apply to them.
-		beginCtx = txmark.Separate(r.ctx)
+		beginCtx = txmark.OutsideTransaction(r.ctx)
 	}
 
 	// This loop retries conflicts and MySQL's lock wait timeouts, each with its own limit. It replaces the option
@@ -250,7 +250,7 @@ func (r *txRunner) runWithConflictRetries() error {
 		if r.nextSucceeded { // the handler has returned nil, so any error has a later cause, such as the commit
 			// If the handler has left the transaction unusable, the error is marked, so that the dead hook does not
 			// run. Such a handler has often found its work already done.
-			err = pipeline.AfterSuccess(err)
+			err = pipeline.MarkIfUncommitted(err)
 		}
 		if err == nil {
 			return nil
@@ -258,7 +258,7 @@ func (r *txRunner) runWithConflictRetries() error {
 
 		switch {
 		case conflicts < r.cfg.Retries && r.work.Class(err) == dialect.Retryable:
-			if !timeutil.AfterConflict(r.ctx, conflicts) {
+			if !timeutil.SleepAfterConflict(r.ctx, conflicts) {
 				return errors.Join(r.ctx.Err(), err)
 			}
 			conflicts++
@@ -434,7 +434,7 @@ func (u *unitOfWork) diagnoseOutage(ctx context.Context, err error) (unavailable
 	// txFailed means that an operation of this middleware's transaction has failed, such as its begin or commit. The
 	// handler can get the same error from its own calls, but its errors are marked as Blamed, and do not qualify.
 	var op *uow.OpError
-	txFailed := errors.As(err, &op) && op.Work == u.work && !pipeline.Blamed(err)
+	txFailed := errors.As(err, &op) && op.Work == u.work && !pipeline.IsApplicationError(err)
 
 	if isStoreFailure(err) || (txFailed && op.Op == "begin") {
 		return true, false // the handler has not run

@@ -24,7 +24,7 @@ func (r *txRunner) trackAbandonedStatement(err error) error {
 		return err
 	}
 
-	d := delivery.Of(r.msg)
+	d := delivery.OfMessage(r.msg)
 	if r.reachedHandler {
 		// This call has run the handler, so the record of an earlier run is obsolete. [Retry] and the writer of
 		// [Attempts] read the new record, and repeat a step that has only waited for the statement's locks.

@@ -65,7 +65,7 @@ func (u *unitOfWork) handleJoined(
 	// afterJoin collects the functions that the inner stages want to run after a success, such as counting the message
 	// as handled.
 	var afterJoin []func()
-	d := delivery.Of(msg)
+	d := delivery.OfMessage(msg)
 	if d != nil {
 		delivered = d
 		d.AfterJoin.Store(&afterJoin)
@@ -115,7 +115,7 @@ func (u *unitOfWork) handleJoined(
 	if returnedNil {
 		// If the handler has left the transaction unusable, the error is marked, so that the dead hook does not run.
 		// Such a handler has often found its work already done.
-		err = pipeline.AfterSuccess(err)
+		err = pipeline.MarkIfUncommitted(err)
 	}
 
 	// The timer's rollback also undoes a run that has succeeded since, so this check comes first.
@@ -228,10 +228,10 @@ func withProvidedTx(provide func(context.Context) context.Context, next message.
 // other cases get [inbox.ErrInterrupted], which does not count. Examples are a timeout while waiting for the inbox, and
 // a deadline of which a pause or an earlier nack had already used a part (Shortened).
 func deadlineError(ctx context.Context, ran bool, err error) error {
-	d := delivery.In(ctx)
+	d := delivery.FromContext(ctx)
 	handlerRanOut := ran && !inbox.Transient(err)
 	fromRouter := d != nil && d.Subscription != nil
-	if handlerRanOut && fromRouter && !d.Shortened.Load() {
+	if handlerRanOut && fromRouter && !d.DeadlineShortened.Load() {
 		return delivery.ErrAckDeadline
 	}
 	return inbox.ErrInterrupted
@@ -267,7 +267,7 @@ func (u *unitOfWork) leavesTxUnusable(err error) bool {
 	if !errors.As(err, &op) || op.Work != u.work || op.Op != "join" {
 		return false
 	}
-	return !pipeline.Blamed(err) || pipeline.Blamed(op.Err) // otherwise the handler's own call of Join has failed
+	return !pipeline.IsApplicationError(err) || pipeline.IsApplicationError(op.Err) // otherwise the handler's own call of Join has failed
 }
 
 // rollBack rolls back the whole joined transaction, including the subscriber's own writes in it. If

@@ -36,7 +36,7 @@ func (u *unitOfWork) watchTimeout(ctx context.Context, msg *message.Message) *ti
 	// A subscriber's ack deadline is a time limit too, but the context does not always show it. Some subscribers just
 	// cancel the context when the ack is overdue.
 	_, hasDeadline := deadlineOf(ctx, msg)
-	d := delivery.In(ctx)
+	d := delivery.FromContext(ctx)
 	hasAckDeadline := d != nil && (d.CancelsAtDeadline || d.AckDeadline > 0)
 	if !hasDeadline && !hasAckDeadline {
 		return nil
@@ -110,7 +110,7 @@ func timedOut(ctx context.Context) bool {
 		return false
 	}
 
-	d := delivery.In(ctx)
+	d := delivery.FromContext(ctx)
 	return errors.Is(ctx.Err(), context.DeadlineExceeded) || d.ExceededHandleTimeout() || d.MissedAckDeadline()
 }
 

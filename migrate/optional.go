@@ -33,5 +33,5 @@ func isDeniedOptionalMigration(err error) bool {
 	}
 
 	failedFile := path.Base(partial.Failed.Source.Path)
-	return slices.Contains(optionalMigrations, failedFile) && optional.Denied(partial.Err)
+	return slices.Contains(optionalMigrations, failedFile) && optional.IsPermissionDenied(partial.Err)
 }

@@ -121,7 +121,7 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 // that wakes the forwarders.
 func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, error) {
 	if _, err := d.db.Work().Conn(ctx); err != nil {
-		lostcontext.Report(ctx, d.db.Work(), err) // logs the call site if the caller has lost its context
+		lostcontext.LogIfLost(ctx, d.db.Work(), err) // logs the call site if the caller has lost its context
 		return nil, err
 	}
 
@@ -218,7 +218,7 @@ func (s *Store) AppendOwn(ctx context.Context, envelopes ...Envelope) (results [
 		return nil, err
 	}
 
-	err = s.table.db.OwnPlain(ctx, func(ctx context.Context) error {
+	err = s.table.db.InNewTxAllowingScans(ctx, func(ctx context.Context) error {
 		results, err = s.dedup.append(ctx, envelopes)
 		return err
 	})

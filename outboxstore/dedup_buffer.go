@@ -148,7 +148,7 @@ func (d *sqlDedup) outboxSchema(ctx context.Context) string {
 		return ""
 	}
 
-	if pinned, ok := conn.(output.Pinned); ok {
+	if pinned, ok := conn.(output.SchemaPinner); ok {
 		return pinned.OutboxSchema()
 	}
 	return d.db.Work().Dialect().Names().Schema

@@ -15,7 +15,7 @@ type dedupStatements struct {
 
 	// deleteExpiredInboxRows names the statement that runs before duplicates are looked up. In an inbox queue, it
 	// deletes the conflicting inbox rows whose lease has expired, so that the insert can succeed when it is repeated.
-	// Like insertInboxRows, it is [sqlrun.Skip] if the dialect has no such statement.
+	// Like insertInboxRows, it is [sqlrun.NoStatement] if the dialect has no such statement.
 	deleteExpiredInboxRows string
 	canBuffer              bool // the messages of a shared transaction can be inserted together; see [sharedTxBuffer]
 }
@@ -30,8 +30,8 @@ func chooseDedupStatements(t *sqlTable) dedupStatements {
 	s := dedupStatements{
 		encodeMany:             encodeBinaryInsert,
 		hasConcurrentWriters:   t.db.Has("reserve"),
-		insertInboxRows:        t.db.Choose("ledger"),
-		deleteExpiredInboxRows: t.db.Choose("before_find"),
+		insertInboxRows:        t.db.FirstAvailable("ledger"),
+		deleteExpiredInboxRows: t.db.FirstAvailable("before_find"),
 		canBuffer:              t.isOutbox() && t.db.Has("last_number", "reserve", "unmodified"),
 	}
 

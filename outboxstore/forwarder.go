@@ -121,7 +121,7 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 		err = errors.Join(err, s.Validate())
 	}
 
-	if !cfg.Topics.filter().All() {
+	if !cfg.Topics.filter().SelectsAll() {
 		err = errors.Join(err, checkFilterSupport(source))
 	}
 	if publisher == nil {
@@ -243,7 +243,7 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 
 	var renewErr error
 	for i, row := range rows {
-		if ctx.Err() != nil || s.outageDetector.Down() {
+		if ctx.Err() != nil || s.outageDetector.IsDown() {
 			break
 		}
 		if !row.isQueued() {

@@ -139,9 +139,9 @@ func (c ForwarderConfig) validate() error {
 		invalid("Owner %s", text)
 	}
 
-	if topics := c.Topics.filter(); topics.Fault() != "" {
-		invalid("Topics %s", topics.Fault())
-	} else if topics.None() {
+	if topics := c.Topics.filter(); topics.Problem() != "" {
+		invalid("Topics %s", topics.Problem())
+	} else if topics.SelectsNone() {
 		invalid(`Topics excludes every topic; remove "*" from the excluded topics`)
 	}
 

@@ -139,7 +139,7 @@ func (r *forwarderRun) planNextClaim() (limit, perKey int, wait time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if wait := r.outageDetector.ClaimDelay(time.Now()); wait > 0 {
+	if wait := r.outageDetector.AdvanceBackoff(time.Now()); wait > 0 {
 		return 0, 0, wait
 	}
 

@@ -64,7 +64,7 @@ func checkFilterSupport(source Source) error {
 
 // usesFilter reports whether the forwarder claims with a topic filter. f.topicPauses.latest holds the latest such
 // filter, which combines ForwarderConfig.Topics with the paused topics.
-func (f *Forwarder) usesFilter() bool { return !f.topicPauses.latest.Load().filter.All() }
+func (f *Forwarder) usesFilter() bool { return !f.topicPauses.latest.Load().filter.SelectsAll() }
 
 // orderingKeysIfFiltered returns the ordering keys of the rows whose leases are about to end by a completion, rejection
 // or release. The caller passes the keys to the store, whose next claim then looks up their next rows directly. With a

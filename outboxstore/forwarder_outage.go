@@ -24,11 +24,11 @@ import (
 // one.
 func (c ForwarderConfig) outageConfig() outage.Config {
 	return outage.Config{
-		MinRetry:    c.MinRetry,
-		MaxRetry:    c.MaxRetry,
-		MaxBackoff:  c.MaxPause,
-		Poll:        c.Poll,
-		WriteLinger: writeAllowance,
+		MinRetry:       c.MinRetry,
+		MaxRetry:       c.MaxRetry,
+		MaxBackoff:     c.MaxPause,
+		Poll:           c.Poll,
+		WriteAllowance: writeAllowance,
 	}
 }
 
@@ -63,7 +63,7 @@ func (s *forwarderSession) releaseIfDeferred(lane []*leasedRow) bool {
 		const failed = false // the row was not tried
 		delay = s.f.breakers.Defer(first, failed, now)
 	} else {
-		delay, deferred = s.failureThrottle.Delay(first, s.workerLimit(), now)
+		delay, deferred = s.failureThrottle.ScheduleIfThrottled(first, s.workerLimit(), now)
 	}
 
 	if deferred {
@@ -109,7 +109,7 @@ func (s *forwarderSession) handlePartitionBusy(lane []*leasedRow, err error, sta
 		s.f.logError(logTopicBusy, truncateError(err), s.f.logFields(c))
 	}
 
-	s.failureThrottle.Failed(failed, started, now)
+	s.failureThrottle.RecordFailure(failed, started, now)
 	s.bufferRelease(lane, s.f.cfg.outageConfig().RetryDelay(failed))
 }
 
@@ -125,7 +125,7 @@ func (s *forwarderSession) handleUnavailable(lane []*leasedRow, err error, now t
 	s.bufferRelease(lane, noDelay) // keep the due time, so that the row's age reflects the outage
 
 	s.f.failingSession.Store(s)
-	tripped := s.outageDetector.Unavailable(c.Lease.Seq, err, now)
+	tripped := s.outageDetector.RecordUnavailable(c.Lease.Seq, err, now)
 	s.handleOutage(err, tripped)
 }
 
@@ -158,14 +158,14 @@ func (s *forwarderSession) handleUnclassified(lane []*leasedRow, err error, star
 
 	// The throttle records the failure, and says whether it was expected from earlier failures. The detector does not
 	// count an expected failure toward an outage.
-	failure := s.failureThrottle.Failed(failed, started, now)
+	failure := s.failureThrottle.RecordFailure(failed, started, now)
 
 	// If this failure starts an outage, or an outage began during the call, the broker explains it. The rows with
 	// undecided failures are then released without a rejection.
-	tripped := s.outageDetector.Unclassified(failed.Seq, err, failure, now)
+	tripped := s.outageDetector.RecordUnclassified(failed.Seq, err, failure, now)
 	if tripped {
 		s.handleOutage(err, tripped)
-	} else if s.outageDetector.Down() {
+	} else if s.outageDetector.IsDown() {
 		s.releaseUndecided()
 	}
 
@@ -180,7 +180,7 @@ func (s *forwarderSession) handleUnclassified(lane []*leasedRow, err error, star
 //
 // Even a rejection is a response. After an outage, it logs the recovery and wakes the claim loop from its backoff.
 func (s *forwarderSession) recordBrokerResponse() {
-	if recovered := s.outageDetector.Responded(); recovered {
+	if recovered := s.outageDetector.RecordResponse(); recovered {
 		logBrokerRecovered.Log(s.f.cfg.Logger, nil)
 		s.claimNow.signal()
 	}

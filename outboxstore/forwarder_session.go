@@ -336,8 +336,8 @@ func (s *forwarderSession) handlePublished(row *leasedRow, now time.Time) {
 	// The success outdates what the outage policy remembers of earlier failures of this row and its topic.
 	published := row.outageRow()
 	s.outageDetector.Forget(published.Seq)
-	s.f.breakers.Published(published)
-	s.failureThrottle.Published(published, now)
+	s.f.breakers.RecordPublished(published)
+	s.failureThrottle.RecordPublished(published, now)
 
 	row.doNotPublish = true
 	s.unwritten.completions = append(s.unwritten.completions, row.claimed.Lease)

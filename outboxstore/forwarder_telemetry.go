@@ -158,7 +158,7 @@ func (f *Forwarder) startSavingActivity() (stop func()) {
 	if f.servesInbox() {
 		return func() {}
 	}
-	return activity.Start(activity.WorkOf(f.source), f.cfg.Logger)
+	return activity.StartRecording(activity.WorkOf(f.source), f.cfg.Logger)
 }
 
 // outcomePanic is the outcome of a span whose publisher panicked or called runtime.Goexit.

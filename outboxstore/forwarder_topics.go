@@ -72,7 +72,7 @@ func (p *pausedTopics) refreshIfExpired(ctx context.Context) (*pauseState, error
 
 	// Despite its name, Usable queries the store and refreshes the cache. Detach keeps that query out of any
 	// transaction that ctx carries.
-	if _, err := cache.Usable(uow.Detach(ctx)); err != nil {
+	if _, err := cache.UsableSnapshot(uow.Detach(ctx)); err != nil {
 		return nil, err
 	}
 
@@ -90,12 +90,12 @@ func (p *pausedTopics) refreshIfExpired(ctx context.Context) (*pauseState, error
 	state := &pauseState{snapshot: snapshot}
 	for _, name := range snapshot.Names {
 		// This also skips an invalid name, which only another program can have stored.
-		affectsForwarder := !p.configuredTopics.And(storage.OnlyTopics(name)).None()
+		affectsForwarder := !p.configuredTopics.Intersect(storage.OnlyTopics(name)).SelectsNone()
 		if affectsForwarder {
 			state.pausedNames = append(state.pausedNames, name)
 		}
 	}
-	state.filter = p.configuredTopics.And(storage.ExceptTopics(state.pausedNames...))
+	state.filter = p.configuredTopics.Intersect(storage.ExceptTopics(state.pausedNames...))
 
 	p.logChanges(before, state)
 	p.latest.Store(state)
@@ -147,7 +147,7 @@ func (f *Forwarder) claimUnpaused(
 	// A wrapper may hide the store's Pauses method. The wrapped store then calls setStoreAndReadFilter with itself,
 	// from Claim.
 	if !f.servesInbox() && p.cache.Load() == nil {
-		opts.Unpaused = p.setStoreAndReadFilter
+		opts.UnpausedTopics = p.setStoreAndReadFilter
 	}
 
 	// The store remembers for each filter where its claims stopped. After a pause or resume, a position from earlier

@@ -83,7 +83,7 @@ func (r *forwarderRun) subscribeToNotifications(ctx context.Context, notified fu
 
 	// With Local set, a commit on this store wakes this forwarder directly and sends no notification. A forwarder with
 	// a filter must not set it, because the new rows may be for a forwarder in another process.
-	if r.f.cfg.Topics.filter().All() {
+	if r.f.cfg.Topics.filter().SelectsAll() {
 		w.Local = r.f.source.Wake()
 	}
 

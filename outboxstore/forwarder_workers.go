@@ -150,7 +150,7 @@ func (r *forwarderRun) endEntry() {
 func (r *forwarderRun) mustStop() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.stopping || r.outageDetector.Down()
+	return r.stopping || r.outageDetector.IsDown()
 }
 
 // splitIntoEntries splits claimed rows into entries for the worker queue. An entry contains the rows of one

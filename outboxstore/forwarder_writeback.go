@@ -135,7 +135,7 @@ func (s *forwarderSession) flush(ctx context.Context) error {
 	// Filter tells the store whose claim positions a release must rewind. Abort ends the writes at the shutdown deadline.
 	opts := storage.Options{Filter: s.f.cfg.Topics.filter(), Abort: s.writeDeadline}
 	unclaimOpts := opts
-	unclaimOpts.Unclaim = true
+	unclaimOpts.UndoAttempt = true
 
 	completeErr := s.writeCompletions(ctx, opts, outcomes.completions)
 	rejectErr := s.writeRejections(ctx, opts, outcomes.rejections)

@@ -66,17 +66,17 @@ func claimAtGate(
 	var began time.Time
 
 	seqs, err := opts.Gate.Claim(ctx, storage.GateClaim{
-		Owner:   request.Owner,
-		Receipt: leaseToken,
-		Lease:   request.Lease,
-		Workers: request.Limit, // after SetGate, the forwarder requests one row per free worker
-		Expired: opts.Expired,
-		Mark: func(now int64) (int64, bool) {
+		Owner:          request.Owner,
+		LeaseToken:     leaseToken,
+		Lease:          request.Lease,
+		FreeWorkers:    request.Limit, // after SetGate, the forwarder requests one row per free worker
+		OnExpiredLease: opts.OnExpiredLease,
+		AdvanceMark: func(now int64) (int64, bool) {
 			began = time.Now()
-			pos = scanCursor.NextAt(began, now)
+			pos = scanCursor.BeginThrottledClaim(began, now)
 			return pos.From, pos.Full
 		},
-		Read: func(scan func(...any) error) (int64, error) {
+		ScanRow: func(scan func(...any) error) (int64, error) {
 			var row claimColumns
 			if err := scan(row.dest()...); err != nil {
 				return 0, err

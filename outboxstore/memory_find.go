@@ -66,7 +66,7 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 	}
 
 	// Add why each unfinished message is waiting, such as a paused topic or an earlier row of its ordering key.
-	msgstate.Explain(found, paused, m.isBlocked)
+	msgstate.SetPausedAndBlocked(found, paused, m.isBlocked)
 	return found, nil
 }
 

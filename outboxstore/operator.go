@@ -74,7 +74,7 @@ func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables
 
 	// On MySQL at Repeatable Read, only the locking read find_latest sees a row's newest version. A dialect without
 	// that statement uses the plain find.
-	o.findLatest = o.marks.Choose("find_latest", "find")
+	o.findLatest = o.marks.FirstAvailable("find_latest", "find")
 
 	return o
 }

@@ -276,5 +276,5 @@ func (o *sqlOperator) completeAmendment(ctx context.Context, tx optional.Tx, a a
 	}
 
 	// The canceled row no longer blocks its ordering key, so make the filtered claims examine that key.
-	return o.ordering.rewindAndWakeAfterCommit(ctx, func() { o.ordering.cursors.Enqueue([]string{*key}) })
+	return o.ordering.rewindAndWakeAfterCommit(ctx, func() { o.ordering.cursors.EnqueueKeys([]string{*key}) })
 }

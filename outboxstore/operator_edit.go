@@ -44,7 +44,7 @@ func (o *sqlOperator) edit(ctx context.Context, seq int64, change Edit) (Changed
 	// If the database's encoding cannot represent the new text, the edit is repeated with escapes.
 	changed := Changed{Asked: 1}
 	err := storage.RetryEscaped(func(escape func(string) string) error {
-		return o.db.Own(ctx, func(ctx context.Context) (err error) {
+		return o.db.InNewTx(ctx, func(ctx context.Context) (err error) {
 			changed.Changed, err = o.editAndRequeue(ctx, seq, change, escape)
 			return err
 		}, uow.At(sql.LevelReadCommitted))
@@ -87,8 +87,8 @@ func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, change Edit
 	// Keep inserts the original as a published row, under a numbered variant of its topic. Edit replaces the payload,
 	// the metadata or both.
 	statements := storage.EditStatements{
-		Keep: "keep_as_was_staged",
-		Edit: "edit_staged",
+		SaveOriginal: "keep_as_was_staged",
+		Edit:         "edit_staged",
 		Exec: func(statement string, args ...any) (int64, error) {
 			return o.db.Exec(ctx, statement, args...)
 		},

@@ -75,7 +75,7 @@ func (o *sqlOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseRe
 	x := &eraser{operator: o, Erasure: e, callerCtx: ctx}
 
 	// Use short, separate transactions, unless they would wait for the caller's, as on SQLite.
-	err := x.run(optional.Apart(ctx, o.db.Work()))
+	err := x.run(optional.DetachIfPossible(ctx, o.db.Work()))
 
 	// Canceled rows may have unblocked ordering keys, even if the erasure then failed.
 	if x.result.Canceled > 0 && !e.DryRun {
@@ -169,7 +169,7 @@ func (x *eraser) run(ctx context.Context) error {
 	// number that no longer leads to the message. Therefore delete every obsolete error, which is one whose row is no
 	// longer failing with it, whichever message it belonged to.
 	if !x.DryRun {
-		if err := x.operator.publishErrors.ForgetObsolete(ctx); err != nil {
+		if err := x.operator.publishErrors.DeleteAllObsolete(ctx); err != nil {
 			return err
 		}
 	}
@@ -405,7 +405,7 @@ func (x *eraser) lockAndErase(ctx context.Context, tx optional.Tx, candidates []
 	}
 
 	// Forget deletes only obsolete errors, so it must follow "cancel", which makes the errors of these rows obsolete.
-	if err := x.operator.publishErrors.Forget(ctx, seqsOf(erased)); err != nil {
+	if err := x.operator.publishErrors.DeleteObsoleteOf(ctx, seqsOf(erased)); err != nil {
 		return nil, nil, err
 	}
 

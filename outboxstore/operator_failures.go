@@ -65,7 +65,7 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 	}
 
 	anyRowClaimed := false // some unfinished row has been claimed, so its publication may have failed
-	err = o.db.Read(ctx, func(ctx context.Context) error {
+	err = o.db.InReadTx(ctx, func(ctx context.Context) error {
 		// The transaction may be retried, so discard the results of an earlier try.
 		found = inbox.Failures{}
 		var groups fingerprint.Groups

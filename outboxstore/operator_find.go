@@ -32,8 +32,8 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 // and why an unfinished row is waiting.
 func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
 	// Stay out of the application's transaction, so that a failed query cannot abort it. Unlike uow.Detach, this call
-	// keeps a read-only transaction that the library has begun for several queries; see [sqlrun.Runner.Share].
-	ctx = o.db.Detach(ctx)
+	// keeps a read-only transaction that the library has begun for several queries; see [sqlrun.Runner.InSharedReadTx].
+	ctx = o.db.DetachUnlessShared(ctx)
 
 	found, err = o.findRows(ctx, l)
 	if err != nil {
@@ -49,7 +49,7 @@ func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding
 	}
 
 	// Explain sets Paused and Blocked in the pending findings.
-	if err := o.states.Explain(ctx, found); err != nil {
+	if err := o.states.SetPausedAndBlocked(ctx, found); err != nil {
 		return nil, wrap("find", err)
 	}
 
@@ -85,13 +85,13 @@ func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Fin
 		return err
 	}
 
-	// The query needs the planner settings that disable table scans. A transaction of [sqlrun.Runner.Share] already has
+	// The query needs the planner settings that disable table scans. A transaction of [sqlrun.Runner.InSharedReadTx] already has
 	// them. Otherwise Do uses the transaction of ctx, or begins one. That transaction may be the application's, so
 	// Borrowed applies the settings only for the query.
-	if o.db.Sharing(ctx) {
+	if o.db.HasSharedReadTx(ctx) {
 		err = find(ctx)
 	} else {
-		err = o.db.Work().Do(ctx, o.db.Borrowed(find), uow.ReadOnly(), uow.Retry(sqlrun.Retries))
+		err = o.db.Work().Do(ctx, o.db.WithoutScansThenRestore(find), uow.ReadOnly(), uow.Retry(sqlrun.MaxTxRetries))
 	}
 	if err != nil {
 		return nil, wrap("find", err)

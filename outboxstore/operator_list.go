@@ -147,7 +147,7 @@ func (o *sqlOperator) clockFor(ctx context.Context, filter Filter) (time.Time, e
 	}
 
 	var nowMicros int64
-	if _, err := o.db.ReadRow(ctx, "clock", nil, &nowMicros); err != nil {
+	if _, err := o.db.RowInReadTx(ctx, "clock", nil, &nowMicros); err != nil {
 		return time.Time{}, err
 	}
 
@@ -205,7 +205,7 @@ const (
 // ignores f.Group, and does not set Canceled and Erased. f.Limit must be
 // set; see [Filter.setDefaultsAndValidate].
 func (o *sqlOperator) page(ctx context.Context, f Filter, readPayloads bool) (found []Row, err error) {
-	return sqlrun.OwnAll(ctx, o.db, "list", f.listArgs(readPayloads), scanRow, uow.At(sql.LevelReadCommitted), uow.ReadOnly())
+	return sqlrun.AllInNewTx(ctx, o.db, "list", f.listArgs(readPayloads), scanRow, uow.At(sql.LevelReadCommitted), uow.ReadOnly())
 }
 
 // scanRow reads a row of the list statement: the [messageColumns], followed by seven columns about the row's state.

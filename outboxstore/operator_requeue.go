@@ -95,7 +95,7 @@ func (o *sqlOperator) runInPages(ctx context.Context, statement string, seqs []i
 
 	for page := range slices.Chunk(seqs, MaxPage) {
 		args := []any{sqlrun.JSON(page)}
-		changed, err := sqlrun.OwnAll(ctx, o.db, statement, args, sqlrun.Column[int64], uow.At(sql.LevelReadCommitted))
+		changed, err := sqlrun.AllInNewTx(ctx, o.db, statement, args, sqlrun.Column[int64], uow.At(sql.LevelReadCommitted))
 		if err != nil {
 			// A requeue draws new sequence numbers, which collide with existing rows if the sequence is behind the
 			// table. explainSeqConflict adds the remedy to that error, and leaves other errors unchanged.

@@ -145,7 +145,7 @@ func (o *sqlOrdering) filterRewindFuncs(envelopes []Envelope, earliest int64) (u
 			updates = append(updates, func() { scan.Rewind(earliest) })
 		}
 		if len(keys) > 0 {
-			updates = append(updates, func() { scan.Enqueue(keys) })
+			updates = append(updates, func() { scan.EnqueueKeys(keys) })
 		}
 	}
 

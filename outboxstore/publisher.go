@@ -201,13 +201,13 @@ func (p publisher) destinations(topic string, envelopes []Envelope) ([]destinati
 
 		// If any message of this call has a transaction or buffer, even an unusable one, the caller is in a unit of
 		// work, and this message has lost its context. Otherwise the caller may be outside any handler, so
-		// lostcontext.Report checks the call stack first. Both calls log context_lost, and return true only if they
+		// lostcontext.LogIfLost checks the call stack first. Both calls log context_lost, and return true only if they
 		// have done so in a dry run.
 		err = fmt.Errorf("outboxstore: publish to %q: %w", topic, err)
 		if slices.ContainsFunc(envelopes, p.hasTransactionOrCollector) {
 			dryRun = backend.Of(p.store.UnitOfWork()).ReportLostPublish(ctx, err)
 		} else {
-			dryRun = lostcontext.Report(ctx, p.store.UnitOfWork(), err)
+			dryRun = lostcontext.LogIfLost(ctx, p.store.UnitOfWork(), err)
 		}
 		if !dryRun {
 			return nil, err
@@ -260,7 +260,7 @@ func (p publisher) write(to destination, group []Envelope) error {
 	// Another goroutine of the handler may be calling Publish. If the handler returns after destinations has run, the
 	// transaction or buffer ends, and the write above fails. Report logs that as a lost context, and ignores unrelated
 	// errors. A dry run then commits the messages separately.
-	if dryRun := lostcontext.Report(ctx, p.store.UnitOfWork(), err); dryRun {
+	if dryRun := lostcontext.LogIfLost(ctx, p.store.UnitOfWork(), err); dryRun {
 		return p.commitForDryRun(group)
 	}
 
@@ -347,10 +347,10 @@ func (p publisher) hasTransactionOrCollector(e Envelope) bool {
 // caller runs in a handler or a Do callback and has only lost its context, except in a dry run.
 func (p publisher) commitUnlessContextLost(topic string, envelopes []Envelope) error {
 	// A context without a transaction looks the same whether it was lost or comes from outside any handler.
-	// InUnitOfWork tells the two apart by the call stack. A context from uow.Detach is deliberate, and does not count
+	// GoroutineInUnitOfWork tells the two apart by the call stack. A context from uow.Detach is deliberate, and does not count
 	// as lost.
-	mayBeLost := func(e Envelope) bool { return lostcontext.Possible(e.Message.Context()) }
-	contextLost := slices.ContainsFunc(envelopes, mayBeLost) && lostcontext.InUnitOfWork()
+	mayBeLost := func(e Envelope) bool { return lostcontext.MayBeLost(e.Message.Context()) }
+	contextLost := slices.ContainsFunc(envelopes, mayBeLost) && lostcontext.GoroutineInUnitOfWork()
 	if !contextLost {
 		return p.commitInNewTransaction(groupContext(envelopes[0]), envelopes)
 	}
@@ -367,7 +367,7 @@ func (p publisher) commitUnlessContextLost(topic string, envelopes []Envelope) e
 // commitForDryRun commits messages in a new transaction during a dry run, whichever transaction their contexts carry.
 // It ignores the cancellation of those contexts, because the handler may already have returned.
 func (p publisher) commitForDryRun(envelopes []Envelope) error {
-	ctx, cancel := lostcontext.Separate(groupContext(envelopes[0]))
+	ctx, cancel := lostcontext.ForSeparateCommit(groupContext(envelopes[0]))
 	defer cancel()
 	return p.commitInNewTransaction(ctx, envelopes)
 }
@@ -377,5 +377,5 @@ func (p publisher) commitForDryRun(envelopes []Envelope) error {
 func (p publisher) commitInNewTransaction(ctx context.Context, envelopes []Envelope) error {
 	return p.store.UnitOfWork().Do(ctx, func(ctx context.Context) error {
 		return appendFailingOnConflict(ctx, p.store, envelopes)
-	}, uow.Retry(sqlrun.Retries))
+	}, uow.Retry(sqlrun.MaxTxRetries))
 }

@@ -20,7 +20,7 @@ type staging struct {
 
 func (c *staging) Value(key any) any {
 	value := c.Context.Value(key)
-	if stage := c.stage; stage != nil && key == (txmark.Carried{}) {
+	if stage := c.stage; stage != nil && key == (txmark.TransactionsKey{}) {
 		c.stage = nil
 		stage()
 	}

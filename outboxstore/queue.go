@@ -50,9 +50,9 @@ type queueStatements struct {
 
 // claimStatement names a statement that leases rows, and says how to read its result.
 type claimStatement struct {
-	name           string // [sqlrun.Skip] if the dialect lacks the statement
+	name           string // [sqlrun.NoStatement] if the dialect lacks the statement
 	returnsExpired bool   // it returns the column lease_expired, which custom dialects can lack
-	singleRow      string // a cheaper variant that works if at most one row is claimable, or [sqlrun.Skip]
+	singleRow      string // a cheaper variant that works if at most one row is claimable, or [sqlrun.NoStatement]
 }
 
 // completeStatement names the statements that record rows as published. name runs in a transaction. forSmallTable and
@@ -60,7 +60,7 @@ type claimStatement struct {
 type completeStatement struct {
 	name                         string
 	groupsByLeaseToken           bool   // in older dialects, the statement takes a token per row
-	forSmallTable, forLargeTable string // see [autocommitChooser]; [sqlrun.Skip] if the dialect lacks them
+	forSmallTable, forLargeTable string // see [autocommitChooser]; [sqlrun.NoStatement] if the dialect lacks them
 }
 
 // chooseQueueStatements selects the newest form of each statement that the dialect of t has. Variants are found by a
@@ -69,11 +69,11 @@ func chooseQueueStatements(t *sqlTable) *queueStatements {
 	// claim uses the first of names that the dialect has. Only the inbox needs to know whether a lease had expired. No
 	// separate name marks the statements that return that column, so their text is searched for it.
 	claim := func(names ...string) claimStatement {
-		name := t.db.Choose(names...)
+		name := t.db.FirstAvailable(names...)
 		return claimStatement{
 			name:           name,
 			returnsExpired: !t.isOutbox() && strings.Contains(t.db.Text(name), "AS lease_expired"),
-			singleRow:      t.db.Choose(name + "_one"),
+			singleRow:      t.db.FirstAvailable(name + "_one"),
 		}
 	}
 
@@ -87,8 +87,8 @@ func chooseQueueStatements(t *sqlTable) *queueStatements {
 		return completeStatement{
 			name:               grouped,
 			groupsByLeaseToken: true,
-			forSmallTable:      t.db.Choose(older + "_small"),
-			forLargeTable:      t.db.Choose(older + "_large"),
+			forSmallTable:      t.db.FirstAvailable(older + "_small"),
+			forLargeTable:      t.db.FirstAvailable(older + "_large"),
 		}
 	}
 

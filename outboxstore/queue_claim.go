@@ -138,12 +138,12 @@ func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter stora
 	if opts.FormerFilter != nil {
 		q.cursors.Forget(*opts.FormerFilter, filter)
 	}
-	if !filter.All() {
+	if !filter.SelectsAll() {
 		return q.claimFiltered(ctx, request, filter)
 	}
 
 	scan := q.cursors.OfTopic(opts.Topic)
-	c := &unfilteredClaim{queue: q, remaining: request, topic: opts.Topic, scan: scan, pos: scan.Next(time.Now())}
+	c := &unfilteredClaim{queue: q, remaining: request, topic: opts.Topic, scan: scan, pos: scan.BeginClaim(time.Now())}
 
 	// A speculative claim is a poll that nothing has prompted, so it usually finds no row. A cheap read can show that
 	// without a transaction.
@@ -168,9 +168,9 @@ func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter stora
 	// Tell the inbox which rows were taken over from an expired lease, and whether their handler had started. It uses
 	// that to detect a message that keeps crashing the process.
 	for i := range c.rows {
-		if expired := c.rows[i].leaseExpired; expired >= expiredBeforeStart && opts.Expired != nil {
+		if expired := c.rows[i].leaseExpired; expired >= expiredBeforeStart && opts.OnExpiredLease != nil {
 			started := expired >= expiredAfterStart
-			opts.Expired(c.rows[i].Lease.Seq, started)
+			opts.OnExpiredLease(c.rows[i].Lease.Seq, started)
 		}
 	}
 
@@ -305,5 +305,5 @@ func (q *sqlQueue) applyPlannerSettings(ctx context.Context) error {
 	if !q.sql.hasBeforeClaim {
 		return nil
 	}
-	return q.db.Setup(ctx, "before_claim")
+	return q.db.RunOrDefer(ctx, "before_claim")
 }

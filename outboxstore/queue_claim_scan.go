@@ -48,7 +48,7 @@ func (c *unfilteredClaim) isFilled() bool { return c.remaining.Limit <= 0 || c.r
 
 // mayUseShortcuts reports whether the claim may use the statements for a queue without a backlog, which
 // cannot filter by topic.
-func (c *unfilteredClaim) mayUseShortcuts() bool { return c.pos.Shortcuts && c.topic == "" }
+func (c *unfilteredClaim) mayUseShortcuts() bool { return c.pos.AllowShortcuts && c.topic == "" }
 
 // quickReadFindsNothing reports whether a read without a transaction shows that no row can be claimed. It skips
 // that read if the previous claim may have left rows behind.
@@ -60,13 +60,13 @@ func (c *unfilteredClaim) quickReadFindsNothing(ctx context.Context) bool {
 
 	// Expected is the size of the last nonempty claim. If that reached the limit per key, more rows are probably
 	// waiting, and the read would only add a round trip.
-	if mayHaveLeftRows := c.pos.Expected >= c.remaining.PerKey; mayHaveLeftRows {
+	if mayHaveLeftRows := c.pos.LastRowCount >= c.remaining.PerKey; mayHaveLeftRows {
 		return false
 	}
 
-	// LookRow reads outside any transaction. If it returns no row, assume that there is something to claim.
+	// RowWithoutTx reads outside any transaction. If it returns no row, assume that there is something to claim.
 	claimable := true
-	_, err := q.db.LookRow(ctx, "claimable", q.table.withQueueName(c.pos.From, c.pos.KeysFrom), &claimable)
+	_, err := q.db.RowWithoutTx(ctx, "claimable", q.table.withQueueName(c.pos.From, c.pos.KeysFrom), &claimable)
 	if err != nil {
 		return false // the claim runs, and reports its own error
 	}
@@ -80,8 +80,8 @@ func (c *unfilteredClaim) run(ctx context.Context) error {
 	// Use the cheaper keyless statement if claims have found rows, and none had an ordering key. Before the first row,
 	// nothing is known about keys. Polls then run the general statement, so that it is already prepared if that row
 	// has a key.
-	onlyKeylessSoFar := c.pos.Expected > 0 && !c.pos.Keyed
-	if onlyKeylessSoFar && c.queue.sql.claimKeyless.name != sqlrun.Skip {
+	onlyKeylessSoFar := c.pos.LastRowCount > 0 && !c.pos.SawOrderingKeys
+	if onlyKeylessSoFar && c.queue.sql.claimKeyless.name != sqlrun.NoStatement {
 		searchedAll, err := c.claimKeyless(ctx)
 		if err != nil {
 			return err
@@ -91,7 +91,7 @@ func (c *unfilteredClaim) run(ctx context.Context) error {
 		}
 	}
 
-	if c.pos.Sparse { // an earlier scan has found that most keys are not due
+	if c.pos.FindKeysByDueTime { // an earlier scan has found that most keys are not due
 		searchedAll, err := c.claimDueKeys(ctx)
 		if err != nil {
 			return err
@@ -108,7 +108,7 @@ func (c *unfilteredClaim) run(ctx context.Context) error {
 // stopped. It advances c.pos.AfterKey, and ends when it has leased rows or has passed all keys. To limit the cost of
 // one call, it also ends after [cursor.MaxSegments] segments, and the next claim continues there.
 func (c *unfilteredClaim) scanKeys(ctx context.Context) error {
-	triedDueKeys := c.pos.Sparse // run has then called claimDueKeys already
+	triedDueKeys := c.pos.FindKeysByDueTime // run has then called claimDueKeys already
 	for range cursor.MaxSegments {
 		stoppedAtKey, err := c.claimNextKeys(ctx)
 		if err != nil {
@@ -195,10 +195,10 @@ func (c *unfilteredClaim) claimKeyless(ctx context.Context) (searchedAll bool, e
 			toLastKey    = ""
 			noOldestSeq  = 0
 		)
-		c.scan.ScannedKeys(rows, fromFirstKey, toLastKey, noOldestSeq, time.Now())
+		c.scan.RecordUnmarkedKeyScan(rows, fromFirstKey, toLastKey, noOldestSeq, time.Now())
 	}
 
-	c.scan.SeenKeyless(rows, keyed)
+	c.scan.RecordKeylessClaim(rows, keyed)
 	return !keyed, nil
 }
 
@@ -219,10 +219,10 @@ func (c *unfilteredClaim) claimNextKeys(ctx context.Context) (stoppedAtKey strin
 
 	rows := cursorRows(found.rows)
 	if c.pos.KeysFrom == cursor.NoKeyMark {
-		c.scan.ScannedKeys(rows, c.pos.AfterKey, stoppedAtKey, found.oldestKeyedSeq.Int64, time.Now())
+		c.scan.RecordUnmarkedKeyScan(rows, c.pos.AfterKey, stoppedAtKey, found.oldestKeyedSeq.Int64, time.Now())
 	}
 
-	c.scan.Seen(rows, stoppedAtKey)
+	c.scan.RecordKeyScan(rows, stoppedAtKey)
 	return stoppedAtKey, nil
 }
 
@@ -238,13 +238,13 @@ func (c *unfilteredClaim) claimDueKeys(ctx context.Context) (searchedAll bool, e
 	// The statement needs an index that a down migration can drop. That is not an error, because the caller can scan
 	// the keys instead. Dropped recognizes the failure, and also caches that the index is missing.
 	found, err := c.leaseInTransaction(ctx, c.queue.sql.claimDueKeys, pos)
-	indexDropped := c.queue.db.Dropped(err)
+	indexDropped := c.queue.db.RecordIfIndexDropped(err)
 	if err != nil && !indexDropped {
 		return false, err
 	}
 
 	searchedAll = !indexDropped && found.stoppedAtKey == ""
-	c.scan.SeenByDueTime(cursorRows(found.rows), searchedAll, time.Now())
+	c.scan.RecordDueKeysClaim(cursorRows(found.rows), searchedAll, time.Now())
 	return searchedAll, nil
 }
 
@@ -264,14 +264,14 @@ type claimResult struct {
 // variant for that case.
 //
 // The transaction uses Read Committed, so that a row which a concurrent claim has changed is checked again instead of
-// causing a serialization failure. OwnPlain applies no planner settings, because leaseOne and leaseMany choose theirs.
+// causing a serialization failure. InNewTxAllowingScans applies no planner settings, because leaseOne and leaseMany choose theirs.
 func (c *unfilteredClaim) leaseInTransaction(
 	ctx context.Context, statement claimStatement, pos cursor.Position,
 ) (found claimResult, err error) {
-	err = c.queue.db.OwnPlain(ctx, func(ctx context.Context) (err error) {
+	err = c.queue.db.InNewTxAllowingScans(ctx, func(ctx context.Context) (err error) {
 		c.hasPlannerSettings = false // this is a new transaction
 
-		tryOne := c.mayUseShortcuts() && pos.Expected == 1 && statement.singleRow != sqlrun.Skip
+		tryOne := c.mayUseShortcuts() && pos.LastRowCount == 1 && statement.singleRow != sqlrun.NoStatement
 		if tryOne {
 			found, err = c.leaseOne(ctx, statement)
 			if err != nil {
@@ -325,8 +325,8 @@ func (c *unfilteredClaim) leaseMany(
 	}
 
 	// Finding keys by due time requires the indexes of migration 5.
-	if q.sql.claimDueKeys.name != sqlrun.Skip {
-		c.canFindByDueTime, err = q.db.Indexed(ctx)
+	if q.sql.claimDueKeys.name != sqlrun.NoStatement {
+		c.canFindByDueTime, err = q.db.HasOptionalIndexes(ctx)
 		if err != nil {
 			return found, err
 		}
@@ -392,7 +392,7 @@ func (c *unfilteredClaim) query(
 
 		if row.seq != nil { // a statement that leases nothing returns one row of NULLs
 			if found.rows == nil {
-				found.rows = make([]Claimed, 0, min(max(1, c.pos.Expected), c.remaining.Limit))
+				found.rows = make([]Claimed, 0, min(max(1, c.pos.LastRowCount), c.remaining.Limit))
 			}
 			found.rows = append(found.rows, row.toClaimed(leaseToken))
 		}

@@ -42,8 +42,8 @@ func (q *sqlQueue) claimFiltered(ctx context.Context, request ClaimRequest, filt
 	for range cursor.MaxSegments {
 		// Encoded calls encodeFilter only once, and caches the result. The transaction is like that of
 		// [unfilteredClaim.leaseInTransaction].
-		c := &filteredClaim{filterJSON: scan.Encoded(encodeFilter), pos: scan.Next(time.Now())}
-		err := q.db.OwnPlain(ctx, func(ctx context.Context) error {
+		c := &filteredClaim{filterJSON: scan.Encoded(encodeFilter), pos: scan.BeginClaim(time.Now())}
+		err := q.db.InNewTxAllowingScans(ctx, func(ctx context.Context) error {
 			return q.runFilteredClaim(ctx, request, c)
 		}, uow.At(sql.LevelReadCommitted))
 		if err != nil {
@@ -75,7 +75,7 @@ type filteredClaim struct {
 // runFilteredClaim runs the statements of c in the transaction of ctx, and stores their results in c.
 func (q *sqlQueue) runFilteredClaim(ctx context.Context, request ClaimRequest, c *filteredClaim) error {
 	// The transaction may be retried, so discard the results of an earlier try.
-	c.result.Found = nil
+	c.result.FoundKeys = nil
 	c.claimed = nil
 
 	if err := q.applyPlannerSettings(ctx); err != nil {
@@ -126,7 +126,7 @@ func (q *sqlQueue) searchKeys(ctx context.Context, c *filteredClaim) error {
 
 		// The marked variant can add a row without a key, only to return oldest.
 		if key != nil {
-			c.result.Found = append(c.result.Found, *key)
+			c.result.FoundKeys = append(c.result.FoundKeys, *key)
 		}
 		return nil
 	})
@@ -134,7 +134,7 @@ func (q *sqlQueue) searchKeys(ctx context.Context, c *filteredClaim) error {
 		return err
 	}
 
-	c.result.Oldest = oldest.Int64
+	c.result.OldestKeyedSeq = oldest.Int64
 	c.result.SearchTook = time.Since(start)
 	return nil
 }
@@ -145,7 +145,7 @@ func (q *sqlQueue) leaseFilteredRows(ctx context.Context, request ClaimRequest, 
 	// Keys are hex-encoded, because a row written by another program may contain bytes that JSON cannot represent. keys
 	// must not be nil, which would encode as null instead of an array.
 	keys := []string{}
-	for _, key := range c.pos.Keys(c.result.Found) {
+	for _, key := range c.pos.Keys(c.result.FoundKeys) {
 		keys = append(keys, hex.EncodeToString([]byte(key)))
 	}
 	list := sqlrun.JSON(keys)

@@ -37,7 +37,7 @@ type autocommitChooser struct {
 }
 
 // choose returns the variant of the given statement to run without a transaction, and its label. It returns
-// [sqlrun.Skip] if the caller must use a transaction.
+// [sqlrun.NoStatement] if the caller must use a transaction.
 func (c *autocommitChooser) choose(statement completeStatement, now time.Time) (name, label string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -46,7 +46,7 @@ func (c *autocommitChooser) choose(statement completeStatement, now time.Time) (
 	case c.planLabel == "":
 		return statement.forSmallTable, ""
 	case now.Before(c.notBefore):
-		return sqlrun.Skip, ""
+		return sqlrun.NoStatement, ""
 	}
 
 	return statement.forLargeTable, c.planLabel
@@ -88,7 +88,7 @@ func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []
 	}
 
 	name, label := q.autocommit.choose(statement, time.Now())
-	if name == sqlrun.Skip || len(list) > maxAutocommitRows {
+	if name == sqlrun.NoStatement || len(list) > maxAutocommitRows {
 		return q.writeUncanceled(ctx, opts, change.op, list, inTransaction)
 	}
 

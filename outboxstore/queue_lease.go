@@ -98,7 +98,7 @@ func (q *sqlQueue) release(ctx context.Context, opts storage.Options, releases [
 	// Released rows may be due before the position at which claims resume. The forwarder passes their lowest due time
 	// and sequence number in opts, and without those the next claim searches all rows. Rewind after an error too,
 	// because a failed release may have committed.
-	q.cursors.Released(opts.Filter, opts.FirstDue, opts.FirstSeq)
+	q.cursors.RewindForRelease(opts.Filter, opts.FirstDue, opts.FirstSeq)
 
 	return n, err
 }
@@ -108,7 +108,7 @@ func (q *sqlQueue) release(ctx context.Context, opts storage.Options, releases [
 // Every claim counts an attempt, and [Store.Cancel] accepts only a row without attempts. The forwarder sets Unclaim for
 // rows that it never passed to the publisher, so that those messages can still be canceled.
 func attemptsToUndo(opts storage.Options) int {
-	if opts.Unclaim {
+	if opts.UndoAttempt {
 		return 1
 	}
 	return 0
@@ -163,7 +163,7 @@ func (q *sqlQueue) updateLeasedRows(
 func (q *sqlQueue) updateInTransaction(
 	ctx context.Context, c leaseChange, list []wireLease, args []any,
 ) (changed []int64, err error) {
-	err = q.db.Own(ctx, func(ctx context.Context) error {
+	err = q.db.InNewTx(ctx, func(ctx context.Context) error {
 		// The transaction may be retried, so start each try with an empty result.
 		changed = make([]int64, 0, len(list))
 		if err := q.db.Each(ctx, c.statement, args, appendSeq(&changed)); err != nil {
@@ -225,7 +225,7 @@ func (q *sqlQueue) writeUncanceled(
 
 	// EndedKeys holds the ordering keys of the leases that have just ended, so the next rows of those keys may be
 	// claimable now. Claims with a topic filter search for keys only occasionally, so tell them to examine these.
-	q.cursors.Enqueue(opts.EndedKeys)
+	q.cursors.EnqueueKeys(opts.EndedKeys)
 
 	return len(changed), lostLeasesError(op, list, changed)
 }

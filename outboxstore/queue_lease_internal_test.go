@@ -18,19 +18,19 @@ func TestReleaseUsesTheFilterOfAClaimsContext(t *testing.T) {
 	mail := storage.OnlyTopics("mail")
 	for _, filter := range []storage.TopicFilter{orders, mail} {
 		scan := store.ordering.cursors.OfFilter(filter)
-		scan.Finish(scan.Next(now), cursor.FilterResult{Clock: now.UnixMicro()}, now)
+		scan.Finish(scan.BeginClaim(now), cursor.FilterResult{Clock: now.UnixMicro()}, now)
 	}
 
 	_, err := store.Release(t.Context(), nil)
 	require.NoError(t, err)
-	require.False(t, store.ordering.cursors.OfFilter(orders).Next(now).Full, "after an empty release")
+	require.False(t, store.ordering.cursors.OfFilter(orders).BeginClaim(now).Full, "after an empty release")
 
 	// A failed release may have committed, so it rewinds the cursors too.
 	_, err = store.Release(storage.WithOptions(t.Context(), storage.Options{Filter: orders}), []Release{{Lease: Lease{Seq: 1, Receipt: "r"}}})
 	require.Error(t, err)
 
-	require.True(t, store.ordering.cursors.OfFilter(orders).Next(now).Full, "the released topic")
-	require.False(t, store.ordering.cursors.OfFilter(mail).Next(now).Full, "an unrelated topic")
+	require.True(t, store.ordering.cursors.OfFilter(orders).BeginClaim(now).Full, "the released topic")
+	require.False(t, store.ordering.cursors.OfFilter(mail).BeginClaim(now).Full, "an unrelated topic")
 }
 
 func TestCompletionNeedsFewLabels(t *testing.T) {
@@ -44,7 +44,7 @@ func TestCompletionNeedsFewLabels(t *testing.T) {
 			labels[label] = true
 		}
 
-		if name != sqlrun.Skip {
+		if name != sqlrun.NoStatement {
 			c.recordMiss(label, now)
 		}
 	}

@@ -15,7 +15,7 @@ func TestC8_ExpiredLeasesDoNotWaitForCooldowns(t *testing.T) {
 		now := time.Now()
 		for range 2 {
 			scan.RepeatFull()
-			c := unfilteredClaim{scan: &scan, pos: scan.Next(now.Add(-time.Hour)), took: time.Hour, rows: []Claimed{{Attempt: attempt, Envelope: Envelope{DueAt: now}}}}
+			c := unfilteredClaim{scan: &scan, pos: scan.BeginClaim(now.Add(-time.Hour)), took: time.Hour, rows: []Claimed{{Attempt: attempt, Envelope: Envelope{DueAt: now}}}}
 			c.reportToCursor()
 		}
 
@@ -25,7 +25,7 @@ func TestC8_ExpiredLeasesDoNotWaitForCooldowns(t *testing.T) {
 			later = now // within the cooldown, however long this test stalls
 		}
 
-		require.Equal(t, wantFull, scan.Next(later.Add(cursor.FullEvery)).Full, "attempt %d", attempt)
+		require.Equal(t, wantFull, scan.BeginClaim(later.Add(cursor.FullEvery)).Full, "attempt %d", attempt)
 	}
 }
 

@@ -42,7 +42,7 @@ func (s *Store) Stats(ctx context.Context) (Stats, error) {
 func (q *sqlQueue) stats(ctx context.Context) (Stats, error) {
 	var stats Stats
 	var age sql.NullInt64
-	_, err := q.db.ReadRow(ctx, "stats", q.table.withQueueName(StatsLimit), &stats.Pending, &stats.Leased, &stats.Dead, &age)
+	_, err := q.db.RowInReadTx(ctx, "stats", q.table.withQueueName(StatsLimit), &stats.Pending, &stats.Leased, &stats.Dead, &age)
 	if err != nil {
 		return Stats{}, wrap("stats", err)
 	}
@@ -65,7 +65,7 @@ func (q *sqlQueue) stats(ctx context.Context) (Stats, error) {
 func (s *Store) Observe(provider metric.MeterProvider) (stop func()) {
 	// The return statement first sets stop to the function that unregisters the gauges. The deferred Accompany then
 	// starts saving the activity counts, and replaces stop with a function that ends both.
-	defer activity.Accompany(s.UnitOfWork(), &stop)
+	defer activity.StartAndChainStop(s.UnitOfWork(), &stop)
 	return registerGauges(provider, s.Stats, s)
 }
 

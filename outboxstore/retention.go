@@ -22,7 +22,7 @@ type sqlRetention struct {
 	canResume      bool // the dialect has delete_outbox, which can continue where the last chunk ended
 
 	// MySQL issues sequence numbers by inserting rows into a separate table, which grows with every append.
-	// purgeNumbers names the statement that deletes those rows. It is [sqlrun.Skip] on other databases.
+	// purgeNumbers names the statement that deletes those rows. It is [sqlrun.NoStatement] on other databases.
 	purgeNumbers string
 
 	// These remember where the previous call of Purge ended: series in the outbox table, and each sweeper in one
@@ -44,7 +44,7 @@ func newSQLRetention(table *sqlTable, extra optionalTables) sqlRetention {
 		purgeSQL:       purgeSQL,
 		optionalTables: extra,
 		canResume:      purgeSQL.Has("delete_outbox"),
-		purgeNumbers:   table.db.Choose("purge_numbers"),
+		purgeNumbers:   table.db.FirstAvailable("purge_numbers"),
 	}
 }
 
@@ -108,7 +108,7 @@ func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 // purge deletes all of MySQL's used sequence numbers, one chunk of published rows, and one chunk of dead rows. It then
 // cleans up the optional tables. The result counts only the published and dead rows.
 func (r *sqlRetention) purge(ctx context.Context, policy PurgePolicy) (int64, error) {
-	if err := purge.Numbers(ctx, r.db, r.purgeNumbers, policy.chunkSize()); err != nil {
+	if err := purge.DeleteUsedSequenceNumbers(ctx, r.db, r.purgeNumbers, policy.chunkSize()); err != nil {
 		return 0, wrap("purge sequence numbers", err)
 	}
 
@@ -162,10 +162,10 @@ func (r *sqlRetention) purgeKinds(policy PurgePolicy) (kinds []purge.Kind) {
 	for _, kind := range policy.kinds() {
 		state := string(kind.state)
 		kinds = append(kinds, purge.Kind{
-			Name:   state,
-			Age:    kind.age,
-			Oldest: "oldest_outbox",
-			Args:   []any{state},
+			Name:            state,
+			Retention:       kind.age,
+			OldestStatement: "oldest_outbox",
+			Args:            []any{state},
 			Delete: func(ctx context.Context, c *purge.Chunk) (int64, error) {
 				return r.purgeChunk(ctx, c, state)
 			},
@@ -179,11 +179,11 @@ func (r *sqlRetention) purgeKinds(policy PurgePolicy) (kinds []purge.Kind) {
 // c.Delete runs delete_outbox from the position c.From, where the previous chunk ended, and records in c where this one
 // ends. A dialect without that statement uses the older statement "purge", which takes no position.
 func (r *sqlRetention) purgeChunk(ctx context.Context, c *purge.Chunk, state string) (deleted int64, err error) {
-	err = r.db.Own(ctx, func(ctx context.Context) (err error) {
+	err = r.db.InNewTx(ctx, func(ctx context.Context) (err error) {
 		if r.canResume {
 			deleted, err = c.Delete(ctx, r.purgeSQL, "delete_outbox", c.From.Seq, state)
 		} else {
-			deleted, err = r.db.Exec(ctx, "purge", state, c.Age.Microseconds(), c.Limit)
+			deleted, err = r.db.Exec(ctx, "purge", state, c.Retention.Microseconds(), c.Limit)
 		}
 		return err
 	})

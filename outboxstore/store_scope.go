@@ -63,7 +63,7 @@ func (s *Store) Scope(name string) *Store {
 	configErr := s.Validate()
 	if s == nil || s.table.db == nil {
 		// s is nil or a zero value, and has no runner to copy. Substitute one whose every statement returns configErr.
-		s = &Store{table: sqlTable{db: sqlrun.Failed(configErr)}}
+		s = &Store{table: sqlTable{db: sqlrun.FailingRunner(configErr)}}
 	} else if configErr == nil && s.table.isOutbox() {
 		configErr = errNoQueues
 	}

@@ -32,7 +32,7 @@ type called struct {
 }
 
 func (c called) String() string             { return c.name }
-func (c called) Unwrap() message.Subscriber { return transport.Named(c.name) }
+func (c called) Unwrap() message.Subscriber { return transport.NamedSubscriber(c.name) }
 
 // The router detects the in-flight limit of a subscriber that is not wrapped in Configure or Parallel.
 func TestStartSaysThatMessagesOfABareSubscriberCouldShare(t *testing.T) {

@@ -29,11 +29,11 @@ func (c Config) validate(store storeFeatures) error {
 	}
 	errs = append(errs, c.validateStores(&p, store)...)
 
-	p.Check(c.Inbox == nil && c.EnableInbox == On,
+	p.AddIf(c.Inbox == nil && c.EnableInbox == On,
 		"EnableInbox is on, but Inbox is nil; pass inboxstore.New(work)")
-	p.Check(c.Outbox == nil && c.EnableOutbox == On,
+	p.AddIf(c.Outbox == nil && c.EnableOutbox == On,
 		"EnableOutbox is on, but Outbox is nil; pass outboxstore.New(work)")
-	p.Check(c.Outbox == nil && c.Publisher != nil,
+	p.AddIf(c.Outbox == nil && c.Publisher != nil,
 		"Publisher is set, but Outbox is nil, so there is nothing to forward; pass outboxstore.New(work)")
 
 	validateAcceptWarnings(&p, "AcceptWarnings", c.AcceptWarnings)
@@ -43,26 +43,26 @@ func (c Config) validate(store storeFeatures) error {
 	// TextFault describes what is wrong with a text, or returns "". Service becomes the prefix of consumer names, which
 	// are limited to MaxID bytes, so half of that leaves room for the handler's name. Name has the same limit.
 	serviceProblem := inbox.TextFault(c.Service, inbox.MaxID/2)
-	p.Check(serviceProblem != "", "Service %s", serviceProblem)
+	p.AddIf(serviceProblem != "", "Service %s", serviceProblem)
 	nameProblem := inbox.TextFault(c.Name, inbox.MaxID/2)
-	p.Check(nameProblem != "", "Name %s", nameProblem)
-	p.Check(c.NewService && c.Service == "",
+	p.AddIf(nameProblem != "", "Name %s", nameProblem)
+	p.AddIf(c.NewService && c.Service == "",
 		"NewService is set, but Service is empty; set Service to the service's name")
 
 	hasTopic := c.DeadLetter.Topic != ""
 	hasPublisher := c.DeadLetter.Publisher != nil
-	p.Check(hasTopic != hasPublisher,
+	p.AddIf(hasTopic != hasPublisher,
 		"DeadLetter.Topic and DeadLetter.Publisher must be set together; set both or neither")
 
-	p.Check(c.Inbox == nil && c.Retry.Pauses != nil,
+	p.AddIf(c.Inbox == nil && c.Retry.Pauses != nil,
 		"Retry.Pauses is set, but Inbox is nil, and delayed retries require an inbox; pass inboxstore.New(work)")
 	c.Retry.validate(&p, "Retry", c.Retention)
 
 	// setDefaults has already replaced the zero values, so only negative ones fail here. Duration rejects those too.
-	p.Check(c.Retention.Chunk < 1,
+	p.AddIf(c.Retention.Chunk < 1,
 		"Retention.Chunk must not be negative, got %d; use 0 for the default", c.Retention.Chunk)
-	p.Duration("CloseTimeout", c.CloseTimeout)
-	p.Duration("Retention.Every", c.Retention.Every)
+	p.CheckDuration("CloseTimeout", c.CloseTimeout)
+	p.CheckDuration("Retention.Every", c.Retention.Every)
 
 	// The stores can repeat the error of their common unit of work, so report each error only once.
 	return pipeline.JoinDistinct(append(errs, p.Errors...)...)
@@ -76,7 +76,7 @@ func (c Config) validateStores(p *pipeline.Problems, store storeFeatures) []erro
 
 	if c.Inbox != nil {
 		inboxErr = c.Inbox.Validate()
-		p.Check(inboxErr == nil && c.Inbox.UnitOfWork() != c.UnitOfWork,
+		p.AddIf(inboxErr == nil && c.Inbox.UnitOfWork() != c.UnitOfWork,
 			"Inbox and UnitOfWork use different units of work; use the same unit of work for both")
 		if c.Inbox.UnitOfWork() == c.UnitOfWork {
 			workSource = "Inbox" // UnitOfWork may have been taken from Inbox
@@ -85,14 +85,14 @@ func (c Config) validateStores(p *pipeline.Problems, store storeFeatures) []erro
 
 	if c.Outbox != nil {
 		outboxErr = c.Outbox.Validate()
-		p.Check(outboxErr == nil && c.Outbox.UnitOfWork() != c.UnitOfWork,
+		p.AddIf(outboxErr == nil && c.Outbox.UnitOfWork() != c.UnitOfWork,
 			"Outbox and %s use different units of work; use the same unit of work for both", workSource)
 	}
 
 	// An invalid store may be the reason why UnitOfWork is nil. Report only the store's error then, because a
 	// second error about UnitOfWork would point to the wrong setting.
 	storesValid := inboxErr == nil && outboxErr == nil
-	p.Check(c.UnitOfWork == nil && storesValid,
+	p.AddIf(c.UnitOfWork == nil && storesValid,
 		"UnitOfWork is nil, and neither Inbox nor Outbox provides a unit of work; set UnitOfWork, or set Inbox to inboxstore.New(work)")
 
 	// Validate accepts a nil unit of work and returns an error for it, which is omitted for the same reason.
@@ -107,7 +107,7 @@ func (c Config) validateStores(p *pipeline.Problems, store storeFeatures) []erro
 		// Reject Accepted.Consumer only if c.Inbox itself is an Acceptor. Earlier releases ignore the field for a
 		// wrapper that hides those methods, and such a router must keep starting.
 		_, unwrapped := c.Inbox.(inboxstore.Acceptor)
-		p.Check(unwrapped && c.Accepted.Consumer != "",
+		p.AddIf(unwrapped && c.Accepted.Consumer != "",
 			"Accepted.Consumer must be empty, because the router sets it to each handler's consumer")
 
 		// The constructor validates the rest of Accepted. It starts nothing, so the subscriber can be discarded.
@@ -122,21 +122,21 @@ func (c Config) validateStores(p *pipeline.Problems, store storeFeatures) []erro
 // router's retention with its defaults, in which a negative value means indefinitely.
 func (r Retry) validate(p *pipeline.Problems, name string, retention Retention) {
 	// Tries checks the settings of immediate retries, and Backoff those of delayed retries.
-	p.Tries(name, r.Tries, r.Interval, r.MaxInterval)
-	p.Backoff(name, r.Pauses, r.MaxAttempts)
+	p.CheckTries(name, r.Tries, r.Interval, r.MaxInterval)
+	p.CheckBackoff(name, r.Pauses, r.MaxAttempts)
 
 	for i, delay := range r.Pauses {
-		p.Check(retention.Processed > 0 && delay >= retention.Processed/2,
+		p.AddIf(retention.Processed > 0 && delay >= retention.Processed/2,
 			"%s.Pauses[%d] (%s) must be less than half of Retention.Processed (%s), or a retry might not be deduplicated; shorten the delay or raise the retention",
 			name, i, delay, retention.Processed)
-		p.Check(retention.Processed <= 0 && retention.Dead > 0 && delay >= retention.Dead/2,
+		p.AddIf(retention.Processed <= 0 && retention.Dead > 0 && delay >= retention.Dead/2,
 			"%s.Pauses[%d] (%s) must be less than half of Retention.Dead (%s), or the failure count might be purged during the backoff; shorten the delay or raise the retention",
 			name, i, delay, retention.Dead)
 	}
 
-	p.Check(!r.Aside.valid(), "%s.Aside must be router.Auto, router.On or router.Off, got %d", name, int(r.Aside))
-	p.Duration(name+".Horizon", r.Horizon)
-	p.Check(retention.Processed > 0 && retention.Processed <= r.Horizon,
+	p.AddIf(!r.Aside.valid(), "%s.Aside must be router.Auto, router.On or router.Off, got %d", name, int(r.Aside))
+	p.CheckDuration(name+".Horizon", r.Horizon)
+	p.AddIf(retention.Processed > 0 && retention.Processed <= r.Horizon,
 		"Retention.Processed (%s) must be longer than %s.Horizon (%s), or a late redelivery could be processed twice; raise the retention or lower the horizon",
 		retention.Processed, name, r.Horizon)
 }
@@ -159,12 +159,12 @@ func (p *plan) validate(router Config) []error {
 	}
 
 	// These texts continue the sentence that the prefix begins.
-	v.Check(spec.missingArgument != "", "has no %s", spec.missingArgument)
-	v.Check(p.hasInbox && spec.hasPublisher && !p.hasOutbox && !router.AcceptOutputLoss,
+	v.AddIf(spec.missingArgument != "", "has no %s", spec.missingArgument)
+	v.AddIf(p.hasInbox && spec.hasPublisher && !p.hasOutbox && !router.AcceptOutputLoss,
 		"has a publisher and an inbox but no outbox, so a crash after its commit can lose the messages that it returns; set Config.Outbox and EnableOutbox, or set AcceptOutputLoss")
-	v.Check(p.hasOutbox && spec.publishTopic == "" && spec.hasPublisher,
+	v.AddIf(p.hasOutbox && spec.publishTopic == "" && spec.hasPublisher,
 		"has a publisher but no publish topic")
-	v.Check(spec.batch != nil && spec.publishTopic != "" && !p.hasOutbox,
+	v.AddIf(spec.batch != nil && spec.publishTopic != "" && !p.hasOutbox,
 		"has a publish topic but no outbox, and a batch handler can publish only through the outbox; set Config.Outbox and EnableOutbox")
 
 	// The remaining texts are complete sentences.
@@ -173,18 +173,18 @@ func (p *plan) validate(router Config) []error {
 	// These errors arose earlier, in Parallel and while the subscriber was inspected, where they could not be returned.
 	v.Add(spec.parallelErr)
 	v.Add(p.transport.Err)
-	v.Check(cfg.EnableInbox == On && router.Inbox == nil,
+	v.AddIf(cfg.EnableInbox == On && router.Inbox == nil,
 		"EnableInbox is on, but Config.Inbox is nil; pass inboxstore.New(work)")
-	v.Check(cfg.EnableOutbox == On && router.Outbox == nil,
+	v.AddIf(cfg.EnableOutbox == On && router.Outbox == nil,
 		"EnableOutbox is on, but Config.Outbox is nil; pass outboxstore.New(work)")
 
 	// A handler that receives messages from the inbox tables has queues that are named after its consumer, so the name
 	// must be valid for a queue.
 	problem := rowformat.ConsumerProblem(p.consumer)
-	v.Check(p.receivesStored && problem != "",
+	v.AddIf(p.receivesStored && problem != "",
 		"the consumer name %s; set SubscriberConfig.Consumer to a valid name", problem)
 
-	v.Isolation("Isolation", cfg.Isolation, router.UnitOfWork)
+	v.CheckIsolation("Isolation", cfg.Isolation, router.UnitOfWork)
 	validateAcceptWarnings(&v, "SubscriberConfig.AcceptWarnings", cfg.AcceptWarnings)
 	p.validateMode(&v)
 	p.validateThrottled(&v)
@@ -204,32 +204,32 @@ func (p *plan) validateMode(v *pipeline.Problems) {
 	if batch {
 		v.Add(middleware.BatchConfig{MaxMessages: p.spec.batch.MaxMessages, Wait: p.spec.batch.Wait}.Validate())
 	}
-	v.Check(cfg.Mode < Transactional || cfg.Mode > Leased,
+	v.AddIf(cfg.Mode < Transactional || cfg.Mode > Leased,
 		"Mode must be router.Transactional or router.Leased, got %d", int(cfg.Mode))
-	v.Check(cfg.Lease != 0 && cfg.Lease < inboxstore.MinLease,
+	v.AddIf(cfg.Lease != 0 && cfg.Lease < inboxstore.MinLease,
 		"Lease must be at least %s, got %s; use 0 for the default", inboxstore.MinLease, cfg.Lease)
-	v.Check(cfg.Batch < 0 || cfg.Batch > inboxstore.MaxBatch,
+	v.AddIf(cfg.Batch < 0 || cfg.Batch > inboxstore.MaxBatch,
 		"Batch must be between 1 and %d, got %d; use 0 for the default", inboxstore.MaxBatch, cfg.Batch)
 
-	v.Check(batch && joins,
+	v.AddIf(batch && joins,
 		"a batch handler cannot use Joiner, because each batch runs in a new transaction; remove Joiner, or use a single-message handler")
 
-	v.Check(shares && batch,
+	v.AddIf(shares && batch,
 		"a batch handler cannot use SubscriberConfig.Batch; set BatchConfig.MaxMessages instead")
-	v.Check(shares && leased,
+	v.AddIf(shares && leased,
 		"Batch cannot be used in leased mode, which has no transaction to share; remove Batch or Mode")
-	v.Check(shares && joins,
+	v.AddIf(shares && joins,
 		"Joiner and Batch cannot be combined, because Joiner runs the handler in the subscriber's transaction, and Batch needs to begin one for several messages; remove Joiner or Batch")
-	v.Check(shares && p.retry.CountBeforeStart,
+	v.AddIf(shares && p.retry.CountBeforeStart,
 		"Retry.CountBeforeStart and Batch cannot be combined, because a crash would count against every message in the shared transaction; remove either setting")
 
-	v.Check(leased && !p.hasInbox,
+	v.AddIf(leased && !p.hasInbox,
 		"leased mode requires an inbox to store the lease; set Config.Inbox and EnableInbox")
-	v.Check(leased && joins,
+	v.AddIf(leased && joins,
 		"Joiner cannot be used in leased mode, which runs the handler without a transaction; remove Joiner or Mode")
-	v.Check(leased && cfg.Isolation != 0,
+	v.AddIf(leased && cfg.Isolation != 0,
 		"Isolation cannot be used in leased mode, which runs the handler without a transaction; remove Isolation, and pass uow.At to the handler's own work.Do")
-	v.Check(leased && batch,
+	v.AddIf(leased && batch,
 		"a batch handler cannot use leased mode, because each batch runs in a transaction; use a single-message handler")
 }
 
@@ -241,11 +241,11 @@ func (p *plan) validateMode(v *pipeline.Problems) {
 func (p *plan) validateRetry(v *pipeline.Problems, router Config) {
 	cfg := p.spec.cfg
 	p.retry.validate(v, "SubscriberConfig.Retry", router.Retention)
-	v.Check(cfg.Ordered == On && cfg.Retry.Aside == On && cfg.OrderingKey == nil,
+	v.AddIf(cfg.Ordered == On && cfg.Retry.Aside == On && cfg.OrderingKey == nil,
 		"SubscriberConfig.Ordered and Retry.Aside are both on, but Aside moves a failed message to the retry queue, so later messages overtake it; remove either setting, or set OrderingKey")
 
 	requireInbox := func(setting string) {
-		v.Check(!p.hasInbox,
+		v.AddIf(!p.hasInbox,
 			"SubscriberConfig.%[1]s requires an inbox, but this handler has none; set Config.Inbox and EnableInbox, or remove %[1]s",
 			setting)
 	}
@@ -256,10 +256,10 @@ func (p *plan) validateRetry(v *pipeline.Problems, router Config) {
 	// retry policy for messages from the inbox tables.
 	requireRetryQueue := func(setting string) {
 		requireInbox(setting)
-		v.Check(p.hasInbox && acceptedOff,
+		v.AddIf(p.hasInbox && acceptedOff,
 			"SubscriberConfig.%[1]s is set, but EnableAccepted is off, so messages in the retry queue would never be delivered; turn EnableAccepted on, or remove %[1]s",
 			setting)
-		v.Check(p.hasInbox && !acceptedOff && len(p.storedPolicy.Pauses) == 0,
+		v.AddIf(p.hasInbox && !acceptedOff && len(p.storedPolicy.Pauses) == 0,
 			"SubscriberConfig.%[1]s requires a backoff schedule, but an empty Retry.Pauses or a Retry.MaxAttempts without Retry.Pauses has turned backoff off; set Retry.Pauses to a list of delays, or remove %[1]s",
 			setting)
 	}

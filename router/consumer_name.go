@@ -44,7 +44,7 @@ func (r *Router) recordOrDeferName(ctx context.Context, h *handler) error {
 	ctx, cancel := r.startupQueryContext(ctx)
 	defer cancel()
 
-	h.nameDeferred = !r.warningPolicy.Started() && h.hasNewName(ctx)
+	h.nameDeferred = !r.warningPolicy.StartupEnded() && h.hasNewName(ctx)
 	if h.nameDeferred {
 		r.mu.Lock()
 		defer r.mu.Unlock()

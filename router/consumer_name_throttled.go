@@ -136,7 +136,7 @@ func (s handlerSpec) throttledConsumer() string {
 // shows only that the message was stored, and does not make the message a duplicate.
 func (f *formerNameLookup) mayBeIntakeOf(ctx context.Context, key inbox.Key) (bool, error) {
 	// A stored message normally names the intake that has stored it.
-	if d := delivery.In(ctx); d != nil && d.Stored != nil && d.Stored.Intake != nil {
+	if d := delivery.FromContext(ctx); d != nil && d.Stored != nil && d.Stored.Intake != nil {
 		return d.Stored.Intake.Consumer == f.former, nil
 	}
 

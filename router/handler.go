@@ -138,7 +138,7 @@ func (h *handler) resolvePlan(ctx context.Context, spec handlerSpec) (err error)
 
 	// Several subscriptions to a queue compete for its messages, so a key's order is kept only if there is exactly
 	// one. The subscriber of package kafka, for which Records is set, always keeps that order.
-	p.ordersByKey = p.transport.Records || h.keyOrderedSubscriptions.Load() == 1
+	p.ordersByKey = p.transport.OrdersRecordsByKey || h.keyOrderedSubscriptions.Load() == 1
 
 	// The name that resolve takes for a throttled consumer's former name can be that of its intake instead. Only the
 	// inbox's rows can tell the two apart.
@@ -186,9 +186,9 @@ func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 
 	case p.usesRecordKeys():
 		// The message comes from Kafka, and its record's key is its ordering key.
-		hold := &delivery.In(msg.Context()).Hold
+		hold := &delivery.FromContext(msg.Context()).Ordering
 		policy.OrderingKey = hold.RecordKeys.Record
-		if hold.Unacked { // the message must not move to the retry queue
+		if hold.LeavesUnacked { // the message must not move to the retry queue
 			policy.Aside = false
 			policy.Crowded = nil
 		}

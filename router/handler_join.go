@@ -32,7 +32,7 @@ func (h *handler) mayJoin() bool {
 		return true
 	}
 
-	return p.hasInbox && p.mode == execTransactional && p.transport.Serial && h.concurrencyLimit() == 0
+	return p.hasInbox && p.mode == execTransactional && p.transport.DeliversSerially && h.concurrencyLimit() == 0
 }
 
 // joinOrHalt runs after a handler was interrupted for using its subscriber's transaction without joining it.
@@ -93,7 +93,7 @@ func (s *subscription) reportWrappedSQL(msg *message.Message) {
 	// A handler can publish to an in-process broker, which passes the message's context on to this handler. The
 	// context then has the first handler's delivery, and the transaction belongs to that handler's subscriber, not to
 	// ours.
-	if delivery.In(msg.Context()) != delivery.In(s.ctx) {
+	if delivery.FromContext(msg.Context()) != delivery.FromContext(s.ctx) {
 		return
 	}
 
@@ -118,9 +118,9 @@ func (s *subscription) reportUnreadableContextValues(msg *message.Message) {
 
 	// The router may no longer recognize watermill-sql's transaction in a context. From now on, reading any context
 	// value of watermill-sql counts as a use of that transaction.
-	s.subscriberTx.Unreadable.Store(true)
+	s.subscriberTx.TxTypeUnknown.Store(true)
 
-	line := transport.Unreadable(cause,
+	line := transport.UnreadableWarning(cause,
 		"A failed message stays unacked during its backoff. Without a Joiner, a handler stops if it reads watermill-sql's transaction.")
 	if err := s.reportRisk(line, msg); err != nil {
 		// haltForMissingJoiner would log that the handler needs a Joiner, which is not the cause here.
@@ -131,7 +131,7 @@ func (s *subscription) reportUnreadableContextValues(msg *message.Message) {
 // warnOfMissingSubscriberTx logs once if a handler without a Joiner looks for watermill-sql's transaction in
 // a stored message, which has none. It implements [pipeline.SubscriberTx.OnMissing].
 func (h *handler) warnOfMissingSubscriberTx(ctx context.Context) {
-	if h.plan.transport.Serial && h.plan.spec.cfg.Joiner == nil && delivery.RouteIn(ctx).FromInbox {
+	if h.plan.transport.DeliversSerially && h.plan.spec.cfg.Joiner == nil && delivery.RouteIn(ctx).FromInbox {
 		h.logStoredNeedsJoinerOnce.Do(func() {
 			logStoredMessageNeedsJoiner.Log(h.router.logger, uow.ErrNoTransaction, h.logFields())
 		})
@@ -154,7 +154,7 @@ func (p *plan) chooseIsolation(work *uow.UnitOfWork) sql.IsolationLevel {
 	}
 
 	// Stepwise identifies MySQL, where the library does not support Repeatable Read; see
-	// [pipeline.Problems.Isolation]. Serializable is the next level that is not weaker than the subscriber's.
+	// [pipeline.Problems.CheckIsolation]. Serializable is the next level that is not weaker than the subscriber's.
 	if work.Dialect().Stepwise() {
 		return sql.LevelSerializable
 	}

@@ -102,9 +102,9 @@ func (l *limiter) stage(next message.HandlerFunc) message.HandlerFunc {
 		// if the wait has used up much of the time. Start records that the handler begins, which ends the period in
 		// which the message can be canceled. If Start fails, the handler must not run.
 		if s := delivery.StoredOf(msg); s != nil {
-			s.Waited.Add(int64(time.Since(began)))
-			if s.Start != nil {
-				if err := s.Start(); err != nil {
+			s.InFlightWait.Add(int64(time.Since(began)))
+			if s.RecordStart != nil {
+				if err := s.RecordStart(); err != nil {
 					return nil, fmt.Errorf("%w before the handler started: %w", inbox.ErrInterrupted, err)
 				}
 			}

@@ -34,8 +34,8 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 
 	s = pipeline.Stages{
 		Application: pipeline.Application{
-			None:  !introspect.HasMiddlewares(embeddedRouter(h.router), p.spec.name),
-			Probe: p.spec.cfg.ProbeMiddlewares,
+			HasNoMiddlewares: !introspect.HasMiddlewares(embeddedRouter(h.router), p.spec.name),
+			ProbeMiddlewares: p.spec.cfg.ProbeMiddlewares,
 		},
 		CustomID:    p.spec.cfg.MessageID != nil,
 		Redelivered: p.spec.cfg.Redelivered,
@@ -100,7 +100,7 @@ func (p *plan) immediateRetryConfig() middleware.RetryConfig {
 // addRequeueStages sets how and when the stages return a failed message to the broker's queue.
 func (h *handler) addRequeueStages(s *pipeline.Stages) {
 	p := &h.plan
-	s.Redelivery = h.localRedelivery()
+	s.Rerun = h.localRedelivery()
 
 	// If the subscriber cannot requeue a single message, closing its connection makes the broker requeue all unacked
 	// ones.
@@ -112,7 +112,7 @@ func (h *handler) addRequeueStages(s *pipeline.Stages) {
 	// A nack that dead-letters the message is acceptable if the router does not back off, because the broker then
 	// handles failed messages. A router that backs off nacks a held message at the hold limit, and the next delivery
 	// waits out the rest of the backoff. That nack must not dead-letter the message before its retry.
-	nackMayLoseMessage := p.transport.Discards
+	nackMayLoseMessage := p.transport.NackMayLoseMessage
 	nackWouldCancelRetry := p.backsOff() && p.nackRemovesMessage()
 	s.RequeueAll = nackMayLoseMessage || nackWouldCancelRetry
 }
@@ -126,10 +126,10 @@ func (h *handler) addSubscriberTxStages(s *pipeline.Stages) {
 	h.subscriberTx.OnMissing = h.warnOfMissingSubscriberTx
 
 	if h.mayJoin() {
-		s.Abandoned = middleware.Abandoned
+		s.AckAfterJoinedRollback = middleware.Abandoned
 	}
 
-	contextMayCarryTx := !p.transport.PlainContext
+	contextMayCarryTx := !p.transport.LacksForeignContextValues
 	if p.hasInbox && contextMayCarryTx {
 		s.SubscriberTx = &h.subscriberTx
 	}
@@ -167,7 +167,7 @@ func (h *handler) detectUnpublishableOutput(decorated *message.Publisher) {
 	case p.spec.addedThroughRouter && !introspect.IsNil(p.spec.publisher):
 		// The handler is known to have a publisher.
 
-	case s.Application.None && p.hasOutbox:
+	case s.Application.HasNoMiddlewares && p.hasOutbox:
 		// The outbox takes the handler's messages, and no middleware can add any.
 
 	case !isNoPublisher(*decorated):
@@ -175,12 +175,12 @@ func (h *handler) detectUnpublishableOutput(decorated *message.Publisher) {
 		// wrapped the placeholder, or the handler was added to Watermill's router directly, with its own publisher.
 		// Either may publish or consume the messages, so only the result of Publish shows the problem.
 		s.Unpublishable = new(pipeline.Unpublishable)
-		*decorated = s.Unpublishable.Watch(*decorated, p.spec.publisher)
+		*decorated = s.Unpublishable.WrapPublisher(*decorated, p.spec.publisher)
 
-	case s.Application.None:
+	case s.Application.HasNoMiddlewares:
 		// There is no publisher, decorator or middleware that could consume the messages, so the delivery can fail
 		// before its commit.
-		s.RefuseOutput = pipeline.RejectUnpublishable
+		s.RejectOutput = pipeline.RejectUnpublishable
 
 	default:
 		// A middleware may consume or add messages after the commit.
@@ -212,7 +212,7 @@ func (h *handler) addTransactionStages(s *pipeline.Stages) {
 	// Without an outbox, a crash after the commit would lose the returned messages, because the inbox
 	// skips the redelivery.
 	if p.hasInbox && !p.hasOutbox && !cfg.AcceptOutputLoss {
-		s.RefuseOutput = middleware.RefuseOutput
+		s.RejectOutput = middleware.RefuseOutput
 	}
 
 	if p.hasOutbox {
@@ -276,10 +276,10 @@ func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
 		if err := h.stages.Pause.Check(ctx, messages[0]); err != nil {
 			// This error leaves through the batch function, like the application's errors. Excuse marks it as the
 			// library's, so that a pause does not count as a failed attempt.
-			return nil, pipeline.Excuse(err)
+			return nil, pipeline.MarkAsLibraryError(err)
 		}
 
-		if err := h.subscriberTx.Check(messages[0].Context()); err != nil {
+		if err := h.subscriberTx.Interruption(messages[0].Context()); err != nil {
 			return nil, err
 		}
 
@@ -287,7 +287,7 @@ func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
 
 		// fn may have used the subscriber's transaction of any message. That error replaces fn's own.
 		for _, msg := range messages {
-			if txErr := h.subscriberTx.Check(msg.Context()); txErr != nil {
+			if txErr := h.subscriberTx.Interruption(msg.Context()); txErr != nil {
 				err = txErr
 			}
 		}
@@ -315,7 +315,7 @@ func (h *handler) stores() (store Inbox, outbox Outbox) {
 
 // consumerOf returns the name under which msg is deduplicated. A stored message keeps the consumer of its row.
 func (h *handler) consumerOf(msg *message.Message) string {
-	return delivery.Consumer(msg, h.plan.consumer)
+	return delivery.StoredConsumerOr(msg, h.plan.consumer)
 }
 
 // inboxConfig returns the settings with which the stages identify a message, log and record metrics.

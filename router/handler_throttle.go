@@ -34,7 +34,7 @@ func (s *subscription) registerThrottled(consumer string) (throttled.Router, boo
 	accepted := cfg.Accepted
 	accepted.Logger = spec.cfg.warningPolicy(s.router.warningPolicy).Attach(accepted.Logger)
 
-	return throttled.Router{Work: cfg.UnitOfWork, Accepted: accepted, Started: s.deliveryAllowed}, true
+	return throttled.Router{Work: cfg.UnitOfWork, Accepted: accepted, DeliveryAllowed: s.deliveryAllowed}, true
 }
 
 // validateThrottled rejects the settings that would break a throttled consumer's limits, or have no effect on it.
@@ -48,27 +48,27 @@ func (p *plan) validateThrottled(v *pipeline.Problems) {
 		return
 	}
 
-	v.Check(!p.hasInbox,
+	v.AddIf(!p.hasInbox,
 		"a throttled handler requires an inbox; set Config.Inbox, and do not turn EnableInbox off")
-	v.Check(cfg.Consumer != spec.throttledName,
+	v.AddIf(cfg.Consumer != spec.throttledName,
 		"SubscriberConfig.Consumer is %q, but throttle.Config.Consumer is %q; remove SubscriberConfig.Consumer",
 		cfg.Consumer, spec.throttledName)
 
 	// These settings would start the handler more often than the throttle allows.
-	v.Check(p.retry.Tries > 1,
+	v.AddIf(p.retry.Tries > 1,
 		"Retry.Tries is %d, but immediate retries would exceed the throttle's rate; remove Retry.Tries, and use Retry.Pauses",
 		p.retry.Tries)
-	v.Check(cfg.Batch > 1 || spec.batch != nil,
+	v.AddIf(cfg.Batch > 1 || spec.batch != nil,
 		"a throttled handler cannot use Batch or be a batch handler, because rerunning a failed batch would exceed the rate; handle single messages")
-	v.Check(spec.inFlight.parallel > 0,
+	v.AddIf(spec.inFlight.parallel > 0,
 		"a throttled handler cannot use Parallel; set throttle.Config.Workers instead")
 
 	// These settings apply only to a broker's messages, and a throttled handler receives stored ones.
-	v.Check(cfg.Lease != 0,
+	v.AddIf(cfg.Lease != 0,
 		"SubscriberConfig.Lease has no effect on a throttled handler; set Config.Accepted.Lease instead")
-	v.Check(cfg.MessageID != nil || cfg.IdempotencyKey != nil,
+	v.AddIf(cfg.MessageID != nil || cfg.IdempotencyKey != nil,
 		"MessageID and IdempotencyKey have no effect on a throttled handler; set them on the subscriber of throttle.Intake, or in the accepted envelope")
-	v.Check(cfg.OrderingKey != nil || cfg.Ordered == On,
+	v.AddIf(cfg.OrderingKey != nil || cfg.Ordered == On,
 		"OrderingKey and Ordered have no effect on a throttled handler; set Envelope.OrderingKey in throttle.Intake or Accept")
 }
 

@@ -32,8 +32,8 @@ func (h *handler) rejectUnreadable(next message.HandlerFunc) message.HandlerFunc
 		unread := delivery.UnreadableIn(msg.Context())
 		if unread == nil {
 			// decodeAgain sets this error if a replayed message is still unreadable.
-			if stored := delivery.StoredOf(msg); stored != nil && stored.Unreadable != nil {
-				return nil, middleware.Permanent(stored.Unreadable)
+			if stored := delivery.StoredOf(msg); stored != nil && stored.DecodeErr != nil {
+				return nil, middleware.Permanent(stored.DecodeErr)
 			}
 			return next(msg)
 		}
@@ -42,7 +42,7 @@ func (h *handler) rejectUnreadable(next message.HandlerFunc) message.HandlerFunc
 		if !h.plan.hasInbox && h.plan.onFailure != failTopic {
 			unread.Reject()
 			remedy = "the handler has no inbox or dead-letter topic, so the message is rejected: it goes to the queue's dead-letter exchange, or is lost if there is none"
-			if h.plan.transport.Records {
+			if h.plan.transport.OrdersRecordsByKey {
 				remedy = "the handler has no inbox or dead-letter topic, so the message is retried and blocks its key"
 			}
 		}
@@ -74,7 +74,7 @@ func addUnreadMetadata(ctx context.Context) {
 		return
 	}
 
-	original := &delivery.In(ctx).Original
+	original := &delivery.FromContext(ctx).Original
 	metadata := message.Metadata{}
 	maps.Copy(metadata, original.Metadata)
 	metadata[metadataUnread] = cmp.Or(unread.Original, "unknown") // decodeAgain ignores an empty value
@@ -91,19 +91,19 @@ func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 
 	decode := h.decoder.Load()
 	if decode == nil {
-		stored.Unreadable = errors.New("router: the message was stored undecoded, and the handler's current subscriber cannot decode stored messages; publish the message again")
+		stored.DecodeErr = errors.New("router: the message was stored undecoded, and the handler's current subscriber cannot decode stored messages; publish the message again")
 		return
 	}
 
 	defer func() {
 		if p := recover(); p != nil {
-			stored.Unreadable = fmt.Errorf("router: the subscriber's marshaler panicked: %v", p)
+			stored.DecodeErr = fmt.Errorf("router: the subscriber's marshaler panicked: %v", p)
 		}
 	}()
 
 	again, err := (*decode)(msg.Payload, msg.Metadata[metadataUnread])
 	if err != nil {
-		stored.Unreadable = fmt.Errorf("router: the subscriber's marshaler still cannot read the message: %w; fix the marshaler, then replay the message", err)
+		stored.DecodeErr = fmt.Errorf("router: the subscriber's marshaler still cannot read the message: %w; fix the marshaler, then replay the message", err)
 		return
 	}
 
@@ -113,7 +113,7 @@ func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 
 	// The delivery keeps the decoded payload. It is a copy, because a middleware can modify msg.Payload, and it is
 	// not nil even if the payload is empty.
-	stored.Decoded = append([]byte{}, again.Payload...)
+	stored.DecodedPayload = append([]byte{}, again.Payload...)
 
 	// The row's ID was generated, so the message must now be deduplicated by its decoded ID, and it has not passed
 	// the subscriber decorators yet. Rows written by earlier releases lack these two flags.

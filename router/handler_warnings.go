@@ -46,7 +46,7 @@ func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc 
 	return func(msg *message.Message) ([]*message.Message, error) {
 		// Read the context before next runs, because a middleware can replace it.
 		ctx := msg.Context()
-		d := delivery.In(ctx)
+		d := delivery.FromContext(ctx)
 
 		produced, err := next(msg)
 
@@ -94,7 +94,7 @@ func (h *handler) reportDroppedError(ctx context.Context, msg *message.Message, 
 	}
 
 	// The handler has used its subscriber's transaction without joining it, so the message is redelivered.
-	if h.subscriberTx.Check(ctx) != nil {
+	if h.subscriberTx.Interruption(ctx) != nil {
 		return nil
 	}
 
@@ -250,7 +250,7 @@ func (h *handler) warnOfOutputMiddlewares() {
 
 	names, err := introspect.CustomMiddlewares(embeddedRouter(h.router), h.plan.spec.name, message.NewRouter)
 	if err != nil {
-		line := transport.Unreadable(err, "A middleware may expect the handler's returned messages, which it does not receive.")
+		line := transport.UnreadableWarning(err, "A middleware may expect the handler's returned messages, which it does not receive.")
 		line.Log(h.startupLogger(), h.logFields())
 	}
 	if len(names) > 0 {

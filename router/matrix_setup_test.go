@@ -50,7 +50,7 @@ type partitioned struct {
 }
 
 func (b *partitioned) String() string             { return b.name }
-func (b *partitioned) Unwrap() message.Subscriber { return transport.Named(b.name) }
+func (b *partitioned) Unwrap() message.Subscriber { return transport.NamedSubscriber(b.name) }
 func (*partitioned) Close() error                 { return nil }
 
 func (b *partitioned) answers() string {

@@ -45,7 +45,7 @@ func (r *Router) watchPauses(ctx context.Context) error {
 		}
 
 		for consumer := range logged {
-			if !now.Has(consumer) {
+			if !now.IsPaused(consumer) {
 				delete(logged, consumer)
 				logConsumerUnpaused.Log(r.logger, watermill.LogFields{"consumer": consumer})
 			}
@@ -61,7 +61,7 @@ func (r *Router) refreshPauses(ctx context.Context) *pauses.Snapshot {
 	ctx, cancel := context.WithTimeout(ctx, startupQueryTimeout)
 	defer cancel()
 
-	now, _ := r.store.pauses.Current(ctx)
+	now, _ := r.store.pauses.FreshSnapshot(ctx)
 	return now
 }
 
@@ -69,7 +69,7 @@ func (r *Router) refreshPauses(ctx context.Context) *pauses.Snapshot {
 // former name to the new one. The cache of pauses does not have that copy yet, so the handler would run although it is
 // paused. If the former name is paused, expirePausesAfterRename therefore expires the cache, and logs a warning.
 func (r *Router) expirePausesAfterRename(consumer, former string) {
-	if cache := r.store.pauses; cache != nil && cache.Last().Has(former) {
+	if cache := r.store.pauses; cache != nil && cache.Last().IsPaused(former) {
 		cache.Expire()
 		logFormerNamePaused.Log(r.logger, watermill.LogFields{"consumer": consumer, "former": former})
 	}
@@ -104,7 +104,7 @@ func (h *handler) Paused() bool {
 		return false
 	}
 
-	paused, _ := cache.Verify(context.Background(), h.plan.name) // the delivery reports the error
+	paused, _ := cache.PausedInTransaction(context.Background(), h.plan.name) // the delivery reports the error
 	return paused
 }
 
@@ -127,7 +127,7 @@ func (h *handler) pauseStages() *pipeline.Pause {
 // consumerForPause returns the consumer whose pause applies to msg. A pause of the plan's consumer stops
 // the whole handler, even if its subscriber delivers the stored messages of other consumers.
 func (h *handler) consumerForPause(msg *message.Message) string {
-	if h.router.store.pauses.Last().Has(h.plan.name) {
+	if h.router.store.pauses.Last().IsPaused(h.plan.name) {
 		return h.plan.name
 	}
 	return h.consumerOf(msg)
@@ -141,25 +141,25 @@ func (h *handler) consumerForPause(msg *message.Message) string {
 // Otherwise the message is stored if that keeps its order, or is held without a limit where possible.
 func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 	p := &h.plan
-	d := delivery.In(msg.Context())
+	d := delivery.FromContext(msg.Context())
 	hasRetryQueue := p.hasInbox && !h.router.store.noRetryQueue
 
 	// A log, such as Kafka or watermill-sql, has no delivery limit, so holding and nacking its messages is safe. A
 	// partition in the message's context reveals Kafka even if a wrapper hides the subscriber's type.
 	_, partitioned := introspect.Partition(d.Context)
 	plan := pipeline.PausePlan{
-		Hold: cmp.Or(p.transport.HoldLimit, transport.ShortHold),
-		Safe: partitioned || p.transport.KeepsBacklog(),
+		HoldLimit:            cmp.Or(p.transport.HoldLimit, transport.ShortHoldLimit),
+		BrokerRetainsMessage: partitioned || p.transport.KeepsBacklog(),
 	}
 
 	// With a Joiner, the handler joins a transaction that the subscriber has begun for the message. That transaction
 	// stays open while the message is held, so the hold must be short.
 	if p.spec.cfg.Joiner != nil {
-		plan.Hold = min(plan.Hold, transport.TransactionHold)
-	} else if !plan.Safe && p.receivesStored && hasRetryQueue {
+		plan.HoldLimit = min(plan.HoldLimit, transport.TransactionHoldLimit)
+	} else if !plan.BrokerRetainsMessage && p.receivesStored && hasRetryQueue {
 		// A subscriber can add context values that are lost when the message is stored. The handler could fail
 		// without them, so such a message is held instead.
-		plan.Store = h.storingKeepsOrder(msg, d.Hold) && !introspect.HasOwnValues(d.Context, d.Subscription)
+		plan.Store = h.storingKeepsOrder(msg, d.Ordering) && !introspect.HasOwnValues(d.Context, d.Subscription)
 	}
 
 	const unlimited = 0
@@ -170,20 +170,20 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 		// The subscriber can requeue a message without dead-lettering it, as package rabbitmq does. If it also stops
 		// consuming during the pause, the requeued message stays in its queue, and is not nacked repeatedly. With
 		// InFlight 1, each replica can still store one more message before it stops.
-		if suspension != nil && suspension.Safe {
-			plan.Safe = true
+		if suspension != nil && suspension.RetainsBacklog {
+			plan.BrokerRetainsMessage = true
 		}
 
 	case p.nackRemovesMessage():
 		// Any nack would discard the message, so the hold has no limit. watermill-amqp still nacks an unsettled
 		// message when it closes, so the message must be stored before that.
-		plan.Hold = unlimited
+		plan.HoldLimit = unlimited
 		plan.StoreBeforeNack = hasRetryQueue
 
-	case !plan.Safe && p.hasInbox && p.spec.cfg.Joiner == nil && p.transport.AckDeadline == 0:
+	case !plan.BrokerRetainsMessage && p.hasInbox && p.spec.cfg.Joiner == nil && p.transport.AckDeadline == 0:
 		// Each nack could count toward a delivery limit, and no known ack deadline requires one, so the message is
 		// never nacked. If the broker has a deadline after all and redelivers it, the inbox skips the duplicate.
-		plan.Hold = unlimited
+		plan.HoldLimit = unlimited
 	}
 
 	return plan
@@ -194,20 +194,20 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 //
 // hold is the delivery's setting for the backoff of an ordered subscription. Its Key is the ordering key that the
 // router generates for a partition or topic, and its Unacked keeps messages in the broker instead of storing them.
-func (h *handler) storingKeepsOrder(msg *message.Message, hold delivery.Hold) bool {
+func (h *handler) storingKeepsOrder(msg *message.Message, hold delivery.OrderingPlan) bool {
 	p := &h.plan
 	switch {
 	case p.ordersByKey: // later messages with its key queue behind it
 		return true
 	case h.retryPolicy(msg).Aside: // a failure would store it too
 		return true
-	case hold.Key != "" && !hold.Unacked: // later messages queue behind its generated key
+	case hold.DefaultKey != "" && !hold.LeavesUnacked: // later messages queue behind its generated key
 		return true
 	case p.onBackoff == failHold: // ordering matters, and no key would keep later messages behind it
 		return false
 	case p.ordering == transport.Unknown:
 		// A wrapper hides the ordering. Flat or Concurrent then indicates an unordered subscriber inside it.
-		return p.transport.Flat || p.transport.Concurrent
+		return p.transport.IsSingleSequence || p.transport.Concurrent
 	default:
 		return p.ordering == transport.Unordered
 	}
@@ -236,9 +236,9 @@ func (s *subscription) offerSuspension() (paused func() bool) {
 		case len(now.Names) == 0:
 			return false
 		case s.planResolved.Load():
-			return now.Has(s.plan.name)
+			return now.IsPaused(s.plan.name)
 		case named:
-			return now.Has(expected)
+			return now.IsPaused(expected)
 		}
 
 		// A handler that was added to the embedded Watermill router has no known name until Subscribe has returned.

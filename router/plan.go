@@ -143,7 +143,7 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 
 	// A subscriber that reads the inbox needs no second subscription to it.
 	noStored := whyNoStoredMessages(cfg, store, spec)
-	p.receivesStored = p.hasInbox && noStored == "" && !traits.Inbox
+	p.receivesStored = p.hasInbox && noStored == "" && !traits.ReadsInbox
 
 	p.onBackoff, p.reasons.onFailure = p.chooseBackoffStrategy(noStored)
 	p.storesKeyedFailures = p.retry.Aside != Off
@@ -208,7 +208,7 @@ func whyNoStoredMessages(cfg Config, store storeFeatures, spec handlerSpec) stri
 // decides if it is set, and otherwise the subscriber's ordering.
 func (p *plan) chooseBackoffStrategy(noStored string) (failureStrategy, string) {
 	switch {
-	case p.hasInbox && p.transport.Inbox:
+	case p.hasInbox && p.transport.ReadsInbox:
 		return failStore, "the subscriber reads from the inbox"
 	case p.transport.DeadLetters && !p.overridesBroker():
 		return failBroker, "the subscriber has NoRequeueOnNack, or a dead-letter exchange and a low x-delivery-limit"
@@ -220,7 +220,7 @@ func (p *plan) chooseBackoffStrategy(noStored string) (failureStrategy, string) 
 		return failStore, "Retry.Aside is on"
 	case p.retry.Aside == Off:
 		return failHold, "Retry.Aside is off"
-	case p.transport.Records && p.spec.cfg.Ordered != On:
+	case p.transport.OrdersRecordsByKey && p.spec.cfg.Ordered != On:
 		return failStore, "the subscriber orders by key"
 	case p.ordering == transport.Ordered:
 		return failHold, "the subscriber is ordered"
@@ -243,7 +243,7 @@ func (p *plan) ordersPartitions() bool {
 // case if failed records are stored, ordering matters, and the application has no OrderingKey function. Later records
 // with the key then queue behind a stored record.
 func (p *plan) usesRecordKeys() bool {
-	return p.transport.Records &&
+	return p.transport.OrdersRecordsByKey &&
 		p.spec.cfg.OrderingKey == nil &&
 		p.ordering == transport.Ordered &&
 		p.onBackoff == failStore
@@ -299,10 +299,10 @@ func (p *plan) setRetryPolicies(cfg Config) {
 	}
 
 	// Unlike holdLimit, this leaves an unknown limit at 0, which selects the default of RetryPolicy.Hold. With a
-	// Joiner, a held message keeps its subscriber's transaction open, so the limit is at most TransactionHold.
+	// Joiner, a held message keeps its subscriber's transaction open, so the limit is at most TransactionHoldLimit.
 	withBackoff.Hold = p.transport.HoldLimit
 	if p.spec.cfg.Joiner != nil {
-		withBackoff.Hold = min(cmp.Or(withBackoff.Hold, transport.TransactionHold), transport.TransactionHold)
+		withBackoff.Hold = min(cmp.Or(withBackoff.Hold, transport.TransactionHoldLimit), transport.TransactionHoldLimit)
 	}
 
 	withBackoff.Aside = p.onBackoff == failStore
@@ -333,9 +333,9 @@ func (p *plan) setRetryPolicies(cfg Config) {
 
 // holdLimit returns how long a message from the broker may stay unacked.
 func (p *plan) holdLimit() time.Duration {
-	limit := cmp.Or(p.transport.HoldLimit, transport.ShortHold)
+	limit := cmp.Or(p.transport.HoldLimit, transport.ShortHoldLimit)
 	if p.spec.cfg.Joiner != nil {
-		return min(limit, transport.TransactionHold)
+		return min(limit, transport.TransactionHoldLimit)
 	}
 	return limit
 }
@@ -347,13 +347,13 @@ func (s handlerSpec) subscriberTraits() transport.Traits {
 	// The subscriber has announced during Subscribe that it orders Kafka records by key. That holds even if a wrapper
 	// hides its type.
 	if s.recordSource != "" {
-		traits.OrderRecords()
+		traits.SetRecordOrderTraits()
 	}
 
 	// A throttled subscriber reads the inbox, even if a wrapper hides its type. The router must not
 	// add a second subscription to the inbox, which would ignore the throttle's limits.
 	if s.throttledName != "" {
-		traits.Inbox = true
+		traits.ReadsInbox = true
 	}
 
 	return traits

@@ -29,7 +29,7 @@ func (p *plan) logFields() watermill.LogFields {
 	// Show the policy for the messages that the handler's own subscriber delivers.
 	policy := p.brokerPolicy
 	backoffReason := p.reasons.backoff
-	if p.transport.Inbox {
+	if p.transport.ReadsInbox {
 		policy = p.storedPolicy
 		if p.usesAcceptedBackoff() {
 			policy.Pauses = p.acceptedBackoff
@@ -52,7 +52,7 @@ func (p *plan) logFields() watermill.LogFields {
 		"subscriber":        p.transport.Name,
 		"mode":              string(p.mode),
 		"concurrency":       concurrency,
-		"stored_messages":   p.receivesStored || p.transport.Inbox,
+		"stored_messages":   p.receivesStored || p.transport.ReadsInbox,
 		"inbox":             p.hasInbox,
 		"inbox_reason":      p.reasons.inbox,
 		"outbox":            p.hasOutbox,
@@ -77,13 +77,13 @@ func (p *plan) logFields() watermill.LogFields {
 	// p.ordering cannot express an order per key, so these cases replace it. Records identifies package kafka. The
 	// last case is package rabbitmq.
 	switch {
-	case p.transport.Records && p.spec.cfg.OrderingKey != nil:
+	case p.transport.OrdersRecordsByKey && p.spec.cfg.OrderingKey != nil:
 		fields["ordering"] = "by_key"
 		fields["ordering_reason"] = "SubscriberConfig.OrderingKey"
-	case p.transport.Records && p.ordering == transport.Ordered && !p.ordersPartitions():
+	case p.transport.OrdersRecordsByKey && p.ordering == transport.Ordered && !p.ordersPartitions():
 		fields["ordering"] = "by_key"
 		fields["ordering_reason"] = "the record's key"
-	case p.ordersByKey && !p.transport.Records:
+	case p.ordersByKey && !p.transport.OrdersRecordsByKey:
 		fields["ordering"] = "by_key"
 		fields["ordering_reason"] = "SubscriberConfig.OrderingKey, if the queue has only one active consumer"
 	}
@@ -93,7 +93,7 @@ func (p *plan) logFields() watermill.LogFields {
 		fields["backoff_reason"] = backoffReason
 	}
 
-	if p.usesAcceptedBackoff() && !p.transport.Inbox {
+	if p.usesAcceptedBackoff() && !p.transport.ReadsInbox {
 		fields["accepted_backoff"] = fmt.Sprint(p.acceptedBackoff)
 	}
 
@@ -119,5 +119,5 @@ func (p *plan) describeMaxAttempts(policy middleware.RetryPolicy) string {
 // usesAcceptedBackoff reports whether the handler receives accepted messages, and retries them on the
 // schedule of Config.Accepted.
 func (p *plan) usesAcceptedBackoff() bool {
-	return p.acceptedBackoff != nil && (p.receivesStored || (p.hasInbox && p.transport.Inbox))
+	return p.acceptedBackoff != nil && (p.receivesStored || (p.hasInbox && p.transport.ReadsInbox))
 }

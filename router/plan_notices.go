@@ -59,7 +59,7 @@ func (p *plan) addInboxNotices(add addNotice, cfg Config, store storeFeatures) {
 	// These three warnings concern stored messages: the store cannot deliver them, EnableAccepted turns them off
 	// although Retry.Pauses needs them, or the store has no retry queue for them.
 	acceptedOff := cmp.Or(p.spec.cfg.EnableAccepted, cfg.EnableAccepted) == Off
-	if p.hasInbox && store.acceptor == nil && !acceptedOff && !p.transport.Inbox {
+	if p.hasInbox && store.acceptor == nil && !acceptedOff && !p.transport.ReadsInbox {
 		add(logNoStoredMessages, nil)
 	}
 	if p.onFailure == failNack && p.hasInbox && acceptedOff && len(p.retry.Pauses) > 0 {
@@ -101,14 +101,14 @@ func (p *plan) addOrderingNotices(add addNotice) {
 
 	// Concurrent deliveries lose the order, unless the broker (Grouped) or the subscriber (ordersByKey) keeps related
 	// messages in sequence.
-	if ordered && t.Concurrent && !t.Grouped && !p.ordersByKey {
+	if ordered && t.Concurrent && !t.OrdersMessageGroups && !p.ordersByKey {
 		add(logOrderedButConcurrent, nil)
 	}
 
 	// The subscriber of package kafka (Described) learns the handler's ordering from the context of Subscribe, and
 	// then reports that it orders records. If that report is missing, a wrapper has replaced the context, and the
 	// subscriber ignores the ordering settings.
-	missedHandshake := t.Described && !t.Records
+	missedHandshake := t.StatesOwnProperties && !t.OrdersRecordsByKey
 	if missedHandshake && (hasOrderingKey || p.ordersPartitions()) {
 		add(logOrderedButConcurrent, watermill.LogFields{
 			"remedy": "Let the subscriber's wrapper pass on the context of Subscribe, which carries the handler's ordering settings.",
@@ -118,7 +118,7 @@ func (p *plan) addOrderingNotices(add addNotice) {
 	// A subscriber that cannot requeue has its unacked messages stored at shutdown, where only an ordering key
 	// keeps their order. The router generates such a key only for a partition, or for a topic that is a single
 	// sequence.
-	hasAnyKey := t.Flat || t.Partitioned || hasOrderingKey
+	hasAnyKey := t.IsSingleSequence || t.Partitioned || hasOrderingKey
 	if p.hasInbox && ordered && t.CannotRequeue() && !hasAnyKey {
 		add(logOrderingKeyMissing, nil)
 	}
@@ -130,7 +130,7 @@ func (p *plan) addSubscriberNotices(add addNotice) {
 	parallel := p.spec.inFlight.parallel > 1
 
 	// router.Parallel opens only one subscription if several would disturb each other.
-	if t.OneSubscription && parallel {
+	if t.NeedsSingleSubscription && parallel {
 		add(logParallelIgnored, nil)
 	}
 
@@ -150,7 +150,7 @@ func (p *plan) addSubscriberNotices(add addNotice) {
 	}
 
 	// Parallel subscriptions of watermill-amqp compete for a queue's messages, which loses the order within a key.
-	if t.Competes && parallel && p.spec.cfg.OrderingKey != nil {
+	if t.HasCompetingConsumers && parallel && p.spec.cfg.OrderingKey != nil {
 		add(transport.LogCompetingConsumers, nil)
 	}
 
@@ -201,7 +201,7 @@ func (p *plan) addOutputNotices(add addNotice, cfg Config) {
 		add(logTopologyDiffers, nil)
 	}
 	if err != nil {
-		add(transport.Unreadable(err, "The publisher and the subscriber may use different topologies."), nil)
+		add(transport.UnreadableWarning(err, "The publisher and the subscriber may use different topologies."), nil)
 	}
 
 	if !p.hasOutbox {
@@ -285,13 +285,13 @@ func (p *plan) unpublishableFields() watermill.LogFields {
 // neither Ordered nor Retry.Aside. Moving a failed message to the retry queue could then reorder
 // messages unexpectedly, so the router logs a warning.
 func (p *plan) mayReorderByDefault() bool {
-	mayBeOrdered := !p.ordersByKey && p.transport.MayOrder && !p.transport.Inbox
+	mayBeOrdered := !p.ordersByKey && p.transport.MayOrder && !p.transport.ReadsInbox
 	usesDefaults := p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto
 	return mayBeOrdered && usesDefaults
 }
 
 func (p *plan) hasOneInFlightPerPartition() bool {
-	return p.transport.Partitioned || (p.transport.Records && p.ordersPartitions())
+	return p.transport.Partitioned || (p.transport.OrdersRecordsByKey && p.ordersPartitions())
 }
 
 // maxSubscriptions is the highest concurrency that a warning recommends. With watermill-amqp, each
@@ -321,7 +321,7 @@ func (p *plan) fewInFlightFields() watermill.LogFields {
 
 	var remedy string
 	switch {
-	case p.transport.Serial:
+	case p.transport.DeliversSerially:
 		remedy = "Set " + setting + " to 1, because watermill-sql delivers one message at a time, even with router.Parallel."
 	case p.transport.WrapsInFlight:
 		remedy = fmt.Sprintf("Set InFlight of the wrapped subscriber to %d, unless ordering matters.", enough)

@@ -41,7 +41,7 @@ func (s setup) resolve(t *testing.T) (plan, []string) {
 
 	cfg.setDefaults(watermill.NopLogger{})
 	if s.subscriber == nil {
-		s.subscriber = transport.Named("custom.Subscriber")
+		s.subscriber = transport.NamedSubscriber("custom.Subscriber")
 	}
 
 	spec := handlerSpec{name: "billing", topic: s.topic, batch: s.batch}
@@ -81,13 +81,13 @@ func (r rabbit) DeadLetters(int) bool { return r.deadLetters }
 func decorated(s message.Subscriber) message.Subscriber { return struct{ message.Subscriber }{s} }
 
 var (
-	kafka        = transport.Named("kafka.Subscriber")
-	amqp         = transport.Named("amqp.Subscriber")
-	sqs          = transport.Named("sqs.Subscriber")
-	sqlPubSub    = transport.Named("sql.Subscriber")
-	googlePubSub = transport.Named("googlecloud.Subscriber")
-	goChannel    = transport.Named("gochannel.GoChannel")
-	fromInbox    = transport.Named("inboxstore.Subscriber")
+	kafka        = transport.NamedSubscriber("kafka.Subscriber")
+	amqp         = transport.NamedSubscriber("amqp.Subscriber")
+	sqs          = transport.NamedSubscriber("sqs.Subscriber")
+	sqlPubSub    = transport.NamedSubscriber("sql.Subscriber")
+	googlePubSub = transport.NamedSubscriber("googlecloud.Subscriber")
+	goChannel    = transport.NamedSubscriber("gochannel.GoChannel")
+	fromInbox    = transport.NamedSubscriber("inboxstore.Subscriber")
 )
 
 // B6, A22: this table specifies what happens to a broker's message when its handler fails.
@@ -114,8 +114,8 @@ func TestB6_A22_ResolveFailure(t *testing.T) {
 		{"SQS FIFO", setup{subscriber: sqs, topic: "orders.fifo"}, failStore, defaults, "7", "SubscriberConfig.Ordered"},
 		{"SQS FIFO in parallel", setup{subscriber: Parallel(sqs, 3), topic: "orders.fifo"}, failStore, defaults, "7", "SubscriberConfig.Ordered"},
 		{"SQS FIFO in parallel and ordered", setup{subscriber: Parallel(sqs, 3), topic: "orders.fifo", own: SubscriberConfig{Ordered: On, OrderingKey: key}}, failHold, defaults, "7", ""},
-		{"SNS", setup{subscriber: transport.Named("sns.Subscriber")}, failStore, defaults, "7", ""},
-		{"SNS FIFO", setup{subscriber: transport.Named("sns.Subscriber"), topic: "orders.fifo"}, failStore, defaults, "7", "SubscriberConfig.Ordered"},
+		{"SNS", setup{subscriber: transport.NamedSubscriber("sns.Subscriber")}, failStore, defaults, "7", ""},
+		{"SNS FIFO", setup{subscriber: transport.NamedSubscriber("sns.Subscriber"), topic: "orders.fifo"}, failStore, defaults, "7", "SubscriberConfig.Ordered"},
 		{"decorated SQS", setup{subscriber: decorated(sqs)}, failHoldUntilConcurrent, defaults, "7", "blocks this queue"},
 		{"Google Pub/Sub in parallel", setup{subscriber: Parallel(googlePubSub, 8), own: SubscriberConfig{Ordered: On}}, failHold, defaults, "7", "MaxOutstandingMessages"},
 		{"Google Pub/Sub can have ordering keys", setup{subscriber: googlePubSub}, failStore, defaults, "7", "SubscriberConfig.Ordered"},

@@ -77,7 +77,7 @@ func (r Recurring) newSchedule() (*recurring.Schedule, error) {
 func (c Config) validateRecurring(p *pipeline.Problems) {
 	const maxQuoted = 100 // limits the length of a setting in an error text
 
-	p.Check(c.Outbox == nil && len(c.Recurring) > 0,
+	p.AddIf(c.Outbox == nil && len(c.Recurring) > 0,
 		"Recurring is set, but Outbox is nil, and recurring messages are sent through the outbox; pass outboxstore.New(work)")
 
 	indexByName := map[string]int{}
@@ -85,24 +85,24 @@ func (c Config) validateRecurring(p *pipeline.Problems) {
 		field := fmt.Sprintf("Recurring[%d]", i)
 
 		s, err := r.newSchedule()
-		p.Check(err != nil, "%s.Cron %q %w", field, inbox.Clean(r.Cron, maxQuoted), err)
+		p.AddIf(err != nil, "%s.Cron %q %w", field, inbox.Clean(r.Cron, maxQuoted), err)
 
 		nameProblem := inbox.TextFault(s.Name, inbox.MaxID/2)
-		p.Check(nameProblem != "",
+		p.AddIf(nameProblem != "",
 			"%s.Name %s; use a short name, such as \"nightly-report\"", field, nameProblem)
-		p.Check(s.Name == "",
+		p.AddIf(s.Name == "",
 			"%s.Name is empty; give the schedule a name that stays the same across deployments", field)
 
 		if first, taken := indexByName[s.Name]; taken && s.Name != "" {
-			p.Check(true, "%s.Name %q is also the name of Recurring[%d]; give each schedule a unique name",
+			p.AddIf(true, "%s.Name %q is also the name of Recurring[%d]; give each schedule a unique name",
 				field, inbox.Clean(s.Name, maxQuoted), first)
 		} else {
 			indexByName[s.Name] = i
 		}
 
-		p.Check(r.CatchUp < 0 || r.CatchUp > maxCatchUp,
+		p.AddIf(r.CatchUp < 0 || r.CatchUp > maxCatchUp,
 			"%s.CatchUp must be between 1 and %d, got %d; use 0 for the default", field, maxCatchUp, r.CatchUp)
-		p.Check(r.Topic == "",
+		p.AddIf(r.Topic == "",
 			"%s.Topic is empty; set the topic to which the messages are published", field)
 
 		// Let the outbox validate a sample message, so that a problem fails New instead of every tick. Skip that if the
@@ -116,7 +116,7 @@ func (c Config) validateRecurring(p *pipeline.Problems) {
 			sample := outboxstore.Envelope{Topic: r.Topic, Message: s.Message(context.Background(), now), DueAt: now}
 
 			err := c.envelopeChecker().CheckEnvelopes(sample)
-			p.Check(err != nil, "%s has an invalid Topic, Payload or Metadata: %w", field, err)
+			p.AddIf(err != nil, "%s has an invalid Topic, Payload or Metadata: %w", field, err)
 		}
 	}
 }

@@ -63,13 +63,13 @@ func TestA23_ShutdownFinishesTheRescue(t *testing.T) {
 				require.NoError(t, s.ctx.Err(), "the subscription has ended")
 
 				for _, id := range []string{"a", "b"} {
-					msg := message.NewMessageWithContext(delivery.WithReceipt(s.ctx, delivery.Receipt{Rescue: true}), id, nil)
+					msg := message.NewMessageWithContext(delivery.WithBrokerInfo(s.ctx, delivery.BrokerInfo{NearDeliveryLimit: true}), id, nil)
 					s.out <- msg
 					receive(t, msg.Acked())
 				}
 
 				if c.finishes {
-					s.rescue.Done()
+					s.rescue.EndScan()
 				}
 
 				require.NoError(t, stopped())

@@ -222,7 +222,7 @@ func TestStrictSkipsTheDuplicateOfAMessageThatWasDecodedOnReplay(t *testing.T) {
 	handled := make(chan string, 10)
 	b.AddConsumerHandler("billing", "a", decoding(source), func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
 	b.start(t, t.Context())
-	source <- message.NewMessageWithContext(delivery.WithReceipt(t.Context(), delivery.Receipt{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}), "id", []byte("<1>"))
+	source <- message.NewMessageWithContext(delivery.WithBrokerInfo(t.Context(), delivery.BrokerInfo{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}), "id", []byte("<1>"))
 	deadLetters(t, db, 1)
 
 	_, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
@@ -252,7 +252,7 @@ func TestStrictReplaysAReusedIDThatWasDecodedOnReplay(t *testing.T) {
 	source <- message.NewMessage("id", []byte("1"))
 	require.Equal(t, "1", receive(t, handled))
 
-	source <- message.NewMessageWithContext(delivery.WithReceipt(t.Context(), delivery.Receipt{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}), "", []byte("<2>"))
+	source <- message.NewMessageWithContext(delivery.WithBrokerInfo(t.Context(), delivery.BrokerInfo{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}), "", []byte("<2>"))
 	deadLetters(t, db, 1)
 
 	for replay := range 2 { // the first replay reveals the reused ID

@@ -161,7 +161,7 @@ func (r *Router) isClosing() bool { return isClosed(r.closing) || isClosed(r.run
 func (r *Router) awaitKafkaHandlers(timeout <-chan time.Time) {
 	r.mu.Lock()
 	handlers := slices.Collect(maps.Keys(r.handlers))
-	handlers = slices.DeleteFunc(handlers, func(h *handler) bool { return !h.plan.transport.Records })
+	handlers = slices.DeleteFunc(handlers, func(h *handler) bool { return !h.plan.transport.OrdersRecordsByKey })
 	r.mu.Unlock()
 
 	for _, h := range handlers {

@@ -235,7 +235,7 @@ func (r *Router) addRunningHandler(h *handler) error {
 
 		// Records marks a Kafka subscriber, and recordSource identifies its topic and consumer group. Kafka would
 		// divide the partitions between the two handlers.
-		if p.transport.Records && other.plan.spec.recordSource == p.spec.recordSource {
+		if p.transport.OrdersRecordsByKey && other.plan.spec.recordSource == p.spec.recordSource {
 			return fmt.Errorf("router: the handlers %q and %q both consume %s, so each would miss the other's messages; give each handler a subscriber with its own ConsumerGroup",
 				other.plan.spec.name, p.spec.name, p.spec.recordSource)
 		}

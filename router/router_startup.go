@@ -213,7 +213,7 @@ func (r *Router) validateHandlers(specs []handlerSpec) (couldShare []string, err
 		}
 		handlers[p.consumer] = spec.name
 
-		if p.couldShareTransactions() && !p.transport.Inbox { // that subscriber's consumer is not known yet
+		if p.couldShareTransactions() && !p.transport.ReadsInbox { // that subscriber's consumer is not known yet
 			couldShare = append(couldShare, p.consumer)
 		}
 	}

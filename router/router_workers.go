@@ -176,9 +176,9 @@ func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 	shared := purge.Loop{
 		Every:    retention.Every,
 		Chunk:    retention.Chunk,
-		Pace:     purge.NewPace(r.cfg.UnitOfWork),
+		Pace:     purge.NewPacer(r.cfg.UnitOfWork),
 		Provider: r.cfg.MeterProvider,
-		Failed: func(err error) {
+		OnError: func(err error) {
 			logPurgeFailed.Log(r.logger, err, watermill.LogFields{"every": retention.Every.String()})
 		},
 	}
@@ -189,7 +189,7 @@ func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 		loop := shared
 		loop.Gauge = telemetry.InboxPurgeLag
 		loop.Purged = purged.Inbox
-		loop.Lag = storeapi.InboxOf(store).PurgeLag.For(ages)
+		loop.Lag = storeapi.InboxOf(store).PurgeLag.WithRetention(ages)
 
 		// Handlers can subscribe after the loop has started, so the loop gets the function instead of its result.
 		loop.Enabled = r.purgesInbox
@@ -205,7 +205,7 @@ func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 		loop := shared
 		loop.Gauge = telemetry.OutboxPurgeLag
 		loop.Purged = purged.Outbox
-		loop.Lag = storeapi.OutboxOf(store).PurgeLag.For(ages)
+		loop.Lag = storeapi.OutboxOf(store).PurgeLag.WithRetention(ages)
 		loop.Purge = func(ctx context.Context) (int64, error) {
 			return store.Purge(ctx, policy)
 		}
@@ -250,7 +250,7 @@ func (r *Router) startRecordingActivity() (stop func()) {
 	}
 
 	stopHeartbeats := reporter.Start()
-	stopCounts := activity.Start(r.cfg.UnitOfWork, r.logger)
+	stopCounts := activity.StartRecording(r.cfg.UnitOfWork, r.logger)
 
 	return func() {
 		stopHeartbeats()
@@ -266,10 +266,10 @@ func (r *Router) excessPurgeLag(ctx context.Context) (time.Duration, error) {
 	var inboxLag, outboxLag time.Duration
 	var inboxErr, outboxErr error
 	if r.cfg.Inbox != nil && r.purgesInbox() {
-		inboxLag, inboxErr = storeapi.InboxOf(r.cfg.Inbox).PurgeLag.For(ages)(ctx)
+		inboxLag, inboxErr = storeapi.InboxOf(r.cfg.Inbox).PurgeLag.WithRetention(ages)(ctx)
 	}
 	if r.cfg.Outbox != nil {
-		outboxLag, outboxErr = storeapi.OutboxOf(r.cfg.Outbox).PurgeLag.For(ages)(ctx)
+		outboxLag, outboxErr = storeapi.OutboxOf(r.cfg.Outbox).PurgeLag.WithRetention(ages)(ctx)
 	}
 
 	excess := max(inboxLag, outboxLag) - r.cfg.Retention.Every

@@ -29,34 +29,34 @@ type Route struct {
 // validateRoutes adds an error to p for each problem of Config.Routes and Config.Forwarder.Topics. The first argument
 // of p.Check is the condition for failure.
 func (c Config) validateRoutes(p *pipeline.Problems) {
-	p.Check(c.Outbox == nil && len(c.Routes) > 0,
+	p.AddIf(c.Outbox == nil && len(c.Routes) > 0,
 		"Routes is set, but Outbox is nil, so there is nothing to forward; pass outboxstore.New(work)")
 
 	// Forwarder.Topics limits every route. Fault describes an invalid filter, and returns "" for a valid one.
 	limit := storage.TopicFilter(c.Forwarder.Topics)
-	limitProblem := limit.Fault()
-	p.Check(limitProblem != "", "Forwarder.Topics %s", limitProblem)
+	limitProblem := limit.Problem()
+	p.AddIf(limitProblem != "", "Forwarder.Topics %s", limitProblem)
 
 	filters := make([]storage.TopicFilter, len(c.Routes))
 	for i, route := range c.Routes {
 		filters[i] = storage.OnlyTopics(route.Topics...)
-		problem := filters[i].Fault()
-		p.Check(problem != "", "Routes[%d].Topics %s", i, problem)
-		p.Check(introspect.IsNil(route.Publisher),
+		problem := filters[i].Problem()
+		p.AddIf(problem != "", "Routes[%d].Topics %s", i, problem)
+		p.AddIf(introspect.IsNil(route.Publisher),
 			"Routes[%d].Publisher is nil; pass your broker's publisher, or exclude the topics with Forwarder.Topics", i)
 
 		for earlier := range i {
-			shared, _ := filters[earlier].And(filters[i]).Patterns()
-			p.Check(len(shared) > 0,
+			shared, _ := filters[earlier].Intersect(filters[i]).Patterns()
+			p.AddIf(len(shared) > 0,
 				"Routes[%d] and Routes[%d] both match %q, but a topic can have only one publisher; make their Topics disjoint",
 				earlier, i, shared)
 		}
 	}
 
 	// An invalid filter selects no topic, but has been reported above, so it must not cause a second error here.
-	limited := limitProblem == "" && !limit.All()
+	limited := limitProblem == "" && !limit.SelectsAll()
 	hasPublisher := c.Publisher != nil || len(c.Routes) > 0
-	p.Check(limited && hasPublisher && len(c.routes()) == 0,
+	p.AddIf(limited && hasPublisher && len(c.routes()) == 0,
 		"Forwarder.Topics excludes every topic of Publisher and Routes, so nothing would be published; change the filter, or remove Publisher and Routes")
 }
 
@@ -79,7 +79,7 @@ func (c Config) routes() []route {
 	for _, r := range c.Routes {
 		routes = append(routes, route{
 			name:      strings.Join(r.Topics, ","),
-			topics:    storage.OnlyTopics(r.Topics...).And(limit),
+			topics:    storage.OnlyTopics(r.Topics...).Intersect(limit),
 			publisher: r.Publisher,
 		})
 		routed = append(routed, r.Topics...)
@@ -88,12 +88,12 @@ func (c Config) routes() []route {
 	if c.Publisher != nil {
 		routes = append(routes, route{
 			name:      "default",
-			topics:    storage.ExceptTopics(routed...).And(limit),
+			topics:    storage.ExceptTopics(routed...).Intersect(limit),
 			publisher: c.Publisher,
 		})
 	}
 
-	return slices.DeleteFunc(routes, func(r route) bool { return r.topics.None() })
+	return slices.DeleteFunc(routes, func(r route) bool { return r.topics.SelectsNone() })
 }
 
 // newForwarders returns a forwarder for each route.
@@ -123,7 +123,7 @@ func (c Config) newForwarders() ([]*outboxstore.Forwarder, error) {
 // publish that service's messages to Config.Publisher. New then warns, because the other service may use another
 // broker.
 func (c Config) forwardsForOthers() bool {
-	return c.NewService && c.Publisher != nil && storage.TopicFilter(c.Forwarder.Topics).All()
+	return c.NewService && c.Publisher != nil && storage.TopicFilter(c.Forwarder.Topics).SelectsAll()
 }
 
 // routeOf returns the route that selects topic. If the router does not forward the topic, it returns the zero route,

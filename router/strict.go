@@ -60,7 +60,7 @@ func (c *Config) attachWarningPolicy(policy *logline.Policy, logger watermill.Lo
 // names the setting in the error.
 func validateAcceptWarnings(p *pipeline.Problems, field string, names []string) {
 	for i, event := range eventNames(names) {
-		p.Check(!slices.Contains(logline.RiskEvents, event),
+		p.AddIf(!slices.Contains(logline.RiskEvents, event),
 			"%s[%d] %q is not a warning that can be accepted; use the event name from the error or log line, or see the list in docs/reference/log-events.md",
 			field, i, inbox.Clean(names[i], 100))
 	}
@@ -136,7 +136,7 @@ func (r *Router) checkControlTables(ctx context.Context) error {
 // warningPolicyForNewHandler returns the policy for a handler that is about to start. A late handler gets a
 // separate policy, so that its warnings fail only that handler.
 func (r *Router) warningPolicyForNewHandler() *logline.Policy {
-	if r.warningPolicy.Started() {
+	if r.warningPolicy.StartupEnded() {
 		return r.cfg.newWarningPolicy()
 	}
 	return r.warningPolicy
@@ -180,7 +180,7 @@ func (s *subscription) openEmptyIfStartupWillFail() bool {
 
 	inner := s.subscriber
 	if !isConfigured(inner) { // bypassWatermillDecorator has left that decorator in place
-		inner, _ = transport.Split(inner)
+		inner, _ = transport.UnwrapTransformDecorator(inner)
 	}
 
 	// The router's wrappers normally report their settings during Subscribe. Read them from the wrappers instead, into
@@ -207,7 +207,7 @@ func (s *subscription) openEmptyIfStartupWillFail() bool {
 	}
 
 	// The startup fails for a warning about this subscriber, or for any warning that was rejected earlier.
-	willFail := rejected || s.warningPolicy.Failing()
+	willFail := rejected || s.warningPolicy.WillFailStartup()
 	if !willFail {
 		return false
 	}
@@ -244,7 +244,7 @@ func (s *subscription) awaitStrictStartup() {
 	// After the timeout, the handler is about to start. If a warning was already rejected (Failing), finishStartup
 	// fails the startup first. If another goroutine has begun finishStartup (Started), the call waits for its result.
 	timedOut := errors.Is(ctx.Err(), context.DeadlineExceeded)
-	if timedOut && (r.warningPolicy.Failing() || r.warningPolicy.Started()) {
+	if timedOut && (r.warningPolicy.WillFailStartup() || r.warningPolicy.StartupEnded()) {
 		r.finishStartup()
 	}
 }
@@ -280,13 +280,13 @@ func (h *handler) strictChecksStage() message.HandlerMiddleware {
 }
 
 // identityFunctions returns the functions that compute a message's inbox key for this handler.
-func (h *handler) identityFunctions() identity.Functions {
+func (h *handler) identityFunctions() identity.KeyFunctions {
 	cfg := h.plan.spec.cfg
 	if cfg.MessageID == nil {
 		cfg.MessageID = identity.DefaultMessageID
 	}
 
-	return identity.Functions{
+	return identity.KeyFunctions{
 		Consumer:       h.consumerOf,
 		MessageID:      cfg.MessageID,
 		IdempotencyKey: cfg.IdempotencyKey,

@@ -45,14 +45,14 @@ type subscription struct {
 	pausedBacklog delivery.Backlog // tracks the messages that a pause has left in the inbox; see updatePausedBacklog
 	partitionKeys map[int32]string // caches the ordering key of each partition
 
-	previousMessage         *message.Message       // the last message that detectConcurrency has seen
-	inFlight                []sentMessage          // can include settled messages
-	inFlightAfterCompaction int                    // the length of inFlight after its last compaction
-	sweepTimer              <-chan time.Time       // not nil while inFlight has messages; see sweepSettled
-	unsent                  []*message.Message     // received during shutdown, and impossible to requeue
-	position                uint64                 // the number of deliveries so far; see delivery.Route.Position
-	emptyMessages           transport.EmptyCounter // counts messages without any content; see acceptEmptyMessage
-	resends                 transport.Resends      // recognizes a message that is sent again with its old ack deadline
+	previousMessage         *message.Message         // the last message that detectConcurrency has seen
+	inFlight                []sentMessage            // can include settled messages
+	inFlightAfterCompaction int                      // the length of inFlight after its last compaction
+	sweepTimer              <-chan time.Time         // not nil while inFlight has messages; see sweepSettled
+	unsent                  []*message.Message       // received during shutdown, and impossible to requeue
+	position                uint64                   // the number of deliveries so far; see delivery.Route.Position
+	emptyMessages           transport.EmptyCounter   // counts messages without any content; see acceptEmptyMessage
+	resends                 transport.ResendDetector // recognizes a message that is sent again with its old ack deadline
 
 	contextValuesChecked bool // reportUnreadableContextValues has seen a message
 }
@@ -129,7 +129,7 @@ func (s *subscription) stopAndAwaitHandlers() (settledInTime bool) {
 	// Canceling a Kafka subscription makes it leave its consumer group. That starts a rebalance, which would cancel
 	// the router's other Kafka handlers, so wait for them first. If awaitSettled has timed out, no time is left, and
 	// the timer would not fire again.
-	isGroupMember := s.plan.transport.Records || s.plan.transport.Partitioned
+	isGroupMember := s.plan.transport.OrdersRecordsByKey || s.plan.transport.Partitioned
 	if settledInTime && isGroupMember && r.isClosing() {
 		r.awaitKafkaHandlers(timeout)
 	}
@@ -253,7 +253,7 @@ func (s *subscription) setUpAtFirstMessage(msg *message.Message) bool {
 	ctx := msg.Context()
 	spec := s.request.spec
 	spec.name = message.HandlerNameFromCtx(ctx)
-	spec.subscriberLayers = []message.Subscriber{transport.Hidden(message.SubscriberNameFromCtx(ctx))}
+	spec.subscriberLayers = []message.Subscriber{transport.HiddenSubscriber(message.SubscriberNameFromCtx(ctx))}
 
 	// The router's startup may have ended since Subscribe, and the handler then needs a separate policy.
 	s.warningPolicy = s.router.warningPolicyForNewHandler()

@@ -52,10 +52,10 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 	s.position++
 	p := delivery.Pipeline{
 		Route: delivery.Route{
-			Handler:   s.handler,
-			Position:  s.position,
-			Sent:      true,
-			FromInbox: fromInbox,
+			Handler:           s.handler,
+			Position:          s.position,
+			KnownFromProducer: true,
+			FromInbox:         fromInbox,
 		},
 		Undecorated:  true,
 		HasInbox:     s.plan.hasInbox,
@@ -63,9 +63,9 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 	}
 
 	// watermill-sql sends a nacked message again without a new ack deadline. Such a delivery has only the rest of the
-	// time, so d.Shortened keeps a missed deadline from counting as a failed attempt. PlainContext rules out
-	// watermill-sql. SharesDeadline also remembers msg for the next call.
-	sharesDeadline := !fromInbox && !traits.PlainContext && s.resends.SharesDeadline(msg)
+	// time, so d.Shortened keeps a missed deadline from counting as a failed attempt. LacksForeignContextValues rules out
+	// watermill-sql. RecordAndCompareDeadline also remembers msg for the next call.
+	sharesDeadline := !fromInbox && !traits.LacksForeignContextValues && s.resends.RecordAndCompareDeadline(msg)
 
 	if !fromInbox {
 		s.addBrokerSettings(&p, msg)
@@ -82,12 +82,12 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 	// A serial subscriber is watermill-sql, whose messages carry its transaction. The application's subscriber
 	// decorators run next, and one could look up that transaction and pass it to the handler. The watch for uses of
 	// the transaction must therefore begin here.
-	if s.plan.hasInbox && traits.Serial && !fromInbox {
+	if s.plan.hasInbox && traits.DeliversSerially && !fromInbox {
 		s.subscriberTx.WatchDecorators(msg)
 	}
 
 	if s.formerLookup != nil {
-		p.SeenFormerly = s.formerLookup.Seen
+		p.SeenUnderFormerName = s.formerLookup.Seen
 	}
 
 	// Begin takes the snapshot of the message that is stored for a retry if the handler fails. Take
@@ -95,7 +95,7 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 	// A decorator's output is stored instead if it is a new message, and either its UUID differs or
 	// the handler has a custom MessageID.
 	d := delivery.Begin(msg, p)
-	d.Shortened.Store(sharesDeadline)
+	d.DeadlineShortened.Store(sharesDeadline)
 
 	s.decodeAgain(msg, d.Stored)
 }
@@ -104,24 +104,24 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 func (s *subscription) addBrokerSettings(p *delivery.Pipeline, msg *message.Message) {
 	traits := &s.plan.transport
 
-	p.Hold = s.holdFor(msg)
-	p.Rescue = s.needsRescue(msg)
+	p.Ordering = s.holdFor(msg)
+	p.NearDeliveryLimit = s.needsRescue(msg)
 	p.CancelsAtDeadline = traits.CancelsAtDeadline
 
 	// A broker can redeliver a message that the inbox has already stored. Later messages with its key may have run
-	// since then, so KeepIdentical keeps the handler from running the redelivery out of order.
-	p.KeepIdentical = s.plan.ordersByKey &&
-		(transport.IsMarkedRedelivered(msg) || delivery.ReceiptIn(msg.Context()).MayRepeat)
+	// since then, so AckIfStoredUnchanged keeps the handler from running the redelivery out of order.
+	p.AckIfStoredUnchanged = s.plan.ordersByKey &&
+		(transport.IsMarkedRedelivered(msg) || delivery.BrokerInfoIn(msg.Context()).MayHaveBeenAcked)
 
 	p.SkipsStored = !s.plan.receivesStored
 
-	// If a redelivered message is also the first retry of its key, it could run in place of that retry. KeepFirst
+	// If a redelivered message is also the first retry of its key, it could run in place of that retry. AckIfStoredFirst
 	// acks it instead, so that the retry waits for its full backoff.
-	p.KeepFirst = s.plan.ordersByKey || s.plan.ordering == transport.Ordered
+	p.AckIfStoredFirst = s.plan.ordersByKey || s.plan.ordering == transport.Ordered
 
 	// A nack would discard the message, so the stages must know after which errors it is needed again.
 	if traits.CannotRequeue() {
-		p.Discards = s.expectsRedelivery
+		p.NackDiscards = s.expectsRedelivery
 	}
 
 	p.AckDeadline = traits.TimeLimit(msg.Context())
@@ -146,10 +146,10 @@ func (s *subscription) send(ctx context.Context, abort <-chan struct{}, msg *mes
 func (s *subscription) adoptContext(ctx context.Context) context.Context {
 	// An in-process broker can reuse the publishing handler's context for this message. Clear any
 	// decoding error in that context, because the error belongs to a different message.
-	if delivery.In(ctx) != nil {
-		receipt := delivery.ReceiptIn(ctx)
+	if delivery.FromContext(ctx) != nil {
+		receipt := delivery.BrokerInfoIn(ctx)
 		receipt.Unreadable = nil
-		ctx = delivery.WithReceipt(ctx, receipt)
+		ctx = delivery.WithBrokerInfo(ctx, receipt)
 	}
 
 	// watermill-redisstream redelivers with a context that cannot be canceled. Use the
@@ -161,7 +161,7 @@ func (s *subscription) adoptContext(ctx context.Context) context.Context {
 	// The subscriber's transaction is a value of this context. Mark saves the context as it was delivered, so that
 	// it can be retrieved from any context that is derived from it.
 	if s.plan.spec.cfg.Joiner != nil {
-		ctx = delivery.Mark(ctx)
+		ctx = delivery.WithDeliveredContext(ctx)
 	}
 
 	return ctx
@@ -177,11 +177,11 @@ func (s *subscription) acceptEmptyMessage(msg *message.Message) bool {
 
 	// The message is real if it comes from the inbox, if the subscriber emits no spurious messages, or if the
 	// application finds an ID for it.
-	if stored || s.plan.transport.TrustEmpty || s.hasCustomID(msg) {
+	if stored || s.plan.transport.EmptyMessagesAreReal || s.hasCustomID(msg) {
 		return true
 	}
 
-	return s.emptyMessages.Sent(s.plan.transport.Name)
+	return s.emptyMessages.CountAndCheckReal(s.plan.transport.Name)
 }
 
 // hasCustomID reports whether SubscriberConfig.MessageID finds an ID for msg. It returns false if that

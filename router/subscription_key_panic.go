@@ -59,10 +59,10 @@ func (h *handler) logKeyPanic(msg *message.Message, topic string, cause any) {
 }
 
 // fallbackKey returns the key under which a broker's message is stored if OrderingKey panics. It
-// returns "" if the message should use [delivery.Hold.Key], the key of its partition.
+// returns "" if the message should use [delivery.OrderingPlan.DefaultKey], the key of its partition.
 func (p *plan) fallbackKey(msg *message.Message) string {
 	ctx := msg.Context()
-	hold := &delivery.In(ctx).Hold
+	hold := &delivery.FromContext(ctx).Ordering
 
 	// Kafka has two subscribers, which describe a record in different context values: package kafka (Records) and
 	// watermill-kafka (Partitioned).
@@ -71,12 +71,12 @@ func (p *plan) fallbackKey(msg *message.Message) string {
 		record = introspect.WatermillRecord(ctx)
 	}
 
-	isRecord := p.transport.Records || hold.Partitioned
+	isRecord := p.transport.OrdersRecordsByKey || hold.Partitioned
 	switch {
 	case !isRecord:
 		// The message may belong to any key. The inbox merges all keys of the topic into this one.
 		return hold.TopicKey
-	case hold.Key != "" && (p.spec.cfg.Ordered == On || record == nil):
+	case hold.DefaultKey != "" && (p.spec.cfg.Ordered == On || record == nil):
 		// The partition has a key. It applies if the whole partition must stay in order, or if the record's key is
 		// unknown.
 		return ""

@@ -16,7 +16,7 @@ import (
 
 // This file decides how a subscription keeps a broker's messages in order after one of them has failed.
 // The failed message either stays unacked, or is stored in the retry queue under an ordering key, where
-// later messages with that key are stored behind it. A [delivery.Hold] passes the choice to the stages.
+// later messages with that key are stored behind it. A [delivery.OrderingPlan] passes the choice to the stages.
 //
 // plan.onBackoff says how a failed message waits. With failHold, it blocks later messages. With failStore, it is
 // stored in the retry queue. failHoldUntilConcurrent changes from the first to the second when the subscriber turns
@@ -26,8 +26,8 @@ import (
 // has one message in flight per partition (Traits.Partitioned).
 
 // holdFor returns the settings with which the retry queue keeps the order of messages from the broker.
-func (s *subscription) holdFor(msg *message.Message) delivery.Hold {
-	if s.plan.transport.Records {
+func (s *subscription) holdFor(msg *message.Message) delivery.OrderingPlan {
+	if s.plan.transport.OrdersRecordsByKey {
 		return s.recordHold(msg)
 	}
 
@@ -37,7 +37,7 @@ func (s *subscription) holdFor(msg *message.Message) delivery.Hold {
 	if hold.Partitioned {
 		// In a rolling deployment, package kafka may have stored earlier messages under their record's key. RecordKeys
 		// lets the inbox keep those messages and this one together.
-		if hold.Key != "" && p.spec.cfg.OrderingKey == nil {
+		if hold.DefaultKey != "" && p.spec.cfg.OrderingKey == nil {
 			hold.RecordKeys = s.recordKeys(introspect.WatermillRecord(msg.Context()))
 		}
 		return hold
@@ -48,7 +48,7 @@ func (s *subscription) holdFor(msg *message.Message) delivery.Hold {
 	// Without a generated key, later messages may overtake a failed message. They still must not overtake the messages
 	// that a pause has stored in the inbox, which Backlog tracks. A handler with a Joiner is excluded for the reason
 	// that orderedHold gives.
-	if hold.Key == "" && p.spec.cfg.Joiner == nil {
+	if hold.DefaultKey == "" && p.spec.cfg.Joiner == nil {
 		hold.AckDelay = p.ackDelay()
 		hold.Backlog = s.updatePausedBacklog(msg)
 	}
@@ -58,10 +58,10 @@ func (s *subscription) holdFor(msg *message.Message) delivery.Hold {
 
 // recordHold returns the Hold for a subscriber that has called [transport.OfferRecordOrder], as that of package kafka
 // does. It logs once if the message's context keeps a failed message from being stored.
-func (s *subscription) recordHold(msg *message.Message) delivery.Hold {
+func (s *subscription) recordHold(msg *message.Message) delivery.OrderingPlan {
 	p := &s.plan
 	record := introspect.RecordIn(msg.Context())
-	hold := delivery.Hold{Arrived: delivery.ReceiptIn(msg.Context()).Arrived}
+	hold := delivery.OrderingPlan{ArrivedAt: delivery.BrokerInfoIn(msg.Context()).ArrivedAt}
 
 	// byPartition means that a failed message is stored, and that a message without an ordering key gets the key of
 	// its partition. That is not possible with OrderingKey and Retry.Aside off, where storesKeyedFailures is false. The
@@ -77,8 +77,8 @@ func (s *subscription) recordHold(msg *message.Message) delivery.Hold {
 	// The message stays unacked instead of being stored in two cases. If a wrapper has hidden the record, its key
 	// is unknown, and later messages could overtake the stored one. If a wrapper has added context values, the
 	// retry would lack them, and could fail.
-	hold.Unacked = record == nil || (!p.transport.PlainContext && introspect.HasOwnValues(msg.Context(), s.ctx))
-	if hold.Unacked {
+	hold.LeavesUnacked = record == nil || (!p.transport.LacksForeignContextValues && introspect.HasOwnValues(msg.Context(), s.ctx))
+	if hold.LeavesUnacked {
 		s.logContextValuesOnce.Do(func() { logKafkaContextValues.Log(s.router.logger, s.logFields()) })
 	}
 	if record == nil {
@@ -90,7 +90,7 @@ func (s *subscription) recordHold(msg *message.Message) delivery.Hold {
 	}
 	hold.AckDelay = p.holdLimit()
 	if byPartition {
-		hold.Key = s.cachedPartitionKey(record.Partition)
+		hold.DefaultKey = s.cachedPartitionKey(record.Partition)
 	}
 
 	return hold
@@ -128,14 +128,14 @@ func wholeTopicKey(topic string) string {
 	return rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic " + topic))
 }
 
-// topicKey returns [delivery.Hold.TopicKey], or "" if the subscription uses no ordering keys. ordered is the result of
+// topicKey returns [delivery.OrderingPlan.TopicKey], or "" if the subscription uses no ordering keys. ordered is the result of
 // orderedHold.
 //
 // A deployment can add or remove OrderingKey while messages are stored. Some of the topic's messages then have the
 // generated key, and others have the application's keys. The inbox keeps their order by giving all of them the key
 // that topicKey returns.
-func (p *plan) topicKey(ordered delivery.Hold) string {
-	hasGeneratedKey := ordered.Key != ""
+func (p *plan) topicKey(ordered delivery.OrderingPlan) string {
+	hasGeneratedKey := ordered.DefaultKey != ""
 	hasOrderingKey := p.spec.cfg.OrderingKey != nil
 
 	switch {
@@ -144,7 +144,7 @@ func (p *plan) topicKey(ordered delivery.Hold) string {
 		// OrderingKey; see fallbackKey.
 		return unknownKey(p.spec.topic)
 	case hasGeneratedKey, hasOrderingKey:
-		return cmp.Or(ordered.Key, wholeTopicKey(p.spec.topic))
+		return cmp.Or(ordered.DefaultKey, wholeTopicKey(p.spec.topic))
 	default:
 		return ""
 	}
@@ -158,7 +158,7 @@ func (s *subscription) inboxPlan() (plan transport.InboxPlan) {
 		return plan
 	}
 
-	if t := &s.plan.transport; !t.Partitioned && !t.Records {
+	if t := &s.plan.transport; !t.Partitioned && !t.OrdersRecordsByKey {
 		// Without partitions, every message has the same generated key, so an empty message shows it.
 		sample := message.NewMessageWithContext(s.ctx, "", nil)
 		plan.TopicKey = s.plan.topicKey(s.orderedHold(sample))
@@ -185,7 +185,7 @@ func (s *subscription) updatePausedBacklog(msg *message.Message) *delivery.Backl
 	// The subscriber may turn out to deliver concurrently, and then has no order to keep.
 	backlog := &s.pausedBacklog
 	if p.transport.InFlight != 1 {
-		backlog.Observe(msg)
+		backlog.RecordArrival(msg)
 	}
 
 	// Messages with context values of their own are never stored, so they leave no backlog.
@@ -202,7 +202,7 @@ func (s *subscription) updatePausedBacklog(msg *message.Message) *delivery.Backl
 // A blocked message is one that was stored behind an earlier message with its key. Delaying its ack slows the
 // subscriber down, so that the broker's whole backlog does not move into the database.
 func (p *plan) ackDelay() time.Duration {
-	return min(cmp.Or(p.transport.HoldLimit, transport.ShortHold), transport.ShortHold)
+	return min(cmp.Or(p.transport.HoldLimit, transport.ShortHoldLimit), transport.ShortHoldLimit)
 }
 
 // orderedHold returns the settings with which a failed message from the broker is stored in the retry
@@ -213,7 +213,7 @@ func (p *plan) ackDelay() time.Duration {
 // key costs one query even if no message has failed, which the concurrent messages of a handler
 // share. The context values of watermill-kafka and OpenTelemetry spans do not prevent storing a
 // message.
-func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
+func (s *subscription) orderedHold(msg *message.Message) delivery.OrderingPlan {
 	p := &s.plan
 
 	// A subscriber that rescues has its messages stored when they are near the broker's delivery limit. Later messages
@@ -222,13 +222,13 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 
 	holdsFailed := p.onBackoff == failHold || p.onBackoff == failHoldUntilConcurrent
 	if !holdsFailed {
-		return delivery.Hold{}
+		return delivery.OrderingPlan{}
 	}
 
 	// A non-zero Hold makes every message check the retry queue on a second database connection. A
 	// handler that joins its subscriber's transaction (Joiner) may have only one connection.
 	if p.spec.cfg.Joiner != nil {
-		return delivery.Hold{}
+		return delivery.OrderingPlan{}
 	}
 
 	var key string
@@ -236,9 +236,9 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	switch {
 	case partitioned:
 		key = partitionKey(p.spec.topic, partition)
-	case p.transport.Concurrent || (!p.transport.Flat && !rescues):
+	case p.transport.Concurrent || (!p.transport.IsSingleSequence && !rescues):
 		// The topic is not known to be a single sequence (Flat), so one key for it could block unrelated messages.
-		return delivery.Hold{}
+		return delivery.OrderingPlan{}
 	default:
 		key = wholeTopicKey(p.spec.topic)
 	}
@@ -248,7 +248,7 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	// whole topic must then wait, but a stored message would block only its own key.
 	unacked := p.onBackoff == failHoldUntilConcurrent || (p.spec.cfg.OrderingKey != nil && !p.storesKeyedFailures)
 	if unacked && !rescues {
-		return delivery.Hold{}
+		return delivery.OrderingPlan{}
 	}
 
 	// The subscriber or a wrapper has added values to the message's context. The inbox does not store them, so a retry
@@ -260,10 +260,10 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 		}
 	}
 
-	return delivery.Hold{
-		Key:      key,
-		AckDelay: p.ackDelay(),
-		Unacked:  unacked,
+	return delivery.OrderingPlan{
+		DefaultKey:    key,
+		AckDelay:      p.ackDelay(),
+		LeavesUnacked: unacked,
 	}
 }
 
@@ -371,7 +371,7 @@ func (h *handler) recordKeyChange(msg *message.Message, key string) {
 		return
 	}
 
-	if receipt := delivery.ReceiptIn(msg.Context()); receipt.Keyed && receipt.OrderingKey != key {
+	if receipt := delivery.BrokerInfoIn(msg.Context()); receipt.IsOrderedByKey && receipt.OrderingKey != key {
 		h.sawChangedKey.Store(true)
 		h.logChangedKeyOnce.Do(func() { logOrderingKeyChanged.Log(h.logger, h.logFields()) })
 	}

@@ -28,13 +28,13 @@ func (h *handler) expectsRedelivery(err error) bool {
 
 // localRedelivery returns the settings with which the stages keep a failed message unacked and run again, in place of a
 // redelivery by the broker.
-func (h *handler) localRedelivery() pipeline.Redelivery {
+func (h *handler) localRedelivery() pipeline.RerunPolicy {
 	p := &h.plan
-	r := pipeline.Redelivery{NackHold: p.holdLimit(), Ending: h.ending, Stores: p.hasInbox}
+	r := pipeline.RerunPolicy{HoldLimit: p.holdLimit(), Ending: h.ending, StoresAtShutdown: p.hasInbox}
 
 	// Every nack of this subscriber can discard the message, whatever the errors were.
 	if p.transport.CannotRequeue() {
-		r.Discards = func(context.Context, error, error) bool { return true }
+		r.NackDiscards = func(context.Context, error, error) bool { return true }
 	}
 
 	return r
@@ -201,7 +201,7 @@ func (s *subscription) sendForStorage(ctx context.Context, msg *message.Message)
 	// The message's own context was canceled with the subscription, so only its values are used.
 	msg.SetContext(delivery.WithValuesOf(ctx, context.WithoutCancel(msg.Context())))
 	s.beginDelivery(msg)
-	delivery.In(msg.Context()).Rescue = s.canStore
+	delivery.FromContext(msg.Context()).NearDeliveryLimit = s.canStore
 
 	sent := newSentMessage(msg)
 	select {

@@ -55,8 +55,8 @@ func (s *subscription) offerRescue() *transport.Rescue {
 
 	return &transport.Rescue{
 		Planned:  s.predictCanStore(),
-		Possible: possible,
-		Done:     sync.OnceFunc(func() { close(done) }),
+		CanStore: possible,
+		EndScan:  sync.OnceFunc(func() { close(done) }),
 	}
 }
 
@@ -76,7 +76,7 @@ func (s *subscription) predictCanStore() bool {
 
 // needsRescue reports whether the subscriber has marked msg as near the broker's delivery limit.
 func (s *subscription) needsRescue(msg *message.Message) bool {
-	return s.rescueDone.Load() != nil && delivery.ReceiptIn(msg.Context()).Rescue
+	return s.rescueDone.Load() != nil && delivery.BrokerInfoIn(msg.Context()).NearDeliveryLimit
 }
 
 // finishRescue continues the startup rescue of a subscription that is ending, for up to half of the close timeout.

@@ -20,7 +20,7 @@ import (
 // subscribeUnreadable delivers one message that the subscriber's marshaler cannot read.
 func subscribeUnreadable(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	msg := message.NewMessage("m", []byte("?"))
-	msg.SetContext(delivery.WithReceipt(ctx, delivery.Receipt{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}))
+	msg.SetContext(delivery.WithBrokerInfo(ctx, delivery.BrokerInfo{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}))
 	return fake.Prefetched(msg).Subscribe(ctx, topic)
 }
 

@@ -59,7 +59,7 @@ func markLogged(next message.HandlerFunc) message.HandlerFunc {
 			return produced, nil
 		}
 
-		if d := delivery.In(ctx); d != nil && d.FailureLogged.Load() {
+		if d := delivery.FromContext(ctx); d != nil && d.FailureLogged.Load() {
 			err = logline.MarkLogged(err)
 		}
 

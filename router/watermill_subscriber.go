@@ -114,7 +114,7 @@ func (s handlerSpec) subscriber() message.Subscriber {
 func bypassWatermillDecorator(
 	decorated message.Subscriber,
 ) (_ message.Subscriber, addHandlerValues func(*message.Message)) {
-	inner, transform := transport.Split(decorated)
+	inner, transform := transport.UnwrapTransformDecorator(decorated)
 	if inner == nil || transform == nil {
 		return decorated, func(*message.Message) {}
 	}

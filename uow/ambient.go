@@ -118,14 +118,14 @@ func LogOnly() AmbientOption { return func(o *ambient.Options) { o.LogOnly = tru
 // registerAmbient records that the pool has an ambient database, and returns the value that decides where each of its
 // calls runs. That value is unrelated to the router of messages.
 //
-// It sets txmark.Required for the whole process. Detach then marks every context, so that the database can tell a
+// It sets txmark.DetachAlwaysMarks for the whole process. Detach then marks every context, so that the database can tell a
 // deliberate call outside the transaction from a lost context.
 //
 // It sets a flag on the gate, which holds the state that all units of work on a pool share. With Ambient, each new
 // transaction gets a session, which lets only one goroutine at a time use its connection. With DryRun, the calls stay
 // on the pool and need no session, but Do still detects lost contexts.
 func (w *UnitOfWork) registerAmbient(o ambient.Options) ambient.Router {
-	txmark.Required.Store(true)
+	txmark.DetachAlwaysMarks.Store(true)
 
 	if w.gate != nil {
 		if o.DryRun {
@@ -157,8 +157,8 @@ func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Sc
 	// ctx has neither a transaction nor the mark of Detach. If the call stack shows a unit of work,
 	// the caller has lost its context.
 	if value == nil {
-		if inUnit, _ := introspect.Enclosing(); inUnit {
-			return ambient.Scope{}, ambient.Refuse(ambient.ErrNoContext)
+		if inUnit, _ := introspect.EnclosingUnitOfWork(); inUnit {
+			return ambient.Scope{}, ambient.NewRejection(ambient.ErrNoContext)
 		}
 	}
 
@@ -170,15 +170,15 @@ func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Sc
 			continue
 		}
 		if t.ended.Load() {
-			return ambient.Scope{}, ambient.Refuse(errUsedAfterEnd)
+			return ambient.Scope{}, ambient.NewRejection(errUsedAfterEnd)
 		}
 
 		// The Do that began t lacked the context of its enclosing unit of work, so t commits separately.
 		if t.lostContextSite != "" {
 			if !o.LogOnly {
-				return ambient.Scope{}, &ambient.Refusal{Reason: ambient.ErrLostDo, Site: t.lostContextSite}
+				return ambient.Scope{}, &ambient.Rejection{Reason: ambient.ErrLostDo, Site: t.lostContextSite}
 			}
-			w.lostContextLogger().LostContext(ctx, t.lostContextSite) // the call stays in the transaction of that Do
+			w.lostContextLogger().LogLostContext(ctx, t.lostContextSite) // the call stays in the transaction of that Do
 		}
 
 		if o.DryRun {
@@ -190,7 +190,7 @@ func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Sc
 	}
 
 	if innermost != nil {
-		return ambient.Scope{}, ambient.Refuse(errOtherPool)
+		return ambient.Scope{}, ambient.NewRejection(errOtherPool)
 	}
 
 	return ambient.Scope{}, nil

@@ -35,7 +35,7 @@ func (a internalAPI) ReportLostPublish(ctx context.Context, cause error) (dryRun
 	dryRun = gate.DryRun.Load()
 
 	logger := ambient.Logger{Gate: gate}
-	logger.Refusal(ctx, ambient.Refuse(cause), dryRun)
+	logger.LogRejection(ctx, ambient.NewRejection(cause), dryRun)
 	return dryRun
 }
 

@@ -108,7 +108,7 @@ func (a internalAPI) ExplainEngine(ctx context.Context, err error) error {
 	return engine.Explain(ctx, a.work.dialect, a.work.readText, err)
 }
 
-// Spell rewrites the connection parameters in a remedy for the driver; see [introspect.Driver.Spell].
+// Spell rewrites the connection parameters in a remedy for the driver; see [introspect.Driver.RespellRemedy].
 func (a internalAPI) Spell(remedy string) string { return a.work.respellRemedy(remedy) }
 
 // WaitsForPool reports whether a handler of the consumer is waiting for the pool's limit on transactions.

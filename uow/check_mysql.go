@@ -164,7 +164,7 @@ func (w *UnitOfWork) mysqlWarnings(ctx context.Context) (found []Warning, err er
 		return found, nil //nolint:nilerr // a proxy may reject SHOW STATUS; the other warnings still apply
 	}
 
-	if err := scanFirstRow(txmark.Statement(ctx), conn, `SELECT ?`, []any{1}, new(int)); err != nil {
+	if err := scanFirstRow(txmark.WithLibraryStatement(ctx), conn, `SELECT ?`, []any{1}, new(int)); err != nil {
 		return nil, err
 	}
 

@@ -19,7 +19,7 @@ import (
 // observer, if it has one, that the handler has used the database.
 
 // contextKey is the key of a context's *carriedTx. After [Detach], the value is a mark of another type.
-type contextKey = txmark.Carried
+type contextKey = txmark.TransactionsKey
 
 // carriedTx is a linked list of the transactions in a context, innermost first. A transaction can
 // appear twice: nesting Do calls for databases A, B and A again lists A's transaction twice.
@@ -43,7 +43,7 @@ func (c *carriedTx) savepointOf(t *tx) *ambient.Savepoint {
 
 // Fail records that an ambient database has rejected a call with this context. The innermost transaction then fails
 // when its callback returns, so it cannot commit without that call's write.
-func (c *carriedTx) Fail(rejection *ambient.Refusal) { c.tx.rejectedCall.Store(rejection) }
+func (c *carriedTx) Fail(rejection *ambient.Rejection) { c.tx.rejectedCall.Store(rejection) }
 
 // HasOpen reports whether the innermost transaction has not ended. c is nil in a context from [Attach] without one.
 func (c *carriedTx) HasOpen() bool { return c != nil && !c.tx.ended.Load() }
@@ -162,14 +162,14 @@ func (w *UnitOfWork) findOpenTx(ctx context.Context) (*tx, error) {
 // context.WithoutCancel(uow.Detach(msg.Context())).
 func Detach(ctx context.Context) context.Context {
 	// The mark tells a deliberate call outside the transaction from a lost context. It has no use if ctx carries
-	// nothing, the process has no ambient database or guard (txmark.Required), and the call stack shows no unit of
+	// nothing, the process has no ambient database or guard (txmark.DetachAlwaysMarks), and the call stack shows no unit of
 	// work. ctx is then returned unchanged, which earlier versions of package entuow rely on.
-	if ctx.Value(contextKey{}) == nil && !txmark.Required.Load() {
-		if inUnit, _ := introspect.Enclosing(); !inUnit {
+	if ctx.Value(contextKey{}) == nil && !txmark.DetachAlwaysMarks.Load() {
+		if inUnit, _ := introspect.EnclosingUnitOfWork(); !inUnit {
 			return ctx
 		}
 	}
-	return txmark.Separate(ctx)
+	return txmark.OutsideTransaction(ctx)
 }
 
 // Attach returns a context derived from ctx that carries the transactions of from. It lets several

@@ -32,7 +32,7 @@ const (
 	notCommitted = false
 )
 
-// The arguments of [ambient.Session.Check]. After endSession, the session rejects all further calls.
+// The arguments of [ambient.Session.FinishCallback]. After endSession, the session rejects all further calls.
 const (
 	endSession  = true
 	keepSession = false
@@ -77,7 +77,7 @@ func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error,
 			return withContextError(ctx, err)
 		}
 
-		if waited := timeutil.AfterConflict(ctx, try); !waited {
+		if waited := timeutil.SleepAfterConflict(ctx, try); !waited {
 			return withContextError(ctx, err)
 		}
 	}
@@ -163,7 +163,7 @@ func (t *ownTx) runAttempt(ctx context.Context, fn func(context.Context) error) 
 		}
 
 		if inCallback { // fn has panicked or called runtime.Goexit
-			_ = t.session().Check(endSession)
+			_ = t.session().FinishCallback(endSession)
 			_ = t.abort(ctx, nil) // the panic takes precedence over a rollback error
 		}
 	}()
@@ -210,7 +210,7 @@ func (t *ownTx) acquireAndBegin(ctx context.Context) (err error) {
 	if err != nil {
 		return w.beginError(ctx, err)
 	}
-	t.poolSlot.Began() // the gate's stall detector counts this as progress
+	t.poolSlot.RecordBegin() // the gate's stall detector counts this as progress
 
 	t.callbackCtx = carrierContext{Context: ctx, carried: carriedTx{tx: &t.tx, outer: carriedBy(ctx)}}
 	return nil
@@ -220,7 +220,7 @@ func (t *ownTx) acquireAndBegin(ctx context.Context) (err error) {
 func (t *ownTx) commitOrAbort(ctx context.Context, err error) error {
 	// Check comes first, because it waits for a statement that another goroutine is still running.
 	// That statement can still give a reason not to commit.
-	sessionErr := t.session().Check(endSession)
+	sessionErr := t.session().FinishCallback(endSession)
 
 	if err != nil {
 		return t.abort(ctx, t.session().WithConflict(err))

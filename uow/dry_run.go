@@ -22,8 +22,8 @@ var errDryRunOnSQLite = errors.New("uow: DryRun does not work on SQLite, because
 // dryRunUnit describes t to a dry run, which logs how each call on the pool would differ in t. The description has the
 // count of pgx batches and copies in progress (Transfers), and a way to run a function after t has succeeded. For a
 // handler's transaction, it also has the Reporter, which logs through the router.
-func (t *tx) dryRunUnit() ambient.Unit {
-	unit := ambient.Unit{
+func (t *tx) dryRunUnit() ambient.DryRunUnit {
+	unit := ambient.DryRunUnit{
 		Level:     t.level,
 		MySQL:     isMySQL(t.work.dialect),
 		Transfers: &t.openTransfers,

@@ -69,7 +69,7 @@ func (t *tx) registerHook(ctx context.Context, h hook) error {
 
 	// A rollback to a savepoint drops the hooks that were added since it began. Wait for the savepoints
 	// of other goroutines to end, so that their rollback cannot drop h.
-	t.scope(ctx).Await(func() { t.appendHook(h) })
+	t.scope(ctx).AfterOtherSavepoints(func() { t.appendHook(h) })
 	return nil
 }
 

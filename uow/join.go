@@ -67,7 +67,7 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 		request.Spare = -1
 		_ = w.gate.Acquire(request)
 		defer request.Release()
-		request.Began()
+		request.RecordBegin()
 	}
 
 	callbackRan := false

@@ -53,7 +53,7 @@ func Lend(ctx, from context.Context) (context.Context, *Loan) {
 
 	// The lent value takes the place of the shared transaction in the context's list.
 	l.ctx = carrierContext{Context: ctx, carried: carriedTx{tx: &l.part, outer: carriedBy(from).outer}}
-	l.loan = Loan{lentTx: &l.part, rejectionsBefore: ambient.Refusals()}
+	l.loan = Loan{lentTx: &l.part, rejectionsBefore: ambient.RejectionCount()}
 
 	return &l.ctx, &l.loan
 }
@@ -82,7 +82,7 @@ func (l *Loan) End() error {
 	// Both calls have effects, so they run before any error is returned. Check waits for a statement that another
 	// goroutine is still running, and keeps the session open for the next handler. takeRejectedCall returns any call
 	// that an ambient database has rejected during the loan, and clears the goroutine's record of it.
-	sessionErr := l.lentTx.session().Check(keepSession)
+	sessionErr := l.lentTx.session().FinishCallback(keepSession)
 	rejection := l.lentTx.takeRejectedCall(l.rejectionsBefore)
 
 	if l.lentTx.brokenErr != nil { // a rollback to a savepoint has failed

@@ -32,14 +32,14 @@ func (w *UnitOfWork) detectLostContext(ctx context.Context) (site string) {
 		return ""
 	}
 
-	inUnit, inHandler := introspect.Enclosing()
+	inUnit, inHandler := introspect.EnclosingUnitOfWork()
 
 	// Do stores the site, so that an ambient database can reject the calls in the separate transaction.
 	if inHandler || (inUnit && hasAmbient) {
 		site = introspect.CallSite()
 	}
 	if inHandler {
-		w.lostContextLogger().LostContext(ctx, site)
+		w.lostContextLogger().LogLostContext(ctx, site)
 	}
 
 	return site
@@ -48,20 +48,20 @@ func (w *UnitOfWork) detectLostContext(ctx context.Context) (site string) {
 // lostContextLogger returns the logger for lost contexts. It reaches the router's logger through the pool's gate.
 func (w *UnitOfWork) lostContextLogger() ambient.Logger { return ambient.Logger{Gate: w.gate} }
 
-// runCallback calls fn, the function of Do or Join, through introspect.CallInUnit. introspect.Enclosing looks for that
+// runCallback calls fn, the function of Do or Join, through introspect.CallInUnit. introspect.EnclosingUnitOfWork looks for that
 // frame on the call stack, to recognize a call that has lost its context.
 //
 // runCallback fails if an ambient database has rejected a call of fn, even if fn has ignored that error. The rejected
 // call may have no context that leads to t, so package ambient records the rejection for the goroutine.
-// ambient.Refusals counts those records, which tells new ones from earlier ones.
+// ambient.RejectionCount counts those records, which tells new ones from earlier ones.
 func (t *tx) runCallback(ctx context.Context, fn func(context.Context) error) (err error) {
-	rejectionsBefore := ambient.Refusals()
+	rejectionsBefore := ambient.RejectionCount()
 	returned := false
 	defer func() {
 		// A panic can follow a rejected call, as with sqlx's MustExec. The goroutine's record of the
 		// rejection must still be removed.
 		if !returned {
-			ambient.ForgetRefusals(rejectionsBefore)
+			ambient.ForgetRejections(rejectionsBefore)
 		}
 	}()
 
@@ -78,9 +78,9 @@ func (t *tx) runCallback(ctx context.Context, fn func(context.Context) error) (e
 
 // takeRejectedCall returns the error of a call that an ambient database has rejected in this goroutine or with the
 // context of t, or nil. It also clears the goroutine's record, unless an enclosing unit of work still needs it. The
-// argument is the result of [ambient.Refusals] from the start of the callback.
+// argument is the result of [ambient.RejectionCount] from the start of the callback.
 func (t *tx) takeRejectedCall(rejectionsBefore uint64) error {
-	if err := ambient.RefusedSince(rejectionsBefore); err != nil {
+	if err := ambient.TakeRejectionSince(rejectionsBefore); err != nil {
 		return err
 	}
 	if rejection := t.rejectedCall.Load(); rejection != nil {

@@ -258,7 +258,7 @@ func (s *statementCache) evictIfInvalid(query string, stmt *sql.Stmt, err error)
 // abandoned on an unresponsive connection may never return. gate.Lost counts such calls. While there are any,
 // closeStatement therefore works in the background.
 func (s *statementCache) closeStatement(stmt *sql.Stmt) {
-	if p := s.postgresPool.Load(); p != nil && p.gate.Lost.Load() > 0 {
+	if p := s.postgresPool.Load(); p != nil && p.gate.AbandonedConns.Load() > 0 {
 		go func() { _ = stmt.Close() }()
 		return
 	}

@@ -143,7 +143,7 @@ func (sp savepoint) rollBackAndRecord(ctx context.Context) error {
 	}
 	if err != nil {
 		err = fmt.Errorf("%w: %w", ErrRollbackOnly, err)
-		t.session().Exclusive(func() {
+		t.session().WithConnLock(func() {
 			t.brokenErr = err
 			if t.joined {
 				// The savepoint's writes could not be undone, so roll back the whole transaction before
@@ -156,7 +156,7 @@ func (sp savepoint) rollBackAndRecord(ctx context.Context) error {
 	}
 
 	// The rollback has undone any statement that was partly applied in the savepoint.
-	t.session().Exclusive(func() { t.partialStatementErr = sp.partialErrBefore })
+	t.session().WithConnLock(func() { t.partialStatementErr = sp.partialErrBefore })
 	return nil
 }
 
@@ -179,6 +179,6 @@ func (sp savepoint) sendRollback(ctx context.Context) error {
 // loadPartialStatementErr reads t.partialStatementErr with the session's lock held, because a store in another
 // goroutine may be setting it.
 func (t *tx) loadPartialStatementErr() (err error) {
-	t.session().Exclusive(func() { err = t.partialStatementErr })
+	t.session().WithConnLock(func() { err = t.partialStatementErr })
 	return err
 }

@@ -317,7 +317,7 @@ type qualifyingConn struct {
 }
 
 // OutboxSchema returns the quoted schema to which the outbox is pinned, or "" if it follows search_path. The outbox
-// store calls it through output.Pinned, because it caches its check of the table for each schema.
+// store calls it through output.SchemaPinner, because it caches its check of the table for each schema.
 func (l *qualifyingConn) OutboxSchema() string { return l.location.schemas[l.tables.outboxTable] }
 
 func (l *qualifyingConn) Exec(ctx context.Context, query string, args ...any) (int64, error) {

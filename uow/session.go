@@ -141,7 +141,7 @@ func (c serializedConn) OutboxSchema() string {
 
 // Native takes the session's lock, because it may send a deferred BEGIN.
 func (c serializedConn) Native() (native any) {
-	c.t.session().Exclusive(func() { native = c.Conn.Native() })
+	c.t.session().WithConnLock(func() { native = c.Conn.Native() })
 	return native
 }
 

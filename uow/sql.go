@@ -221,10 +221,10 @@ func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (conn Conn, 
 func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *watchedConn) (Conn, error) {
 	values := ctx
 
-	// txmark.Set identifies the transaction as that of a unit of work. Package mysqluow rejects statements that would
+	// txmark.WithUnitOfWork identifies the transaction as that of a unit of work. Package mysqluow rejects statements that would
 	// commit it implicitly, but allows them in other transactions, such as those of a migration tool.
 	if b.isMySQL {
-		values = txmark.Set(ctx)
+		values = txmark.WithUnitOfWork(ctx)
 	}
 
 	begin := b.beginOnAnyConn

@@ -33,8 +33,8 @@ func (c *stdConn) Native() any { return c.native }
 func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, error) {
 	// When a response is overdue, the watch reads the server's list of sessions, and closes the connection if no
 	// session is running the statement. MySQL can hide the application's statements from that list, but it shows the
-	// library's, which IsStatement identifies. Tell the watch that it can rely on the list during this call.
-	if c.isMySQL && txmark.IsStatement(ctx) {
+	// library's, which IsLibraryStatement identifies. Tell the watch that it can rely on the list during this call.
+	if c.isMySQL && txmark.IsLibraryStatement(ctx) {
 		previous := c.watched.watch.SetKind(halfopen.Listed)
 		defer c.watched.watch.SetKind(previous)
 	}
@@ -62,7 +62,7 @@ func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, e
 }
 
 func (c *stdConn) Query(ctx context.Context, query string, args ...any) (Rows, error) {
-	if c.isMySQL && txmark.IsStatement(ctx) { // as in Exec
+	if c.isMySQL && txmark.IsLibraryStatement(ctx) { // as in Exec
 		previous := c.watched.watch.SetKind(halfopen.Listed)
 		defer c.watched.watch.SetKind(previous)
 	}

@@ -45,7 +45,7 @@ func (d *poolDriver) identifyFromConn(native any) {
 // the SQLite drivers name the same settings differently.
 func (w *UnitOfWork) respellRemedy(remedy string) string {
 	if std, ok := w.beginner.(stdBeginner); ok {
-		return std.driver.Load().Spell(remedy)
+		return std.driver.Load().RespellRemedy(remedy)
 	}
 	return remedy
 }

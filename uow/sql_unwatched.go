@@ -36,7 +36,7 @@ func callUnwatched[T io.Closer](
 	}
 
 	// A call that was abandoned earlier still holds its connection, so the lost connections count as running too.
-	running := int(p.unwatchedCalls.Add(1) + p.gate.Lost.Load())
+	running := int(p.unwatchedCalls.Add(1) + p.gate.AbandonedConns.Load())
 	defer p.unwatchedCalls.Add(-1)
 
 	if size := p.db.Stats().MaxOpenConnections; size > 0 && running > max(1, size*3/4) {
@@ -100,11 +100,11 @@ func callOrAbandon[T io.Closer](
 		gracePeriod := halfopen.Interval * 2 / 5
 		stillRunning := timeutil.Sleep(context.Background(), gracePeriod, done)
 		if stillRunning {
-			p.gate.Lost.Add(1)
+			p.gate.AbandonedConns.Add(1)
 
 			// If the call ever returns, close its result, which no caller will receive.
 			go func() {
-				defer p.gate.Lost.Add(-1)
+				defer p.gate.AbandonedConns.Add(-1)
 				<-done
 				if r.returned && r.err == nil {
 					_ = r.value.Close()

@@ -60,7 +60,7 @@ func (s *stepCache) lookSingleStep(ctx context.Context, l Looker, query string, 
 		return nil, err
 	}
 
-	return l.Look(txmark.Statement(ctx), steps[0].Text, stepArguments...)
+	return l.Look(txmark.WithLibraryStatement(ctx), steps[0].Text, stepArguments...)
 }
 
 // stepwiseConn is the Conn that the stores use with a dialect such as MySQL, in which one store query
@@ -196,7 +196,7 @@ func withRestarts(fn func() error) error {
 // execStep runs one step with the arguments that it uses. If the step has Repeats, a duplicate key becomes a
 // restartError, which makes withRestarts run the whole statement again.
 //
-// txmark.Statement identifies the step as the library's own SQL, as in lookSingleStep and queryStep. Package mysqluow
+// txmark.WithLibraryStatement identifies the step as the library's own SQL, as in lookSingleStep and queryStep. Package mysqluow
 // then interpolates its arguments, and the watch for unresponsive connections can rely on the server listing it.
 func (c stepwiseConn) execStep(ctx context.Context, step dialect.Step, args []any) (int64, error) {
 	stepArguments, err := stepArgs(step, args)
@@ -204,7 +204,7 @@ func (c stepwiseConn) execStep(ctx context.Context, step dialect.Step, args []an
 		return 0, err
 	}
 
-	n, err := c.Conn.Exec(txmark.Statement(ctx), step.Text, stepArguments...)
+	n, err := c.Conn.Exec(txmark.WithLibraryStatement(ctx), step.Text, stepArguments...)
 	if step.Repeats && dialect.Duplicate(err) {
 		err = restartError{err}
 	}
@@ -218,7 +218,7 @@ func (c stepwiseConn) queryStep(ctx context.Context, step dialect.Step, args []a
 	if err != nil {
 		return nil, err
 	}
-	return c.Conn.Query(txmark.Statement(ctx), step.Text, stepArguments...)
+	return c.Conn.Query(txmark.WithLibraryStatement(ctx), step.Text, stepArguments...)
 }
 
 // stepArgs selects the arguments of a step from those of the whole statement.

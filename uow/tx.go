@@ -45,7 +45,7 @@ type tx struct {
 	lostContextSite string
 	// rejectedCall is set if an ambient database or a guard has rejected a call with this transaction's
 	// context. The transaction then fails, even if the caller ignores the error.
-	rejectedCall atomic.Pointer[ambient.Refusal]
+	rejectedCall atomic.Pointer[ambient.Rejection]
 
 	// ambientSession lets only one goroutine at a time use the connection. It is nil unless the pool has an ambient
 	// database. Read it through the method session, because only the real transaction has it if sharedTx is set.

@@ -26,7 +26,7 @@ func cleanArguments(root *cobra.Command, typed []string) (args []string, selecto
 		if isUTF16(arg) || isUTF16(value) {
 			return nil, nil, cli.Usagef("argument %d has a UTF-16 byte order mark; save its file as UTF-8", i+1)
 		}
-		args[i] = cli.RemoveStray(arg)
+		args[i] = cli.RemoveStrayCharacters(arg)
 	}
 
 	// Every argument is clean now, which Find needs to recognize the command. The command decides which values are
@@ -40,7 +40,7 @@ func cleanArguments(root *cobra.Command, typed []string) (args []string, selecto
 		// Cleaning would turn such a positional argument into an empty one, which would hide the cause of the error.
 		onlyStrayCharacters := v.text != "" && args[v.index] == ""
 		if v.flag == "" && onlyStrayCharacters {
-			return nil, nil, cli.StrayError(fmt.Sprint("argument ", v.index+1), v.text)
+			return nil, nil, cli.StrayCharactersError(fmt.Sprint("argument ", v.index+1), v.text)
 		}
 
 		selector, selects := messages.NewSelector(cmd, v.flag, v.text)
@@ -81,7 +81,7 @@ func findValues(cmd *cobra.Command, typed []string) (values []argumentValue) {
 	flagsEnded := false
 
 	for i := 0; i < len(typed); i++ {
-		arg := cli.RemoveStray(typed[i])
+		arg := cli.RemoveStrayCharacters(typed[i])
 		name, _, inline := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
 		flag := cmd.Flag(name)
 		positional := flagsEnded || arg == "-" || !strings.HasPrefix(arg, "-")

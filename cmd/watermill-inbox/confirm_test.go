@@ -21,7 +21,7 @@ func TestConfirmAsksAtATerminal(t *testing.T) {
 	answer := func(text string, interactive bool) (code int, stderr string) {
 		var out, failures bytes.Buffer
 		app := &cli.App{
-			Stdin: strings.NewReader(text), Interactive: interactive, Stdout: &out, Stderr: &failures,
+			Stdin: strings.NewReader(text), StdinIsTerminal: interactive, Stdout: &out, Stderr: &failures,
 			Getenv: func(name string) string { return e[name] },
 		}
 		return run(t.Context(), app, []string{"outbox", "discard", "--all"}), failures.String()
@@ -53,7 +53,7 @@ func TestConfirmEndsWithItsContext(t *testing.T) {
 
 	ctx, cancel := context.WithCancel(t.Context())
 	var stderr safeBuffer
-	app := &cli.App{Stdin: stdin, Interactive: true, Stdout: io.Discard, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
+	app := &cli.App{Stdin: stdin, StdinIsTerminal: true, Stdout: io.Discard, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
 	done := make(chan int, 1)
 
 	go func() { done <- run(ctx, app, []string{"outbox", "discard", "--all"}) }()
@@ -93,7 +93,7 @@ func TestCommandsSpareAMessageThatEntersTheListDuringThePrompt(t *testing.T) {
 			e.schedule(t, "billing", "late", "counted")
 			e.exec(t, "DELETE FROM inbox_messages; UPDATE "+table+" SET "+enter+" WHERE seq = 2")
 			var stderr bytes.Buffer
-			app := &cli.App{Interactive: true, Stdout: io.Discard, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
+			app := &cli.App{StdinIsTerminal: true, Stdout: io.Discard, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
 			app.Stdin = answerAfter(func() { // the lower number enters last
 				e.exec(t, "UPDATE "+table+" SET "+enter+" WHERE seq = 1; CREATE TABLE earlier AS SELECT * FROM "+table)
 			})

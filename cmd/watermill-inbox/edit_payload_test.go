@@ -96,7 +96,7 @@ func TestF6_ShowRawProtectsTerminalsAndFiles(t *testing.T) {
 	for payload, safe := range map[string]bool{"{\r\n\t\"é\": 1\n}": true, "\x1b[2J": false, "a\rb": false, "\u009b": false, "\u202e": false, "\xff": false} {
 		seq := e.deadWithPayload(t, "inbox", fmt.Sprintf("%x", payload), payload)
 		var stdout, stderr bytes.Buffer
-		app := &cli.App{Terminal: true, Stdout: &stdout, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
+		app := &cli.App{StdoutIsTerminal: true, Stdout: &stdout, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
 
 		code := run(t.Context(), app, []string{"inbox", "show", seq, "--raw"})
 		if safe {

@@ -19,7 +19,7 @@ func TestF9_Forget(t *testing.T) {
 	e.exec(t, `INSERT INTO inbox_messages (consumer, message_id) VALUES ('shop/timeline', 'a'), ('shop/timeline', 'b'), ('timeline', 'a'), ('mail', 'a')`)
 	e.use(t, func(db *database.DB) {
 		h := activity.Heartbeat{ID: "1", Host: "replica-1", Consumers: []string{"shop/timeline"}}
-		require.NoError(t, activity.NewRouters(db.Inbox.UnitOfWork()).Write(t.Context(), h, false))
+		require.NoError(t, activity.NewHeartbeatTable(db.Inbox.UnitOfWork()).Write(t.Context(), h, false))
 	})
 
 	e.expect(t, "inbox forget -y", exitUsage, "exactly one consumer")
@@ -90,7 +90,7 @@ func TestF9_ForgetReportsAMessageThatDiesDuringThePrompt(t *testing.T) {
 	e := migrated(t)
 	var stderr bytes.Buffer
 	app := &cli.App{
-		Stdin: yesAfter(func() { e.deadInbox(t, "billing", 1) }), Interactive: true, Stdout: io.Discard, Stderr: &stderr,
+		Stdin: yesAfter(func() { e.deadInbox(t, "billing", 1) }), StdinIsTerminal: true, Stdout: io.Discard, Stderr: &stderr,
 		Getenv: func(name string) string { return e[name] },
 	}
 	require.Equal(t, exitOK, run(t.Context(), app, []string{"inbox", "forget", "billing"}))

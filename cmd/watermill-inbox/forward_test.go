@@ -36,7 +36,7 @@ func TestD5_EndpointsSayWhatIsDown(t *testing.T) {
 		e.deadOutbox(t, "orders", 2)
 
 		e.use(t, func(db *database.DB) {
-			exported, err := server.NewMetrics(db.Outbox)
+			exported, err := server.StartMetrics(db.Outbox)
 			require.NoError(t, err)
 			defer exported.Close()
 

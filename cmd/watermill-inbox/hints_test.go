@@ -53,9 +53,9 @@ func TestGivenUpMessageIsNotDescribedAsBlocked(t *testing.T) {
 	e := inboxInEveryState(t)
 	e.expect(t, "inbox give-up 6 -y", exitOK)
 	for _, command := range []string{"inbox list", "inbox show 6", "failures", "find m6"} {
-		require.NotContains(t, e.expect(t, command, exitOK, msgstate.GivenUp).stdout, msgstate.NoError)
+		require.NotContains(t, e.expect(t, command, exitOK, msgstate.GivenUp).stdout, msgstate.NeverFailedText)
 	}
-	for _, group := range []string{msgstate.GivenUp, msgstate.NoError} {
+	for _, group := range []string{msgstate.GivenUp, msgstate.NeverFailedText} {
 		require.Equal(t, []string{"6"}, seqs(e.json(t, "inbox", "list", "--group", group)))
 	}
 }

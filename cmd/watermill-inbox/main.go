@@ -21,12 +21,12 @@ func main() {
 	// Commands reach the streams and the environment through app. Interactive decides whether they can ask for
 	// confirmation, and Terminal whether a raw payload must be checked for control characters.
 	app := &cli.App{
-		Stdin:       os.Stdin,
-		Interactive: isatty.IsTerminal(os.Stdin.Fd()),
-		Stdout:      os.Stdout,
-		Stderr:      os.Stderr,
-		Getenv:      os.Getenv,
-		Terminal:    isatty.IsTerminal(os.Stdout.Fd()) || isatty.IsCygwinTerminal(os.Stdout.Fd()),
+		Stdin:            os.Stdin,
+		StdinIsTerminal:  isatty.IsTerminal(os.Stdin.Fd()),
+		Stdout:           os.Stdout,
+		Stderr:           os.Stderr,
+		Getenv:           os.Getenv,
+		StdoutIsTerminal: isatty.IsTerminal(os.Stdout.Fd()) || isatty.IsCygwinTerminal(os.Stdout.Fd()),
 	}
 
 	code := run(ctx, app, os.Args[1:])

@@ -220,7 +220,7 @@ func TestRowsThatChangeDuringThePrompt(t *testing.T) {
 		e.exec(t, `UPDATE outbox_messages SET state = 'dead', finished_at = due_at, last_error = 'x' WHERE seq IN (6, 8)`)
 		var stderr bytes.Buffer
 
-		app := &cli.App{Interactive: true, Stdout: io.Discard, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
+		app := &cli.App{StdinIsTerminal: true, Stdout: io.Discard, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
 		app.Stdin = lateAnswer(func() {
 			e.exec(t, `UPDATE outbox_messages SET state = 'dead', finished_at = due_at, last_error = 'x' WHERE seq = 2;
 				UPDATE outbox_messages SET state = 'forwarded' WHERE seq = 5;

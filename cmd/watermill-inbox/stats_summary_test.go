@@ -56,6 +56,6 @@ func TestE11_StatsReportsMissingInformation(t *testing.T) {
 
 func writeHeartbeat(t *testing.T, e environment) {
 	e.use(t, func(db *database.DB) {
-		require.NoError(t, activity.NewRouters(db.UnitOfWork).Write(t.Context(), activity.Heartbeat{ID: "a", Consumers: []string{"billing", "mailing"}}, false))
+		require.NoError(t, activity.NewHeartbeatTable(db.UnitOfWork).Write(t.Context(), activity.Heartbeat{ID: "a", Consumers: []string{"billing", "mailing"}}, false))
 	})
 }

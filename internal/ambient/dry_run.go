@@ -18,8 +18,8 @@ import (
 // relies on one. Every call still runs on the pool. An Observer sees each call, and logs a warning if the call would
 // fail or behave differently in the transaction of its unit of work.
 
-// Unit is a unit of work during a dry run, which never uses its connection.
-type Unit struct {
+// DryRunUnit is a unit of work during a dry run, which never uses its connection.
+type DryRunUnit struct {
 	// Reporter sends warnings to the router's logger. It is nil outside a handler.
 	Reporter connpool.Reporter
 	// Level is the configured isolation level.
@@ -41,7 +41,7 @@ type Unit struct {
 // blocks or fails that call. The methods of a nil Observer log nothing.
 type Observer struct {
 	ctx  context.Context
-	unit Unit
+	unit DryRunUnit
 	log  Logger
 	site string // where the application made the call
 	inTx bool   // the call runs in a transaction that the application's repository has begun itself
@@ -51,14 +51,14 @@ type Observer struct {
 
 // NewObserver returns the observer for the current call. The first call on a pool also logs that the writes of a dry
 // run are not atomic.
-func NewObserver(ctx context.Context, log Logger, unit Unit) *Observer {
+func NewObserver(ctx context.Context, log Logger, unit DryRunUnit) *Observer {
 	log.reporter = unit.Reporter
 	log.warnOnce(ctx, logNotAtomic, "", nil)
 	return &Observer{ctx: ctx, unit: unit, log: log, site: introspect.CallSite()}
 }
 
-// Inside returns the observer for a call in the repository's own transaction, whose Begin was observed by o.
-func (o *Observer) Inside(ctx context.Context) *Observer {
+// ForCallInTx returns the observer for a call in the repository's own transaction, whose Begin was observed by o.
+func (o *Observer) ForCallInTx(ctx context.Context) *Observer {
 	if o == nil {
 		return nil
 	}
@@ -87,20 +87,20 @@ func (o *Observer) Statement(query string) {
 		o.warn(logRejected, ErrBusy)
 
 	// A control statement begins or ends a transaction. The second argument only separates reads from writes.
-	case Classify(query, discardsRows).Kind == Control:
+	case Classify(query, discardsRows).Kind == TransactionControl:
 		o.warn(logRejected, errTransactionControl)
 	case setsIsolation.MatchString(query):
 		o.warn(logIsolation, nil)
 	case o.unit.MySQL:
-		if err := mysqlserver.Refuse(mysqlserver.FirstWords(query), query); err != nil {
+		if err := mysqlserver.RejectInUnitOfWork(mysqlserver.FirstWords(query), query); err != nil {
 			o.warn(logRejected, err)
 		}
 	}
 }
 
-// Transfer counts a batch or copy as open until end is called. In a unit of work, it would occupy the only connection
+// BeginTransfer counts a batch or copy as open until end is called. In a unit of work, it would occupy the only connection
 // for that time, so Transfer logs a warning if another one is already open.
-func (o *Observer) Transfer() (end func()) {
+func (o *Observer) BeginTransfer() (end func()) {
 	if o == nil {
 		return func() {}
 	}
@@ -133,9 +133,9 @@ func (o *Observer) Result(err error) error {
 	return err
 }
 
-// Abandon logs a canceled query whose rows are closed before their end. A cancellation would fail the unit of work,
+// RowsClosedEarly logs a canceled query whose rows are closed before their end. A cancellation would fail the unit of work,
 // but Close does not return it as an error, so Result would never see it.
-func (o *Observer) Abandon() {
+func (o *Observer) RowsClosedEarly() {
 	if o != nil {
 		_ = o.Result(o.ctx.Err())
 	}
@@ -169,6 +169,6 @@ func (o *Observer) Commit() {
 		o.committed.Store(true)
 
 		// Inside makes the warning name the call site of Commit instead of that of Begin.
-		o.Inside(o.ctx).warn(logCommit, nil)
+		o.ForCallInTx(o.ctx).warn(logCommit, nil)
 	}
 }

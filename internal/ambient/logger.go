@@ -17,14 +17,14 @@ type Logger struct {
 	reporter connpool.Reporter // of the call's own handler, if that is known
 }
 
-// LostContext logs a call that lacks the context of its unit of work.
-func (l Logger) LostContext(ctx context.Context, site string) {
+// LogLostContext logs a call that lacks the context of its unit of work.
+func (l Logger) LogLostContext(ctx context.Context, site string) {
 	l.warnOnce(ctx, logContextLost, site, nil)
 }
 
-// Refusal logs a call whose context does not lead to a usable transaction of its unit of work. In a dry run, that call
+// LogRejection logs a call whose context does not lead to a usable transaction of its unit of work. In a dry run, that call
 // still runs, so Refusal also logs once that the writes of a dry run are not atomic.
-func (l Logger) Refusal(ctx context.Context, rejection *Refusal, dryRun bool) {
+func (l Logger) LogRejection(ctx context.Context, rejection *Rejection, dryRun bool) {
 	if dryRun {
 		l.warnOnce(ctx, logNotAtomic, "", nil)
 	}
@@ -33,8 +33,8 @@ func (l Logger) Refusal(ctx context.Context, rejection *Refusal, dryRun bool) {
 
 // warnOnce writes line, unless the pool has already logged that event for site. site and cause are optional.
 func (l Logger) warnOnce(ctx context.Context, line logline.Advisory, site string, cause error) {
-	// FirstAt also records the event and site, so it returns true only once for them.
-	if !l.Gate.FirstAt(line.Event + site) {
+	// MarkFirstAt also records the event and site, so it returns true only once for them.
+	if !l.Gate.MarkFirstAt(line.Event + site) {
 		return
 	}
 

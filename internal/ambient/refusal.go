@@ -18,7 +18,7 @@ import (
 // ErrLostContext is uow.ErrLostContext.
 var ErrLostContext = errors.New("uow: a database call bypasses the transaction of its handler or Do callback")
 
-// The reasons for a [Refusal] that wrap ErrLostContext.
+// The reasons for a [Rejection] that wrap ErrLostContext.
 var (
 	// ErrNoContext is for a call whose context has no transaction, although a unit of work is running it.
 	ErrNoContext = fmt.Errorf("%w; pass that context to the call, or uow.Detach(ctx) to commit it separately", ErrLostContext)
@@ -30,18 +30,20 @@ var (
 	errOnPool = fmt.Errorf("%w; pass that context to pgxuow.Ambient instead of the pool, or uow.Detach(ctx) to commit the call separately", ErrLostContext)
 )
 
-// Refusal is the error for a call that would silently run outside its unit of work.
-type Refusal struct {
+// Rejection is the error for a call that would silently run outside its unit of work.
+type Rejection struct {
 	Reason error
 	Site   string // the place in the application's code that lost the context
 }
 
-// Refuse returns a rejection for the current call site.
-func Refuse(reason error) *Refusal { return &Refusal{Reason: reason, Site: introspect.CallSite()} }
+// NewRejection returns a rejection for the current call site.
+func NewRejection(reason error) *Rejection {
+	return &Rejection{Reason: reason, Site: introspect.CallSite()}
+}
 
 // Error begins with the site, because lists of failures shorten the middle of an error.
-func (r *Refusal) Error() string { return fmt.Sprintf("%s: %v", r.Site, r.Reason) }
-func (r *Refusal) Unwrap() error { return r.Reason }
+func (r *Rejection) Error() string { return fmt.Sprintf("%s: %v", r.Site, r.Reason) }
+func (r *Rejection) Unwrap() error { return r.Reason }
 
 // The context of a rejected call may not lead to its unit of work, so the rejection is recorded for its goroutine.
 var (
@@ -53,32 +55,32 @@ var (
 // a unit of work whether the rejection came after its start.
 type numberedRejection struct {
 	number    uint64
-	rejection *Refusal
+	rejection *Rejection
 }
 
 // failUnitsOfWork makes the unit of work of ctx fail, and those that this goroutine is running. A caller that ignores
 // the error would otherwise commit without the write.
-func (r *Refusal) failUnitsOfWork(ctx context.Context) *Refusal {
-	if carrier, ok := ctx.Value(txmark.Carried{}).(Carrier); ok && carrier.HasOpen() {
+func (r *Rejection) failUnitsOfWork(ctx context.Context) *Rejection {
+	if carrier, ok := ctx.Value(txmark.TransactionsKey{}).(Carrier); ok && carrier.HasOpen() {
 		carrier.Fail(r)
 	}
 
 	// Enclosing searches the call stack for the callback of a unit of work. Without one, no unit of work would read or
 	// delete the record.
-	if inUnit, _ := introspect.Enclosing(); inUnit {
+	if inUnit, _ := introspect.EnclosingUnitOfWork(); inUnit {
 		lastRejectionByGoroutine.Store(goroutineID(), &numberedRejection{number: rejectionCount.Add(1), rejection: r})
 	}
 	return r
 }
 
-// Refusals returns the number of rejections that the process has recorded for goroutines. A unit of work reads it
-// before its callback and passes it to [RefusedSince], which thereby ignores earlier rejections.
-func Refusals() uint64 { return rejectionCount.Load() }
+// RejectionCount returns the number of rejections that the process has recorded for goroutines. A unit of work reads it
+// before its callback and passes it to [TakeRejectionSince], which thereby ignores earlier rejections.
+func RejectionCount() uint64 { return rejectionCount.Load() }
 
-// RefusedSince returns the calling goroutine's last rejection in a callback that has just ended, or nil. before is the
-// result of [Refusals] from the start of that callback. Unless another unit of work encloses the caller, RefusedSince
+// TakeRejectionSince returns the calling goroutine's last rejection in a callback that has just ended, or nil. before is the
+// result of [RejectionCount] from the start of that callback. Unless another unit of work encloses the caller, TakeRejectionSince
 // also deletes the goroutine's record, which would otherwise leak.
-func RefusedSince(before uint64) error {
+func TakeRejectionSince(before uint64) error {
 	if rejectionCount.Load() == before { // avoids the cost of goroutineID
 		return nil
 	}
@@ -90,7 +92,7 @@ func RefusedSince(before uint64) error {
 	}
 
 	// An enclosing unit of work must fail too, so only the outermost one removes the record.
-	if nested, _ := introspect.Enclosing(); !nested {
+	if nested, _ := introspect.EnclosingUnitOfWork(); !nested {
 		lastRejectionByGoroutine.Delete(goroutine)
 	}
 
@@ -101,9 +103,9 @@ func RefusedSince(before uint64) error {
 	return nil
 }
 
-// ForgetRefusals removes the goroutine's record after a callback has panicked. [RefusedSince] cannot do that,
+// ForgetRejections removes the goroutine's record after a callback has panicked. [TakeRejectionSince] cannot do that,
 // because the stack still has the callback's frames, which it would take for an enclosing unit of work.
-func ForgetRefusals(before uint64) {
+func ForgetRejections(before uint64) {
 	if rejectionCount.Load() != before {
 		lastRejectionByGoroutine.Delete(goroutineID())
 	}

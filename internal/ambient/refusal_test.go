@@ -15,24 +15,24 @@ func TestRefusalLeavesNoRecord(t *testing.T) {
 		return found
 	}
 
-	refuse := func(ctx context.Context) error { return Refuse(ErrNoContext).failUnitsOfWork(ctx) }
-	before := Refusals()
+	refuse := func(ctx context.Context) error { return NewRejection(ErrNoContext).failUnitsOfWork(ctx) }
+	before := RejectionCount()
 	require.Error(t, refuse(t.Context()))
 	require.False(t, recorded(), "outside a unit of work")
 
 	require.NoError(t, introspect.CallInUnit(t.Context(), false, func(ctx context.Context) error {
 		require.Error(t, introspect.CallInUnit(ctx, false, refuse))
-		require.ErrorIs(t, RefusedSince(before), ErrLostContext)
-		require.NoError(t, RefusedSince(Refusals()), "a later callback is not affected")
+		require.ErrorIs(t, TakeRejectionSince(before), ErrLostContext)
+		require.NoError(t, TakeRejectionSince(RejectionCount()), "a later callback is not affected")
 		return nil
 	}))
 
-	require.ErrorIs(t, RefusedSince(before), ErrLostContext, "the outer callback fails too")
+	require.ErrorIs(t, TakeRejectionSince(before), ErrLostContext, "the outer callback fails too")
 	require.False(t, recorded())
 
 	require.Panics(t, func() {
 		_ = introspect.CallInUnit(t.Context(), false, func(ctx context.Context) error {
-			defer ForgetRefusals(before)
+			defer ForgetRejections(before)
 			panic(refuse(ctx))
 		})
 	})

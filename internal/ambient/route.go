@@ -60,7 +60,7 @@ func Apply[Option ~func(*Options)](opts []Option) (o Options) {
 type Router struct {
 	Options
 	// Find returns the transaction in which a call with ctx runs, or a scope without a session if the call runs on the
-	// pool. It returns a *[Refusal] if the call belongs to a unit of work whose transaction ctx does not provide.
+	// pool. It returns a *[Rejection] if the call belongs to a unit of work whose transaction ctx does not provide.
 	Find func(ctx context.Context) (Scope, error)
 	Log  Logger
 }
@@ -77,12 +77,12 @@ func (r Router) Route(ctx context.Context) (Scope, error) {
 
 // handleFindError returns the result of Route for an error of Find.
 func (r Router) handleFindError(ctx context.Context, err error) (Scope, error) {
-	rejection, isRejection := err.(*Refusal) //nolint:errorlint // Find does not wrap it
+	rejection, isRejection := err.(*Rejection) //nolint:errorlint // Find does not wrap it
 	if !isRejection {
 		return Scope{}, err
 	}
 
-	r.Log.Refusal(ctx, rejection, r.DryRun)
+	r.Log.LogRejection(ctx, rejection, r.DryRun)
 	if r.DryRun || r.LogOnly {
 		return Scope{}, nil
 	}
@@ -97,12 +97,12 @@ func Failing(err error) Router {
 	return Router{Find: func(context.Context) (Scope, error) { return Scope{}, err }}
 }
 
-// Carrier is the value of [txmark.Carried] in a context with a transaction.
+// Carrier is the value of [txmark.TransactionsKey] in a context with a transaction.
 type Carrier interface {
 	// HasOpen reports whether the context's innermost transaction is open.
 	HasOpen() bool
 	// Fail keeps that transaction from committing.
-	Fail(rejection *Refusal)
+	Fail(rejection *Rejection)
 }
 
 // Guard returns the router for pgxuow.Guard, which is installed on the pool itself. It rejects every call that belongs
@@ -113,7 +113,7 @@ func Guard(o Options) Router {
 	}
 
 	// From now on, uow.Detach marks every context, so that findBypass can recognize a deliberate call on the pool.
-	txmark.Required.Store(true)
+	txmark.DetachAlwaysMarks.Store(true)
 	return Router{Options: o, Find: findBypass, Log: Logger{Gate: connpool.Unknown()}}
 }
 
@@ -122,15 +122,15 @@ func Guard(o Options) Router {
 // ctx has neither, the call stack shows whether a unit of work is running the call.
 func findBypass(ctx context.Context) (Scope, error) {
 	var inUnit bool
-	switch value := ctx.Value(txmark.Carried{}).(type) {
+	switch value := ctx.Value(txmark.TransactionsKey{}).(type) {
 	case Carrier:
 		inUnit = value.HasOpen()
 	case nil:
-		inUnit, _ = introspect.Enclosing()
+		inUnit, _ = introspect.EnclosingUnitOfWork()
 	}
 
 	if inUnit {
-		return Scope{}, Refuse(errOnPool)
+		return Scope{}, NewRejection(errOnPool)
 	}
 
 	return Scope{}, nil

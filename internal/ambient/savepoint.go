@@ -103,7 +103,7 @@ func (sp *Savepoint) isCanceled() bool { return sp.Until != nil && sp.Until.Err(
 // recordSQLSavepoint stores the current number of foreign writes, if statement is a SAVEPOINT that the application runs
 // in sp with its own SQL, as ORMs do. A missing entry means zero. sp may be nil.
 func (sp *Savepoint) recordSQLSavepoint(statement Statement) {
-	if sp == nil || statement.Kind != Mark || sp.foreignWrites == 0 {
+	if sp == nil || statement.Kind != CreateSavepoint || sp.foreignWrites == 0 {
 		return
 	}
 
@@ -116,7 +116,7 @@ func (sp *Savepoint) recordSQLSavepoint(statement Statement) {
 // wouldUndoForeignWrite reports whether statement is the application's ROLLBACK TO, and other code has written since
 // the SAVEPOINT that it names. sp may be nil.
 func (sp *Savepoint) wouldUndoForeignWrite(statement Statement) bool {
-	if sp == nil || statement.Kind != Undo {
+	if sp == nil || statement.Kind != RollbackToSavepoint {
 		return false
 	}
 	return sp.foreignWritesAtSQLSavepoint[statement.savepointName] != sp.foreignWrites

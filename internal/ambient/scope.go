@@ -40,7 +40,7 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 	session := s.Session
 	return s.Use(ctx, statement.Kind, func() (Reader, error) {
 		// A COMMIT or ROLLBACK of the application would end the unit of work's transaction, with its inbox row.
-		if statement.Kind == Control {
+		if statement.Kind == TransactionControl {
 			return nil, session.failPermanently(errTransactionControl)
 		}
 		s.Savepoint.recordSQLSavepoint(statement)
@@ -59,7 +59,7 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 		reader, err := fn(native)
 
 		// The application's own ROLLBACK TO has made an aborted transaction usable again.
-		if err == nil && statement.Kind == Undo {
+		if err == nil && statement.Kind == RollbackToSavepoint {
 			session.clearAbortingStatement()
 		}
 
@@ -71,7 +71,7 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 			_ = session.failPermanently(canceledErr)
 		}
 
-		return reader, s.Observe(err)
+		return reader, s.RecordError(err)
 	})
 }
 
@@ -91,11 +91,11 @@ func (s Scope) interleaves(statement Statement) bool {
 	return overlapsOtherWork && statement.Kind != Read && sp.goroutine != goroutineID()
 }
 
-// Observe returns the error of a statement or its rows. After a serialization failure or a deadlock, it
+// RecordError returns the error of a statement or its rows. After a serialization failure or a deadlock, it
 // makes the whole unit of work fail, because a savepoint cannot renew the snapshot or free earlier locks.
 //
 // Observe also records the error for [Session.Explain]. In a dry run, it only shows the error to the Observer.
-func (s Scope) Observe(err error) error {
+func (s Scope) RecordError(err error) error {
 	if err == nil || s.Session == nil {
 		return s.Observer.Result(err)
 	}
@@ -159,11 +159,11 @@ func (s Scope) recordInOpenSavepoints(kind Kind) {
 	}
 }
 
-// Await calls fn when no other goroutine has a savepoint open, or when that wait has failed the session.
+// AfterOtherSavepoints calls fn when no other goroutine has a savepoint open, or when that wait has failed the session.
 //
 // Package uow registers after-commit callbacks through it, because the rollback of another goroutine's savepoint would
 // drop them.
-func (s Scope) Await(fn func()) {
+func (s Scope) AfterOtherSavepoints(fn func()) {
 	if s.lockConnAfterOtherSavepoints(context.Background()) == nil {
 		defer s.Session.unlockConn()
 	}

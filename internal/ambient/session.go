@@ -88,10 +88,10 @@ func (s *Session) wakeSavepointWaiters() {
 	}
 }
 
-// Exclusive calls fn with the connection locked, without checking whether the transaction can continue, and without
+// WithConnLock calls fn with the connection locked, without checking whether the transaction can continue, and without
 // making open rows free the connection. Package uow uses it to guard its own state of the transaction, and to get the
 // driver's transaction. s is nil for a transaction without a session; Exclusive then only calls fn.
-func (s *Session) Exclusive(fn func()) {
+func (s *Session) WithConnLock(fn func()) {
 	if s != nil {
 		s.connLock <- struct{}{}
 		defer s.unlockConn()
@@ -131,11 +131,11 @@ func (s *Session) WithConflict(err error) error {
 	return err
 }
 
-// Borrow calls fn, which sends no statement, while no other code uses the connection.
+// WithIdleConn calls fn, which sends no statement, while no other code uses the connection.
 //
 // Rows that were read into memory are decoded through it, because pgx's type map belongs to the connection and is not
 // safe for concurrent use. Borrow first makes any open result free the connection.
-func (s *Session) Borrow(fn func() error) error {
+func (s *Session) WithIdleConn(fn func() error) error {
 	s.connLock <- struct{}{}
 	defer s.unlockConn()
 
@@ -188,13 +188,13 @@ func (s *Session) failUntilRollback(err error, in *Savepoint) error {
 	return err
 }
 
-// Check is called when a handler or callback has returned. It waits for the running statement, and returns an error if
+// FinishCallback is called when a handler or callback has returned. It waits for the running statement, and returns an error if
 // the transaction must not commit, for example because a savepoint is still open. Like a statement, it first frees the
 // connection and rolls back the canceled savepoints.
 //
 // If last is set, Check also ends the session, so later calls fail. It is unset if the transaction continues after the
 // callback, as a shared one does. Check returns nil if s is nil or has already ended.
-func (s *Session) Check(last bool) error {
+func (s *Session) FinishCallback(last bool) error {
 	if s == nil {
 		return nil
 	}

@@ -41,7 +41,7 @@ func (c *virtualConn) route(ctx context.Context) (Scope, error) {
 	if c.inTransaction() {
 		// c.savepointScope is the zero Scope if the transaction is a real one, outside a unit of work.
 		scope := c.savepointScope
-		scope.Observer = c.txObserver.Inside(ctx)
+		scope.Observer = c.txObserver.ForCallInTx(ctx)
 		return scope, nil
 	}
 
@@ -61,7 +61,7 @@ func (c *virtualConn) route(ctx context.Context) (Scope, error) {
 	}
 	if c.wouldChangeConnection(scope) {
 		// The unit of work must fail too, in case the caller ignores the error.
-		rejection := Refuse(errConnWouldMove).failUnitsOfWork(ctx)
+		rejection := NewRejection(errConnWouldMove).failUnitsOfWork(ctx)
 		c.markForDiscard()
 		return Scope{}, rejection
 	}
@@ -117,7 +117,7 @@ func (c *virtualConn) warnOfSQLConn(ctx context.Context, scope Scope) {
 		return
 	}
 
-	if inUnit, _ := introspect.Enclosing(); inUnit || scope.Observer != nil {
+	if inUnit, _ := introspect.EnclosingUnitOfWork(); inUnit || scope.Observer != nil {
 		c.loggedSQLConn = true
 		c.connector.router.Log.warnOnce(ctx, logConn, introspect.CallSite(), nil)
 	}
@@ -149,7 +149,7 @@ func (c *virtualConn) IsValid() bool {
 // reuses a connection. It also takes over a limit that the application has set on the ambient database; see
 // [connLimit].
 func (c *virtualConn) ResetSession(ctx context.Context) error {
-	_, c.checkedOutInUnit = ctx.Value(txmark.Carried{}).(Carrier)
+	_, c.checkedOutInUnit = ctx.Value(txmark.TransactionsKey{}).(Carrier)
 	// database/sql does not tell a driver about SetMaxOpenConns, so each checkout looks for a limit. moveFrom moves the
 	// limit to db.limit, after which the statistics show none.
 	if db := c.connector; db.virtualDB.Stats().MaxOpenConnections > 0 {

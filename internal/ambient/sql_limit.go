@@ -75,12 +75,12 @@ func (l *connLimit) moveFrom(db *sql.DB) {
 func (s *semaphore) acquire(ctx context.Context) (slot, error) {
 	slots := s.slots.Load()
 	// The value is set in the context of a unit of work, and also in one from uow.Detach.
-	if slots == nil || ctx.Value(txmark.Carried{}) != nil {
+	if slots == nil || ctx.Value(txmark.TransactionsKey{}) != nil {
 		return nil, nil
 	}
 
 	// The call stack reveals a unit of work whose context was not passed on.
-	if inUnit, _ := introspect.Enclosing(); inUnit {
+	if inUnit, _ := introspect.EnclosingUnitOfWork(); inUnit {
 		return nil, nil
 	}
 

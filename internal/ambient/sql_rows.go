@@ -91,7 +91,7 @@ func (r *yieldingRows) closeSource() {
 	readErr := r.source.Err()
 	closeErr := r.source.Close()
 
-	r.err = r.scope.Observe(cmp.Or(r.err, readErr, closeErr))
+	r.err = r.scope.RecordError(cmp.Or(r.err, readErr, closeErr))
 	r.source = nil
 }
 
@@ -185,8 +185,8 @@ func (r *yieldingRows) Close() error {
 	// The caller stopped before the last row. In a dry run (uow.DryRun), Abandon logs a warning if the query was
 	// canceled, because that would fail a unit of work and source.Close does not report it.
 	if source != nil {
-		r.scope.Observer.Abandon()
-		return r.scope.Observe(source.Close())
+		r.scope.Observer.RowsClosedEarly()
+		return r.scope.RecordError(source.Close())
 	}
 
 	return r.err

@@ -54,7 +54,7 @@ func (r *yieldingRows) scanSource(i int, dest any) (streaming bool, err error) {
 	if err := r.source.Scan(targets...); err != nil {
 		// A failure of the source itself takes precedence. Otherwise err wraps the decoding error with the column's
 		// index and name. That wrapper is removed, because database/sql adds them again for the virtual rows.
-		return true, r.scope.Observe(cmp.Or(r.source.Err(), errors.Unwrap(err), err))
+		return true, r.scope.RecordError(cmp.Or(r.source.Err(), errors.Unwrap(err), err))
 	}
 
 	return true, nil
@@ -86,7 +86,7 @@ func (r *yieldingRows) scanBuffered(scanCtx driver.ScanContext, i int, dest any)
 	}
 
 	typeName := r.ColumnTypeDatabaseTypeName(i)
-	return r.scope.Session.Borrow(func() error { // pgx's type map is not safe for concurrent use
+	return r.scope.Session.WithIdleConn(func() error { // pgx's type map is not safe for concurrent use
 		column, err := introspect.ReadPGXColumn(inner, typeName)
 		if err != nil {
 			return convert(err)

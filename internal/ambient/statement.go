@@ -10,11 +10,11 @@ type Kind int
 
 // The kinds of statements. Their order matters: a pgx batch is treated as the greatest kind among its statements.
 const (
-	Read    Kind = iota // a SELECT that returns rows, which a rollback does not take back
-	Write               // any statement of no other kind
-	Mark                // creates a savepoint with SQL, as the nested transactions of ORMs do
-	Undo                // rolls back to such a savepoint
-	Control             // begins or ends a transaction
+	Read                Kind = iota // a SELECT that returns rows, which a rollback does not take back
+	Write                           // any statement of no other kind
+	CreateSavepoint                 // creates a savepoint with SQL, as the nested transactions of ORMs do
+	RollbackToSavepoint             // rolls back to such a savepoint
+	TransactionControl              // begins or ends a transaction
 )
 
 // Statement is a classified statement.
@@ -38,7 +38,7 @@ func Classify(sql string, returnsRows bool) Statement {
 	case is("SELECT") && returnsRows:
 		return Statement{Kind: Read}
 	case is("BEGIN"), is("START"), is("COMMIT"), is("END"), is("ABORT"):
-		return Statement{Kind: Control}
+		return Statement{Kind: TransactionControl}
 	case !is("SAVEPOINT") && !is("ROLLBACK"):
 		return Statement{Kind: Write}
 	}
@@ -49,12 +49,12 @@ func Classify(sql string, returnsRows bool) Statement {
 	n := len(words)
 	switch {
 	case n > 0 && is("SAVEPOINT"):
-		return Statement{Kind: Mark, savepointName: words[n-1]}
+		return Statement{Kind: CreateSavepoint, savepointName: words[n-1]}
 	case n > 1 && (words[0] == "TO" || words[1] == "TO"): // ROLLBACK [WORK] TO [SAVEPOINT] name
-		return Statement{Kind: Undo, savepointName: words[n-1]}
+		return Statement{Kind: RollbackToSavepoint, savepointName: words[n-1]}
 	}
 
-	return Statement{Kind: Control}
+	return Statement{Kind: TransactionControl}
 }
 
 // cutFirstWord splits off the first word of a statement. It skips opening parentheses, as in "(SELECT ...) UNION ...",

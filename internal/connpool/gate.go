@@ -16,9 +16,9 @@ import (
 // of the publishing handler, which may hold a slot while it waits for the ack. Such nested requests
 // can exceed the limit, one at a time for each level of nesting.
 type Gate struct {
-	// Lost counts the connections that are stuck in a driver call for which package uow has stopped waiting. The pool
+	// AbandonedConns counts the connections that are stuck in a driver call for which package uow has stopped waiting. The pool
 	// still counts them, but they may never return, so the gate subtracts them from the pool's size.
-	Lost atomic.Int32
+	AbandonedConns atomic.Int32
 
 	// Ambient is set once the application has created an ambient database (uow.Ambient) on the pool. Goroutines can
 	// then use one transaction concurrently, so package uow makes them take turns. The gate does not use this flag or
@@ -28,7 +28,7 @@ type Gate struct {
 	// pool and not in the handler's transaction.
 	DryRun atomic.Bool
 
-	loggedCallSites sync.Map     // the call sites that have been logged; see FirstAt
+	loggedCallSites sync.Map     // the call sites that have been logged; see MarkFirstAt
 	poolStats       func() Stats // the statistics of the pool, without the Lost connections
 	poolSize        func() int   // returns poolStats().Size
 	hasFixedSize    bool         // the pool's size never changes, and its statistics are costly
@@ -54,7 +54,7 @@ func newGate(fixed bool, stats func() Stats) *Gate {
 		s := stats()
 
 		// Leave out the lost connections, unless they are the whole pool, because a size of 0 would mean unlimited.
-		if lost := int(g.Lost.Load()); lost < s.Size {
+		if lost := int(g.AbandonedConns.Load()); lost < s.Size {
 			s.Size -= lost
 			s.InUse -= lost
 		}
@@ -144,9 +144,9 @@ func (g *Gate) awaitAdmission(r *Request, ready <-chan struct{}) error {
 	return ctx.Err()
 }
 
-// Began records that the transaction has a connection. The stall detector counts that as progress, and later compares
+// RecordBegin records that the transaction has a connection. The stall detector counts that as progress, and later compares
 // the pool's count of waits with the one stored here. r may be nil.
-func (r *Request) Began() {
+func (r *Request) RecordBegin() {
 	if r == nil || r.gate == nil {
 		return
 	}

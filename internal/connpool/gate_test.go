@@ -76,7 +76,7 @@ func (p *fakePool) request(t *testing.T, request *Request) *pending {
 	go func() {
 		err := p.gate().Acquire(r.Request)
 		if err == nil {
-			r.Began()
+			r.RecordBegin()
 			r.admitted.Store(true)
 		}
 		r.err <- err
@@ -274,7 +274,7 @@ func BenchmarkUncontended(b *testing.B) {
 	for b.Loop() {
 		r := &Request{Context: b.Context(), Reporter: p}
 		_ = g.Acquire(r)
-		r.Began()
+		r.RecordBegin()
 		r.Release()
 	}
 }
@@ -298,7 +298,7 @@ func TestFixedPoolIsReadOnlyByTheStallCheck(t *testing.T) {
 			for range 3 {
 				r.Release()
 				require.NoError(t, g.Acquire(r))
-				r.Began()
+				r.RecordBegin()
 			}
 
 			require.Equal(t, 1, r.Limit())

@@ -19,9 +19,9 @@ func (g *Gate) Reporter() Reporter {
 	return nil
 }
 
-// FirstAt records site, the place in the application's code that causes a warning, and reports whether it is new. The
+// MarkFirstAt records site, the place in the application's code that causes a warning, and reports whether it is new. The
 // caller logs only then, so each warning appears once per pool and call site.
-func (g *Gate) FirstAt(site string) bool {
+func (g *Gate) MarkFirstAt(site string) bool {
 	_, seen := g.loggedCallSites.LoadOrStore(site, nil)
 	return !seen
 }

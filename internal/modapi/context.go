@@ -9,7 +9,7 @@ import (
 )
 
 // Receipt tells the router what a module's subscriber knows about one message. It is unrelated to a lease's token. It
-// repeats fields of [delivery.Receipt] in a separate struct, so that the library's type can change without breaking the
+// repeats fields of [delivery.BrokerInfo] in a separate struct, so that the library's type can change without breaking the
 // modules.
 type Receipt struct {
 	Payload     []byte      // the read-only copy that the subscriber keeps for a redelivery; may be nil
@@ -34,24 +34,24 @@ type Slot = delivery.Slot
 // the delivery, which saves allocations.
 type ContextLayers struct {
 	record  introspect.RecordContext
-	receipt delivery.ReceiptContext
+	receipt delivery.BrokerInfoContext
 }
 
 // Init returns a child of ctx that carries record and r. It must be called only once, because the result points into l,
 // and a second call would change a context that is in use.
 func (l *ContextLayers) Init(ctx context.Context, record Record, r Receipt) context.Context {
 	l.record = introspect.RecordContext{Context: ctx, Record: record}
-	l.receipt = delivery.ReceiptContext{
+	l.receipt = delivery.BrokerInfoContext{
 		Context: &l.record,
-		Receipt: delivery.Receipt{
-			Payload:     r.Payload,
-			Unreadable:  (*delivery.Unreadable)(r.Unreadable),
-			Keyed:       r.Keyed,
-			OrderingKey: r.OrderingKey,
-			MayRepeat:   r.MayRepeat,
-			Nacked:      r.Nacked,
-			Slot:        r.Slot,
-			Arrived:     r.Arrived,
+		Info: delivery.BrokerInfo{
+			Payload:          r.Payload,
+			Unreadable:       (*delivery.Unreadable)(r.Unreadable),
+			IsOrderedByKey:   r.Keyed,
+			OrderingKey:      r.OrderingKey,
+			MayHaveBeenAcked: r.MayRepeat,
+			DeliveredBefore:  r.Nacked,
+			Slot:             r.Slot,
+			ArrivedAt:        r.Arrived,
 		},
 	}
 
@@ -60,15 +60,15 @@ func (l *ContextLayers) Init(ctx context.Context, record Record, r Receipt) cont
 
 // Nacked reports whether this process has delivered the message of ctx before, according to its [Receipt]. A subscriber
 // uses it for its Redelivered method.
-func Nacked(ctx context.Context) bool { return delivery.ReceiptIn(ctx).Nacked }
+func Nacked(ctx context.Context) bool { return delivery.BrokerInfoIn(ctx).DeliveredBefore }
 
 // DeliveryContext returns the context with which the subscriber delivered the message that ctx belongs to, or
 // context.Background if that is unknown.
 //
 // A Joiner runs a handler in the subscriber's own transaction. The subscriber ends that transaction when the delivery's
 // context is canceled. The Joiner therefore needs that context, and not the handler's, which a middleware can replace.
-func DeliveryContext(ctx context.Context) context.Context { return delivery.From(ctx) }
+func DeliveryContext(ctx context.Context) context.Context { return delivery.DeliveredContext(ctx) }
 
 // ContextKeyOf returns the unexported context key that lookup reads. With the key, a module can set a value for which
 // another package exports only an accessor, such as watermill-sql's TxFromContext.
-func ContextKeyOf(lookup func(context.Context)) any { return delivery.KeyOf(lookup) }
+func ContextKeyOf(lookup func(context.Context)) any { return delivery.ContextKeyOf(lookup) }

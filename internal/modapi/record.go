@@ -49,6 +49,6 @@ func DerivedUUID(topic string, partition int32, offset int64, digest [8]byte) st
 // true, the module's subscriber must leave the UUID empty too. Otherwise the record's message ID would change when an
 // application switches between the two subscribers.
 func UUIDUse(messageID func(*message.Message) string, msg *message.Message) (needed, replaced bool) {
-	_, use := identity.Fallback(messageID, msg)
+	_, use := identity.ClassifyUUIDUse(messageID, msg)
 	return use == identity.UUIDNeeded, use == identity.UUIDReplaced
 }

@@ -70,7 +70,7 @@ func OfferDecoder(ctx context.Context, decode func(payload []byte, original stri
 type Suspension interface{ Active() bool }
 
 // SuspensionTick is how often a waiting subscription checks its [Suspension].
-const SuspensionTick = pauses.Tick
+const SuspensionTick = pauses.CheckInterval
 
 // OfferSuspension tells the router that the subscription can stop consuming while its consumer is paused. Call it only
 // if the broker keeps unconsumed messages, and a nack requeues a message.
@@ -80,7 +80,7 @@ const SuspensionTick = pauses.Tick
 func OfferSuspension(ctx context.Context) (context.Context, Suspension) {
 	s := &transport.Suspension{
 		// Safe states that the broker keeps the backlog while nothing consumes it. Without it, Active is always false.
-		Safe: true,
+		RetainsBacklog: true,
 		// The pause stages call Requeue to return a message that they can hold no longer.
 		Requeue: func(msg *message.Message) { msg.Nack() },
 	}

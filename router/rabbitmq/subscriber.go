@@ -124,7 +124,7 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 
 	// Under Strict, a recorded warning is about to fail the router's startup. Do not consume in that case: the broker
 	// would send messages that no handler receives, and their return would count toward the queue's delivery limit.
-	if policy.Failing() {
+	if policy.WillFailStartup() {
 		running = true
 		go q.idleUntilEnd()
 		return q.out, nil
@@ -233,7 +233,7 @@ func (*Subscriber) Redelivered(msg *message.Message) bool { return Redelivered(m
 // With an InFlight of 1, the delay also holds up later messages. Before RabbitMQ 4.3, these
 // requeues count as deliveries, and reach a limit of 20 after about an hour.
 func (*Subscriber) GiveBack(msg *message.Message) {
-	if givenBack := delivery.ReceiptIn(msg.Context()).GivenBack; givenBack != nil {
+	if givenBack := delivery.BrokerInfoIn(msg.Context()).RequeueRequested; givenBack != nil {
 		givenBack.Store(true)
 	}
 	msg.Nack()

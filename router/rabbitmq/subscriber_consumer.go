@@ -223,7 +223,7 @@ func (c *consumer) receiveLoop() error {
 	}
 
 	// A pause sends no signal, so the loop must also check for one while no messages arrive.
-	pauseCheck := time.NewTicker(pauses.Tick)
+	pauseCheck := time.NewTicker(pauses.CheckInterval)
 	defer pauseCheck.Stop()
 
 	for {
@@ -387,7 +387,7 @@ func (c *consumer) dispatch(d amqp.Delivery) (keepReceiving bool) {
 	unkeyed := &unkeyedDelivery{msg: msg, tag: d.DeliveryTag, headers: d.Headers, cancel: cancel}
 	rescue := c.decideRescue(d)
 	transport.MarkRedelivered(msg, d.Redelivered)
-	msg.SetContext(unkeyed.initContext(ctx, delivery.Receipt{Unreadable: unreadable, Rescue: rescue}))
+	msg.SetContext(unkeyed.initContext(ctx, delivery.BrokerInfo{Unreadable: unreadable, NearDeliveryLimit: rescue}))
 
 	// Track the tag before the message is sent, so that the combined ack of later messages cannot cover it.
 	c.acks.track(unkeyed.tag)

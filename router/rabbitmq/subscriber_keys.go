@@ -287,12 +287,12 @@ func (c *consumer) copyForDelivery(ctx context.Context, k *keyedMessage) (*messa
 	}
 
 	state := new(deliveryState)
-	msg.SetContext(state.initContext(ctx, delivery.Receipt{
-		Unreadable:  k.unreadable,
-		Rescue:      c.mustRescue(k),
-		Keyed:       true,
-		OrderingKey: k.key,
-		Payload:     k.template.Payload,
+	msg.SetContext(state.initContext(ctx, delivery.BrokerInfo{
+		Unreadable:        k.unreadable,
+		NearDeliveryLimit: c.mustRescue(k),
+		IsOrderedByKey:    true,
+		OrderingKey:       k.key,
+		Payload:           k.template.Payload,
 	}))
 	return msg, state
 }

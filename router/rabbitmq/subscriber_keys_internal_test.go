@@ -14,13 +14,13 @@ import (
 
 func TestB15_MessageIsStoredBeforeTheConsumerTimeout(t *testing.T) {
 	for _, stores := range []bool{true, false} {
-		c := &consumer{subscription: &subscription{subscriber: &Subscriber{}, rescuer: &transport.Rescue{Possible: func(context.Context) bool { return stores }}}}
+		c := &consumer{subscription: &subscription{subscriber: &Subscriber{}, rescuer: &transport.Rescue{CanStore: func(context.Context) bool { return stores }}}}
 		k := &keyedMessage{tag: 1, template: message.NewMessage("m", nil), arrivedAt: time.Now()}
 		msg, _ := c.copyForDelivery(t.Context(), k)
-		require.False(t, delivery.ReceiptIn(msg.Context()).Rescue)
+		require.False(t, delivery.BrokerInfoIn(msg.Context()).NearDeliveryLimit)
 
 		k.arrivedAt = k.arrivedAt.Add(-maxKeyQueueWait - time.Second)
 		msg, _ = c.copyForDelivery(t.Context(), k)
-		require.Equal(t, stores, delivery.ReceiptIn(msg.Context()).Rescue)
+		require.Equal(t, stores, delivery.BrokerInfoIn(msg.Context()).NearDeliveryLimit)
 	}
 }

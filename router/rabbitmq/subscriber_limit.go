@@ -115,7 +115,7 @@ func (c *consumer) decideRescue(d amqp.Delivery) bool {
 // routerCanRescue reports whether the handler has an inbox that can store messages. It can block until the router has
 // set the handler up.
 func (q *subscription) routerCanRescue() bool {
-	return q.rescuer != nil && q.rescuer.Possible(q.ctx)
+	return q.rescuer != nil && q.rescuer.CanStore(q.ctx)
 }
 
 // warnNearLimitOnce logs, once per consumer, whether messages near the delivery limit are stored or may be dropped.
@@ -214,7 +214,7 @@ func (q *subscription) endScan() {
 	q.scanDone = true
 	if q.rescuer != nil {
 		q.awaitPendingRescues()
-		q.rescuer.Done()
+		q.rescuer.EndScan()
 	}
 }
 

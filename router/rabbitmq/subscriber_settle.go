@@ -21,16 +21,16 @@ import (
 // deliveryState is what the subscriber and the router share about one delivery, through the message's context. The
 // context is a field of the struct, so that both need only one allocation.
 type deliveryState struct {
-	ctx       delivery.ReceiptContext
+	ctx       delivery.BrokerInfoContext
 	givenBack atomic.Bool // the nack comes from GiveBack, and is not a failure
 }
 
 // initContext returns the context for the delivery's message. The context carries receipt to the router, along with a
 // pointer to state.givenBack, through which [Subscriber.GiveBack] marks its nack. initContext must be called only once,
 // because the context is stored in state.
-func (state *deliveryState) initContext(ctx context.Context, receipt delivery.Receipt) context.Context {
-	receipt.GivenBack = &state.givenBack
-	state.ctx = delivery.ReceiptContext{Context: ctx, Receipt: receipt}
+func (state *deliveryState) initContext(ctx context.Context, receipt delivery.BrokerInfo) context.Context {
+	receipt.RequeueRequested = &state.givenBack
+	state.ctx = delivery.BrokerInfoContext{Context: ctx, Info: receipt}
 	return &state.ctx
 }
 
@@ -68,7 +68,7 @@ func (c *consumer) awaitAndAcknowledge(unkeyed *unkeyedDelivery) {
 			}()
 		} else {
 			// The router rejects an unreadable message if it has no place to store it.
-			requeue := !c.subscriber.cfg.Consume.NoRequeueOnNack && !unkeyed.ctx.Receipt.Unreadable.Rejected()
+			requeue := !c.subscriber.cfg.Consume.NoRequeueOnNack && !unkeyed.ctx.Info.Unreadable.Rejected()
 			c.rejectFailed(unkeyed.tag, requeue)
 			c.activeDeliveries.Done()
 		}

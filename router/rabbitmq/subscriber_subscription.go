@@ -29,8 +29,8 @@ type subscription struct {
 	suspension *transport.Suspension   // active while an operator has paused the handler
 	riskLogger watermill.LoggerAdapter // the subscriber's logger with the router's policy for warnings
 
-	keyOf          transport.KeyFunc // nil unless the subscription orders by key
-	keyQueues      transport.Lanes   // one queue per key; outlives a consumer, as its running handlers do
+	keyOf          transport.KeyFunc  // nil unless the subscription orders by key
+	keyQueues      transport.KeyLocks // one queue per key; outlives a consumer, as its running handlers do
 	formerConsumer formerConsumerCheck
 
 	mustCheckCompetitors bool // the handler has ordering keys, and warnOfCompetingConsumers has not run yet
@@ -64,7 +64,7 @@ func (s *Subscriber) newSubscription(ctx context.Context, topic string, inFlight
 	//   - OfferRescue makes the router delay its handlers until endScan is called, so every path must call that.
 	//   - OfferKeyOrder returns the handler's key function, if it has one.
 	q.routerStoresUnreadable = transport.OfferDecoder(ctx, s.unmarshalFromOriginal)
-	q.suspension = &transport.Suspension{Safe: s.cfg.queueRetainsBacklog(), Requeue: s.GiveBack}
+	q.suspension = &transport.Suspension{RetainsBacklog: s.cfg.queueRetainsBacklog(), Requeue: s.GiveBack}
 	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
 	q.rescuer = transport.OfferRescue(ctx)
 	q.mustCheckCompetitors = transport.HasOrderingKey(ctx)

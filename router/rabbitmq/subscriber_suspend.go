@@ -190,7 +190,7 @@ func (c *consumer) awaitAndStartConsuming() (started bool, _ error) {
 			break
 		}
 
-		if !c.sleep(pauses.Tick) {
+		if !c.sleep(pauses.CheckInterval) {
 			return false, nil
 		}
 	}

@@ -104,7 +104,7 @@ func (q *subscription) warnOfSharedQueue(policy *logline.Policy) {
 
 		// The warning must not fail the startup of another router. It is therefore logged only if the other handler
 		// belongs to the same router, or if its router has finished starting.
-		if policy.SharesStartup(other.policy) || other.policy.Started() {
+		if policy.SharesStartup(other.policy) || other.policy.StartupEnded() {
 			logQueueShared.Log(other.logger, other.fields)
 		}
 	}

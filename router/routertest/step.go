@@ -146,7 +146,7 @@ func recordDeliveries(next message.HandlerFunc) message.HandlerFunc {
 				topic:   message.SubscribeTopicFromCtx(ctx),
 				uuid:    msg.UUID,
 			}
-			r := recordedDelivery{id: id, delivery: delivery.In(ctx)}
+			r := recordedDelivery{id: id, delivery: delivery.FromContext(ctx)}
 
 			s.mu.Lock()
 			if !slices.Contains(s.deliveries, r) { // immediate retries belong to the same delivery

@@ -122,7 +122,7 @@ func (c *gatedClaim) lockConsumerRow(ctx context.Context) error {
 func (c *gatedClaim) rewindMarks(ctx context.Context) {
 	// Mark advances the queue's mark to now. from is the earliest due time of the rows that were added since the last
 	// call.
-	from, full := c.request.Mark(c.now)
+	from, full := c.request.AdvanceMark(c.now)
 
 	// A full claim forgets what earlier claims have learned, and so reads all leases and all rows. Under package
 	// routertest every claim is full, because the harness does not repeat a claim that has found nothing.
@@ -212,7 +212,7 @@ func (c *gatedClaim) ensureTenant(name string) *tenant {
 }
 
 func (c *gatedClaim) allowedStarts() int {
-	return min(c.totalUsage.allowedStarts(), min(c.request.Workers, maxStartsPerClaim)-c.totalUsage.started)
+	return min(c.totalUsage.allowedStarts(), min(c.request.FreeWorkers, maxStartsPerClaim)-c.totalUsage.started)
 }
 
 // The states in which a claim leases a row, in either queue.
@@ -233,10 +233,10 @@ func (c *gatedClaim) lease(ctx context.Context, state string, seqs []int64) ([]i
 	// rows only for free workers, so it omits the suffix, and thereby records the start in the same statement.
 	owner := strings.TrimSuffix(c.request.Owner, rowformat.ClaimedSuffix)
 	leaseEnd := c.now + c.request.Lease.Microseconds()
-	args := []any{c.queue, c.now, sqlrun.JSON(seqs), state, owner, c.request.Receipt, leaseEnd}
+	args := []any{c.queue, c.now, sqlrun.JSON(seqs), state, owner, c.request.LeaseToken, leaseEnd}
 
 	return sqlrun.All(ctx, c.db, "lease", args, func(scan sqlrun.Scan) (int64, error) {
-		return c.request.Read(scan)
+		return c.request.ScanRow(scan)
 	})
 }
 
@@ -273,7 +273,7 @@ func (c *gatedClaim) saveUsage(ctx context.Context, stored consumerRow) error {
 	if c.totalUsage.needsSaving() {
 		r.usedTokens = c.totalUsage.tokensToSave()
 		r.lastStartAt = c.rateTime
-		r.spareWorkers = c.request.Workers - c.totalUsage.started
+		r.spareWorkers = c.request.FreeWorkers - c.totalUsage.started
 	}
 
 	// Record the first limit that was reached, which operators see for as long as limitedAt is recent. A throttled

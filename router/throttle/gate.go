@@ -41,7 +41,7 @@ type gate struct {
 	knownLeases     []int64 // the rows that were leased
 
 	// No limit depends on the remaining fields, so they may differ between replicas.
-	pace             storage.Pace         // when the queue should claim next
+	pace             storage.ClaimTiming  // when the queue should claim next
 	lastTenant       string               // had the retry queue's last turn; see consumerRow for the main queue
 	recentTenants    []string             // the tenants that started last, oldest first
 	keyCursors       map[string]keyCursor // where the search of each tenant's ordering keys resumes
@@ -63,15 +63,15 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 	// While handlers wait for a connection, further messages would wait too. They would then all start together,
 	// although the rate has counted their starts at different times. Claim nothing, and check again soon.
 	if backend.Of(g.db.Work()).WaitsForPool(g.cfg.Consumer) {
-		g.pace = storage.Pace{Latest: time.Now().Add(accumulationTime)}
+		g.pace = storage.ClaimTiming{Latest: time.Now().Add(accumulationTime)}
 		return nil, nil
 	}
 
 	// The transaction can be retried, so each attempt gets a new gatedClaim. It runs at Read Committed, because the
-	// statements after the lock must see what the previous holder of that lock has committed. OwnPlain omits the
+	// statements after the lock must see what the previous holder of that lock has committed. InNewTxAllowingScans omits the
 	// planner settings, which the statement that takes the lock applies itself.
 	var c *gatedClaim
-	err := g.db.OwnPlain(ctx, func(ctx context.Context) error {
+	err := g.db.InNewTxAllowingScans(ctx, func(ctx context.Context) error {
 		c = &gatedClaim{
 			gate:          g,
 			request:       request,
@@ -88,7 +88,7 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 	// c.expiredLeases lists all expired leases that the claim saw. Report only those that it has also taken over.
 	for _, seq := range c.leased {
 		if started, expired := c.expiredLeases[seq]; expired {
-			request.Expired(seq, started)
+			request.OnExpiredLease(seq, started)
 		}
 	}
 
@@ -147,18 +147,18 @@ func (g *gate) shareSlots(c *gatedClaim) {
 	sinceStart := time.Duration(c.rateTime-c.row.lastStartAt) * time.Microsecond
 	window := min(max(sinceStart/2, 2*accumulationTime), 2*takeoverTime)
 	at := time.Now().Add(rand.N(window))
-	g.pace = storage.Pace{Earliest: at, Latest: at}
+	g.pace = storage.ClaimTiming{Earliest: at, Latest: at}
 }
 
 // Pace tells the queue when to call Claim next. The queue's usual poll and wakeups cannot know when a rate allows
 // another start. It implements [storage.Gate].
-func (g *gate) Pace() storage.Pace { return g.pace }
+func (g *gate) Pace() storage.ClaimTiming { return g.pace }
 
 // chooseStatement returns the variant name_marked, which skips old index entries with the help of [marks], if the
 // dialect has it. Otherwise it returns name. The variants take different arguments, so marked tells the caller which to
 // pass.
 func (g *gate) chooseStatement(name string) (_ string, marked bool) {
-	chosen := g.db.Choose(name+"_marked", name)
+	chosen := g.db.FirstAvailable(name+"_marked", name)
 	return chosen, chosen != name
 }
 

@@ -69,7 +69,7 @@ func TestB18_SearchContinuesUntilNothingCanStart(t *testing.T) {
 			full := func(int64) (int64, bool) { return 0, true }
 			for prompt := true; prompt; starts += "," {
 				require.Less(t, len(starts), 30, "the search does not slow down: %s", starts)
-				seqs, err := g.Claim(t.Context(), storage.GateClaim{Owner: "owner", Receipt: "token", Lease: time.Hour, Workers: c.workers, Read: read, Mark: full})
+				seqs, err := g.Claim(t.Context(), storage.GateClaim{Owner: "owner", LeaseToken: "token", Lease: time.Hour, FreeWorkers: c.workers, ScanRow: read, AdvanceMark: full})
 				require.NoError(t, err)
 
 				for _, seq := range seqs {

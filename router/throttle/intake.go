@@ -57,7 +57,7 @@ func Intake(store inboxstore.Acceptor, consumer string, describe func(*outboxsto
 		// The router observes the handler's use of its transaction, to learn whether the handler has effects besides
 		// the intake. The intake's own statements must not count as such.
 		ctx := txmark.Unobserved(msg.Context())
-		if err := t.prepareEnvelope(ctx, describe, delivery.Of(msg)); err != nil {
+		if err := t.prepareEnvelope(ctx, describe, delivery.OfMessage(msg)); err != nil {
 			return err
 		}
 
@@ -102,11 +102,11 @@ func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Messag
 		store:    store,
 		envelope: e,
 		opts: delivery.IntakeOptions{
-			Target:        consumer,
-			Intake:        in,
-			KafkaValues:   introspect.SaveKafkaValues(ctx),
-			MayBeHooked:   true, // stays true outside a router, where the dead hook is unknown
-			KeepIdentical: mayBeOrderedRedelivery(msg),
+			Target:               consumer,
+			Intake:               in,
+			KafkaValues:          introspect.SaveKafkaValues(ctx),
+			DeadHookMayHaveRun:   true, // stays true outside a router, where the dead hook is unknown
+			AckIfStoredUnchanged: mayBeOrderedRedelivery(msg),
 		},
 	}
 
@@ -116,15 +116,15 @@ func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Messag
 		t.receivesInOrder = handler.KeepsOrder() && fromBroker
 		t.service = handler.Service()
 
-		// MayBeHooked makes the store check whether the dead hook has already committed for this message in the
+		// DeadHookMayHaveRun makes the store check whether the dead hook has already committed for this message in the
 		// intake, so that the hook does not run again in the target. The check is skipped only for a message that
 		// comes directly from the broker to a handler without a hook.
-		t.opts.MayBeHooked = stored != nil || handler.DeadHook() != nil
+		t.opts.DeadHookMayHaveRun = stored != nil || handler.DeadHook() != nil
 	}
 
-	if d := delivery.Of(msg); d != nil {
+	if d := delivery.OfMessage(msg); d != nil {
 		t.effects = d.Effects()
-		t.opts.Reuse = d.Reuse
+		t.opts.Reuse = d.ReuseReporter
 	}
 
 	t.logger = logline.OrDefault(t.logger)
@@ -138,8 +138,8 @@ func intakeIdentity(msg *message.Message) rowformat.Intake {
 
 	// A middleware can split a message by calling the handler several times. Only the first of those calls has the
 	// delivery's inbox key, so the later ones get no identity.
-	if d := delivery.Of(msg); d != nil && d.Parts() == nil {
-		if key, ok := d.Confirmed(); ok {
+	if d := delivery.OfMessage(msg); d != nil && d.PartIDs() == nil {
+		if key, ok := d.ConfirmedKey(); ok {
 			in = rowformat.Intake{
 				Consumer:       key.Consumer,
 				MessageID:      key.MessageID,
@@ -163,14 +163,14 @@ func intakeIdentity(msg *message.Message) rowformat.Intake {
 // If the target has an identical dead message, such a redelivery must not replace it. Later messages with its key
 // may have run in the meantime, so it would run out of order.
 func mayBeOrderedRedelivery(msg *message.Message) bool {
-	d := delivery.Of(msg)
+	d := delivery.OfMessage(msg)
 	if d == nil {
 		return false
 	}
 
-	// The router sets KeepIdentical for a redelivery from the broker. AheadOfOffset marks a stored message whose
+	// The router sets AckIfStoredUnchanged for a redelivery from the broker. AheadOfOffset marks a stored message whose
 	// Kafka record was acked ahead of the committed offset, so the broker can deliver that record again too.
-	return d.KeepIdentical || (d.Stored != nil && d.Stored.AheadOfOffset)
+	return d.AckIfStoredUnchanged || (d.Stored != nil && d.Stored.AheadOfOffset)
 }
 
 // prepareEnvelope lets describe, the application's function, change the envelope. It then makes the ordering key
@@ -198,7 +198,7 @@ func (t *transfer) prepareEnvelope(
 
 	// describe may have removed the message. Accept rejects such an envelope later.
 	if e.Message != nil {
-		t.earlierTransfers, in.Sibling = d.NoteTransfer(t.opts.Target, e.Message.UUID)
+		t.earlierTransfers, in.Sibling = d.RecordIntakeMessage(t.opts.Target, e.Message.UUID)
 	}
 
 	return nil

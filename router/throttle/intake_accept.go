@@ -22,7 +22,7 @@ import (
 // see [Intake].
 
 // acceptInIntakeTx stores the message for the target. If possible, it
-// uses the transaction that marks the intake's inbox row as processed, and then sets opts.HoldsRow to tell the store
+// uses the transaction that marks the intake's inbox row as processed, and then sets opts.IntakeRowIsProcessed to tell the store
 // so.
 //
 // Separate transactions would allow this race. The message is stored, and becomes dead in the target. Its death should
@@ -34,17 +34,17 @@ func (t *transfer) acceptInIntakeTx(ctx context.Context) error {
 
 	// In leased mode, a transaction that is open during the handler is the handler's own, and does not mark the row.
 	if optional.InTransaction(ctx, work) {
-		t.opts.HoldsRow = run.Mode != delivery.InLease
+		t.opts.IntakeRowIsProcessed = run.Mode != delivery.InLease
 		return classifyStoreError(t.accept(ctx))
 	}
 
 	// A leased handler gets that transaction only after it has returned, so the message is stored then.
 	if run.Mode == delivery.InLease && run.Work == work {
-		t.opts.HoldsRow = run.Defer(func(ctx context.Context) error {
+		t.opts.IntakeRowIsProcessed = run.Defer(func(ctx context.Context) error {
 			// This error arises after the handler has returned. Blame makes it count as a failed attempt anyway.
-			return pipeline.Blame(classifyStoreError(t.accept(ctx)))
+			return pipeline.CountAsAttempt(classifyStoreError(t.accept(ctx)))
 		})
-		if t.opts.HoldsRow { // otherwise the run has already ended
+		if t.opts.IntakeRowIsProcessed { // otherwise the run has already ended
 			return nil
 		}
 	}
@@ -65,7 +65,7 @@ func classifyStoreError(err error) error {
 		return nil
 
 	// The target is still finishing the last attempt of this message's original; see tooEarlyError.
-	case errors.Is(err, delivery.ErrReturning):
+	case errors.Is(err, delivery.ErrLastAttemptUnfinished):
 		return tooEarlyError{error: err}
 	case errors.Is(err, outboxstore.ErrInvalid), errors.Is(err, inbox.ErrNoMessageID), errors.Is(err, inbox.ErrInvalidMessageID):
 		return middleware.Permanent(err)
@@ -96,7 +96,7 @@ func (t *transfer) accept(ctx context.Context) error {
 
 	// If the handler has had other effects, a second pass would repeat them. The intake's inbox row must then stay
 	// when the message becomes dead.
-	in.Retained = in.HasRow() && t.effects.Found()
+	in.Retained = in.HasRow() && t.effects.Any()
 
 	keepsKey := in.IdempotencyKey != "" && e.IdempotencyKey == in.IdempotencyKey
 	movesKey := keepsKey && e.Tenant != in.Tenant

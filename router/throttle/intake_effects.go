@@ -46,7 +46,7 @@ func (t *transfer) callAndDetectWrites(ctx context.Context, describe func() erro
 
 	// While describe runs, Measure calls the first function before each use of the database, instead of counting that
 	// use as an effect.
-	describeErr := t.effects.Measure(func() { firstUse.Do(countBefore) }, describe)
+	describeErr := t.effects.InterceptDatabaseUse(func() { firstUse.Do(countBefore) }, describe)
 	firstUse.Do(func() {}) // waits for a count that another goroutine has begun, and prevents a later one
 	if !measured {
 		return describeErr
@@ -96,7 +96,7 @@ func (t *transfer) retainRowAfterEffects(ctx context.Context, id string, outcome
 
 	// The handler can still write or return messages after the intake has returned. Register a function that runs
 	// just before the commit, and only if the run has had an effect by then.
-	t.effects.IfFound(func(ctx context.Context) error {
+	t.effects.OnCommitWithEffects(func(ctx context.Context) error {
 		err := intakes.Retain(ctx, t.opts.Target, id, in)
 
 		// Some errors must not fail a handler that has succeeded, for example if it has ended its transaction itself.

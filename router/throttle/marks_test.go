@@ -102,8 +102,8 @@ func (d *markedDB) replica(cfg Config, search searchBudget) *replica {
 func (r *replica) start(workers int) (started []string) {
 	ids := map[int64]string{}
 	seqs, err := r.Claim(r.t.Context(), storage.GateClaim{
-		Owner: "owner", Receipt: "token", Lease: r.lease, Workers: workers,
-		Mark: func(now int64) (from int64, full bool) {
+		Owner: "owner", LeaseToken: "token", Lease: r.lease, FreeWorkers: workers,
+		AdvanceMark: func(now int64) (from int64, full bool) {
 			from = r.mark
 			r.mark = now
 			if r.lagged != 0 {
@@ -113,7 +113,7 @@ func (r *replica) start(workers int) (started []string) {
 			}
 			return from, from == 0
 		},
-		Read: func(scan func(...any) error) (seq int64, err error) {
+		ScanRow: func(scan func(...any) error) (seq int64, err error) {
 			id := ""
 			x := new(any)
 			err = scan(x, &seq, x, &id, x, x, x, x, x, x, x, x, x, x, x, x)

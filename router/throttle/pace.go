@@ -156,10 +156,10 @@ func (o *claimOutcome) recordExhaustedRate(limit int, u *usage) {
 //
 // locked is the local time at which the claim locked the consumer's row. The usage of the rates was computed for that
 // moment, so their waits count from it.
-func (o *claimOutcome) pace(locked, now time.Time) storage.Pace {
+func (o *claimOutcome) pace(locked, now time.Time) storage.ClaimTiming {
 	// Nothing is held back, so the queue's usual poll and wakeups are enough.
 	if !o.mayStartMore && !slices.Contains(o.limitReached[:], true) {
-		return storage.Pace{}
+		return storage.ClaimTiming{}
 	}
 
 	wait := maxWait
@@ -171,7 +171,7 @@ func (o *claimOutcome) pace(locked, now time.Time) storage.Pace {
 	}
 
 	if o.limitReached[totalRate] { // nothing can start sooner
-		return storage.Pace{Earliest: now.Add(wait), Latest: now.Add(wait)}
+		return storage.ClaimTiming{Earliest: now.Add(wait), Latest: now.Add(wait)}
 	}
 
 	// Another replica can free a slot without this gate's noticing.
@@ -182,7 +182,7 @@ func (o *claimOutcome) pace(locked, now time.Time) storage.Pace {
 		wait = min(wait, o.resumeDelay)
 	}
 
-	return storage.Pace{
+	return storage.ClaimTiming{
 		Earliest: now.Add(min(wait, accumulationTime)),
 		Latest:   now.Add(wait),
 		OnFinish: o.claimOnFinish,

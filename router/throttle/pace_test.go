@@ -38,11 +38,11 @@ func TestPace(t *testing.T) {
 		}, accumulationTime, takeoverTime, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := &tenantSearch{gatedClaim: &gatedClaim{gate: &gate{}, request: storage.GateClaim{Workers: 16}, tenants: map[string]*tenant{"a": {mayStart: true}}}}
+			s := &tenantSearch{gatedClaim: &gatedClaim{gate: &gate{}, request: storage.GateClaim{FreeWorkers: 16}, tenants: map[string]*tenant{"a": {mayStart: true}}}}
 			c.prepare(s, s.tenants["a"])
 			o := outcomeOf(s)
 			now := time.Now()
-			require.Equal(t, storage.Pace{Earliest: now.Add(c.earliest), Latest: now.Add(c.latest), OnFinish: c.onFinish}, o.pace(now, now))
+			require.Equal(t, storage.ClaimTiming{Earliest: now.Add(c.earliest), Latest: now.Add(c.latest), OnFinish: c.onFinish}, o.pace(now, now))
 		})
 	}
 }

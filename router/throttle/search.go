@@ -99,7 +99,7 @@ func (s *tenantSearch) run(ctx context.Context) error {
 	// Only SQLite has this statement; elsewhere, the call does nothing. Another program can write a due time as text,
 	// which SQLite sorts after all numbers, so the row would never become due. The statement converts such times to
 	// microseconds. maxStartsPerClaim limits how many it converts in one claim.
-	if _, err := s.db.Exec(ctx, s.db.Choose("convert_times"), s.queue, maxStartsPerClaim); err != nil {
+	if _, err := s.db.Exec(ctx, s.db.FirstAvailable("convert_times"), s.queue, maxStartsPerClaim); err != nil {
 		return err
 	}
 

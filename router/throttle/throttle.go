@@ -107,7 +107,7 @@ func (s *subscriber) ThrottledConsumer() string { return s.cfg.Consumer }
 // Subscribe registers the handler as throttled with its router, checks the tables, and starts to deliver the
 // consumer's stored messages of every topic.
 func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	router, ok := throttled.Join(ctx, s.cfg.Consumer)
+	router, ok := throttled.RegisterConsumer(ctx, s.cfg.Consumer)
 	if !ok {
 		return nil, errors.New("throttle: the subscriber needs a router from router.New; add it to such a router, and let any wrapper pass on the context of Subscribe")
 	}
@@ -160,7 +160,7 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 	}
 
 	stored := backend.Of(s.Subscriber.(*inboxstore.Subscriber))
-	return stored.SubscribeGated(ctx, s.cfg.Consumer, settings, router.Started, newGate)
+	return stored.SubscribeGated(ctx, s.cfg.Consumer, settings, router.DeliveryAllowed, newGate)
 }
 
 // checkTimeout limits each check at startup.
@@ -177,7 +177,7 @@ func (s *subscriber) sortsAsUTF8(ctx context.Context) (sorts bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 
-	if _, err := s.db.ReadRow(ctx, "sorts_as_utf8", nil, &sorts); err != nil {
+	if _, err := s.db.RowInReadTx(ctx, "sorts_as_utf8", nil, &sorts); err != nil {
 		return false, fmt.Errorf("throttle: check the database's encoding: %w", err)
 	}
 
@@ -190,7 +190,7 @@ func (s *subscriber) checkTables(ctx context.Context) error {
 	defer cancel()
 
 	var installed bool
-	if _, err := s.db.ReadRow(ctx, "installed", nil, &installed); err != nil {
+	if _, err := s.db.RowInReadTx(ctx, "installed", nil, &installed); err != nil {
 		return fmt.Errorf("throttle: check the tables: %w", err)
 	}
 

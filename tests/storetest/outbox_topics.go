@@ -68,7 +68,7 @@ func claimSelectsTopics(t *testing.T, b *outboxBench) {
 		{storage.OnlyTopics("orders.*", "orders_*", "ord"), []string{"orders.eu", "orders_eu", "ord"}},
 		{storage.OnlyTopics(`%"\é*`), []string{`%"\é`, `%"\éa`}},
 		{storage.ExceptTopics("ord*", `%"\é`), []string{"Orders", `%"\éa`, `%"\e`}},
-		{storage.OnlyTopics("orders*").And(storage.ExceptTopics("orders", "orders.*")), []string{"orders ", "ordersXeu", "orders_eu"}},
+		{storage.OnlyTopics("orders*").Intersect(storage.ExceptTopics("orders", "orders.*")), []string{"orders ", "ordersXeu", "orders_eu"}},
 		{storage.OnlyTopics("none"), nil},
 	} {
 		var got []string

@@ -48,7 +48,7 @@ func concurrentDeliveriesFindTheirStoredMessages(t *testing.T, b *storedBench) {
 
 	check := func(id, orderingKey string, want bool) {
 		calls.Go(func() {
-			ctx := b.routed(t.Context(), delivery.Details{Queueing: delivery.Queueing{KeepIdentical: true}})
+			ctx := b.routed(t.Context(), delivery.Details{Queueing: delivery.BehindOptions{AckIfStoredUnchanged: true}})
 			kept, hasCopy, err := b.postponer().Behind(ctx, failedWithKey(id, orderingKey))
 			assert.NoError(t, err)
 			assert.False(t, hasCopy)
@@ -88,7 +88,7 @@ func recordKeyStaysUnderOneOrderingKey(t *testing.T, b *storedBench) {
 
 			details := delivery.Details{
 				RecordKeys: delivery.RecordKeys{Record: unique(record), Partition: unique(partition)},
-				Queueing:   delivery.Queueing{KeepIdentical: redelivery},
+				Queueing:   delivery.BehindOptions{AckIfStoredUnchanged: redelivery},
 			}
 
 			p := failedWithKey(unique("new"), unique(test.own))
@@ -99,8 +99,8 @@ func recordKeyStaysUnderOneOrderingKey(t *testing.T, b *storedBench) {
 			lane, err := storeapi.InboxOf(b.postponer()).Lanes.Lane(t.Context(), p, details)
 			require.NoError(t, err)
 			assert.Equal(t, unique(cmp.Or(test.want, test.own)), lane.Key, "%+v", test)
-			assert.Equal(t, !kept, lane.Head == "", "%+v", test)
-			assert.Equal(t, test.own == record && test.want == partition, lane.Merged, "%+v", test)
+			assert.Equal(t, !kept, lane.FirstMessageID == "", "%+v", test)
+			assert.Equal(t, test.own == record && test.want == partition, lane.UsesSharedKey, "%+v", test)
 
 			if kept {
 				require.NoError(t, b.postponer().Retire(t.Context(), plainKey(unique(test.want))))

@@ -132,7 +132,7 @@ func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, e
 	}
 
 	c.transaction = plainTransaction
-	if txmark.IsSet(ctx) {
+	if txmark.IsUnitOfWork(ctx) {
 		c.transaction = unitOfWorkTransaction
 	}
 	c.rolledBackErr = nil
@@ -205,7 +205,7 @@ func (c *conn) beforeStatement(query string) error {
 	}
 
 	if c.transaction == unitOfWorkTransaction {
-		return mysqlserver.Refuse(words, query)
+		return mysqlserver.RejectInUnitOfWork(words, query)
 	}
 
 	return nil

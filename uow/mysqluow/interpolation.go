@@ -56,8 +56,8 @@ func afterAddress(dsn string) string {
 // default, a []byte that is valid JSON is therefore passed as text. Other bytes stay binary.
 func (i interpolation) arguments(ctx context.Context, args []driver.NamedValue) ([]driver.NamedValue, error) {
 	switch {
-	// IsStatement recognizes the library's own statements, whose arguments are always interpolated unchanged.
-	case len(args) == 0 || txmark.IsStatement(ctx) || i.enabled:
+	// IsLibraryStatement recognizes the library's own statements, whose arguments are always interpolated unchanged.
+	case len(args) == 0 || txmark.IsLibraryStatement(ctx) || i.enabled:
 		return args, nil
 	case i.explicit: // interpolateParams=false
 		return nil, driver.ErrSkip

@@ -98,7 +98,7 @@ func (db *DB) route(ctx context.Context) (context.Context, executor, error) {
 
 	// The call runs on the pool, unless the router has returned an error. Separate declares the call as deliberately
 	// outside a transaction, so that a Guard on the pool does not check it again.
-	ctx = txmark.Separate(ctx)
+	ctx = txmark.OutsideTransaction(ctx)
 
 	// Only a dry run has an observer. It logs how the call would behave differently in a transaction.
 	if observer := scope.Observer; observer != nil {
@@ -180,7 +180,7 @@ func (db *DB) BeginTx(ctx context.Context, opts pgx.TxOptions) (pgx.Tx, error) {
 // where it logs how the transaction would behave differently as a savepoint.
 func (db *DB) beginOnPool(ctx context.Context, opts pgx.TxOptions, observer *ambient.Observer) (pgx.Tx, error) {
 	// The router has accepted the call, so Separate keeps a Guard on the pool from checking it again.
-	tx, err := db.pool.BeginTx(txmark.Separate(ctx), opts)
+	tx, err := db.pool.BeginTx(txmark.OutsideTransaction(ctx), opts)
 	if err != nil {
 		return tx, err
 	}
@@ -190,7 +190,7 @@ func (db *DB) beginOnPool(ctx context.Context, opts pgx.TxOptions, observer *amb
 
 	observer.Begin(stricterLevels[opts.IsoLevel])
 	return observedTx{
-		observedExecutor: observedExecutor{target: tx, observerFor: observer.Inside},
+		observedExecutor: observedExecutor{target: tx, observerFor: observer.ForCallInTx},
 		fallbackTx:       fallbackTx{tx},
 		beginObserver:    observer,
 	}, nil

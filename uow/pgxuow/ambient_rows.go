@@ -102,7 +102,7 @@ func (r *yieldingRows) Close() {
 // r.mu.
 func (r *yieldingRows) recordQueryError() {
 	if r.err == nil {
-		r.err = r.scope.Observe(r.Rows.Err())
+		r.err = r.scope.RecordError(r.Rows.Err())
 	}
 }
 
@@ -198,7 +198,7 @@ func (r *yieldingRows) decode(streamed func() error, buffered func(*pgtype.Map) 
 		return err
 	}
 
-	err := r.scope.Session.Borrow(func() error { return buffered(r.conn.TypeMap()) })
+	err := r.scope.Session.WithIdleConn(func() error { return buffered(r.conn.TypeMap()) })
 	return r.closeOnError(err)
 }
 

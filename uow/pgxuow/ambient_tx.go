@@ -125,7 +125,7 @@ func (s scopeExecutor) CopyFrom(ctx context.Context, table pgx.Identifier, colum
 
 	// The copy ran outside s.runExclusively, so the session has not seen its error. A deadlock must fail the unit of
 	// work.
-	return n, s.scope.Observe(err)
+	return n, s.scope.RecordError(err)
 }
 
 // Prepare counts as a read, because the rollback of a savepoint does not remove a prepared statement.
@@ -152,7 +152,7 @@ func (s scopeExecutor) beginSavepoint(ctx context.Context, opts ambient.Savepoin
 	// Exclusive takes. Native fails only if it cannot send a deferred BEGIN, and creating the savepoint has already
 	// sent that.
 	var native any
-	inner.Session.Exclusive(func() { native, _ = inner.Tx.Native() })
+	inner.Session.WithConnLock(func() { native, _ = inner.Tx.Native() })
 
 	return nestedTx{scopeExecutor: scopeExecutor{inner}, fallbackTx: fallbackTx{native.(pgx.Tx)}}, nil
 }
@@ -222,7 +222,7 @@ type busyBatch struct {
 // the unit of work after a deadlock or serialization failure.
 func (b *busyBatch) Close() error {
 	defer b.busy.finished.Store(true)
-	return b.scope.Observe(b.BatchResults.Close())
+	return b.scope.RecordError(b.BatchResults.Close())
 }
 
 // failedBatch is the result of a batch that was not sent.

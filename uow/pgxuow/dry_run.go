@@ -54,7 +54,7 @@ func (o observedExecutor) SendBatch(ctx context.Context, b *pgx.Batch) pgx.Batch
 
 	// In a unit of work, the batch would occupy the only connection until its results are closed. The observer warns
 	// about any statement that runs before end is called.
-	end := call.Transfer()
+	end := call.BeginTransfer()
 	return observedBatch{BatchResults: o.target.SendBatch(ctx, b), observer: call, endTransfer: end}
 }
 
@@ -62,7 +62,7 @@ func (o observedExecutor) SendBatch(ctx context.Context, b *pgx.Batch) pgx.Batch
 // observer warns about any statement that runs before the copy ends.
 func (o observedExecutor) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource) (int64, error) {
 	call := o.observerFor(ctx)
-	end := call.Transfer()
+	end := call.BeginTransfer()
 	defer end()
 
 	n, err := o.target.CopyFrom(ctx, table, columns, source)

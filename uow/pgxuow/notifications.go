@@ -20,7 +20,7 @@ func (b beginner) Pool() any { return b.pool }
 func (b beginner) ExecOnPool(ctx context.Context, statement string) error {
 	// Separate declares the call as deliberately outside a transaction. A [Guard] on the pool could otherwise reject
 	// it.
-	_, err := b.pool.Exec(txmark.Separate(ctx), statement)
+	_, err := b.pool.Exec(txmark.OutsideTransaction(ctx), statement)
 	return err
 }
 

@@ -73,7 +73,7 @@ func (b beginner) Renew(ctx context.Context) {
 	// Separate declares the call as deliberately outside a transaction. A [Guard] on the pool could otherwise reject
 	// it. The simple protocol prepares no statement, so it also works behind a pooler.
 	var writable bool
-	row := b.pool.QueryRow(txmark.Separate(ctx), query, pgx.QueryExecModeSimpleProtocol)
+	row := b.pool.QueryRow(txmark.OutsideTransaction(ctx), query, pgx.QueryExecModeSimpleProtocol)
 	if err := row.Scan(&writable); err != nil {
 		b.pool.Reset()
 		return
@@ -115,7 +115,7 @@ func (b beginner) Reserve(ctx context.Context, opts sql.TxOptions) (uow.Reserved
 func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows, error) {
 	// Separate declares the call as deliberately outside a transaction. A [Guard] on the pool could otherwise reject
 	// it.
-	conn, err := b.acquire(txmark.Separate(ctx))
+	conn, err := b.acquire(txmark.OutsideTransaction(ctx))
 	if err != nil {
 		return nil, err
 	}

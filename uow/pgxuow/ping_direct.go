@@ -38,7 +38,7 @@ func (b beginner) Ping(ctx context.Context) error {
 func (b beginner) pingThroughPool(ctx context.Context) error {
 	// Separate declares the call as deliberately outside a transaction. A [Guard] on the pool could otherwise reject
 	// it.
-	conn, err := b.acquire(txmark.Separate(ctx))
+	conn, err := b.acquire(txmark.OutsideTransaction(ctx))
 	if err != nil {
 		return err
 	}

@@ -39,9 +39,9 @@ func Joiner(ctx context.Context) (uow.Joined, bool) {
 
 var _ uow.Joiner = Joiner
 
-// txKey is watermill-sql's private context key. watermill-sql exports no way to set it, so KeyOf calls TxFromContext
+// txKey is watermill-sql's private context key. watermill-sql exports no way to set it, so ContextKeyOf calls TxFromContext
 // with a context that records which key is read.
-var txKey = delivery.KeyOf(func(ctx context.Context) { wmsql.TxFromContext(ctx) })
+var txKey = delivery.ContextKeyOf(func(ctx context.Context) { wmsql.TxFromContext(ctx) })
 
 // withOwnTx makes TxFromContext return the unit of work's transaction, for a message that the subscriber did not
 // deliver.

@@ -96,7 +96,7 @@ func TestA16_HandlerWithoutJoinerKeepsEveryWrite(t *testing.T) {
 		},
 		"decorator": func(v service, topic string, write message.NoPublishHandlerFunc) {
 			type key struct{}
-			txKey := delivery.KeyOf(func(ctx context.Context) { wmsql.TxFromContext(ctx) })
+			txKey := delivery.ContextKeyOf(func(ctx context.Context) { wmsql.TxFromContext(ctx) })
 
 			v.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(func(msg *message.Message) {
 				tx, _ := wmsql.TxFromContext(msg.Context())

@@ -64,7 +64,7 @@ func sqliteCode(failure error) (code int, cause error) {
 	}
 
 	// The errors of the other drivers are recognized by their package.
-	Within(failure, func(err error) bool {
+	AnyInChain(failure, func(err error) bool {
 		switch t := TypeOf(err); {
 		case driverDeclaring(t) == mattn && t.Name == "Error":
 			// mattn keeps the extended code in a separate field, so Code needs no mask. An unreadable field yields 0.
@@ -90,9 +90,9 @@ func sqliteCode(failure error) (code int, cause error) {
 	return code, cause
 }
 
-// Within reports whether fn returns true for err or for any error that it wraps. It replaces
+// AnyInChain reports whether fn returns true for err or for any error that it wraps. It replaces
 // errors.As for types that the caller cannot import.
-func Within(err error, fn func(error) bool) bool {
+func AnyInChain(err error, fn func(error) bool) bool {
 	if IsNil(err) {
 		return false
 	}
@@ -101,10 +101,10 @@ func Within(err error, fn func(error) bool) bool {
 	}
 
 	if many, ok := err.(interface{ Unwrap() []error }); ok {
-		return slices.ContainsFunc(many.Unwrap(), func(one error) bool { return Within(one, fn) })
+		return slices.ContainsFunc(many.Unwrap(), func(one error) bool { return AnyInChain(one, fn) })
 	}
 
-	return Within(errors.Unwrap(err), fn)
+	return AnyInChain(errors.Unwrap(err), fn)
 }
 
 // mysqlErrorText captures the number in the text of a MySQL driver's error, as in "Error 1213 (40001): ...".

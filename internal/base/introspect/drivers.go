@@ -24,7 +24,7 @@ type Driver struct {
 	SkipsCanceled bool
 
 	socketPath        string            // the field path to the connection's net.Conn, for [Socket]; "" if not needed
-	parameterReplacer *strings.Replacer // see [Driver.Spell]
+	parameterReplacer *strings.Replacer // see [Driver.RespellRemedy]
 }
 
 // The drivers are compared by address, so each needs a separate value, even if it has no differences.
@@ -90,9 +90,9 @@ func DriverOfConn(conn any) *Driver {
 	return found
 }
 
-// Spell adapts a remedy, the advice in a warning or an error, to this driver. SQLite's drivers spell their
+// RespellRemedy adapts a remedy, the advice in a warning or an error, to this driver. SQLite's drivers spell their
 // connection parameters differently. The remedy must use the spelling of modernc.org/sqlite, which Spell replaces.
-func (d *Driver) Spell(remedy string) string {
+func (d *Driver) RespellRemedy(remedy string) string {
 	if d.parameterReplacer == nil {
 		return remedy
 	}

@@ -12,17 +12,17 @@ import (
 // whiteSpace holds the white space characters of JSON.
 const whiteSpace = " \t\r\n"
 
-// Applies reports whether edits of a payload are checked. That is the case if the payload is a JSON
+// ChecksEditsOf reports whether edits of a payload are checked. That is the case if the payload is a JSON
 // object or array in UTF-8. Scalars are excluded, because text or binary data such as the byte "1"
 // can be valid JSON by accident.
-func Applies(payload []byte) bool {
+func ChecksEditsOf(payload []byte) bool {
 	start := bytes.TrimLeft(payload, whiteSpace)
 	return len(start) > 0 && (start[0] == '{' || start[0] == '[') && isValidJSON(payload)
 }
 
 // Prepare returns the bytes to store when an operator replaces the payload old with edited.
 //
-// If [Applies] is true for old, Prepare converts edited to UTF-8 without a byte order mark, and
+// If [ChecksEditsOf] is true for old, Prepare converts edited to UTF-8 without a byte order mark, and
 // returns an error if the result is not valid JSON. Otherwise, or if force is set, it returns edited
 // unchanged.
 //
@@ -37,7 +37,7 @@ func Prepare(old, edited []byte, force bool) (payload []byte, note string, err e
 	case force:
 		note = "The new payload is not valid JSON in UTF-8. The edit is forced, so its bytes are used unchanged."
 		return edited, note, nil
-	case !Applies(old):
+	case !ChecksEditsOf(old):
 		note = "The new payload is not valid JSON in UTF-8. " +
 			"Its bytes are used unchanged, because the old payload is not a JSON object or array."
 		return edited, note, nil

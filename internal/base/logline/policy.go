@@ -76,18 +76,18 @@ func (p *Policy) EndStartup() (events []string, errs []error) {
 	return slices.Compact(events), errs
 }
 
-// Started reports whether [Policy.EndStartup] has been called.
-func (p *Policy) Started() bool {
+// StartupEnded reports whether [Policy.EndStartup] has been called.
+func (p *Policy) StartupEnded() bool {
 	p = p.root()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.startupEnded
 }
 
-// Failing reports whether [Policy.EndStartup] will return errors. p may be nil.
+// WillFailStartup reports whether [Policy.EndStartup] will return errors. p may be nil.
 //
 // A subscriber checks it so that it does not take messages from the broker for a router that is about to fail.
-func (p *Policy) Failing() bool {
+func (p *Policy) WillFailStartup() bool {
 	if p == nil {
 		return false
 	}

@@ -24,14 +24,14 @@ func Sleep(ctx context.Context, d time.Duration, signals ...<-chan struct{}) boo
 	return false
 }
 
-// Throttle sleeps for as long as the work that started at began has taken, so that a loop works at most half of the
+// SleepForElapsed sleeps for as long as the work that started at began has taken, so that a loop works at most half of the
 // time. SQLite has a single writer, so a purge without delays between its chunks would starve other writers.
-func Throttle(ctx context.Context, began time.Time) { Sleep(ctx, time.Since(began)) }
+func SleepForElapsed(ctx context.Context, began time.Time) { Sleep(ctx, time.Since(began)) }
 
-// AfterConflict sleeps before the retry of a transaction that had a conflict, and returns false if ctx is canceled
+// SleepAfterConflict sleeps before the retry of a transaction that had a conflict, and returns false if ctx is canceled
 // first. The backoff is 10 ms if try is 0, and doubles with each further try, up to 1 s. The actual delay is a random
 // 50–100% of that, so that conflicting transactions do not retry in lockstep.
-func AfterConflict(ctx context.Context, try int) bool {
+func SleepAfterConflict(ctx context.Context, try int) bool {
 	doublings := min(try, 10) // a larger shift could overflow
 	delay := min(10*time.Millisecond<<doublings, time.Second)
 	return Sleep(ctx, delay/2+rand.N(delay/2))

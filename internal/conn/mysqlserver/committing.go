@@ -6,16 +6,16 @@ import (
 	"strings"
 )
 
-// ErrCommits is wrapped by the result of [Refuse] for a statement such as CREATE TABLE.
+// ErrCommits is wrapped by the result of [RejectInUnitOfWork] for a statement such as CREATE TABLE.
 var ErrCommits = errors.New("would implicitly commit the unit of work, even if the message later fails; run it on the pool beforehand")
 
-// Refuse returns an error for a statement that is not allowed in a unit of work. Most of these
+// RejectInUnitOfWork returns an error for a statement that is not allowed in a unit of work. Most of these
 // statements commit implicitly, which would commit the inbox row even if the handler later fails.
 // ROLLBACK would leave the connection in autocommit mode, and USE would change its database for
 // later transactions. See https://dev.mysql.com/doc/refman/8.4/en/implicit-commit.html
 //
 // words is the result of [FirstWords] for query. query itself is used only in the error's text.
-func Refuse(words [4]string, query string) error {
+func RejectInUnitOfWork(words [4]string, query string) error {
 	switch words[0] {
 	case "USE":
 		return fmt.Errorf("mysqluow: USE in a unit of work would also affect later messages on this connection; qualify table names with the database instead: %.60s", query)
@@ -65,7 +65,7 @@ func transactionControlError(words [4]string, query string) error {
 	return fmt.Errorf("mysqluow: %s can commit the unit of work early, even if the message later fails; remove the statement, because the unit of work begins and ends the transaction: %.60s", words[0], query)
 }
 
-// FirstWords returns the first four words of a statement in upper case, which is as many as [Refuse] needs. It skips
+// FirstWords returns the first four words of a statement in upper case, which is as many as [RejectInUnitOfWork] needs. It skips
 // comments and the punctuation between words, so "SET @@session.autocommit=1" yields SET, SESSION and AUTOCOMMIT. It
 // stops at any other character, such as a quote or a digit, and leaves the remaining words empty.
 func FirstWords(query string) (words [4]string) {

@@ -13,7 +13,7 @@ func TestA5_StatementsThatCommit(t *testing.T) {
 		"drop table t", "ALTER TABLE t ADD c INT", "LOCK TABLES t WRITE", "BEGIN", "START TRANSACTION", "COMMIT", "ROLLBACK", "Rollback Work",
 		"SET autocommit=1", "SET SESSION autocommit = 0", "SET @@autocommit=1", "/*!40000 ALTER TABLE t DISABLE KEYS */", "ANALYZE TABLE t", "USE `tenant`", "GRANT SELECT ON t TO u",
 	} {
-		require.Error(t, Refuse(FirstWords(statement), statement), statement)
+		require.Error(t, RejectInUnitOfWork(FirstWords(statement), statement), statement)
 	}
 
 	for _, statement := range []string{
@@ -21,6 +21,6 @@ func TestA5_StatementsThatCommit(t *testing.T) {
 		"CREATE OR REPLACE TEMPORARY TABLE t (n INT)", "DROP TEMPORARY TABLE t", "SAVEPOINT s", "ROLLBACK TO SAVEPOINT s", "ROLLBACK WORK TO s", "RELEASE SAVEPOINT s",
 		"SET @rows = 'autocommit'", "SET SESSION sql_mode = ''", "/*M! SET STATEMENT group_concat_max_len = 1 FOR */ SELECT 1", "CALL report()", "WITH a AS (SELECT 1) SELECT * FROM a", "täglich",
 	} {
-		require.NoError(t, Refuse(FirstWords(statement), statement), statement)
+		require.NoError(t, RejectInUnitOfWork(FirstWords(statement), statement), statement)
 	}
 }

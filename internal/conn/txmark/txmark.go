@@ -5,29 +5,31 @@ package txmark
 
 import "context"
 
-// unitOfWorkKey is the context key for the mark that [Set] sets.
+// unitOfWorkKey is the context key for the mark that [WithUnitOfWork] sets.
 type unitOfWorkKey struct{}
 
-// Set returns a context for beginning the transaction of a unit of work. In a transaction with this mark, package
+// WithUnitOfWork returns a context for beginning the transaction of a unit of work. In a transaction with this mark, package
 // mysqluow rejects the statements that would commit implicitly.
-func Set(ctx context.Context) context.Context { return context.WithValue(ctx, unitOfWorkKey{}, true) }
+func WithUnitOfWork(ctx context.Context) context.Context {
+	return context.WithValue(ctx, unitOfWorkKey{}, true)
+}
 
-// IsSet reports whether ctx comes from [Set].
-func IsSet(ctx context.Context) bool { return ctx.Value(unitOfWorkKey{}) != nil }
+// IsUnitOfWork reports whether ctx comes from [WithUnitOfWork].
+func IsUnitOfWork(ctx context.Context) bool { return ctx.Value(unitOfWorkKey{}) != nil }
 
-// statementKey is the context key for the mark that [Statement] sets.
+// statementKey is the context key for the mark that [WithLibraryStatement] sets.
 type statementKey struct{}
 
-// Statement returns a context for running one of the library's own statements. The mark has two effects on MySQL.
+// WithLibraryStatement returns a context for running one of the library's own statements. The mark has two effects on MySQL.
 //
 // Package mysqluow always lets the driver interpolate the statement's arguments, whatever the application has chosen
 // for its own statements.
 //
 // Package uow's watch for half-open connections relies on the server's list of sessions while the statement runs. That
 // list can hide the application's statements, but it shows the library's.
-func Statement(ctx context.Context) context.Context {
+func WithLibraryStatement(ctx context.Context) context.Context {
 	return context.WithValue(ctx, statementKey{}, true)
 }
 
-// IsStatement reports whether ctx comes from [Statement].
-func IsStatement(ctx context.Context) bool { return ctx.Value(statementKey{}) != nil }
+// IsLibraryStatement reports whether ctx comes from [WithLibraryStatement].
+func IsLibraryStatement(ctx context.Context) bool { return ctx.Value(statementKey{}) != nil }

@@ -18,10 +18,10 @@ type Backlog struct {
 	lastArrived atomic.Pointer[message.Message] // the message that arrived last
 }
 
-// Observe records the arrival of msg from a subscriber of unknown concurrency. If the previous message has been
+// RecordArrival records the arrival of msg from a subscriber of unknown concurrency. If the previous message has been
 // neither acked nor nacked, the subscriber delivers concurrently and has no order to keep. [Backlog.Ordered] is then
 // permanently false.
-func (b *Backlog) Observe(msg *message.Message) {
+func (b *Backlog) RecordArrival(msg *message.Message) {
 	previous := b.lastArrived.Swap(msg)
 	if previous == nil {
 		return

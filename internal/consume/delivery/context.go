@@ -44,7 +44,7 @@ func (d *Delivery) Done() <-chan struct{} {
 
 type deliveryKey struct{}
 
-// Value returns d itself for [In], the delivery's [Effects] for code that reports a use of the database, and otherwise
+// Value returns d itself for [FromContext], the delivery's [Effects] for code that reports a use of the database, and otherwise
 // the parent's values.
 //
 // While Watermill's subscriber decorators run, Value also records whether they read a value that the broker's

@@ -29,21 +29,21 @@ func (d *Delivery) NoteCorrelationID(msg *message.Message) {
 	d.hasCorrelationID = true
 }
 
-// severalMessagesKey is the context key of the mark of ForSeveral. Its value is the delivery that was marked. An
+// severalMessagesKey is the context key of the mark of WithoutCorrelationID. Its value is the delivery that was marked. An
 // in-process broker can derive a later delivery's context from the marked one, and the mark must not apply to that
 // delivery.
 type severalMessagesKey struct{}
 
-// ForSeveral marks ctx, which derives from the context of one message, as serving several messages. It then has no
+// WithoutCorrelationID marks ctx, which derives from the context of one message, as serving several messages. It then has no
 // correlation ID. A batch uses it, so that its outgoing messages do not all inherit the ID of its first message.
-func ForSeveral(ctx context.Context) context.Context {
-	return context.WithValue(ctx, severalMessagesKey{}, In(ctx))
+func WithoutCorrelationID(ctx context.Context) context.Context {
+	return context.WithValue(ctx, severalMessagesKey{}, FromContext(ctx))
 }
 
 // CorrelationID returns the correlation ID of the message that is being handled in ctx. handling is
 // false if ctx does not belong to exactly one message.
 func CorrelationID(ctx context.Context) (id string, handling bool) {
-	d := In(ctx)
+	d := FromContext(ctx)
 	if d == nil || ctx.Value(severalMessagesKey{}) == d {
 		return "", false
 	}

@@ -12,7 +12,7 @@ var ErrAckDeadline = errors.New("the handler exceeded the subscriber's ack deadl
 // MissedAckDeadline reports whether the broker's subscriber has canceled the delivery because the ack was overdue. It
 // returns false if the subscription is ending. d may be nil.
 //
-// The result does not say whose fault that is. [Delivery.ExceededAckDeadline] reports whether it is the handler's.
+// The result does not say whose fault that is. [Delivery.FailedAfterFullAckDeadline] reports whether it is the handler's.
 func (d *Delivery) MissedAckDeadline() bool {
 	// A message from the inbox has no ack deadline. Without the subscription's context, a missed deadline cannot be
 	// told from the end of the subscription, because both cancel the delivery.

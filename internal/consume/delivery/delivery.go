@@ -25,23 +25,23 @@ type Delivery struct {
 	Original Snapshot
 	// Message points to the message with which the delivery began. It is not a copy.
 	Message *message.Message
-	// Recorded holds the last failure that the inbox store has added to the message's history. The store compares it
+	// LastRecordedFailure holds the last failure that the inbox store has added to the message's history. The store compares it
 	// with a new failure, so that it does not add the same entry twice.
-	Recorded atomic.Value
+	LastRecordedFailure atomic.Value
 	// Pause is safe for concurrent use, and can change at any time.
 	Pause Pause
-	// Shortened is set if the message has used part of its ack deadline to wait, during a pause or between two runs. A
+	// DeadlineShortened is set if the message has used part of its ack deadline to wait, during a pause or between two runs. A
 	// handler that then misses the deadline spends no attempt, because it did not have the whole time.
-	Shortened atomic.Bool
+	DeadlineShortened atomic.Bool
 	// FailureLogged is set once a failure of the handler has been logged. Package router then marks the returned error
 	// as logged, so that it does not appear again in Watermill's log line.
 	FailureLogged atomic.Bool
 	// HoldUntil is the time until which the message may stay unacked. After a handler's nack, middleware.Attempts runs
 	// again for the same unacked message, and reads HoldUntil so that the limit does not start over.
 	HoldUntil time.Time
-	// Reuse is set once the delivery has reached middleware.Attempts. throttle.Intake passes it to the inbox store,
+	// ReuseReporter is set once the delivery has reached middleware.Attempts. throttle.Intake passes it to the inbox store,
 	// which reports a message ID that has arrived with two payloads.
-	Reuse ReuseReporter
+	ReuseReporter ReuseReporter
 	// BeforeCommit, if set, runs in the transaction that records a key as processed, after the handler has succeeded.
 	// Outer stages use it for writes that must commit together with the inbox row. A stage that sets it must also call,
 	// and later restore, the previous function.
@@ -70,10 +70,10 @@ type Delivery struct {
 	entry          Entry     // the identity before the application's middlewares
 	confirmedKey   inbox.Key // as confirmed after the application's middlewares
 	partIDs        []string  // see Parts
-	firstPartID    *string   // see IsFirst
+	firstPartID    *string   // see ClaimFirstPart
 	result         Result
 	doubt          Doubt           // see Doubt
-	intakeMessages *intakeMessages // see NoteTransfer
+	intakeMessages *intakeMessages // see RecordIntakeMessage
 
 	correlationID    string // see NoteCorrelationID
 	hasCorrelationID bool   // correlationID is set; it is empty if a middleware has removed the ID
@@ -91,21 +91,21 @@ type Pipeline struct {
 	// Subscription, if set, is the context of the subscription. Unlike per-message context values,
 	// its values still exist when the inbox retries a message.
 	Subscription context.Context
-	// SeenFormerly, if set, reports whether the consumer handled a message under its former name.
-	SeenFormerly func(context.Context, inbox.Key) (bool, error)
-	// Hold configures how a subscription preserves the order after a failure, by storing later
+	// SeenUnderFormerName, if set, reports whether the consumer handled a message under its former name.
+	SeenUnderFormerName func(context.Context, inbox.Key) (bool, error)
+	// Ordering configures how a subscription preserves the order after a failure, by storing later
 	// messages behind the failed one. It is set only for messages from a broker.
-	Hold Hold
-	// Rescue is set if the message must be stored in the inbox before it is handled, because it is
+	Ordering OrderingPlan
+	// NearDeliveryLimit is set if the message must be stored in the inbox before it is handled, because it is
 	// close to the broker's delivery limit.
-	Rescue bool
-	// KeepIdentical is set for a redelivery from a subscriber that orders by key. If the inbox already stores the
+	NearDeliveryLimit bool
+	// AckIfStoredUnchanged is set for a redelivery from a subscriber that orders by key. If the inbox already stores the
 	// unchanged message, the redelivery is acked without running the handler. Later messages may have run since, so
 	// running it now would break the order.
-	KeepIdentical bool
-	// KeepFirst is set if the subscriber delivers in order, or orders by key. A redelivery is then acked without
-	// running the handler if its stored copy is the first of its ordering key; see [Queueing.KeepFirst].
-	KeepFirst bool
+	AckIfStoredUnchanged bool
+	// AckIfStoredFirst is set if the subscriber delivers in order, or orders by key. A redelivery is then acked without
+	// running the handler if its stored copy is the first of its ordering key; see [BehindOptions.AckIfStoredFirst].
+	AckIfStoredFirst bool
 
 	// SkipsStored is set if the router delivers no stored messages to the handler, as with EnableAccepted off.
 	SkipsStored bool
@@ -117,7 +117,7 @@ type Pipeline struct {
 	AckDeadline time.Duration
 	// Discards, if set, reports whether a nack after the given error would discard a message that the
 	// broker should redeliver.
-	Discards func(error) bool
+	NackDiscards func(error) bool
 }
 
 // Route describes where a message came from and which handler it is for. It is set when the message
@@ -131,9 +131,9 @@ type Route struct {
 	// Position is the message's sequence number in its subscription. It is used to restore the
 	// order, because Watermill handles each message in a separate goroutine.
 	Position uint64
-	// Sent is set if the message is known to come from a producer. If Sent is false, an empty
+	// KnownFromProducer is set if the message is known to come from a producer. If Sent is false, an empty
 	// message is assumed to be spurious, like those that a closing AMQP channel yields.
-	Sent bool
+	KnownFromProducer bool
 	// FromInbox is set if the message comes from the inbox table rather than from a broker.
 	FromInbox bool
 	// Probe is set if the message passes the application's middlewares only to reveal its final ID and key. It must not
@@ -141,9 +141,9 @@ type Route struct {
 	Probe *Probe
 }
 
-// For returns the route of a new delivery to consumer. It clears Probe, which would otherwise keep the new delivery
+// ForConsumer returns the route of a new delivery to consumer. It clears Probe, which would otherwise keep the new delivery
 // from its handler.
-func (r Route) For(consumer string) Route {
+func (r Route) ForConsumer(consumer string) Route {
 	r.Consumer = consumer
 	r.Probe = nil
 	return r
@@ -151,25 +151,25 @@ func (r Route) For(consumer string) Route {
 
 // RouteIn returns the Route of the Delivery most recently added to ctx, or the zero Route.
 func RouteIn(ctx context.Context) Route {
-	if d := In(ctx); d != nil {
+	if d := FromContext(ctx); d != nil {
 		return d.Route
 	}
 	return Route{}
 }
 
-// In returns the Delivery most recently added to ctx, or nil.
-func In(ctx context.Context) *Delivery {
+// FromContext returns the Delivery most recently added to ctx, or nil.
+func FromContext(ctx context.Context) *Delivery {
 	d, _ := ctx.Value(deliveryKey{}).(*Delivery)
 	return d
 }
 
-// Of returns the delivery of msg, or nil. It ignores the delivery of another handler, whose context an in-process
+// OfMessage returns the delivery of msg, or nil. It ignores the delivery of another handler, whose context an in-process
 // broker can pass on with a message.
 //
 // A delivery that the inbox subscriber has created does not know its handler yet. The first call of Of or [StoredOf]
 // binds it to the handler that the context of msg names.
-func Of(msg *message.Message) *Delivery {
-	if d := In(msg.Context()); d != nil && d.bindAndMatchHandler(msg) {
+func OfMessage(msg *message.Message) *Delivery {
+	if d := FromContext(msg.Context()); d != nil && d.bindAndMatchHandler(msg) {
 		return d
 	}
 	return nil
@@ -214,7 +214,7 @@ func New(msg *message.Message, p Pipeline) *Delivery {
 // row already includes the changes of the subscriber decorators, which have just run again, Begin also resets msg to
 // the stored version.
 func Begin(msg *message.Message, p Pipeline) *Delivery {
-	d := Of(msg)
+	d := OfMessage(msg)
 	if d == nil || d.Stored == nil || !d.adopt(msg, p) {
 		return New(msg, p)
 	}
@@ -264,7 +264,7 @@ func (d *Delivery) rowIncludesDecorators() bool {
 // changes instead. uuidIsID is true if the UUID is the message ID, so that an unchanged UUID
 // identifies the same message.
 func AfterDecorators(msg *message.Message, uuidIsID bool) {
-	d := Of(msg)
+	d := OfMessage(msg)
 	if d == nil {
 		return
 	}
@@ -298,13 +298,13 @@ func (d *Delivery) isSameMessage(msg *message.Message, uuidIsID bool) bool {
 
 	// The message from the row may lack its real UUID if the library has generated the row's ID, or if the row held the
 	// message undecoded. A different UUID then does not show a different message.
-	return d.Stored.GeneratedID || d.Stored.Decoded != nil || msg.UUID == d.Original.UUID
+	return d.Stored.GeneratedID || d.Stored.DecodedPayload != nil || msg.UUID == d.Original.UUID
 }
 
 // Ensure returns the Delivery of msg, and begins one if msg has none. That happens, for example,
 // when the middlewares are used without package router or middleware.Chain.
 func Ensure(msg *message.Message) *Delivery {
-	if d := Of(msg); d != nil && d.isUnderwayFor(msg) {
+	if d := OfMessage(msg); d != nil && d.isUnderwayFor(msg) {
 		return d
 	}
 	return Begin(msg, Pipeline{Route: RouteIn(msg.Context())})
@@ -316,5 +316,5 @@ func Ensure(msg *message.Message) *Delivery {
 func (d *Delivery) isUnderwayFor(msg *message.Message) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.hasPipeline && (!d.entry.Set || d.entry.UUID == msg.UUID)
+	return d.hasPipeline && (!d.entry.IsRecorded || d.entry.UUID == msg.UUID)
 }

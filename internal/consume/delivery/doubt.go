@@ -16,7 +16,7 @@ import (
 
 // A dead hook usually compensates for a message that has failed, for example with a refund. After some failures,
 // however, the handler's work may have succeeded, and a compensation would undo it. This file recognizes those
-// failures, which are called doubts. [Delivery.Leave] records the doubt of each failed run.
+// failures, which are called doubts. [Delivery.RecordInnerResult] records the doubt of each failed run.
 
 // A Doubt is the reason why a message becomes dead without its hook, although it has been retried like a failure.
 type Doubt string

@@ -12,7 +12,7 @@ import (
 //
 // A run has effects if it has output, registers an after-commit callback, or uses the database with its context. The
 // exception is the function that the application passes to Intake to describe the message. It often just reads, so the
-// database counts its writes instead; see [Effects.Measure].
+// database counts its writes instead; see [Effects.InterceptDatabaseUse].
 //
 // Effects is the txmark.Observer of a delivery's context. All methods accept a nil receiver.
 type Effects struct {
@@ -20,7 +20,7 @@ type Effects struct {
 	handlerRunning bool // uses of the database before and after it are the library's own
 	hadEffect      bool
 	onDatabaseUse  func()                        // see Measure
-	retainFuncs    []func(context.Context) error // see IfFound
+	retainFuncs    []func(context.Context) error // see OnCommitWithEffects
 }
 
 // Effects returns the record of the handler's latest run. d may be nil.
@@ -49,8 +49,8 @@ func (e *Effects) End(hasOutput bool) {
 	})
 }
 
-// Found reports whether the run has had an effect so far.
-func (e *Effects) Found() (found bool) {
+// Any reports whether the run has had an effect so far.
+func (e *Effects) Any() (found bool) {
 	e.withLock(func() { found = e.hadEffect })
 	return found
 }
@@ -65,7 +65,7 @@ func (e *Effects) AddedEffect() {
 	})
 }
 
-// UsedDatabase records a use of the database as an effect, because that use may be a write. During [Effects.Measure],
+// UsedDatabase records a use of the database as an effect, because that use may be a write. During [Effects.InterceptDatabaseUse],
 // it calls that method's onUse instead. It implements txmark.Observer.
 func (e *Effects) UsedDatabase() {
 	var onUse func()
@@ -79,24 +79,24 @@ func (e *Effects) UsedDatabase() {
 	e.AddedEffect()
 }
 
-// Measure calls fn. During that call, a use of the database calls onUse instead of counting as an effect.
+// InterceptDatabaseUse calls fn. During that call, a use of the database calls onUse instead of counting as an effect.
 // throttle.Intake uses onUse to read the transaction's count of writes before the first statement of fn. The caller
 // must compare that count with a later one, and call AddedEffect if fn has written.
-func (e *Effects) Measure(onUse func(), fn func() error) error {
+func (e *Effects) InterceptDatabaseUse(onUse func(), fn func() error) error {
 	e.withLock(func() { e.onDatabaseUse = onUse })
 	defer e.withLock(func() { e.onDatabaseUse = nil })
 
 	return fn()
 }
 
-// IfFound registers retain, which keeps the intake's inbox row from being deleted when the stored message becomes dead.
+// OnCommitWithEffects registers retain, which keeps the intake's inbox row from being deleted when the stored message becomes dead.
 // [Effects.BeforeCommit] calls it if the run turns out to have effects. An intake cannot decide that itself, because
 // the handler can still write or return messages after the intake has returned.
-func (e *Effects) IfFound(retain func(context.Context) error) {
+func (e *Effects) OnCommitWithEffects(retain func(context.Context) error) {
 	e.withLock(func() { e.retainFuncs = append(e.retainFuncs, retain) })
 }
 
-// BeforeCommit calls the functions from [Effects.IfFound] if the run has had an effect. It is called after End, in the
+// BeforeCommit calls the functions from [Effects.OnCommitWithEffects] if the run has had an effect. It is called after End, in the
 // transaction that marks the message as processed.
 func (e *Effects) BeforeCommit(ctx context.Context) error {
 	var due []func(context.Context) error

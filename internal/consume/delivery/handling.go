@@ -52,11 +52,11 @@ func (h *Handling) Value(key any) any {
 // Handling in its context, because its [Delivery] identifies the message. The result has no keys if
 // ctx belongs to no run.
 func HandlingIn(ctx context.Context) *Handling {
-	d := In(ctx)
+	d := FromContext(ctx)
 
 	// An in-process broker can pass the context of another handler on with a message. A Handling therefore counts only
 	// if it belongs to the innermost delivery of ctx, and its handler is still running.
-	if h, ok := ctx.Value(handlingKey{}).(*Handling); ok && In(h) == d && !h.hasEnded() {
+	if h, ok := ctx.Value(handlingKey{}).(*Handling); ok && FromContext(h) == d && !h.hasEnded() {
 		return h
 	}
 
@@ -74,7 +74,7 @@ func (d *Delivery) heldKeys() (keys []inbox.Key) {
 	if d.Stored != nil {
 		keys = append(keys, d.Stored.Key)
 	}
-	if key, ok := d.Confirmed(); ok {
+	if key, ok := d.ConfirmedKey(); ok {
 		keys = append(keys, key)
 	}
 
@@ -96,7 +96,7 @@ func (h *Handling) RequireSeparate() {
 	h.needsSeparateTx = true
 }
 
-// Defer adds fn to the functions that [Handling.Finish] calls. It returns false if the run has ended.
+// Defer adds fn to the functions that [Handling.RunDeferred] calls. It returns false if the run has ended.
 func (h *Handling) Defer(fn func(context.Context) error) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -118,9 +118,9 @@ func (h *Handling) End() (separate bool) {
 	return h.needsSeparateTx
 }
 
-// Finish calls the deferred functions, after the message has been marked as processed or dead. It
+// RunDeferred calls the deferred functions, after the message has been marked as processed or dead. It
 // can be called again if that transaction is retried. h may be nil.
-func (h *Handling) Finish(ctx context.Context) error {
+func (h *Handling) RunDeferred(ctx context.Context) error {
 	if h == nil {
 		return nil
 	}

@@ -8,7 +8,7 @@ import (
 
 // The application's middlewares can change a message's ID or key, or split the message into several "parts". The outer
 // stages store a failed message, but only the inbox stage, inside those middlewares, sees the final key. This file
-// records the identity on both sides: [Delivery.Enter] outside the middlewares, and [Delivery.Confirm] inside them.
+// records the identity on both sides: [Delivery.RecordEntry] outside the middlewares, and [Delivery.ConfirmKey] inside them.
 
 // Entry holds a message's IDs and key as they were before the application's middlewares ran.
 type Entry struct {
@@ -19,18 +19,18 @@ type Entry struct {
 	// ID is the ID under which the message's failures are recorded. It is Key.MessageID if a broker
 	// delivers the message, and the ID of the stored row if the inbox does.
 	ID string
-	// Set is true once [Delivery.Enter] has recorded the entry. Only middleware.Attempts does that,
+	// IsRecorded is true once [Delivery.RecordEntry] has recorded the entry. Only middleware.Attempts does that,
 	// so Set stays false if that middleware is not used.
-	Set bool
+	IsRecorded bool
 }
 
-// Enter records the identity of the message before the application's middlewares run. It also forgets the key and the
+// RecordEntry records the identity of the message before the application's middlewares run. It also forgets the key and the
 // parts that an earlier attempt has confirmed.
-func (d *Delivery) Enter(entry Entry) {
+func (d *Delivery) RecordEntry(entry Entry) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	entry.Set = true
+	entry.IsRecorded = true
 	d.entry = entry
 	d.confirmedKey = inbox.Key{}
 	d.partIDs = nil
@@ -43,13 +43,13 @@ func (d *Delivery) Entry() Entry {
 	return d.entry
 }
 
-// Confirm records the deduplication key that was computed after the application's middlewares ran. It also collects the
-// IDs for [Delivery.Parts].
+// ConfirmKey records the deduplication key that was computed after the application's middlewares ran. It also collects the
+// IDs for [Delivery.PartIDs].
 //
 // If a middleware splits the message, Confirm is called for each part. A later key replaces the recorded one only if
 // the recorded one still has the delivered ID, [Entry.ID]. The first part with a new ID therefore stays recorded, so
 // the outer stages can see that an ID was changed.
-func (d *Delivery) Confirm(key inbox.Key) {
+func (d *Delivery) ConfirmKey(key inbox.Key) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
@@ -73,9 +73,9 @@ func (d *Delivery) Confirm(key inbox.Key) {
 	}
 }
 
-// Parts returns the message IDs that Confirm has received, if a middleware has split the message. It returns nil
+// PartIDs returns the message IDs that Confirm has received, if a middleware has split the message. It returns nil
 // if they were all the same.
-func (d *Delivery) Parts() []string {
+func (d *Delivery) PartIDs() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.partIDs)
@@ -99,17 +99,17 @@ func (d *Delivery) HasPartWithOwnID() bool {
 	})
 }
 
-// Confirmed returns the key recorded by Confirm, and whether there is one.
-func (d *Delivery) Confirmed() (inbox.Key, bool) {
+// ConfirmedKey returns the key recorded by Confirm, and whether there is one.
+func (d *Delivery) ConfirmedKey() (inbox.Key, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.confirmedKey, d.confirmedKey.Consumer != ""
 }
 
-// IsFirst reports whether id equals the first ID passed to IsFirst during this delivery; the first call records it. If
+// ClaimFirstPart reports whether id equals the first ID passed to ClaimFirstPart during this delivery; the first call records it. If
 // a middleware splits a message into several, this identifies the first of them, which alone may take the ID that is
 // stored in the message's row.
-func (d *Delivery) IsFirst(id string) bool {
+func (d *Delivery) ClaimFirstPart(id string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 

@@ -23,14 +23,14 @@ type IntakeOptions struct {
 	Intake rowformat.Intake
 	// KafkaValues holds the encoded context values of watermill-kafka, which are stored in that header too.
 	KafkaValues string
-	// MayBeHooked is set if the message's dead hook may already have committed under the intake's consumer name. The
+	// DeadHookMayHaveRun is set if the message's dead hook may already have committed under the intake's consumer name. The
 	// store then looks that up and notes it in the header, so that the hook does not run again for the target.
-	MayBeHooked bool
-	// KeepIdentical is set if an unchanged redelivery must not replace the target's dead message; see [Pipeline.KeepIdentical].
-	KeepIdentical bool
-	// HoldsRow is set if the transaction has marked the intake's inbox row as processed. If the target skips the
+	DeadHookMayHaveRun bool
+	// AckIfStoredUnchanged is set if an unchanged redelivery must not replace the target's dead message; see [Pipeline.AckIfStoredUnchanged].
+	AckIfStoredUnchanged bool
+	// IntakeRowIsProcessed is set if the transaction has marked the intake's inbox row as processed. If the target skips the
 	// message as a duplicate, the store then deletes that row, because no stored message refers to it.
-	HoldsRow bool
+	IntakeRowIsProcessed bool
 	// Reuse, if set, is told if the message supersedes a dead message that has its ID and another payload.
 	Reuse ReuseReporter
 }
@@ -62,7 +62,7 @@ type intakeMessages struct {
 	idsByTarget map[string][]string // by target
 }
 
-// NoteTransfer records that an intake stores the message with the given ID for target. One delivery can store several
+// RecordIntakeMessage records that an intake stores the message with the given ID for target. One delivery can store several
 // messages. If an immediate retry repeats a call, it gets the same results. d may be nil.
 //
 // earlier is the number of other messages that the delivery has stored for that target before this one. The intake
@@ -71,7 +71,7 @@ type intakeMessages struct {
 // sibling is set for every message but the delivery's first. The inbox records a committed dead hook, so that it runs
 // only once. The first message shares that record with the broker's message. A sibling must not, or the hook of one
 // message would suppress those of the others.
-func (d *Delivery) NoteTransfer(target, id string) (earlier int, sibling bool) {
+func (d *Delivery) RecordIntakeMessage(target, id string) (earlier int, sibling bool) {
 	if d == nil {
 		return 0, false
 	}
@@ -94,13 +94,13 @@ func (d *Delivery) NoteTransfer(target, id string) (earlier int, sibling bool) {
 	return earlier, sibling
 }
 
-// ErrReturning asks an intake to retry later, because the target is still finishing an earlier copy of the message. For
+// ErrLastAttemptUnfinished asks an intake to retry later, because the target is still finishing an earlier copy of the message. For
 // example:
 //
 //   - The target's copy fails its last attempt, and [IntakeClaim.Return] publishes it to a broker.
 //   - The broker delivers it to the intake before the target has recorded that copy as dead.
-//   - Accept returns ErrReturning, because skipping the message as a duplicate of that copy would lose it.
-var ErrReturning = errors.New("the throttled consumer has not finished the message's last attempt")
+//   - Accept returns ErrLastAttemptUnfinished, because skipping the message as a duplicate of that copy would lose it.
+var ErrLastAttemptUnfinished = errors.New("the throttled consumer has not finished the message's last attempt")
 
 // IntakeClaim is implemented by the claim of an inbox subscriber.
 type IntakeClaim interface {

@@ -12,18 +12,18 @@ import (
 )
 
 // A pause can stop a run inside the application's middlewares, which can then replace or drop [ErrPaused]. The stage
-// inside them therefore records the stop with [Delivery.ReportRun], and the stage outside them reads it with
-// [Delivery.TakeStopped]. A delivery is "watched" if it has that outer stage.
+// inside them therefore records the stop with [Delivery.RecordPauseStop], and the stage outside them reads it with
+// [Delivery.TakePauseStop]. A delivery is "watched" if it has that outer stage.
 
 // ErrPaused reports that the handler was not started because its consumer is paused.
 var ErrPaused = fmt.Errorf("%w: the consumer is paused", inbox.ErrInterrupted)
 
 // Pause is the state that the stages of a delivery share about a pause of its consumer.
 type Pause struct {
-	// Watched is set if a stage outside the application's middlewares calls [Delivery.TakeStopped].
-	Watched atomic.Bool
-	// Nacked is set if the delivery ends because of a pause, so the nack is not a failure.
-	Nacked atomic.Bool
+	// HasWatcher is set if a stage outside the application's middlewares calls [Delivery.TakePauseStop].
+	HasWatcher atomic.Bool
+	// CausedNack is set if the delivery ends because of a pause, so the nack is not a failure.
+	CausedNack atomic.Bool
 
 	// stoppedParts lists the parts whose latest run a pause has stopped. Delivery.mu guards it.
 	stoppedParts []partIdentity
@@ -37,19 +37,19 @@ type partIdentity struct {
 	uuid string
 }
 
-// Watched returns the innermost watched delivery of ctx, or nil. That need not be the innermost delivery: if a
-// middleware derives a new message, [Ensure] can add a delivery for it, on which no stage calls TakeStopped.
-func Watched(ctx context.Context) *Delivery {
-	d := In(ctx)
-	for d != nil && !d.Pause.Watched.Load() {
-		d = In(d.Context)
+// PauseWatcherIn returns the innermost watched delivery of ctx, or nil. That need not be the innermost delivery: if a
+// middleware derives a new message, [Ensure] can add a delivery for it, on which no stage calls TakePauseStop.
+func PauseWatcherIn(ctx context.Context) *Delivery {
+	d := FromContext(ctx)
+	for d != nil && !d.Pause.HasWatcher.Load() {
+		d = FromContext(d.Context)
 	}
 	return d
 }
 
-// ReportRun records whether a pause has stopped the latest run of msg. It replaces the record of an earlier run of msg,
+// RecordPauseStop records whether a pause has stopped the latest run of msg. It replaces the record of an earlier run of msg,
 // because a middleware can retry the message successfully after the pause has ended.
-func (d *Delivery) ReportRun(msg *message.Message, stopped bool) {
+func (d *Delivery) RecordPauseStop(msg *message.Message, stopped bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
@@ -60,8 +60,8 @@ func (d *Delivery) ReportRun(msg *message.Message, stopped bool) {
 	}
 }
 
-// TakeStopped reports whether a pause has left a part of the delivery unhandled, and resets that state.
-func (d *Delivery) TakeStopped() bool {
+// TakePauseStop reports whether a pause has left a part of the delivery unhandled, and resets that state.
+func (d *Delivery) TakePauseStop() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	stopped := len(d.Pause.stoppedParts) > 0

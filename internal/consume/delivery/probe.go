@@ -11,15 +11,15 @@ import (
 // reveals that final identity. Unless Err is set, the middlewares see a success, because an error would make them retry
 // the message or send it to a poison queue.
 type Probe struct {
-	// Of is the real delivery, for which the probe runs.
-	Of *Delivery
+	// RealDelivery is the real delivery, for which the probe runs.
+	RealDelivery *Delivery
 	// Identify receives each message that the application's middlewares pass on, in place of the inner stages.
 	Identify func(*message.Message)
 	// Err is returned to the application's middlewares after Identify.
 	Err error
-	// Passed is set if the application's middlewares have returned without an error or a nack. Otherwise they may have
+	// MiddlewaresSucceeded is set if the application's middlewares have returned without an error or a nack. Otherwise they may have
 	// stopped early, so the probe may not have seen the final identity.
-	Passed bool
+	MiddlewaresSucceeded bool
 }
 
 // NewProbe returns a separate delivery for a probe. Its Message is a copy of entered, the message before the
@@ -38,11 +38,11 @@ func (d *Delivery) NewProbe(ctx context.Context, entered Snapshot, identify func
 	}
 	d.mu.Unlock()
 
-	// [Of] finds a delivery only for the handler to which it is bound, so the probe gets the handler of d. If d has
+	// [OfMessage] finds a delivery only for the handler to which it is bound, so the probe gets the handler of d. If d has
 	// none yet, this also binds d to the handler of ctx.
 	handler := d.bindHandler(message.HandlerNameFromCtx(ctx))
 	probe.bindHandler(handler)
-	probe.Probe = &Probe{Of: d, Identify: identify}
+	probe.Probe = &Probe{RealDelivery: d, Identify: identify}
 	probe.Message = entered.Message(probe)
 
 	return probe

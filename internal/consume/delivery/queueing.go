@@ -8,20 +8,20 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// Hold configures the backoff of a subscription that delivers in order. A failed message is stored
+// OrderingPlan configures the backoff of a subscription that delivers in order. A failed message is stored
 // in the retry queue under an ordering key, so that later messages queue behind it. The zero value
 // leaves the failed message unacked in the broker instead.
-type Hold struct {
-	// Key is the ordering key for a message that has none. It names the message's partition or
+type OrderingPlan struct {
+	// DefaultKey is the ordering key for a message that has none. It names the message's partition or
 	// topic.
-	Key string
+	DefaultKey string
 	// AckDelay is the longest time that the ack is delayed after a message is stored in the retry
 	// queue. The wait ends sooner once all messages with its ordering key are processed. The delay
 	// keeps the broker's backlog from moving into the database.
 	AckDelay time.Duration
-	// Unacked keeps a failed message, or one that must wait for an earlier message, unacked in the
+	// LeavesUnacked keeps a failed message, or one that must wait for an earlier message, unacked in the
 	// broker instead of storing it. A message near the broker's delivery limit is still stored.
-	Unacked bool
+	LeavesUnacked bool
 	// TopicKey is the Key that the subscription has, or would have, if it delivers one message at a time
 	// without the application's ordering keys. See [Details.TopicKey].
 	TopicKey string
@@ -31,10 +31,10 @@ type Hold struct {
 	// If Key is empty, the record's key is the message's ordering key.
 	RecordKeys RecordKeys
 	// Partitioned is set for watermill-kafka, which may have replaced a subscriber that orders by key;
-	// see [Queueing.OnlyAhead].
+	// see [BehindOptions.OnlyAheadOfOffset].
 	Partitioned bool
-	// Arrived is [Receipt.Arrived].
-	Arrived time.Time
+	// ArrivedAt is [BrokerInfo.ArrivedAt].
+	ArrivedAt time.Time
 }
 
 // RecordKeys are the two ordering keys under which a record of a partitioned topic can be stored. The
@@ -43,31 +43,31 @@ type Hold struct {
 // queue has that key, and otherwise under Partition while the retry queue has that key.
 type RecordKeys struct{ Record, Partition string }
 
-// Queueing holds options for the inbox store's Behind method, which stores a message behind an
+// BehindOptions holds options for the inbox store's Behind method, which stores a message behind an
 // earlier, unprocessed message with the same ordering key. A store that ignores these options still
 // preserves the order.
-type Queueing struct {
-	// Force makes Behind store the message in the retry queue even if no earlier message with its
+type BehindOptions struct {
+	// AlwaysStore makes Behind store the message in the retry queue even if no earlier message with its
 	// ordering key is unprocessed.
-	Force bool
-	// KeepFirst applies to a redelivered message whose copy in the retry queue is the first of its
+	AlwaysStore bool
+	// AckIfStoredFirst applies to a redelivered message whose copy in the retry queue is the first of its
 	// ordering key. Behind then returns kept = true, so the redelivery is acked without running the
 	// handler, and the copy waits for its full backoff.
-	KeepFirst bool
-	// KeepStored makes Behind return kept = true if the message is already in the retry queue or
+	AckIfStoredFirst bool
+	// AckIfStored makes Behind return kept = true if the message is already in the retry queue or
 	// dead. The delivery is then acked without running the handler.
-	KeepStored bool
-	// KeepIdentical is like KeepStored, but applies only if the stored message has the same payload,
+	AckIfStored bool
+	// AckIfStoredUnchanged is like AckIfStored, but applies only if the stored message has the same payload,
 	// or an operator has edited it.
-	KeepIdentical bool
-	// OnlyAhead limits KeepIdentical to a stored message with rowformat.Origin.AheadOfOffset.
-	OnlyAhead bool
-	// Check makes Behind return [ErrBlocked] instead of storing a blocked message, so that the caller
+	AckIfStoredUnchanged bool
+	// OnlyAheadOfOffset limits AckIfStoredUnchanged to a stored message with rowformat.Origin.AheadOfOffset.
+	OnlyAheadOfOffset bool
+	// CheckOnly makes Behind return [ErrBlocked] instead of storing a blocked message, so that the caller
 	// can identify it first. Behind may ignore Check if it already stores the message unchanged.
-	Check bool
-	// Refuse makes Behind return [ErrBlocked] instead of storing the message, if an earlier message
+	CheckOnly bool
+	// FailIfBlocked makes Behind return [ErrBlocked] instead of storing the message, if an earlier message
 	// with the same ordering key is unprocessed.
-	Refuse bool
+	FailIfBlocked bool
 }
 
 // ErrIDTaken reports that the row with a message's ID must not be replaced; see identity.Compare.
@@ -77,7 +77,7 @@ var ErrIDTaken = errors.New("a message with this ID is already stored")
 var ErrSecondPayload = fmt.Errorf("%w with another payload", ErrIDTaken)
 
 // ErrBlocked reports that a message cannot be handled yet, because an earlier message with the same
-// ordering key is unprocessed; see [Queueing.Refuse].
+// ordering key is unprocessed; see [BehindOptions.FailIfBlocked].
 var ErrBlocked = errors.New("an earlier message with the same ordering key is unprocessed")
 
 // ErrRowLeased reports that a broker's copy of a stored message cannot be acked yet. A subscriber has leased the
@@ -85,5 +85,5 @@ var ErrBlocked = errors.New("an earlier message with the same ordering key is un
 var ErrRowLeased = fmt.Errorf("%w: its stored copy is being delivered", inbox.ErrInFlight)
 
 // ErrAlreadyStored reports that a delivery was not counted, because it is a copy of a stored message;
-// see [Details.Copy].
+// see [Details.BrokerMessage].
 var ErrAlreadyStored = errors.New("the inbox already stores the message")

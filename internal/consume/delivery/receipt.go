@@ -6,29 +6,29 @@ import (
 	"time"
 )
 
-// Receipt holds the facts that a subscriber of this library knows about one message from its broker. It travels in the
+// BrokerInfo holds the facts that a subscriber of this library knows about one message from its broker. It travels in the
 // message's context, because the application can wrap that subscriber. It is unrelated to the lease token, which the
 // stores also call a receipt.
-type Receipt struct {
+type BrokerInfo struct {
 	// Unreadable is set if the marshaler could not decode the message.
 	Unreadable *Unreadable
-	// Rescue asks the router to store the message and ack it without running the handler, because the message is close
+	// NearDeliveryLimit asks the router to store the message and ack it without running the handler, because the message is close
 	// to the broker's delivery limit; see transport.Rescue.
-	Rescue bool
-	// Keyed is set if the subscriber has ordered the message by OrderingKey.
-	Keyed       bool
-	OrderingKey string
-	// GivenBack is shared with the subscriber, and may be nil. Setting it before a nack makes the subscriber requeue
+	NearDeliveryLimit bool
+	// IsOrderedByKey is set if the subscriber has ordered the message by OrderingKey.
+	IsOrderedByKey bool
+	OrderingKey    string
+	// RequeueRequested is shared with the subscriber, and may be nil. Setting it before a nack makes the subscriber requeue
 	// the message.
-	GivenBack *atomic.Bool
-	// MayRepeat is set if the message may have been acked before, and the broker cannot tell. The stages then ack it
-	// without running the handler if the inbox already stores it; see [Pipeline.KeepIdentical].
-	MayRepeat bool
-	// Arrived is when the message reached a subscriber that keeps a backlog in memory; see [Summaries].
-	Arrived time.Time
-	// Nacked is set if this process has delivered the message before. Package kafka reports such a message as
+	RequeueRequested *atomic.Bool
+	// MayHaveBeenAcked is set if the message may have been acked before, and the broker cannot tell. The stages then ack it
+	// without running the handler if the inbox already stores it; see [Pipeline.AckIfStoredUnchanged].
+	MayHaveBeenAcked bool
+	// ArrivedAt is when the message reached a subscriber that keeps a backlog in memory; see [Summaries].
+	ArrivedAt time.Time
+	// DeliveredBefore is set if this process has delivered the message before. Package kafka reports such a message as
 	// redelivered, which keeps it out of shared transactions.
-	Nacked bool
+	DeliveredBefore bool
 	// Payload is the read-only copy that the subscriber keeps for a redelivery. [Capture] reuses it instead of making
 	// another copy. It may be nil.
 	Payload []byte
@@ -49,32 +49,32 @@ type Slot interface {
 
 type receiptKey struct{}
 
-// ReceiptContext is a message context that carries a Receipt. A subscriber can make it a field of its own
+// BrokerInfoContext is a message context that carries a Receipt. A subscriber can make it a field of its own
 // state for the delivery, which saves an allocation. It must not change once it is in use.
-type ReceiptContext struct {
+type BrokerInfoContext struct {
 	context.Context
-	Receipt Receipt
+	Info BrokerInfo
 }
 
-// Value returns the receipt for [ReceiptIn], and otherwise the parent's values.
-func (c *ReceiptContext) Value(key any) any {
+// Value returns the receipt for [BrokerInfoIn], and otherwise the parent's values.
+func (c *BrokerInfoContext) Value(key any) any {
 	if key == (receiptKey{}) {
-		return &c.Receipt
+		return &c.Info
 	}
 	return c.Context.Value(key)
 }
 
-// WithReceipt returns a message context that carries r.
-func WithReceipt(ctx context.Context, r Receipt) context.Context {
-	return &ReceiptContext{Context: ctx, Receipt: r}
+// WithBrokerInfo returns a message context that carries r.
+func WithBrokerInfo(ctx context.Context, r BrokerInfo) context.Context {
+	return &BrokerInfoContext{Context: ctx, Info: r}
 }
 
-// ReceiptIn returns the receipt of ctx, or the zero Receipt.
-func ReceiptIn(ctx context.Context) Receipt {
-	if r, ok := ctx.Value(receiptKey{}).(*Receipt); ok {
+// BrokerInfoIn returns the receipt of ctx, or the zero Receipt.
+func BrokerInfoIn(ctx context.Context) BrokerInfo {
+	if r, ok := ctx.Value(receiptKey{}).(*BrokerInfo); ok {
 		return *r
 	}
-	return Receipt{}
+	return BrokerInfo{}
 }
 
 // Unreadable describes a message that its subscriber's marshaler cannot decode.
@@ -93,8 +93,8 @@ func (e UnreadableError) Error() string { return e.Err.Error() }
 // Unwrap returns the cause.
 func (e UnreadableError) Unwrap() error { return e.Err }
 
-// UnreadableIn returns the [Receipt.Unreadable] of ctx.
-func UnreadableIn(ctx context.Context) *Unreadable { return ReceiptIn(ctx).Unreadable }
+// UnreadableIn returns the [BrokerInfo.Unreadable] of ctx.
+func UnreadableIn(ctx context.Context) *Unreadable { return BrokerInfoIn(ctx).Unreadable }
 
 // Reject tells the subscriber to reject the undecodable message at the broker without requeuing it.
 // It is used if the handler has neither an inbox nor a dead-letter topic to keep the message in.

@@ -29,7 +29,7 @@ func IsErrorReply(msg *message.Message) bool {
 // ErrorReplies collects a handler's error replies, so that they survive the rollback of its writes.
 type ErrorReplies struct {
 	mu      sync.Mutex
-	inserts []func(context.Context, Stager) error // each inserts one reply
+	inserts []func(context.Context, OutboxInserter) error // each inserts one reply
 }
 
 type repliesKey struct{}
@@ -57,7 +57,7 @@ func CollectErrorReply(topic string, msg *message.Message) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.inserts = append(r.inserts, func(ctx context.Context, outbox Stager) error {
+	r.inserts = append(r.inserts, func(ctx context.Context, outbox OutboxInserter) error {
 		return outbox.Stage(ctx, topic, msg)
 	})
 	return true
@@ -70,14 +70,14 @@ func (r *ErrorReplies) Any() bool {
 	return len(r.inserts) > 0
 }
 
-// Stager inserts messages into an outbox, in the transaction of ctx.
-type Stager interface {
+// OutboxInserter inserts messages into an outbox, in the transaction of ctx.
+type OutboxInserter interface {
 	Stage(ctx context.Context, topic string, messages ...*message.Message) error
 }
 
-// Stage inserts the buffered replies into outbox, in the transaction of ctx. Call it after the rollback of the
+// InsertInto inserts the buffered replies into outbox, in the transaction of ctx. Call it after the rollback of the
 // handler's writes.
-func (r *ErrorReplies) Stage(ctx context.Context, outbox Stager) error {
+func (r *ErrorReplies) InsertInto(ctx context.Context, outbox OutboxInserter) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 

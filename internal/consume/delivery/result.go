@@ -9,7 +9,7 @@ import (
 //
 // The application's middlewares run between those two groups. They "pass a message on" by calling the next stage, and
 // each such call is a "run". "Inside" refers to the stages within those middlewares: deduplication, transaction and
-// handler. In the names PassedInside, Runs.Passed and PassRun, "pass" has another meaning: to succeed.
+// handler. In the names SucceededInside, Runs.Succeeded and RecordRunSuccess, "pass" has another meaning: to succeed.
 
 // Outcome is the result of a delivery. An ack does not imply success: failed messages are also
 // acknowledged once they are stored or dead-lettered.
@@ -46,10 +46,10 @@ type Result struct {
 	// the application's middlewares around them. Any outcome other than Failed resets it. It shows that the inbox stage
 	// has not skipped the message as a duplicate.
 	FailedInside bool
-	// PassedInside is set if the latest run that reached the deduplication was handled or skipped as a duplicate. Only
+	// SucceededInside is set if the latest run that reached the deduplication was handled or skipped as a duplicate. Only
 	// a run that fails inside resets it. With it, an outer stage can tell that an error comes from a middleware that
 	// has failed after the commit.
-	PassedInside bool
+	SucceededInside bool
 	// PassedOn is set once the application's middlewares may have passed the message on without its being processed: in
 	// a failed run, or in a [Probe]. It is never reset, and is stored with a failed message.
 	//
@@ -79,12 +79,12 @@ func (e *AbandonedError) Unwrap() error { return e.Err }
 
 // Runs describes the calls that the application's middlewares have made to the next stage. Package pipeline compares it
 // with the error that the middlewares return, to detect that they have replaced or dropped an interruption. Each run
-// calls [Delivery.StartRun], and then [Delivery.PassRun] after a success or [Delivery.EndRun] after an error.
+// calls [Delivery.StartRun], and then [Delivery.RecordRunSuccess] after a success or [Delivery.RecordRunError] after an error.
 type Runs struct {
-	Started bool  // there was a call
-	LastErr error // as the middlewares received it; nil after a panic
-	Failed  bool  // a call has returned an error that counts as an attempt
-	Passed  bool  // a call has succeeded
+	Started   bool  // there was a call
+	LastErr   error // as the middlewares received it; nil after a panic
+	Failed    bool  // a call has returned an error that counts as an attempt
+	Succeeded bool  // a call has succeeded
 }
 
 // Result returns a copy of the current record. d may be nil.
@@ -110,10 +110,10 @@ func (d *Delivery) withResult(use func(*Result)) {
 	use(&d.result)
 }
 
-// Report records the outcome, and the cause of a failure. Any outcome other than Failed also clears FailedInside, and
-// Duplicate sets PassedInside. Stages report Unknown before a new run, so that the previous run's outcome is not taken
+// SetOutcome records the outcome, and the cause of a failure. Any outcome other than Failed also clears FailedInside, and
+// Duplicate sets SucceededInside. Stages report Unknown before a new run, so that the previous run's outcome is not taken
 // for the new one. d may be nil.
-func (d *Delivery) Report(outcome Outcome, cause error) {
+func (d *Delivery) SetOutcome(outcome Outcome, cause error) {
 	d.withResult(func(r *Result) {
 		r.Outcome = outcome
 		r.Cause = cause
@@ -122,21 +122,21 @@ func (d *Delivery) Report(outcome Outcome, cause error) {
 			r.FailedInside = false
 		}
 		if outcome == Duplicate {
-			r.PassedInside = true
+			r.SucceededInside = true
 		}
 	})
 }
 
-// Leave records the result with which a run leaves the inner stages, before the application's middlewares can change
-// err. The stage that runs the handler and commits its work calls it. It sets FailedInside or PassedInside, and clears
+// RecordInnerResult records the result with which a run leaves the inner stages, before the application's middlewares can change
+// err. The stage that runs the handler and commits its work calls it. It sets FailedInside or SucceededInside, and clears
 // the other. d may be nil.
 //
 // If err is nil, the outcome is Handled, unless the message was skipped as a Duplicate. Otherwise the outcome is
 // Failed, and Leave also sets PassedOn and updates the delivery's [Doubt].
-func (d *Delivery) Leave(err error) {
+func (d *Delivery) RecordInnerResult(err error) {
 	d.withResult(func(r *Result) {
 		r.FailedInside = err != nil
-		r.PassedInside = err == nil
+		r.SucceededInside = err == nil
 
 		if err == nil {
 			if r.Outcome != Duplicate {
@@ -182,7 +182,7 @@ func (d *Delivery) ForgetRuns() {
 }
 
 // StartRun records that the application's middlewares have called the next stage. It clears the previous run's error,
-// because a run that succeeds or panics does not call EndRun. d may be nil.
+// because a run that succeeds or panics does not call RecordRunError. d may be nil.
 func (d *Delivery) StartRun() {
 	d.withResult(func(r *Result) {
 		r.Runs.Started = true
@@ -190,9 +190,9 @@ func (d *Delivery) StartRun() {
 	})
 }
 
-// EndRun records the error that the application's middlewares receive from a run. If that error counts as an attempt,
-// EndRun also sets Runs.Failed, which later runs do not clear. d may be nil.
-func (d *Delivery) EndRun(err error) {
+// RecordRunError records the error that the application's middlewares receive from a run. If that error counts as an attempt,
+// RecordRunError also sets Runs.Failed, which later runs do not clear. d may be nil.
+func (d *Delivery) RecordRunError(err error) {
 	failed := err != nil && !inbox.Transient(err)
 
 	d.withResult(func(r *Result) {
@@ -204,10 +204,10 @@ func (d *Delivery) EndRun(err error) {
 	})
 }
 
-// PassRun records that a run has succeeded. If a later run of the same delivery fails, Runs.Passed tells
+// RecordRunSuccess records that a run has succeeded. If a later run of the same delivery fails, Runs.Succeeded tells
 // middleware.Attempts that the message may be processed nevertheless. d may be nil.
-func (d *Delivery) PassRun() {
-	d.withResult(func(r *Result) { r.Runs.Passed = true })
+func (d *Delivery) RecordRunSuccess() {
+	d.withResult(func(r *Result) { r.Runs.Succeeded = true })
 }
 
 // Interrupted reports whether the delivery is canceled for a reason that does not count as an attempt, such as a
@@ -216,7 +216,7 @@ func (d *Delivery) PassRun() {
 // An exceeded HandleTimeout or ack deadline is not an interruption, because a handler that is always too slow must run
 // out of attempts.
 func (d *Delivery) Interrupted() bool {
-	return d != nil && d.Err() != nil && !d.ExceededHandleTimeout() && !d.ExceededAckDeadline()
+	return d != nil && d.Err() != nil && !d.ExceededHandleTimeout() && !d.FailedAfterFullAckDeadline()
 }
 
 // ExceededHandleTimeout reports whether the inbox subscriber's HandleTimeout has expired. d may be nil.
@@ -224,11 +224,11 @@ func (d *Delivery) ExceededHandleTimeout() bool {
 	return d != nil && d.Stored != nil && d.Stored.TimedOut()
 }
 
-// ExceededAckDeadline reports whether the handler had the whole ack deadline, and failed after it. Such a failure
+// FailedAfterFullAckDeadline reports whether the handler had the whole ack deadline, and failed after it. Such a failure
 // counts as an attempt. d may be nil.
 //
 // It is stricter than [Delivery.MissedAckDeadline], which reports only that the deadline has expired. A delivery can
 // miss its deadline without the handler's fault, for example if a pause has used part of the time (Shortened).
-func (d *Delivery) ExceededAckDeadline() bool {
-	return d.Result().Outcome == Failed && d.MissedAckDeadline() && !d.Shortened.Load()
+func (d *Delivery) FailedAfterFullAckDeadline() bool {
+	return d.Result().Outcome == Failed && d.MissedAckDeadline() && !d.DeadlineShortened.Load()
 }

@@ -17,36 +17,41 @@ func TestResultTransitions(t *testing.T) {
 		want  Result
 	}{
 		"a duplicate is not handled": {
-			func(d *Delivery) { d.Report(Duplicate, nil); d.Leave(nil) },
-			Result{Outcome: Duplicate, PassedInside: true},
+			func(d *Delivery) { d.SetOutcome(Duplicate, nil); d.RecordInnerResult(nil) },
+			Result{Outcome: Duplicate, SucceededInside: true},
 		},
 		"a middleware fails after a duplicate": {
-			func(d *Delivery) { d.Report(Duplicate, nil); d.Report(Failed, outer) },
-			Result{Outcome: Failed, Cause: outer, PassedInside: true},
+			func(d *Delivery) { d.SetOutcome(Duplicate, nil); d.SetOutcome(Failed, outer) },
+			Result{Outcome: Failed, Cause: outer, SucceededInside: true},
 		},
 		"a middleware replaces the error": {
-			func(d *Delivery) { d.Leave(declined); d.Report(Failed, outer) },
+			func(d *Delivery) { d.RecordInnerResult(declined); d.SetOutcome(Failed, outer) },
 			Result{Outcome: Failed, Cause: outer, FailedInside: true, PassedOn: true},
 		},
 		"a retry begins": {
-			func(d *Delivery) { d.Leave(declined); d.EndRun(declined); d.Report(Unknown, nil); d.ForgetRuns() },
+			func(d *Delivery) {
+				d.RecordInnerResult(declined)
+				d.RecordRunError(declined)
+				d.SetOutcome(Unknown, nil)
+				d.ForgetRuns()
+			},
 			Result{PassedOn: true},
 		},
 		"a late run fails after a success": {
-			func(d *Delivery) { d.Leave(nil); d.Leave(declined) },
+			func(d *Delivery) { d.RecordInnerResult(nil); d.RecordInnerResult(declined) },
 			Result{Outcome: Failed, Cause: declined, FailedInside: true, PassedOn: true},
 		},
 		"a late run succeeds after a failure": {
-			func(d *Delivery) { d.Leave(declined); d.Leave(nil) },
-			Result{Outcome: Handled, Cause: declined, PassedInside: true, PassedOn: true},
+			func(d *Delivery) { d.RecordInnerResult(declined); d.RecordInnerResult(nil) },
+			Result{Outcome: Handled, Cause: declined, SucceededInside: true, PassedOn: true},
 		},
 		"a rerun clears only the last error": {
-			func(d *Delivery) { d.EndRun(declined); d.StartRun() },
+			func(d *Delivery) { d.RecordRunError(declined); d.StartRun() },
 			Result{Runs: Runs{Started: true, Failed: true}},
 		},
 		"an interruption follows a success": {
-			func(d *Delivery) { d.PassRun(); d.EndRun(inbox.ErrInterrupted) },
-			Result{Runs: Runs{Started: true, LastErr: inbox.ErrInterrupted, Passed: true}},
+			func(d *Delivery) { d.RecordRunSuccess(); d.RecordRunError(inbox.ErrInterrupted) },
+			Result{Runs: Runs{Started: true, LastErr: inbox.ErrInterrupted, Succeeded: true}},
 		},
 		"a probe has no outcome": {(*Delivery).MarkPassedOn, Result{PassedOn: true}},
 	} {

@@ -21,14 +21,14 @@ type Snapshot struct {
 }
 
 // Capture takes a snapshot of msg. To save copies, it reuses the payload and metadata of
-// [Delivery.Original], or [Receipt.Payload], if they are unchanged.
+// [Delivery.Original], or [BrokerInfo.Payload], if they are unchanged.
 func Capture(msg *message.Message) Snapshot {
 	// Start from an earlier read-only copy. The checks below replace its payload and metadata if they differ.
 	var s Snapshot
-	if d := In(msg.Context()); d != nil {
+	if d := FromContext(msg.Context()); d != nil {
 		s = d.Original
 	} else {
-		s.Payload = ReceiptIn(msg.Context()).Payload
+		s.Payload = BrokerInfoIn(msg.Context()).Payload
 	}
 
 	s.UUID = msg.UUID

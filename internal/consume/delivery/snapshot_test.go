@@ -9,7 +9,7 @@ import (
 
 func TestCaptureSharesOnlyAnUnchangedPayloadOfTheSubscriber(t *testing.T) {
 	kept := []byte("order")
-	ctx := WithReceipt(t.Context(), Receipt{Payload: kept})
+	ctx := WithBrokerInfo(t.Context(), BrokerInfo{Payload: kept})
 	for payload, shared := range map[string]bool{"order": true, "ORDER": false} {
 		msg := message.NewMessageWithContext(ctx, "m", []byte(payload))
 		s := Capture(msg)

@@ -49,31 +49,31 @@ type Details struct {
 	// Earliest, if set, returns the minimum total backoff of a message that has failed the given
 	// number of times. If less time has passed since the message's first failure, the broker has
 	// redelivered it early, so a new failure does not increment the attempt count.
-	Earliest func(attempts int) time.Duration
+	MinTotalBackoff func(attempts int) time.Duration
 	// Queueing has the options of Behind.
-	Queueing Queueing
+	Queueing BehindOptions
 	// Tenant is the message's tenant, which the argument of Fail lacks.
 	Tenant string
-	// Provisional is set if Fail counts a delivery before its handler runs, so there is no error yet.
-	Provisional bool
+	// CountsInAdvance is set if Fail counts a delivery before its handler runs, so there is no error yet.
+	CountsInAdvance bool
 	// Copy, if set, is the broker's message whose failure Fail or Postpone records. If the retry queue already holds
 	// that message unchanged, those methods leave the count and due time of its row alone, and return
 	// [ErrAlreadyStored] or [ErrRowLeased].
-	Copy *inbox.Postponed
+	BrokerMessage *inbox.Postponed
 	// SkipsStored is set if the caller's handler receives no messages from the retry queue. The rule of Copy then
 	// applies only to a row that is leased or not due yet, because such a row shows that another handler works on it. A
 	// row that is already due, such as a replay, may never be delivered, so the caller cannot rely on it.
 	SkipsStored bool
 	// Number, if set, is the attempt number with which the delivery was counted before its handler ran. Fail and
 	// Postpone return no higher number, although other deliveries of the message may have raised the count since.
-	Number int
-	// KeepRecord keeps Uncount from removing a count of 1. It is set if the delivery repeats a stored message, to which
+	MaxReturnedCount int
+	// RetainFirstCount keeps Uncount from removing a count of 1. It is set if the delivery repeats a stored message, to which
 	// that count belongs.
-	KeepRecord bool
-	// IDs decides whether a message with a provisional identity may replace a row with its ID.
-	IDs IDs
-	// KeepPayloads forbids replacing a row that has the same ID but another payload.
-	KeepPayloads bool
+	RetainFirstCount bool
+	// IDStability decides whether a message with a provisional identity may replace a row with its ID.
+	IDStability IDStability
+	// ProtectOtherPayload forbids replacing a row that has the same ID but another payload.
+	ProtectOtherPayload bool
 	// MovedFrom, if set, is the ID of a retrying or dead row that Bury deletes. If that row is gone, it
 	// may have been erased, so Bury changes nothing and returns [inbox.ErrInFlight].
 	MovedFrom string
@@ -96,9 +96,9 @@ type Details struct {
 	LimitHook func(context.Context) context.Context
 }
 
-// Postponed returns the argument of the store's Postpone and Behind methods. It has the payload and metadata with which
+// ToPostponed returns the argument of the store's Postpone and Behind methods. It has the payload and metadata with which
 // the delivery began, because the retry passes through the application's middlewares again.
-func (d *Delivery) Postponed(key inbox.Key, topic string, details Details) inbox.Postponed {
+func (d *Delivery) ToPostponed(key inbox.Key, topic string, details Details) inbox.Postponed {
 	return inbox.Postponed{
 		Key:         key,
 		UUID:        details.UUID,
@@ -109,14 +109,14 @@ func (d *Delivery) Postponed(key inbox.Key, topic string, details Details) inbox
 	}
 }
 
-// IDs describes what a consumer's middlewares have done to message IDs in this process. The store needs it if a message
+// IDStability describes what a consumer's middlewares have done to message IDs in this process. The store needs it if a message
 // has the ID of a stored row: if a middleware may change IDs, the two can be different messages, and must not share the
 // row. See identity.Compare.
-type IDs int
+type IDStability int
 
 const (
 	// IDsStable means that no ID was changed.
-	IDsStable IDs = iota
+	IDsStable IDStability = iota
 	// IDsUnknown means that no message has reached the inbox stage yet.
 	IDsUnknown
 	// IDsChanged means that an ID was changed, so different messages can arrive with the same ID.

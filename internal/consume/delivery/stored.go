@@ -20,39 +20,39 @@ type Stored struct {
 	OrderingKey string
 	// Claim is the store's lease on the row.
 	Claim inbox.Claim
-	// Retry is set if the row is in the retry queue, or the inbox has delivered it before.
-	Retry bool
+	// IsRetry is set if the row is in the retry queue, or the inbox has delivered it before.
+	IsRetry bool
 	// TimedOut reports whether the delivery has exceeded its Deadline after having nearly all of its time; see Waited.
 	TimedOut func() bool
 	// OnlyWaited reports whether a broker's message was stored before its handler ran, and has never failed. Its first
 	// call can query the database. If a middleware swallows the error of such a message, the row is deleted, because an
 	// ack to the broker would have dropped the message too.
 	OnlyWaited func() (bool, error)
-	// Failed is set if the message has spent an attempt since it was stored or replayed.
-	Failed bool
+	// HasFailed is set if the message has spent an attempt since it was stored or replayed.
+	HasFailed bool
 	// ExpiredLeases is how often the message's lease has expired during a delivery, which suggests that the message
 	// crashes the process. To save a query, the subscriber can leave it 0 for a count below [MinExpiredLeases].
 	ExpiredLeases int
-	// Dropped is set if the message must be deleted without being processed: it has only waited and a middleware has
+	// MustDelete is set if the message must be deleted without being processed: it has only waited and a middleware has
 	// swallowed its error, or it is the copy of another row.
-	Dropped atomic.Bool
+	MustDelete atomic.Bool
 	// Start, if set, records in the store that the handler starts, and must be called before it runs. Until then,
 	// Cancel and Reschedule can end the lease. After an error, the delivery must be nacked.
-	Start func() error
-	// Waited is how long the delivery has waited for the handler's in-flight limit, as a time.Duration. After a long
+	RecordStart func() error
+	// InFlightWait is how long the delivery has waited for the handler's in-flight limit, as a time.Duration. After a long
 	// wait, TimedOut returns false, so that the timeout does not count against the handler.
-	Waited atomic.Int64
+	InFlightWait atomic.Int64
 	// Deadline is when the subscriber cancels the delivery, or zero if the delivery has no time limit.
 	Deadline time.Time
-	// Unreadable is set if the row holds a message that the broker's marshaler still cannot decode.
-	Unreadable error
-	// Decoded is the payload of a message that the row holds undecoded, once the marshaler has decoded it.
-	Decoded []byte
+	// DecodeErr is set if the row holds a message that the broker's marshaler still cannot decode.
+	DecodeErr error
+	// DecodedPayload is the payload of a message that the row holds undecoded, once the marshaler has decoded it.
+	DecodedPayload []byte
 }
 
 // StoredOf returns the row from which the inbox delivers msg, or nil.
 func StoredOf(msg *message.Message) *Stored {
-	if d := In(msg.Context()); d != nil && d.Stored != nil && d.bindAndMatchHandler(msg) {
+	if d := FromContext(msg.Context()); d != nil && d.Stored != nil && d.bindAndMatchHandler(msg) {
 		return d.Stored
 	}
 	return nil
@@ -60,19 +60,19 @@ func StoredOf(msg *message.Message) *Stored {
 
 // IsRetry reports whether the inbox is redelivering a message that was delivered before. d may be
 // nil.
-func (d *Delivery) IsRetry() bool { return d != nil && d.Stored != nil && d.Stored.Retry }
+func (d *Delivery) IsRetry() bool { return d != nil && d.Stored != nil && d.Stored.IsRetry }
 
-// Consumer returns the consumer name in the row of msg if the inbox delivers msg, regardless of
+// StoredConsumerOr returns the consumer name in the row of msg if the inbox delivers msg, regardless of
 // which handler receives it. Otherwise it returns fallback.
-func Consumer(msg *message.Message, fallback string) string {
+func StoredConsumerOr(msg *message.Message, fallback string) string {
 	if stored := StoredOf(msg); stored != nil {
 		return stored.Key.Consumer
 	}
 	return fallback
 }
 
-// Starter is implemented by the [inbox.Claim] of an inbox subscriber.
-type Starter interface {
+// LeaseStarter is implemented by the [inbox.Claim] of an inbox subscriber.
+type LeaseStarter interface {
 	// Start is called before each run of a handler that has no transaction, and to check the lease. If the outcome is
 	// [inbox.Fresh], the lease is current, and it is too late to cancel the message. The outcome is
 	// [inbox.Duplicate] if the message is canceled, erased or processed.

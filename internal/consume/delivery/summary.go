@@ -69,10 +69,10 @@ type summaryRead struct {
 // ack or nack of a delivery that may have stored a message. Otherwise the next message could overtake the stored one.
 func (s *Summaries) Invalidate() { s.invalidations.Add(1) }
 
-// Begin decides whether the caller, whose message reached the subscriber at the time arrived, must read a new Summary.
+// BeginReadIfDue decides whether the caller, whose message reached the subscriber at the time arrived, must read a new Summary.
 // If so, it postpones the next read, and returns a function that the caller must call with the Summary. Otherwise it
 // returns nil.
-func (s *Summaries) Begin(arrived, now time.Time) (finish func(Summary)) {
+func (s *Summaries) BeginReadIfDue(arrived, now time.Time) (finish func(Summary)) {
 	due := s.nextReadAt.Load()
 	tooSoon := due != nil && now.Before(*due)
 	if tooSoon || now.Sub(arrived) < minSummaryWait {

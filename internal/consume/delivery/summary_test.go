@@ -13,9 +13,9 @@ func TestB16_SummaryAnswersOnlyEarlierMessages(t *testing.T) {
 	now := arrived.Add(time.Second)
 	summary := Summary{Keys: map[string]bool{"blocked": true}, IDs: map[string]bool{"dead": true}}
 	require.False(t, s.RulesOut(arrived, now, "id", "key"))
-	require.Nil(t, s.Begin(now, now), "there is no backlog")
-	finish := s.Begin(arrived, now)
-	require.Nil(t, s.Begin(arrived, now), "a read is in progress")
+	require.Nil(t, s.BeginReadIfDue(now, now), "there is no backlog")
+	finish := s.BeginReadIfDue(arrived, now)
+	require.Nil(t, s.BeginReadIfDue(arrived, now), "a read is in progress")
 	finish(summary)
 
 	require.True(t, s.RulesOut(arrived, now, "id", "key"))
@@ -25,18 +25,18 @@ func TestB16_SummaryAnswersOnlyEarlierMessages(t *testing.T) {
 	require.False(t, s.RulesOut(arrived, now.Add(maxSummaryAge+1), "id", "key"))
 
 	now = now.Add(summaryInterval)
-	finish = s.Begin(arrived, now)
+	finish = s.BeginReadIfDue(arrived, now)
 	s.Invalidate()
 	finish(summary)
 	require.False(t, s.RulesOut(arrived, now, "id", "key"), "a message was stored during the read")
 
 	now = now.Add(summaryInterval)
-	s.Begin(arrived, now)(Summary{Keys: summary.Keys})
+	s.BeginReadIfDue(arrived, now)(Summary{Keys: summary.Keys})
 	require.True(t, s.RulesOut(arrived, now, "", "key"))
 	require.False(t, s.RulesOut(arrived, now, "id", "key"), "the IDs are unknown")
 
 	now = now.Add(summaryInterval)
-	s.Begin(arrived, now)(Summary{})
+	s.BeginReadIfDue(arrived, now)(Summary{})
 	require.False(t, s.RulesOut(arrived, now, "", "key"), "the keys are unknown")
-	require.Nil(t, s.Begin(arrived, now.Add(summaryInterval)))
+	require.Nil(t, s.BeginReadIfDue(arrived, now.Add(summaryInterval)))
 }

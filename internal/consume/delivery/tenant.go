@@ -21,10 +21,10 @@ type runTenant struct {
 }
 
 // WithTenant returns a context whose outgoing messages inherit tenant, which may be empty. Without it, they inherit the
-// tenant of the key from [Delivery.Confirm]. That is not always enough: the key is recorded only with
+// tenant of the key from [Delivery.ConfirmKey]. That is not always enough: the key is recorded only with
 // middleware.Attempts, and a batch or a dead hook can have another tenant than the delivery of its context.
 func WithTenant(ctx context.Context, tenant string) context.Context {
-	return context.WithValue(ctx, tenantKey{}, runTenant{name: tenant, delivery: In(ctx)})
+	return context.WithValue(ctx, tenantKey{}, runTenant{name: tenant, delivery: FromContext(ctx)})
 }
 
 // WithoutTenant hides the tenant of ctx. Use it to insert messages that are unrelated to the message being handled. If
@@ -61,7 +61,7 @@ func InheritedTenant(ctx context.Context, msg *message.Message) string {
 // tenantIn returns the tenant from [WithTenant], or else that of the delivery's confirmed key. handling is false if ctx
 // has neither such a tenant nor a delivery.
 func tenantIn(ctx context.Context) (tenant string, handling bool) {
-	d := In(ctx)
+	d := FromContext(ctx)
 	if run, ok := ctx.Value(tenantKey{}).(runTenant); ok && run.delivery == d {
 		return run.name, true
 	}

@@ -12,39 +12,39 @@ import (
 // A message can be stored before it has passed those middlewares, for example during a pause. Changes then predicts
 // whether its ID and key are final. A message that has passed them needs no prediction.
 type Changes struct {
-	ID, SameID atomic.Bool // ID: some delivery's ID was changed; SameID: some delivery kept its ID
-	Key        atomic.Bool // a delivery's tenant or idempotency key was changed
-	SameKey    atomic.Bool // a delivery had an idempotency key, and neither it nor its tenant was changed
+	IDChanged, IDUnchanged atomic.Bool // ID: some delivery's ID was changed; IDUnchanged: some delivery kept its ID
+	KeyChanged             atomic.Bool // a delivery's tenant or idempotency key was changed
+	KeyUnchanged           atomic.Bool // a delivery had an idempotency key, and neither it nor its tenant was changed
 }
 
 // Observe compares the identity with which d entered and the identity that reached the inbox stage, and sets the
 // matching flags. It ignores a delivery from the inbox, whose key can come from its row instead of the middlewares. It
 // returns true the first time that a middleware has changed a message ID.
 func (c *Changes) Observe(d *delivery.Delivery) (firstChangedID bool) {
-	key, ok := d.Confirmed()
+	key, ok := d.ConfirmedKey()
 	if !ok || d.Stored != nil {
 		return false
 	}
 
-	// All of a consumer's deliveries share c. SameKey and SameID are the usual case, so each is read first, which saves
+	// All of a consumer's deliveries share c. KeyUnchanged and IDUnchanged are the usual case, so each is read first, which saves
 	// a write to shared memory for every message.
 	entry := d.Entry().Key
 	if key.Tenant != entry.Tenant || key.IdempotencyKey != entry.IdempotencyKey {
-		c.Key.Store(true)
-	} else if key.IdempotencyKey != "" && !c.SameKey.Load() {
-		c.SameKey.Store(true)
+		c.KeyChanged.Store(true)
+	} else if key.IdempotencyKey != "" && !c.KeyUnchanged.Load() {
+		c.KeyUnchanged.Store(true)
 	}
 
 	if key.MessageID != entry.MessageID {
-		return !c.ID.Swap(true)
+		return !c.IDChanged.Swap(true)
 	}
-	if !c.SameID.Load() {
-		c.SameID.Store(true)
+	if !c.IDUnchanged.Load() {
+		c.IDUnchanged.Store(true)
 	}
 
 	return false
 }
 
-// AllIDs reports whether the ID was changed in every observed delivery, and in at least one. The ID with which a
+// AllIDsChanged reports whether the ID was changed in every observed delivery, and in at least one. The ID with which a
 // message is delivered is then unlikely to be the ID under which it is deduplicated.
-func (c *Changes) AllIDs() bool { return c.ID.Load() && !c.SameID.Load() }
+func (c *Changes) AllIDsChanged() bool { return c.IDChanged.Load() && !c.IDUnchanged.Load() }

@@ -61,9 +61,9 @@ const (
 	UUIDAmbiguous
 )
 
-// Fallback reports how messageID uses the derived UUID of msg. For [UUIDReplaced], it also returns the ID
+// ClassifyUUIDUse reports how messageID uses the derived UUID of msg. For [UUIDReplaced], it also returns the ID
 // that the function gives msg without that UUID.
-func Fallback(messageID func(*message.Message) string, msg *message.Message) (id string, use UUIDUse) {
+func ClassifyUUIDUse(messageID func(*message.Message) string, msg *message.Message) (id string, use UUIDUse) {
 	// messageID is the application's code, so only calls with different inputs show how it uses the UUID.
 	probe := message.NewMessageWithContext(msg.Context(), "", msg.Payload)
 	probe.Metadata = msg.Metadata
@@ -122,15 +122,15 @@ func blankRecord(msg *message.Message) *message.Message {
 	return message.NewMessageWithContext(ctx, "", nil)
 }
 
-// messageID calls MessageID, and prefers its [Fallback] to an ID from a derived UUID. Package kafka tries to make that
+// messageID calls MessageID, and prefers its [ClassifyUUIDUse] to an ID from a derived UUID. Package kafka tries to make that
 // choice when it delivers the record. It cannot without package router, or if the fallback needs a value from a
 // decorator, so the choice is repeated here.
-func (f Functions) messageID(msg *message.Message) string {
+func (f KeyFunctions) messageID(msg *message.Message) string {
 	if !HasDerivedUUID(msg) {
 		return f.MessageID(msg)
 	}
 
-	id, use := Fallback(f.MessageID, msg)
+	id, use := ClassifyUUIDUse(f.MessageID, msg)
 	if use == UUIDReplaced {
 		return id
 	}
@@ -146,11 +146,11 @@ func (f Functions) messageID(msg *message.Message) string {
 }
 
 // AmbiguousID reports whether msg has a derived UUID whose use is [UUIDAmbiguous].
-func (f Functions) AmbiguousID(msg *message.Message) bool {
+func (f KeyFunctions) AmbiguousID(msg *message.Message) bool {
 	if !HasDerivedUUID(msg) {
 		return false
 	}
 
-	_, use := Fallback(f.MessageID, msg)
+	_, use := ClassifyUUIDUse(f.MessageID, msg)
 	return use == UUIDAmbiguous
 }

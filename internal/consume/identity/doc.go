@@ -16,7 +16,7 @@
 //   - The payload differs from that of a stored message that has not run yet.
 //   - A middleware splits the message into several, so no single ID stands for it.
 //
-// The header of such a row names its message; see [OfRow].
+// The header of such a row names its message; see [MessageIDOfRow].
 //
 // Start with key.go, which computes the key at the inbox stage, and record.go, which describes a delivery for the
 // store. strategy.go and row.go choose the row of a failed or waiting message. origin.go and key_stored.go let a

@@ -13,8 +13,8 @@ import (
 // result of the application's key functions. A message that the inbox delivers also has a key in its row. That key is
 // either fixed, as for a message stored by Accept, or is weighed against a new computation; see key_stored.go.
 
-// Functions are the application's key functions; see middleware.InboxConfig. IdempotencyKey may be nil.
-type Functions struct {
+// KeyFunctions are the application's key functions; see middleware.InboxConfig. IdempotencyKey may be nil.
+type KeyFunctions struct {
 	Consumer, MessageID func(*message.Message) string
 	IdempotencyKey      func(*message.Message) (tenant, key string)
 	// OnlyUUID is set if the application has neither a MessageID nor an IdempotencyKey function.
@@ -26,7 +26,7 @@ type Functions struct {
 // DefaultMessageID is the MessageID function if the application sets none.
 func DefaultMessageID(msg *message.Message) string { return msg.UUID }
 
-func (f Functions) idempotencyKey(msg *message.Message) (tenant, key string) {
+func (f KeyFunctions) idempotencyKey(msg *message.Message) (tenant, key string) {
 	if f.IdempotencyKey == nil {
 		return "", ""
 	}
@@ -34,10 +34,10 @@ func (f Functions) idempotencyKey(msg *message.Message) (tenant, key string) {
 }
 
 // Key returns the deduplication key of msg. It runs after the application's middlewares. It also records the key with
-// [delivery.Delivery.Confirm], so that the outer stages can store a failed message under it. If it recomputes the key
-// of a retry, it also records which part of a split message came first; see [delivery.Delivery.IsFirst].
-func (f Functions) Key(msg *message.Message) (key inbox.Key) {
-	d := delivery.Of(msg)
+// [delivery.Delivery.ConfirmKey], so that the outer stages can store a failed message under it. If it recomputes the key
+// of a retry, it also records which part of a split message came first; see [delivery.Delivery.ClaimFirstPart].
+func (f KeyFunctions) Key(msg *message.Message) (key inbox.Key) {
+	d := delivery.OfMessage(msg)
 	if d == nil {
 		return f.computeKey(msg)
 	}
@@ -53,20 +53,20 @@ func (f Functions) Key(msg *message.Message) (key inbox.Key) {
 		key = f.storedKey(d, msg)
 	}
 
-	d.Confirm(key)
+	d.ConfirmKey(key)
 	return key
 }
 
 // storedKey returns the key of a message that the inbox delivers.
-func (f Functions) storedKey(d *delivery.Delivery, msg *message.Message) inbox.Key {
+func (f KeyFunctions) storedKey(d *delivery.Delivery, msg *message.Message) inbox.Key {
 	entry := d.Entry()
-	if !entry.Set {
+	if !entry.IsRecorded {
 		// Without middleware.Attempts, nothing has recorded the entry, so use the UUID with which the delivery began.
 		entry.UUID = d.Original.UUID
 	}
 
 	// Recomputing compares the keys before and after the application's middlewares, so it needs the entry.
-	if entry.Set && !HasFixedKey(d.Stored) {
+	if entry.IsRecorded && !HasFixedKey(d.Stored) {
 		return f.recomputedKey(d, &entry, msg)
 	}
 
@@ -88,7 +88,7 @@ func (f Functions) storedKey(d *delivery.Delivery, msg *message.Message) inbox.K
 
 // recomputedKey is storedKey for a row without a fixed key. It applies the key functions again, and lets
 // [retryKey] choose between their results and the row's key.
-func (f Functions) recomputedKey(d *delivery.Delivery, entry *delivery.Entry, msg *message.Message) inbox.Key {
+func (f KeyFunctions) recomputedKey(d *delivery.Delivery, entry *delivery.Entry, msg *message.Message) inbox.Key {
 	consumer := d.Stored.Key.Consumer
 
 	// A key from inbox.WithKey applies only to a new message that a middleware has created.
@@ -99,7 +99,7 @@ func (f Functions) recomputedKey(d *delivery.Delivery, entry *delivery.Entry, ms
 	}
 
 	current, keyFuncReturned := f.estimateKey(consumer, msg)
-	isFirstPart := d.IsFirst(current.MessageID)
+	isFirstPart := d.ClaimFirstPart(current.MessageID)
 	if !keyFuncReturned && (lacksIdempotencyKey(d.Stored) || !isFirstPart) {
 		// IdempotencyKey panicked inside estimateKey, and the message's row has no key to use
 		// instead. Call it again without recovering, so that the panic fails this delivery.
@@ -110,10 +110,10 @@ func (f Functions) recomputedKey(d *delivery.Delivery, entry *delivery.Entry, ms
 }
 
 // ChangedID reports whether the application's middlewares have changed the ID of a message from a broker, including its
-// retries from the inbox. It calls [Functions.Key], and so records the key in the delivery.
-func (f Functions) ChangedID(msg *message.Message) bool {
-	d := delivery.Of(msg)
-	if d == nil || !d.Entry().Set {
+// retries from the inbox. It calls [KeyFunctions.Key], and so records the key in the delivery.
+func (f KeyFunctions) ChangedID(msg *message.Message) bool {
+	d := delivery.OfMessage(msg)
+	if d == nil || !d.Entry().IsRecorded {
 		return false
 	}
 	if d.Stored != nil && HasFixedKey(d.Stored) {
@@ -131,7 +131,7 @@ func (f Functions) ChangedID(msg *message.Message) bool {
 
 // computeKey applies the application's key functions to msg, unless its context has a key from
 // inbox.WithKey.
-func (f Functions) computeKey(msg *message.Message) inbox.Key {
+func (f KeyFunctions) computeKey(msg *message.Message) inbox.Key {
 	key := inbox.Key{Consumer: f.Consumer(msg)}
 	if given, ok := inbox.KeyFrom(msg.Context(), key.Consumer, msg.UUID); ok {
 		return given
@@ -149,7 +149,7 @@ func (f Functions) computeKey(msg *message.Message) inbox.Key {
 // estimateKey applies the application's key functions to a message that may lack the context values or the decoding
 // that they expect. If a function panics, its part of the key stays empty. keyFuncReturned reports whether
 // IdempotencyKey returned without a panic.
-func (f Functions) estimateKey(consumer string, msg *message.Message) (key inbox.Key, keyFuncReturned bool) {
+func (f KeyFunctions) estimateKey(consumer string, msg *message.Message) (key inbox.Key, keyFuncReturned bool) {
 	key.Consumer = consumer
 	key.MessageID = f.estimateID(msg)
 
@@ -161,7 +161,7 @@ func (f Functions) estimateKey(consumer string, msg *message.Message) (key inbox
 
 // estimateID returns the ID of msg, or "" if the application's function panics. It recovers separately from
 // estimateKey, so that such a panic does not keep the idempotency key from being computed.
-func (f Functions) estimateID(msg *message.Message) string {
+func (f KeyFunctions) estimateID(msg *message.Message) string {
 	defer func() { _ = recover() }()
 	return f.messageID(msg)
 }

@@ -125,7 +125,7 @@ func retryID(s *delivery.Stored, entryID, currentID string, isFirstPart bool) st
 	storedID := s.Key.MessageID
 	if s.InnerID == "" {
 		// The row's ID can have the form "ID#DIGEST". Deduplicate under the message's own ID, without the digest.
-		storedID = OfRow(storedID, s.Origin)
+		storedID = MessageIDOfRow(storedID, s.Origin)
 	}
 
 	if !ValidID(currentID) {

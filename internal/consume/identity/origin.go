@@ -25,12 +25,12 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 	consumer := r.Key.Consumer
 
 	// The store uses IDs to decide whether a row with the same ID may hold a different message; see [Compare].
-	r.Details.IDs = r.idStability()
+	r.Details.IDStability = r.idStability()
 
 	// A message from the inbox already has its origin. Only KeyFromMessage can be outdated, because the process that
 	// stored the message may not have known that a middleware changes keys.
 	if d.Stored != nil {
-		r.Details.KeyFromMessage = r.Details.KeyFromMessage && !r.Changes.Key.Load()
+		r.Details.KeyFromMessage = r.Details.KeyFromMessage && !r.Changes.KeyChanged.Load()
 		return r
 	}
 
@@ -48,9 +48,9 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 
 	// Compute the key as a retry would, without the subscriber's values. A part that differs depends on them.
 	entry := d.Entry().Key
-	asRetry := inbox.Key{MessageID: r.Entered.UUID}
+	asRetry := inbox.Key{MessageID: r.BeforeMiddlewares.UUID}
 	if !resolver.OnlyUUID {
-		asRetry, _ = resolver.estimateKey(consumer, r.Entered.Message(d.WithoutTransport(ctx)))
+		asRetry, _ = resolver.estimateKey(consumer, r.BeforeMiddlewares.Message(d.WithoutTransport(ctx)))
 	}
 
 	r.Details.TransportID = asRetry.MessageID != entry.MessageID && ValidID(entry.MessageID)
@@ -59,7 +59,7 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 	// The subscriber decorators run again on a retry. Decorated keeps the message from being lost if they then drop
 	// their own output. AddedMetadata lets the retry restore the entries that they cannot add again.
 	r.Details.Decorated = d.HasInbox && !d.Undecorated
-	r.Details.AddedMetadata = d.TransportMetadata(r.Entered.Metadata)
+	r.Details.AddedMetadata = d.TransportMetadata(r.BeforeMiddlewares.Metadata)
 
 	if r.Key.IdempotencyKey != "" {
 		// A key that the stored message alone yields is recomputed on a retry, so that a corrected
@@ -67,28 +67,28 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 		stored, _ := resolver.estimateKey(consumer, d.Original.Message(d.WithoutTransport(d)))
 		r.Details.RecomputeKey = stored.IdempotencyKey == r.Key.IdempotencyKey && stored.Tenant == r.Key.Tenant
 		// An unconfirmed key is still reliable if no middleware affects it. Canceling the message then covers that key.
-		r.Details.KeyFromMessage = r.Provisional() && !r.KeyNeedsMiddlewares(ctx)
+		r.Details.KeyFromMessage = r.IsProvisional() && !r.KeyNeedsMiddlewares(ctx)
 	}
 
 	return r
 }
 
 // idStability returns what this process knows about changes of the consumer's message IDs.
-func (r *Record) idStability() delivery.IDs {
+func (r *Record) idStability() delivery.IDStability {
 	switch {
-	case r.Changes.ID.Load():
+	case r.Changes.IDChanged.Load():
 		return delivery.IDsChanged
-	case r.Changes.SameID.Load() || r.resolver.Final:
+	case r.Changes.IDUnchanged.Load() || r.resolver.HasNoMiddlewares:
 		return delivery.IDsStable
 	default:
 		return delivery.IDsUnknown
 	}
 }
 
-// Provisional reports whether the identity of r was computed before the application's middlewares, which may still
+// IsProvisional reports whether the identity of r was computed before the application's middlewares, which may still
 // change it. A confirmed key, a Distinction or an InnerID each replace that first identity.
-func (r Record) Provisional() bool {
-	return !r.Details.KeyConfirmed && r.Distinction == "" && r.Details.InnerID == ""
+func (r Record) IsProvisional() bool {
+	return !r.Details.KeyConfirmed && r.DigestSource == "" && r.Details.InnerID == ""
 }
 
 // KeyWasWrong reports whether a message was stored with a provisional tenant and idempotency key, and its retry has now
@@ -96,11 +96,11 @@ func (r Record) Provisional() bool {
 // the consumer's provisional keys. An edited message is ignored, because the edit can have changed its key.
 func (r *Record) KeyWasWrong() bool {
 	stored := r.Delivery.Stored
-	if stored == nil || !stored.Broker || stored.Edited || !r.Provisional() {
+	if stored == nil || !stored.Broker || stored.Edited || !r.IsProvisional() {
 		return false
 	}
 
-	key, confirmed := r.Delivery.Confirmed()
+	key, confirmed := r.Delivery.ConfirmedKey()
 	if !confirmed {
 		return false
 	}
@@ -112,10 +112,10 @@ func (r *Record) KeyWasWrong() bool {
 // IdempotencyKey reads a context value that a middleware may set. A key that was computed before the middlewares may
 // then be wrong. To find out, it can call the application's IdempotencyKey function on a copy of the message.
 func (r Record) KeyNeedsMiddlewares(ctx context.Context) bool {
-	if r.Changes.Key.Load() {
+	if r.Changes.KeyChanged.Load() {
 		return true
 	}
-	return r.resolver.IdempotencyKey != nil && r.resolver.keyReadsContext(ctx, r.Entered)
+	return r.resolver.IdempotencyKey != nil && r.resolver.keyReadsContext(ctx, r.BeforeMiddlewares)
 }
 
 // ContentDigest returns a digest of the delivered payload and metadata. It tells apart messages with the same ID, and
@@ -127,7 +127,7 @@ func (r Record) ContentDigest() string {
 
 // keyReadsContext reports whether the IdempotencyKey function looks up a context value, other than those
 // of Watermill's router. A panic counts as such a lookup.
-func (f Functions) keyReadsContext(ctx context.Context, entered delivery.Snapshot) (reads bool) {
+func (f KeyFunctions) keyReadsContext(ctx context.Context, entered delivery.Snapshot) (reads bool) {
 	detector := &lookupDetector{Context: ctx}
 	msg := entered.Message(detector)
 	detector.sawLookup.Store(false) // only the lookups of the key function count

@@ -21,9 +21,9 @@ import (
 // Resolver computes the ID and key with which each delivery enters one middleware.Attempts. It also remembers, for each
 // consumer, whether the application's middlewares change them.
 type Resolver struct {
-	Functions
-	// Final is set if the handler has no middlewares, so that a message keeps the identity with which it enters.
-	Final bool
+	KeyFunctions
+	// HasNoMiddlewares is set if the handler has no middlewares, so that a message keeps the identity with which it enters.
+	HasNoMiddlewares bool
 
 	changesByConsumer sync.Map // *Changes by consumer
 }
@@ -31,15 +31,15 @@ type Resolver struct {
 // Record describes a delivery in the form in which the store receives it.
 type Record struct {
 	Delivery *delivery.Delivery
-	// Entered is the message before the application's middlewares.
-	Entered delivery.Snapshot
-	// Key has the ID of the message's row, unless [Record.Distinct] must still add a digest.
+	// BeforeMiddlewares is the message before the application's middlewares.
+	BeforeMiddlewares delivery.Snapshot
+	// Key has the ID of the message's row, unless [Record.WithRowID] must still add a digest.
 	Key     inbox.Key
 	Topic   string
 	Details delivery.Details
-	// Distinction is set if different messages can have the ID of Key. It is an ID that a middleware
+	// DigestSource is set if different messages can have the ID of Key. It is an ID that a middleware
 	// has derived from the message, or a digest of the message's content.
-	Distinction string
+	DigestSource string
 	// Changes are those of the message's consumer.
 	Changes *Changes
 
@@ -80,7 +80,7 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 		r.Key = entry
 		// Without middlewares, the key is already final, unless IdempotencyKey has panicked or the message is
 		// undecoded.
-		r.Details.KeyConfirmed = v.Final && keyFuncReturned && delivery.UnreadableIn(d) == nil
+		r.Details.KeyConfirmed = v.HasNoMiddlewares && keyFuncReturned && delivery.UnreadableIn(d) == nil
 
 	case HasFixedKey(stored): // the key functions do not apply
 		r.Key = stored.Key
@@ -104,8 +104,8 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 		}
 	}
 
-	d.Enter(delivery.Entry{UUID: msg.UUID, Key: entry, ID: r.Key.MessageID})
-	r.Entered = delivery.Capture(msg)
+	d.RecordEntry(delivery.Entry{UUID: msg.UUID, Key: entry, ID: r.Key.MessageID})
+	r.BeforeMiddlewares = delivery.Capture(msg)
 
 	// The usual message has nothing that withoutInvalidKey would have to check.
 	if r.Key.Tenant == "" && r.Key.IdempotencyKey == "" {
@@ -144,7 +144,7 @@ func (v *Resolver) brokerEntryKey(
 func (r Record) WithKey(key inbox.Key) Record {
 	r.Key.Tenant = key.Tenant
 	r.Key.IdempotencyKey = key.IdempotencyKey
-	r.Distinction = ""
+	r.DigestSource = ""
 	r.Details.KeyConfirmed = true
 	r.Details.KeyFromMessage = false
 
@@ -190,61 +190,61 @@ func (r Record) WithGeneratedID() Record {
 	return r
 }
 
-// Distinct returns r with the ID of the message's row. If different messages can have the ID of r, that is "ID#DIGEST",
+// WithRowID returns r with the ID of the message's row. If different messages can have the ID of r, that is "ID#DIGEST",
 // with the digest of Distinction. A message that already has a row or a generated ID keeps its ID.
-func (r Record) Distinct() Record {
-	if r.Distinction != "" && r.Delivery.Stored == nil && !r.Details.GeneratedID {
-		return r.Qualified(r.Distinction)
+func (r Record) WithRowID() Record {
+	if r.DigestSource != "" && r.Delivery.Stored == nil && !r.Details.GeneratedID {
+		return r.WithDigest(r.DigestSource)
 	}
 	return r
 }
 
-// Apart returns the record with which to store the message in a separate row, because the row with its ID holds a
+// InSeparateRow returns the record with which to store the message in a separate row, because the row with its ID holds a
 // message that must not be replaced. The new ID is derived from the message, so its redeliveries find the same row.
 //
 // errIDTaken is the [delivery.ErrIDTaken] that the store has returned for r, or nil. If that error says that
 // the row holds another payload, the new row's header records that as SecondPayload.
-func (r Record) Apart(errIDTaken error) Record {
+func (r Record) InSeparateRow(errIDTaken error) Record {
 	r.Details.SecondPayload = errors.Is(errIDTaken, delivery.ErrSecondPayload)
 
-	if distinct := r.Distinct(); distinct.Key.MessageID != r.Key.MessageID {
+	if distinct := r.WithRowID(); distinct.Key.MessageID != r.Key.MessageID {
 		return distinct
 	}
 
 	// With a provisional identity, a middleware might tell two messages apart by their metadata alone.
 	if !r.Details.KeyConfirmed {
-		return r.Qualified(r.ContentDigest())
+		return r.WithDigest(r.ContentDigest())
 	}
 
 	// The ID is final, so only the payload sets this row apart. Its header keeps the message's ID.
 	r.Details.InnerID = r.Key.MessageID
-	return r.Qualified(string(r.Delivery.Original.Payload))
+	return r.WithDigest(string(r.Delivery.Original.Payload))
 }
 
-// Qualified returns r with an ID of the form "ID#DIGEST", whose digest is that of detail. The header keeps the previous
+// WithDigest returns r with an ID of the form "ID#DIGEST", whose digest is that of detail. The header keeps the previous
 // ID as DeliveredID, so that the message can still be deduplicated under it.
-func (r Record) Qualified(detail string) Record {
+func (r Record) WithDigest(detail string) Record {
 	r.Details.DeliveredID = cmp.Or(r.Details.DeliveredID, r.Key.MessageID)
 	r.Details.GeneratedID = true
 	r.Key.MessageID = appendDigest(r.Key.MessageID, detail)
-	r.Details.IDs = delivery.IDsStable // no other message has this ID
+	r.Details.IDStability = delivery.IDsStable // no other message has this ID
 
 	return r
 }
 
-// Message returns the key of the message in the row of r, as far as it is known. It has no idempotency key unless that
+// MessageKey returns the key of the message in the row of r, as far as it is known. It has no idempotency key unless that
 // key is confirmed. Callers use the result to ask whether the message is already processed, and an unconfirmed key
 // could match another message.
-func (r Record) Message() inbox.Key {
-	r = r.Distinct()
+func (r Record) MessageKey() inbox.Key {
+	r = r.WithRowID()
 	key := r.Key
 	details := r.Details
 
 	// Replace the row's ID with the message's own ID, if that is known. A split message has no single ID. An
 	// unconfirmed ID is used only if nothing suggests that the middlewares will change it.
-	expectsSameID := details.InnerID == "" && !r.Changes.AllIDs()
+	expectsSameID := details.InnerID == "" && !r.Changes.AllIDsChanged()
 	if details.Parts == "" && (details.KeyConfirmed || expectsSameID) {
-		key.MessageID = OfRow(key.MessageID, details.Origin)
+		key.MessageID = MessageIDOfRow(key.MessageID, details.Origin)
 	}
 
 	// A key with a lease (Claim) is fixed by its row, so it is final even if it is not marked as confirmed.
@@ -259,12 +259,12 @@ func (r Record) Message() inbox.Key {
 // ForDeadHook returns r with the final ID of its row, and with the details by which the store keeps the dead hook from
 // committing twice. id is the ID of the message in the row, under which the store records the hook.
 func (r Record) ForDeadHook(id string) Record {
-	r = r.Distinct()
+	r = r.WithRowID()
 	row := r.Key.MessageID
 	details := &r.Details
 	details.RowID = row
 	details.MessageID = id
-	details.KeysStable = r.resolver.Final || (r.Changes.SameKey.Load() && !r.Changes.Key.Load())
+	details.KeysStable = r.resolver.HasNoMiddlewares || (r.Changes.KeyUnchanged.Load() && !r.Changes.KeyChanged.Load())
 
 	// The hook may already have committed under another ID of the same message, which the store must check too. That is
 	// the row's ID if it differs from id. Otherwise, if the row's ID comes from a middleware, it is the "ID#DIGEST"

@@ -14,18 +14,18 @@ import (
 // producer's bug, and the inbox would silently skip the second message as a duplicate. An inbox row does not hold the
 // payload, so the detection compares recent deliveries in memory.
 //
-// middleware.Attempts calls [Payloads.Arrive] and [Payloads.Leave] around each delivery. For a skipped duplicate, it
-// then asks [Payloads.Differs] and [Payloads.Resolve]. A message that must be kept goes to a "reused-" row; see
+// middleware.Attempts calls [ReuseDetector.BeginDelivery] and [ReuseDetector.EndDelivery] around each delivery. For a skipped duplicate, it
+// then asks [ReuseDetector.MayDiffer] and [ReuseDetector.AwaitAndCompare]. A message that must be kept goes to a "reused-" row; see
 // reused_id.go.
 
-// slotCount is the number of slots in [Payloads], at 24 bytes each.
+// slotCount is the number of slots in [ReuseDetector], at 24 bytes each.
 const slotCount = 4096
 
 var hashSeed = maphash.MakeSeed()
 
-// Payloads detects an ID that arrives with different payloads. It keeps hashes of recent deliveries,
+// ReuseDetector detects an ID that arrives with different payloads. It keeps hashes of recent deliveries,
 // and an ID replaces any other ID that hashes to its slot. The zero value is ready to use.
-type Payloads struct {
+type ReuseDetector struct {
 	mu            sync.Mutex
 	deliveryEnded sync.Cond // broadcast by Leave
 	slots         []idSlot  // allocated on first use
@@ -34,7 +34,7 @@ type Payloads struct {
 	waiters  []*resolveWaiter
 }
 
-// A resolveWaiter counts the deliveries of an ID that were running when [Payloads.Resolve] was called.
+// A resolveWaiter counts the deliveries of an ID that were running when [ReuseDetector.AwaitAndCompare] was called.
 type resolveWaiter struct {
 	idHash, lastArrival uint64 // deliveries after lastArrival are not counted
 	running             int32
@@ -48,21 +48,21 @@ type idSlot struct {
 	handled         bool   // this process has handled a delivery of the ID
 }
 
-// A Sighting identifies a delivery in [Payloads]. arrival is its position in Payloads.arrivals.
+// A Sighting identifies a delivery in [ReuseDetector]. arrival is its position in Payloads.arrivals.
 // The zero value stands for a delivery that is not tracked.
-type Sighting struct {
+type TrackedDelivery struct {
 	idHash, contentHash, arrival uint64
-	// Contested is set if the ID has arrived with several payloads, and this process has handled none. A failed message
+	// MayHaveOtherPayloadStored is set if the ID has arrived with several payloads, and this process has handled none. A failed message
 	// with another payload may then be stored under the ID, so the caller looks for one.
-	Contested bool
+	MayHaveOtherPayloadStored bool
 }
 
-// Arrive records a delivery before its handler runs, because a concurrent duplicate can finish before
+// BeginDelivery records a delivery before its handler runs, because a concurrent duplicate can finish before
 // the handled delivery does. The caller must call Leave.
-func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
+func (p *ReuseDetector) BeginDelivery(d *delivery.Delivery) TrackedDelivery {
 	s, canCompare := sightingOf(d)
 	if !canCompare {
-		return Sighting{}
+		return TrackedDelivery{}
 	}
 
 	p.mu.Lock()
@@ -87,24 +87,24 @@ func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 	if storedAsSecond || slot.contentHash != s.contentHash {
 		slot.hasMixedContent = true
 	}
-	s.Contested = slot.hasMixedContent && !slot.handled
+	s.MayHaveOtherPayloadStored = slot.hasMixedContent && !slot.handled
 
 	return s
 }
 
 // sightingOf hashes the ID and the content of d. canCompare is false if d has no ID or no original payload.
-func sightingOf(d *delivery.Delivery) (s Sighting, canCompare bool) {
+func sightingOf(d *delivery.Delivery) (s TrackedDelivery, canCompare bool) {
 	key := d.Entry().Key
 	payload := d.Original.Payload
 
 	// An edited or undecodable message lacks the payload that its producer sent.
 	edited := d.Stored != nil && d.Stored.Edited
 	if key.MessageID == "" || edited || delivery.UnreadableIn(d) != nil {
-		return Sighting{}, false
+		return TrackedDelivery{}, false
 	}
 
-	if d.Stored != nil && d.Stored.Decoded != nil {
-		payload = d.Stored.Decoded
+	if d.Stored != nil && d.Stored.DecodedPayload != nil {
+		payload = d.Stored.DecodedPayload
 	}
 
 	// The tenant or key came from context values of the broker's subscriber, which a retry lacks, so use those of the
@@ -114,7 +114,7 @@ func sightingOf(d *delivery.Delivery) (s Sighting, canCompare bool) {
 		key.IdempotencyKey = d.Stored.Key.IdempotencyKey
 	}
 
-	s = Sighting{idHash: maphash.Comparable(hashSeed, [2]string{key.Consumer, key.MessageID})}
+	s = TrackedDelivery{idHash: maphash.Comparable(hashSeed, [2]string{key.Consumer, key.MessageID})}
 	if key.IdempotencyKey != "" { // the key declares which messages are the same, whatever their payloads
 		s.contentHash = maphash.Comparable(hashSeed, [2]string{key.Tenant, key.IdempotencyKey})
 	} else {
@@ -124,10 +124,10 @@ func sightingOf(d *delivery.Delivery) (s Sighting, canCompare bool) {
 	return s, true
 }
 
-// Leave records the outcome of a delivery. It reports whether the ID has arrived with different payloads. It also wakes
+// EndDelivery records the outcome of a delivery. It reports whether the ID has arrived with different payloads. It also wakes
 // the calls of Resolve that wait for this delivery.
-func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) (mixed bool) {
-	if s == (Sighting{}) {
+func (p *ReuseDetector) EndDelivery(s TrackedDelivery, d *delivery.Delivery) (mixed bool) {
+	if s == (TrackedDelivery{}) {
 		return false
 	}
 
@@ -155,11 +155,11 @@ func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) (mixed bool) {
 	return mixed
 }
 
-// Differs reports whether a delivery may have another payload than the handled delivery with its ID. Unlike Resolve, it
+// MayDiffer reports whether a delivery may have another payload than the handled delivery with its ID. Unlike Resolve, it
 // does not wait. It returns false if a middleware has changed the key, because the slot describes the key with which
 // the delivery arrived.
-func (p *Payloads) Differs(s Sighting, d *delivery.Delivery) bool {
-	if s == (Sighting{}) || !keyIsUnchanged(d) {
+func (p *ReuseDetector) MayDiffer(s TrackedDelivery, d *delivery.Delivery) bool {
+	if s == (TrackedDelivery{}) || !keyIsUnchanged(d) {
 		return false
 	}
 
@@ -174,14 +174,14 @@ func (p *Payloads) Differs(s Sighting, d *delivery.Delivery) bool {
 	return !slot.handled || slot.contentHash != s.contentHash
 }
 
-// Resolve decides about a duplicate for which Differs has returned true. It waits for the concurrent deliveries of the
+// AwaitAndCompare decides about a duplicate for which Differs has returned true. It waits for the concurrent deliveries of the
 // ID, because one of them may have committed without having called Leave yet. Call Leave for s first, or Resolve can
 // wait for its own delivery.
 //
 // If certain is true, this process has handled the ID, and differs says whether it did so with another payload than
 // that of s. Otherwise any payload may be the handled one, and differs means nothing.
-func (p *Payloads) Resolve(s Sighting) (differs, certain bool) {
-	if s == (Sighting{}) {
+func (p *ReuseDetector) AwaitAndCompare(s TrackedDelivery) (differs, certain bool) {
+	if s == (TrackedDelivery{}) {
 		return true, false
 	}
 
@@ -215,14 +215,14 @@ func HandledAsDelivered(d *delivery.Delivery) bool {
 
 // Supersedes reports whether the success of d hides a failed message with another payload. The success marks their
 // shared ID as processed, so the failed message could never run under that ID. The caller can move it to a separate
-// row; see [Record.Superseded].
+// row; see [Record.AsSupersededRow].
 func Supersedes(d *delivery.Delivery, failed Copy) bool {
 	return keyIsUnchanged(d) && !sameMessage(d, failed)
 }
 
 // sameMessage reports whether a failed message with the ID of d is a duplicate of d.
 func sameMessage(d *delivery.Delivery, failed Copy) bool {
-	if key, _ := d.Confirmed(); key.IdempotencyKey != "" && failed.Key.IdempotencyKey != "" {
+	if key, _ := d.ConfirmedKey(); key.IdempotencyKey != "" && failed.Key.IdempotencyKey != "" {
 		return sameIdempotencyKey(key, failed.Key)
 	}
 
@@ -244,29 +244,29 @@ func sameIdempotencyKey(a, failed inbox.Key) bool {
 	return failed.Tenant == "" || failed.Tenant == a.Tenant
 }
 
-// ChangedID reports whether d has reached the inbox stage with another ID, or in parts.
-func ChangedID(d *delivery.Delivery) bool {
-	key, confirmed := d.Confirmed()
-	return confirmed && (key.MessageID != d.Entry().Key.MessageID || d.Parts() != nil)
+// ReachedInboxWithOtherID reports whether d has reached the inbox stage with another ID, or in parts.
+func ReachedInboxWithOtherID(d *delivery.Delivery) bool {
+	key, confirmed := d.ConfirmedKey()
+	return confirmed && (key.MessageID != d.Entry().Key.MessageID || d.PartIDs() != nil)
 }
 
 // keyIsUnchanged reports whether the inbox stage used the key with which the delivery arrived.
 func keyIsUnchanged(d *delivery.Delivery) bool {
-	key, _ := d.Confirmed()
+	key, _ := d.ConfirmedKey()
 	entry := d.Entry().Key
-	return key.MessageID == entry.MessageID && key.IdempotencyKey == entry.IdempotencyKey && d.Parts() == nil
+	return key.MessageID == entry.MessageID && key.IdempotencyKey == entry.IdempotencyKey && d.PartIDs() == nil
 }
 
-// Reused returns the record for a message whose ID belongs to another message. Its row gets a fixed ID
+// AsReusedRow returns the record for a message whose ID belongs to another message. Its row gets a fixed ID
 // that depends on the payload, so a replay runs the handler, and a redelivery adds no second row.
-func (r Record) Reused() Record {
-	key, _ := r.Delivery.Confirmed() // a middleware can set the tenant
+func (r Record) AsReusedRow() Record {
+	key, _ := r.Delivery.ConfirmedKey() // a middleware can set the tenant
 	return r.withReusedID(key)
 }
 
-// Superseded is like Reused, but returns the record for failed, a stored message whose ID the delivery of r has marked
+// AsSupersededRow is like Reused, but returns the record for failed, a stored message whose ID the delivery of r has marked
 // as processed. Storing the record also deletes the old row of failed; see [delivery.Details.MovedFrom].
-func (r Record) Superseded(failed Copy) Record {
+func (r Record) AsSupersededRow(failed Copy) Record {
 	msg := failed.Message
 	original := delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: msg.Metadata}
 
@@ -291,7 +291,7 @@ func (r Record) withReusedID(key inbox.Key) Record {
 		MessageID:      ReusedID(key, d.Original.Payload),
 	}
 	r.Details = delivery.Details{UUID: d.Original.UUID}
-	r.Distinction = ""
+	r.DigestSource = ""
 
 	return r.withoutInvalidKey()
 }

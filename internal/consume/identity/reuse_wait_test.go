@@ -13,22 +13,22 @@ import (
 
 func TestResolveWaitsOnlyForEarlierDeliveries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var p Payloads
+		var p ReuseDetector
 		d := delivery.Ensure(message.NewMessage("id", nil))
-		d.Enter(delivery.Entry{Key: inbox.Key{Consumer: "billing", MessageID: "id"}})
-		earlier := p.Arrive(d)
-		own := p.Arrive(d)
+		d.RecordEntry(delivery.Entry{Key: inbox.Key{Consumer: "billing", MessageID: "id"}})
+		earlier := p.BeginDelivery(d)
+		own := p.BeginDelivery(d)
 		resolved := make(chan struct{}, 1)
-		p.Leave(own, d)
-		go func() { p.Resolve(own); resolved <- struct{}{} }()
+		p.EndDelivery(own, d)
+		go func() { p.AwaitAndCompare(own); resolved <- struct{}{} }()
 		synctest.Wait()
-		p.Arrive(d)
-		p.Leave(p.Arrive(d), d)
+		p.BeginDelivery(d)
+		p.EndDelivery(p.BeginDelivery(d), d)
 
 		synctest.Wait()
 		require.Empty(t, resolved)
 
-		p.Leave(earlier, d)
+		p.EndDelivery(earlier, d)
 		<-resolved
 	})
 }

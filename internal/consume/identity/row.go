@@ -23,8 +23,8 @@ type Copy struct {
 	Key     inbox.Key
 	Message *message.Message
 	Failed  bool // a delivery of this copy has failed
-	// KeepPayloads is set for a delivery that must not replace a row with another payload, as under Config.Strict.
-	KeepPayloads bool
+	// ProtectOtherPayload is set for a delivery that must not replace a row with another payload, as under Config.Strict.
+	ProtectOtherPayload bool
 }
 
 // A CopyReader returns the retrying or dead message with the ID of key. Its Message is nil if there is
@@ -39,53 +39,53 @@ type CopyMover func(ctx context.Context, dead inbox.Dead, details delivery.Detai
 type Verdict int
 
 const (
-	// Replace overwrites the row, because the producer may have corrected the message.
-	Replace Verdict = iota
-	// Keep leaves the row unchanged. The delivery is a duplicate of a message that has not run yet.
-	Keep
-	// Apart requires a separate row; see [Record.Apart].
-	Apart
+	// ReplaceRow overwrites the row, because the producer may have corrected the message.
+	ReplaceRow Verdict = iota
+	// LeaveRow leaves the row unchanged. The delivery is a duplicate of a message that has not run yet.
+	LeaveRow
+	// SeparateRow requires a separate row; see [Record.InSeparateRow].
+	SeparateRow
 )
 
 // Compare decides what the store does with a delivery that has the ID of a stored message. The argument ids says
 // whether the consumer's middlewares are known to change IDs.
-func Compare(stored, delivered Copy, ids delivery.IDs) Verdict {
+func Compare(stored, delivered Copy, ids delivery.IDStability) Verdict {
 	if !stored.Broker || stored.Edited {
 		// Only a broker's unedited message can be compared with a delivery. Replace merely says that no separate row is
 		// needed: the store applies its own rule, which keeps an operator's edit from being overwritten.
-		return Replace
+		return ReplaceRow
 	}
 
 	mayBeAnotherMessage := mayGetDifferentIDs(stored, delivered, ids) && !samePayloadAndMetadata(stored, delivered)
 
 	switch {
 	case mayBeAnotherMessage, IsSecondPayload(stored, delivered):
-		return Apart
+		return SeparateRow
 	case stored.Failed || delivered.Failed:
 		// The copies are one message, and it has failed. The newer copy wins, because it may be a correction.
-		return Replace
+		return ReplaceRow
 	case !samePayload(stored, delivered) && !sameIdempotencyKey(delivered.Key, stored.Key):
 		// Neither payload has run. The stored one must run first, so it cannot be replaced. The delivered one cannot be
 		// dropped either, because it is needed if the stored one fails.
-		return Apart
+		return SeparateRow
 	case stored.KeyConfirmed || stored.Key == delivered.Key:
 		// The delivery is a duplicate, and has no better key to offer.
-		return Keep
+		return LeaveRow
 	}
 
 	// The keys differ, and the stored one is only provisional, so the delivery may have the real key.
-	return Replace
+	return ReplaceRow
 }
 
 // IsSecondPayload reports whether Config.Strict counts delivered as a reuse of the ID of stored.
 func IsSecondPayload(stored, delivered Copy) bool {
-	return delivered.KeepPayloads && !sameIdempotencyKey(delivered.Key, stored.Key) && !samePayload(stored, delivered)
+	return delivered.ProtectOtherPayload && !sameIdempotencyKey(delivered.Key, stored.Key) && !samePayload(stored, delivered)
 }
 
-// IsDoubtful reports whether a stored message has a separate row although it has never reached the inbox stage. It got
+// MayBeRedundantRow reports whether a stored message has a separate row although it has never reached the inbox stage. It got
 // that row only because a middleware might tell it apart from another message with its ID. It may still be a mere copy
 // of that message, which [IsCopyOf] decides once it has passed the middlewares.
-func IsDoubtful(s *delivery.Stored) bool {
+func MayBeRedundantRow(s *delivery.Stored) bool {
 	return s.GeneratedID && s.DeliveredID != "" && s.InnerID == "" && s.Parts == "" && !s.Edited
 }
 
@@ -97,11 +97,11 @@ func IsDoubtful(s *delivery.Stored) bool {
 // shows that it has run since. stored.Message is nil if there is no such row.
 func IsCopyOf(d *delivery.Delivery, stored Copy) bool {
 	final := !stored.Broker || (stored.KeyConfirmed && stored.InnerID == "")
-	return stored.Message != nil && final && d.Parts() == nil && sameMessage(d, stored)
+	return stored.Message != nil && final && d.PartIDs() == nil && sameMessage(d, stored)
 }
 
 // mayGetDifferentIDs reports whether the middlewares could give the two copies different IDs.
-func mayGetDifferentIDs(a, b Copy, ids delivery.IDs) bool {
+func mayGetDifferentIDs(a, b Copy, ids delivery.IDStability) bool {
 	// A row whose ID has a digest already belongs to one particular message.
 	if _, hasDigest := CutDigest(a.Key.MessageID); hasDigest && a.GeneratedID {
 		return false
@@ -109,7 +109,7 @@ func mayGetDifferentIDs(a, b Copy, ids delivery.IDs) bool {
 
 	switch {
 	case a.hasFinalID() && b.hasFinalID():
-		return OfRow(a.Key.MessageID, a.Origin) != OfRow(b.Key.MessageID, b.Origin)
+		return MessageIDOfRow(a.Key.MessageID, a.Origin) != MessageIDOfRow(b.Key.MessageID, b.Origin)
 	case a.hasFinalID() || b.hasFinalID():
 		// One copy has passed the middlewares, so assume a difference only if they have changed an ID.
 		return ids == delivery.IDsChanged || a.InnerID != "" || b.InnerID != ""
@@ -125,7 +125,7 @@ func (c Copy) hasFinalID() bool { return c.KeyConfirmed || c.InnerID != "" }
 // Unchanged reports whether delivered is the stored message with the same payload, tenant and idempotency key. The
 // store can then ack the delivery and rely on the row. If an operator has edited the stored message, the original is no
 // longer there to compare, and Unchanged returns true.
-func Unchanged(stored, delivered Copy, ids delivery.IDs) bool {
+func Unchanged(stored, delivered Copy, ids delivery.IDStability) bool {
 	if stored.Edited {
 		return true
 	}

@@ -14,10 +14,10 @@ import (
 // This file builds and reads row IDs of the form "ID#DIGEST". A stored message gets such an ID if a different message
 // may have the same ID, so that each has a separate row. The package comment lists the cases.
 
-// OfRow returns the ID under which the message in a row is deduplicated. id is the row's ID, and origin its header. The
+// MessageIDOfRow returns the ID under which the message in a row is deduplicated. id is the row's ID, and origin its header. The
 // result is the ID that a middleware has given the message (InnerID), or else the row's ID without its digest. For a
 // message that a middleware splits, it is the ID of the first part.
-func OfRow(id string, origin rowformat.Origin) string {
+func MessageIDOfRow(id string, origin rowformat.Origin) string {
 	// A producer's own ID can look like "ID#DIGEST", so only a generated ID is cut. DeliveredID is preferred, because
 	// the prefix of a long ID is truncated. Rows from earlier releases (row format 2) have only the prefix.
 	if prefix, ok := CutDigest(id); ok && origin.GeneratedID {
@@ -26,9 +26,9 @@ func OfRow(id string, origin rowformat.Origin) string {
 	return cmp.Or(origin.InnerID, id)
 }
 
-// Others returns the IDs under which the message in a row is deduplicated, except that of the row.
-func Others(id string, origin rowformat.Origin) []string {
-	ids := append(PartsOf(origin), OfRow(id, origin))
+// OtherMessageIDs returns the IDs under which the message in a row is deduplicated, except that of the row.
+func OtherMessageIDs(id string, origin rowformat.Origin) []string {
+	ids := append(PartsOf(origin), MessageIDOfRow(id, origin))
 	return slices.DeleteFunc(ids, func(other string) bool { return other == id })
 }
 

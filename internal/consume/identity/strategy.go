@@ -13,21 +13,21 @@ import (
 // message. That is not obvious, because the application's middlewares can change both, and a message may have to be
 // stored before it has passed them. ctx is the delivery's context before those middlewares.
 type Strategy interface {
-	// Waiting returns the record of a message that is stored before its handler runs.
-	Waiting(ctx context.Context) Record
-	// Paused is like Waiting, for a message whose consumer is paused. If duplicate is true, the caller acks the message
+	// RecordForWaiting returns the record of a message that is stored before its handler runs.
+	RecordForWaiting(ctx context.Context) Record
+	// RecordForPaused is like Waiting, for a message whose consumer is paused. If duplicate is true, the caller acks the message
 	// instead of storing it. known reports whether an ID is processed or accepted. After an error, the message must
 	// stay in its broker.
-	Paused(ctx context.Context, known func(inbox.Key) bool) (r Record, duplicate bool, err error)
-	// Queued completes a record for the store's Behind method, which stores a message behind the earlier messages with
+	RecordForPaused(ctx context.Context, known func(inbox.Key) bool) (r Record, duplicate bool, err error)
+	// RecordForQueue completes a record for the store's Behind method, which stores a message behind the earlier messages with
 	// its ordering key.
-	Queued(ctx context.Context, r Record) Record
-	// Taken returns the record with which to call Behind again, after Behind has rejected r because another message has
+	RecordForQueue(ctx context.Context, r Record) Record
+	// RecordAfterIDTaken returns the record with which to call Behind again, after Behind has rejected r because another message has
 	// the row with its ID. errIDTaken is that error, a [delivery.ErrIDTaken].
-	Taken(ctx context.Context, r Record, errIDTaken error) Record
+	RecordAfterIDTaken(ctx context.Context, r Record, errIDTaken error) Record
 
-	// Failed returns the record of a message whose delivery has failed.
-	Failed(ctx context.Context) Record
+	// RecordForFailed returns the record of a message whose delivery has failed.
+	RecordForFailed(ctx context.Context) Record
 	// Duplicate reports whether the failed message r must be acked instead of being stored, and under which
 	// key. known reports whether a key is processed or accepted.
 	Duplicate(r Record, known func(inbox.Key) bool) (inbox.Key, bool)
@@ -35,35 +35,35 @@ type Strategy interface {
 	// so its dead hook must not run. hasHook is set if the hook would otherwise run.
 	Bury(r Record, hasHook bool, write func(row Record, mayBeProcessed bool) error) error
 
-	// Repeats returns the overdue messages of which this delivery is a redelivery. known lists the overdue messages
+	// RedeliveryOf returns the overdue messages of which this delivery is a redelivery. known lists the overdue messages
 	// with the delivery's ID, key and payload, and is not empty. equal lists those of them that also have its metadata.
-	Repeats(ctx context.Context, known, equal []*Overdue) []*Overdue
+	RedeliveryOf(ctx context.Context, known, equal []*Overdue) []*Overdue
 }
 
 // Overdue is a failed message that was stored after its ack deadline. The ack came too late, so the broker redelivers
 // the message although the inbox has it. middleware.Attempts remembers it to recognize that redelivery.
 type Overdue struct {
-	ID, RowID string            // as delivered, and as stored
-	Payload   [sha256.Size]byte // a digest of the delivered key and the payload
-	Content   [sha256.Size]byte // also of the metadata
-	Key       inbox.Key         // after the application's middlewares
-	Err       error             // as those middlewares received it
-	Cause     error             // of the canceled context; Watermill's Retry returns it instead of Err
+	ID, RowID     string            // as delivered, and as stored
+	PayloadDigest [sha256.Size]byte // a digest of the delivered key and the payload
+	ContentDigest [sha256.Size]byte // also of the metadata
+	Key           inbox.Key         // after the application's middlewares
+	Err           error             // as those middlewares received it
+	Cause         error             // of the canceled context; Watermill's Retry returns it instead of Err
 
-	Acked atomic.Bool // a redelivery was acked in time
-	Slow  atomic.Bool // a middleware has exceeded the deadline, so another run would reveal no key
+	Acked             atomic.Bool // a redelivery was acked in time
+	MiddlewareTooSlow atomic.Bool // a middleware has exceeded the deadline, so another run would reveal no key
 }
 
 // Plain is the default [Strategy]. It names a row by what the delivery has shown so far, and never runs the
 // application's middlewares. If a message may or may not be a copy of a stored message, it gets a separate row, and the
-// inbox stage decides when that row is delivered; see [IsDoubtful]. Entered is the result of [Resolver.Enter].
+// inbox stage decides when that row is delivered; see [MayBeRedundantRow]. Entered is the result of [Resolver.Enter].
 type Plain struct{ Entered *Record }
 
-// Waiting returns the identity with which the message entered, because it has not passed the middlewares yet.
-func (p Plain) Waiting(context.Context) Record { return *p.Entered }
+// RecordForWaiting returns the identity with which the message entered, because it has not passed the middlewares yet.
+func (p Plain) RecordForWaiting(context.Context) Record { return *p.Entered }
 
-// Paused reports a duplicate only if the message's final ID, or the ID of its separate row, is known. It never fails.
-func (p Plain) Paused(_ context.Context, known func(inbox.Key) bool) (r Record, duplicate bool, err error) {
+// RecordForPaused reports a duplicate only if the message's final ID, or the ID of its separate row, is known. It never fails.
+func (p Plain) RecordForPaused(_ context.Context, known func(inbox.Key) bool) (r Record, duplicate bool, err error) {
 	r = *p.Entered
 	duplicate = known(r.Key)
 	if !duplicate || r.Details.KeyConfirmed {
@@ -73,29 +73,31 @@ func (p Plain) Paused(_ context.Context, known func(inbox.Key) bool) (r Record, 
 	// The ID is known but provisional, so a middleware may still change it, and the message may be new. It therefore
 	// gets a separate row. It is a duplicate only if that row's ID is known too, for example because an equal copy had
 	// that row and an operator has canceled it.
-	r = r.Apart(nil)
+	r = r.InSeparateRow(nil)
 	return r, known(r.Key), nil
 }
 
-// Queued adds the origin to r. It also keeps the store from assuming that IDs are stable: the queued message has not
+// RecordForQueue adds the origin to r. It also keeps the store from assuming that IDs are stable: the queued message has not
 // passed the middlewares, and sharing a row with a different message would lose one of them.
-func (Plain) Queued(ctx context.Context, r Record) Record {
+func (Plain) RecordForQueue(ctx context.Context, r Record) Record {
 	r = r.WithOrigin(ctx)
-	if r.Details.IDs == delivery.IDsStable && !r.Details.GeneratedID {
-		r.Details.IDs = delivery.IDsUnknown // a middleware may change only some IDs
+	if r.Details.IDStability == delivery.IDsStable && !r.Details.GeneratedID {
+		r.Details.IDStability = delivery.IDsUnknown // a middleware may change only some IDs
 	}
 	return r
 }
 
-// Taken gives the message a separate row, because the row with its ID must not be replaced.
-func (Plain) Taken(_ context.Context, r Record, errIDTaken error) Record { return r.Apart(errIDTaken) }
+// RecordAfterIDTaken gives the message a separate row, because the row with its ID must not be replaced.
+func (Plain) RecordAfterIDTaken(_ context.Context, r Record, errIDTaken error) Record {
+	return r.InSeparateRow(errIDTaken)
+}
 
-// Failed returns the most final identity that the failed delivery has revealed, with the origin that its retry needs.
-func (p Plain) Failed(ctx context.Context) Record {
+// RecordForFailed returns the most final identity that the failed delivery has revealed, with the origin that its retry needs.
+func (p Plain) RecordForFailed(ctx context.Context) Record {
 	r := *p.Entered
 
 	// If the message has reached the inbox stage, the key that was computed there replaces the provisional key.
-	if key, ok := r.Delivery.Confirmed(); ok {
+	if key, ok := r.Delivery.ConfirmedKey(); ok {
 		// A middleware that deduplicates may remember this run, and ack the retry without calling the handler. PassedOn
 		// keeps that ack from counting as a success.
 		r.Details.PassedOn = r.Delivery.Result().PassedOn
@@ -114,7 +116,7 @@ func (Plain) Duplicate(r Record, known func(inbox.Key) bool) (inbox.Key, bool) {
 		return inbox.Key{}, false
 	}
 
-	key := r.Message()
+	key := r.MessageKey()
 	return key, known(key)
 }
 
@@ -122,22 +124,22 @@ func (Plain) Duplicate(r Record, known func(inbox.Key) bool) (inbox.Key, bool) {
 // have been processed under another ID, and its dead hook may run.
 func (Plain) Bury(r Record, _ bool, write func(Record, bool) error) error {
 	const mayBeProcessed = false
-	return write(r.ForDeadHook(r.Message().MessageID), mayBeProcessed)
+	return write(r.ForDeadHook(r.MessageKey().MessageID), mayBeProcessed)
 }
 
-// Repeats decides whether the delivery is the broker's redelivery of a message that was stored after its ack deadline.
+// RedeliveryOf decides whether the delivery is the broker's redelivery of a message that was stored after its ack deadline.
 // The caller acks such a redelivery without running the handler.
 //
 // A delivery with equal metadata is a redelivery. If only the metadata differs, a middleware might tell the two
 // messages apart, so the first such delivery runs. If it becomes overdue too, known has several entries. That suggests
 // that the broker changes the metadata of each redelivery, so further deliveries count as redeliveries.
-func (p Plain) Repeats(_ context.Context, known, equal []*Overdue) []*Overdue {
+func (p Plain) RedeliveryOf(_ context.Context, known, equal []*Overdue) []*Overdue {
 	if len(equal) > 0 {
 		return equal
 	}
 
 	// With a confirmed key or a slow middleware, another run would reveal nothing about the copy.
-	if p.Entered.Details.KeyConfirmed || len(known) > 1 || known[0].Slow.Load() {
+	if p.Entered.Details.KeyConfirmed || len(known) > 1 || known[0].MiddlewareTooSlow.Load() {
 		return known
 	}
 

@@ -18,13 +18,13 @@ import (
 // message cannot commit together with the handler's writes. Such a publish normally fails. In a "dry run", it is only
 // logged, and the publisher commits the message separately.
 
-// Report logs context_lost if a lost context explains err. The other arguments are the context and the unit of work of
+// LogIfLost logs context_lost if a lost context explains err. The other arguments are the context and the unit of work of
 // the publish that has returned err. Report returns true if it has logged the event in a dry run, so that the caller
 // must commit the message separately.
 //
 // The context is lost if its transaction has ended or belongs to another unit of work. It is also lost if it has no
 // transaction although the goroutine is running a handler or Do callback, which must then have used another context.
-func Report(ctx context.Context, work *uow.UnitOfWork, err error) (dryRun bool) {
+func LogIfLost(ctx context.Context, work *uow.UnitOfWork, err error) (dryRun bool) {
 	if !errors.Is(err, uow.ErrEnded) && !errors.Is(err, uow.ErrNoTransaction) {
 		return false
 	}
@@ -32,7 +32,7 @@ func Report(ctx context.Context, work *uow.UnitOfWork, err error) (dryRun bool) 
 	api := backend.Of(work)
 	lost := errors.Is(err, uow.ErrEnded) ||
 		api.HasUnusableTransaction(ctx) ||
-		(Possible(ctx) && InUnitOfWork())
+		(MayBeLost(ctx) && GoroutineInUnitOfWork())
 	if !lost {
 		return false
 	}
@@ -40,27 +40,27 @@ func Report(ctx context.Context, work *uow.UnitOfWork, err error) (dryRun bool) 
 	return api.ReportLostPublish(ctx, err)
 }
 
-// Separate returns the context for the separate commit of a dry run. uow.Detach removes the unusable transaction, so
+// ForSeparateCommit returns the context for the separate commit of a dry run. uow.Detach removes the unusable transaction, so
 // that the publisher begins a new one.
 //
 // The result is canceled only a grace period after ctx, because most transports cancel the context of a handler that
 // has returned. It is canceled at all because the commit needs another connection, which never becomes free if waiting
 // handlers hold the whole pool.
-func Separate(ctx context.Context) (context.Context, context.CancelFunc) {
+func ForSeparateCommit(ctx context.Context) (context.Context, context.CancelFunc) {
 	const grace = 5 * time.Second
 	return timeutil.WithGrace(uow.Detach(ctx), grace)
 }
 
-// Possible reports whether ctx may be a lost context: it derives neither from a transaction, from uow.Detach of a
-// transaction, nor from a leased handler. Code outside any handler has such a context too, so only [InUnitOfWork]
+// MayBeLost reports whether ctx may be a lost context: it derives neither from a transaction, from uow.Detach of a
+// transaction, nor from a leased handler. Code outside any handler has such a context too, so only [GoroutineInUnitOfWork]
 // confirms the loss.
-func Possible(ctx context.Context) bool {
-	return ctx.Value(txmark.Carried{}) == nil && delivery.HandlingIn(ctx).Mode != delivery.InLease
+func MayBeLost(ctx context.Context) bool {
+	return ctx.Value(txmark.TransactionsKey{}) == nil && delivery.HandlingIn(ctx).Mode != delivery.InLease
 }
 
-// InUnitOfWork reports whether this goroutine is running a leased handler, or the callback of
+// GoroutineInUnitOfWork reports whether this goroutine is running a leased handler, or the callback of
 // Do or Join. The call stack is the only evidence of that when the context was not passed on.
-func InUnitOfWork() bool {
+func GoroutineInUnitOfWork() bool {
 	// Callers yields the innermost function first, and the first match decides. An AfterCommit callback still has Do on
 	// its stack, but its transaction has ended, so it may publish without one. The names must follow any rename of
 	// those functions.
@@ -68,7 +68,7 @@ func InUnitOfWork() bool {
 		switch function {
 		case "uow.(*tx).finish": // runs the AfterCommit callbacks
 			return false
-		case "uow.(*UnitOfWork).Do", "uow.(*UnitOfWork).Join", "middleware.(*hold).run": // hold.run calls a leased handler
+		case "uow.(*UnitOfWork).Do", "uow.(*UnitOfWork).Join", "middleware.(*leasedRun).run": // leasedRun.run calls a leased handler
 			return true
 		}
 	}

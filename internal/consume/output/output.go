@@ -34,9 +34,9 @@ type Context struct {
 	Shared *Shared
 }
 
-// Pinned is implemented by a connection whose statements name the schema of the outbox table. The outbox store asks its
+// SchemaPinner is implemented by a connection whose statements name the schema of the outbox table. The outbox store asks its
 // connection for that schema, and otherwise uses the schema of the dialect.
-type Pinned interface {
+type SchemaPinner interface {
 	// OutboxSchema returns that schema, or "" if search_path resolves the table.
 	OutboxSchema() string
 }

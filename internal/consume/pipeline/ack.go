@@ -13,13 +13,13 @@ import (
 // reach the broker directly. The transaction can still fail after such a call, so the original message is acked or
 // nacked only after the commit or rollback, according to the error that ackOrNack returns to Watermill.
 //
-// After a failure, ackOrNack can also run the stages again instead of nacking; see [Redelivery].
+// After a failure, ackOrNack can also run the stages again instead of nacking; see [RerunPolicy].
 func (s Stages) ackOrNack(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		// Reserve the stack in one step, which is cheaper than letting it double repeatedly. In a shared transaction,
 		// the handler runs in another goroutine, so this one needs less, unless it runs the application's middlewares.
 		const clearReserve = false
-		if s.Shared != nil && s.Application.None {
+		if s.Shared != nil && s.Application.HasNoMiddlewares {
 			growStack[sharedTxStackReserve](clearReserve)
 		} else {
 			growStack[handlerStackReserve](clearReserve)

@@ -20,7 +20,7 @@ import (
 // corrects their result with what [Stages.insideMiddlewares] has recorded.
 func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		d := delivery.In(msg.Context())
+		d := delivery.FromContext(msg.Context())
 		if d.Probe != nil && s.Attempts != nil {
 			runProbe(d.Probe, msg, next)
 			return nil, nil // the outer stages would retry or dead-letter the message after a failure
@@ -34,7 +34,7 @@ func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc
 			}
 
 			// This tells insideMiddlewares on which delivery to record a run that a pause has stopped.
-			d.Pause.Watched.Store(true)
+			d.Pause.HasWatcher.Store(true)
 		}
 
 		d.ForgetRuns()
@@ -42,7 +42,7 @@ func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc
 
 		// A pause has stopped a run, and the middlewares may have replaced or dropped that error. Restore ErrPaused, so
 		// that the message waits instead of being acked, retried or dead-lettered.
-		if pausable && d.TakeStopped() {
+		if pausable && d.TakePauseStop() {
 			return nil, delivery.ErrPaused
 		}
 
@@ -61,7 +61,7 @@ func runProbe(probe *delivery.Probe, msg *message.Message, next message.HandlerF
 	select {
 	case <-msg.Nacked(): // a middleware has nacked the message, so even a nil error is no success
 	default:
-		probe.Passed = err == nil
+		probe.MiddlewaresSucceeded = err == nil
 	}
 }
 
@@ -78,7 +78,7 @@ func blameMiddlewares(d *delivery.Delivery, err error) error {
 		return err
 	}
 
-	return BlameUnexcused(err)
+	return CountAsAttemptUnlessLibraryError(err)
 }
 
 // insideMiddlewares runs directly inside the application's middlewares. It records how each run has ended, before
@@ -86,8 +86,8 @@ func blameMiddlewares(d *delivery.Delivery, err error) error {
 func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
-		d := delivery.In(ctx)
-		watched := delivery.Watched(ctx)
+		d := delivery.FromContext(ctx)
+		watched := delivery.PauseWatcherIn(ctx)
 
 		if d != nil && d.Probe != nil && s.Attempts != nil {
 			d.Probe.Identify(msg)
@@ -105,19 +105,19 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 		}
 
 		if s.Pause != nil && watched != nil {
-			watched.ReportRun(msg, errors.Is(err, delivery.ErrPaused))
+			watched.RecordPauseStop(msg, errors.Is(err, delivery.ErrPaused))
 		}
 
 		if err == nil {
-			d.PassRun()
+			d.RecordRunSuccess()
 			return produced, nil
 		}
 
-		if interrupted := s.SubscriberTx.Check(ctx); interrupted != nil {
+		if interrupted := s.SubscriberTx.Interruption(ctx); interrupted != nil {
 			// The run has used watermill-sql's transaction without joining it, so the message will be redelivered. If
 			// the middlewares saw an error, a poison queue could publish a copy of it. The setting ProbeMiddlewares
 			// allows showing them a success instead, and SubscriberTx.interruptOnTxUse restores the error outside them.
-			if s.Application.Probe {
+			if s.Application.ProbeMiddlewares {
 				return nil, nil
 			}
 			err = interrupted
@@ -131,17 +131,17 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 // earlier part may have marked the whole message as processed, so Attempts must learn of a further part before it runs.
 // announcePart records an error as the result of the run. d may be nil.
 func (s *Stages) announcePart(d *delivery.Delivery, msg *message.Message) error {
-	if d == nil || s.Attempts == nil || s.Application.None {
+	if d == nil || s.Attempts == nil || s.Application.HasNoMiddlewares {
 		return nil
 	}
 
 	// A confirmed key shows that an earlier message of this delivery has reached the inbox stage.
-	if _, hasEarlierPart := d.Confirmed(); !hasEarlierPart {
+	if _, hasEarlierPart := d.ConfirmedKey(); !hasEarlierPart {
 		return nil
 	}
 
 	if err := s.Attempts.NextPart(msg); err != nil {
-		d.Leave(err)
+		d.RecordInnerResult(err)
 		return err
 	}
 
@@ -156,7 +156,7 @@ func (s *Stages) announcePart(d *delivery.Delivery, msg *message.Message) error 
 func (s Stages) aroundHandler(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
-		d := delivery.In(ctx)
+		d := delivery.FromContext(ctx)
 		d.NoteCorrelationID(msg)
 
 		if s.Transaction == nil { // the handler is middleware.Batch, which makes these checks in its transaction
@@ -164,17 +164,17 @@ func (s Stages) aroundHandler(next message.HandlerFunc) message.HandlerFunc {
 		}
 
 		if err := s.Pause.Check(ctx, msg); err != nil {
-			return nil, Excuse(err)
+			return nil, MarkAsLibraryError(err)
 		}
 
-		if err := s.SubscriberTx.Check(ctx); err != nil {
+		if err := s.SubscriberTx.Interruption(ctx); err != nil {
 			return nil, err
 		}
 
 		produced, err := next(msg)
 
 		// The handler may have ignored the errors of its statements, so an interruption overrides its result.
-		if interrupted := s.SubscriberTx.Check(ctx); interrupted != nil {
+		if interrupted := s.SubscriberTx.Interruption(ctx); interrupted != nil {
 			return nil, interrupted
 		}
 
@@ -182,6 +182,6 @@ func (s Stages) aroundHandler(next message.HandlerFunc) message.HandlerFunc {
 			d.NoteCorrelationID(msg)
 		}
 
-		return produced, Blame(err)
+		return produced, CountAsAttempt(err)
 	}
 }

@@ -19,9 +19,9 @@ import (
 // Two wrappers keep the cases apart. To "blame" an error marks it as the application's, so that it counts. To "excuse"
 // an error marks it as the library's, so that it is not blamed after it has passed through the application's code.
 
-// Blame makes err count as an attempt, even if it resembles a transient error of the library's stages, a failure of the
+// CountAsAttempt makes err count as an attempt, even if it resembles a transient error of the library's stages, a failure of the
 // unit of work's own transaction, or a shutdown. Any other error already counts, and is returned unchanged.
-func Blame(err error) error {
+func CountAsAttempt(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -32,7 +32,7 @@ func Blame(err error) error {
 	}
 
 	// throttle.Intake runs as a handler, but this error is the library's own request to try again later.
-	if errors.Is(err, delivery.ErrReturning) {
+	if errors.Is(err, delivery.ErrLastAttemptUnfinished) {
 		return err
 	}
 
@@ -59,14 +59,14 @@ func isOpError(err error) bool {
 	return errors.As(err, &op)
 }
 
-// Blamed reports whether err contains a result of [Blame]. The unit of work uses it to tell a failure of its own
+// IsApplicationError reports whether err contains a result of [CountAsAttempt]. The unit of work uses it to tell a failure of its own
 // transaction, which can mean an outage, from the same error of a call that the handler has made.
-func Blamed(err error) bool { return errors.As(err, new(blamedError)) }
+func IsApplicationError(err error) bool { return errors.As(err, new(blamedError)) }
 
-// Excuse marks a transient error as coming from one of the library's stages. The error can then pass through the
-// application's middlewares without [BlameUnexcused] making it count as an attempt. Any other error is returned
+// MarkAsLibraryError marks a transient error as coming from one of the library's stages. The error can then pass through the
+// application's middlewares without [CountAsAttemptUnlessLibraryError] making it count as an attempt. Any other error is returned
 // unchanged.
-func Excuse(err error) error {
+func MarkAsLibraryError(err error) error {
 	if err == nil || !inbox.Transient(err) {
 		return err
 	}
@@ -78,13 +78,13 @@ type excusedError struct{ error }
 
 func (e excusedError) Unwrap() error { return e.error }
 
-// BlameUnexcused is like [Blame], but leaves an error unchanged if [Excuse] has marked it. Use it where an error can
+// CountAsAttemptUnlessLibraryError is like [CountAsAttempt], but leaves an error unchanged if [MarkAsLibraryError] has marked it. Use it where an error can
 // come from either the application or an inner stage of the library.
-func BlameUnexcused(err error) error {
+func CountAsAttemptUnlessLibraryError(err error) error {
 	if err == nil || errors.As(err, new(excusedError)) {
 		return err
 	}
-	return Blame(err)
+	return CountAsAttempt(err)
 }
 
 // IsBareCancel reports whether err is [context.Canceled] itself, without a wrapper. Watermill's Retry returns that at

@@ -46,11 +46,11 @@ type PausePlan struct {
 	// StoreBeforeNack is set if a nack would discard the message. A held message is then stored instead
 	// of being nacked, even if that breaks the order.
 	StoreBeforeNack bool
-	// Hold is how long the message can stay unacked before it is nacked. Zero means no limit. Any other value is capped
-	// at [transport.PauseHold], which stays below RabbitMQ's timeout for an ack.
-	Hold time.Duration
-	// Safe is set if holding and nacking the message cannot make the broker drop it.
-	Safe bool
+	// HoldLimit is how long the message can stay unacked before it is nacked. Zero means no limit. Any other value is capped
+	// at [transport.PauseHoldLimit], which stays below RabbitMQ's timeout for an ack.
+	HoldLimit time.Duration
+	// BrokerRetainsMessage is set if holding and nacking the message cannot make the broker drop it.
+	BrokerRetainsMessage bool
 	// Requeue, if set, nacks the message in a way that cannot dead-letter it. It is for pipelines
 	// without [Stages.Requeue].
 	Requeue func()
@@ -101,8 +101,8 @@ func (p *Pause) storeOrHold(
 	store func(*message.Message) bool,
 ) (stored bool, err error) {
 	ctx := msg.Context()
-	d := delivery.In(msg.Context())
-	d.Report(delivery.Unknown, nil)
+	d := delivery.FromContext(msg.Context())
+	d.SetOutcome(delivery.Unknown, nil)
 
 	tryStore := func() bool { return ctx.Err() == nil && store(msg) }
 
@@ -110,18 +110,18 @@ func (p *Pause) storeOrHold(
 
 	// Rescue marks a message near the broker's delivery limit. A nack could drop it, so it is stored whatever the plan
 	// says.
-	if (plan.Store || d.Rescue) && tryStore() {
+	if (plan.Store || d.NearDeliveryLimit) && tryStore() {
 		return true, nil
 	}
 
 	if resumed := p.awaitResume(ctx, consumer, arrived, plan); resumed {
-		d.Shortened.Store(true) // the wait has used part of the ack deadline
+		d.DeadlineShortened.Store(true) // the wait has used part of the ack deadline
 		return false, nil
 	}
 
 	// The message cannot be held any longer, so try again to store it. The database may have recovered. The plan can
 	// also have changed: if the subscriber has turned out to deliver concurrently, storing breaks no order.
-	if (p.planFor(msg).Store || d.Rescue) && tryStore() {
+	if (p.planFor(msg).Store || d.NearDeliveryLimit) && tryStore() {
 		return true, nil
 	}
 
@@ -134,7 +134,7 @@ func (p *Pause) storeOrHold(
 	}
 
 	// The flag tells the inbox subscriber that this nack is not a failure of the message.
-	d.Pause.Nacked.Store(true)
+	d.Pause.CausedNack.Store(true)
 	if plan.Requeue != nil {
 		plan.Requeue()
 	}
@@ -144,14 +144,14 @@ func (p *Pause) storeOrHold(
 
 // planFor returns how msg waits. Only a message from a broker follows [Pause.Plan].
 func (p *Pause) planFor(msg *message.Message) PausePlan {
-	if delivery.In(msg.Context()).Stored == nil {
+	if delivery.FromContext(msg.Context()).Stored == nil {
 		return p.Plan(msg)
 	}
 
 	// A message from the inbox is already stored, so a nack only releases its lease. But the subscriber's list of
 	// paused consumers can be up to MaxAge old, and it would claim the message again immediately. Holding the message
 	// for that long prevents a busy loop.
-	return PausePlan{Hold: pauses.MaxAge, Safe: true}
+	return PausePlan{HoldLimit: pauses.MaxAge, BrokerRetainsMessage: true}
 }
 
 // errStillPaused nacks a held message. It wraps context.Canceled, so Watermill does not log it.
@@ -166,7 +166,7 @@ func (p *Pause) awaitResume(ctx context.Context, consumer string, arrived time.T
 		return false
 	}
 
-	if !plan.Safe {
+	if !plan.BrokerRetainsMessage {
 		if _, warned := p.warnedConsumers.LoadOrStore(consumer, true); !warned {
 			logPausedUnacked.Log(p.Logger, watermill.LogFields{
 				"consumer": consumer,
@@ -175,13 +175,13 @@ func (p *Pause) awaitResume(ctx context.Context, consumer string, arrived time.T
 		}
 	}
 
-	if plan.Hold > 0 {
+	if plan.HoldLimit > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, arrived.Add(min(plan.Hold, transport.PauseHold)))
+		ctx, cancel = context.WithDeadline(ctx, arrived.Add(min(plan.HoldLimit, transport.PauseHoldLimit)))
 		defer cancel()
 	}
 
-	return p.Cache.Wait(ctx, consumer, p.Ending)
+	return p.Cache.WaitForResume(ctx, consumer, p.Ending)
 }
 
 // Check returns an error unless the handler of msg may start. ctx carries the handler's transaction, if it has one. p

@@ -25,7 +25,7 @@ type Stages struct {
 	Requeue    func(*message.Message) // nacks a message after a transient error, without dead-lettering it
 	RequeueAll bool                   // applies Requeue after every error
 	CustomID   bool                   // the message ID is not the UUID
-	Redelivery Redelivery             // reruns the stages where a nack would discard the message or loop
+	Rerun      RerunPolicy            // reruns the stages where a nack would discard the message or loop
 	Pause      *Pause                 // makes the stages obey a pause of the consumer
 	Outages    *Outages               // is shared by the handlers of a router; must not be nil
 	// SubscriberTx interrupts a delivery that uses watermill-sql's transaction without having joined it.
@@ -33,8 +33,8 @@ type Stages struct {
 	// Unpublishable keeps a message from committing again if its output has found no publisher.
 	Unpublishable *Unpublishable
 
-	Telemetry message.HandlerMiddleware // records the span and counts nacks
-	Abandoned message.HandlerMiddleware // acks a message after the subscriber's transaction, which it joined, is rolled back
+	Telemetry              message.HandlerMiddleware // records the span and counts nacks
+	AckAfterJoinedRollback message.HandlerMiddleware // acks a message after the subscriber's transaction, which it joined, is rolled back
 	// Attempts counts a failed delivery. It then waits out the backoff, moves the message to the
 	// retry queue, or marks it as dead.
 	Attempts Attempts
@@ -70,18 +70,18 @@ type Stages struct {
 	// replies. If it is set, a command's handler runs in a savepoint of Work. If the handler
 	// replies with an error, its writes are rolled back and the reply is inserted into Replies.
 	Work    *uow.UnitOfWork
-	Replies delivery.Stager
+	Replies delivery.OutboxInserter
 
-	RefuseOutput message.HandlerMiddleware // fails a handler that returns messages without an outbox
+	RejectOutput message.HandlerMiddleware // fails a handler that returns messages without an outbox
 	DelayOutput  message.HandlerMiddleware // applies the default delay of the handler's publisher
 }
 
 // Application describes the application's middlewares around a handler.
 type Application struct {
-	// None is set if there are known to be none.
-	None bool
-	// Probe is the setting ProbeMiddlewares, which lets them see a success for an unprocessed message.
-	Probe bool
+	// HasNoMiddlewares is set if there are known to be none.
+	HasNoMiddlewares bool
+	// ProbeMiddlewares is the setting ProbeMiddlewares, which lets them see a success for an unprocessed message.
+	ProbeMiddlewares bool
 }
 
 // Attempts is middleware.Attempts with the calls that only a pipeline makes. next is always the
@@ -131,7 +131,7 @@ func (s Stages) Outer() []message.HandlerMiddleware {
 		trackOutput,
 		s.ackOrNack,
 		s.Telemetry,
-		s.Abandoned,
+		s.AckAfterJoinedRollback,
 		s.pauseAndAttempts,
 		s.MarkUnreadable,
 		s.deadLetterIfAllowed(),
@@ -161,7 +161,7 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 		stages = append(stages, s.rollBackFailedCommand)
 	}
 
-	return append(stages, withoutNil(s.RefuseOutput, s.DelayOutput, s.aroundHandler)...)
+	return append(stages, withoutNil(s.RejectOutput, s.DelayOutput, s.aroundHandler)...)
 }
 
 // pauseAndAttempts is the stage that combines Pause and Attempts, either of which may be nil. Pause is the outer one,

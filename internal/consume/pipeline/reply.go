@@ -43,13 +43,13 @@ func (s Stages) rollBackFailedCommand(next message.HandlerFunc) message.HandlerF
 		msg.SetContext(ctx) // the savepoint has ended, so the outer stages must not use its context
 
 		if errors.Is(err, errCommandFailed) {
-			return nil, replies.Stage(ctx, s.Replies)
+			return nil, replies.InsertInto(ctx, s.Replies)
 		}
 
 		// If the handler has succeeded, any error comes from ending its savepoint. If the handler had left the
-		// transaction unusable, AfterSuccess marks that error, so that no dead hook compensates for a reported success.
+		// transaction unusable, MarkIfUncommitted marks that error, so that no dead hook compensates for a reported success.
 		if succeeded {
-			err = AfterSuccess(err)
+			err = MarkIfUncommitted(err)
 		}
 
 		return produced, err

@@ -16,31 +16,31 @@ var (
 	// ErrNacked is the error for a handler that nacked its message and returned nil. The transaction
 	// must be rolled back, or the inbox would skip the redelivery that the handler asked for.
 	ErrNacked = fmt.Errorf("%w: the handler called Nack (or a middleware did), so any open transaction is rolled back and no attempt is counted", inbox.ErrInterrupted)
-	// ErrNackDue is returned by [Stages.Attempts] once it has waited out the backoff after [ErrNacked]. The handler's
+	// ErrNackBackoffElapsed is returned by [Stages.Attempts] once it has waited out the backoff after [ErrNacked]. The handler's
 	// copy of the message stays nacked, so Attempts cannot run it again. [Stages.ackOrNack] does that, with a new copy.
-	ErrNackDue = fmt.Errorf("%w", ErrNacked)
+	ErrNackBackoffElapsed = fmt.Errorf("%w", ErrNacked)
 )
 
-// Redelivery decides when the stages run again for a broker's message that stays unacked. Unlike a redelivery by the
+// RerunPolicy decides when the stages run again for a broker's message that stays unacked. Unlike a redelivery by the
 // broker, that cannot discard the message or use up its delivery limit.
 //
 // [Stages.ackOrNack] consults it after each failure. Here, a "run" is one pass through all stages inside ackOrNack, and
 // to "hold" a message is to wait without acking or nacking it.
-type Redelivery struct {
-	// Discards reports whether a nack can remove the message from its queue. It may be nil.
+type RerunPolicy struct {
+	// NackDiscards reports whether a nack can remove the message from its queue. It may be nil.
 	// first and latest are the errors of the delivery's first and latest run.
-	Discards func(ctx context.Context, first, latest error) bool
-	// NackHold limits how long a message is held after an interruption that the application's
+	NackDiscards func(ctx context.Context, first, latest error) bool
+	// HoldLimit limits how long a message is held after an interruption that the application's
 	// middlewares have hidden. Without [Stages.Attempts], it also applies after a handler's nack.
-	NackHold time.Duration
+	HoldLimit time.Duration
 	// Ending is closed when the subscription is about to end. It may be nil.
 	Ending <-chan struct{}
-	// Stores is set if, once Ending is closed, [Stages.Attempts] stores a failed message that a nack would discard.
-	Stores bool
+	// StoresAtShutdown is set if, once Ending is closed, [Stages.Attempts] stores a failed message that a nack would discard.
+	StoresAtShutdown bool
 }
 
 type rerunState struct {
-	began          time.Time // when the first run began; NackHold counts from then
+	began          time.Time // when the first run began; HoldLimit counts from then
 	failedRuns     int
 	firstErr       error // the error of the first run
 	ranAfterCancel bool  // the latest run began after the delivery was canceled
@@ -67,7 +67,7 @@ func (s *Stages) needsRedelivery(err error) bool { return s.RequeueAll || inbox.
 // awaitRerun waits after a run has failed with err, and reports whether the stages should run again. If it returns
 // false, the caller nacks the message. It counts the failure in r.
 func (s *Stages) awaitRerun(ctx context.Context, r *rerunState, err error) bool {
-	d := delivery.In(ctx)
+	d := delivery.FromContext(ctx)
 	r.failedRuns++
 
 	if d == nil || d.Stored != nil || errors.Is(err, delivery.ErrPaused) {
@@ -79,28 +79,28 @@ func (s *Stages) awaitRerun(ctx context.Context, r *rerunState, err error) bool 
 	}
 
 	nacked := inbox.Transient(err) && errors.Is(err, ErrNacked)
-	if nacked && errors.Is(err, ErrNackDue) {
+	if nacked && errors.Is(err, ErrNackBackoffElapsed) {
 		return true // the backoff has already elapsed
 	}
 
 	// If the broker should deliver the message again, but a nack would discard it, the message must run again here.
 	// ErrPhantom is an empty delivery from a closing AMQP channel, so discarding it loses no message.
-	mustSurviveNack := s.Redelivery.Discards != nil && s.needsRedelivery(err) && !errors.Is(err, inbox.ErrPhantom)
-	if mustSurviveNack && s.Redelivery.Discards(ctx, r.firstErr, err) {
-		return s.Redelivery.waitToAvoidDiscard(ctx, r)
+	mustSurviveNack := s.Rerun.NackDiscards != nil && s.needsRedelivery(err) && !errors.Is(err, inbox.ErrPhantom)
+	if mustSurviveNack && s.Rerun.NackDiscards(ctx, r.firstErr, err) {
+		return s.Rerun.waitToAvoidDiscard(ctx, r)
 	}
 
 	// The remaining cases hold the message for a limited time. They are skipped if ctx has a testhook.Step, which
 	// package routertest sets, so that a test does not wait in real time.
 	mayWait := testhook.In[testhook.Step](ctx) == nil
-	holdUntil := r.began.Add(s.Redelivery.NackHold)
+	holdUntil := r.began.Add(s.Rerun.HoldLimit)
 
 	// The run was interrupted, for example by an outage, and a middleware has replaced or dropped that error. If the
 	// middleware is an open circuit breaker, each redelivery fails immediately, so nacks would soon exhaust the
 	// broker's delivery limit. Hold the message instead. The wait uses part of the ack deadline, which Shortened
 	// records.
 	if errors.Is(err, errInterruptionHidden) && mayWait {
-		d.Shortened.Store(true)
+		d.DeadlineShortened.Store(true)
 
 		delay := minRerunDelay
 		if errors.Is(err, errInterruptionDropped) {
@@ -108,12 +108,12 @@ func (s *Stages) awaitRerun(ctx context.Context, r *rerunState, err error) bool 
 			delay = r.backoff(maxDiscardDelay)
 		}
 
-		return s.Redelivery.waitWithinLimit(ctx, delay, holdUntil)
+		return s.Rerun.waitWithinLimit(ctx, delay, holdUntil)
 	}
 
 	// Without Attempts, no other stage applies a backoff after a handler's nack.
 	if nacked && s.Attempts == nil && mayWait {
-		return s.Redelivery.waitWithinLimit(ctx, r.backoff(maxNackDelay), holdUntil)
+		return s.Rerun.waitWithinLimit(ctx, r.backoff(maxNackDelay), holdUntil)
 	}
 
 	return false
@@ -121,7 +121,7 @@ func (s *Stages) awaitRerun(ctx context.Context, r *rerunState, err error) bool 
 
 // waitWithinLimit waits for delay, but not beyond end. It reports whether the whole delay has elapsed, so that the
 // stages may run again. A canceled delivery or an ending subscription cuts the wait short.
-func (c *Redelivery) waitWithinLimit(ctx context.Context, delay time.Duration, end time.Time) bool {
+func (c *RerunPolicy) waitWithinLimit(ctx context.Context, delay time.Duration, end time.Time) bool {
 	left := time.Until(end)
 	slept := timeutil.Sleep(ctx, min(delay, left), c.Ending)
 	return slept && delay < left
@@ -130,7 +130,7 @@ func (c *Redelivery) waitWithinLimit(ctx context.Context, delay time.Duration, e
 // waitToAvoidDiscard waits before the next run of a message that a nack would discard, and reports whether to run it.
 // Unlike waitWithinLimit, it has no time limit: the message runs again until its delivery is canceled. It records that
 // cancellation in r.
-func (c *Redelivery) waitToAvoidDiscard(ctx context.Context, r *rerunState) bool {
+func (c *RerunPolicy) waitToAvoidDiscard(ctx context.Context, r *rerunState) bool {
 	if r.ranAfterCancel {
 		return false
 	}
@@ -146,5 +146,5 @@ func (c *Redelivery) waitToAvoidDiscard(ctx context.Context, r *rerunState) bool
 
 	// A canceled delivery gets one more run only if Attempts will store the message in that run.
 	r.ranAfterCancel = ctx.Err() != nil
-	return !r.ranAfterCancel || c.Stores
+	return !r.ranAfterCancel || c.StoresAtShutdown
 }

@@ -52,9 +52,9 @@ type SubscriberTx struct {
 	// message, for example after a replay. The delivery continues. Package router uses the call to log that the handler
 	// needs a Joiner, which supplies a transaction for such messages.
 	OnMissing func(ctx context.Context)
-	// Unreadable is set by package router if it cannot recognize the transaction's type, as may happen with a new
+	// TxTypeUnknown is set by package router if it cannot recognize the transaction's type, as may happen with a new
 	// version of watermill-sql. Reading any context value of watermill-sql then counts as a use of the transaction.
-	Unreadable atomic.Bool
+	TxTypeUnknown atomic.Bool
 
 	// txContextKey is the context key of watermill-sql's transaction. It is set once OnUse has returned true, and lets
 	// Join find the transaction without a Joiner.
@@ -96,10 +96,10 @@ func (s *SubscriberTx) Join(ctx context.Context) (with uow.Joined, found bool) {
 	return with, found
 }
 
-// Check returns an error if the delivery of ctx was interrupted for using the transaction. Call it before and after the
+// Interruption returns an error if the delivery of ctx was interrupted for using the transaction. Call it before and after the
 // handler, inside the handler's own transaction. The handler may ignore the errors of its statements and return nil,
 // and its inbox row must not commit then. s may be nil.
-func (s *SubscriberTx) Check(ctx context.Context) error {
+func (s *SubscriberTx) Interruption(ctx context.Context) error {
 	if s == nil {
 		return nil
 	}
@@ -108,7 +108,7 @@ func (s *SubscriberTx) Check(ctx context.Context) error {
 		if err := w.interruption.Load(); err != nil {
 			// The interruption is not the handler's failure. Excuse marks the error as the library's own, so that it
 			// does not count as an attempt after it has passed through the application's code.
-			return Excuse(*err)
+			return MarkAsLibraryError(*err)
 		}
 	}
 
@@ -149,7 +149,7 @@ func (s *SubscriberTx) interruptOnTxUse(next message.HandlerFunc) message.Handle
 			// This is the redelivery of an interrupted message, which the application's middlewares have already seen.
 			// A middleware that deduplicates would now ack it without calling the handler. The mark makes
 			// middleware.Attempts treat such an ack as a failure, so that the unprocessed message is not lost.
-			delivery.In(w).MarkPassedOn()
+			delivery.FromContext(w).MarkPassedOn()
 		}
 
 		produced, err := next(msg)
@@ -191,7 +191,7 @@ func (w *txWatch) Value(key any) any {
 	// Ignore a value that cannot be the transaction, unless its type cannot be recognized (Unreadable). A nil value is
 	// not ignored, because it can be the result of a TxFromContext that has found no transaction.
 	_, isTx := value.(rollbacker)
-	unrelated := !isTx && value != nil && !w.owner.Unreadable.Load()
+	unrelated := !isTx && value != nil && !w.owner.TxTypeUnknown.Load()
 	if unrelated || !w.interruptOnUse.Load() {
 		return value
 	}

@@ -12,13 +12,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// AfterSuccess returns err, the result of a step between a handler's success and the end of its commit. If the
+// MarkIfUncommitted returns err, the result of a step between a handler's success and the end of its commit. If the
 // transaction was already aborted or unusable, the result is a [delivery.UncommittedError]. An error that rejects the
 // handler's work, such as a deferred constraint or an invalid outgoing message, is returned unchanged.
 //
 // The distinction matters if the message becomes dead. After an UncommittedError, its dead hook does not run, because
 // the handler has reported a success that a compensation could undo.
-func AfterSuccess(err error) error {
+func MarkIfUncommitted(err error) error {
 	if err == nil || !showsUnusableTx(err) {
 		return err
 	}

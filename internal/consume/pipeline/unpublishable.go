@@ -25,7 +25,7 @@ var (
 		"set Config.Outbox and turn EnableOutbox on, or pass a publisher to AddHandler (required if a middleware adds the messages)")
 )
 
-// RejectUnpublishable is [Stages.RefuseOutput] for a handler whose returned messages have no receiver. It fails a run
+// RejectUnpublishable is [Stages.RejectOutput] for a handler whose returned messages have no receiver. It fails a run
 // that returns messages. It runs inside the transaction, so the handler's writes are rolled back.
 func RejectUnpublishable(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
@@ -110,7 +110,7 @@ func (u *Unpublishable) hasCommitted(d *delivery.Delivery) bool {
 // delivery for [watchedPublisher.Publish], which learns whether the publisher works.
 func (u *Unpublishable) trackOutput(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		d := delivery.In(msg.Context())
+		d := delivery.FromContext(msg.Context())
 
 		produced, err := next(msg)
 		if err != nil {
@@ -139,18 +139,18 @@ func (u *Unpublishable) trackOutput(next message.HandlerFunc) message.HandlerFun
 // treat its error like a handler's.
 func (u *Unpublishable) rejectCommitted(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		if u.hasCommitted(delivery.In(msg.Context())) {
+		if u.hasCommitted(delivery.FromContext(msg.Context())) {
 			return nil, errCommittedWithoutPublisher
 		}
 		return next(msg)
 	}
 }
 
-// Watch returns the publisher that Watermill must use for the handler, and makes [Unpublishable.trackOutput] leave the
+// WrapPublisher returns the publisher that Watermill must use for the handler, and makes [Unpublishable.trackOutput] leave the
 // decision to it. The argument own is the publisher that the application has passed, and decorated is that publisher
 // inside its decorators. Only a call shows whether a decorator or a nil pointer can publish, so the result observes
 // each call. Call Watch before the first message, because it writes to u without a lock.
-func (u *Unpublishable) Watch(decorated, own message.Publisher) message.Publisher {
+func (u *Unpublishable) WrapPublisher(decorated, own message.Publisher) message.Publisher {
 	u.watchesPublisher = true
 
 	return watchedPublisher{

@@ -40,7 +40,7 @@ func isInterruption(err error) bool {
 }
 
 // recordRunError records the error of a run, and returns it as the application's middlewares receive it. It first makes
-// the error transient if a cancellation of the delivery explains it. It marks every transient error with [Excuse], so
+// the error transient if a cancellation of the delivery explains it. It marks every transient error with [MarkAsLibraryError], so
 // that the error still does not count when the middlewares return it.
 func recordRunError(ctx context.Context, d *delivery.Delivery, err error) error {
 	switch {
@@ -51,11 +51,11 @@ func recordRunError(ctx context.Context, d *delivery.Delivery, err error) error 
 		err = fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
 	case IsBareCancel(err):
 		// The delivery was not interrupted, so this error must not be taken for a shutdown.
-		err = Blame(err)
+		err = CountAsAttempt(err)
 	}
 
-	err = Excuse(err)
-	d.EndRun(err)
+	err = MarkAsLibraryError(err)
+	d.RecordRunError(err)
 	return err
 }
 

@@ -24,18 +24,18 @@ import (
 
 // Inbox is the internal API of an inbox store. A field is nil if the store lacks the operation.
 type Inbox struct {
-	Lanes    delivery.Lanes       // looks up the stored messages of an ordering key
-	Parts    identity.PartStore   // records that a consumer's middlewares split messages
-	ReadCopy identity.CopyReader  // returns the retrying or dead message with a given ID
-	MoveCopy identity.CopyMover   // replaces a stored row with a dead message
-	Intakes  delivery.IntakeStore // has the operations that only throttle.Intake calls
-	PurgeLag purge.Probe          // measures how far the oldest deletable row is past its retention
-	Erase    erasure.Inbox        // is the inbox's part of [Erase]
+	Lanes    delivery.OrderingLookup // looks up the stored messages of an ordering key
+	Parts    identity.PartStore      // records that a consumer's middlewares split messages
+	ReadCopy identity.CopyReader     // returns the retrying or dead message with a given ID
+	MoveCopy identity.CopyMover      // replaces a stored row with a dead message
+	Intakes  delivery.IntakeStore    // has the operations that only throttle.Intake calls
+	PurgeLag purge.LagFunc           // measures how far the oldest deletable row is past its retention
+	Erase    erasure.EraseInboxFunc  // is the inbox's part of [Erase]
 }
 
 // Outbox is the internal API of an outbox store. A field is nil if the store lacks the operation.
 type Outbox struct {
-	PurgeLag purge.Probe     // behaves like [Inbox.PurgeLag]
+	PurgeLag purge.LagFunc   // behaves like [Inbox.PurgeLag]
 	Erase    *erasure.Outbox // is the outbox's part of [Erase]
 	// Wake is for an outbox store that serves one of the inbox's queues. A send wakes that queue's forwarders. Unlike
 	// the store's WakeUp, it lets their next claim resume where the last one stopped, which is cheaper than a search

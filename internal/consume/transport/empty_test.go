@@ -18,16 +18,16 @@ func TestA11_EmptyMessageThatComesAgainAndAgain(t *testing.T) {
 			var c transport.EmptyCounter
 			for range 3 {
 				for range few {
-					assert.False(t, c.Sent(subscriber))
+					assert.False(t, c.CountAndCheckReal(subscriber))
 				}
 				time.Sleep(2 * time.Minute)
 			}
 
 			for range few {
-				assert.False(t, c.Sent(subscriber))
+				assert.False(t, c.CountAndCheckReal(subscriber))
 			}
 
-			assert.True(t, c.Sent(subscriber))
+			assert.True(t, c.CountAndCheckReal(subscriber))
 		}
 	})
 }

@@ -127,7 +127,7 @@ func ReportInbox(ctx context.Context, consumer, topic string) context.Context {
 type InboxPlan struct {
 	// StartsLate is set if a delivered message may still wait for a place in the handler's in-flight limit. Its
 	// delivery then does not mean that its handling has begun. The handler's stages report that moment by calling
-	// delivery.Stored.Start.
+	// delivery.Stored.RecordStart.
 	StartsLate bool
 	// TopicKey is the ordering key that the subscription's messages share if it delivers them one at a time, without
 	// the application's ordering keys. The subscriber needs it to keep the order of messages that were stored under

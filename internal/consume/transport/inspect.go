@@ -34,7 +34,7 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 	all, subscriptions := unwrapLayers(subscribers)
 	layers := skipDecorators(topic, all)
 	t, depth := defaultTraits(topic, layers)
-	t.PlainContext = t.PlainContext && len(layers) == len(all) // a decorator can add values
+	t.LacksForeignContextValues = t.LacksForeignContextValues && len(layers) == len(all) // a decorator can add values
 
 	// Stated properties override those defaults. The subscriber's private settings fill in what is not stated.
 	s := readStatedProperties(config, topic, attempts, layers)
@@ -44,7 +44,7 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 	}
 
 	// The settings can be read only from a layer whose type was recognized. applyPrivateSettings changes both t and s.
-	if depth != unrecognizedDepth && !t.NameOnly {
+	if depth != unrecognizedDepth && !t.KnownOnlyByName {
 		t.applyPrivateSettings(layers[depth], depth, &s)
 	}
 
@@ -59,7 +59,7 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 	}
 
 	// Parallel opens only one subscription for such a subscriber, so it has no effect on the traits.
-	if t.OneSubscription {
+	if t.NeedsSingleSubscription {
 		subscriptions = 0
 	}
 
@@ -93,10 +93,10 @@ func defaultTraits(topic string, layers []message.Subscriber) (t Traits, depth i
 	// A subscriber that embeds Described states all its properties, so it gets no defaults, whatever its name.
 	if d, ok := firstImplementing[interface{ described() message.Subscriber }](layers); ok {
 		return Traits{
-			Name:         telemetry.TypeName(d.described()),
-			Ordering:     Unknown,
-			Described:    true,
-			PlainContext: d.described() == layers[0],
+			Name:                      telemetry.TypeName(d.described()),
+			Ordering:                  Unknown,
+			StatesOwnProperties:       true,
+			LacksForeignContextValues: d.described() == layers[0],
 		}, unrecognizedDepth
 	}
 
@@ -116,14 +116,14 @@ func defaultTraits(topic string, layers []message.Subscriber) (t Traits, depth i
 		// A FIFO queue keeps the order of each message group.
 		if (name == sqsName || name == snsName) && strings.HasSuffix(topic, ".fifo") {
 			t.MayOrder = true
-			t.Grouped = true
+			t.OrdersMessageGroups = true
 		}
 
-		// TrustEmpty and the default HoldLimit apply only if no wrapper can change the subscriber's behavior.
-		t.NameOnly = depth >= len(layers)
+		// EmptyMessagesAreReal and the default HoldLimit apply only if no wrapper can change the subscriber's behavior.
+		t.KnownOnlyByName = depth >= len(layers)
 		if t.behavesUnwrapped(layers, depth) {
-			t.TrustEmpty = name != amqpName
-			t.HoldLimit = cmp.Or(t.HoldLimit, ShortHold)
+			t.EmptyMessagesAreReal = name != amqpName
+			t.HoldLimit = cmp.Or(t.HoldLimit, ShortHoldLimit)
 		}
 
 		if name == goChannelName {
@@ -135,13 +135,13 @@ func defaultTraits(topic string, layers []message.Subscriber) (t Traits, depth i
 	// The outermost layer decides what the contexts of the messages can contain.
 	if len(layers) > 0 {
 		outer := introspect.TransportName(layers[0])
-		t.PlainContext = isRabbitMQ(layers[0]) || outer == inboxName
+		t.LacksForeignContextValues = isRabbitMQ(layers[0]) || outer == inboxName
 
 		// An outermost layer from watermill-sql itself is not an application's wrapper.
 		t.WrapsSQL = t.WrapsSQL && !strings.HasPrefix(outer, "sql.")
 
 		// If no layer's type was recognized, watermill-sql may be hidden inside. Only the messages can show that.
-		t.MayWrapSQL = !t.PlainContext && !t.WrapsSQL && (depth == unrecognizedDepth || t.NameOnly)
+		t.MayWrapSQL = !t.LacksForeignContextValues && !t.WrapsSQL && (depth == unrecognizedDepth || t.KnownOnlyByName)
 	}
 
 	return t, depth
@@ -181,7 +181,7 @@ func candidateNames(layers []message.Subscriber) (names []string, firstLookalike
 // behavesUnwrapped reports whether the recognized subscriber is unwrapped, or its wrapper declares itself
 // equivalent by returning the subscriber's name.
 func (t *Traits) behavesUnwrapped(layers []message.Subscriber, depth int) bool {
-	if depth <= 0 || t.NameOnly {
+	if depth <= 0 || t.KnownOnlyByName {
 		return depth == 0
 	}
 
@@ -219,13 +219,13 @@ func (t *Traits) setOrdering(s statedValue[public.Ordering], depth, subscription
 	switch s.value {
 	case public.Unordered:
 		t.Ordering = Unordered
-		t.Grouped = false
+		t.OrdersMessageGroups = false
 		brokerOrders = false
 	case public.OrderedByTopic:
-		t.Flat = !t.Partitioned
+		t.IsSingleSequence = !t.Partitioned
 	case public.OrderedByGroup:
-		t.Flat = false
-		t.Grouped = true
+		t.IsSingleSequence = false
+		t.OrdersMessageGroups = true
 		brokerOrders = true
 	}
 
@@ -243,12 +243,12 @@ func (t *Traits) setOrdering(s statedValue[public.Ordering], depth, subscription
 	case parallelBreaksOrder:
 		t.Ordering = Unordered
 		t.OrderingReason = "router.Parallel"
-		t.MayOrder = t.Grouped
+		t.MayOrder = t.OrdersMessageGroups
 	case depth > 0 && t.Ordering == Unordered:
 		t.Ordering = Unknown
 		t.OrderingReason = t.Name + " is unordered, but its wrapper may add an order"
 		t.MayOrder = true
-		t.WrapsUnordered = t.NameOnly || s.value != 0
+		t.WrapsUnordered = t.KnownOnlyByName || s.value != 0
 	}
 }
 
@@ -257,7 +257,7 @@ func (t *Traits) setOrdering(s statedValue[public.Ordering], depth, subscription
 func (t *Traits) setLimits(s statedProperties, subscriptions int) {
 	if limit := s.inFlight; limit.value > 0 {
 		t.InFlight = limit.value
-		t.DeclaresInFlight = !t.Serial || limit.fromMethod
+		t.DeclaresInFlight = !t.DeliversSerially || limit.fromMethod
 		t.WrapsInFlight = limit.depth > 0
 
 		// A limit above 1 normally means concurrent deliveries. If the limit comes from the method InFlight, Concurrent
@@ -269,7 +269,7 @@ func (t *Traits) setLimits(s statedProperties, subscriptions int) {
 		}
 	}
 
-	if subscriptions > 1 && !t.Serial {
+	if subscriptions > 1 && !t.DeliversSerially {
 		t.InFlight *= subscriptions
 		t.Concurrent = true
 	}
@@ -277,10 +277,10 @@ func (t *Traits) setLimits(s statedProperties, subscriptions int) {
 	t.AckDeadline = max(s.ackDeadline.value, 0)
 	if t.AckDeadline > 0 {
 		// A held message must still be handled or nacked before its deadline, so a hold may use only half of it.
-		t.HoldLimit = min(cmp.Or(t.HoldLimit, ShortHold), t.AckDeadline/2)
+		t.HoldLimit = min(cmp.Or(t.HoldLimit, ShortHoldLimit), t.AckDeadline/2)
 	}
 
-	t.Discards = s.nack.value == public.NackDiscards
+	t.NackMayLoseMessage = s.nack.value == public.NackDiscards
 
 	// A wrapper might not use the subscriber inside it, so the router cannot rely on that one's dead-lettering.
 	if s.nack.value == public.NackDeadLetters {

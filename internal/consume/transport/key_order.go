@@ -51,17 +51,17 @@ func OfferRecordOrder(ctx context.Context, source string) RecordRules {
 	return RecordRules{}
 }
 
-// OrderRecords sets the traits of a subscriber that has called [OfferRecordOrder]. That call reaches the router even
+// SetRecordOrderTraits sets the traits of a subscriber that has called [OfferRecordOrder]. That call reaches the router even
 // through a wrapper that hides the subscriber from [Inspect].
-func (t *Traits) OrderRecords() {
-	t.Records = true
-	t.Grouped = true
-	t.TrustEmpty = true
+func (t *Traits) SetRecordOrderTraits() {
+	t.OrdersRecordsByKey = true
+	t.OrdersMessageGroups = true
+	t.EmptyMessagesAreReal = true
 
 	// The subscriber orders by key. It can have several messages of a partition in flight, so neither a partition nor
 	// the topic is a single sequence.
 	t.Partitioned = false
-	t.Flat = false
+	t.IsSingleSequence = false
 
 	// A log keeps unacked records, so a delivery can be held for long. With an ack deadline, Inspect has already
 	// derived the limit from that deadline.

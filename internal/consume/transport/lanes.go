@@ -64,12 +64,12 @@ func (q *KeyQueues[T]) Remove(e *KeyEntry[T]) (next T, ok bool) {
 	return next, ok
 }
 
-// Lanes is [KeyQueues] for messages that each wait in a goroutine. A key's queue is called its lane.
+// KeyLocks is [KeyQueues] for messages that each wait in a goroutine. A key's queue is called its lane.
 // The zero value is ready to use, and Lanes is safe for concurrent use.
 //
 // A message with [UnknownKey] may belong to any lane, so it must run alone. It waits in the list deferred until all
 // queues are empty. Later messages wait in that list too, until it has left.
-type Lanes struct {
+type KeyLocks struct {
 	mu            sync.Mutex
 	queues        KeyQueues[chan struct{}] // each value is a message's turn from Join; nil if the message never waited
 	queued        int                      // the number of elements in queues
@@ -85,7 +85,7 @@ type laneEntry struct {
 // Join adds a message to the end of its key's lane. turn is closed when all earlier messages have
 // left the lane. The caller must call leave exactly once, and may do so before its turn. A message
 // with an empty key does not wait. A message with [UnknownKey] is in every lane.
-func (l *Lanes) Join(key string) (turn <-chan struct{}, leave func()) {
+func (l *KeyLocks) Join(key string) (turn <-chan struct{}, leave func()) {
 	if key == "" {
 		return immediateTurn, func() {}
 	}
@@ -117,7 +117,7 @@ var immediateTurn = func() <-chan struct{} {
 }()
 
 // canEnqueue returns false if a message with UnknownKey would share the queues with another message.
-func (l *Lanes) canEnqueue(key string) bool {
+func (l *KeyLocks) canEnqueue(key string) bool {
 	if l.queued == 0 {
 		return true
 	}
@@ -126,14 +126,14 @@ func (l *Lanes) canEnqueue(key string) bool {
 
 // enqueue adds e to its queue, and reports whether it is first. l.mu must be held, and canEnqueue must have accepted
 // e's key.
-func (l *Lanes) enqueue(e *laneEntry) (first bool) {
+func (l *KeyLocks) enqueue(e *laneEntry) (first bool) {
 	l.hasUnknownKey = e.key == UnknownKey
 	l.queued++
 	return l.queues.Push(e.key, &e.turn)
 }
 
 // leave removes e, and gives their turn to the messages that have waited only for it.
-func (l *Lanes) leave(e *laneEntry) {
+func (l *KeyLocks) leave(e *laneEntry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 

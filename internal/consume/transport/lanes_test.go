@@ -18,7 +18,7 @@ func TestB15_OnlyTheOldestMessageOfAKeyHasItsTurn(t *testing.T) {
 	}
 
 	var (
-		lanes   Lanes
+		lanes   KeyLocks
 		entries []entry
 	)
 

@@ -17,7 +17,7 @@ func TestB15_UnknownKeyIsInEveryLane(t *testing.T) {
 	}
 
 	var (
-		lanes   Lanes
+		lanes   KeyLocks
 		entries []entry
 	)
 

@@ -62,7 +62,7 @@ func (p *parallelSubscriber) Subscribe(ctx context.Context, topic string) (<-cha
 	// On some brokers, such as Google Cloud Pub/Sub, several subscriptions disturb each other, so those get only one.
 	const attemptsUnknown = 0
 	traits := Inspect(topic, attemptsUnknown, p.Subscriber)
-	if traits.OneSubscription {
+	if traits.NeedsSingleSubscription {
 		return p.Subscriber.Subscribe(ctx, topic)
 	}
 

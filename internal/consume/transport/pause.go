@@ -8,16 +8,16 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// PauseHold is the longest time for which a paused message stays unacked. A prefetched message can
+// PauseHoldLimit is the longest time for which a paused message stays unacked. A prefetched message can
 // wait as long again for its turn, and the sum must stay below RabbitMQ's timeout of 30 minutes.
-const PauseHold = 10 * time.Minute
+const PauseHoldLimit = 10 * time.Minute
 
 // Suspension tells a subscription when to stop consuming, so that the backlog of a paused consumer
 // stays in the broker.
 type Suspension struct {
-	// Safe is set if the broker keeps the backlog while nothing consumes it. Otherwise the messages could expire or be
+	// RetainsBacklog is set if the broker keeps the backlog while nothing consumes it. Otherwise the messages could expire or be
 	// dropped there, so the subscription is never suspended.
-	Safe bool
+	RetainsBacklog bool
 	// Requeue nacks a message so that the broker redelivers it instead of dead-lettering it. The pause stages call it
 	// for a message that they can hold no longer.
 	Requeue func(*message.Message)
@@ -43,15 +43,15 @@ func SuspensionIn(ctx context.Context) *Suspension {
 	return s
 }
 
-// While makes Active report true until paused returns false, provided that s is Safe. It does not block, and replaces
+// SuspendWhile makes Active report true until paused returns false, provided that s is Safe. It does not block, and replaces
 // the function of an earlier call. middleware.Chain calls it when it finds a paused message, because it has no router
 // that could report the pause.
-func (s *Suspension) While(paused func() bool) { s.chainPaused.Store(&paused) }
+func (s *Suspension) SuspendWhile(paused func() bool) { s.chainPaused.Store(&paused) }
 
 // Active reports whether the subscription should stop consuming. It also forgets the function from While once that
 // function returns false.
 func (s *Suspension) Active() bool {
-	if !s.Safe {
+	if !s.RetainsBacklog {
 		return false
 	}
 
@@ -67,7 +67,9 @@ func (s *Suspension) Active() bool {
 
 // KeepsBacklog reports whether the subscriber reads a log, which has no delivery limit and keeps unacked messages in
 // order. The messages of a paused consumer can then wait in the broker instead of being stored in the inbox.
-func (t *Traits) KeepsBacklog() bool { return t.Partitioned || t.Records || t.Serial }
+func (t *Traits) KeepsBacklog() bool {
+	return t.Partitioned || t.OrdersRecordsByKey || t.DeliversSerially
+}
 
 // NackMayDiscard reports whether a subscriber with this name has a setting with which a nack removes the message from
 // its queue. That setting is Consume.NoRequeueOnNack of watermill-amqp. middleware.Chain knows only the subscriber's

@@ -33,8 +33,8 @@ func (t *Traits) applyPrivateSettings(subscriber message.Subscriber, depth int, 
 		}
 	} else if err != nil {
 		// The deadline is unreadable, so hold a delivery for no longer than the shortest of the default limits.
-		t.HoldLimit = min(cmp.Or(t.HoldLimit, ShortHold), TransactionHold)
-		t.addWarnings(Unreadable(err,
+		t.HoldLimit = min(cmp.Or(t.HoldLimit, ShortHoldLimit), TransactionHoldLimit)
+		t.addWarnings(UnreadableWarning(err,
 			"The router assumes a short ack deadline, unless SubscriberConfig.Transport.AckDeadline is set."))
 	} else {
 		s.ackDeadline.value = deadline
@@ -56,7 +56,7 @@ func (t *Traits) applyAMQPSettings(subscriber message.Subscriber, depth int, s *
 	// An error is ignored, because these two traits only select advisories.
 	if transient, competing, err := introspect.AMQPQueue(subscriber); err == nil {
 		t.TransientQueue = transient
-		t.Competes = competing
+		t.HasCompetingConsumers = competing
 	}
 
 	// With NoRequeueOnNack, the broker discards a nacked message unless the queue has a dead-letter exchange. A policy
@@ -85,7 +85,7 @@ func (t *Traits) applyAMQPSettings(subscriber message.Subscriber, depth int, s *
 
 	current, err := introspect.AMQPConnection(subscriber)
 	if err != nil {
-		t.addWarnings(Unreadable(err,
+		t.addWarnings(UnreadableWarning(err,
 			"At shutdown, the router cannot requeue a message that it can neither store nor handle."))
 		return
 	}
@@ -103,7 +103,7 @@ func (t *Traits) applySQLSettings(subscriber message.Subscriber) {
 	if err != nil {
 		// Assume the strictest level, so that a replayed message is not less isolated than its first delivery.
 		isolation = sql.LevelSerializable
-		t.addWarnings(Unreadable(err,
+		t.addWarnings(UnreadableWarning(err,
 			"A handler with a Joiner runs replayed messages at Serializable, unless SubscriberConfig.Isolation is set."))
 	}
 	t.Isolation = isolation
@@ -125,10 +125,10 @@ func (t *Traits) addWarnings(lines ...logline.Risk) {
 	}
 }
 
-// Split returns the subscriber and the transform inside a message.MessageTransformSubscriberDecorator. A result is nil
+// UnwrapTransformDecorator returns the subscriber and the transform inside a message.MessageTransformSubscriberDecorator. A result is nil
 // if it cannot be read. Watermill's router wraps each handler's subscriber in such a decorator. Package router takes it
 // apart, to inspect the subscriber inside and to save the decorator's goroutine.
-func Split(decorated message.Subscriber) (inner message.Subscriber, transform func(*message.Message)) {
+func UnwrapTransformDecorator(decorated message.Subscriber) (inner message.Subscriber, transform func(*message.Message)) {
 	inner, _ = introspect.Wrapped[message.Subscriber](decorated)
 	transform, _ = introspect.Wrapped[func(*message.Message)](decorated)
 	return inner, transform

@@ -66,9 +66,9 @@ func TestA16_WrappedSubscriberHasNoPlainContexts(t *testing.T) {
 	require.NoError(t, err)
 
 	for _, s := range []message.Subscriber{ours, theirs} {
-		assert.True(t, transport.Inspect("orders", 1, s).PlainContext)
-		assert.False(t, transport.Inspect("orders", 1, struct{ message.Subscriber }{s}).PlainContext)
+		assert.True(t, transport.Inspect("orders", 1, s).LacksForeignContextValues)
+		assert.False(t, transport.Inspect("orders", 1, struct{ message.Subscriber }{s}).LacksForeignContextValues)
 	}
 
-	assert.False(t, transport.Inspect("orders", 1, transport.Named("amqp.Subscriber")).PlainContext)
+	assert.False(t, transport.Inspect("orders", 1, transport.NamedSubscriber("amqp.Subscriber")).LacksForeignContextValues)
 }

@@ -34,17 +34,17 @@ func StableMetadata(metadata message.Metadata) message.Metadata {
 	return stable
 }
 
-// Resends detects a nacked message that is sent again without a new ack deadline, as watermill-sql does. Such a
+// ResendDetector detects a nacked message that is sent again without a new ack deadline, as watermill-sql does. Such a
 // delivery has less than the whole deadline, so missing it must not count as the handler's failure. Resends is not safe
 // for concurrent use.
-type Resends struct {
+type ResendDetector struct {
 	lastUUID     string
 	lastDeadline time.Time
 }
 
-// SharesDeadline reports whether msg has the UUID and the deadline of the subscription's previous message. It also
+// RecordAndCompareDeadline reports whether msg has the UUID and the deadline of the subscription's previous message. It also
 // records msg as the previous message for the next call.
-func (r *Resends) SharesDeadline(msg *message.Message) bool {
+func (r *ResendDetector) RecordAndCompareDeadline(msg *message.Message) bool {
 	deadline, limited := msg.Context().Deadline()
 	same := limited && msg.UUID == r.lastUUID && deadline.Equal(r.lastDeadline)
 

@@ -3,23 +3,23 @@ package transport
 import "context"
 
 // Rescue lets a subscriber move messages into the inbox before the broker's delivery limit drops
-// them. The subscriber delivers such a message with delivery.Receipt.Rescue, and the router
+// them. The subscriber delivers such a message with delivery.BrokerInfo.NearDeliveryLimit, and the router
 // stores and acks it without running the handler.
 type Rescue struct {
 	// Planned predicts the result of Possible from the handler's settings. Unlike Possible, it is available during
 	// Subscribe, where the subscriber decides whether the delivery limit must fail a Strict startup.
 	Planned bool
-	// Possible reports whether the handler has an inbox that can store messages near the delivery
+	// CanStore reports whether the handler has an inbox that can store messages near the delivery
 	// limit. It blocks until the router has set the handler up, so it must not be called during
 	// Subscribe.
-	Possible func(context.Context) bool
-	// Done tells the router that the subscriber has finished its startup search for messages near
+	CanStore func(context.Context) bool
+	// EndScan tells the router that the subscriber has finished its startup search for messages near
 	// the delivery limit. The router delays the handlers until then, for at most 30 seconds,
 	// because a handler could crash the process before those messages are stored. Done can be
 	// called more than once.
 	//
 	// A graceful shutdown in that time also waits, for up to half of router.Config.CloseTimeout.
-	Done func()
+	EndScan func()
 }
 
 // OfferRescue tells the router that the subscriber will search its queue for messages near the

@@ -32,9 +32,9 @@ type Traits struct {
 
 	// OrderingReason says where Ordering comes from, in words for the application's developer.
 	OrderingReason string
-	// NameOnly is set if the subscriber was recognized only by a name, such as the result of a wrapper's String method.
+	// KnownOnlyByName is set if the subscriber was recognized only by a name, such as the result of a wrapper's String method.
 	// Its private settings cannot be read then.
-	NameOnly bool
+	KnownOnlyByName bool
 	// WrapsUnordered is set if a wrapper contains an unordered subscriber, and only a stated ordering or a name shows
 	// that the subscriber is unordered. Ordering is then Unknown, because the wrapper may add an order.
 	WrapsUnordered bool
@@ -53,16 +53,16 @@ type Traits struct {
 	CancelsAfter time.Duration
 	// Partitioned is set if the subscriber has one message in flight per partition.
 	Partitioned bool
-	// Records is set if the subscriber reads a partitioned log and orders by key; see [OfferRecordOrder].
-	Records bool
-	// Described is set if the subscriber embeds [Described], so that it states all its properties itself.
-	Described bool
-	// Grouped is set if the broker keeps the order of each message group across concurrent deliveries.
-	Grouped bool
-	// OneSubscription is set if several subscriptions to a topic disturb each other, so that [Parallel] opens only one.
-	OneSubscription bool
-	// Flat is set if a topic is known to be a single sequence, without partitions or message groups.
-	Flat bool
+	// OrdersRecordsByKey is set if the subscriber reads a partitioned log and orders by key; see [OfferRecordOrder].
+	OrdersRecordsByKey bool
+	// StatesOwnProperties is set if the subscriber embeds [Described], so that it states all its properties itself.
+	StatesOwnProperties bool
+	// OrdersMessageGroups is set if the broker keeps the order of each message group across concurrent deliveries.
+	OrdersMessageGroups bool
+	// NeedsSingleSubscription is set if several subscriptions to a topic disturb each other, so that [Parallel] opens only one.
+	NeedsSingleSubscription bool
+	// IsSingleSequence is set if a topic is known to be a single sequence, without partitions or message groups.
+	IsSingleSequence bool
 	// InFlight is the number of concurrent deliveries, or 0 if that is unknown.
 	InFlight int
 	// DeclaresInFlight is set if the InFlight value is stated, and not inferred.
@@ -72,31 +72,31 @@ type Traits struct {
 	WrapsInFlight bool
 	// Concurrent is set if the subscriber is known to deliver several messages at a time.
 	Concurrent bool
-	// Serial is set if only one subscription to a topic delivers at a time, as with watermill-sql.
+	// DeliversSerially is set if only one subscription to a topic delivers at a time, as with watermill-sql.
 	// Subscribing several times then adds no concurrency.
-	Serial bool
+	DeliversSerially bool
 	// WrapsSQL is set for an application's wrapper around a watermill-sql subscriber. MayWrapSQL is set
 	// for an unrecognized subscriber, whose messages must show whether it is such a wrapper.
 	WrapsSQL, MayWrapSQL bool
 	// Isolation is the level of a watermill-sql subscriber's transactions, or LevelDefault if it is unknown.
 	Isolation sql.IsolationLevel
-	// PlainContext is set for an unwrapped subscriber of this library or of watermill-amqp. Neither watermill-sql nor
+	// LacksForeignContextValues is set for an unwrapped subscriber of this library or of watermill-amqp. Neither watermill-sql nor
 	// watermill-kafka has created its contexts, so the router need not search them in each delivery.
-	PlainContext bool
+	LacksForeignContextValues bool
 	// InProcess is set for an unwrapped Watermill GoChannel, which cannot redeliver after a crash.
 	InProcess bool
-	// Inbox is set if the subscriber delivers the stored messages of an inbox.
-	Inbox bool
+	// ReadsInbox is set if the subscriber delivers the stored messages of an inbox.
+	ReadsInbox bool
 	// DeadLetters is set if the subscriber is configured so that the broker dead-letters failed
 	// messages. WrapsDeadLetters is set instead if such a subscriber was found inside an
 	// application's wrapper. The wrapper might not use that subscriber, so the router does not rely
 	// on the broker's dead-lettering in that case.
 	DeadLetters, WrapsDeadLetters bool
-	// Discards is set if a nack may lose the message.
-	Discards bool
-	// TrustEmpty is set if empty messages from the subscriber are known to be real. It is false for
+	// NackMayLoseMessage is set if a nack may lose the message.
+	NackMayLoseMessage bool
+	// EmptyMessagesAreReal is set if empty messages from the subscriber are known to be real. It is false for
 	// watermill-amqp, which emits spurious ones while its channel closes. See [EmptyCounter].
-	TrustEmpty bool
+	EmptyMessagesAreReal bool
 	// Redelivered reports whether the broker has delivered the message before.
 	Redelivered func(*message.Message) bool
 	// Requeue nacks a message so that the broker redelivers it instead of dead-lettering it. It is
@@ -111,9 +111,9 @@ type Traits struct {
 	AwaitReconnect func(timeout time.Duration)
 	// TransientQueue is set if a watermill-amqp subscriber declares a queue that is not durable.
 	TransientQueue bool
-	// Competes is set if the queue of a watermill-amqp subscriber has no single active consumer, so that several
+	// HasCompetingConsumers is set if the queue of a watermill-amqp subscriber has no single active consumer, so that several
 	// subscriptions can receive its messages concurrently.
-	Competes bool
+	HasCompetingConsumers bool
 	// Warnings are the log lines about the subscriber's settings.
 	Warnings []logline.Risk
 	// Err reports invalid stated properties.
@@ -123,7 +123,7 @@ type Traits struct {
 // Partition returns the Kafka partition of the message whose context is ctx. It skips the search of ctx if the
 // subscriber is known not to put a partition there.
 func (t *Traits) Partition(ctx context.Context) (partition int32, found bool) {
-	if t.PlainContext {
+	if t.LacksForeignContextValues {
 		return 0, false
 	}
 	return introspect.Partition(ctx)
@@ -149,7 +149,9 @@ func (t *Traits) TimeLimit(ctx context.Context) time.Duration {
 }
 
 // NackRemoves reports whether a plain nack can remove a message from its queue.
-func (t *Traits) NackRemoves() bool { return t.DeadLetters || t.WrapsDeadLetters || t.Discards }
+func (t *Traits) NackRemoves() bool {
+	return t.DeadLetters || t.WrapsDeadLetters || t.NackMayLoseMessage
+}
 
 // CannotRequeue reports whether every nack can remove a message from its queue: a plain nack can, and the subscriber
 // has no Requeue function as an alternative.
@@ -167,27 +169,27 @@ const (
 
 const (
 	longHoldLimit = 15 * time.Minute // RabbitMQ closes the channel if a delivery is unacked for 30 minutes
-	// ShortHold is a safe time to keep a delivery unacked. It is well below the default ack
+	// ShortHoldLimit is a safe time to keep a delivery unacked. It is well below the default ack
 	// deadline of NATS, SQS and Redis Streams, and below Kafka's rebalance timeout.
-	ShortHold = 10 * time.Second
-	// TransactionHold is how long the router may keep a delivery unacked during a backoff if the
+	ShortHoldLimit = 10 * time.Second
+	// TransactionHoldLimit is how long the router may keep a delivery unacked during a backoff if the
 	// subscriber keeps a database transaction open until the ack, as watermill-sql does.
-	TransactionHold = 5 * time.Second
+	TransactionHoldLimit = 5 * time.Second
 )
 
 // knownTraits holds the traits of Watermill's subscribers and of the inbox subscriber, by [introspect.TransportName].
 // A subscriber counts as Unordered if later messages can overtake a nacked message.
 var knownTraits = map[string]Traits{
-	"kafka.Subscriber":       {Ordering: Ordered, HoldLimit: longHoldLimit, Partitioned: true, Grouped: true},
-	sqlName:                  {Ordering: Ordered, HoldLimit: TransactionHold, InFlight: 1, Serial: true, Flat: true},
-	amqpName:                 {Ordering: Unordered, HoldLimit: longHoldLimit, InFlight: 1, Flat: true},
-	"googlecloud.Subscriber": {Ordering: Unordered, MayOrder: true, Grouped: true, OneSubscription: true},
-	"redisstream.Subscriber": {Ordering: Unordered, InFlight: 1, Flat: true},
-	"nats.Subscriber":        {Ordering: Unordered, CancelsAtDeadline: true, Flat: true},
-	"jetstream.Subscriber":   {Ordering: Unordered, CancelsAtDeadline: true, Flat: true},
+	"kafka.Subscriber":       {Ordering: Ordered, HoldLimit: longHoldLimit, Partitioned: true, OrdersMessageGroups: true},
+	sqlName:                  {Ordering: Ordered, HoldLimit: TransactionHoldLimit, InFlight: 1, DeliversSerially: true, IsSingleSequence: true},
+	amqpName:                 {Ordering: Unordered, HoldLimit: longHoldLimit, InFlight: 1, IsSingleSequence: true},
+	"googlecloud.Subscriber": {Ordering: Unordered, MayOrder: true, OrdersMessageGroups: true, NeedsSingleSubscription: true},
+	"redisstream.Subscriber": {Ordering: Unordered, InFlight: 1, IsSingleSequence: true},
+	"nats.Subscriber":        {Ordering: Unordered, CancelsAtDeadline: true, IsSingleSequence: true},
+	"jetstream.Subscriber":   {Ordering: Unordered, CancelsAtDeadline: true, IsSingleSequence: true},
 	"http.Subscriber":        {Ordering: Unordered},
 	sqsName:                  {Ordering: Unordered, InFlight: 1},
 	snsName:                  {Ordering: Unordered, InFlight: 1},
 	goChannelName:            {Ordering: Unordered},
-	inboxName:                {Ordering: Unordered, Inbox: true},
+	inboxName:                {Ordering: Unordered, ReadsInbox: true},
 }

@@ -42,7 +42,7 @@ func (closure) Close() error                                                    
 
 // A22: Inspect finds a subscriber inside a wrapper, unless that is ambiguous or unsafe.
 func TestA22_InspectLooksThroughWrappers(t *testing.T) {
-	kafka := transport.Named("kafka.Subscriber")
+	kafka := transport.NamedSubscriber("kafka.Subscriber")
 	decorated, err := message.MessageTransformSubscriberDecorator(func(*message.Message) {})(kafka)
 	require.NoError(t, err)
 	cycle := &privateField{}
@@ -77,5 +77,5 @@ func TestA22_InspectLooksThroughWrappers(t *testing.T) {
 
 // D6: the name for the log does not come from an unknown String method, which can contain an address with a password.
 func TestD6_InspectNamesTheType(t *testing.T) {
-	assert.Equal(t, "transport.named", transport.Inspect("orders", 5, transport.Named("amqp://user:secret@host")).Name)
+	assert.Equal(t, "transport.named", transport.Inspect("orders", 5, transport.NamedSubscriber("amqp://user:secret@host")).Name)
 }

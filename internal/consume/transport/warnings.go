@@ -40,14 +40,14 @@ func unsafeSettings(component any) (warnings []logline.Risk) {
 	}
 
 	for _, err := range errs {
-		warnings = append(warnings, Unreadable(err, "This setting may be unsafe; compare it with docs/transports.md."))
+		warnings = append(warnings, UnreadableWarning(err, "This setting may be unsafe; compare it with docs/transports.md."))
 	}
 
 	return warnings
 }
 
-// Unreadable returns the warning about an error from package introspect, with its consequence.
-func Unreadable(err error, consequence string) logline.Risk {
+// UnreadableWarning returns the warning about an error from package introspect, with its consequence.
+func UnreadableWarning(err error, consequence string) logline.Risk {
 	line := logline.Unreadable
 	line.Detail = err.Error() + ". " + consequence
 	return line

@@ -19,12 +19,12 @@ func (w Wrapper) String() string { return telemetry.Component(w.Subscriber) }
 // transparent marks the wrappers that [unwrapLayers] omits.
 func (Wrapper) transparent() {}
 
-// Named returns a placeholder for a subscriber of which only the name is known. [Inspect] trusts that name. Only the
+// NamedSubscriber returns a placeholder for a subscriber of which only the name is known. [Inspect] trusts that name. Only the
 // String method can be called. middleware.Chain uses it, because it sees only the subscriber's name in a message's
 // context.
-func Named(name string) message.Subscriber { return namedSubscriber{name: name} }
+func NamedSubscriber(name string) message.Subscriber { return namedSubscriber{name: name} }
 
-// namedSubscriber is the result of [Named]. Its Subscriber is nil.
+// namedSubscriber is the result of [NamedSubscriber]. Its Subscriber is nil.
 type namedSubscriber struct {
 	message.Subscriber
 	name string
@@ -32,11 +32,11 @@ type namedSubscriber struct {
 
 func (n namedSubscriber) String() string { return n.name }
 
-// Hidden is like [Named], but [Inspect] treats the result as a wrapper that forwards the name. The router uses it if it
+// HiddenSubscriber is like [NamedSubscriber], but [Inspect] treats the result as a wrapper that forwards the name. The router uses it if it
 // learns of a handler only from a message, whose context could name a wrapper as well as the subscriber itself.
-func Hidden(name string) message.Subscriber { return hiddenSubscriber{name: name} }
+func HiddenSubscriber(name string) message.Subscriber { return hiddenSubscriber{name: name} }
 
-// hiddenSubscriber is the result of [Hidden]. It has a separate type, so that [knownTraitsKey] does not trust its name.
+// hiddenSubscriber is the result of [HiddenSubscriber]. It has a separate type, so that [knownTraitsKey] does not trust its name.
 type hiddenSubscriber namedSubscriber
 
 func (h hiddenSubscriber) String() string { return h.name }

@@ -16,7 +16,7 @@ import (
 )
 
 // This file counts events in memory, for the activity that the console shows. Each unit of work has one recorder,
-// which [Start] creates and which later writes the counts to the database.
+// which [StartRecording] creates and which later writes the counts to the database.
 
 // Kind is an index into [Counts].
 type Kind int
@@ -48,7 +48,7 @@ func (c Counts) Plus(other Counts) Counts {
 const maxNames = 2000
 
 // Count counts n events of the consumer name, or of the outbox if name is empty, and schedules a write of the
-// counts. It runs for every message, so it does not wait for the database. It does nothing unless [Start] has been
+// counts. It runs for every message, so it does not wait for the database. It does nothing unless [StartRecording] has been
 // called for the unit of work, which may be nil.
 func Count(work *uow.UnitOfWork, name string, kind Kind, n int64) {
 	found, ok := recorders.Load(work)

@@ -88,7 +88,7 @@ func (r Reporter) writeHeartbeats(ctx context.Context, lag *atomic.Int64) {
 
 	w := heartbeatWriter{
 		reporter:  r,
-		table:     NewRouters(r.Work),
+		table:     NewHeartbeatTable(r.Work),
 		heartbeat: Heartbeat{Name: r.Name, Version: libraryVersion()},
 	}
 	w.heartbeat.Host, _ = os.Hostname() // the host is only displayed
@@ -107,7 +107,7 @@ func (r Reporter) writeHeartbeats(ctx context.Context, lag *atomic.Int64) {
 // heartbeatWriter holds what one [Reporter] remembers from one write to the next.
 type heartbeatWriter struct {
 	reporter      Reporter
-	table         *Routers
+	table         *HeartbeatTable
 	heartbeat     Heartbeat // without a report; an empty ID makes chooseRow start a new row
 	savedReport   *Report   // the stored report of heartbeat.ID; nil if the next write must include the report
 	lastSuccessAt time.Time // when the last successful write began
@@ -130,7 +130,7 @@ func (w *heartbeatWriter) chooseRow() {
 func (w *heartbeatWriter) write(ctx context.Context, prune bool) (delay time.Duration) {
 	// After a long gap, the heartbeat may expire before this write ends. Another router may then delete the
 	// heartbeat together with its report, so this write includes the report even if it is unchanged.
-	if time.Since(w.lastSuccessAt) > Expiry-writeInterval {
+	if time.Since(w.lastSuccessAt) > HeartbeatExpiry-writeInterval {
 		w.savedReport = nil
 	}
 

@@ -28,7 +28,7 @@ func TestE11_HeartbeatIsWrittenOncePerPeriod(t *testing.T) {
 			PurgeLag:  func(context.Context) (time.Duration, error) { return time.Hour, nil },
 		}.Start()()
 		read := func() []Heartbeat {
-			all, err := NewRouters(uow.New(f.Beginner, dialect.SQLite)).Read(t.Context())
+			all, err := NewHeartbeatTable(uow.New(f.Beginner, dialect.SQLite)).Read(t.Context())
 			require.NoError(t, err)
 			return all
 		}
@@ -98,7 +98,7 @@ func TestE11_BusyRouterStaysLive(t *testing.T) {
 
 				wait(handler)
 				require.NoError(t, conn.Close())
-				require.Less(t, time.Since(seen), Expiry, handler)
+				require.Less(t, time.Since(seen), HeartbeatExpiry, handler)
 			}
 		})
 	}
@@ -111,7 +111,7 @@ func TestE11_UnchangedReportIsWrittenOnce(t *testing.T) {
 		require.NoError(t, migrate.BackTo(t.Context(), f.db, dialect.SQLite, 7))
 		defer StartStandalone(f.work, watermill.NopLogger{})()
 		read := func() []Heartbeat {
-			all, err := NewRouters(uow.New(f.Beginner, dialect.SQLite)).ReadWithReports(t.Context())
+			all, err := NewHeartbeatTable(uow.New(f.Beginner, dialect.SQLite)).ReadWithReports(t.Context())
 			require.NoError(t, err)
 			return all
 		}

@@ -38,13 +38,13 @@ type History struct {
 	box              optional.Box
 	attempts, counts *optional.Feature         // the tables of errors and of message counts
 	purgeSQL         *sqlrun.Runner            // runs deleteAttempts and deleteCounts
-	pace             *purge.Pace               // spaces the chunks of a purge, where the database needs that
+	pace             *purge.Pacer              // spaces the chunks of a purge, where the database needs that
 	failedAt         atomic.Pointer[time.Time] // when a write last failed; see recordBackoff
 
-	// beforeRecord is the statement that precedes a write, or [sqlrun.Skip]. On PostgreSQL, it fails
+	// beforeRecord is the statement that precedes a write, or [sqlrun.NoStatement]. On PostgreSQL, it fails
 	// immediately if the table is locked, so that the caller's transaction does not wait.
 	beforeRecord string
-	// These statements of purge.sql each delete one chunk of expired errors or counts. They are [sqlrun.Skip] if the
+	// These statements of purge.sql each delete one chunk of expired errors or counts. They are [sqlrun.NoStatement] if the
 	// dialect lacks them.
 	deleteAttempts, deleteCounts string
 }
@@ -59,10 +59,10 @@ func NewHistory(work *uow.UnitOfWork, box optional.Box) *History {
 		attempts:       attempts,
 		counts:         optional.New(work, countsFile),
 		purgeSQL:       purgeSQL,
-		pace:           purge.NewPace(work),
-		beforeRecord:   attempts.Choose("before_record"),
-		deleteAttempts: purgeSQL.Choose("delete_attempts"),
-		deleteCounts:   purgeSQL.Choose("delete_counts"),
+		pace:           purge.NewPacer(work),
+		beforeRecord:   attempts.FirstAvailable("before_record"),
+		deleteAttempts: purgeSQL.FirstAvailable("delete_attempts"),
+		deleteCounts:   purgeSQL.FirstAvailable("delete_counts"),
 	}
 }
 
@@ -217,7 +217,7 @@ func (h *History) Purge(ctx context.Context, errorRetention time.Duration, chunk
 	// which its last argument selects. Hour.Minutes (1) selects the first, and Day.Minutes (60) the second.
 	// The fallback for dialects without purge.sql takes no length, so it runs
 	// only once.
-	if h.deleteCounts != sqlrun.Skip {
+	if h.deleteCounts != sqlrun.NoStatement {
 		errs = append(errs, h.purgeTable(ctx, h.counts, countsRetention, chunk, h.deleteCounts, Day.Minutes))
 	}
 
@@ -225,7 +225,7 @@ func (h *History) Purge(ctx context.Context, errorRetention time.Duration, chunk
 }
 
 // purgeTable deletes the rows of feature that are older than age, until a chunk has fewer than limit rows. It
-// runs statement, from purge.sql, with the box and args. If statement is [sqlrun.Skip], it runs the
+// runs statement, from purge.sql, with the box and args. If statement is [sqlrun.NoStatement], it runs the
 // feature's statement "purge" instead.
 func (h *History) purgeTable(
 	ctx context.Context,
@@ -235,13 +235,13 @@ func (h *History) purgeTable(
 	statement string,
 	args ...any,
 ) (err error) {
-	c := &purge.Chunk{Age: age, Limit: limit}
+	c := &purge.Chunk{Retention: age, Limit: limit}
 
 	// chunk leaves its error in err, because the pace passes on only whether another chunk follows.
 	chunk := func() (more bool) {
 		var deleted int64
 		err = feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
-			if statement != sqlrun.Skip {
+			if statement != sqlrun.NoStatement {
 				deleted, err = c.Delete(ctx, h.purgeSQL, statement, append([]any{string(h.box)}, args...)...)
 			} else {
 				deleted, err = tx.Exec(ctx, "purge", string(h.box), age.Microseconds(), limit)

@@ -28,9 +28,9 @@ const (
 	// as its context is canceled.
 	firstOverrunDelay = time.Second
 
-	// OverrunsRead is the most overruns that Read returns; it keeps those that have run longest. The statement applies
+	// MaxOverrunsRead is the most overruns that Read returns; it keeps those that have run longest. The statement applies
 	// one limit to heartbeats and overruns, so this equals the limit for heartbeats.
-	OverrunsRead = maxHeartbeatsRead
+	MaxOverrunsRead = maxHeartbeatsRead
 )
 
 // An Overrun is a delivery of a stored message that is still running after HandleTimeout.
@@ -52,10 +52,10 @@ func NewOverruns(work *uow.UnitOfWork) *Overruns {
 	return &Overruns{feature: optional.New(work, "overruns.sql")}
 }
 
-// Report stores o and renews its row every writeInterval, with the current running time. It blocks until ctx is
+// ReportUntilCanceled stores o and renews its row every writeInterval, with the current running time. It blocks until ctx is
 // canceled, and then deletes the row. After a crash, the row expires like a heartbeat. The first write also deletes
 // some of the expired rows that crashed processes have left.
-func (t *Overruns) Report(ctx context.Context, o Overrun, logger watermill.LoggerAdapter) {
+func (t *Overruns) ReportUntilCanceled(ctx context.Context, o Overrun, logger watermill.LoggerAdapter) {
 	id := rand.Text() // identifies this delivery, because a message can run in several processes
 	began := time.Now().Add(-o.Running)
 
@@ -105,7 +105,7 @@ func (t *Overruns) Write(ctx context.Context, id string, o Overrun, prune bool) 
 			return nil
 		}
 
-		args := []any{Expiry.Microseconds(), pruneChunk}
+		args := []any{HeartbeatExpiry.Microseconds(), pruneChunk}
 		expiredIDs, err := sqlrun.All(ctx, tx.Runner, "lock_expired", args, sqlrun.Column[string])
 		if err != nil {
 			return err
@@ -142,7 +142,7 @@ func (t *Overruns) Read(ctx context.Context) (heartbeats []Heartbeat, overruns [
 		return r, err
 	}
 
-	rows, err := optional.Peek(ctx, t.feature, "read", []any{OverrunsRead, Expiry.Microseconds()}, scanRow)
+	rows, err := optional.QuerySmallTable(ctx, t.feature, "read", []any{MaxOverrunsRead, HeartbeatExpiry.Microseconds()}, scanRow)
 	if err != nil {
 		return nil, nil, err
 	}

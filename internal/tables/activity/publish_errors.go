@@ -53,23 +53,23 @@ func (p *PublishErrors) Record(ctx context.Context, errs []PublishError) error {
 	})
 }
 
-// Forget deletes the obsolete errors among those of the given rows. A missing table is not an error.
+// DeleteObsoleteOf deletes the obsolete errors among those of the given rows. A missing table is not an error.
 //
 // An erasure calls it for the rows that it has erased, because an error's text can contain their data.
-func (p *PublishErrors) Forget(ctx context.Context, seqs []int64) error {
+func (p *PublishErrors) DeleteObsoleteOf(ctx context.Context, seqs []int64) error {
 	if len(seqs) == 0 {
 		return nil
 	}
 	return optional.IgnoreUnsupported(p.exec(ctx, "purge", seqs))
 }
 
-// ForgetObsolete deletes all obsolete errors. Unlike Purge, it reads the whole table, and uses the transaction of ctx.
+// DeleteAllObsolete deletes all obsolete errors. Unlike Purge, it reads the whole table, and uses the transaction of ctx.
 // A missing table is not an error.
 //
 // An erasure needs it in addition to Forget. When an outbox row is discarded or requeued, its error stays under the old
 // row number. A later erasure of that message does not find that number, although the error's text can contain the
 // message's data.
-func (p *PublishErrors) ForgetObsolete(ctx context.Context) error {
+func (p *PublishErrors) DeleteAllObsolete(ctx context.Context) error {
 	const page = 1000
 
 	var after int64
@@ -93,7 +93,7 @@ func (p *PublishErrors) ForgetObsolete(ctx context.Context) error {
 			return optional.IgnoreUnsupported(err)
 		}
 
-		if err := p.Forget(ctx, obsolete); err != nil {
+		if err := p.DeleteObsoleteOf(ctx, obsolete); err != nil {
 			return optional.IgnoreUnsupported(err)
 		}
 
@@ -139,7 +139,7 @@ func (p *PublishErrors) AddTo(
 		return f, err
 	}
 
-	failures, err := optional.Peek(ctx, p.feature, "read", []any{limit}, scanFailure)
+	failures, err := optional.QuerySmallTable(ctx, p.feature, "read", []any{limit}, scanFailure)
 	if err != nil {
 		return found, optional.IgnoreUnsupported(err)
 	}

@@ -39,9 +39,9 @@ var (
 // A recorder writes the counts of one unit of work. It has no goroutine between writes.
 type recorder struct {
 	work            *uow.UnitOfWork
-	table           *Table
+	table           *CountsTable
 	tallies         tallies         // the counts since the last flush, by consumer name
-	timeouts        timeouts        // the timeouts that [TimedOut] records; the heartbeats report them
+	timeouts        timeouts        // the timeouts that [RecordTimeout] records; the heartbeats report them
 	isScheduled     atomic.Bool     // a write is scheduled and has not started
 	scheduledWrites sync.WaitGroup  // counts the calls of runScheduledWrite that are scheduled or running
 	ctx             context.Context // canceled by the last stop
@@ -64,12 +64,12 @@ type countsSnapshot struct {
 	at     time.Time
 }
 
-// Start makes [Count] and [TimedOut] take effect for the given unit of work, until stop is called. Calls for the
+// StartRecording makes [Count] and [RecordTimeout] take effect for the given unit of work, until stop is called. Calls for the
 // same unit of work share one recorder. logger may be nil. The first logger that is not nil receives the warning
 // about a failed write.
 //
 // stop writes the remaining counts. It returns within about a second, even if the database hangs.
-func Start(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
+func StartRecording(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
 	if sqlrun.New(work, countsFile).Empty() { // an invalid unit of work, a memory store or a custom dialect
 		return func() {}
 	}
@@ -82,7 +82,7 @@ func Start(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
 	if r == nil {
 		r = &recorder{
 			work:           work,
-			table:          NewTable(work),
+			table:          NewCountsTable(work),
 			writeSemaphore: make(chan struct{}, 1),
 			unsaved:        map[string]countsSnapshot{},
 		}
@@ -98,12 +98,12 @@ func Start(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
 	return sync.OnceFunc(r.stop)
 }
 
-// Accompany calls [Start], and replaces *stop with a function that calls the original and then ends the recording.
+// StartAndChainStop calls [StartRecording], and replaces *stop with a function that calls the original and then ends the recording.
 // The stores' Observe methods defer it with the address of their result, so that one stop function ends both their
 // gauges and the recording.
-func Accompany(work *uow.UnitOfWork, stop *func()) {
+func StartAndChainStop(work *uow.UnitOfWork, stop *func()) {
 	stopOther := *stop
-	stopRecording := Start(work, nil)
+	stopRecording := StartRecording(work, nil)
 
 	*stop = func() {
 		stopOther()
@@ -200,7 +200,7 @@ func (r *recorder) flush(timeout time.Duration) error {
 	return nil
 }
 
-// stop ends one call of [Start], and writes the remaining counts. The last call also unregisters the recorder, so that
+// stop ends one call of [StartRecording], and writes the remaining counts. The last call also unregisters the recorder, so that
 // Count ignores its unit of work, and cancels any scheduled or running write.
 func (r *recorder) stop() {
 	lifecycleMu.Lock()

@@ -57,7 +57,7 @@ func (f *faulty) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error
 }
 
 func (f *faulty) total(t *testing.T, name string) (total Counts) {
-	all, err := NewTable(uow.New(f.Beginner, dialect.SQLite)).Read(t.Context(), optional.Inbox, Hour)
+	all, err := NewCountsTable(uow.New(f.Beginner, dialect.SQLite)).Read(t.Context(), optional.Inbox, Hour)
 	require.NoError(t, err)
 	for _, counts := range all[name].Periods {
 		total = total.Plus(counts)
@@ -74,7 +74,7 @@ func TestE10_CountsAreWrittenOncePerPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFaulty(t)
 		logger := watermill.NewCaptureLogger()
-		stop := Start(f.work, logger)
+		stop := StartRecording(f.work, logger)
 
 		Count(f.work, "billing", Processed, 7)
 		wait(time.Minute)
@@ -115,7 +115,7 @@ func TestE10_HungDatabaseDoesNotBlockShutdown(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFaulty(t)
 				f.hung.Store(true)
-				stops := []func(){Start(f.work, nil), Start(f.work, nil), Start(f.work, nil)}
+				stops := []func(){StartRecording(f.work, nil), StartRecording(f.work, nil), StartRecording(f.work, nil)}
 				Count(f.work, "billing", Processed, 1)
 				wait(after)
 				began := time.Now()

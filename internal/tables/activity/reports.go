@@ -46,7 +46,7 @@ func (h Heartbeat) Forwards() bool { return h.Report != nil && h.Report.Forwards
 func (h Heartbeat) Standalone() bool { return h.Report != nil && h.Report.Standalone }
 
 // LacksReports reports whether the table of reports was recently unavailable.
-func (r *Routers) LacksReports() bool {
+func (r *HeartbeatTable) LacksReports() bool {
 	at := r.reportsMissingAt.Load()
 	return at != nil && time.Since(*at) < reportsRecheck
 }
@@ -54,7 +54,7 @@ func (r *Routers) LacksReports() bool {
 // unlessReportsMissing calls fn, which uses the table of reports. If fn finds that table unavailable,
 // unlessReportsMissing records the time in r.reportsMissingAt. For the following reportsRecheck, it returns
 // [errors.ErrUnsupported] without calling fn.
-func (r *Routers) unlessReportsMissing(fn func() error) error {
+func (r *HeartbeatTable) unlessReportsMissing(fn func() error) error {
 	if r.LacksReports() {
 		return errors.ErrUnsupported
 	}
@@ -68,10 +68,10 @@ func (r *Routers) unlessReportsMissing(fn func() error) error {
 	return err
 }
 
-// ReadWithReports is like [Routers.Read], and adds the reports if their table is available.
-func (r *Routers) ReadWithReports(ctx context.Context) (all []Heartbeat, err error) {
+// ReadWithReports is like [HeartbeatTable.Read], and adds the reports if their table is available.
+func (r *HeartbeatTable) ReadWithReports(ctx context.Context) (all []Heartbeat, err error) {
 	err = r.unlessReportsMissing(func() (err error) {
-		all, err = optional.Peek(ctx, r.reports, "read", []any{maxHeartbeatsRead}, scanWithReport)
+		all, err = optional.QuerySmallTable(ctx, r.reports, "read", []any{maxHeartbeatsRead}, scanWithReport)
 		return err
 	})
 	if errors.Is(err, errors.ErrUnsupported) {
@@ -100,7 +100,7 @@ func scanWithReport(scan sqlrun.Scan) (Heartbeat, error) {
 
 // writeReport stores the report of h in a savepoint of the transaction in ctx, so that a missing table does not abort
 // the heartbeat's write. If h already has a report, only its timeouts are updated.
-func (r *Routers) writeReport(ctx context.Context, h Heartbeat) error {
+func (r *HeartbeatTable) writeReport(ctx context.Context, h Heartbeat) error {
 	timeouts := sqlrun.JSON(append([]string{}, h.Report.Timeouts...)) // [] instead of null for a nil slice
 	return r.unlessReportsMissing(func() error {
 		return r.reports.Exec(ctx, "write", []any{h.ID, h.Report.Forwards, h.Report.Standalone, timeouts})
@@ -110,7 +110,7 @@ func (r *Routers) writeReport(ctx context.Context, h Heartbeat) error {
 // deleteOrphanedReports deletes a limited number of reports that have no heartbeat. Those remain after deleteObsolete,
 // and after an earlier release, which does not know the reports, has deleted heartbeats. The statement lock_orphans
 // skips locked rows, so routers that prune concurrently do not wait for each other.
-func (r *Routers) deleteOrphanedReports(ctx context.Context) error {
+func (r *HeartbeatTable) deleteOrphanedReports(ctx context.Context) error {
 	lockAndDelete := func(ctx context.Context, tx optional.Tx) error {
 		ids, err := sqlrun.All(ctx, tx.Runner, "lock_orphans", []any{2 * pruneChunk}, sqlrun.Column[string])
 		if err != nil {

@@ -23,8 +23,8 @@ import (
 const (
 	heartbeatFile = "heartbeat.sql"
 
-	// Expiry is the age at which a heartbeat no longer shows a live router. It allows for one failed write.
-	Expiry = 2*writeInterval + writeInterval/2
+	// HeartbeatExpiry is the age at which a heartbeat no longer shows a live router. It allows for one failed write.
+	HeartbeatExpiry = 2*writeInterval + writeInterval/2
 
 	// maxHeartbeatsRead limits a read to the latest heartbeats.
 	maxHeartbeatsRead = 2000
@@ -52,24 +52,24 @@ type Heartbeat struct {
 }
 
 // Live reports whether the heartbeat had not expired when it was read.
-func (h Heartbeat) Live() bool { return h.Age < Expiry }
+func (h Heartbeat) Live() bool { return h.Age < HeartbeatExpiry }
 
-// Routers stores the heartbeats of all routers.
-type Routers struct {
+// HeartbeatTable stores the heartbeats of all routers.
+type HeartbeatTable struct {
 	// heartbeats runs the statements for heartbeats, and reports runs those for their reports. They are separate,
 	// because a database can have the first table without the second.
 	heartbeats, reports *optional.Feature
 	reportsMissingAt    atomic.Pointer[time.Time] // when the table of reports was last unavailable
 }
 
-// NewRouters returns the table in the database of work. It does not query the database.
-func NewRouters(work *uow.UnitOfWork) *Routers {
-	return &Routers{heartbeats: optional.New(work, heartbeatFile), reports: optional.New(work, reportsFile)}
+// NewHeartbeatTable returns the table in the database of work. It does not query the database.
+func NewHeartbeatTable(work *uow.UnitOfWork) *HeartbeatTable {
+	return &HeartbeatTable{heartbeats: optional.New(work, heartbeatFile), reports: optional.New(work, reportsFile)}
 }
 
 // Read returns the heartbeats, newest first, without their reports.
-func (r *Routers) Read(ctx context.Context) ([]Heartbeat, error) {
-	return optional.Peek(ctx, r.heartbeats, "read", []any{maxHeartbeatsRead}, scanWithoutReport)
+func (r *HeartbeatTable) Read(ctx context.Context) ([]Heartbeat, error) {
+	return optional.QuerySmallTable(ctx, r.heartbeats, "read", []any{maxHeartbeatsRead}, scanWithoutReport)
 }
 
 func scanWithoutReport(scan sqlrun.Scan) (Heartbeat, error) { return scanHeartbeat(scan) }
@@ -94,7 +94,7 @@ func scanHeartbeat(scan sqlrun.Scan, more ...any) (h Heartbeat, err error) {
 
 // Write stores h, and its report if it has one. For a known ID, it updates only the time, the purge lag
 // and the timeouts. If prune is true, the same transaction deletes obsolete heartbeats.
-func (r *Routers) Write(ctx context.Context, h Heartbeat, prune bool) error {
+func (r *HeartbeatTable) Write(ctx context.Context, h Heartbeat, prune bool) error {
 	return r.write(ctx, h, prune, new(writeProgress))
 }
 
@@ -106,11 +106,11 @@ type writeProgress struct {
 	reportWritten atomic.Bool // the transaction includes the report
 }
 
-// write is like [Routers.Write], and records in progress how far it has got.
+// write is like [HeartbeatTable.Write], and records in progress how far it has got.
 //
 // Its transaction uses Read Committed, whatever the database's default. Each statement of deleteObsolete therefore sees
 // the heartbeats that other routers have renewed since the transaction began.
-func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, progress *writeProgress) error {
+func (r *HeartbeatTable) write(ctx context.Context, h Heartbeat, prune bool, progress *writeProgress) error {
 	// Only the report says that a heartbeat comes from a forwarder without a router. Without the report, readers
 	// would take it for a router's, so nothing is written.
 	if h.Standalone() && r.LacksReports() {
@@ -146,7 +146,7 @@ func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, progress *
 }
 
 // deleteObsolete deletes up to pruneChunk obsolete heartbeats, and the reports that no longer have one.
-func (r *Routers) deleteObsolete(ctx context.Context, tx optional.Tx) error {
+func (r *HeartbeatTable) deleteObsolete(ctx context.Context, tx optional.Tx) error {
 	all, err := sqlrun.All(ctx, tx.Runner, "read", []any{maxHeartbeatsRead}, scanWithoutReport)
 	if err != nil {
 		return err
@@ -167,7 +167,7 @@ func (r *Routers) deleteObsolete(ctx context.Context, tx optional.Tx) error {
 	_, obsolete := SplitObsolete(all)
 	for _, h := range obsolete[:min(len(obsolete), pruneChunk)] {
 		// The statement finds no row if the heartbeat has been renewed or another transaction locks it.
-		locked, err := tx.Row(ctx, "lock_expired", []any{h.ID, Expiry.Microseconds()}, new(string))
+		locked, err := tx.Row(ctx, "lock_expired", []any{h.ID, HeartbeatExpiry.Microseconds()}, new(string))
 		if err != nil {
 			return err
 		}

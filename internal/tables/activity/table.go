@@ -17,18 +17,18 @@ import (
 
 const countsFile = "activity.sql"
 
-// Table stores the counts of all processes.
-type Table struct{ feature *optional.Feature }
+// CountsTable stores the counts of all processes.
+type CountsTable struct{ feature *optional.Feature }
 
-// NewTable returns the table in the database of work. It does not query the database.
-func NewTable(work *uow.UnitOfWork) *Table {
-	return &Table{feature: optional.New(work, countsFile)}
+// NewCountsTable returns the table in the database of work. It does not query the database.
+func NewCountsTable(work *uow.UnitOfWork) *CountsTable {
+	return &CountsTable{feature: optional.New(work, countsFile)}
 }
 
 // add adds the counts of each name to the rows of the minute and the hour in which they were taken.
 //
 // It sends the age of the counts instead of a time, so that only the database's clock selects the rows.
-func (t *Table) add(ctx context.Context, snapshots map[string]countsSnapshot) error {
+func (t *CountsTable) add(ctx context.Context, snapshots map[string]countsSnapshot) error {
 	type entry struct {
 		Box       optional.Box `json:"box"`
 		Name      string       `json:"name"`
@@ -61,7 +61,7 @@ type Range struct {
 	Periods int
 }
 
-// The ranges that [Table.Read] supports.
+// The ranges that [CountsTable.Read] supports.
 var (
 	Hour = Range{Minutes: 1, Periods: 60}
 	Day  = Range{Minutes: 60, Periods: 24}
@@ -76,7 +76,7 @@ type Series struct {
 
 // Read returns the series of every name that has ever been active in box. The name of the outbox is
 // empty.
-func (t *Table) Read(ctx context.Context, box optional.Box, r Range) (map[string]Series, error) {
+func (t *CountsTable) Read(ctx context.Context, box optional.Box, r Range) (map[string]Series, error) {
 	// The statement returns two kinds of rows: the counts of one period, and for each name one row with
 	// only the time of its last activity.
 	type row struct {

@@ -22,9 +22,9 @@ const (
 	minQuietTime  = 30 * time.Second
 )
 
-// TimedOut records that a delivery of consumer timed out before its handler started. It does
-// nothing unless [Start] has been called for work, which may be nil.
-func TimedOut(work *uow.UnitOfWork, consumer string) {
+// RecordTimeout records that a delivery of consumer timed out before its handler started. It does
+// nothing unless [StartRecording] has been called for work, which may be nil.
+func RecordTimeout(work *uow.UnitOfWork, consumer string) {
 	found, ok := recorders.Load(work)
 	if !ok {
 		return

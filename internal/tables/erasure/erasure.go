@@ -21,9 +21,9 @@ type Store interface {
 	UnitOfWork() *uow.UnitOfWork
 }
 
-// Inbox is like the inbox's Erase, but also erases the copies of sources. It also returns the unverified messages:
+// EraseInboxFunc is like the inbox's Erase, but also erases the copies of sources. It also returns the unverified messages:
 // those that have the ID of a source, but were kept because nothing proves that they are copies.
-type Inbox func(ctx context.Context, e inbox.Erasure, sources Sources) (inbox.EraseResult, []Message, error)
+type EraseInboxFunc func(ctx context.Context, e inbox.Erasure, sources Sources) (inbox.EraseResult, []Message, error)
 
 // Outbox holds the operations of the outbox store that [Run] needs.
 type Outbox struct {
@@ -40,8 +40,8 @@ type Message struct {
 	MessageID string `json:"message_id"`
 }
 
-// Box is the result in one store. After an error, it counts the completed work.
-type Box struct {
+// StoreResult is the result in one store. After an error, it counts the completed work.
+type StoreResult struct {
 	inbox.EraseResult
 	Err error
 }
@@ -49,7 +49,7 @@ type Box struct {
 // Result is the result of an erasure or a dry run.
 type Result struct {
 	// Inbox and Outbox are nil if the store was not selected, or was skipped after an error.
-	Inbox, Outbox *Box
+	Inbox, Outbox *StoreResult
 	// Unverified lists the inbox messages that were not erased, although they have the ID of one of
 	// the tenant's outbox messages.
 	Unverified []Message
@@ -72,7 +72,7 @@ func (r Result) Err() error {
 
 // Run erases the messages that e selects. A nil store is skipped. With both stores, an erasure by
 // tenant includes the inbox copies of the tenant's outbox messages. Run is safe to repeat.
-func Run(ctx context.Context, in Inbox, out *Outbox, e inbox.Erasure) Result {
+func Run(ctx context.Context, in EraseInboxFunc, out *Outbox, e inbox.Erasure) Result {
 	r := Result{NotReached: placesNotReached(in != nil, out != nil, e)}
 
 	// Inbox copies of the tenant's outbox messages may have no tenant, so they are recognized by those
@@ -81,14 +81,14 @@ func Run(ctx context.Context, in Inbox, out *Outbox, e inbox.Erasure) Result {
 	needsSources := in != nil && out != nil && e.Tenant != ""
 	if needsSources {
 		if err := out.ReadSources(ctx, e, sources); err != nil {
-			r.Outbox = &Box{Err: err}
+			r.Outbox = &StoreResult{Err: err}
 			return r
 		}
 	}
 
 	// The inbox is erased first, because its handlers add messages to the outbox.
 	if in != nil {
-		r.Inbox = &Box{}
+		r.Inbox = &StoreResult{}
 		r.eraseInbox(ctx, in, e, sources)
 	}
 
@@ -108,13 +108,13 @@ func Run(ctx context.Context, in Inbox, out *Outbox, e inbox.Erasure) Result {
 	// payloads are gone, so that the second pass over the inbox recognizes their copies.
 	if needsSources && !e.DryRun {
 		if err := out.ReadSources(ctx, e, sources); err != nil {
-			r.Outbox = &Box{Err: err}
+			r.Outbox = &StoreResult{Err: err}
 			return r
 		}
 	}
 
 	counts, err := out.Erase(ctx, e)
-	r.Outbox = &Box{EraseResult: counts, Err: err}
+	r.Outbox = &StoreResult{EraseResult: counts, Err: err}
 
 	// Between the first pass over the inbox and the erasure of the outbox, the forwarder may have published a
 	// source, and a consumer may have stored its copy. A second pass erases such copies. It runs whenever outbox
@@ -130,7 +130,7 @@ func Run(ctx context.Context, in Inbox, out *Outbox, e inbox.Erasure) Result {
 // eraseInbox runs one pass over the inbox, and records the result in r. It adds the counts of erased data to those of
 // an earlier pass, also after an error. It replaces that pass's error, and its results about the messages that were
 // left in place (Unattributed and Unverified), because each pass finds all of those again.
-func (r *Result) eraseInbox(ctx context.Context, in Inbox, e inbox.Erasure, sources Sources) {
+func (r *Result) eraseInbox(ctx context.Context, in EraseInboxFunc, e inbox.Erasure, sources Sources) {
 	counts, unverified, err := in(ctx, e, sources)
 
 	r.Inbox.Err = err

@@ -45,9 +45,9 @@ func (r *Result) AddRowSecurity(ctx context.Context, stores ...Store) {
 }
 
 // findRowSecurity queries the database for policies that apply to the library's tables. A check that only warns must
-// not fail a completed erasure. findRowSecurity therefore ignores errors, and uses optional.Apart so that, where
+// not fail a completed erasure. findRowSecurity therefore ignores errors, and uses optional.DetachIfPossible so that, where
 // possible, a failed query does not abort the caller's transaction.
 func findRowSecurity(ctx context.Context, work *uow.UnitOfWork) rowsecurity.Finding {
-	active, _ := backend.Of(work).RowSecurity(optional.Apart(ctx, work))
+	active, _ := backend.Of(work).RowSecurity(optional.DetachIfPossible(ctx, work))
 	return active
 }

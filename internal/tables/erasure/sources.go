@@ -23,8 +23,8 @@ type Source struct {
 	// Erased is set if one of these outbox messages is already erased. Its payload is gone, so its copies cannot be
 	// verified by comparing payloads.
 	Erased bool
-	// Shared is set by Load if the outbox also has the ID for a message that is not the tenant's.
-	Shared bool
+	// IDIsShared is set by Load if the outbox also has the ID for a message that is not the tenant's.
+	IDIsShared bool
 
 	hasUniqueID bool                                // the ID is a UUID or a ULID
 	readShared  func(context.Context) (bool, error) // nil after Load
@@ -36,33 +36,33 @@ type Source struct {
 var uniqueIDPattern = regexp.MustCompile(`(?i)^([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|0[1-9][0-9a-hjkmnp-tv-z]{24})$`)
 
 // NewSource returns a Source for the message ID id, without any messages yet. readShared queries the outbox for the
-// value of [Source.Shared]. That costs a query per ID, so it is left to [Source.Load], which the inbox calls only
+// value of [Source.IDIsShared]. That costs a query per ID, so it is left to [Source.LoadShared], which the inbox calls only
 // for the IDs that it has too.
 func NewSource(id string, readShared func(context.Context) (bool, error)) *Source {
 	return &Source{hasUniqueID: uniqueIDPattern.MatchString(id), readShared: readShared}
 }
 
 // IdentifiesCopy reports whether an inbox message without a tenant can be taken for a copy by its ID alone. Call
-// [Source.Load] first.
+// [Source.LoadShared] first.
 //
 // The inbox asks this for a processed message that has left no payload to compare. It records a copy as erased,
 // which matters in a rebuild: an operator makes a consumer forget its processed messages and handle them again, and
 // only canceled and erased messages are still skipped. If an unrelated message with the same serial number were
 // recorded as erased, the rebuild would wrongly omit it. The ID must therefore be globally unique, and the outbox
 // must have it only for this tenant.
-func (s *Source) IdentifiesCopy() bool { return !s.Shared && s.hasUniqueID }
+func (s *Source) IdentifiesCopy() bool { return !s.IDIsShared && s.hasUniqueID }
 
-// Load queries the outbox and sets Shared, on which Matches and IdentifiesCopy depend. After one success, further
+// LoadShared queries the outbox and sets Shared, on which Matches and IdentifiesCopy depend. After one success, further
 // calls do nothing. s may be nil, which stands for an ID that the tenant's outbox messages do not have.
 //
 // Call Load before the inbox's transaction begins. The query runs in the outbox's unit of work, which need not be
 // the inbox's. Within that transaction, it could need a second connection while the first is still held.
-func (s *Source) Load(ctx context.Context) (err error) {
+func (s *Source) LoadShared(ctx context.Context) (err error) {
 	if s == nil || s.readShared == nil {
 		return nil
 	}
 
-	s.Shared, err = s.readShared(ctx)
+	s.IDIsShared, err = s.readShared(ctx)
 	if err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (s *Source) Add(topic string, payload []byte) {
 }
 
 // Matches reports whether an inbox message with the source's ID, and the given topic and payload, is a copy. Call
-// [Source.Load] first.
+// [Source.LoadShared] first.
 //
 // The payload must always be equal. The topic normally need not be, because a broker can deliver a message under
 // another topic. It must be equal too if an unrelated message could have the same ID and payload: if the payload is
@@ -95,7 +95,7 @@ func (s *Source) Add(topic string, payload []byte) {
 // Otherwise the inbox keeps the message, and lists it as unverified for the operator to check.
 func (s *Source) Matches(topic string, payload []byte) bool {
 	digest := sha256.Sum256(payload)
-	ambiguous := !s.hasUniqueID || s.Shared || len(payload) == 0
+	ambiguous := !s.hasUniqueID || s.IDIsShared || len(payload) == 0
 
 	return slices.ContainsFunc(s.contents, func(c sourceContent) bool {
 		return c.digest == digest && (!ambiguous || c.topic == topic)

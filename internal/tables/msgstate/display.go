@@ -1,13 +1,13 @@
 package msgstate
 
-// GivenUp is displayed instead of [NoError]. GiveUp, the operator's command that makes a message dead, stores
-// NoError for any message that has never failed. That text blames an ordering key, which would mislead for a
+// GivenUp is displayed instead of [NeverFailedText]. GiveUp, the operator's command that makes a message dead, stores
+// NeverFailedText for any message that has never failed. That text blames an ordering key, which would mislead for a
 // message that was only paused or scheduled.
 const GivenUp = "given up before any attempt failed"
 
 // DisplayError returns the text to display for the stored error of a message.
 func DisplayError(stored string) string {
-	if stored == NoError {
+	if stored == NeverFailedText {
 		return GivenUp
 	}
 	return stored

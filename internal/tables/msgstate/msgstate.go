@@ -15,13 +15,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// NoError is the text that stands in for the last error of a message that has never failed. GiveUp
+// NeverFailedText is the text that stands in for the last error of a message that has never failed. GiveUp
 // stores it, and the inbox lists it for a waiting message with an ordering key.
-const NoError = "waits behind a failed message of its ordering key"
+const NeverFailedText = "waits behind a failed message of its ordering key"
 
-// Of converts the state column of inbox_stored or outbox_messages to the public constant. The values that are not
+// FromColumn converts the state column of inbox_stored or outbox_messages to the public constant. The values that are not
 // listed, such as "dead", are the same in both.
-func Of(stored string) inbox.State {
+func FromColumn(stored string) inbox.State {
 	switch stored {
 	case "pending":
 		return inbox.StateStaged
@@ -52,12 +52,12 @@ func NewReader(work *uow.UnitOfWork, box optional.Box) *Reader {
 	}
 }
 
-// Explain sets Paused and Blocked in the pending elements of found. The state column cannot show either: a pause is
+// SetPausedAndBlocked sets Paused and Blocked in the pending elements of found. The state column cannot show either: a pause is
 // a row in another table, and a message is blocked by another message with its ordering key.
 //
 // Explain runs two queries if any element is pending. A field stays false if its table or statement is missing. A
 // nil Reader does nothing.
-func (r *Reader) Explain(ctx context.Context, found []inbox.Finding) error {
+func (r *Reader) SetPausedAndBlocked(ctx context.Context, found []inbox.Finding) error {
 	var seqs []int64
 	for _, f := range found {
 		if isPending(f) {
@@ -81,12 +81,12 @@ func (r *Reader) Explain(ctx context.Context, found []inbox.Finding) error {
 		return fmt.Errorf("read pauses: %w", err)
 	}
 
-	Explain(found, paused, func(f inbox.Finding) bool { return slices.Contains(blocked, f.Seq) })
+	SetPausedAndBlocked(found, paused, func(f inbox.Finding) bool { return slices.Contains(blocked, f.Seq) })
 	return nil
 }
 
-// Explain is like [Reader.Explain], for a caller that knows the pauses and the blocked messages.
-func Explain(found []inbox.Finding, paused []inbox.Pause, blocked func(inbox.Finding) bool) {
+// SetPausedAndBlocked is like [Reader.SetPausedAndBlocked], for a caller that knows the pauses and the blocked messages.
+func SetPausedAndBlocked(found []inbox.Finding, paused []inbox.Pause, blocked func(inbox.Finding) bool) {
 	for i, f := range found {
 		if !isPending(f) {
 			continue

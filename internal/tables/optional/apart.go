@@ -8,12 +8,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Apart returns a context without the transaction of ctx, so that the caller's statements run in separate transactions
+// DetachIfPossible returns a context without the transaction of ctx, so that the caller's statements run in separate transactions
 // and cannot abort that one.
 //
 // It returns ctx unchanged if a second transaction would wait for the first, which cannot end until the caller returns.
 // That is the case on SQLite, which has a single writer, and on a pool of one connection.
-func Apart(ctx context.Context, work *uow.UnitOfWork) context.Context {
+func DetachIfPossible(ctx context.Context, work *uow.UnitOfWork) context.Context {
 	// No transaction of work is open, so there is nothing to wait for. ctx can still carry a transaction that has ended
 	// or that belongs to another unit of work, and Detach removes that one.
 	if !InTransaction(ctx, work) {

@@ -51,7 +51,7 @@ func loadFile(work *uow.UnitOfWork, file string) *sqlrun.Runner {
 	// ("parts") that the file includes.
 	if err := db.Err(); err != nil {
 		err = fmt.Errorf("%w; copy %s and its parts from a built-in dialect", err, file)
-		return sqlrun.Failed(unavailableError{error: err})
+		return sqlrun.FailingRunner(unavailableError{error: err})
 	}
 
 	if db.Empty() {
@@ -59,7 +59,7 @@ func loadFile(work *uow.UnitOfWork, file string) *sqlrun.Runner {
 		if migration, ok := migrationOfFile[file]; ok {
 			err = fmt.Errorf("%w, together with %s", err, migration)
 		}
-		return sqlrun.Failed(unavailableError{error: err})
+		return sqlrun.FailingRunner(unavailableError{error: err})
 	}
 
 	return db
@@ -68,13 +68,13 @@ func loadFile(work *uow.UnitOfWork, file string) *sqlrun.Runner {
 // Has is like [sqlrun.Runner.Has]. It does not query the database.
 func (f *Feature) Has(names ...string) bool { return f.runner().Has(names...) }
 
-// Choose is like [sqlrun.Runner.Choose]. It does not query the database.
-func (f *Feature) Choose(names ...string) string { return f.runner().Choose(names...) }
+// FirstAvailable is like [sqlrun.Runner.FirstAvailable]. It does not query the database.
+func (f *Feature) FirstAvailable(names ...string) string { return f.runner().FirstAvailable(names...) }
 
 // Do calls fn in a transaction in which table scans are disabled; see package sqlrun. The transaction depends on ctx:
 //
 //   - If ctx carries none, Do begins one with opts, and may call fn more than once.
-//   - If ctx carries that of [sqlrun.Runner.Share], fn runs directly in it. Share recovers from an aborted transaction.
+//   - If ctx carries that of [sqlrun.Runner.InSharedReadTx], fn runs directly in it. Share recovers from an aborted transaction.
 //   - If ctx carries any other, fn runs in a savepoint, so that a missing table does not abort that transaction.
 //
 // Do also records in f whether a table or privilege was missing; see [Feature.recordAvailability].
@@ -97,13 +97,13 @@ func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) er
 	// The transaction of Share is the library's, and already has the planner settings. Any other transaction in ctx
 	// may be the application's, so Borrowed restores the settings afterward.
 	switch {
-	case db.Sharing(ctx):
+	case db.HasSharedReadTx(ctx):
 		return f.recordAvailability(run(ctx))
 	case InTransaction(ctx, f.work):
-		return f.recordAvailability(f.work.Do(ctx, db.Borrowed(run))) // options do not apply to a savepoint
+		return f.recordAvailability(f.work.Do(ctx, db.WithoutScansThenRestore(run))) // options do not apply to a savepoint
 	}
 
-	opts = append([]uow.Option{uow.Retry(sqlrun.Retries)}, opts...)
+	opts = append([]uow.Option{uow.Retry(sqlrun.MaxTxRetries)}, opts...)
 	return f.recordAvailability(f.work.Do(ctx, db.WithoutScans(run), opts...))
 }
 
@@ -130,16 +130,16 @@ func Query[T any](
 	return query(ctx, f, small, name, args, convert)
 }
 
-// Peek is like [Query], for a table that is always small. If ctx carries no transaction, it takes one
+// QuerySmallTable is like [Query], for a table that is always small. If ctx carries no transaction, it takes one
 // round trip where the driver allows that.
-func Peek[T any](
+func QuerySmallTable[T any](
 	ctx context.Context, f *Feature, name string, args []any, convert func(sqlrun.Scan) (T, error),
 ) ([]T, error) {
 	const small = true
 	return query(ctx, f, small, name, args, convert)
 }
 
-// query implements [Query] and [Peek]. small is true if a scan of the whole table is acceptable. If query fails, it
+// query implements [Query] and [QuerySmallTable]. small is true if a scan of the whole table is acceptable. If query fails, it
 // discards the rows that it has read.
 func query[T any](
 	ctx context.Context, f *Feature, small bool, name string, args []any, convert func(sqlrun.Scan) (T, error),
@@ -164,14 +164,14 @@ func query[T any](
 
 	// Three cases need Do. A large table needs the planner settings, which only a transaction can change. A read in the
 	// caller's transaction needs a savepoint. An unavailable feature must check its tables first.
-	needsSettings := !small && db.HasSettings()
+	needsSettings := !small && db.HasPlannerSettings()
 	if needsSettings || InTransaction(ctx, f.work) || f.unavailable.Load() {
 		err = inTransaction()
 	} else {
 		// Read in one round trip, without a transaction. If the driver cannot do that, or the error is retryable,
 		// Fallback repeats the read in a transaction.
-		err = db.LookEach(ctx, name, args, collect)
-		err = db.Fallback(sqlrun.IfRetryable, err, inTransaction)
+		err = db.EachWithoutTx(ctx, name, args, collect)
+		err = db.RetryInTx(sqlrun.IfRetryable, err, inTransaction)
 		err = f.recordAvailability(err)
 	}
 	if err != nil {
@@ -229,7 +229,7 @@ func (f *Feature) recordAvailability(err error) error {
 		return err
 	}
 
-	if isMissingTable(f.work, err) || Denied(err) {
+	if isMissingTable(f.work, err) || IsPermissionDenied(err) {
 		f.unavailable.Store(true)
 		return unavailableError{error: fmt.Errorf("a table or privilege is missing (%s); %s", err.Error(), remedy)}
 	}
@@ -251,8 +251,8 @@ func isMissingTable(work *uow.UnitOfWork, err error) bool {
 	return strings.Contains(err.Error(), "no such table") // SQLite's drivers have no common error type
 }
 
-// Denied reports whether the server refused a statement for lack of a privilege.
-func Denied(err error) bool {
+// IsPermissionDenied reports whether the server refused a statement for lack of a privilege.
+func IsPermissionDenied(err error) bool {
 	const (
 		insufficientPrivilege = "42501" // PostgreSQL
 		tableDenied           = 1142    // MySQL

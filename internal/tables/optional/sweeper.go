@@ -89,7 +89,7 @@ func deleteMarks(ctx context.Context, f *Feature, seqs []int64) error {
 		// its mark, so "sweep" reports it as gone once its inbox row is deleted. purge_stripped then deletes the
 		// stripped row. It must run first, because "purge" deletes only marks without a row. If f lacks
 		// purge_stripped, Choose returns a statement that does nothing.
-		if _, err := tx.Exec(ctx, tx.Choose("purge_stripped"), list); err != nil {
+		if _, err := tx.Exec(ctx, tx.FirstAvailable("purge_stripped"), list); err != nil {
 			return err
 		}
 

@@ -70,12 +70,12 @@ func (t Table) Check(ctx context.Context, work *uow.UnitOfWork) error {
 		}
 
 		return nil
-	}, uow.Retry(sqlrun.Retries))
+	}, uow.Retry(sqlrun.MaxTxRetries))
 	if err == nil {
 		return nil
 	}
 
-	if Denied(err) || isMissingTable(work, err) {
+	if IsPermissionDenied(err) || isMissingTable(work, err) {
 		return unavailableError{error: err}
 	}
 

@@ -84,14 +84,14 @@ func (c *Cache) Expire() {
 	expireCaches()
 }
 
-// Current returns a fresh snapshot, and queries the store if it has none. If the query fails,
+// FreshSnapshot returns a fresh snapshot, and queries the store if it has none. If the query fails,
 // Current returns the previous snapshot and the error.
-func (c *Cache) Current(ctx context.Context) (*Snapshot, error) {
+func (c *Cache) FreshSnapshot(ctx context.Context) (*Snapshot, error) {
 	return c.refresh(ctx, (*Snapshot).Fresh)
 }
 
-// Usable is like [Cache.Current], but does not query while [Snapshot.Usable] is true.
-func (c *Cache) Usable(ctx context.Context) (*Snapshot, error) {
+// UsableSnapshot is like [Cache.FreshSnapshot], but does not query while [Snapshot.Usable] is true.
+func (c *Cache) UsableSnapshot(ctx context.Context) (*Snapshot, error) {
 	return c.refresh(ctx, (*Snapshot).Usable)
 }
 
@@ -147,7 +147,7 @@ func (c *Cache) queryAndStore(ctx context.Context) (*Snapshot, error) {
 }
 
 // storeIfNewest makes next the cache's latest snapshot, and returns it. If a query that began later has already
-// finished, storeIfNewest keeps and returns that query's snapshot instead. Queries can overlap, because [Cache.Verify]
+// finished, storeIfNewest keeps and returns that query's snapshot instead. Queries can overlap, because [Cache.PausedInTransaction]
 // does not take the semaphore.
 func (c *Cache) storeIfNewest(next *Snapshot) *Snapshot {
 	next.lastRunningAt = make(map[string]time.Time, len(next.Names))

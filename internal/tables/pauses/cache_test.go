@@ -24,13 +24,13 @@ func TestSnapshotReuse(t *testing.T) {
 		query, wait time.Duration
 		reused      bool
 	}{
-		"a fresh snapshot is reused":              {(*Cache).Usable, MaxAge / 4, MaxAge / 2, true},
-		"a snapshot's age includes a quick query": {(*Cache).Usable, MaxAge / 4, MaxAge * 3 / 4, false},
-		"a slow query has a grace period":         {(*Cache).Usable, MaxAge, MaxAge - 1, true},
-		"a query of half MaxAge is quick":         {(*Cache).Usable, MaxAge / 2, MaxAge / 2, false},
-		"a query above half MaxAge is slow":       {(*Cache).Usable, MaxAge/2 + 1, MaxAge - 1, true},
-		"the grace period ends":                   {(*Cache).Usable, MaxAge, MaxAge, false},
-		"Current ignores the grace period":        {(*Cache).Current, MaxAge, 0, false},
+		"a fresh snapshot is reused":              {(*Cache).UsableSnapshot, MaxAge / 4, MaxAge / 2, true},
+		"a snapshot's age includes a quick query": {(*Cache).UsableSnapshot, MaxAge / 4, MaxAge * 3 / 4, false},
+		"a slow query has a grace period":         {(*Cache).UsableSnapshot, MaxAge, MaxAge - 1, true},
+		"a query of half MaxAge is quick":         {(*Cache).UsableSnapshot, MaxAge / 2, MaxAge / 2, false},
+		"a query above half MaxAge is slow":       {(*Cache).UsableSnapshot, MaxAge/2 + 1, MaxAge - 1, true},
+		"the grace period ends":                   {(*Cache).UsableSnapshot, MaxAge, MaxAge, false},
+		"Current ignores the grace period":        {(*Cache).FreshSnapshot, MaxAge, 0, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -23,16 +23,16 @@ const (
 	// queryWait limits the wait for a query in [Cache.Paused]. The caller's subscriber may hold the
 	// pool's only connection.
 	queryWait = 250 * time.Millisecond
-	// pausedQueryWait replaces queryWait while the name is paused. For a running consumer, [Cache.Verify] reads the
+	// pausedQueryWait replaces queryWait while the name is paused. For a running consumer, [Cache.PausedInTransaction] reads the
 	// pauses in a handler's transaction if the query of Paused times out. A paused consumer runs no handler, so the
 	// query of Paused gets more time to notice the resume.
 	pausedQueryWait = 2 * time.Second
-	// Tick is how often a waiting goroutine checks a cache.
-	Tick = 250 * time.Millisecond
+	// CheckInterval is how often a waiting goroutine checks a cache.
+	CheckInterval = 250 * time.Millisecond
 )
 
-// Has reports whether name is paused.
-func (s *Snapshot) Has(name string) bool { return slices.Contains(s.Names, name) }
+// IsPaused reports whether name is paused.
+func (s *Snapshot) IsPaused(name string) bool { return slices.Contains(s.Names, name) }
 
 // canAdmit reports whether s is younger than maxAdmissionAge, and this process has changed no pause since.
 func (s *Snapshot) canAdmit() bool {
@@ -46,7 +46,7 @@ func (s *Snapshot) canAdmit() bool {
 // wait too. A result of false can therefore be wrong, and only [Cache.MayStart] can allow a handler to start.
 func (c *Cache) Paused(ctx context.Context, name string) bool {
 	last := c.Last()
-	paused := last.Has(name)
+	paused := last.IsPaused(name)
 	if last.canAdmit() {
 		return paused
 	}
@@ -67,22 +67,22 @@ func (c *Cache) Paused(ctx context.Context, name string) bool {
 	defer cancel()
 
 	// After an error, current is the last known state.
-	current, err := c.Current(ctx)
+	current, err := c.FreshSnapshot(ctx)
 	if err != nil {
 		c.refreshFailedFor.Store(last)
 	}
 
-	return current.Has(name)
+	return current.IsPaused(name)
 }
 
 // MayStart reports whether a delivery that [Cache.Paused] has admitted may start its handler. It queries the store
-// like [Cache.Verify].
+// like [Cache.PausedInTransaction].
 //
 // An admitted delivery is already inside the application's middlewares, which would see an error if it were
 // stopped. MayStart therefore still returns true for a paused consumer that was seen running less than startGracePeriod
 // ago.
 func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
-	paused, err := c.Verify(ctx, name)
+	paused, err := c.PausedInTransaction(ctx, name)
 	if err != nil {
 		return false, err
 	}
@@ -100,26 +100,26 @@ func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
 	return recentlyRunning && runningSinceExpire, nil
 }
 
-// Verify reports whether name is paused. If the snapshot is outdated, Verify queries the store in
-// the transaction of ctx, if there is one. It does not wait for a query of [Cache.Current], which
+// PausedInTransaction reports whether name is paused. If the snapshot is outdated, Verify queries the store in
+// the transaction of ctx, if there is one. It does not wait for a query of [Cache.FreshSnapshot], which
 // may be waiting for that transaction's connection.
 //
 // The result of the query also becomes the cache's latest snapshot.
-func (c *Cache) Verify(ctx context.Context, name string) (paused bool, err error) {
+func (c *Cache) PausedInTransaction(ctx context.Context, name string) (paused bool, err error) {
 	last := c.Last()
 	if !last.canAdmit() {
 		// Unobserved keeps this query from counting as an effect of the handler. After an error, queryAndStore returns
 		// the previous snapshot.
 		last, err = c.queryAndStore(txmark.Unobserved(ctx))
 	}
-	return last.Has(name), err
+	return last.IsPaused(name), err
 }
 
-// Wait blocks while [Cache.Paused] returns true. It returns false if ctx is canceled or ending is
+// WaitForResume blocks while [Cache.Paused] returns true. It returns false if ctx is canceled or ending is
 // closed first.
-func (c *Cache) Wait(ctx context.Context, name string, ending <-chan struct{}) bool {
+func (c *Cache) WaitForResume(ctx context.Context, name string, ending <-chan struct{}) bool {
 	for c.Paused(ctx, name) {
-		if !timeutil.Sleep(ctx, Tick, ending) {
+		if !timeutil.Sleep(ctx, CheckInterval, ending) {
 			return false
 		}
 	}

@@ -53,7 +53,7 @@ func (m *Memory) Pauses(context.Context) ([]inbox.Pause, error) {
 	return slices.Clone(m.list), nil
 }
 
-// Rename pauses name if former is paused, so that renaming a consumer does not resume it; see [Table.Copy]. Only
+// Rename pauses name if former is paused, so that renaming a consumer does not resume it; see [Table.CopyPause]. Only
 // the first call with a name has an effect. The pause of former remains, so a later call would otherwise pause a
 // consumer again that an operator has resumed.
 func (m *Memory) Rename(former, name string) {

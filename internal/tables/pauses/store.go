@@ -70,10 +70,10 @@ func (t *Table) Resume(ctx context.Context, name string) (changed bool, err erro
 	return changed, nil
 }
 
-// Copy pauses name if former is paused, with the same operator and reason.
+// CopyPause pauses name if former is paused, with the same operator and reason.
 //
 // The inbox calls it when a consumer gets a new name, so that the rename does not resume the consumer.
-func (t *Table) Copy(ctx context.Context, former, name string) error {
+func (t *Table) CopyPause(ctx context.Context, former, name string) error {
 	list, err := t.Pauses(ctx)
 	if err != nil {
 		return err
@@ -90,7 +90,7 @@ func (t *Table) Copy(ctx context.Context, former, name string) error {
 
 // Pauses returns the pauses, sorted by name.
 func (t *Table) Pauses(ctx context.Context) ([]inbox.Pause, error) {
-	return optional.Peek(ctx, t.feature, "pauses", []any{t.box}, func(scan sqlrun.Scan) (p inbox.Pause, err error) {
+	return optional.QuerySmallTable(ctx, t.feature, "pauses", []any{t.box}, func(scan sqlrun.Scan) (p inbox.Pause, err error) {
 		var since storage.Time
 		err = scan(&p.Name, &p.By, &p.Reason, &since)
 		p.Since = since.UTC()

@@ -26,9 +26,9 @@ type Cursor struct {
 
 // A Chunk selects the rows that one transaction deletes.
 type Chunk struct {
-	Age   time.Duration // the retention
-	Limit int
-	From  Cursor
+	Retention time.Duration // the retention
+	Limit     int
+	From      Cursor
 	// Next is the start of the following chunk. It is valid once the transaction has committed.
 	Next Cursor
 
@@ -41,12 +41,12 @@ type Chunk struct {
 // The statement must return each deleted row's [Cursor], as its time and sequence number. Delete sets c.Next from
 // those. The first call on c also reads the database's clock, and fixes the cutoff for all further calls on c.
 func (c *Chunk) Delete(ctx context.Context, db *sqlrun.Runner, name string, args ...any) (int64, error) {
-	return c.Scan(ctx, db, name, args, nil, func(Cursor) {})
+	return c.DeleteAndScan(ctx, db, name, args, nil, func(Cursor) {})
 }
 
-// Scan is like [Chunk.Delete] for a statement with additional columns. For each row, it scans these
+// DeleteAndScan is like [Chunk.Delete] for a statement with additional columns. For each row, it scans these
 // into dest and calls fn.
-func (c *Chunk) Scan(
+func (c *Chunk) DeleteAndScan(
 	ctx context.Context, db *sqlrun.Runner, name string, args, dest []any, fn func(Cursor),
 ) (n int64, err error) {
 	if c.cutoff == 0 {
@@ -54,7 +54,7 @@ func (c *Chunk) Scan(
 		if _, err := db.Row(ctx, "clock", nil, &now); err != nil {
 			return 0, err
 		}
-		c.cutoff = now - c.Age.Microseconds()
+		c.cutoff = now - c.Retention.Microseconds()
 	}
 
 	// Each deleted row starts with its position. The next chunk starts at the highest of them.
@@ -85,18 +85,18 @@ func (c *Chunk) Scan(
 	return n, err
 }
 
-// Numbers deletes used sequence numbers on databases that allocate them from a table (MySQL). That table gains a row
+// DeleteUsedSequenceNumbers deletes used sequence numbers on databases that allocate them from a table (MySQL). That table gains a row
 // with each append, so it is purged regardless of the retention.
 //
 // statement deletes up to limit of those rows. Numbers repeats it, each time in a new transaction, until it deletes
-// fewer. statement is [sqlrun.Skip] on other databases, and Numbers then does nothing.
-func Numbers(ctx context.Context, db *sqlrun.Runner, statement string, limit int) (err error) {
+// fewer. statement is [sqlrun.NoStatement] on other databases, and Numbers then does nothing.
+func DeleteUsedSequenceNumbers(ctx context.Context, db *sqlrun.Runner, statement string, limit int) (err error) {
 	if limit <= 0 {
 		return nil
 	}
 
 	for {
-		deleted, err := db.OwnExec(ctx, statement, limit)
+		deleted, err := db.ExecInNewTx(ctx, statement, limit)
 		if err != nil {
 			return err
 		}

@@ -21,15 +21,15 @@ type Loop struct {
 	// Chunk is the limit of rows with which Purge was configured. A call that deletes fewer ends a series of
 	// chunks.
 	Chunk int
-	Pace  *Pace
+	Pace  *Pacer
 	// Enabled reports whether the store is purged at present. Nil means always.
 	Enabled func() bool
 	// Purge calls the store's Purge method.
 	Purge func(context.Context) (int64, error)
 	// Lag measures how far the store's oldest deletable row is past its retention; see [Series.Lag].
 	Lag func(context.Context) (time.Duration, error)
-	// Failed receives the error that ended a series of chunks.
-	Failed func(error)
+	// OnError receives the error that ended a series of chunks.
+	OnError func(error)
 
 	Provider metric.MeterProvider
 	Gauge    string // telemetry.InboxPurgeLag or telemetry.OutboxPurgeLag
@@ -66,7 +66,7 @@ func (l Loop) Run(ctx context.Context) error {
 		if err := l.purgeChunks(ctx, &timeout); err != nil {
 			// An error after ctx is canceled results from the shutdown, and is not reported.
 			if ctx.Err() == nil {
-				l.Failed(err)
+				l.OnError(err)
 			}
 			continue
 		}
@@ -110,26 +110,26 @@ func (l Loop) purgeChunks(ctx context.Context, timeout *timeutil.Timeout) error 
 // A Pace leaves half of the time to other writers on a database that may have a single writer, as
 // SQLite has. On PostgreSQL and MySQL, a purge locks only the rows that it deletes, and its chunks
 // run without a delay.
-type Pace struct {
+type Pacer struct {
 	unlimited bool       // chunks run without a delay
 	chunkMu   sync.Mutex // held during a chunk and its delay, so that no other chunk fills that delay
 }
 
-// NewPace returns the pace for the database of work. The pace is limited unless the dialect is known to allow
+// NewPacer returns the pace for the database of work. The pace is limited unless the dialect is known to allow
 // concurrent writers, so it is also limited for a custom dialect and for an invalid unit of work.
-func NewPace(work *uow.UnitOfWork) *Pace {
+func NewPacer(work *uow.UnitOfWork) *Pacer {
 	if work.Validate() != nil {
-		return &Pace{}
+		return &Pacer{}
 	}
 
 	name := work.Dialect().Name
-	return &Pace{unlimited: name == dialect.Postgres.Name || name == dialect.MySQL.Name}
+	return &Pacer{unlimited: name == dialect.Postgres.Name || name == dialect.MySQL.Name}
 }
 
 // Do calls chunk and returns its result, which reports whether another chunk follows.
 //
 // If the pace is limited and another chunk follows, Do first sleeps for as long as the chunk took.
-func (p *Pace) Do(ctx context.Context, chunk func() (more bool)) bool {
+func (p *Pacer) Do(ctx context.Context, chunk func() (more bool)) bool {
 	if p.unlimited {
 		return chunk()
 	}
@@ -140,7 +140,7 @@ func (p *Pace) Do(ctx context.Context, chunk func() (more bool)) bool {
 	began := time.Now()
 	more := chunk()
 	if more {
-		timeutil.Throttle(ctx, began)
+		timeutil.SleepForElapsed(ctx, began)
 	}
 
 	return more

@@ -24,7 +24,7 @@ type fake struct {
 }
 
 func (f *fake) kind(name string) Kind {
-	return Kind{Name: name, Age: time.Hour, Delete: func(_ context.Context, c *Chunk) (int64, error) {
+	return Kind{Name: name, Retention: time.Hour, Delete: func(_ context.Context, c *Chunk) (int64, error) {
 		f.starts = append(f.starts, c.From.At)
 		n := min(f.rows, int64(c.Limit))
 		c.Next = (Cursor{At: c.From.At + n})
@@ -81,7 +81,7 @@ func TestA18_FailedChunkDoesNotMoveTheCursor(t *testing.T) {
 
 func TestA18_OnlyASingleWriterDatabaseIsPaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for pace, want := range map[*Pace]time.Duration{{unlimited: true}: time.Second, {}: 2 * time.Second} {
+		for pace, want := range map[*Pacer]time.Duration{{unlimited: true}: time.Second, {}: 2 * time.Second} {
 			began := time.Now()
 			pace.Do(t.Context(), func() bool { time.Sleep(time.Second); return true })
 			require.Equal(t, want, time.Since(began))
@@ -106,8 +106,8 @@ func TestA18_LagRisesIfThePurgeDoesNotComplete(t *testing.T) {
 			done := make(chan error)
 			go func() {
 				done <- Loop{
-					Every: 10 * time.Minute, Chunk: 10, Pace: &Pace{unlimited: true}, Purge: c.purge, Failed: func(error) {},
-					Lag: Probe(nil).For(Retention{}), Provider: provider, Gauge: telemetry.InboxPurgeLag,
+					Every: 10 * time.Minute, Chunk: 10, Pace: &Pacer{unlimited: true}, Purge: c.purge, OnError: func(error) {},
+					Lag: LagFunc(nil).WithRetention(Retention{}), Provider: provider, Gauge: telemetry.InboxPurgeLag,
 					Purged: telemetry.NewPurged(nil).Inbox,
 				}.Run(ctx)
 			}()

@@ -18,13 +18,13 @@ const drainedSkipTime = time.Second
 
 // A Kind is a set of rows with one retention, such as dead messages.
 type Kind struct {
-	Name string
-	Age  time.Duration // the retention; the rows are retained indefinitely if it is not positive
+	Name      string
+	Retention time.Duration // the retention; the rows are retained indefinitely if it is not positive
 	// Delete deletes a chunk in a separate transaction, and returns the number of rows.
 	Delete func(context.Context, *Chunk) (int64, error)
-	// Oldest is the statement that finds the oldest deletable row. Args are its additional arguments.
-	Oldest string
-	Args   []any
+	// OldestStatement is the statement that finds the oldest deletable row. Args are its additional arguments.
+	OldestStatement string
+	Args            []any
 }
 
 // A Series holds a store's cursors between calls of its Purge method. A series of calls ends with
@@ -92,12 +92,12 @@ type chunkTask struct {
 // run out of expired rows. Querying it with every chunk of another kind would find almost nothing.
 func (s *Series) chunkTasks(kinds []Kind, limit int) (active, drained []chunkTask) {
 	for _, kind := range kinds {
-		if kind.Age <= 0 {
+		if kind.Retention <= 0 {
 			continue
 		}
 
 		progress := s.progressOf(kind.Name)
-		task := chunkTask{kind: kind, chunk: Chunk{Age: kind.Age, Limit: limit, From: progress.next}}
+		task := chunkTask{kind: kind, chunk: Chunk{Retention: kind.Retention, Limit: limit, From: progress.next}}
 		if time.Since(progress.drainedAt) < drainedSkipTime {
 			drained = append(drained, task)
 		} else {
@@ -161,11 +161,11 @@ func (s *Series) progressOf(kind string) kindProgress {
 type Retention struct{ Processed, Stored, Forwarded, Dead time.Duration }
 
 // A Probe measures a store's purge lag under the given retention periods; see [Series.Lag].
-type Probe func(context.Context, Retention) (time.Duration, error)
+type LagFunc func(context.Context, Retention) (time.Duration, error)
 
-// For binds p to the retention periods in retention, which gives the form that [Loop.Lag] needs. p is nil for a store
+// WithRetention binds p to the retention periods in retention, which gives the form that [Loop.Lag] needs. p is nil for a store
 // that cannot measure its lag, and the returned function then reports 0.
-func (p Probe) For(retention Retention) func(context.Context) (time.Duration, error) {
+func (p LagFunc) WithRetention(retention Retention) func(context.Context) (time.Duration, error) {
 	return func(ctx context.Context) (time.Duration, error) {
 		if p == nil {
 			return 0, nil
@@ -183,7 +183,7 @@ func (s *Series) Lag(ctx context.Context, db *sqlrun.Runner, kinds []Kind) (lag 
 		return 0, nil
 	}
 
-	err = db.Read(ctx, func(ctx context.Context) error {
+	err = db.InReadTx(ctx, func(ctx context.Context) error {
 		lag = 0 // the transaction may be retried
 
 		var now int64
@@ -192,16 +192,16 @@ func (s *Series) Lag(ctx context.Context, db *sqlrun.Runner, kinds []Kind) (lag 
 		}
 
 		for _, kind := range kinds {
-			if kind.Age <= 0 {
+			if kind.Retention <= 0 {
 				continue
 			}
 
-			cutoff := now - kind.Age.Microseconds()
+			cutoff := now - kind.Retention.Microseconds()
 			args := append([]any{cutoff, s.progressOf(kind.Name).next.At}, kind.Args...)
 
 			// oldest keeps this value, which means no lag, if there is no row or no such statement.
 			oldest := cutoff
-			_, err := db.Row(ctx, db.Choose(kind.Oldest), args, &oldest)
+			_, err := db.Row(ctx, db.FirstAvailable(kind.OldestStatement), args, &oldest)
 			lag = max(lag, time.UnixMicro(cutoff).Sub(time.UnixMicro(oldest)))
 			if err != nil {
 				return err

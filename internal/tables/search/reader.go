@@ -107,7 +107,7 @@ func (r *Reader) readBatch(ctx context.Context, seqs []int64) (map[int64]Message
 	}
 
 	batch := make(map[int64]Message, len(seqs))
-	err := r.db.Read(ctx, func(ctx context.Context) error {
+	err := r.db.InReadTx(ctx, func(ctx context.Context) error {
 		args := []any{sqlrun.JSON(seqs), len(seqs), batchBytes}
 		return r.db.Each(ctx, r.box+"_contents", args, func(scan sqlrun.Scan) error {
 			var m Message
@@ -120,19 +120,19 @@ func (r *Reader) readBatch(ctx context.Context, seqs []int64) (map[int64]Message
 }
 
 // Newest lists up to limit messages in any state whose numbers are below before, highest number first. It reads in a
-// new transaction, unless ctx carries that of [sqlrun.Runner.Share].
+// new transaction, unless ctx carries that of [sqlrun.Runner.InSharedReadTx].
 func (r *Reader) Newest(ctx context.Context, before int64, limit int) ([]msgrow.Row, error) {
 	args := []any{before, limit}
-	// Use the read-only transaction of sqlrun.Runner.Share if there is one, which saves beginning another.
-	if r.db.Sharing(ctx) {
+	// Use the read-only transaction of sqlrun.Runner.InSharedReadTx if there is one, which saves beginning another.
+	if r.db.HasSharedReadTx(ctx) {
 		return sqlrun.All(ctx, r.db, r.box+"_newest", args, msgrow.Scan)
 	}
-	return sqlrun.OwnAll(ctx, r.db, r.box+"_newest", args, msgrow.Scan, uow.ReadOnly())
+	return sqlrun.AllInNewTx(ctx, r.db, r.box+"_newest", args, msgrow.Scan, uow.ReadOnly())
 }
 
 // Now returns the database's time.
 func (r *Reader) Now(ctx context.Context) (time.Time, error) {
 	var now storage.Time
-	_, err := r.db.ReadRow(ctx, "clock", nil, &now)
+	_, err := r.db.RowInReadTx(ctx, "clock", nil, &now)
 	return now.UTC(), err
 }

@@ -36,7 +36,7 @@ const recheckSmallAfter = 100 * time.Millisecond
 type planner struct {
 	sql dialect.Queries
 
-	// The cached result of [Runner.Indexed], and when it expires.
+	// The cached result of [Runner.HasOptionalIndexes], and when it expires.
 	mu                sync.Mutex
 	indexed           bool
 	indexedValidUntil time.Time
@@ -59,18 +59,18 @@ func (p *planner) cachedSize(name string) (large, known bool) {
 	return known && size.large, known
 }
 
-// HasSettings reports whether the dialect changes planner settings, which requires a transaction.
-func (r *Runner) HasSettings() bool { return r.planner.sql["use_indexes"] != "" }
+// HasPlannerSettings reports whether the dialect changes planner settings, which requires a transaction.
+func (r *Runner) HasPlannerSettings() bool { return r.planner.sql["use_indexes"] != "" }
 
 // UseIndexes disables table scans in the transaction of ctx. Call restore before the application's
 // statements run in that transaction.
 func (r *Runner) UseIndexes(ctx context.Context) (restore func() error, err error) {
-	if !r.HasSettings() {
+	if !r.HasPlannerSettings() {
 		return func() error { return nil }, nil
 	}
 
 	previous, _, err := r.disableScans(ctx, r.planner.sql["use_indexes"])
-	return func() error { return r.Restore(ctx, previous) }, err
+	return func() error { return r.RestoreSettings(ctx, previous) }, err
 }
 
 // disableScans runs the SQL in statement, which disables table scans for the rest of the transaction in ctx. Like
@@ -87,9 +87,9 @@ func (r *Runner) disableScans(ctx context.Context, statement string) (previous s
 	return previous, current != "", err
 }
 
-// Restore sets the planner settings in the transaction of ctx back to previous, a result of
+// RestoreSettings sets the planner settings in the transaction of ctx back to previous, a result of
 // [Runner.UseIndexesIfSmall], so that the application's statements are planned as usual. It does nothing for "".
-func (r *Runner) Restore(ctx context.Context, previous string) error {
+func (r *Runner) RestoreSettings(ctx context.Context, previous string) error {
 	if previous == "" {
 		return nil
 	}
@@ -98,12 +98,12 @@ func (r *Runner) Restore(ctx context.Context, previous string) error {
 
 // UseIndexesIfSmall disables table scans in the transaction of ctx, but only while the tables are small. On large
 // tables the planner chooses the index anyway, so the round trip is saved. It returns the previous settings for
-// [Runner.Restore], or "" if it has changed none.
+// [Runner.RestoreSettings], or "" if it has changed none.
 //
 // name is the statement that measures the tables, such as before_fence. Its finding is cached in the runner. If the
 // dialect lacks the statement, nothing is changed.
 func (r *Runner) UseIndexesIfSmall(ctx context.Context, name string) (previous string, err error) {
-	if !r.HasSettings() || !r.Has(name) {
+	if !r.HasPlannerSettings() || !r.Has(name) {
 		return "", nil
 	}
 
@@ -137,8 +137,8 @@ func (r *Runner) UseIndexesIfSmall(ctx context.Context, name string) (previous s
 	return previous, nil
 }
 
-// WhileSmall calls fn between [Runner.UseIndexesIfSmall] and [Runner.Restore].
-func (r *Runner) WhileSmall(ctx context.Context, name string, fn func() error) error {
+// WithoutScansIfSmall calls fn between [Runner.UseIndexesIfSmall] and [Runner.RestoreSettings].
+func (r *Runner) WithoutScansIfSmall(ctx context.Context, name string, fn func() error) error {
 	previous, err := r.UseIndexesIfSmall(ctx, name)
 	if err != nil {
 		return err
@@ -149,7 +149,7 @@ func (r *Runner) WhileSmall(ctx context.Context, name string, fn func() error) e
 		return err
 	}
 
-	return r.Restore(ctx, previous)
+	return r.RestoreSettings(ctx, previous)
 }
 
 // WithoutScans returns fn with table scans disabled. Use it in a transaction that ends after fn.
@@ -162,9 +162,9 @@ func (r *Runner) WithoutScans(fn func(context.Context) error) func(context.Conte
 	}
 }
 
-// Borrowed is like [Runner.WithoutScans] for the application's transaction. It restores the settings if fn
+// WithoutScansThenRestore is like [Runner.WithoutScans] for the application's transaction. It restores the settings if fn
 // succeeds. Otherwise the transaction or its savepoint must be rolled back, which restores them.
-func (r *Runner) Borrowed(fn func(context.Context) error) func(context.Context) error {
+func (r *Runner) WithoutScansThenRestore(fn func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		restore, err := r.UseIndexes(ctx)
 		if err != nil {
@@ -179,9 +179,9 @@ func (r *Runner) Borrowed(fn func(context.Context) error) func(context.Context) 
 	}
 }
 
-// Indexed reports whether the indexes of migration 5 exist. It caches the answer. Once that has expired, Indexed
+// HasOptionalIndexes reports whether the indexes of migration 5 exist. It caches the answer. Once that has expired, Indexed
 // runs a query, in the transaction of ctx if there is one.
-func (r *Runner) Indexed(ctx context.Context) (indexed bool, err error) {
+func (r *Runner) HasOptionalIndexes(ctx context.Context) (indexed bool, err error) {
 	if r.planner.sql["has_indexes"] == "" {
 		return false, nil
 	}
@@ -214,7 +214,7 @@ func (r *Runner) Indexed(ctx context.Context) (indexed bool, err error) {
 }
 
 // LacksIndexes reports whether the dialect can use the indexes of migration 5, and they are known to be missing. It is
-// not the negation of [Runner.Indexed]: it returns false after an error and for a dialect without such indexes, so that
+// not the negation of [Runner.HasOptionalIndexes]: it returns false after an error and for a dialect without such indexes, so that
 // the router's startup warns only if a migration would help. It uses a separate transaction, so that the error that it
 // ignores cannot abort a transaction in ctx.
 func (r *Runner) LacksIndexes(ctx context.Context) bool {
@@ -224,7 +224,7 @@ func (r *Runner) LacksIndexes(ctx context.Context) bool {
 
 	var indexed bool
 	err := r.work.Do(uow.Detach(ctx), func(ctx context.Context) (err error) {
-		indexed, err = r.Indexed(ctx)
+		indexed, err = r.HasOptionalIndexes(ctx)
 		return err
 	}, uow.ReadOnly())
 	if err != nil {
@@ -235,13 +235,13 @@ func (r *Runner) LacksIndexes(ctx context.Context) bool {
 }
 
 // runVariant calls run with the SQL of the named statement, or of its "_indexed" variant if the indexes of migration 5
-// exist. It may run a query first, as [Runner.Indexed] does. It calls run a second time, with the plain statement, if
+// exist. It may run a query first, as [Runner.HasOptionalIndexes] does. It calls run a second time, with the plain statement, if
 // the variant fails for a missing index.
 func runVariant[T any](
 	ctx context.Context, r *Runner, name string, run func(query string) (T, error),
 ) (result T, err error) {
 	if replacement := r.sql[name+IndexedSuffix]; replacement != "" {
-		indexed, err := r.Indexed(ctx)
+		indexed, err := r.HasOptionalIndexes(ctx)
 		if err != nil {
 			return result, err
 		}
@@ -249,7 +249,7 @@ func runVariant[T any](
 		if indexed {
 			// If an index has been dropped since the last check, the plain statement runs instead.
 			result, err := run(replacement)
-			if !r.Dropped(err) {
+			if !r.RecordIfIndexDropped(err) {
 				return result, err
 			}
 		}
@@ -258,13 +258,13 @@ func runVariant[T any](
 	return run(r.sql[name])
 }
 
-// Dropped reports whether err means that a statement names an index which no longer exists, as after a down
-// migration. If so, it also caches that the indexes are missing, so that [Runner.Indexed] reports false.
+// RecordIfIndexDropped reports whether err means that a statement names an index which no longer exists, as after a down
+// migration. If so, it also caches that the indexes are missing, so that [Runner.HasOptionalIndexes] reports false.
 //
 // The caller can then run the plain statement in the same transaction. Only statements for MySQL and SQLite name
 // indexes, and there the error leaves the transaction usable. The exception is a MySQL statement that consists of
 // several steps: if a step after the first has the error, the commit fails, and only the next call succeeds.
-func (r *Runner) Dropped(err error) bool {
+func (r *Runner) RecordIfIndexDropped(err error) bool {
 	if err == nil {
 		return false
 	}

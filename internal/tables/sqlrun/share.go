@@ -9,10 +9,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// sharedReadKey is the context key of the unit of work whose transaction [Runner.Share] has begun.
+// sharedReadKey is the context key of the unit of work whose transaction [Runner.InSharedReadTx] has begun.
 type sharedReadKey struct{}
 
-// Share calls fn with a read-only transaction in which table scans are disabled, so that its queries share the round
+// InSharedReadTx calls fn with a read-only transaction in which table scans are disabled, so that its queries share the round
 // trips for the transaction and the settings. If the dialect has no settings, fn gets no transaction. Share ignores a
 // transaction in ctx, unless it comes from an enclosing Share.
 //
@@ -22,13 +22,13 @@ type sharedReadKey struct{}
 // returned an error that would recur, such as a statement timeout; see wouldRecur.
 //
 // fn must not query concurrently, or wait for anything that needs another connection.
-func (r *Runner) Share(ctx context.Context, fn func(context.Context) error) error {
-	if r.Sharing(ctx) {
+func (r *Runner) InSharedReadTx(ctx context.Context, fn func(context.Context) error) error {
+	if r.HasSharedReadTx(ctx) {
 		return fn(ctx)
 	}
 
 	ctx = uow.Detach(ctx)
-	if !r.HasSettings() {
+	if !r.HasPlannerSettings() {
 		return fn(ctx)
 	}
 
@@ -72,10 +72,10 @@ func (r *Runner) wouldRecur(err error) bool {
 	return !strings.HasPrefix(state, transactionState) && !strings.HasPrefix(state, sessionEnded)
 }
 
-// Sharing reports whether ctx carries a transaction that [Runner.Share] began.
+// HasSharedReadTx reports whether ctx carries a transaction that [Runner.InSharedReadTx] began.
 //
 // The context key alone is not enough, because it remains in a context whose transaction was detached or has ended.
-func (r *Runner) Sharing(ctx context.Context) bool {
+func (r *Runner) HasSharedReadTx(ctx context.Context) bool {
 	if ctx.Value(sharedReadKey{}) != r.work {
 		return false
 	}
@@ -84,11 +84,11 @@ func (r *Runner) Sharing(ctx context.Context) bool {
 	return err == nil
 }
 
-// Detach is like [uow.Detach], but keeps a transaction that [Runner.Share] began.
+// DetachUnlessShared is like [uow.Detach], but keeps a transaction that [Runner.InSharedReadTx] began.
 //
 // A read can thus stay out of the application's transaction, and still share the library's.
-func (r *Runner) Detach(ctx context.Context) context.Context {
-	if r.Sharing(ctx) {
+func (r *Runner) DetachUnlessShared(ctx context.Context) context.Context {
+	if r.HasSharedReadTx(ctx) {
 		return ctx
 	}
 	return uow.Detach(ctx)

@@ -15,21 +15,21 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Retries limits how often a transaction of the library is retried after a deadlock, a serialization
+// MaxTxRetries limits how often a transaction of the library is retried after a deadlock, a serialization
 // failure or a busy database.
-const Retries = 5
+const MaxTxRetries = 5
 
-// Skip is the name of a statement that does nothing, returns no rows and never fails. [Runner.Choose] returns it if
-// a custom dialect lacks a statement, so that callers need no special case. Only LookEach and LookRow differ: they
+// NoStatement is the name of a statement that does nothing, returns no rows and never fails. [Runner.FirstAvailable] returns it if
+// a custom dialect lacks a statement, so that callers need no special case. Only EachWithoutTx and RowWithoutTx differ: they
 // return [errors.ErrUnsupported] for it.
-const Skip = ""
+const NoStatement = ""
 
 // Scan copies the columns of the current row into dest.
 type Scan = sqlrows.Scan
 
 // A Runner runs statements by name. It is safe for concurrent use.
 type Runner struct {
-	// TrustIndexes extends how long [Runner.Indexed] caches that the indexes of migration 5 exist, if it exceeds
+	// TrustIndexes extends how long [Runner.HasOptionalIndexes] caches that the indexes of migration 5 exist, if it exceeds
 	// the default of 10 seconds. The console sets it, so that an open page does not check them at every refresh.
 	TrustIndexes time.Duration
 
@@ -57,10 +57,10 @@ func New(work *uow.UnitOfWork, files ...string) *Runner {
 	return r
 }
 
-// Failed returns a runner whose statements and transactions fail with err.
+// FailingRunner returns a runner whose statements and transactions fail with err.
 //
 // It lets a constructor that returns no error report the problem when the runner is first used.
-func Failed(err error) *Runner { return &Runner{err: err} }
+func FailingRunner(err error) *Runner { return &Runner{err: err} }
 
 // Err returns the error that makes the runner unusable, or nil.
 func (r *Runner) Err() error { return r.err }
@@ -84,20 +84,20 @@ func (r *Runner) Has(names ...string) bool {
 	return true
 }
 
-// Choose returns the first of the statements that the dialect has, or [Skip]. Call it when a component
+// FirstAvailable returns the first of the statements that the dialect has, or [NoStatement]. Call it when a component
 // is built.
-func (r *Runner) Choose(names ...string) string {
+func (r *Runner) FirstAvailable(names ...string) string {
 	for _, name := range names {
 		if r.Has(name) {
 			return name
 		}
 	}
-	return Skip
+	return NoStatement
 }
 
 // Exec runs a statement in the transaction of ctx, and returns the number of affected rows.
 func (r *Runner) Exec(ctx context.Context, name string, args ...any) (int64, error) {
-	if name == Skip {
+	if name == NoStatement {
 		return 0, nil
 	}
 
@@ -114,7 +114,7 @@ func (r *Runner) Exec(ctx context.Context, name string, args ...any) (int64, err
 // Each runs a statement in the transaction of ctx, and calls fn for every row. fn must not run other
 // statements.
 func (r *Runner) Each(ctx context.Context, name string, args []any, fn func(Scan) error) error {
-	if name == Skip {
+	if name == NoStatement {
 		return nil
 	}
 
@@ -131,10 +131,10 @@ func (r *Runner) Run(ctx context.Context, name string, args ...any) error {
 	return r.Each(ctx, name, args, func(Scan) error { return nil })
 }
 
-// Setup is like [Runner.Run] for the first statement of a transaction of the library. If the driver allows it, Setup
+// RunOrDefer is like [Runner.Run] for the first statement of a transaction of the library. If the driver allows it, Setup
 // only queues the statement, which saves a round trip. It is then sent together with the transaction's next statement,
 // whose call returns the error of either.
-func (r *Runner) Setup(ctx context.Context, name string) error {
+func (r *Runner) RunOrDefer(ctx context.Context, name string) error {
 	// A statement with an index variant is not deferred, because only Run chooses between the two.
 	mayDefer := r.err == nil && r.Has(name) && !r.Has(name+IndexedSuffix)
 	if mayDefer && backend.Of(r.work).DeferSetup(ctx, r.sql[name]) {
@@ -146,7 +146,7 @@ func (r *Runner) Setup(ctx context.Context, name string) error {
 
 // Row runs a statement in the transaction of ctx, and scans its first row, if any, into dest.
 func (r *Runner) Row(ctx context.Context, name string, args []any, dest ...any) (found bool, err error) {
-	if name == Skip {
+	if name == NoStatement {
 		return false, nil
 	}
 
@@ -158,7 +158,7 @@ func (r *Runner) Row(ctx context.Context, name string, args []any, dest ...any) 
 	return sqlrows.First(rows, dest...)
 }
 
-// query runs a statement in the transaction of ctx. name must not be [Skip].
+// query runs a statement in the transaction of ctx. name must not be [NoStatement].
 func (r *Runner) query(ctx context.Context, name string, args []any) (uow.Rows, error) {
 	conn, err := r.conn(ctx)
 	if err != nil {
@@ -178,30 +178,30 @@ func (r *Runner) conn(ctx context.Context) (uow.Conn, error) {
 	return r.work.StoreConn(ctx)
 }
 
-// Own runs fn in a new transaction, even if ctx carries a transaction. Table scans are disabled in it.
-// Own may call fn more than once; see [Retries].
-func (r *Runner) Own(ctx context.Context, fn func(context.Context) error, opts ...uow.Option) error {
-	return r.OwnPlain(ctx, r.WithoutScans(fn), opts...)
+// InNewTx runs fn in a new transaction, even if ctx carries a transaction. Table scans are disabled in it.
+// Own may call fn more than once; see [MaxTxRetries].
+func (r *Runner) InNewTx(ctx context.Context, fn func(context.Context) error, opts ...uow.Option) error {
+	return r.InNewTxAllowingScans(ctx, r.WithoutScans(fn), opts...)
 }
 
-// OwnPlain is like [Runner.Own], but leaves table scans enabled, which saves the round trip for the planner settings.
+// InNewTxAllowingScans is like [Runner.InNewTx], but leaves table scans enabled, which saves the round trip for the planner settings.
 // The statements of fn must not depend on those settings.
-func (r *Runner) OwnPlain(ctx context.Context, fn func(context.Context) error, opts ...uow.Option) error {
+func (r *Runner) InNewTxAllowingScans(ctx context.Context, fn func(context.Context) error, opts ...uow.Option) error {
 	if r.err != nil {
 		return r.err
 	}
 
 	// Separate hides any transaction in ctx, so Do begins a new one instead of a savepoint.
-	return r.work.Do(txmark.Separate(ctx), fn, append(opts, uow.Retry(Retries))...)
+	return r.work.Do(txmark.OutsideTransaction(ctx), fn, append(opts, uow.Retry(MaxTxRetries))...)
 }
 
-// Read is like [Runner.Own], but the transaction is read-only.
-func (r *Runner) Read(ctx context.Context, fn func(context.Context) error) error {
-	return r.Own(ctx, fn, uow.ReadOnly())
+// InReadTx is like [Runner.InNewTx], but the transaction is read-only.
+func (r *Runner) InReadTx(ctx context.Context, fn func(context.Context) error) error {
+	return r.InNewTx(ctx, fn, uow.ReadOnly())
 }
 
-// OwnExec is like [Runner.Exec], in a new transaction.
-func (r *Runner) OwnExec(ctx context.Context, name string, args ...any) (n int64, err error) {
+// ExecInNewTx is like [Runner.Exec], in a new transaction.
+func (r *Runner) ExecInNewTx(ctx context.Context, name string, args ...any) (n int64, err error) {
 	err = r.inNewTxUnlessSkip(ctx, name, func(ctx context.Context) (err error) {
 		n, err = r.Exec(ctx, name, args...)
 		return err
@@ -209,8 +209,8 @@ func (r *Runner) OwnExec(ctx context.Context, name string, args ...any) (n int64
 	return n, err
 }
 
-// ReadRow is like [Runner.Row], in a new read-only transaction.
-func (r *Runner) ReadRow(ctx context.Context, name string, args []any, dest ...any) (found bool, err error) {
+// RowInReadTx is like [Runner.Row], in a new read-only transaction.
+func (r *Runner) RowInReadTx(ctx context.Context, name string, args []any, dest ...any) (found bool, err error) {
 	err = r.inNewTxUnlessSkip(ctx, name, func(ctx context.Context) (err error) {
 		found, err = r.Row(ctx, name, args, dest...)
 		return err
@@ -218,12 +218,12 @@ func (r *Runner) ReadRow(ctx context.Context, name string, args []any, dest ...a
 	return found, err
 }
 
-// inNewTxUnlessSkip is like [Runner.Own] for one statement. It begins no transaction for [Skip].
+// inNewTxUnlessSkip is like [Runner.InNewTx] for one statement. It begins no transaction for [NoStatement].
 func (r *Runner) inNewTxUnlessSkip(
 	ctx context.Context, name string, fn func(context.Context) error, opts ...uow.Option,
 ) error {
-	if name == Skip {
+	if name == NoStatement {
 		return nil
 	}
-	return r.Own(ctx, fn, opts...)
+	return r.InNewTx(ctx, fn, opts...)
 }

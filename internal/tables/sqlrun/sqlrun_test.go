@@ -62,11 +62,11 @@ func TestEveryCallSelectsTheIndexVariant(t *testing.T) {
 		ctx := t.Context()
 		db := sqlrun.New(work, file)
 
-		written, err := db.OwnExec(ctx, "write")
+		written, err := db.ExecInNewTx(ctx, "write")
 		require.NoError(t, err)
 		require.EqualValues(t, want, written)
 
-		rows, err := sqlrun.OwnAll(ctx, db, "read", nil, sqlrun.Column[int])
+		rows, err := sqlrun.AllInNewTx(ctx, db, "read", nil, sqlrun.Column[int])
 		require.NoError(t, err)
 		require.Len(t, rows, want)
 
@@ -78,20 +78,20 @@ func TestEveryCallSelectsTheIndexVariant(t *testing.T) {
 
 func TestMissingStatementIsSkipped(t *testing.T) {
 	db := sqlrun.New(newWork(t, false), file)
-	require.Equal(t, "read", db.Choose("missing", "read", "write"))
+	require.Equal(t, "read", db.FirstAvailable("missing", "read", "write"))
 
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // any call of the database would fail
 
-	written, err := db.OwnExec(ctx, db.Choose("missing"))
+	written, err := db.ExecInNewTx(ctx, db.FirstAvailable("missing"))
 	require.NoError(t, err)
 	require.Zero(t, written)
 
-	found, err := db.Row(ctx, db.Choose("missing"), nil)
+	found, err := db.Row(ctx, db.FirstAvailable("missing"), nil)
 	require.NoError(t, err)
 	require.False(t, found)
 
-	_, err = db.LookRow(ctx, db.Choose("missing"), nil)
+	_, err = db.RowWithoutTx(ctx, db.FirstAvailable("missing"), nil)
 	require.ErrorIs(t, err, errors.ErrUnsupported)
 }
 
@@ -106,7 +106,7 @@ func TestFallback(t *testing.T) {
 		{errStale, errRepeated, errRepeated},
 		{errTimeout, errTimeout, errRepeated},
 	} {
-		require.Equal(t, test.ifRetryable, db.Fallback(sqlrun.IfRetryable, test.first, again))
-		require.Equal(t, test.ifFailed, db.Fallback(sqlrun.IfFailed, test.first, again))
+		require.Equal(t, test.ifRetryable, db.RetryInTx(sqlrun.IfRetryable, test.first, again))
+		require.Equal(t, test.ifFailed, db.RetryInTx(sqlrun.IfFailed, test.first, again))
 	}
 }

@@ -37,8 +37,8 @@ func All[T any](
 	return all, err
 }
 
-// OwnAll is like [All], in a new transaction; see [Runner.Own]. If it fails, it discards the rows that it has read.
-func OwnAll[T any](
+// AllInNewTx is like [All], in a new transaction; see [Runner.InNewTx]. If it fails, it discards the rows that it has read.
+func AllInNewTx[T any](
 	ctx context.Context, r *Runner, name string, args []any, convert func(Scan) (T, error), opts ...uow.Option,
 ) (all []T, err error) {
 	err = r.inNewTxUnlessSkip(ctx, name, func(ctx context.Context) (err error) {

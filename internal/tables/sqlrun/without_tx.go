@@ -14,9 +14,9 @@ import (
 // This file runs statements without a transaction, which saves the round trips for BEGIN and COMMIT. Not every driver
 // adapter supports that, so callers must be able to use a transaction instead.
 
-// LookEach is like [Runner.Each], but takes one round trip outside any transaction, without planner
-// settings. It returns [errors.ErrUnsupported] if the driver cannot do that; see [Runner.Fallback].
-func (r *Runner) LookEach(ctx context.Context, name string, args []any, fn func(Scan) error) error {
+// EachWithoutTx is like [Runner.Each], but takes one round trip outside any transaction, without planner
+// settings. It returns [errors.ErrUnsupported] if the driver cannot do that; see [Runner.RetryInTx].
+func (r *Runner) EachWithoutTx(ctx context.Context, name string, args []any, fn func(Scan) error) error {
 	rows, err := r.queryWithoutTx(ctx, name, args)
 	if err != nil {
 		return err
@@ -24,8 +24,8 @@ func (r *Runner) LookEach(ctx context.Context, name string, args []any, fn func(
 	return sqlrows.Each(rows, fn)
 }
 
-// LookRow is like [Runner.LookEach], but scans only the first row.
-func (r *Runner) LookRow(ctx context.Context, name string, args []any, dest ...any) (found bool, err error) {
+// RowWithoutTx is like [Runner.EachWithoutTx], but scans only the first row.
+func (r *Runner) RowWithoutTx(ctx context.Context, name string, args []any, dest ...any) (found bool, err error) {
 	rows, err := r.queryWithoutTx(ctx, name, args)
 	if err != nil {
 		return false, err
@@ -33,13 +33,13 @@ func (r *Runner) LookRow(ctx context.Context, name string, args []any, dest ...a
 	return sqlrows.First(rows, dest...)
 }
 
-// queryWithoutTx runs a statement outside any transaction. For [Skip], the name of a statement that the dialect lacks,
-// it returns [errors.ErrUnsupported] instead of no rows, so that [Runner.Fallback] runs the caller's alternative.
+// queryWithoutTx runs a statement outside any transaction. For [NoStatement], the name of a statement that the dialect lacks,
+// it returns [errors.ErrUnsupported] instead of no rows, so that [Runner.RetryInTx] runs the caller's alternative.
 func (r *Runner) queryWithoutTx(ctx context.Context, name string, args []any) (uow.Rows, error) {
 	if r.err != nil {
 		return nil, r.err
 	}
-	if name == Skip {
+	if name == NoStatement {
 		return nil, errors.ErrUnsupported
 	}
 
@@ -48,7 +48,7 @@ func (r *Runner) queryWithoutTx(ctx context.Context, name string, args []any) (u
 	})
 }
 
-// Autocommit is like [Runner.LookEach] for a write, which runs at the server's default isolation level. It returns
+// Autocommit is like [Runner.EachWithoutTx] for a write, which runs at the server's default isolation level. It returns
 // [errors.ErrUnsupported], without running anything, if the dialect lacks the statement or the connection cannot
 // commit it that way. After any other error, the write may have committed.
 //
@@ -65,7 +65,7 @@ func (r *Runner) Autocommit(ctx context.Context, name, label string, args []any,
 	}
 
 	// Separate hides any transaction in ctx, and marks the write as deliberately outside one.
-	rows, err := r.work.Look(txmark.Separate(ctx), query, args...)
+	rows, err := r.work.Look(txmark.OutsideTransaction(ctx), query, args...)
 	if err != nil {
 		return err
 	}
@@ -74,20 +74,20 @@ func (r *Runner) Autocommit(ctx context.Context, name, label string, args []any,
 }
 
 // A Rule selects the errors after which a read without a transaction is repeated in a transaction.
-type Rule int
+type RetryRule int
 
 const (
 	// IfRetryable repeats a read that the driver does not support, or whose error is retryable, as
 	// after a migration or a failover.
-	IfRetryable Rule = iota
+	IfRetryable RetryRule = iota
 	// IfFailed repeats a read after any error. Use it where an error would interrupt a delivery.
 	IfFailed
 )
 
-// Fallback completes a call of LookEach or LookRow, whose result is err. If rule selects that error, Fallback calls
+// RetryInTx completes a call of EachWithoutTx or RowWithoutTx, whose result is err. If rule selects that error, Fallback calls
 // readInTx, which must repeat the read in a transaction, and returns its result. Otherwise it returns err. The
 // failed read may have delivered some rows, which the repetition must discard.
-func (r *Runner) Fallback(rule Rule, err error, readInTx func() error) error {
+func (r *Runner) RetryInTx(rule RetryRule, err error, readInTx func() error) error {
 	if err == nil {
 		return nil
 	}

@@ -12,12 +12,12 @@ import (
 
 // EditStatements are a store's statements for editing a dead message.
 type EditStatements struct {
-	// Keep names the statement that saves the original. Its arguments are the row number, a suffix for the consumer
+	// SaveOriginal names the statement that saves the original. Its arguments are the row number, a suffix for the consumer
 	// or topic, and the line that names the editor. It affects no row if that suffix is in use.
 	//
 	// Edit names the statement that changes the row. Its arguments are the row number, the payload and the
 	// metadata. A NULL leaves that column unchanged.
-	Keep, Edit string
+	SaveOriginal, Edit string
 	// Exec runs a statement in the transaction that locks the message. It returns the row count.
 	Exec func(statement string, args ...any) (int64, error)
 }
@@ -29,7 +29,7 @@ func (s EditStatements) Apply(seq int64, e inbox.Edit, text func(string) string)
 	// Each earlier edit has used one suffix, so try them in order until one is free. The caller has locked the row,
 	// so the row cannot disappear and leave Keep with nothing to copy.
 	for n := 1; ; n++ {
-		kept, err := s.Exec(s.Keep, seq, rowformat.OriginalSuffix(n), text(rowformat.EditorLine(e.By)))
+		kept, err := s.Exec(s.SaveOriginal, seq, rowformat.OriginalSuffix(n), text(rowformat.EditorLine(e.By)))
 		if err != nil {
 			return err
 		}

@@ -15,33 +15,33 @@ type Gate interface {
 	// Claim leases rows in a separate transaction, and returns their sequence numbers.
 	Claim(ctx context.Context, claim GateClaim) (seqs []int64, err error)
 	// Pace returns the timing of the claim that follows the last successful claim.
-	Pace() Pace
+	Pace() ClaimTiming
 }
 
 // GateClaim holds the arguments of [Gate.Claim].
 type GateClaim struct {
 	// Owner names the claiming process, Receipt is the lease token, and Lease is the duration of the lease.
-	Owner, Receipt string
-	Lease          time.Duration
-	// Workers is the number of free workers, which limits the rows to deliver.
-	Workers int
-	// Mark tells the gate which rows can be new since its previous search, so that it need not read older index
+	Owner, LeaseToken string
+	Lease             time.Duration
+	// FreeWorkers is the number of free workers, which limits the rows to deliver.
+	FreeWorkers int
+	// AdvanceMark tells the gate which rows can be new since its previous search, so that it need not read older index
 	// entries again. The queue's "mark" is the time at which its next search resumes. Call Mark before each search,
 	// with the database's current time, to which it advances the mark.
 	//
 	// from is the earliest due time of the rows that were added since the previous call. A row that commits late
 	// can be older, so full is periodically true to request a search of all rows. Times are in microseconds.
-	Mark func(now int64) (from int64, full bool)
-	// Read decodes a leased row, which has the required columns of the statement claim_bounded.
-	Read func(scan func(dest ...any) error) (seq int64, err error)
-	// Expired must be called for each row whose expired lease the claim has taken over; see [Options.Expired]. The
+	AdvanceMark func(now int64) (from int64, full bool)
+	// ScanRow decodes a leased row, which has the required columns of the statement claim_bounded.
+	ScanRow func(scan func(dest ...any) error) (seq int64, err error)
+	// OnExpiredLease must be called for each row whose expired lease the claim has taken over; see [Options.OnExpiredLease]. The
 	// subscriber ends the leases of those rows without delivering them.
-	Expired func(seq int64, started bool)
+	OnExpiredLease func(seq int64, started bool)
 }
 
-// Pace tells the queue when to run the next claim. Between Earliest and Latest, the claim runs as soon as a message
+// ClaimTiming tells the queue when to run the next claim. Between Earliest and Latest, the claim runs as soon as a message
 // arrives or a delivery finishes.
-type Pace struct {
+type ClaimTiming struct {
 	Earliest time.Time // the claim waits at least until then
 	Latest   time.Time // the claim runs by then without any event; zero if the queue's poll is enough
 	// OnFinish lets a finished delivery cause the claim before Earliest.

@@ -28,9 +28,9 @@ type Options struct {
 	// FormerFilter is the filter of the forwarder's previous claim. It is nil unless a pause or resume has changed
 	// the filter since. Cursors belong to a filter, so the store then drops them and searches all rows.
 	FormerFilter *TopicFilter
-	// Unpaused is set by a forwarder that cannot read the pauses, because a wrapper hides the store's
+	// UnpausedTopics is set by a forwarder that cannot read the pauses, because a wrapper hides the store's
 	// Pauses method. The store passes itself, and receives the topics that are not paused.
-	Unpaused func(ctx context.Context, store PauseSource) (TopicFilter, error)
+	UnpausedTopics func(ctx context.Context, store PauseSource) (TopicFilter, error)
 
 	// Topic limits a SQL inbox queue to the rows of one topic, and the rows that any handler of the
 	// consumer can receive. A dialect with only the older claim statement ignores it.
@@ -41,7 +41,7 @@ type Options struct {
 	Limits map[string]ClaimLimit
 	// Expired, if set, is called for each row of a SQL inbox queue whose expired lease the claim has taken over.
 	// started is true if the row records that the delivery under the expired lease had started.
-	Expired func(seq int64, started bool)
+	OnExpiredLease func(seq int64, started bool)
 	// Gate, if set, leases the rows of a SQL inbox queue.
 	Gate Gate
 
@@ -53,8 +53,8 @@ type Options struct {
 	// EndedKeys lists the ordering keys of the leases that end, so that filtered claims find the next
 	// rows of those keys without a search.
 	EndedKeys []string
-	// Unclaim makes Release undo the attempt that each claim has counted when it leased its row.
-	Unclaim bool
+	// UndoAttempt makes Release undo the attempt that each claim has counted when it leased its row.
+	UndoAttempt bool
 	// Abort, if set, is canceled at the forwarder's shutdown deadline. It ends a write that ignores
 	// ordinary cancellation, so that an unresponsive database cannot block shutdown.
 	Abort context.Context
@@ -76,12 +76,12 @@ type PauseSource interface {
 // Topics returns the topics that a claim on store may lease: those of o.Filter, without the paused ones if o.Unpaused
 // is set. In that case, it can query the store's pauses.
 func (o Options) Topics(ctx context.Context, store PauseSource) (TopicFilter, error) {
-	if o.Unpaused == nil {
+	if o.UnpausedTopics == nil {
 		return o.Filter, nil
 	}
 
-	unpaused, err := o.Unpaused(ctx, store)
-	return o.Filter.And(unpaused), err
+	unpaused, err := o.UnpausedTopics(ctx, store)
+	return o.Filter.Intersect(unpaused), err
 }
 
 type optionsKey struct{}

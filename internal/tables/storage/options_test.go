@@ -7,12 +7,12 @@ import (
 )
 
 func TestOptionsApplyToOneCall(t *testing.T) {
-	call := WithOptions(t.Context(), Options{Unclaim: true})
+	call := WithOptions(t.Context(), Options{UndoAttempt: true})
 	nested, options := TakeOptions(call)
-	assert.True(t, options.Unclaim)
+	assert.True(t, options.UndoAttempt)
 
 	_, options = TakeOptions(call)
-	assert.True(t, options.Unclaim, "a wrapper can retry the call")
+	assert.True(t, options.UndoAttempt, "a wrapper can retry the call")
 
 	_, options = TakeOptions(nested)
 	assert.Zero(t, options, "a nested call gets no options")

@@ -33,8 +33,8 @@ func OnlyTopics(patterns ...string) TopicFilter {
 // ExceptTopics returns a filter that selects the topics that match no pattern.
 func ExceptTopics(patterns ...string) TopicFilter { return newTopicFilter([]string{"*"}, patterns) }
 
-// newTopicFilter validates the patterns and normalizes them, so that [TopicFilter.All] and
-// [TopicFilter.None] need not interpret them.
+// newTopicFilter validates the patterns and normalizes them, so that [TopicFilter.SelectsAll] and
+// [TopicFilter.SelectsNone] need not interpret them.
 func newTopicFilter(only, except []string) TopicFilter {
 	for _, pattern := range slices.Concat(only, except) {
 		if problem := patternProblem(pattern); problem != "" {
@@ -56,7 +56,7 @@ func newTopicFilter(only, except []string) TopicFilter {
 	return TopicFilter{limited: true, only: joinPatterns(only), except: joinPatterns(except)}
 }
 
-// patternProblem returns the reason why pattern is invalid, in the form of [TopicFilter.Fault], or "".
+// patternProblem returns the reason why pattern is invalid, in the form of [TopicFilter.Problem], or "".
 func patternProblem(pattern string) string {
 	name := strings.TrimSuffix(pattern, "*")
 	switch problem := inbox.TextFault(name, inbox.MaxID); {
@@ -109,15 +109,15 @@ func matchesAny(patterns, topic string) bool {
 	return false
 }
 
-// Fault describes why f is invalid, in words that follow a field's name. It returns "" if f is
+// Problem describes why f is invalid, in words that follow a field's name. It returns "" if f is
 // valid. An invalid filter selects no topic.
-func (f TopicFilter) Fault() string { return f.problem }
+func (f TopicFilter) Problem() string { return f.problem }
 
-// All reports whether f selects every topic.
-func (f TopicFilter) All() bool { return f == TopicFilter{} }
+// SelectsAll reports whether f selects every topic.
+func (f TopicFilter) SelectsAll() bool { return f == TopicFilter{} }
 
-// None reports whether f selects no topic.
-func (f TopicFilter) None() bool { return f.limited && f.only == "" }
+// SelectsNone reports whether f selects no topic.
+func (f TopicFilter) SelectsNone() bool { return f.limited && f.only == "" }
 
 // Selects reports whether f selects topic.
 func (f TopicFilter) Selects(topic string) bool {
@@ -133,10 +133,10 @@ func (f TopicFilter) Patterns() (only, except []string) {
 	return splitPatterns(f.only), splitPatterns(f.except)
 }
 
-// And returns a filter that selects the topics that both f and g select.
+// Intersect returns a filter that selects the topics that both f and g select.
 //
 // A claim uses it to combine a forwarder's topics with those that are not paused.
-func (f TopicFilter) And(g TopicFilter) TopicFilter {
+func (f TopicFilter) Intersect(g TopicFilter) TopicFilter {
 	onlyF, exceptF := f.Patterns()
 	onlyG, exceptG := g.Patterns()
 

@@ -15,13 +15,13 @@ func TestTopicFilterAnd(t *testing.T) {
 	filters := []storage.TopicFilter{{}}
 	for _, p := range patterns {
 		for _, q := range patterns {
-			filters = append(filters, storage.OnlyTopics(p, q), storage.ExceptTopics(p, q), storage.OnlyTopics(p).And(storage.ExceptTopics(q)))
+			filters = append(filters, storage.OnlyTopics(p, q), storage.ExceptTopics(p, q), storage.OnlyTopics(p).Intersect(storage.ExceptTopics(q)))
 		}
 	}
 
 	for _, f := range filters {
 		for _, g := range filters {
-			both := f.And(g)
+			both := f.Intersect(g)
 			none := true
 			for _, topic := range topics {
 				if both.Selects(topic) != (f.Selects(topic) && g.Selects(topic)) {
@@ -30,7 +30,7 @@ func TestTopicFilterAnd(t *testing.T) {
 				none = none && !both.Selects(topic)
 			}
 
-			require.Equal(t, none, both.None(), "%+v and %+v", f, g)
+			require.Equal(t, none, both.SelectsNone(), "%+v and %+v", f, g)
 		}
 	}
 }

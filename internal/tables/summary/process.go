@@ -97,5 +97,5 @@ func Forwarders(heartbeats []activity.Heartbeat, lastActive time.Time) (p Proces
 // activeAfterExpiry reports whether lastActive is later than the expiry of h. Such activity comes from a
 // process without a heartbeat, as after a rollback to an earlier release.
 func activeAfterExpiry(h activity.Heartbeat, lastActive time.Time) bool {
-	return lastActive.After(h.SeenAt.Add(activity.Expiry))
+	return lastActive.After(h.SeenAt.Add(activity.HeartbeatExpiry))
 }

@@ -38,12 +38,12 @@ func withParts(r identity.Record, key inbox.Key, parts []string) identity.Record
 
 	switch {
 	case id == r.Key.MessageID && parts != nil: // different messages can have the same first part
-		r.Distinction = r.ContentDigest()
+		r.DigestSource = r.ContentDigest()
 		details.KeyConfirmed = false
 	case id == r.Key.MessageID: // the middlewares have neither changed the ID nor split the message
 	case parts != nil || !identity.ValidID(id): // id cannot stand for the whole message
 		details.KeyConfirmed = false
-		r.Distinction = id
+		r.DigestSource = id
 	case r.Delivery.Stored == nil: // the new row gets the changed ID; a stored message keeps its row
 		details.DeliveredID = r.Key.MessageID
 		details.GeneratedID = true
@@ -61,8 +61,8 @@ func partKeys(r identity.Record) (keys []inbox.Key) {
 	for _, id := range partsOf(r) {
 		key := inbox.Key{Consumer: r.Key.Consumer, MessageID: id}
 
-		// For a split message, OfRow returns the ID of the first part.
-		if id == identity.OfRow(r.Key.MessageID, r.Details.Origin) {
+		// For a split message, MessageIDOfRow returns the ID of the first part.
+		if id == identity.MessageIDOfRow(r.Key.MessageID, r.Details.Origin) {
 			key.Tenant = r.Key.Tenant
 			key.IdempotencyKey = r.Key.IdempotencyKey
 		}
@@ -96,7 +96,7 @@ func mayBeSplit(r identity.Record) bool {
 func CountedIDs(r identity.Record, queued bool) []string {
 	// The record's ID is the only candidate if the inbox stage has not computed a key, if the message already has a
 	// row, or if the middlewares have not changed the ID.
-	key, ok := r.Delivery.Confirmed()
+	key, ok := r.Delivery.ConfirmedKey()
 	if !ok || r.Delivery.Stored != nil || key.MessageID == r.Key.MessageID {
 		return []string{r.Key.MessageID}
 	}
@@ -104,7 +104,7 @@ func CountedIDs(r identity.Record, queued bool) []string {
 	// A failed run does not show whether the changed ID belongs to a first part. Its row in the retry queue can
 	// therefore have the delivered ID with a digest, which is computed here in the same way.
 	if queued {
-		r = withParts(r, key, []string{key.MessageID}).Distinct()
+		r = withParts(r, key, []string{key.MessageID}).WithRowID()
 	}
 	return []string{key.MessageID, r.Key.MessageID}
 }

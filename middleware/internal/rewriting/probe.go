@@ -31,13 +31,13 @@ func (s *Strategy) probe(ctx context.Context) *delivery.Delivery {
 	// A deduplicating middleware may now remember the message, and ack its real run without calling the handler.
 	// MarkPassedOn makes middleware.Attempts store the message as dead after such an ack, instead of losing it. That
 	// is unnecessary if a filter has dropped the probe, which is a success that has not reached the inbox stage.
-	_, reached := d.Confirmed()
-	filtered := d.Probe.Passed && !reached
+	_, reached := d.ConfirmedKey()
+	filtered := d.Probe.MiddlewaresSucceeded && !reached
 	if !filtered {
 		s.watcher.Entered.Delivery.MarkPassedOn()
 	}
 
-	if !d.Probe.Passed {
+	if !d.Probe.MiddlewaresSucceeded {
 		return nil
 	}
 
@@ -48,8 +48,8 @@ func (s *Strategy) probe(ctx context.Context) *delivery.Delivery {
 // key in that delivery.
 func (s *Strategy) newProbe(ctx context.Context) *delivery.Delivery {
 	r := s.watcher.Entered
-	functions := s.watcher.Consumers.Functions
-	return r.Delivery.NewProbe(ctx, r.Entered, func(msg *message.Message) { functions.Key(msg) })
+	functions := s.watcher.Consumers.KeyFunctions
+	return r.Delivery.NewProbe(ctx, r.BeforeMiddlewares, func(msg *message.Message) { functions.Key(msg) })
 }
 
 // probedRecord returns the record with the identity that a probe finds. The identity is unchanged if the message does
@@ -76,7 +76,7 @@ func (s *Strategy) probedRecord(ctx context.Context) identity.Record {
 		return r
 	}
 
-	key, ok := d.Confirmed()
+	key, ok := d.ConfirmedKey()
 	if !ok {
 		return r
 	}
@@ -84,7 +84,7 @@ func (s *Strategy) probedRecord(ctx context.Context) identity.Record {
 	// The row records that the middlewares have seen the message. If one of them later acks it without calling the
 	// handler, the message becomes dead instead of being lost.
 	r.Details.PassedOn = true
-	return withParts(r, key, d.Parts())
+	return withParts(r, key, d.PartIDs())
 }
 
 // probeAfterFailure probes after a failed run. Cancel, Erase and Purge need the final IDs of all parts. The failed run
@@ -96,7 +96,7 @@ func (s *Strategy) probeAfterFailure(ctx context.Context) *delivery.Delivery {
 
 	// Config.Strict has failed this delivery because a middleware changed its ID. A probe looks like a success to the
 	// middlewares, and they must not act on one for a rejected message.
-	if identity.ChangedID(d) && identity.LogIDChanged.Rejected(s.watcher.Consumers.Logger) {
+	if identity.ReachedInboxWithOtherID(d) && identity.LogIDChanged.Rejected(s.watcher.Consumers.Logger) {
 		return nil
 	}
 	if !d.MissedAckDeadline() {
@@ -132,5 +132,5 @@ func (s *Strategy) probeOverdueKey(ctx context.Context, m *identity.Overdue) (ke
 
 	_, _ = s.next(d.Message) // the probe has the result
 	s.watcher.Entered.Delivery.MarkPassedOn()
-	return d.Confirmed()
+	return d.ConfirmedKey()
 }

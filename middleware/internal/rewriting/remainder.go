@@ -52,7 +52,7 @@ func (w *Watcher) remainderRecord() (remainder identity.Record, ok bool) {
 
 	// Both the row and this delivery can know parts. A run ends at its first failure, so the longer list is used.
 	parts := partsOf(r)
-	if seen := d.Parts(); len(seen) > len(parts) {
+	if seen := d.PartIDs(); len(seen) > len(parts) {
 		parts = seen
 	}
 
@@ -85,7 +85,7 @@ func (w *Watcher) remainderRecord() (remainder identity.Record, ok bool) {
 			Parts:        encodeParts(parts...),
 		}
 		details.PassedOn = true
-		return r.Qualified(id), true
+		return r.WithDigest(id), true
 	}
 
 	// InnerID is needed only if the delivered row has another ID than the one with which the message first arrived.
@@ -99,7 +99,7 @@ func (w *Watcher) remainderRecord() (remainder identity.Record, ok bool) {
 	details.Parts = encodeParts(parts...)
 	details.KeyConfirmed = false
 	details.PassedOn = true
-	return r.Qualified(r.ContentDigest()), true
+	return r.WithDigest(r.ContentDigest()), true
 }
 
 // NextPart is called when the application's middlewares pass on a second or later message for one delivery. If a part
@@ -187,7 +187,7 @@ func (w *Watcher) storeRemainder(ctx context.Context) error {
 		return nil
 	}
 
-	p := r.Delivery.Postponed(r.Key, r.Topic, r.Details)
+	p := r.Delivery.ToPostponed(r.Key, r.Topic, r.Details)
 	p.Error = "a part of the message is processed, but its delivery has not finished"
 
 	if err := w.Consumers.Parts.KeepRemainder(ctx, p, r.Details, remainderDelay); err != nil {
@@ -207,7 +207,7 @@ func (w *Watcher) FailRemainder(cause error) (moved bool, err error) {
 	}
 
 	var state inbox.State
-	err = w.Host.UntilAvailable(func() (err error) {
+	err = w.Host.RetryUntilAvailable(func() (err error) {
 		state, err = w.Host.State(w.Entered.Key)
 		return err
 	})
@@ -223,7 +223,7 @@ func (w *Watcher) FailRemainder(cause error) (moved bool, err error) {
 
 	// The failure does not count, or could not be written. A nack would not repeat the delivery of a finished
 	// row, so the remainder must be stored even if that means waiting out an outage.
-	err = w.Host.UntilAvailable(func() (err error) {
+	err = w.Host.RetryUntilAvailable(func() (err error) {
 		moved, err = w.Host.Requeue(remainder, cause)
 
 		// Waiting fixes neither error. ErrInFlight follows an erasure of the message.

@@ -31,32 +31,32 @@ func NewStrategy(w *Watcher, next message.HandlerFunc) *Strategy {
 	return &Strategy{watcher: w, next: next}
 }
 
-// Waiting implements [identity.Strategy]. It returns the record of a message that is stored before its handler has run,
+// RecordForWaiting implements [identity.Strategy]. It returns the record of a message that is stored before its handler has run,
 // for example during a pause.
 //
 // It probes if the middlewares have changed an ID or split a message, or if the idempotency key may depend on them.
 // That last case is assumed until a message has passed the middlewares with its ID unchanged in this process.
-func (s *Strategy) Waiting(ctx context.Context) identity.Record {
+func (s *Strategy) RecordForWaiting(ctx context.Context) identity.Record {
 	w := s.watcher
 	r := *s.watcher.Entered
-	untested := w.Consumers.IdempotencyKey != nil && !r.Changes.SameID.Load()
-	if r.Changes.ID.Load() || w.isMarkedSplitting() || untested || r.KeyNeedsMiddlewares(ctx) {
+	untested := w.Consumers.IdempotencyKey != nil && !r.Changes.IDUnchanged.Load()
+	if r.Changes.IDChanged.Load() || w.isMarkedSplitting() || untested || r.KeyNeedsMiddlewares(ctx) {
 		return s.probedRecord(ctx)
 	}
 	return r
 }
 
-// Paused implements [identity.Strategy]. It reports a duplicate only after a probe has confirmed the message's ID.
-func (s *Strategy) Paused(ctx context.Context, known func(inbox.Key) bool) (r identity.Record, duplicate bool, err error) {
-	r = s.Waiting(ctx)
-	duplicate = known(r.Message())
+// RecordForPaused implements [identity.Strategy]. It reports a duplicate only after a probe has confirmed the message's ID.
+func (s *Strategy) RecordForPaused(ctx context.Context, known func(inbox.Key) bool) (r identity.Record, duplicate bool, err error) {
+	r = s.RecordForWaiting(ctx)
+	duplicate = known(r.MessageKey())
 	if duplicate && s.lastProbe == nil { // a wrong identity would lose the message
 		r = s.probedRecord(ctx)
-		duplicate = known(r.Message())
+		duplicate = known(r.MessageKey())
 	}
 
 	// Without a successful probe, a middleware may still change the ID, so the message stays in its broker.
-	probePassed := s.lastProbe != nil && s.lastProbe.Passed
+	probePassed := s.lastProbe != nil && s.lastProbe.MiddlewaresSucceeded
 	if duplicate && !probePassed {
 		return r, false, delivery.ErrPaused
 	}
@@ -64,15 +64,15 @@ func (s *Strategy) Paused(ctx context.Context, known func(inbox.Key) bool) (r id
 	return r, duplicate, nil
 }
 
-// Queued implements [identity.Strategy]. It gives r the ID of its row in the retry queue.
+// RecordForQueue implements [identity.Strategy]. It gives r the ID of its row in the retry queue.
 //
 // A row with that ID may exist already. With IDsStable, the store would take it for the same message and could replace
 // it. Until a probe has run, Queued therefore sets IDsUnknown. The store then reports a differing row as taken, and
 // Taken probes.
-func (s *Strategy) Queued(ctx context.Context, r identity.Record) identity.Record {
-	r = s.withOrigin(ctx, r).Distinct()
-	if s.mayStillProbe() && r.Details.IDs == delivery.IDsStable && !r.Details.GeneratedID {
-		r.Details.IDs = delivery.IDsUnknown // only a probe can show that a differing copy is the same message
+func (s *Strategy) RecordForQueue(ctx context.Context, r identity.Record) identity.Record {
+	r = s.withOrigin(ctx, r).WithRowID()
+	if s.mayStillProbe() && r.Details.IDStability == delivery.IDsStable && !r.Details.GeneratedID {
+		r.Details.IDStability = delivery.IDsUnknown // only a probe can show that a differing copy is the same message
 	}
 	return r
 }
@@ -82,19 +82,19 @@ func (s *Strategy) mayStillProbe() bool {
 	return s.next != nil && s.lastProbe == nil && !s.probedAfterIDTaken
 }
 
-// Taken implements [identity.Strategy]. The first time that the row's ID is taken, it probes for the message's real
+// RecordAfterIDTaken implements [identity.Strategy]. The first time that the row's ID is taken, it probes for the message's real
 // ID. After that, the message gets a separate row.
-func (s *Strategy) Taken(ctx context.Context, r identity.Record, taken error) identity.Record {
+func (s *Strategy) RecordAfterIDTaken(ctx context.Context, r identity.Record, taken error) identity.Record {
 	if !s.mayStillProbe() {
-		return r.Apart(taken)
+		return r.InSeparateRow(taken)
 	}
 	s.probedAfterIDTaken = true
-	return s.withOrigin(ctx, s.probedRecord(ctx)).Distinct()
+	return s.withOrigin(ctx, s.probedRecord(ctx)).WithRowID()
 }
 
-// Failed implements [identity.Strategy]. It returns the record with the identity after the application's middlewares,
+// RecordForFailed implements [identity.Strategy]. It returns the record with the identity after the application's middlewares,
 // as far as that is known.
-func (s *Strategy) Failed(ctx context.Context) identity.Record {
+func (s *Strategy) RecordForFailed(ctx context.Context) identity.Record {
 	return s.withOrigin(ctx, s.confirmedRecord(ctx))
 }
 
@@ -105,7 +105,7 @@ func (s *Strategy) Failed(ctx context.Context) identity.Record {
 // to find out.
 func (s *Strategy) confirmedRecord(ctx context.Context) identity.Record {
 	r := *s.watcher.Entered
-	key, ok := r.Delivery.Confirmed()
+	key, ok := r.Delivery.ConfirmedKey()
 	if !ok {
 		return s.unverifiedRecord(r)
 	}
@@ -113,7 +113,7 @@ func (s *Strategy) confirmedRecord(ctx context.Context) identity.Record {
 	r.Details.PassedOn = r.Delivery.Result().PassedOn
 	id := key.MessageID
 
-	seen := r.Delivery.Parts()
+	seen := r.Delivery.PartIDs()
 	known := partsOf(r)
 	if len(seen) > len(known) {
 		known = seen
@@ -137,8 +137,8 @@ func (s *Strategy) confirmedRecord(ctx context.Context) identity.Record {
 	}
 
 	r.Details.PassedOn = true
-	probed, _ := d.Confirmed()
-	parts := d.Parts()
+	probed, _ := d.ConfirmedKey()
+	parts := d.PartIDs()
 
 	probeContradictsRun := parts == nil && (seen != nil || probed.MessageID != id)
 	switch {
@@ -155,14 +155,14 @@ func (s *Strategy) confirmedRecord(ctx context.Context) identity.Record {
 // keeps its row apart from those of other messages that may have its delivered ID.
 func (s *Strategy) withOrigin(ctx context.Context, r identity.Record) identity.Record {
 	r = r.WithOrigin(ctx)
-	if r.Delivery.Stored != nil || delivery.UnreadableIn(ctx) != nil || !r.Provisional() {
+	if r.Delivery.Stored != nil || delivery.UnreadableIn(ctx) != nil || !r.IsProvisional() {
 		return r
 	}
 
-	if r.Changes.AllIDs() {
+	if r.Changes.AllIDsChanged() {
 		// The middlewares have not run far enough to reveal this message's ID, and different
 		// messages can share the delivered ID.
-		r.Distinction = r.ContentDigest()
+		r.DigestSource = r.ContentDigest()
 	}
 
 	return s.unverifiedRecord(r)
@@ -171,9 +171,9 @@ func (s *Strategy) withOrigin(ctx context.Context, r identity.Record) identity.R
 // unverifiedRecord returns the record of a message that has not reached the inbox stage. If the consumer splits
 // messages, the message's ID counts as that of a first part, so that a processed ID does not make it a duplicate.
 func (s *Strategy) unverifiedRecord(r identity.Record) identity.Record {
-	id := identity.OfRow(r.Key.MessageID, r.Details.Origin)
+	id := identity.MessageIDOfRow(r.Key.MessageID, r.Details.Origin)
 	if r.Details.Parts == "" && identity.ValidID(id) && s.watcher.treatsAsSplit() {
-		r.Distinction = r.ContentDigest()
+		r.DigestSource = r.ContentDigest()
 		r.Details.Parts = encodeParts(id)
 		r.Details.KeyConfirmed = false
 	}
@@ -183,17 +183,17 @@ func (s *Strategy) unverifiedRecord(r identity.Record) identity.Record {
 // Duplicate implements [identity.Strategy]. A processed or canceled inner ID does not make the message a duplicate,
 // because it may be that of the first part.
 func (s *Strategy) Duplicate(r identity.Record, known func(inbox.Key) bool) (inbox.Key, bool) {
-	key := r.Message()
+	key := r.MessageKey()
 	delivered := s.watcher.Entered.Key
 
 	// The key stands for the whole message. The lookup is needless after a failure in the inner stages (FailedInside),
 	// because the inbox stage has then found that the message is no duplicate.
-	if r.Distinction == "" && !r.Delivery.Result().FailedInside && known(key) {
+	if r.DigestSource == "" && !r.Delivery.Result().FailedInside && known(key) {
 		return key, true
 	}
 
 	// The message would get a row with a generated ID. It is a duplicate if it was canceled or erased under that ID.
-	if r.Distinct().Key.MessageID != r.Key.MessageID && known(key) {
+	if r.WithRowID().Key.MessageID != r.Key.MessageID && known(key) {
 		return key, true
 	}
 	if !slices.Contains(partsOf(r), delivered.MessageID) {
@@ -211,7 +211,7 @@ func (s *Strategy) Duplicate(r identity.Record, known func(inbox.Key) bool) (inb
 // That is needed if all known parts are processed. Further parts may exist, so the message must be kept. It may also be
 // completely processed, so the hook must not compensate for it.
 func (s *Strategy) Bury(r identity.Record, hasHook bool, write func(identity.Record, bool) error) error {
-	unprocessed := func(key inbox.Key) bool { return !s.watcher.Host.Known(key) }
+	unprocessed := func(key inbox.Key) bool { return !s.watcher.Host.IsKnownDuplicate(key) }
 	keys := partKeys(r)
 	knownPartsProcessed := hasHook && len(keys) > 0 && !slices.ContainsFunc(keys, unprocessed)
 
@@ -239,13 +239,13 @@ func (s *Strategy) Bury(r identity.Record, hasHook bool, write func(identity.Rec
 // [identity.Record.ForDeadHook]. If whole is set, a message that may be split counts as whole, because the hook could
 // otherwise compensate for a processed message.
 func forDeadHook(r identity.Record, whole bool) identity.Record {
-	r = r.Distinct()
+	r = r.WithRowID()
 	row := r.Key.MessageID
-	id := r.Message().MessageID
+	id := r.MessageKey().MessageID
 	parts := partsOf(r)
 
 	if whole {
-		id = identity.OfRow(row, r.Details.Origin)
+		id = identity.MessageIDOfRow(row, r.Details.Origin)
 	}
 
 	r = r.ForDeadHook(id)
@@ -261,15 +261,15 @@ func forDeadHook(r identity.Record, whole bool) identity.Record {
 	return r
 }
 
-// Repeats implements [identity.Strategy]. An overdue message is one that was stored after it missed its ack deadline,
+// RedeliveryOf implements [identity.Strategy]. An overdue message is one that was stored after it missed its ack deadline,
 // so its broker delivers it again. Repeats returns the overdue messages of which this delivery is such a redelivery.
 //
 // known, which is not empty, has the overdue messages with this delivery's ID and payload. equal has those of them
 // whose metadata matches too. If that does not decide, Repeats runs the middlewares to compare the keys. If that run
 // misses the deadline too, it sets Slow on the presumed messages, so that later redeliveries skip the run.
-func (s *Strategy) Repeats(ctx context.Context, known, equal []*identity.Overdue) []*identity.Overdue {
+func (s *Strategy) RedeliveryOf(ctx context.Context, known, equal []*identity.Overdue) []*identity.Overdue {
 	r := s.watcher.Entered
-	changesIDs := r.Changes.ID.Load()
+	changesIDs := r.Changes.IDChanged.Load()
 	if len(equal) > 0 && !changesIDs {
 		return equal
 	}
@@ -282,14 +282,14 @@ func (s *Strategy) Repeats(ctx context.Context, known, equal []*identity.Overdue
 	}
 
 	// A middleware that has exceeded the deadline before would reveal no key in another run.
-	if slices.ContainsFunc(presumed, func(m *identity.Overdue) bool { return m.Slow.Load() }) {
+	if slices.ContainsFunc(presumed, func(m *identity.Overdue) bool { return m.MiddlewareTooSlow.Load() }) {
 		return presumed
 	}
 
 	key, identified := s.probeOverdueKey(ctx, known[len(known)-1])
 	if r.Delivery.MissedAckDeadline() {
 		for _, m := range presumed {
-			m.Slow.Store(true)
+			m.MiddlewareTooSlow.Store(true)
 		}
 	}
 

@@ -29,7 +29,7 @@ const storeTimeout = 30 * time.Second
 
 // Consumers is the state that the deliveries of one middleware.Attempts share.
 type Consumers struct {
-	identity.Functions
+	identity.KeyFunctions
 	// Parts and ReadCopy are nil for a custom store.
 	Parts    identity.PartStore
 	ReadCopy identity.CopyReader
@@ -45,10 +45,10 @@ type Consumers struct {
 type Host interface {
 	// State returns StateHandled or StateCanceled if the ID of key has that state, and otherwise "".
 	State(key inbox.Key) (inbox.State, error)
-	// Known reports whether key is known to be processed or accepted.
-	Known(key inbox.Key) bool
-	// UntilAvailable repeats call until it succeeds or the delivery ends.
-	UntilAvailable(call func() error) error
+	// IsKnownDuplicate reports whether key is known to be processed or accepted.
+	IsKnownDuplicate(key inbox.Key) bool
+	// RetryUntilAvailable repeats call until it succeeds or the delivery ends.
+	RetryUntilAvailable(call func() error) error
 	// LogUnrecorded logs err, unless it is nil.
 	LogUnrecorded(err error, operation string)
 
@@ -76,14 +76,14 @@ type Watcher struct {
 	hasRemainder     atomic.Bool // storeRemainder has succeeded
 }
 
-// InRow reports whether the row of a stored message records a changed ID or parts, which only [Strategy] handles.
-func InRow(s *delivery.Stored) bool { return s.InnerID != "" || s.Parts != "" }
+// RowRecordsRewrite reports whether the row of a stored message records a changed ID or parts, which only [Strategy] handles.
+func RowRecordsRewrite(s *delivery.Stored) bool { return s.InnerID != "" || s.Parts != "" }
 
-// Found reports whether the delivery needs [Strategy].
-func (w *Watcher) Found() bool {
+// NeedsStrategy reports whether the delivery needs [Strategy].
+func (w *Watcher) NeedsStrategy() bool {
 	stored := w.Entered.Delivery.Stored
-	rowIsRewritten := stored != nil && InRow(stored)
-	return w.Entered.Changes.ID.Load() || rowIsRewritten || w.treatsAsSplit() || w.isRewritten()
+	rowIsRewritten := stored != nil && RowRecordsRewrite(stored)
+	return w.Entered.Changes.IDChanged.Load() || rowIsRewritten || w.treatsAsSplit() || w.isRewritten()
 }
 
 // treatsAsSplit reports whether the message must be treated as if one of its parts had its own ID.
@@ -93,14 +93,14 @@ func (w *Watcher) treatsAsSplit() bool { return w.assumesSplitting || w.isMarked
 func (w *Watcher) isRewritten() bool {
 	r := w.Entered
 	d := w.Entered.Delivery
-	key, confirmed := d.Confirmed()
+	key, confirmed := d.ConfirmedKey()
 	id := key.MessageID
 
 	// A stored message can have a row with a generated ID. Its own ID is then the ID with which it was delivered.
 	isDeliveredID := r.Details.DeliveredID != "" && id == r.Details.DeliveredID
 	own := id == r.Key.MessageID || id == d.Entry().Key.MessageID || isDeliveredID
 
-	return confirmed && (!own || d.Parts() != nil)
+	return confirmed && (!own || d.PartIDs() != nil)
 }
 
 // Run calls next, which runs the application's middlewares and the handler. It then records whether those middlewares
@@ -123,22 +123,22 @@ func (w *Watcher) Run(msg *message.Message, next message.HandlerFunc) ([]*messag
 func (w *Watcher) recordChanges(d *delivery.Delivery) {
 	w.markIfSplit(d)
 	if w.Entered.Changes.Observe(d) {
-		key, _ := d.Confirmed()
+		key, _ := d.ConfirmedKey()
 		identity.LogIDChanged.Log(w.Consumers.Logger, keyFields(key))
 	}
 }
 
-// CheckFailure runs after a delivery has failed with cause, and before the strategy decides whether the message is a
+// ExamineFailure runs after a delivery has failed with cause, and before the strategy decides whether the message is a
 // duplicate. It updates what that decision depends on: the consumer's mark, and whether this message counts as split.
 // It returns an error if the store could not be read.
-func (w *Watcher) CheckFailure(cause error) error {
+func (w *Watcher) ExamineFailure(cause error) error {
 	d := w.Entered.Delivery
 
-	// Only an accepted message has a Claim. If its run has passed the inbox stage (PassedInside), that run has finished
+	// Only an accepted message has a Claim. If its run has passed the inbox stage (SucceededInside), that run has finished
 	// its row, so a nack would not repeat the delivery. The check must therefore outlast an outage.
-	finished := w.Entered.Key.Claim != nil && d.Result().PassedInside
+	finished := w.Entered.Key.Claim != nil && d.Result().SucceededInside
 	if finished {
-		return w.Host.UntilAvailable(w.examineMiddlewareFailure)
+		return w.Host.RetryUntilAvailable(w.examineMiddlewareFailure)
 	}
 
 	// A transient failure normally stores nothing and causes a redelivery, so there is nothing to decide. ErrNacked,
@@ -208,8 +208,8 @@ func (w *Watcher) MayHaveParts() bool {
 // failedAfterCommit reports whether a middleware has failed after the message was processed or skipped under its own ID.
 func (w *Watcher) failedAfterCommit() (bool, error) {
 	d := w.Entered.Delivery
-	key, _ := d.Confirmed()
-	if !d.Result().PassedInside || key.MessageID != w.Entered.Key.MessageID {
+	key, _ := d.ConfirmedKey()
+	if !d.Result().SucceededInside || key.MessageID != w.Entered.Key.MessageID {
 		return false, nil
 	}
 
@@ -223,24 +223,24 @@ func (w *Watcher) failedAfterCommit() (bool, error) {
 	}
 
 	// A joined transaction has not committed yet, so only Known can see its inbox row.
-	return w.Host.Known(key), nil
+	return w.Host.IsKnownDuplicate(key), nil
 }
 
 // IsStored reports whether msg repeats a Kafka record that is already retrying or dead under an ID from the
 // application's middlewares, and returns that key. It runs after those middlewares have changed msg, and before the
 // handler.
 //
-// It looks only at a redelivery from a subscriber that orders by key (KeepIdentical), which may have been acked before
-// (MayRepeat). Later messages with its ordering key may have run since, so the handler must not run now.
+// It looks only at a redelivery from a subscriber that orders by key (AckIfStoredUnchanged), which may have been acked before
+// (MayHaveBeenAcked). Later messages with its ordering key may have run since, so the handler must not run now.
 func (c *Consumers) IsStored(msg *message.Message) (key inbox.Key, stored bool, err error) {
 	ctx := msg.Context()
-	d := delivery.In(ctx)
-	if d == nil || !d.KeepIdentical {
+	d := delivery.FromContext(ctx)
+	if d == nil || !d.AckIfStoredUnchanged {
 		return key, false, nil
 	}
 
 	idIsUnchanged := c.OnlyUUID && msg.UUID == d.Entry().UUID
-	if idIsUnchanged || c.ReadCopy == nil || !delivery.ReceiptIn(ctx).MayRepeat {
+	if idIsUnchanged || c.ReadCopy == nil || !delivery.BrokerInfoIn(ctx).MayHaveBeenAcked {
 		return key, false, nil
 	}
 

@@ -152,30 +152,30 @@ func (s *Set) RewindKeys(seq int64) {
 	}
 }
 
-// Enqueue makes the next filtered claims examine the given ordering keys without searching for them. The store calls
+// EnqueueKeys makes the next filtered claims examine the given ordering keys without searching for them. The store calls
 // it when a row of each key has finished, which unblocks the key's next row. That row can have any topic, so the keys
 // are queued for every filter.
-func (s *Set) Enqueue(keys []string) {
+func (s *Set) EnqueueKeys(keys []string) {
 	if len(keys) == 0 {
 		return
 	}
 
 	for _, scan := range s.Filtered() {
-		scan.Enqueue(keys)
+		scan.EnqueueKeys(keys)
 	}
 }
 
-// Released rewinds the scans that may have passed the rows that a forwarder with the given filter
+// RewindForRelease rewinds the scans that may have passed the rows that a forwarder with the given filter
 // has released: every [Scan], and each [FilterScan] that shares a topic with the filter. It leaves the other filters
 // alone, so that one broker's failures do not slow down the claims for other brokers.
 //
 // due and seq are the lowest due time and sequence number of the released rows, or 0 if they are unknown.
-func (s *Set) Released(filter storage.TopicFilter, due, seq int64) {
+func (s *Set) RewindForRelease(filter storage.TopicFilter, due, seq int64) {
 	s.Rewind(due)
 	s.RewindKeys(seq)
 
 	for _, scan := range s.Filtered() {
-		sharesTopics := !scan.filter.And(filter).None()
+		sharesTopics := !scan.filter.Intersect(filter).SelectsNone()
 		if sharesTopics {
 			scan.Rewind(due)
 			scan.rewindKeys(seq)

@@ -20,11 +20,17 @@ var (
 
 func TestScan(t *testing.T) {
 	rewind := func(due int64) step { return func(s *scenario) { s.set.Rewind(due) } }
-	byDueTime := func(complete bool) step { return func(s *scenario) { s.scan().SeenByDueTime(nil, complete, s.now) } }
-	sparse := func(want bool) step { return func(s *scenario) { s.Equal(want, s.scan().Next(s.now).Sparse) } }
+	byDueTime := func(complete bool) step {
+		return func(s *scenario) { s.scan().RecordDueKeysClaim(nil, complete, s.now) }
+	}
+	sparse := func(want bool) step {
+		return func(s *scenario) { s.Equal(want, s.scan().BeginClaim(s.now).FindKeysByDueTime) }
+	}
 
-	shortcuts := func(want bool) step { return func(s *scenario) { s.Equal(want, s.scan().Next(s.now).Shortcuts) } }
-	allKeys := func(s *scenario) { s.scan().ScannedKeys(nil, "", "", 0, s.now) }
+	shortcuts := func(want bool) step {
+		return func(s *scenario) { s.Equal(want, s.scan().BeginClaim(s.now).AllowShortcuts) }
+	}
+	allKeys := func(s *scenario) { s.scan().RecordUnmarkedKeyScan(nil, "", "", 0, s.now) }
 	row := Row{Due: 50 * second}
 	rules{
 		"shortcuts require a row and a scan of all keys": {full, claims(row), shortcuts(false), allKeys, claims(), shortcuts(true)},
@@ -40,17 +46,17 @@ func TestScan(t *testing.T) {
 		"one claim per second is full":                             {full, claims(row), after(time.Second), full, resumes(49 * second)},
 		"only a backdated row rewinds the scan":                    {full, claims(row), rewind(60 * second), resumes(49 * second), rewind(10 * second), resumes(9 * second)},
 		"a release forces a full claim, even during another claim": {full, releases(mail), claims(row), full},
-		"a release of known rows rewinds only to them":             {full, func(s *scenario) { s.set.Released(mail, 10*second, 1) }, claims(row), resumes(9 * second)},
+		"a release of known rows rewinds only to them":             {full, func(s *scenario) { s.set.RewindForRelease(mail, 10*second, 1) }, claims(row), resumes(9 * second)},
 		"a full claim that ended early is repeated":                {full, claims(row), func(s *scenario) { s.scan().RepeatFull() }, full},
 		"forgetting a filter forces a full claim":                  {full, claims(row), func(s *scenario) { s.set.Forget(mail) }, full},
-		"each topic has a separate position":                       {full, claims(row), func(s *scenario) { s.True(s.set.OfTopic("mail").Next(s.now).Full) }},
+		"each topic has a separate position":                       {full, claims(row), func(s *scenario) { s.True(s.set.OfTopic("mail").BeginClaim(s.now).Full) }},
 		"the scan of the keys resumes where it stopped": {
-			func(s *scenario) { s.scan().Seen(nil, "k") },
-			func(s *scenario) { s.Equal("k", s.scan().Next(s.now).AfterKey) },
+			func(s *scenario) { s.scan().RecordKeyScan(nil, "k") },
+			func(s *scenario) { s.Equal("k", s.scan().BeginClaim(s.now).AfterKey) },
 		},
 		"one ordering key ends the keyless claims permanently": {
-			func(s *scenario) { s.scan().SeenKeyless(nil, true); s.scan().SeenKeyless(nil, false) },
-			func(s *scenario) { s.True(s.scan().Next(s.now).Keyed) },
+			func(s *scenario) { s.scan().RecordKeylessClaim(nil, true); s.scan().RecordKeylessClaim(nil, false) },
+			func(s *scenario) { s.True(s.scan().BeginClaim(s.now).SawOrderingKeys) },
 		},
 		"keys are found by due time for ten seconds":             {byDueTime(true), after(9 * time.Second), sparse(true), byDueTime(true), after(time.Second), sparse(false)},
 		"an incomplete search by due time restores the key scan": {byDueTime(true), byDueTime(false), sparse(false)},
@@ -60,16 +66,16 @@ func TestScan(t *testing.T) {
 func TestSlowFullClaims(t *testing.T) {
 	takes := func(took time.Duration, wantFull bool) step {
 		return func(s *scenario) {
-			p := s.scan().Next(s.now)
+			p := s.scan().BeginClaim(s.now)
 			s.Equal(wantFull, p.Full)
 			s.Equal(wantFull, p.KeysFrom == NoKeyMark)
 
 			s.now = s.now.Add(took)
 			if p.Full {
-				s.scan().ScannedKeys(nil, "", "", 1000, s.now)
+				s.scan().RecordUnmarkedKeyScan(nil, "", "", 1000, s.now)
 			}
 
-			s.scan().Seen([]Row{{Due: 50 * second}}, "")
+			s.scan().RecordKeyScan([]Row{{Due: 50 * second}}, "")
 			s.scan().Finish(p, took, true, s.now)
 		}
 	}
@@ -96,7 +102,7 @@ func TestSlowFullClaims(t *testing.T) {
 
 func TestNextAt(t *testing.T) {
 	at := func(clock, from int64) step {
-		return func(s *scenario) { s.Equal(from, s.scan().NextAt(s.now, clock).From) }
+		return func(s *scenario) { s.Equal(from, s.scan().BeginThrottledClaim(s.now, clock).From) }
 	}
 	first := at(50*second, beforeAnyDue)
 	rules{
@@ -107,14 +113,14 @@ func TestNextAt(t *testing.T) {
 }
 
 func TestKeyMark(t *testing.T) {
-	from := func(want int64) step { return func(s *scenario) { s.Equal(want, s.scan().Next(s.now).KeysFrom) } }
+	from := func(want int64) step { return func(s *scenario) { s.Equal(want, s.scan().BeginClaim(s.now).KeysFrom) } }
 	oldest := func(seq int64, rows ...Row) step {
-		return func(s *scenario) { s.scan().ScannedKeys(rows, "", "", seq, s.now) }
+		return func(s *scenario) { s.scan().RecordUnmarkedKeyScan(rows, "", "", seq, s.now) }
 	}
 
 	commits := func(seq int64) step { return func(s *scenario) { s.set.RewindKeys(seq) } }
 	part := func(after, stopped string, seq int64) step {
-		return func(s *scenario) { s.scan().ScannedKeys(nil, after, stopped, seq, s.now) }
+		return func(s *scenario) { s.scan().RecordUnmarkedKeyScan(nil, after, stopped, seq, s.now) }
 	}
 	none := from(NoKeyMark)
 	rules{
@@ -130,14 +136,14 @@ func TestKeyMark(t *testing.T) {
 		"the mark expires after a second":                       {none, oldest(1000), after(time.Second), none},
 		"a late commit lowers the mark":                         {none, oldest(1000), commits(10), from(10)},
 		"a commit during the search lowers the mark":            {none, commits(10), oldest(1000), from(10)},
-		"a release of known rows lowers the mark":               {none, oldest(1000), func(s *scenario) { s.set.Released(mail, second, 10) }, from(10)},
+		"a release of known rows lowers the mark":               {none, oldest(1000), func(s *scenario) { s.set.RewindForRelease(mail, second, 10) }, from(10)},
 		"a release drops the mark":                              {none, oldest(1000), releases(mail), none},
 	}.check(t)
 }
 
 func TestFilterScan(t *testing.T) {
 	// Each expectation begins a claim, and finds ends it.
-	begin := func(s *scenario) { s.pos = s.set.OfFilter(orders).Next(s.now) }
+	begin := func(s *scenario) { s.pos = s.set.OfFilter(orders).BeginClaim(s.now) }
 	from := func(want int64) step {
 		return func(s *scenario) { begin(s); s.Equal(want, s.pos.From); s.Equal(want == beforeAnyDue, s.pos.Full) }
 	}
@@ -151,13 +157,13 @@ func TestFilterScan(t *testing.T) {
 
 	keysFrom := func(want int64) step { return func(s *scenario) { searches(true)(s); s.Equal(want, s.pos.KeysFrom) } }
 	more := func(want bool) step { return func(s *scenario) { s.Equal(want, s.more, "more") } }
-	queue := func(keys ...string) step { return func(s *scenario) { s.set.Enqueue(keys) } }
+	queue := func(keys ...string) step { return func(s *scenario) { s.set.EnqueueKeys(keys) } }
 	full := from(beforeAnyDue)
 	resumes := from(99 * second)
 	nothing := finds(FilterResult{})
 	const slow = 100 * time.Millisecond
 	slowSearch := finds(FilterResult{SearchTook: slow})
-	slowMarkedSearch := finds(FilterResult{SearchTook: slow, CanMark: true, Oldest: 1000})
+	slowMarkedSearch := finds(FilterResult{SearchTook: slow, CanMark: true, OldestKeyedSeq: 1000})
 
 	page := make([]string, MaxKeys)
 	for i := range page {
@@ -184,21 +190,21 @@ func TestFilterScan(t *testing.T) {
 		"a release drops the key mark":          {begin, slowMarkedSearch, keysFrom(1000 - keyMarkLag), releases(orders), keysFrom(NoKeyMark)},
 		"a restart drops the key mark":          {begin, slowMarkedSearch, func(s *scenario) { s.set.Restart() }, keysFrom(NoKeyMark)},
 		"a search returns to the first key after the last page": {
-			begin, finds(FilterResult{Found: page}), begin, nothing, searches(true), func(s *scenario) { s.Empty(s.pos.AfterKey) },
+			begin, finds(FilterResult{FoundKeys: page}), begin, nothing, searches(true), func(s *scenario) { s.Empty(s.pos.AfterKey) },
 		},
 		"a claim that read the clock before another finished still searches": {
 			begin, nothing, after(-time.Millisecond), searches(true),
 		},
 		"an expired cooldown does not apply to a concurrent claim": {
-			begin, slowSearch, after(20 * slow), begin, finds(FilterResult{Found: page}), after(-time.Millisecond), searches(true),
+			begin, slowSearch, after(20 * slow), begin, finds(FilterResult{FoundKeys: page}), after(-time.Millisecond), searches(true),
 		},
 		"a search resumes after a full page of keys": {
-			begin, finds(FilterResult{Found: page}), more(true), searches(true), func(s *scenario) { s.Equal("999", s.pos.AfterKey) },
+			begin, finds(FilterResult{FoundKeys: page}), more(true), searches(true), func(s *scenario) { s.Equal("999", s.pos.AfterKey) },
 		},
 
 		"a queued key is examined once":                  {begin, queue("a", "b", "a"), nothing, more(true), examines("a", "b"), examines()},
 		"an examined key can be queued again":            {begin, queue("a"), examines("a"), queue("a"), examines("a")},
-		"keys that did not fit are queued":               {begin, finds(FilterResult{Filled: true, Found: []string{"a", "b"}, Rows: []Row{{Key: "a"}}}), examines("b")},
+		"keys that did not fit are queued":               {begin, finds(FilterResult{Filled: true, FoundKeys: []string{"a", "b"}, Rows: []Row{{Key: "a"}}}), examines("b")},
 		"a long queue postpones the search for a second": {begin, nothing, queue(page...), searches(false), queue(page...), after(time.Second), searches(true)},
 	}.check(t)
 }
@@ -254,17 +260,17 @@ func (t stepT) Errorf(format string, args ...any) {
 
 func after(d time.Duration) step { return func(s *scenario) { s.now = s.now.Add(d) } }
 
-func claims(rows ...Row) step { return func(s *scenario) { s.scan().Seen(rows, "") } }
+func claims(rows ...Row) step { return func(s *scenario) { s.scan().RecordKeyScan(rows, "") } }
 
 func releases(filter storage.TopicFilter) step {
-	return func(s *scenario) { s.set.Released(filter, 0, 0) }
+	return func(s *scenario) { s.set.RewindForRelease(filter, 0, 0) }
 }
 
 func full(s *scenario) { resumes(beforeAnyDue)(s) }
 
 func resumes(from int64) step {
 	return func(s *scenario) {
-		p := s.scan().Next(s.now)
+		p := s.scan().BeginClaim(s.now)
 		s.Equal(from, p.From)
 		s.Equal(from == beforeAnyDue, p.Full)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
-// This file plans the claims of a forwarder with a topic filter. The store calls [FilterScan.Next] before each claim
+// This file plans the claims of a forwarder with a topic filter. The store calls [FilterScan.BeginClaim] before each claim
 // and [FilterScan.Finish] after it. Two things are timed separately:
 //
 //   - A full claim reads all due times of the rows without an ordering key. Other claims start near the mark, the due
@@ -64,12 +64,12 @@ type FilterPosition struct {
 
 // FilterResult holds the results of one claim with a topic filter.
 type FilterResult struct {
-	Rows    []Row
-	Filled  bool     // the rows reached a limit of the request
-	Clock   int64    // the database's time before a full claim
-	Found   []string // the keys that the search returned
-	CanMark bool     // the dialect's search supports a [keyMark]
-	Oldest  int64    // the lowest sequence number that the next keyMark must include, or 0 if there is none
+	Rows           []Row
+	Filled         bool     // the rows reached a limit of the request
+	Clock          int64    // the database's time before a full claim
+	FoundKeys      []string // the keys that the search returned
+	CanMark        bool     // the dialect's search supports a [keyMark]
+	OldestKeyedSeq int64    // the lowest sequence number that the next keyMark must include, or 0 if there is none
 
 	SearchTook, ClaimTook time.Duration // they determine the cooldowns of searches and of full claims
 }
@@ -96,10 +96,10 @@ func (s *FilterScan) Encoded(encode func(storage.TopicFilter) string) string {
 	return s.encoded
 }
 
-// Next returns the parameters of the next claim, and removes that claim's keys from the queue. It also begins
+// BeginClaim returns the parameters of the next claim, and removes that claim's keys from the queue. It also begins
 // recording the rewinds that happen during the claim. The caller must then call Finish or, if the claim fails,
 // Restart, because the removed keys would otherwise be forgotten.
-func (s *FilterScan) Next(now time.Time) FilterPosition {
+func (s *FilterScan) BeginClaim(now time.Time) FilterPosition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -149,8 +149,8 @@ func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (mo
 	}
 
 	if r.Filled { // the other keys may have rows that did not fit
-		otherKeys := slices.DeleteFunc(p.Keys(r.Found), func(key string) bool { return leasedKeys[key] })
-		s.Enqueue(otherKeys)
+		otherKeys := slices.DeleteFunc(p.Keys(r.FoundKeys), func(key string) bool { return leasedKeys[key] })
+		s.EnqueueKeys(otherKeys)
 	}
 
 	s.mu.Lock()
@@ -195,8 +195,8 @@ func (s *FilterScan) finishSearch(p FilterPosition, r FilterResult, now time.Tim
 	s.searchAt = now
 	s.inCooldown = false
 
-	if len(r.Found) == MaxKeys { // more keys may follow
-		s.afterKey = r.Found[MaxKeys-1]
+	if len(r.FoundKeys) == MaxKeys { // more keys may follow
+		s.afterKey = r.FoundKeys[MaxKeys-1]
 		return
 	}
 
@@ -207,7 +207,7 @@ func (s *FilterScan) finishSearch(p FilterPosition, r FilterResult, now time.Tim
 
 	setsMark := r.CanMark && p.KeysFrom == NoKeyMark
 	if setsMark {
-		s.keyMark.set(r.Oldest, now.Add(max(FullEvery, cooldown(r.SearchTook))))
+		s.keyMark.set(r.OldestKeyedSeq, now.Add(max(FullEvery, cooldown(r.SearchTook))))
 	}
 
 	// A slow search normally starts a cooldown. If this search has just set a key mark, the next one can skip the rows
@@ -222,8 +222,8 @@ func (s *FilterScan) finishSearch(p FilterPosition, r FilterResult, now time.Tim
 	}
 }
 
-// Enqueue makes the next claims examine the given ordering keys. It drops the keys that exceed [maxQueuedKeys].
-func (s *FilterScan) Enqueue(keys []string) {
+// EnqueueKeys makes the next claims examine the given ordering keys. It drops the keys that exceed [maxQueuedKeys].
+func (s *FilterScan) EnqueueKeys(keys []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, key := range keys {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// This file plans the claims without a topic filter. The store calls [Scan.Next] before a claim, reports the rows of
+// This file plans the claims without a topic filter. The store calls [Scan.BeginClaim] before a claim, reports the rows of
 // each statement to one of the Seen methods, and calls [Scan.Finish] at the end.
 //
 // The mark is the due time near which a claim starts reading the rows without an ordering key. A full claim ignores
@@ -36,35 +36,35 @@ type Scan struct {
 
 // Position holds the parameters of one claim without a topic filter.
 type Position struct {
-	AfterKey string // the scan of the ordering keys resumes after this key
-	From     int64  // earliest due time of rows without an ordering key
-	Full     bool   // search all due times and expired leases
-	KeysFrom int64  // that scan skips the rows below this sequence number; see [keyMark]
-	Expected int    // rows in the last nonempty claim, from which the store chooses statements and buffer sizes
-	Keyed    bool   // a claim has found a row with an ordering key
-	Sparse   bool   // find ordering keys by due time first
-	// Shortcuts allows the statements for a queue without a backlog. They skip expired leases without
+	AfterKey          string // the scan of the ordering keys resumes after this key
+	From              int64  // earliest due time of rows without an ordering key
+	Full              bool   // search all due times and expired leases
+	KeysFrom          int64  // that scan skips the rows below this sequence number; see [keyMark]
+	LastRowCount      int    // rows in the last nonempty claim, from which the store chooses statements and buffer sizes
+	SawOrderingKeys   bool   // a claim has found a row with an ordering key
+	FindKeysByDueTime bool   // find ordering keys by due time first
+	// AllowShortcuts allows the statements for a queue without a backlog. They skip expired leases without
 	// an ordering key, so a periodic full claim does not use them.
 	// They also require a recent scan that has covered all ordering keys.
-	Shortcuts bool
+	AllowShortcuts bool
 
 	isPeriodic bool // the claim is full because [FullEvery] has passed, or because lastFullAt was zero
 }
 
-// Next returns the position of a claim that is about to begin.
+// BeginClaim returns the position of a claim that is about to begin.
 //
 // It also applies pending rewinds and, if a periodic full claim is due, records that this claim is that one. Call it
 // only for a claim that will run.
-func (s *Scan) Next(now time.Time) Position {
+func (s *Scan) BeginClaim(now time.Time) Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.nextLocked(now)
 }
 
-// NextAt is [Scan.Next] for the claim of a throttled consumer. Such a claim leaves due rows behind and tracks them
-// itself, so it needs the mark only to find rows added since its last search. NextAt therefore moves the mark to
+// BeginThrottledClaim is [Scan.BeginClaim] for the claim of a throttled consumer. Such a claim leaves due rows behind and tracks them
+// itself, so it needs the mark only to find rows added since its last search. BeginThrottledClaim therefore moves the mark to
 // clock, the database's current time, instead of to the last claimed row.
-func (s *Scan) NextAt(now time.Time, clock int64) Position {
+func (s *Scan) BeginThrottledClaim(now time.Time, clock int64) Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -95,22 +95,22 @@ func (s *Scan) nextLocked(now time.Time) Position {
 	}
 
 	p := Position{
-		AfterKey:   s.afterKey,
-		From:       s.dueMark - dueMarkLag.Microseconds(),
-		Full:       s.dueMark == beforeAllRows || periodic,
-		isPeriodic: periodic,
-		KeysFrom:   s.keyMark.beginSearch(now),
-		Expected:   s.lastRowCount,
-		Keyed:      s.sawKeys,
-		Sparse:     now.Before(s.sparseUntil),
+		AfterKey:          s.afterKey,
+		From:              s.dueMark - dueMarkLag.Microseconds(),
+		Full:              s.dueMark == beforeAllRows || periodic,
+		isPeriodic:        periodic,
+		KeysFrom:          s.keyMark.beginSearch(now),
+		LastRowCount:      s.lastRowCount,
+		SawOrderingKeys:   s.sawKeys,
+		FindKeysByDueTime: now.Before(s.sparseUntil),
 	}
 	if p.Full {
 		p.From = beforeAnyDue
 	}
 
 	// keyMark.expiresAt is in the future only if a scan has reached the last key since the last periodic full claim.
-	coveredAllKeys := now.Before(s.keyMark.expiresAt) && p.AfterKey == "" && !p.Sparse
-	p.Shortcuts = !periodic && !s.shortcutsSuspended && s.lastRowCount > 0 && coveredAllKeys
+	coveredAllKeys := now.Before(s.keyMark.expiresAt) && p.AfterKey == "" && !p.FindKeysByDueTime
+	p.AllowShortcuts = !periodic && !s.shortcutsSuspended && s.lastRowCount > 0 && coveredAllKeys
 
 	return p
 }
@@ -135,7 +135,7 @@ func (s *Scan) Finish(p Position, took time.Duration, found bool, now time.Time)
 	}
 }
 
-// SuspendShortcuts turns off [Position.Shortcuts] until the next periodic full claim.
+// SuspendShortcuts turns off [Position.AllowShortcuts] until the next periodic full claim.
 //
 // The store calls it when blocked or scheduled rows have defeated the statement for a single row. Those rows remain,
 // so each further claim would run that statement in vain before the general one.
@@ -145,32 +145,32 @@ func (s *Scan) SuspendShortcuts() {
 	s.shortcutsSuspended = true
 }
 
-// Seen records the result of a scan of the ordering keys. stoppedAtKey is the last key scanned, or "" if
+// RecordKeyScan records the result of a scan of the ordering keys. stoppedAtKey is the last key scanned, or "" if
 // the scan reached the end.
 //
 // The next claim resumes after that key, so that every key gets its turn. Seen also advances the mark past rows.
-func (s *Scan) Seen(rows []Row, stoppedAtKey string) {
+func (s *Scan) RecordKeyScan(rows []Row, stoppedAtKey string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.afterKey = stoppedAtKey
 	s.recordClaimedRows(rows)
 }
 
-// SeenKeyless records the result of claim_keyless, the statement for a queue without ordering keys.
+// RecordKeylessClaim records the result of claim_keyless, the statement for a queue without ordering keys.
 // keyed is true if that statement has found an unfinished row with a key.
 //
-// From then on, [Position.Keyed] keeps claims from using that statement.
-func (s *Scan) SeenKeyless(rows []Row, keyed bool) {
+// From then on, [Position.SawOrderingKeys] keeps claims from using that statement.
+func (s *Scan) RecordKeylessClaim(rows []Row, keyed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sawKeys = s.sawKeys || keyed
 	s.recordClaimedRows(rows)
 }
 
-// SeenByDueTime records the result of claim_due_keys, the statement that finds ordering keys by due time. complete is
+// RecordDueKeysClaim records the result of claim_due_keys, the statement that finds ordering keys by due time. complete is
 // true if that statement has seen all due rows, and claims then keep starting with it for [sparseModeDuration].
 // Otherwise the next claim starts with the scan of the keys, so that no key is starved.
-func (s *Scan) SeenByDueTime(rows []Row, complete bool, now time.Time) {
+func (s *Scan) RecordDueKeysClaim(rows []Row, complete bool, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -183,10 +183,10 @@ func (s *Scan) SeenByDueTime(rows []Row, complete bool, now time.Time) {
 	s.recordClaimedRows(rows)
 }
 
-// ScannedKeys records the result of a statement that scanned ordering keys without a mark; see
+// RecordUnmarkedKeyScan records the result of a statement that scanned ordering keys without a mark; see
 // [keyMark.recordUnmarkedSearch]. The resulting key mark lasts until the next periodic full claim, which expires it in
 // [Scan.nextLocked]. The expiry set here is only an upper limit, which allows for the longest cooldown.
-func (s *Scan) ScannedKeys(rows []Row, afterKey, stoppedAtKey string, oldest int64, now time.Time) {
+func (s *Scan) RecordUnmarkedKeyScan(rows []Row, afterKey, stoppedAtKey string, oldest int64, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.keyMark.recordHighestClaimed(rows)

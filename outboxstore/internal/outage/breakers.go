@@ -147,7 +147,7 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 		// its own failed attempts, so with a fixed order, some row might never be tried. The jitter also
 		// helps a forwarder that restarts often, such as a scheduled job.
 		// A delay starts when its release is written, so the jitter exceeds the usual wait for that write.
-		wait += rand.N(2 * b.cfg.WriteLinger)
+		wait += rand.N(2 * b.cfg.WriteAllowance)
 	case t.deferredSeveral && failed:
 		// The topic is not stalled yet, so the row that has just failed falls only slightly behind the others.
 		wait += b.cfg.MinRetry
@@ -156,8 +156,8 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 	return wait
 }
 
-// Published closes the breaker of the row's topic and resets its backoff. It also forgets the row's deferrals.
-func (b *Breakers) Published(row Row) {
+// RecordPublished closes the breaker of the row's topic and resets its backoff. It also forgets the row's deferrals.
+func (b *Breakers) RecordPublished(row Row) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.deferredAttempts, row.Seq)

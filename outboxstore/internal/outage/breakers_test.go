@@ -8,7 +8,7 @@ import (
 
 func TestBreakers(t *testing.T) {
 	const failed, untried = true, false
-	published := func(s *scenario) { s.breakers.Published(order(1, 1)) }
+	published := func(s *scenario) { s.breakers.RecordPublished(order(1, 1)) }
 	mayDefer := func(want bool) step { return func(s *scenario) { s.Equal(want, s.breakers.MayDefer("orders")) } }
 	stall := repeat(3, busy, defers(1, failed), defers(2, untried), expires)
 	rules{
@@ -84,7 +84,7 @@ func dueLater(seq int64, failed bool, want time.Duration) step {
 	}
 }
 
-// jitters expects the row's delay to vary by up to twice WriteLinger.
+// jitters expects the row's delay to vary by up to twice WriteAllowance.
 func jitters(row Row) step {
 	return func(s *scenario) {
 		var extra []time.Duration

@@ -24,7 +24,7 @@ type outageState struct {
 	down                    bool // publishing is stopped until the backoff ends
 	trips                   int  // how often the detector went down
 	lastFailureWasRowsFirst bool
-	shortBackoffs           int // the trips that got the shortest backoff; see [Detector.ClaimDelay]
+	shortBackoffs           int // the trips that got the shortest backoff; see [Detector.AdvanceBackoff]
 
 	// These fields serve [Detector.Readiness].
 	readinessErr      error     // the last publish error of the outage
@@ -43,11 +43,11 @@ func NewDetector(cfg Config) *Detector {
 	return &Detector{cfg: cfg, unavailableCounts: map[int64]int{}}
 }
 
-// Responded records that the broker accepted or rejected a message, or reported a busy destination.
+// RecordResponse records that the broker accepted or rejected a message, or reported a busy destination.
 // It reports whether that has ended an outage.
 //
 // It resets the failure count, the backoff and the readiness error. The penalties of individual rows remain.
-func (d *Detector) Responded() (recovered bool) {
+func (d *Detector) RecordResponse() (recovered bool) {
 	if len(d.unavailableCounts) > maxUnavailableCounts {
 		clear(d.unavailableCounts)
 	}
@@ -59,23 +59,23 @@ func (d *Detector) Responded() (recovered bool) {
 // Forget drops the failure count of a row that was published, because its [Detector.Penalty] is no longer needed.
 func (d *Detector) Forget(seq int64) { delete(d.unavailableCounts, seq) }
 
-// Unavailable records that the publisher reported an outage. It reports whether the detector went
+// RecordUnavailable records that the publisher reported an outage. It reports whether the detector went
 // down as a result.
 //
 // It also counts the failure toward the [Detector.Penalty] of row seq, and makes [Detector.Readiness] return err.
-func (d *Detector) Unavailable(seq int64, err error, now time.Time) (tripped bool) {
+func (d *Detector) RecordUnavailable(seq int64, err error, now time.Time) (tripped bool) {
 	d.unavailableCounts[seq]++
 	d.failReadiness(err, now)
 	return d.trip()
 }
 
-// Unclassified records an error that either the message or the broker may have caused. It reports
+// RecordUnclassified records an error that either the message or the broker may have caused. It reports
 // whether the detector went down as a result.
 //
-// failure is the result of [Throttle.Failed] for the same error. If failure.Expected is set, the error does not count
+// failure is the result of [Throttle.RecordFailure] for the same error. If failure.Expected is set, the error does not count
 // toward an outage. During an outage, Unclassified also makes [Detector.Readiness] return err, once several rows have
 // failed.
-func (d *Detector) Unclassified(seq int64, err error, failure Failure, now time.Time) (tripped bool) {
+func (d *Detector) RecordUnclassified(seq int64, err error, failure Failure, now time.Time) (tripped bool) {
 	if !failure.Expected {
 		d.lastFailureWasRowsFirst = failure.First
 		d.failures++
@@ -99,19 +99,19 @@ func (d *Detector) Unclassified(seq int64, err error, failure Failure, now time.
 	return tripped
 }
 
-// Down reports whether the forwarder must stop publishing.
-func (d *Detector) Down() bool { return d.down }
+// IsDown reports whether the forwarder must stop publishing.
+func (d *Detector) IsDown() bool { return d.down }
 
 // Trips returns how often the detector went down during the current outage, or 0 if there is none.
 func (d *Detector) Trips() int { return d.trips }
 
-// ClaimDelay returns how long the next claim must wait. The first call after the detector went down
-// starts the backoff. Once ClaimDelay has returned 0, the detector is no longer down.
+// AdvanceBackoff returns how long the next claim must wait. The first call after the detector went down
+// starts the backoff. Once AdvanceBackoff has returned 0, the detector is no longer down.
 //
 // After unclassified errors, the backoff stays at 1 s while the probes find untried rows. A new
 // forwarder therefore passes 100 failing rows in about 15 s, or in up to 5 min if they have failed
 // before.
-func (d *Detector) ClaimDelay(now time.Time) time.Duration {
+func (d *Detector) AdvanceBackoff(now time.Time) time.Duration {
 	if d.down {
 		if d.backoffEnd.IsZero() {
 			// The backoff doubles with each trip after the first, not counting the trips that got the shortest backoff

@@ -46,31 +46,31 @@ func TestDetector(t *testing.T) {
 var errPublish = errors.New("publish failed")
 
 func unavailable(s *scenario) {
-	wasDown := s.detector.Down()
-	s.Equal(!wasDown, s.detector.Unavailable(1, errPublish, s.now), "tripped")
+	wasDown := s.detector.IsDown()
+	s.Equal(!wasDown, s.detector.RecordUnavailable(1, errPublish, s.now), "tripped")
 }
 
 func unavailableFor(rows int64) step {
 	return func(s *scenario) {
 		for i := range rows {
-			s.detector.Unavailable(i+1, errPublish, s.now)
+			s.detector.RecordUnavailable(i+1, errPublish, s.now)
 		}
 	}
 }
 
 func fails(seq int64, f Failure) step {
 	return func(s *scenario) {
-		wasDown := s.detector.Down()
-		tripped := s.detector.Unclassified(seq, errPublish, f, s.now)
-		s.Equal(!wasDown && s.detector.Down(), tripped, "tripped")
+		wasDown := s.detector.IsDown()
+		tripped := s.detector.RecordUnclassified(seq, errPublish, f, s.now)
+		s.Equal(!wasDown && s.detector.IsDown(), tripped, "tripped")
 	}
 }
 
-func recovers(s *scenario) { s.True(s.detector.Responded(), "recovered") }
+func recovers(s *scenario) { s.True(s.detector.RecordResponse(), "recovered") }
 
-func respondsWithoutOutage(s *scenario) { s.False(s.detector.Responded(), "recovered") }
+func respondsWithoutOutage(s *scenario) { s.False(s.detector.RecordResponse(), "recovered") }
 
-func down(want bool) step { return func(s *scenario) { s.Equal(want, s.detector.Down(), "down") } }
+func down(want bool) step { return func(s *scenario) { s.Equal(want, s.detector.IsDown(), "down") } }
 
 func ready(want bool) step {
 	return func(s *scenario) { s.Equal(want, s.detector.Readiness(s.now) == nil, "ready") }
@@ -81,10 +81,10 @@ func penalty(want int) step { return func(s *scenario) { s.Equal(want, s.detecto
 // backsOff expects a backoff, and waits for its end.
 func backsOff(seconds int) step {
 	return func(s *scenario) {
-		wait := s.detector.ClaimDelay(s.now)
+		wait := s.detector.AdvanceBackoff(s.now)
 		s.about(time.Duration(seconds)*time.Second, wait)
 		s.now = s.now.Add(wait)
-		s.Zero(s.detector.ClaimDelay(s.now))
-		s.False(s.detector.Down())
+		s.Zero(s.detector.AdvanceBackoff(s.now))
+		s.False(s.detector.IsDown())
 	}
 }

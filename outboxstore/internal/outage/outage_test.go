@@ -10,7 +10,7 @@ import (
 )
 
 var testConfig = Config{
-	MinRetry: 5 * time.Second, MaxRetry: 5 * time.Minute, MaxBackoff: 30 * time.Second, Poll: time.Second, WriteLinger: 50 * time.Millisecond,
+	MinRetry: 5 * time.Second, MaxRetry: 5 * time.Minute, MaxBackoff: 30 * time.Second, Poll: time.Second, WriteAllowance: 50 * time.Millisecond,
 }
 
 // scenario is the policy of one forwarder, with a manual clock.
@@ -87,14 +87,14 @@ func TestStateIsLimited(t *testing.T) {
 	th.topics["orders"] = &topicThrottle{untriedBreaker: failureBreaker{openUntil: now.Add(time.Second)}}
 
 	for seq := range int64(maxRows + 1) {
-		th.Delay(order(maxRows+1+seq, 1), testWorkers, now)
+		th.ScheduleIfThrottled(order(maxRows+1+seq, 1), testWorkers, now)
 	}
 
 	for seq := range int64(maxRows + 1) {
 		row := Row{Seq: seq, Topic: fmt.Sprint(seq), Attempt: 1}
 		b.Open(row.Topic, now)
 		b.Defer(row, true, now)
-		th.Failed(row, now, now)
+		th.RecordFailure(row, now, now)
 	}
 
 	require.LessOrEqual(t, max(len(b.topics), len(th.topics)), maxTopics)

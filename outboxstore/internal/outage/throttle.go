@@ -29,7 +29,7 @@ type Throttle struct {
 	successesAtFailure map[int64]int64      // by Seq, the value of successes when a row failed, or staysKnown
 	delayedUntried     map[int64]bool       // by Seq; true if the row has a reservation
 	topics             map[string]*topicThrottle
-	lastDueSlot        time.Time // the last of the 1 ms slots that [Throttle.Delay] gives to delayed rows
+	lastDueSlot        time.Time // the last of the 1 ms slots that [Throttle.ScheduleIfThrottled] gives to delayed rows
 }
 
 // staysKnown is below any count of successes, so a row with this entry in successesAtFailure remains a known row.
@@ -70,11 +70,11 @@ func NewThrottle(cfg Config) *Throttle {
 	}
 }
 
-// Published records that the row was published. If the row had failed before, the outage may be
+// RecordPublished records that the row was published. If the row had failed before, the outage may be
 // over, so all throttling of its topic ends.
 //
 // The success also makes the topic healthy, and makes every row that has failed so far a known row.
-func (th *Throttle) Published(row Row, now time.Time) {
+func (th *Throttle) RecordPublished(row Row, now time.Time) {
 	if failed, _ := th.failureHistory(row); failed {
 		delete(th.topics, row.Topic)
 	} else if t, found := th.topics[row.Topic]; found {
@@ -93,11 +93,11 @@ func (th *Throttle) Published(row Row, now time.Time) {
 	th.healthyTopics[row.Topic] = now
 }
 
-// Failed records an unclassified error of a publish call that began at started.
+// RecordFailure records an unclassified error of a publish call that began at started.
 //
 // It may open one of the topic's breakers, and it ends the row's reservation. The caller passes the result to
-// [Detector.Unclassified].
-func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
+// [Detector.RecordUnclassified].
+func (th *Throttle) RecordFailure(row Row, started, now time.Time) Failure {
 	clearIfFull(th.successesAtFailure, maxRows)
 	maxBackoff := th.cfg.MaxBackoff
 
@@ -150,13 +150,13 @@ func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 	return Failure{Expected: expected, First: !recorded}
 }
 
-// MayDelay reports whether the topic has recorded failures. If not, [Throttle.Delay] delays none of
+// MayDelay reports whether the topic has recorded failures. If not, [Throttle.ScheduleIfThrottled] delays none of
 // its rows.
 //
 // The forwarder calls it first, to avoid reading the clock for each message of a healthy topic.
 func (th *Throttle) MayDelay(topic string) bool { return th.topics[topic] != nil }
 
-// Delay reports whether the row must be released without a publish call, and if so, its delay.
+// ScheduleIfThrottled reports whether the row must be released without a publish call, and if so, its delay.
 // workers is the current limit of concurrent publish calls.
 //
 // A burst of untried rows gets about half of the workers. With 8 workers and 300 ms per failed
@@ -164,7 +164,7 @@ func (th *Throttle) MayDelay(topic string) bool { return th.topics[topic] != nil
 //
 // Delay assumes that the caller releases a throttled row: it reserves the row's place among the delayed rows, and may
 // give an untried row its reservation.
-func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Duration, throttled bool) {
+func (th *Throttle) ScheduleIfThrottled(row Row, workers int, now time.Time) (delay time.Duration, throttled bool) {
 	t, found := th.topics[row.Topic]
 	if !found {
 		return 0, false

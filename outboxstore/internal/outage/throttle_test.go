@@ -59,10 +59,10 @@ func TestThrottle(t *testing.T) {
 
 const testWorkers = 8
 
-func succeeds(row Row) step { return func(s *scenario) { s.throttle.Published(row, s.now) } }
+func succeeds(row Row) step { return func(s *scenario) { s.throttle.RecordPublished(row, s.now) } }
 
 func callFails(row Row, took time.Duration) step {
-	return func(s *scenario) { s.throttle.Failed(row, s.now.Add(-took), s.now) }
+	return func(s *scenario) { s.throttle.RecordFailure(row, s.now.Add(-took), s.now) }
 }
 
 func newRowsFail(n int64, took time.Duration) step {
@@ -74,14 +74,14 @@ func newRowsFail(n int64, took time.Duration) step {
 }
 
 func failsAs(row Row, want Failure) step {
-	return func(s *scenario) { s.Equal(want, s.throttle.Failed(row, s.now, s.now), "%+v", row) }
+	return func(s *scenario) { s.Equal(want, s.throttle.RecordFailure(row, s.now, s.now), "%+v", row) }
 }
 
 func passes(row Row) step { return delayed(row, 0) }
 
 func delayed(row Row, want time.Duration) step {
 	return func(s *scenario) {
-		delay, throttled := s.throttle.Delay(row, testWorkers, s.now)
+		delay, throttled := s.throttle.ScheduleIfThrottled(row, testWorkers, s.now)
 		s.Equal(want > 0, throttled, "%+v", row)
 		s.about(want, delay)
 	}

@@ -47,7 +47,7 @@ type tableStore struct{ schedules, recurring *optional.Feature }
 // progress reads one row with the database's time and done_until. The latter is NULL, which becomes the zero time,
 // if the schedule has no row.
 func (t tableStore) progress(ctx context.Context, name string) (now, done time.Time, err error) {
-	_, err = optional.Peek(ctx, t.schedules, "progress", []any{name}, func(scan sqlrun.Scan) (struct{}, error) {
+	_, err = optional.QuerySmallTable(ctx, t.schedules, "progress", []any{name}, func(scan sqlrun.Scan) (struct{}, error) {
 		var clock, until storage.Time
 		err := scan(&clock, &until)
 		now = clock.UTC()
@@ -100,7 +100,7 @@ func (t tableStore) advance(
 
 // definitions returns one row for each service that has run the schedule.
 func (t tableStore) definitions(ctx context.Context, schedule string) ([]definition, error) {
-	return optional.Peek(ctx, t.recurring, "definitions", []any{schedule}, scanDefinition)
+	return optional.QuerySmallTable(ctx, t.recurring, "definitions", []any{schedule}, scanDefinition)
 }
 
 // scanDefinition reads a row of the statement definitions, in dialect/*/recurring_definitions.sql.

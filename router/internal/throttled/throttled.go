@@ -12,7 +12,7 @@ import (
 )
 
 // The application can wrap a throttled subscriber, so the router cannot rely on its type. The router instead puts a
-// [Register] function in the context of Subscribe, and the subscriber calls it through [Join]. The router then
+// [Register] function in the context of Subscribe, and the subscriber calls it through [RegisterConsumer]. The router then
 // applies the rules for a throttled handler, and the subscriber gets the router's settings.
 
 // Router describes the router of a subscription.
@@ -21,8 +21,8 @@ type Router struct {
 	Work *uow.UnitOfWork
 	// Accepted is the router's Config.Accepted, the settings for delivering stored messages.
 	Accepted inboxstore.SubscriberConfig
-	// Started is closed when the handler can receive messages.
-	Started <-chan struct{}
+	// DeliveryAllowed is closed when the handler can receive messages.
+	DeliveryAllowed <-chan struct{}
 }
 
 // Register makes the router treat the subscribing handler as the throttled consumer. ok is false if
@@ -49,9 +49,9 @@ func With(ctx context.Context, register Register) context.Context {
 	return context.WithValue(ctx, key{}, register)
 }
 
-// Join calls the [Register] in ctx, which marks the subscribing handler as throttled. ok is false if there is none,
+// RegisterConsumer calls the [Register] in ctx, which marks the subscribing handler as throttled. ok is false if there is none,
 // or if Register returns false.
-func Join(ctx context.Context, consumer string) (r Router, ok bool) {
+func RegisterConsumer(ctx context.Context, consumer string) (r Router, ok bool) {
 	if register, found := ctx.Value(key{}).(Register); found {
 		return register(consumer)
 	}

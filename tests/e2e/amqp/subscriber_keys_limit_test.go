@@ -54,7 +54,7 @@ func TestB15_FailingMessageIsStoredNearTheLimit(t *testing.T) {
 	q.publish("a0", "a1")
 	q.expect(in, "a0").Nack()
 	again := q.expect(in, "a0")
-	require.True(t, delivery.ReceiptIn(again.Context()).Rescue)
+	require.True(t, delivery.BrokerInfoIn(again.Context()).NearDeliveryLimit)
 	again.Ack()
 	q.expect(in, "a1").Ack()
 }
@@ -74,7 +74,7 @@ func TestB15_RescuesPrecedeLaterMessages(t *testing.T) {
 
 	for _, id := range ids {
 		msg := q.expect(in, id)
-		require.True(t, delivery.ReceiptIn(msg.Context()).Rescue)
+		require.True(t, delivery.BrokerInfoIn(msg.Context()).NearDeliveryLimit)
 		if id == "a1" {
 			q.awaitReady(0) // the broker has sent b0
 		}
@@ -97,7 +97,7 @@ func TestB15_InterruptionsDoNotExhaustTheDefaultLimit(t *testing.T) {
 			var msg *message.Message
 			for round := 0; ; round++ {
 				msg = q.expect(in, "a0")
-				if delivery.ReceiptIn(msg.Context()).Rescue {
+				if delivery.BrokerInfoIn(msg.Context()).NearDeliveryLimit {
 					break
 				}
 

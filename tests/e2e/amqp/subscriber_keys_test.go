@@ -81,7 +81,7 @@ func (q *keyedQueue) subscribe() (*rabbitmq.Subscriber, <-chan *message.Message)
 		OnKeyOrder:   func() transport.KeyFunc { return keyOfID },
 		OnSuspension: func() func() bool { return q.paused.Load },
 		OnRescue: func() *transport.Rescue {
-			return &transport.Rescue{Possible: func(context.Context) bool { return !q.noInbox }, Done: func() {}}
+			return &transport.Rescue{CanStore: func(context.Context) bool { return !q.noInbox }, EndScan: func() {}}
 		},
 	}), q.name)
 	require.NoError(q, err)
@@ -267,7 +267,7 @@ func TestB15_RescueContinuesAfterALostChannel(t *testing.T) {
 	q.awaitReady(3)
 
 	for _, msg := range rescued {
-		require.True(t, delivery.ReceiptIn(msg.Context()).Rescue)
+		require.True(t, delivery.BrokerInfoIn(msg.Context()).NearDeliveryLimit)
 		msg.Ack()
 	}
 
@@ -299,7 +299,7 @@ func TestB15_RescueKeepsTheOrder(t *testing.T) {
 	_, in := q.subscribe()
 	for _, id := range []string{"a0", "a1", "a2"} {
 		msg := q.expect(in, id)
-		require.Equal(t, id != "a2", delivery.ReceiptIn(msg.Context()).Rescue, id)
+		require.Equal(t, id != "a2", delivery.BrokerInfoIn(msg.Context()).NearDeliveryLimit, id)
 		msg.Ack()
 	}
 }

@@ -48,7 +48,7 @@ func TestA23_PrefetchedMessagesAreRescuedAfterALostChannel(t *testing.T) {
 	var rescued []string
 	for range ids {
 		msg := receive(t, in)
-		require.True(t, delivery.ReceiptIn(msg.Context()).Rescue)
+		require.True(t, delivery.BrokerInfoIn(msg.Context()).NearDeliveryLimit)
 		rescued = append(rescued, msg.UUID)
 		msg.Ack()
 	}

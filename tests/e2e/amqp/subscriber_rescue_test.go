@@ -39,7 +39,7 @@ func asRouter(ctx context.Context, possible bool) (_ context.Context, done <-cha
 	return transport.WithHandshake(ctx, &transport.Handshake{
 		OnDecoder: func(transport.Decoder) bool { return false },
 		OnRescue: func() *transport.Rescue {
-			return &transport.Rescue{Possible: func(context.Context) bool { return possible }, Done: end}
+			return &transport.Rescue{CanStore: func(context.Context) bool { return possible }, EndScan: end}
 		},
 	}), ended.Done()
 }
@@ -74,7 +74,7 @@ func TestA23_MessagesNearTheLimitAreRescued(t *testing.T) {
 	rescued := []*message.Message{receive(t, in), receive(t, in)}
 	for _, msg := range rescued {
 		require.Contains(t, []string{"m1", "m2"}, msg.UUID)
-		require.True(t, delivery.ReceiptIn(msg.Context()).Rescue)
+		require.True(t, delivery.BrokerInfoIn(msg.Context()).NearDeliveryLimit)
 		msg.Ack()
 	}
 
@@ -83,7 +83,7 @@ func TestA23_MessagesNearTheLimitAreRescued(t *testing.T) {
 	for _, id := range []string{"m0", "m3"} {
 		msg := receive(t, in)
 		require.Equal(t, id, msg.UUID)
-		require.False(t, delivery.ReceiptIn(msg.Context()).Rescue)
+		require.False(t, delivery.BrokerInfoIn(msg.Context()).NearDeliveryLimit)
 		s.GiveBack(msg)
 	}
 
@@ -122,7 +122,7 @@ func TestA23_RescueSettings(t *testing.T) {
 			require.NoError(t, err)
 
 			msg := receive(t, in)
-			require.Equal(t, c.rescued, delivery.ReceiptIn(msg.Context()).Rescue)
+			require.Equal(t, c.rescued, delivery.BrokerInfoIn(msg.Context()).NearDeliveryLimit)
 			require.Equal(t, c.warned, log.Has("error", "WARNING: the broker may soon drop messages"))
 
 			msg.Ack()

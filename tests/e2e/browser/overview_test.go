@@ -52,7 +52,7 @@ func (p *person) firstScreenShows(name string, texts ...string) {
 func TestE11_FirstScreenShowsTheIncident(t *testing.T) {
 	s := newSite(t)
 	s.addWaiting(t)
-	routers := activity.NewRouters(s.inbox.UnitOfWork())
+	routers := activity.NewHeartbeatTable(s.inbox.UnitOfWork())
 	consumers := manyConsumers()
 	require.NoError(t, routers.Write(t.Context(), activity.Heartbeat{ID: "a", Name: script, Host: script, Consumers: consumers}, false))
 	_, err := s.db.Exec(`UPDATE inbox_schema_routers SET seen_at = seen_at - 31000000; UPDATE outbox_messages SET due_at = (unixepoch() - 600) * 1000000;
@@ -88,7 +88,7 @@ func TestE11_OverviewOfALargeIncident(t *testing.T) {
 		       (unixepoch() - 900) * 1000000, iif(i % 2, unixepoch() * 1000000, NULL) FROM n`)
 	require.NoError(t, err)
 
-	stop := activity.Start(work, nil)
+	stop := activity.StartRecording(work, nil)
 	for _, name := range consumers {
 		activity.Count(work, name, activity.Processed, 41_000)
 	}
@@ -97,7 +97,7 @@ func TestE11_OverviewOfALargeIncident(t *testing.T) {
 	activity.Count(work, "billing", activity.Dead, 12_000)
 	stop()
 	report := &activity.Report{Forwards: true, Timeouts: []string{"mailing"}}
-	require.NoError(t, activity.NewRouters(work).Write(t.Context(), activity.Heartbeat{ID: "a", Name: "shop", Host: "web-1", Consumers: consumers, Report: report}, false))
+	require.NoError(t, activity.NewHeartbeatTable(work).Write(t.Context(), activity.Heartbeat{ID: "a", Name: "shop", Host: "web-1", Consumers: consumers, Report: report}, false))
 	_, err = s.outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("m", nil)})
 	require.NoError(t, err)
 

@@ -32,7 +32,7 @@ import (
 func init() { activity.StopTimeout = 20 * time.Second }
 
 func activityTotals(t *testing.T, s stores, box optional.Box, r activity.Range) map[string]activity.Counts {
-	all, err := activity.NewTable(s.work).Read(t.Context(), box, r)
+	all, err := activity.NewCountsTable(s.work).Read(t.Context(), box, r)
 	require.NoError(t, err)
 
 	totals := map[string]activity.Counts{}
@@ -198,7 +198,7 @@ func TestE10_ReplicasAddUp(t *testing.T) {
 		for range replicas {
 			running.Go(func() {
 				work := uow.New(uow.SQL(s.db), s.work.Dialect())
-				defer activity.Start(work, nil)()
+				defer activity.StartRecording(work, nil)()
 				for name := range want {
 					activity.Count(work, name, activity.Processed, 1)
 				}
@@ -225,7 +225,7 @@ func historyAge(t *testing.T, s stores, table string, days int, columns ...strin
 func TestE10_PurgeKeepsTheLastActivity(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		count := func(days int, names ...string) {
-			stop := activity.Start(s.work, nil)
+			stop := activity.StartRecording(s.work, nil)
 			for _, name := range names {
 				activity.Count(s.work, name, activity.Processed, 1)
 			}
@@ -247,7 +247,7 @@ func TestE10_PurgeKeepsTheLastActivity(t *testing.T) {
 
 		require.Equal(t, map[string]activity.Counts{"idle": {}, "busy": {1, 0, 0}}, activityTotals(t, s, optional.Inbox, activity.Day))
 
-		all, err := activity.NewTable(s.work).Read(t.Context(), optional.Inbox, activity.Hour)
+		all, err := activity.NewCountsTable(s.work).Read(t.Context(), optional.Inbox, activity.Hour)
 		require.NoError(t, err)
 		require.WithinDuration(t, time.Now().Add(-8*24*time.Hour), all["idle"].LastActive, time.Hour)
 	})

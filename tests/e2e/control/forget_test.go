@@ -62,7 +62,7 @@ func (f inboxFixture) agePauses(age time.Duration) {
 // heartbeat reports the consumer as live in another process.
 func (f inboxFixture) heartbeat() {
 	h := activity.Heartbeat{ID: f.consumer, Host: "replica-1", Consumers: []string{f.consumer}}
-	require.NoError(f.t, activity.NewRouters(f.work).Write(f.t.Context(), h, false))
+	require.NoError(f.t, activity.NewHeartbeatTable(f.work).Write(f.t.Context(), h, false))
 }
 
 func TestF9_ForgetChangesOnlyProcessedMessages(t *testing.T) {

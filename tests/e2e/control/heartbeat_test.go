@@ -20,7 +20,7 @@ import (
 
 func TestE11_ObsoleteHeartbeatsAreDeleted(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		table := activity.NewRouters(s.work)
+		table := activity.NewHeartbeatTable(s.work)
 		write := func(id string, prune bool, consumers ...string) {
 			require.NoError(t, table.Write(t.Context(), activity.Heartbeat{ID: id, Name: "shop", Consumers: consumers}, prune))
 		}
@@ -79,7 +79,7 @@ func TestE11_StrictRouterRunsWithoutHeartbeats(t *testing.T) {
 				return historyRun(t, r)
 			}
 
-			table := activity.NewRouters(work)
+			table := activity.NewHeartbeatTable(work)
 			require.ErrorIs(t, table.Write(t.Context(), activity.Heartbeat{}, true), errors.ErrUnsupported)
 
 			start()()
@@ -117,7 +117,7 @@ func TestE11_HeartbeatHasThePurgeLag(t *testing.T) {
 		historyRun(t, r)
 		time.Sleep(5*time.Minute + 10*time.Second)
 
-		all, err := activity.NewRouters(s.work).Read(t.Context())
+		all, err := activity.NewHeartbeatTable(s.work).Read(t.Context())
 		require.NoError(t, err)
 		require.Len(t, all, 1)
 		require.Equal(t, 2*day, all[0].PurgeLag.Round(time.Hour))

@@ -224,7 +224,7 @@ func TestE11_StoppedForwarderIsReported(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		beat := func(id, name string, report *activity.Report) {
 			h := activity.Heartbeat{ID: id, Name: name, Consumers: []string{name}, Report: report}
-			require.NoError(t, activity.NewRouters(s.work).Write(t.Context(), h, true))
+			require.NoError(t, activity.NewHeartbeatTable(s.work).Write(t.Context(), h, true))
 		}
 		stopped := func() bool {
 			items := summaryItems(t, s, summary.NoLiveProcess)

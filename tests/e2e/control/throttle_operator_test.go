@@ -55,7 +55,7 @@ func TestE11_ThrottledConsumerIsNotStuck(t *testing.T) {
 
 		f.accept("waiting", "", 0)
 		f.fail("failing")
-		require.NoError(t, activity.NewRouters(s.work).Write(t.Context(), activity.Heartbeat{ID: "a", Consumers: []string{"billing"}}, false))
+		require.NoError(t, activity.NewHeartbeatTable(s.work).Write(t.Context(), activity.Heartbeat{ID: "a", Consumers: []string{"billing"}}, false))
 		historyAge(t, s, "inbox_schema_routers", 1, "seen_at")
 		historyAge(t, s, "inbox_stored", 1, "due_at")
 

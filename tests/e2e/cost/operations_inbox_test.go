@@ -129,7 +129,7 @@ var inboxOperations = []operation{
 	}},
 	{"inbox: bury and replay a message from an intake", func(ctx context.Context, f *fixture) {
 		e := f.accepted()
-		opts := delivery.IntakeOptions{Target: e.Consumer, MayBeHooked: true, HoldsRow: true, Intake: rowformat.Intake{Consumer: "intake", MessageID: f.id(), IdempotencyKey: f.id()}}
+		opts := delivery.IntakeOptions{Target: e.Consumer, DeadHookMayHaveRun: true, IntakeRowIsProcessed: true, Intake: rowformat.Intake{Consumer: "intake", MessageID: f.id(), IdempotencyKey: f.id()}}
 		seq := must(f.in.AcceptOwn(delivery.WithStoreOptions(ctx, opts), e))[0].Seq
 		equal(inboxstore.AlreadyAccepted, must(f.in.AcceptOwn(delivery.WithStoreOptions(ctx, opts), e))[0].Outcome)
 
@@ -144,7 +144,7 @@ var inboxOperations = []operation{
 	{"inbox: retain the inbox row of an intake", func(ctx context.Context, f *fixture) {
 		e := f.accepted()
 		intake := rowformat.Intake{Consumer: "intake", MessageID: f.id()}
-		opts := delivery.IntakeOptions{Target: e.Consumer, HoldsRow: true, Intake: intake}
+		opts := delivery.IntakeOptions{Target: e.Consumer, IntakeRowIsProcessed: true, Intake: intake}
 		intakes := storeapi.InboxOf(f.in).Intakes
 
 		f.transaction(ctx, func(ctx context.Context) {

@@ -35,12 +35,12 @@ var otherOperations = []operation{
 	}},
 	{"activity", func(ctx context.Context, f *fixture) {
 		f.statement(ctx, "activity.sql add", fmt.Sprintf(`[{"box": "inbox", "name": %q, "processed": 1, "failed": 0, "dead": 0, "age": 0}]`, subject.consumer))
-		must(activity.NewTable(f.work).Read(ctx, optional.Inbox, activity.Hour))
-		must(activity.NewTable(f.work).Read(ctx, optional.Inbox, activity.Day))
+		must(activity.NewCountsTable(f.work).Read(ctx, optional.Inbox, activity.Hour))
+		must(activity.NewCountsTable(f.work).Read(ctx, optional.Inbox, activity.Day))
 	}},
 	{"heartbeat", func(ctx context.Context, f *fixture) { // the routers limit the size of this table
 		id := f.id()
-		check(activity.NewRouters(f.work).Write(ctx, activity.Heartbeat{ID: id, Consumers: []string{subject.consumer}}, true))
+		check(activity.NewHeartbeatTable(f.work).Write(ctx, activity.Heartbeat{ID: id, Consumers: []string{subject.consumer}}, true))
 		f.statement(ctx, "heartbeat.sql lock_expired", id, 0)
 		f.statement(ctx, "heartbeat.sql delete", id)
 	}},

@@ -25,7 +25,7 @@ var summaryOperations = []operation{
 			return
 		}
 
-		routers := activity.NewRouters(f.work)
+		routers := activity.NewHeartbeatTable(f.work)
 		id := f.id()
 		check(routers.Write(ctx, activity.Heartbeat{ID: id, Report: &activity.Report{Forwards: true}}, false))
 		equal(true, must(routers.ReadWithReports(ctx))[0].Forwards())

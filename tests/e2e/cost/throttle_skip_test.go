@@ -46,7 +46,7 @@ func TestThrottledClaimsOmitNoTenantOrKey(t *testing.T) {
 			for _, setting := range settings {
 				f.exec(setting)
 				db := sqlrun.New(f.work, "throttle.sql")
-				check(db.Own(t.Context(), func(ctx context.Context) error {
+				check(db.InNewTx(t.Context(), func(ctx context.Context) error {
 					assert.Equal(t, names, allTenants(ctx, db), "tenants after %s", setting)
 					assert.Equal(t, names, allKeys(ctx, db), "keys after %s", setting)
 					return nil

@@ -26,12 +26,12 @@ var (
 func init() {
 	operations = append(operations, operation{"throttle: claim", func(ctx context.Context, f *fixture) {
 		var installed bool
-		must(sqlrun.New(f.work, "throttle.sql").ReadRow(ctx, "installed", nil, &installed))
+		must(sqlrun.New(f.work, "throttle.sql").RowInReadTx(ctx, "installed", nil, &installed))
 		if installed {
 			claimShortQueue(ctx, f)
 		}
 		if f.name == postgres.name {
-			must(sqlrun.New(f.work, "throttle.sql").ReadRow(ctx, "sorts_as_utf8", nil, new(bool)))
+			must(sqlrun.New(f.work, "throttle.sql").RowInReadTx(ctx, "sorts_as_utf8", nil, new(bool)))
 		}
 	}})
 }
@@ -237,7 +237,7 @@ func claimThrottled(ctx context.Context, f *fixture, consumer string) (result se
 	now := time.Now().UnixMicro()
 
 	rollback := errors.New("roll back")
-	err := db.OwnPlain(ctx, func(ctx context.Context) error {
+	err := db.InNewTxAllowingScans(ctx, func(ctx context.Context) error {
 		count := func(statement string, args ...any) int {
 			return len(must(sqlrun.All(ctx, db, statement, args, func(sqlrun.Scan) (bool, error) { return true, nil })))
 		}
@@ -269,7 +269,7 @@ func claimThrottled(ctx context.Context, f *fixture, consumer string) (result se
 
 		equal(1, count("lock", consumer))
 		must(db.Exec(ctx, "purge_rates", consumer, now, searched))
-		must(db.Exec(ctx, db.Choose("convert_times"), consumer, searched))
+		must(db.Exec(ctx, db.FirstAvailable("convert_times"), consumer, searched))
 
 		tenants, ready := search("tenants", "", searched)
 		_, oldest := search("oldest", tenants[0], searched)

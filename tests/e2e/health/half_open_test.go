@@ -210,7 +210,7 @@ func TestA19_HalfOpenCommitHasAnUnknownOutcome(t *testing.T) {
 func TestA19_OnlyConnectionIsHalfOpen(t *testing.T) {
 	eachDriver(t, func(t *testing.T, driver string) {
 		s := newService(t, driver, 1)
-		ctx := txmark.Statement(context.Background()) // on MySQL, the application's statements need a second connection
+		ctx := txmark.WithLibraryStatement(context.Background()) // on MySQL, the application's statements need a second connection
 		err := inBackground(t, func() error { return s.exec(ctx, swallowed) })
 		require.ErrorIs(t, err, halfopen.ErrUnresponsive)
 		require.Equal(t, dialect.Infrastructure, s.work.Class(err))

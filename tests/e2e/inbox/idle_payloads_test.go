@@ -102,7 +102,7 @@ func TestIdleRouterHoldsNoPayloads(t *testing.T) {
 
 				r.AddHandler("billing", "orders", router.Configure(broker, router.SubscriberConfig{Batch: c.batch}), "events", nil,
 					func(msg *message.Message) ([]*message.Message, error) {
-						d := delivery.In(msg.Context())
+						d := delivery.FromContext(msg.Context())
 						broker.track(msg.Payload)
 						broker.track(d.Original.Payload)
 

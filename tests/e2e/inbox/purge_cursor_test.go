@@ -160,7 +160,7 @@ func (b *purgeBench) lag(kind purgeKind) time.Duration {
 		probe = storeapi.OutboxOf(store).PurgeLag
 	}
 
-	lag, err := probe.For(purge.Retention{Processed: time.Hour, Stored: time.Hour, Forwarded: time.Hour, Dead: time.Hour})(b.t.Context())
+	lag, err := probe.WithRetention(purge.Retention{Processed: time.Hour, Stored: time.Hour, Forwarded: time.Hour, Dead: time.Hour})(b.t.Context())
 	require.NoError(b.t, err)
 	return lag.Round(time.Hour)
 }

@@ -80,7 +80,7 @@ type subscriber struct {
 }
 
 func (s *subscriber) String() string             { return s.name }
-func (s *subscriber) Unwrap() message.Subscriber { return transport.Named(s.name) }
+func (s *subscriber) Unwrap() message.Subscriber { return transport.NamedSubscriber(s.name) }
 
 func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	return s.consume(ctx, 1, nil, &transport.Suspension{}), nil
@@ -112,7 +112,7 @@ func (s *subscriber) consume(ctx context.Context, inFlight int, keyOf transport.
 				msg.SetContext(ctx)
 
 				if keyOf != nil {
-					msg.SetContext(delivery.WithReceipt(ctx, delivery.Receipt{Keyed: true, OrderingKey: key}))
+					msg.SetContext(delivery.WithBrokerInfo(ctx, delivery.BrokerInfo{IsOrderedByKey: true, OrderingKey: key}))
 				}
 
 				select {
@@ -170,6 +170,6 @@ func (r rabbit) Subscribe(ctx context.Context, _ string) (<-chan *message.Messag
 	if !r.InOrder() {
 		keyOf = transport.OfferKeyOrder(ctx)
 	}
-	suspension := &transport.Suspension{Safe: r.suspends, Requeue: r.GiveBack}
+	suspension := &transport.Suspension{RetainsBacklog: r.suspends, Requeue: r.GiveBack}
 	return r.consume(transport.OfferSuspension(ctx, suspension), r.inFlight, keyOf, suspension), nil
 }

@@ -29,7 +29,7 @@ func newBroker() *broker {
 func (b *broker) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	out := make(chan *message.Message)
 	if rescue := transport.OfferRescue(ctx); rescue != nil {
-		rescue.Done()
+		rescue.EndScan()
 	}
 
 	go func() {
@@ -38,8 +38,8 @@ func (b *broker) Subscribe(ctx context.Context, _ string) (<-chan *message.Messa
 		for {
 			select {
 			case msg := <-b.in:
-				if delivery.ReceiptIn(msg.Context()).Rescue {
-					msg.SetContext(delivery.WithReceipt(ctx, delivery.Receipt{Rescue: true}))
+				if delivery.BrokerInfoIn(msg.Context()).NearDeliveryLimit {
+					msg.SetContext(delivery.WithBrokerInfo(ctx, delivery.BrokerInfo{NearDeliveryLimit: true}))
 				} else {
 					msg.SetContext(ctx)
 				}
@@ -78,7 +78,7 @@ func (b *broker) deliver(original *message.Message, rescue bool) error {
 	in := b.in
 
 	if rescue {
-		msg.SetContext(delivery.WithReceipt(context.Background(), delivery.Receipt{Rescue: true}))
+		msg.SetContext(delivery.WithBrokerInfo(context.Background(), delivery.BrokerInfo{NearDeliveryLimit: true}))
 	}
 
 	for {

@@ -113,7 +113,7 @@ func (m *crashMachine) store(t *rapid.T) {
 
 	switch {
 	case r.onlyWaited:
-		paused := delivery.Details{Origin: rowformat.Origin{Broker: true}, Queueing: delivery.Queueing{Force: true}}
+		paused := delivery.Details{Origin: rowformat.Origin{Broker: true}, Queueing: delivery.BehindOptions{AlwaysStore: true}}
 		_, _, err = m.db.inbox.Behind(delivery.WithStoreOptions(t.Context(), paused), p)
 	case m.retries:
 		r.attempts = 1

@@ -53,7 +53,7 @@ func count(t *testing.T, db *sql.DB, query string) (n int) {
 func indexed(t *testing.T, db *sql.DB, d dialect.Dialect) (found bool) {
 	work := uow.New(uow.SQL(db), d)
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) (err error) {
-		found, err = sqlrun.New(work).Indexed(ctx)
+		found, err = sqlrun.New(work).HasOptionalIndexes(ctx)
 		return err
 	}))
 	return found

@@ -144,7 +144,7 @@ func (q *keyedQueue) search() []string {
 
 	for end := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
 		q.queries = nil
-		if ids := q.pass(); q.filter.All() || slices.Contains(q.queries, statements["claimable_keys_marked_indexed"]) {
+		if ids := q.pass(); q.filter.SelectsAll() || slices.Contains(q.queries, statements["claimable_keys_marked_indexed"]) {
 			return ids
 		}
 		require.True(q.t, time.Now().Before(end), "no claim searches for ordering keys")

@@ -186,7 +186,7 @@ func TestB6_CountBeforeStartLetsARedeliveryPassAHungHandler(t *testing.T) {
 // The copies of a held message fail together, before any of them has a failure record.
 func TestB6_SimultaneousEarlyFailuresCountOnce(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
-		ctx := delivery.WithStoreOptions(t.Context(), delivery.Details{Earliest: func(int) time.Duration { return time.Hour }})
+		ctx := delivery.WithStoreOptions(t.Context(), delivery.Details{MinTotalBackoff: func(int) time.Duration { return time.Hour }})
 		for _, id := range []string{"a", "b", "c"} {
 			var copies sync.WaitGroup
 			for range 4 {

@@ -236,7 +236,7 @@ func TestB14_HookRunsOnEveryPath(t *testing.T) {
 			a.down.Store(false)
 			b := a.start()
 			m := msg("a")
-			m.SetContext(delivery.WithReceipt(b.ctx, delivery.Receipt{Unreadable: &delivery.Unreadable{Err: errors.New("unknown encoding")}}))
+			m.SetContext(delivery.WithBrokerInfo(b.ctx, delivery.BrokerInfo{Unreadable: &delivery.Unreadable{Err: errors.New("unknown encoding")}}))
 			b.out <- m
 			require.True(a.t, b.acked(m))
 		},

@@ -35,7 +35,7 @@ func (limitedBroker) GiveBack(m *message.Message) { m.Nack() }
 
 func (b limitedBroker) rescue(m *message.Message) {
 	b.t.Helper()
-	m.SetContext(delivery.WithReceipt(b.ctx, delivery.Receipt{Rescue: true}))
+	m.SetContext(delivery.WithBrokerInfo(b.ctx, delivery.BrokerInfo{NearDeliveryLimit: true}))
 	b.out <- m
 	require.True(b.t, b.acked(m))
 }
@@ -53,7 +53,7 @@ func TestA23_NoHandlerRunsDuringTheRescue(t *testing.T) {
 		rescue := <-limited.subscribed
 
 		mail := other.push(msg("mail"))
-		require.True(t, rescue.Possible(t.Context()))
+		require.True(t, rescue.CanStore(t.Context()))
 
 		for _, id := range []string{"a", "b", "a"} {
 			limited.rescue(msg(id))
@@ -66,7 +66,7 @@ func TestA23_NoHandlerRunsDuringTheRescue(t *testing.T) {
 		require.Zero(t, runs.Load())
 		require.Zero(t, a.attempts("a"))
 
-		rescue.Done()
+		rescue.EndScan()
 		require.True(t, other.acked(mail))
 		require.ElementsMatch(t, []string{"a", "b", "mail"}, a.finish())
 	})
@@ -78,7 +78,7 @@ func TestA23_RescueIsImpossibleWithoutAnInbox(t *testing.T) {
 		b := newLimitedBroker(t)
 		r.AddConsumerHandler("billing", "orders", router.Configure(b, router.SubscriberConfig{EnableInbox: router.Off}), a.handler)
 		a.run(r.Run, r.Running())
-		require.False(t, (<-b.subscribed).Possible(t.Context()))
+		require.False(t, (<-b.subscribed).CanStore(t.Context()))
 	})
 }
 
@@ -98,7 +98,7 @@ func TestA23_FailedStartupFinishesTheRescue(t *testing.T) {
 			rescued = len(b.subscribed) > 0
 			if rescued {
 				b.rescue(msg("a"))
-				(<-b.subscribed).Done()
+				(<-b.subscribed).EndScan()
 			}
 
 			require.ErrorIs(t, <-done, errDown)
@@ -124,7 +124,7 @@ func TestA23_B12_RescueKeepsMessagesThatShareAnID(t *testing.T) {
 		}
 
 		concurrent.Wait()
-		(<-b.subscribed).Done()
+		(<-b.subscribed).EndScan()
 		require.ElementsMatch(t, []string{"north", "south", "east"}, a.finish())
 	})
 }

@@ -131,5 +131,5 @@ func checkNewest(t *testing.T, b *box, count int) {
 // statement runs the box's variant of a statement in search.sql.
 func (b *box) statement(name string, args []any, row func(sqlrun.Scan) error) {
 	db := sqlrun.New(uow.New(b.Beginner, b.Dialect), "search.sql")
-	require.NoError(b.t, db.Read(b.t.Context(), func(ctx context.Context) error { return db.Each(ctx, b.name+"_"+name, args, row) }))
+	require.NoError(b.t, db.InReadTx(b.t.Context(), func(ctx context.Context) error { return db.Each(ctx, b.name+"_"+name, args, row) }))
 }

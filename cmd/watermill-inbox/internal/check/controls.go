@@ -210,7 +210,7 @@ func absentOptionalTables(ctx context.Context, db *database.DB) (absent []string
 		switch {
 		case !exists, db.Dialect.Classify(err) == dialect.Missing:
 			absent = append(absent, table.name)
-		case optional.Denied(err):
+		case optional.IsPermissionDenied(err):
 			// The table may exist. The caller reports the missing privilege.
 		case err != nil:
 			return nil, err

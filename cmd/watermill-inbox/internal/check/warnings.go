@@ -62,7 +62,7 @@ func checkRiskySettings(ctx context.Context, db *database.DB) (found []Finding) 
 	}
 
 	receivedRow := false
-	err := statements.LookEach(ctx, "notices", nil, func(scan sqlrun.Scan) error {
+	err := statements.EachWithoutTx(ctx, "notices", nil, func(scan sqlrun.Scan) error {
 		receivedRow = true
 		var check, cause, remedy string
 		if err := scan(&check, &cause, &remedy); err != nil {

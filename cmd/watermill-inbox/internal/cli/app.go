@@ -21,11 +21,11 @@ import (
 
 // App holds the I/O streams and the shared flag values of one run of the program.
 type App struct {
-	Stdin          io.Reader
-	Interactive    bool // whether Stdin is a terminal
-	Stdout, Stderr io.Writer
-	Terminal       bool // whether Stdout is a terminal
-	Getenv         func(string) string
+	Stdin            io.Reader
+	StdinIsTerminal  bool // whether Stdin is a terminal
+	Stdout, Stderr   io.Writer
+	StdoutIsTerminal bool // whether Stdout is a terminal
+	Getenv           func(string) string
 
 	DSN        string // the database's connection string
 	ConfigFile string // path of the settings file

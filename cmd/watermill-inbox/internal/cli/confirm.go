@@ -16,12 +16,12 @@ func (app *App) WithYesFlag(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// CanConfirm returns a usage error if --yes is not set and there is no terminal for a prompt.
+// RequireYesOrTerminal returns a usage error if --yes is not set and there is no terminal for a prompt.
 //
 // Commands also call it when they have nothing to confirm. A script that lacks --yes then fails on its first run,
 // and not only once there is something to change.
-func (app *App) CanConfirm() error {
-	if !app.Yes && !app.Interactive {
+func (app *App) RequireYesOrTerminal() error {
+	if !app.Yes && !app.StdinIsTerminal {
 		return Usagef("--yes is required when standard input is not a terminal; nothing was changed")
 	}
 	return nil
@@ -36,7 +36,7 @@ func (app *App) Confirm(ctx context.Context, format string, args ...any) error {
 	if app.Yes {
 		return nil
 	}
-	if err := app.CanConfirm(); err != nil {
+	if err := app.RequireYesOrTerminal(); err != nil {
 		return err
 	}
 

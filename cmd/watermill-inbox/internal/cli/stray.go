@@ -7,19 +7,19 @@ import "strings"
 
 const byteOrderMark = "\ufeff"
 
-// HasStray reports whether value contains a carriage return or a byte order mark.
-func HasStray(value string) bool { return strings.ContainsAny(value, "\r"+byteOrderMark) }
+// HasStrayCharacters reports whether value contains a carriage return or a byte order mark.
+func HasStrayCharacters(value string) bool { return strings.ContainsAny(value, "\r"+byteOrderMark) }
 
-// RemoveStray removes byte order marks, and a trailing carriage return with or without a line feed. A carriage
+// RemoveStrayCharacters removes byte order marks, and a trailing carriage return with or without a line feed. A carriage
 // return inside the value stays, so that [RejectJoinedLines] can detect it.
-func RemoveStray(value string) string {
+func RemoveStrayCharacters(value string) string {
 	value = strings.ReplaceAll(value, byteOrderMark, "")
 	value = strings.TrimSuffix(value, "\r\n")
 	return strings.TrimRight(value, "\r")
 }
 
-// DescribeStray names the characters for which value satisfies [HasStray].
-func DescribeStray(value string) string {
+// DescribeStrayCharacters names the characters for which value satisfies [HasStrayCharacters].
+func DescribeStrayCharacters(value string) string {
 	var names []string
 	if strings.Contains(value, byteOrderMark) {
 		names = append(names, "a byte order mark")
@@ -30,17 +30,17 @@ func DescribeStray(value string) string {
 	return strings.Join(names, " and ")
 }
 
-// StrayError returns the usage error for a value that satisfies [HasStray] and matches nothing.
-func StrayError(source, value string) error {
+// StrayCharactersError returns the usage error for a value that satisfies [HasStrayCharacters] and matches nothing.
+func StrayCharactersError(source, value string) error {
 	return Usagef("%s %.255q has %s, and matches nothing as typed; save the script or list as plain UTF-8 with LF line endings; nothing was changed",
-		source, value, DescribeStray(value))
+		source, value, DescribeStrayCharacters(value))
 }
 
 // RejectJoinedLines returns a usage error if value has a carriage return before its end. A list with
 // CR line endings becomes such a value, because xargs and shells do not split it. The error omits
 // the value, which may be a connection string.
 func RejectJoinedLines(source, value string) error {
-	if !strings.Contains(RemoveStray(value), "\r") {
+	if !strings.Contains(RemoveStrayCharacters(value), "\r") {
 		return nil
 	}
 	return Usagef("%s has several lines that a carriage return separates; save the list with LF line endings, and pass each line as a separate argument; nothing was changed",

@@ -100,7 +100,7 @@ func loadFlag(app *cli.App, flags *pflag.FlagSet, flag *pflag.Flag, fromFile fil
 // unquote trims whitespace, such as the final newline of a secret file, and the surrounding quotes
 // that Docker keeps as part of a value. It also removes a byte order mark.
 func unquote(value string) string {
-	value = strings.TrimSpace(cli.RemoveStray(value))
+	value = strings.TrimSpace(cli.RemoveStrayCharacters(value))
 	for _, quote := range []string{`"`, "'"} {
 		if inner, found := strings.CutPrefix(value, quote); found && strings.HasSuffix(inner, quote) {
 			return strings.TrimSuffix(inner, quote)

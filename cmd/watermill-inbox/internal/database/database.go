@@ -81,19 +81,19 @@ func Open(app *cli.App, create bool) (*DB, error) {
 	}, nil
 }
 
-// With opens an existing database, calls fn with it and closes it. See [DB.Run].
+// With opens an existing database, calls fn with it and closes it. See [DB.RunAndClose].
 func With(ctx context.Context, app *cli.App, fn func(context.Context, *DB) error) error {
 	const createFile = false
 	db, err := Open(app, createFile)
 	if err != nil {
 		return err
 	}
-	return db.Run(ctx, fn)
+	return db.RunAndClose(ctx, fn)
 }
 
-// Run calls fn and closes db. If fn returns a database error, Run appends advice to run
+// RunAndClose calls fn and closes db. If fn returns a database error, Run appends advice to run
 // "watermill-inbox check".
-func (db *DB) Run(ctx context.Context, fn func(context.Context, *DB) error) error {
+func (db *DB) RunAndClose(ctx context.Context, fn func(context.Context, *DB) error) error {
 	defer func() { _ = db.Close() }()
 
 	// SQLite opens its file on first use. Connect now, so that a wrong path gets a diagnosis instead of the driver's
@@ -128,7 +128,7 @@ func (db *DB) Run(ctx context.Context, fn func(context.Context, *DB) error) erro
 //
 // Row-level security can hide the row from the role. Callers use [DB.RowSecurity] to tell that from a missing table.
 func (db *DB) SchemaVersion(ctx context.Context) (v *int, err error) {
-	_, err = db.Diagnostics("inbox.sql").LookRow(ctx, "version", nil, &v)
+	_, err = db.Diagnostics("inbox.sql").RowWithoutTx(ctx, "version", nil, &v)
 	if db.Dialect.Classify(err) == dialect.Missing {
 		return nil, nil
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Diagnostics returns a runner for the statements in file, one of the dialect's SQL files. The runner's LookRow and
+// Diagnostics returns a runner for the statements in file, one of the dialect's SQL files. The runner's RowWithoutTx and
 // LookEach query outside a transaction with every driver, so a diagnosis works even if transactions do not.
 //
 // Use those methods only for statements without arguments. Such a statement takes one round trip. With arguments, a
@@ -19,7 +19,7 @@ func (db *DB) Diagnostics(file string) *sqlrun.Runner {
 }
 
 // directPool adds [uow.Looker], the optional interface for queries outside a transaction, to a pool. The runner of
-// Diagnostics needs it for LookRow and LookEach.
+// Diagnostics needs it for RowWithoutTx and LookEach.
 type directPool struct {
 	uow.Beginner
 	db *sql.DB

@@ -60,7 +60,7 @@ var outboxBox = messageBox{
 	allowsPrefixes: true,
 	store:          func(db *database.DB) controlStore { return db.Outbox },
 	listNames:      (*database.DB).Topics,
-	nameProblem:    func(name string) string { return storage.ExceptTopics(name).Fault() },
+	nameProblem:    func(name string) string { return storage.ExceptTopics(name).Problem() },
 	targetOfNumber: identifyOutboxRow,
 }
 

@@ -134,7 +134,7 @@ func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []amendme
 	if len(candidates) == 0 {
 		// There is nothing to confirm. A script that lacks --yes must still fail now, and not only on the day when a
 		// message is found.
-		return app.CanConfirm()
+		return app.RequireYesOrTerminal()
 	}
 
 	for _, t := range candidates {

@@ -172,8 +172,8 @@ func (f editFlags) editedMetadata(stored message.Metadata) (map[string]string, e
 	for _, key := range f.removeMetadata {
 		// Removing an absent key is harmless. But a key with a carriage return or a byte order mark probably comes
 		// from a Windows script, and the key that the user meant would silently stay.
-		if _, found := stored[key]; !found && cli.HasStray(key) {
-			return nil, cli.StrayError("--without", key)
+		if _, found := stored[key]; !found && cli.HasStrayCharacters(key) {
+			return nil, cli.StrayCharactersError("--without", key)
 		}
 		delete(metadata, key)
 	}
@@ -228,7 +228,7 @@ func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, ed 
 		ed.resendOperation.reportSkipped(app, status, "nothing was edited")
 
 		// No prompt follows, but a script that lacks --yes gets the same usage error as for a dead message.
-		if err := app.CanConfirm(); err != nil {
+		if err := app.RequireYesOrTerminal(); err != nil {
 			return err
 		}
 		return showEditResult(app, ed, 0)

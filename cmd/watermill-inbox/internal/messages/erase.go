@@ -168,7 +168,7 @@ func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Eras
 		if !e.DryRun {
 			// The command may end without a prompt. A script that lacks --yes must still fail now, and not only on
 			// the day when there is data.
-			if err := app.CanConfirm(); err != nil {
+			if err := app.RequireYesOrTerminal(); err != nil {
 				return err
 			}
 		}
@@ -258,7 +258,7 @@ func eraseBoxes(ctx context.Context, db *database.DB, boxes []messageBox, e inbo
 
 // newErasedJSON returns the counts of a box, or nil if the box was not selected or not reached. The conversion relies
 // on erasedJSON having the same fields as inbox.EraseResult.
-func newErasedJSON(b *erasure.Box) *erasedJSON {
+func newErasedJSON(b *erasure.StoreResult) *erasedJSON {
 	if b == nil {
 		return nil
 	}

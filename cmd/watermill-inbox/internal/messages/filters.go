@@ -28,14 +28,14 @@ func givenFilters(cmd *cobra.Command) (flags []*pflag.Flag) {
 func rejectEmptyFilters(cmd *cobra.Command) error {
 	for _, flag := range givenFilters(cmd) {
 		value := flag.Value.String()
-		if strings.TrimSpace(cli.RemoveStray(value)) != "" {
+		if strings.TrimSpace(cli.RemoveStrayCharacters(value)) != "" {
 			continue
 		}
 
 		problem := "is empty"
 		switch {
-		case cli.HasStray(value):
-			problem += " except for " + cli.DescribeStray(value)
+		case cli.HasStrayCharacters(value):
+			problem += " except for " + cli.DescribeStrayCharacters(value)
 		case value != "":
 			problem += " except for white space"
 		}

@@ -77,7 +77,7 @@ func addInboxFilterFlags(cmd *cobra.Command) func() inboxstore.DeadFilter {
 		// If an operator gives up a message that has never failed, its stored error is the placeholder NoError.
 		// "failures" displays GivenUp instead, and users copy that text into --group, so translate it back.
 		if f.Group == msgstate.GivenUp {
-			f.Group = msgstate.NoError
+			f.Group = msgstate.NeverFailedText
 		}
 		return f
 	}

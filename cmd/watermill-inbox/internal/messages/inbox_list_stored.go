@@ -230,7 +230,7 @@ func scanStored(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	var due, now storage.Time
 	err = scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &state, &f.Attempts, &f.LastError, &due, &now)
 
-	f.State = msgstate.Of(state)
+	f.State = msgstate.FromColumn(state)
 
 	// The column holds the name of a queue, which for a retry queue is the consumer followed by a suffix.
 	f.Consumer = rowformat.Consumer(f.Consumer)
@@ -266,7 +266,7 @@ func (l storedList) keepCandidates(
 	// processed message was canceled.
 	switch {
 	case isDueWithoutFailure(string(l)):
-		err = msgstate.NewReader(db.UnitOfWork, optional.Inbox).Explain(ctx, page)
+		err = msgstate.NewReader(db.UnitOfWork, optional.Inbox).SetPausedAndBlocked(ctx, page)
 
 	case l == stateProcessed, l == stateCanceled:
 		var marks map[int64]msgrow.Mark

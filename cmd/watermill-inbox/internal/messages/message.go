@@ -135,7 +135,7 @@ func errorCell(text string) string {
 // failed, the store can report a placeholder about its ordering key instead. That text is dropped, because the
 // message's state already says why it waits.
 func withoutPlaceholder(text string) string {
-	if text == msgstate.NoError {
+	if text == msgstate.NeverFailedText {
 		return ""
 	}
 	return text

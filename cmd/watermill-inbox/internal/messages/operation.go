@@ -148,7 +148,7 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 
 		// No prompt follows, but --yes is still required. A script that lacks it would otherwise get its usage error
 		// only on the day when a row is eligible.
-		if err := app.CanConfirm(); err != nil {
+		if err := app.RequireYesOrTerminal(); err != nil {
 			return err
 		}
 		if err := showChanged(app, o, total); err != nil {

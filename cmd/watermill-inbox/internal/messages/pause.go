@@ -145,7 +145,7 @@ func (b messageBox) resume(ctx context.Context, app *cli.App, db *database.DB, n
 
 	// No prompt follows if the pause does not exist. Require --yes here, so that a script without it fails on its
 	// first run, and not only once there is a pause to end.
-	if err := app.CanConfirm(); err != nil {
+	if err := app.RequireYesOrTerminal(); err != nil {
 		return err
 	}
 

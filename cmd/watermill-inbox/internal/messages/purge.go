@@ -113,7 +113,7 @@ func purgeCommand(
 			}
 
 			// A pace depends only on the dialect, so the inbox's unit of work also serves the outbox's purge.
-			pace := purge.NewPace(db.Inbox.UnitOfWork())
+			pace := purge.NewPacer(db.Inbox.UnitOfWork())
 			return purgeAll(ctx, app, cmd, pace, func() (int64, error) { return purgeChunk(ctx, db) })
 		})
 	}
@@ -128,7 +128,7 @@ func purgeCommand(
 // SQLite has a single write lock, which the service needs too. There, pace sleeps after each chunk for as long as the
 // chunk took.
 func purgeAll(
-	ctx context.Context, app *cli.App, cmd *cobra.Command, pace *purge.Pace, purgeChunk func() (int64, error),
+	ctx context.Context, app *cli.App, cmd *cobra.Command, pace *purge.Pacer, purgeChunk func() (int64, error),
 ) error {
 	var total int64
 	defer func() { app.AuditCommand(cmd, int(total)) }() // also after an error

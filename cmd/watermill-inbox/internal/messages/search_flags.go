@@ -58,7 +58,7 @@ func (t *searchText) parse(flag string) (string, error) {
 		return "", cli.Usagef("--%s is set %d times; set it once", flag, len(values))
 	case values[0] == "": // an unset variable in a script would select everything
 		return "", cli.Usagef("--%s is empty; set a value, or omit the flag", flag)
-	case values[0] != cli.RemoveStray(values[0]):
+	case values[0] != cli.RemoveStrayCharacters(values[0]):
 		return "", cli.Usagef("--%s has a trailing carriage return or a byte order mark; save the script or list as plain UTF-8 with LF line endings",
 			flag)
 	default:

@@ -58,14 +58,14 @@ func NewSelector(cmd *cobra.Command, flag, value string) (Selector, bool) {
 func (s Selector) Check(ctx context.Context, app *cli.App) error {
 	// A key of --without must exist in the one message that the edit command changes, not just anywhere in the
 	// database. editFlags.editedMetadata makes that check once the command has read the message.
-	if !cli.HasStray(s.value) || s.kind == "without" {
+	if !cli.HasStrayCharacters(s.value) || s.kind == "without" {
 		return nil
 	}
 
 	// A whole list with CR line endings arrives as one long value. The stores would reject the lookup for its
 	// length, which would hide the real cause from the user.
 	if len(s.value) > s.maxLength() {
-		return cli.StrayError(s.source, s.value)
+		return cli.StrayCharactersError(s.source, s.value)
 	}
 
 	return database.With(ctx, app, func(ctx context.Context, db *database.DB) error {
@@ -83,7 +83,7 @@ func (s Selector) Check(ctx context.Context, app *cli.App) error {
 			return fmt.Errorf("look up %s, which has a carriage return or a byte order mark: %w", s.source, err)
 		}
 
-		return cli.StrayError(s.source, s.value)
+		return cli.StrayCharactersError(s.source, s.value)
 	})
 }
 

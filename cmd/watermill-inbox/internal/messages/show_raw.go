@@ -76,7 +76,7 @@ func writeRaw(app *cli.App, payload []byte, file string) error {
 		return nil
 	}
 
-	if app.Terminal && !safeForTerminal(string(payload)) {
+	if app.StdoutIsTerminal && !safeForTerminal(string(payload)) {
 		return cli.Usagef("the payload contains binary data or control characters, and standard output is a terminal; use --output FILE")
 	}
 

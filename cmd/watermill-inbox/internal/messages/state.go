@@ -101,7 +101,7 @@ func withOutboxStatus(ctx context.Context, db *database.DB, rows ...outboxstore.
 	now := outboxTime(ctx, db, rows...)
 	found := mapSlice(rows, func(row outboxstore.Row) inbox.Finding {
 		f := inbox.Finding{
-			State:    msgstate.Of(string(row.State)),
+			State:    msgstate.FromColumn(string(row.State)),
 			Seq:      row.Seq,
 			Topic:    row.Envelope.Topic,
 			Attempts: row.Rejections,
@@ -114,7 +114,7 @@ func withOutboxStatus(ctx context.Context, db *database.DB, rows ...outboxstore.
 		return f
 	})
 
-	if err := msgstate.NewReader(db.UnitOfWork, optional.Outbox).Explain(ctx, found); err != nil {
+	if err := msgstate.NewReader(db.UnitOfWork, optional.Outbox).SetPausedAndBlocked(ctx, found); err != nil {
 		return nil, err
 	}
 
@@ -148,7 +148,7 @@ func waitingStatuses(ctx context.Context, db *database.DB, rows []inboxstore.Wai
 		}
 	})
 
-	if err := msgstate.NewReader(db.UnitOfWork, optional.Inbox).Explain(ctx, found); err != nil {
+	if err := msgstate.NewReader(db.UnitOfWork, optional.Inbox).SetPausedAndBlocked(ctx, found); err != nil {
 		return nil, err
 	}
 
@@ -266,7 +266,7 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	s.hasFailedAttempt = row.Attempts > 0
 	s.canRetryNow = row.State == "accepted" && failedBefore && row.At.After(now)
 
-	s.state = inbox.Finding{State: msgstate.Of(row.State), Attempts: row.Attempts, At: row.At, Now: now}.StateName()
+	s.state = inbox.Finding{State: msgstate.FromColumn(row.State), Attempts: row.Attempts, At: row.At, Now: now}.StateName()
 
 	// A finding without a number describes a delivery from the broker. If that delivery is running or has processed
 	// the message, its state replaces that of the stored row.

@@ -233,7 +233,7 @@ func tolerateUnavailablePauses(ctx context.Context, app *cli.App, db *database.D
 	// pauses and nothing to say. If the role is denied, there may be pauses that the output omits. Rewrite applies
 	// the configured table names.
 	_, probeErr := db.ExecContext(ctx, db.Dialect.Rewrite("SELECT 1 FROM inbox_schema_pauses WHERE false"))
-	if optional.Denied(probeErr) {
+	if optional.IsPermissionDenied(probeErr) {
 		app.Notef("Pauses are not shown, because this role cannot read them. Run: watermill-inbox check")
 	}
 

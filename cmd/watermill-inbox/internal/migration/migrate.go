@@ -60,7 +60,7 @@ must apply them. The exit code is 1 if the resulting schema is incompatible with
 				return err
 			}
 
-			return db.Run(cmd.Context(), func(ctx context.Context, db *database.DB) error {
+			return db.RunAndClose(cmd.Context(), func(ctx context.Context, db *database.DB) error {
 				up := func() error { return migrate.Up(ctx, db.DB, db.Dialect) }
 				if err := runAndAudit(ctx, app, db, "migrate up", up); err != nil {
 					return err

@@ -174,9 +174,9 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 		return err
 	}
 
-	// NewMetrics also starts to save the outbox's activity counts for the console, so it is needed even without
+	// StartMetrics also starts to save the outbox's activity counts for the console, so it is needed even without
 	// --listen.
-	metrics, err := NewMetrics(db.Outbox)
+	metrics, err := StartMetrics(db.Outbox)
 	if err != nil {
 		return err
 	}

@@ -20,10 +20,10 @@ type Metrics struct {
 	stopObserving func()
 }
 
-// NewMetrics starts to observe the outbox, and returns its metrics. Observing also saves the activity counts that
+// StartMetrics starts to observe the outbox, and returns its metrics. Observing also saves the activity counts that
 // the console shows, until Close is called. The metrics have a separate registry, so that only the forwarder's are
 // exposed.
-func NewMetrics(outbox *outboxstore.Store) (*Metrics, error) {
+func StartMetrics(outbox *outboxstore.Store) (*Metrics, error) {
 	registry := prometheus.NewRegistry()
 	reader, err := exporter.New(exporter.WithRegisterer(registry))
 	if err != nil {

@@ -33,10 +33,10 @@ func purgeLoop(
 	loop := purge.Loop{
 		Every:    purgeInterval,
 		Chunk:    policy.Chunk,
-		Pace:     purge.NewPace(outbox.UnitOfWork()),
+		Pace:     purge.NewPacer(outbox.UnitOfWork()),
 		Purge:    func(ctx context.Context) (int64, error) { return outbox.Purge(ctx, policy) },
-		Lag:      storeapi.OutboxOf(outbox).PurgeLag.For(retention),
-		Failed:   func(err error) { logPurgeFailed.Log(logger, err, nil) },
+		Lag:      storeapi.OutboxOf(outbox).PurgeLag.WithRetention(retention),
+		OnError:  func(err error) { logPurgeFailed.Log(logger, err, nil) },
 		Provider: provider,
 		Gauge:    telemetry.OutboxPurgeLag,
 		Purged:   telemetry.NewPurged(provider).Outbox,

@@ -55,12 +55,12 @@ func topicFilter(app *cli.App, f *pflag.FlagSet) (outboxstore.TopicFilter, error
 		}
 
 		next := option.create(names...)
-		if fault := next.Fault(); fault != "" {
+		if fault := next.Problem(); fault != "" {
 			return outboxstore.TopicFilter{}, cli.Usagef("%s %s", app.Source(option.flag), fault)
 		}
 
-		filter = filter.And(next)
-		if filter.None() {
+		filter = filter.Intersect(next)
+		if filter.SelectsNone() {
 			return outboxstore.TopicFilter{}, cli.Usagef("%s leaves no topic to publish; exclude fewer topics",
 				app.Source(option.flag))
 		}

@@ -24,7 +24,7 @@ func Fill(t require.TestingT, db *sql.DB, d dialect.Dialect) {
 	s.run(dead, func() {
 		s.drain()
 		for range 3 {
-			activity.TimedOut(s.work, compensated.name)
+			activity.RecordTimeout(s.work, compensated.name)
 		}
 		s.awaitRows(1, `inbox_schema_reports WHERE timeouts <> '[]'`)
 	})
