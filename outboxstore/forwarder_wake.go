@@ -2,7 +2,6 @@ package outboxstore
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"slices"
 	"sync"
@@ -42,8 +41,8 @@ func (r *forwarderRun) watchCommits(ctx context.Context) (stop func()) {
 	r.recheckTimer = time.AfterFunc(math.MaxInt64, r.claimNow.signal) // does not fire until a notification resets it
 
 	// The standby decides whether this replica claims after a notification, or leaves that to others. It may rely
-	// only on replicas that can claim the same rows, so the printed topic filter names its group of replicas.
-	r.standby = notify.NewStandby(fmt.Sprintf("%#v", r.f.cfg.Topics.filter()))
+	// only on replicas that can claim the same rows, so the topic filter names its group of replicas.
+	r.standby = notify.NewStandby(r.f.cfg.Topics.filter().ReplicaGroup())
 
 	unsubscribe := r.subscribeToNotifications(ctx, func() {
 		if r.standby.Notified() { // also records the notification

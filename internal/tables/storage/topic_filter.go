@@ -154,3 +154,10 @@ func (f TopicFilter) Intersect(g TopicFilter) TopicFilter {
 
 	return newTopicFilter(only, slices.Concat(exceptF, exceptG))
 }
+
+// ReplicaGroup returns a name that the forwarders with the same filter share. Replicas of different releases
+// compare it, so its format must not change.
+func (f TopicFilter) ReplicaGroup() string {
+	const format = "storage.TopicFilter{limited:%t, only:%q, except:%q, fault:%q}"
+	return fmt.Sprintf(format, f.limited, f.only, f.except, f.problem)
+}

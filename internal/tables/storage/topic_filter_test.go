@@ -34,3 +34,9 @@ func TestTopicFilterAnd(t *testing.T) {
 		}
 	}
 }
+
+func TestReplicaGroupIsThatOfEarlierReleases(t *testing.T) {
+	filter := storage.OnlyTopics("orders", "payments.*")
+
+	require.Equal(t, `storage.TopicFilter{limited:true, only:"orders\x00payments.*", except:"", fault:""}`, filter.ReplicaGroup())
+}
