@@ -175,12 +175,17 @@ func spanOutcome(err error) string {
 // errorType returns the error.type attribute for err. OpenTelemetry's conventions require a small
 // set of values.
 func errorType(err error) string {
-	for name, class := range map[string]error{"rejected": ErrRejected, "unavailable": ErrUnavailable, "busy": ErrBusy} {
-		if errors.Is(err, class) {
-			return name
-		}
+	class := classOf(err)
+	switch {
+	case errors.Is(class, ErrRejected):
+		return "rejected"
+	case errors.Is(class, ErrBusy):
+		return "busy"
+	case errors.Is(class, ErrUnavailable):
+		return "unavailable"
+	default:
+		return telemetry.ErrorOther
 	}
-	return telemetry.ErrorOther
 }
 
 // startSpan starts the span for publishing one row, as a child of the producer's span, which the message's metadata
