@@ -20,7 +20,8 @@ import (
 // has abandoned a statement, it records that in the delivery. If this call has only waited for such a statement, it
 // returns the error of the earlier run instead of err, so that the attempt counts.
 func (r *txRunner) trackAbandonedStatement(err error) error {
-	if !r.runsHandler || !r.work.Dialect().Stepwise() { // only MySQL and MariaDB are stepwise
+	isMySQL := r.work.Dialect().Stepwise() // only the built-in dialect of MySQL and MariaDB, and its copies, are stepwise
+	if !r.runsHandler || !isMySQL {
 		return err
 	}
 
