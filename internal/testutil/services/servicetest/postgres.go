@@ -38,10 +38,26 @@ func newDatabase(t testing.TB, superuser, template string) (name string) {
 
 func createDatabase(superuser, template string) (name string, err error) {
 	name = "test_" + strings.ToLower(rand.Text()[:16])
-	return name, withPool(superuser, func(admin *sql.DB) error {
-		_, err := admin.ExecContext(context.Background(), "CREATE DATABASE "+name+" TEMPLATE "+template)
+	return name, withPool(superuser, func(admin *sql.DB) error { return copyDatabase(admin, template, name) })
+}
+
+func copyDatabase(admin *sql.DB, template, name string) error {
+	ctx := context.Background()
+
+	var version int
+	if err := admin.QueryRowContext(ctx, "SHOW server_version_num").Scan(&version); err != nil {
 		return err
-	})
+	}
+
+	// Since version 15, Postgres by default writes every page of the template to its buffers and its log.
+	// Copying the files, as earlier versions do, takes less CPU time.
+	statement := "CREATE DATABASE " + name + " TEMPLATE " + template
+	if version/10000 >= 15 {
+		statement += " STRATEGY FILE_COPY"
+	}
+
+	_, err := admin.ExecContext(ctx, statement)
+	return err
 }
 
 func dropDatabase(superuser, name string) error {
