@@ -6,6 +6,8 @@ import (
 	"os"
 
 	"go.uber.org/goleak"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 )
 
 // verifying is set by [VerifyTestMain], which removes everything that a package's tests share.
@@ -31,8 +33,16 @@ func VerifyTestMain(m goleak.TestingM) {
 type sharing struct{ tests goleak.TestingM }
 
 func (s sharing) Run() int {
+	if superuser := os.Getenv(services.PostgresVariable); superuser != "" {
+		if err := admins.keep(superuser); err != nil {
+			_, _ = fmt.Fprintln(os.Stderr, err)
+			return 1
+		}
+	}
+
 	code := s.tests.Run()
-	err := templates.close()
+
+	err := errors.Join(templates.close(), admins.close())
 	if shared.running != nil {
 		err = errors.Join(err, shared.running.Stop())
 	}

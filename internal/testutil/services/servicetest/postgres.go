@@ -38,7 +38,7 @@ func newDatabase(t testing.TB, superuser, template string) (name string) {
 
 func createDatabase(superuser, template string) (name string, err error) {
 	name = "test_" + strings.ToLower(rand.Text()[:16])
-	return name, withPool(superuser, func(admin *sql.DB) error { return copyDatabase(admin, template, name) })
+	return name, admins.use(superuser, func(admin *sql.DB) error { return copyDatabase(admin, template, name) })
 }
 
 func copyDatabase(admin *sql.DB, template, name string) error {
@@ -61,10 +61,10 @@ func copyDatabase(admin *sql.DB, template, name string) error {
 }
 
 func dropDatabase(superuser, name string) error {
-	return withPool(superuser, func(admin *sql.DB) error { return testutil.DropPostgres(admin, name) })
+	return admins.use(superuser, func(admin *sql.DB) error { return testutil.DropPostgres(admin, name) })
 }
 
-// withPool closes its pool immediately, so that a test holds no extra connection.
+// withPool calls fn with a pool, which it then closes.
 func withPool(dsn string, fn func(*sql.DB) error) error {
 	db, err := sql.Open("postgres", dsn)
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -44,6 +45,17 @@ func TestDatabaseIsDroppedUnderOpenConnections(t *testing.T) {
 		require.NoError(t, held.Ping())
 	})
 	require.Error(t, held.Ping())
+}
+
+// The connections that create and drop databases outlive a test, so they cross the boundaries of synctest bubbles.
+func TestDatabasesAreCreatedInsideAndOutsideBubbles(t *testing.T) {
+	for range 2 {
+		require.NoError(t, open(t, servicetest.PostgresDSN(t)).Ping())
+
+		synctest.Test(t, func(t *testing.T) {
+			require.NoError(t, open(t, servicetest.PostgresDSN(t)).Ping())
+		})
+	}
 }
 
 func TestTemplateIsPreparedOnceAndCopiesAreIndependent(t *testing.T) {
