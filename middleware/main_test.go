@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -50,8 +49,18 @@ type bench struct {
 	uowCfg middleware.UnitOfWorkConfig
 }
 
+// benchTemplate has the library's tables, and a table for the handlers' writes.
+var benchTemplate = testutil.SQLiteTemplate{WAL: true, Prepare: func(db *sql.DB) error {
+	if err := migrate.Up(context.Background(), db, dialect.SQLite); err != nil {
+		return err
+	}
+
+	_, err := db.Exec(`CREATE TABLE effects (name text NOT NULL)`)
+	return err
+}}
+
 func newBench(t testing.TB) *bench {
-	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+
+	db, err := sql.Open("sqlite", "file:"+benchTemplate.Copy(t)+
 		"?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)")
 	require.NoError(t, err)
 
@@ -59,10 +68,6 @@ func newBench(t testing.TB) *bench {
 		testutil.RequireIdle(t, db)
 		require.NoError(t, db.Close())
 	})
-
-	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
-	_, err = db.Exec(`CREATE TABLE effects (name text NOT NULL)`)
-	require.NoError(t, err)
 
 	b := &bench{db: db, log: testlog.New(), reader: sdkmetric.NewManualReader()}
 	b.on(uow.SQL(db))

@@ -3,9 +3,9 @@ package main
 import (
 	"bytes"
 	"context"
+	"database/sql"
 	"encoding/json"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -15,7 +15,10 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -59,11 +62,13 @@ func decode(t *testing.T, text string) map[string]any {
 	return v
 }
 
+var migratedTemplate = testutil.SQLiteTemplate{Prepare: func(db *sql.DB) error {
+	return migrate.Up(context.Background(), db, dialect.SQLite)
+}}
+
 // migrated creates a migrated SQLite database and returns an environment that selects it.
 func migrated(t *testing.T) environment {
-	e := environment{"WATERMILL_INBOX_DSN": filepath.Join(t.TempDir(), "test.db")}
-	e.ok(t, "migrate", "up")
-	return e
+	return environment{"WATERMILL_INBOX_DSN": migratedTemplate.Copy(t)}
 }
 
 // use opens the stores of a database.
