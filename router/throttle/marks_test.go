@@ -22,6 +22,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
+
 // markedDB is a PostgreSQL database that counts the buffers of its claims.
 type markedDB struct {
 	uow.Beginner
@@ -30,12 +32,18 @@ type markedDB struct {
 	buffers int
 }
 
+// markedTemplate has the library's tables, including the throttle's.
+var markedTemplate = servicetest.Template{Prepare: func(db *sql.DB) error {
+	if err := migrate.Up(context.Background(), db, dialect.Postgres); err != nil {
+		return err
+	}
+	return migrate.Throttle(context.Background(), db, dialect.Postgres)
+}}
+
 func newMarkedDB(t *testing.T) *markedDB {
-	db, err := sql.Open("postgres", servicetest.PostgresDSN(t))
+	db, err := sql.Open("postgres", markedTemplate.Copy(t))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
-	require.NoError(t, migrate.Throttle(t.Context(), db, dialect.Postgres))
 	return &markedDB{Beginner: uow.SQL(db), t: t, db: db}
 }
 

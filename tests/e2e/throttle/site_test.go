@@ -57,30 +57,69 @@ func onEachDatabase(t *testing.T, test func(*testing.T, *site)) {
 	}
 }
 
+var siteNames = dialect.Names{Stored: "shop_stored"}
+
+// The templates have the tables of a site, including the throttle's.
+var (
+	sqliteTemplate   = testutil.SQLiteTemplate{WAL: true, Prepare: func(db *sql.DB) error { return createTables(db, dialect.SQLite) }}
+	postgresTemplate = servicetest.Template{Prepare: func(db *sql.DB) error { return createTables(db, dialect.Postgres) }}
+)
+
+func createTables(db *sql.DB, d dialect.Dialect) error {
+	d = d.WithNames(siteNames)
+	if err := migrate.Up(context.Background(), db, d); err != nil {
+		return err
+	}
+	return migrate.Throttle(context.Background(), db, d)
+}
+
 func newSite(t *testing.T, d dialect.Dialect) *site {
-	s := newPlainSite(t, d)
-	require.NoError(t, migrate.Throttle(t.Context(), s.db, s.dialect))
-	return s
+	switch d.Name {
+	case dialect.SQLite.Name:
+		return openSite(t, d, sqliteTemplate.Copy(t))
+	case dialect.Postgres.Name:
+		return openSite(t, d, postgresTemplate.Copy(t))
+	default: // MySQL cannot copy a database
+		s := openSite(t, d, servicetest.MySQLDSN(t))
+		require.NoError(t, createTables(s.db, d))
+		return s
+	}
 }
 
 // newPlainSite omits the throttle's tables.
 func newPlainSite(t *testing.T, d dialect.Dialect) *site {
-	s := &site{t: t, log: testlog.New(), dialect: d.WithNames(dialect.Names{Stored: "shop_stored"})}
+	var s *site
+	switch d.Name {
+	case dialect.SQLite.Name:
+		s = openSite(t, d, filepath.Join(t.TempDir(), "shop.db"))
+	case dialect.Postgres.Name:
+		s = openSite(t, d, servicetest.PostgresDSN(t))
+	default:
+		s = openSite(t, d, servicetest.MySQLDSN(t))
+	}
+
+	require.NoError(t, migrate.Up(t.Context(), s.db, s.dialect))
+	return s
+}
+
+// openSite opens a database without creating tables. The address is a connection string, or the path of a SQLite file.
+func openSite(t *testing.T, d dialect.Dialect, address string) *site {
+	s := &site{t: t, log: testlog.New(), dialect: d.WithNames(siteNames)}
+
 	var err error
 	switch d.Name {
 	case dialect.SQLite.Name:
-		s.db, err = sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "shop.db")+"?_txlock=immediate&_pragma=busy_timeout(30000)&_pragma=journal_mode(WAL)&_pragma=synchronous(OFF)")
+		s.db, err = sql.Open("sqlite", "file:"+address+"?_txlock=immediate&_pragma=busy_timeout(30000)&_pragma=journal_mode(WAL)&_pragma=synchronous(OFF)")
 	case dialect.Postgres.Name:
-		s.db, err = sql.Open("postgres", servicetest.PostgresDSN(t))
+		s.db, err = sql.Open("postgres", address)
 	default:
-		s.db, err = mysqluow.Open(servicetest.MySQLDSN(t))
+		s.db, err = mysqluow.Open(address)
 	}
 	require.NoError(t, err)
 
 	s.db.SetMaxIdleConns(10)
 	t.Cleanup(func() { require.NoError(t, s.db.Close()) })
 
-	require.NoError(t, migrate.Up(t.Context(), s.db, s.dialect))
 	s.inbox = s.newInbox()
 	return s
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -74,7 +75,7 @@ func onEachSchema(t *testing.T, test func(*testing.T, *sql.DB, dialect.Dialect))
 				case dialect.SQLite.Name:
 					db = openSQLite(t)
 				case dialect.Postgres.Name:
-					db = migrated(t, servicetest.PostgresDSN(t))
+					db = openAdmin(t, premigrated.PostgresDSN(t))
 				default:
 					var err error
 					db, err = mysqluow.Open(servicetest.MySQLDSN(t))

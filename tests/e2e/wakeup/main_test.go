@@ -19,11 +19,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -91,11 +89,10 @@ func (c tracing) Connect(ctx context.Context) (driver.Conn, error) {
 	return tracedConn{conn.(fullConn)}, nil
 }
 
-// migrated applies the migrations to a Postgres database, and returns a pool for the test's own use.
-func migrated(t *testing.T, dsn string) *sql.DB {
+// openAdmin returns a Postgres pool for the test's own use.
+func openAdmin(t *testing.T, dsn string) *sql.DB {
 	db := open(t, "postgres", dsn)
 	db.SetMaxOpenConns(4)
-	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
 	return db
 }
 

@@ -16,7 +16,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
@@ -24,8 +26,8 @@ import (
 func TestC14_CommitsWakeOtherProcessesAcrossAReconnect(t *testing.T) {
 	t.Parallel()
 
-	dsn := servicetest.PostgresDSN(t)
-	db := migrated(t, dsn)
+	dsn := premigrated.PostgresDSN(t)
+	db := openAdmin(t, dsn)
 	for name, connect := range drivers {
 		t.Run(name, func(t *testing.T) {
 			s := startService(t, uow.New(connect(t, dsn), dialect.Postgres), never)
@@ -53,9 +55,9 @@ func TestC14_CommitsWakeOtherProcessesAcrossAReconnect(t *testing.T) {
 
 func TestC14_OperatorsAndOtherProgramsWakeTheService(t *testing.T) {
 	t.Parallel()
-	dsn := servicetest.PostgresDSN(t)
+	dsn := premigrated.PostgresDSN(t)
 	ctx := t.Context()
-	db := migrated(t, dsn)
+	db := openAdmin(t, dsn)
 	s := startService(t, uow.New(drivers["pq"](t, dsn), dialect.Postgres), never)
 	p := newProducer(t, uow.New(uow.SQL(db), dialect.Postgres))
 	awaitListeners(t, db, 1)
@@ -96,8 +98,8 @@ func TestC14_OperatorsAndOtherProgramsWakeTheService(t *testing.T) {
 func TestC14_BackdatedMessageNeedsNoPoll(t *testing.T) {
 	t.Parallel()
 
-	dsn := servicetest.PostgresDSN(t)
-	db := migrated(t, dsn)
+	dsn := premigrated.PostgresDSN(t)
+	db := openAdmin(t, dsn)
 	s := startService(t, uow.New(drivers["pq"](t, dsn), dialect.Postgres), never)
 	p := newProducer(t, uow.New(uow.SQL(db), dialect.Postgres))
 	awaitListeners(t, db, 1)
@@ -116,9 +118,8 @@ type tenantKey struct{}
 func TestC14_NotificationKeepsTheContextValues(t *testing.T) {
 	t.Parallel()
 
-	dsn := servicetest.PostgresDSN(t)
+	dsn := premigrated.PostgresDSN(t)
 	tenants := make(chan any, 100)
-	migrated(t, dsn)
 	cfg, err := pgxpool.ParseConfig(dsn)
 	require.NoError(t, err)
 
@@ -155,9 +156,9 @@ func TestC14_NotificationKeepsTheContextValues(t *testing.T) {
 func TestC14_JoinedTransactionWakesTheService(t *testing.T) {
 	t.Parallel()
 
-	dsn := servicetest.PostgresDSN(t)
+	dsn := premigrated.PostgresDSN(t)
 	ctx := t.Context()
-	db := migrated(t, dsn)
+	db := openAdmin(t, dsn)
 	s := startService(t, uow.New(drivers["pgx"](t, dsn), dialect.Postgres), never)
 	p := newProducer(t, uow.New(uow.SQL(db), dialect.Postgres))
 	awaitListeners(t, db, 1)
@@ -203,9 +204,8 @@ func (notifyTracer) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndD
 func TestC14_NotificationFollowsOnlyACommit(t *testing.T) {
 	t.Parallel()
 
-	dsn := servicetest.PostgresDSN(t)
+	dsn := premigrated.PostgresDSN(t)
 	sent := make(chan byte, 10)
-	migrated(t, dsn)
 	cfg, err := pgx.ParseConfig(dsn)
 	require.NoError(t, err)
 
@@ -230,7 +230,9 @@ func TestC14_PoolerIsNotListenedOnWithoutTheSetting(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
 	direct, pooled := servicetest.PgBouncerDSN(t)
-	db := migrated(t, direct)
+	db := openAdmin(t, direct)
+	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
+
 	for name, dsn := range map[string]string{"postgres": pooled + "&binary_parameters=yes", "pgx": pooled + "&default_query_exec_mode=exec"} {
 		t.Run(name, func(t *testing.T) {
 			through := func() *uow.UnitOfWork {
@@ -255,8 +257,8 @@ func TestC14_PoolerIsNotListenedOnWithoutTheSetting(t *testing.T) {
 
 func TestC14_BorrowedPgxPoolIsNotStarved(t *testing.T) {
 	t.Parallel()
-	dsn := servicetest.PostgresDSN(t)
-	db := migrated(t, dsn)
+	dsn := premigrated.PostgresDSN(t)
+	db := openAdmin(t, dsn)
 	pool := openPgx(t, dsn)
 	work := uow.New(uow.SQL(single(t, stdlib.OpenDBFromPool(pool))), dialect.Postgres)
 	p := newProducer(t, uow.New(uow.SQL(db), dialect.Postgres))

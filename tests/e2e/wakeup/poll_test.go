@@ -22,6 +22,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -197,7 +198,7 @@ func TestC14_PollReturnsEveryQueueWithAClaimableRow(t *testing.T) {
 	t.Parallel()
 
 	t.Run("sqlite", func(t *testing.T) { checkPoll(t, openSQLite(t), dialect.SQLite) })
-	t.Run("postgres", func(t *testing.T) { checkPoll(t, migrated(t, servicetest.PostgresDSN(t)), dialect.Postgres) })
+	t.Run("postgres", func(t *testing.T) { checkPoll(t, openAdmin(t, premigrated.PostgresDSN(t)), dialect.Postgres) })
 
 	t.Run("mariadb", func(t *testing.T) {
 		db, err := mysqluow.Open(servicetest.MySQLDSN(t))

@@ -11,14 +11,14 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func TestC14_FewReplicasClaimAfterANotification(t *testing.T) {
 	const replicas, messages = 12, 40
-	dsn := servicetest.PostgresDSN(t)
-	db := migrated(t, dsn)
+	dsn := premigrated.PostgresDSN(t)
+	db := openAdmin(t, dsn)
 
 	var begun atomic.Int64
 	seen := make(chan *message.Message, messages)
