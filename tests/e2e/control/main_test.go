@@ -60,14 +60,17 @@ func memoryStores(*testing.T) stores {
 }
 
 // storesOf returns new stores, as another process would have them.
-func storesOf(d *harness.Database) stores {
-	work := uow.New(uow.SQL(d.DB), d.Dialect)
+func storesOf(d *harness.Database) stores { return storesOn(uow.SQL(d.DB), d) }
+
+// borrowedStores returns new stores that reuse the statements that earlier tests have prepared on the database.
+func borrowedStores(_ *testing.T, d *harness.Database) stores { return storesOn(d.Beginner, d) }
+
+func storesOn(beginner uow.Beginner, d *harness.Database) stores {
+	work := uow.New(beginner, d.Dialect)
 	return stores{work: work, inbox: inboxstore.New(work), outbox: outboxstore.New(work), db: d.DB, dsn: d.DSN}
 }
 
-var suite = harness.Suite[stores]{
-	Pool: databases, Memory: memoryStores, SQL: func(_ *testing.T, d *harness.Database) stores { return storesOf(d) },
-}
+var suite = harness.Suite[stores]{Pool: databases, Memory: memoryStores, SQL: borrowedStores}
 
 var (
 	inMemory    = suite.InMemory
