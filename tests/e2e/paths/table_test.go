@@ -3,7 +3,7 @@
 //
 // To extend the table, add an entry to scenarios, paths or modes. To run some cells:
 //
-//	go test ./tests/e2e/paths -run 'TestAllScenarios/sqlite/permanent_error/accepted/leased'
+//	go test ./tests/e2e/paths -run 'TestScenarios/sqlite/permanent_error/accepted/leased'
 package paths_test
 
 import (
@@ -85,8 +85,9 @@ func TestScenarios(t *testing.T) {
 	runTable(t, "mariadb", sample)
 }
 
+// TestAllScenarios runs every cell on the servers. It omits SQLite, where TestScenarios runs every cell.
 func TestAllScenarios(t *testing.T) {
-	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
+	for _, engine := range []string{"postgres", "mariadb"} {
 		runTable(t, engine, slices.Clone)
 	}
 }
