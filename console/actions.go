@@ -218,10 +218,10 @@ func (c *console) outboxActions(state string) map[string]action {
 }
 
 // offeredActions returns the actions of a tab that the user has permission for.
-func (c *console) offeredActions(b *box, t tab, a Access) (actions []action) {
+func (c *console) offeredActions(b *box, t tab, access Access) (actions []action) {
 	// No tab names "cancel", because lookupAction derives from the state whether a list has that action.
 	for _, name := range slices.Concat(t.actions, []string{"cancel"}) {
-		if candidate, ok := c.lookupAction(b.name, name, t.State); ok && candidate.permission(a) {
+		if candidate, ok := c.lookupAction(b.name, name, t.State); ok && candidate.permission(access) {
 			actions = append(actions, candidate)
 		}
 	}

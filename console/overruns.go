@@ -91,10 +91,10 @@ func (c *routersCache) readWithOverruns(ctx context.Context) ([]activity.Heartbe
 // If a lookup fails, the ID is left out, and describe shows only the message's number.
 func (c *routersCache) messageIDs(ctx context.Context, list []activity.Overrun) map[int64]string {
 	ids := map[int64]string{}
-	named := map[string]int{}
+	perConsumer := map[string]int{}
 	for _, o := range list {
-		named[o.Consumer]++
-		if named[o.Consumer] > maxNamedOverruns {
+		perConsumer[o.Consumer]++
+		if perConsumer[o.Consumer] > maxNamedOverruns {
 			continue
 		}
 

@@ -109,7 +109,8 @@ func (f Finding) describeState() string {
 		return fmt.Sprintf("edited for %s by %s at %s; the original is #%d", where, f.By, formatTime(f.At), f.Seq)
 	}
 
-	return fmt.Sprintf("in the unknown state %q", Clean(string(f.State), 64))
+	const maxStateLength = 64
+	return fmt.Sprintf("in the unknown state %q", Clean(string(f.State), maxStateLength))
 }
 
 // describeWaiting describes an unclaimed message that has no failed attempts. where names its consumer or topic.
@@ -134,7 +135,7 @@ func (f Finding) describeDueTime() string {
 
 // describeLastError returns the last error, truncated to fit in a sentence.
 func (f Finding) describeLastError() string {
-	const bound = 300
+	const maxErrorLength = 300
 	switch f.LastError {
 	case "":
 		return "no error was recorded"
@@ -145,7 +146,7 @@ func (f Finding) describeLastError() string {
 	case "waits behind a failed message of its ordering key":
 		return "given up before any attempt failed"
 	}
-	return Clean(f.LastError, bound)
+	return Clean(f.LastError, maxErrorLength)
 }
 
 func formatTime(at time.Time) string { return at.UTC().Format(time.RFC3339) }

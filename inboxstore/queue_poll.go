@@ -173,7 +173,7 @@ type pollerKey struct {
 // joinPoller adds q to the poller for key, and starts that poller if q is its first queue. The poller calls q.wake
 // whenever the queue may have due rows. Calling early requests a poll immediately. Calling stop removes q, and if no
 // queue is left, ends the poller and waits for it.
-func (s *sqlQueue) joinPoller(ctx context.Context, key pollerKey, q *polledQueue) (early, stop func()) {
+func (s *sqlQueue) joinPoller(ctx context.Context, key pollerKey, q *polledQueue) (requestPoll, stop func()) {
 	s.pollers.mu.Lock()
 	defer s.pollers.mu.Unlock()
 
@@ -257,7 +257,8 @@ func (p *poller) run(ctx context.Context) {
 		}
 
 		if n%spotCheckEvery == 0 && len(queues) > 0 {
-			queues[n/spotCheckEvery%len(queues)].wake()
+			spotChecks := n / spotCheckEvery
+			queues[spotChecks%len(queues)].wake()
 		}
 	}
 }

@@ -103,8 +103,8 @@ func NewSubscriber(store Acceptor, cfg SubscriberConfig) (*Subscriber, error) {
 		return nil, err
 	}
 
-	ctx, end := context.WithCancel(context.Background())
-	s := &Subscriber{store: store.components(), cfg: cfg, closing: &closeSignal{Context: ctx, cancel: end}}
+	ctx, cancel := context.WithCancel(context.Background())
+	s := &Subscriber{store: store.components(), cfg: cfg, closing: &closeSignal{Context: ctx, cancel: cancel}}
 	s.subscriberHandle = backend.New(subscriberAPI{subscriber: s})
 	s.inherited = internal.Inherit(s.TransportProperties(""))
 
@@ -172,31 +172,31 @@ func (s *Subscriber) subscribe(
 	workerSlots := make(chan struct{}, cfg.Workers)
 
 	queues := map[string]outboxstore.Source{consumer: s.store.queue.openQueue(consumer)}
-	var retries *retryListener
+	var listener *retryListener
 	if queue := s.store.retries.openRetries(consumer, topic); queue != nil {
 		queues[rowformat.RetryQueue(consumer)] = queue
-		retries = &retryListener{consumer: consumer, topic: topic, queue: queue, logger: cfg.Logger}
+		listener = &retryListener{consumer: consumer, topic: topic, queue: queue, logger: cfg.Logger}
 
 		// add registers the listener now, so that new retries wake it. Its result removes the listener when ctx is
 		// canceled.
-		context.AfterFunc(ctx, s.store.listeners.add(retries))
+		context.AfterFunc(ctx, s.store.listeners.add(listener))
 	}
 
 	var running sync.WaitGroup
-	paused := pausesOf(s.store, routerPauses)
+	pauseCache := pausesOf(s.store, routerPauses)
 	watchdog := newWatchdog(s.store, cfg)
 	for name, queue := range queues {
 		d := &deliverer{
 			consumer:        consumer,
 			queue:           name,
-			source:          newTrackedQueue(s.store, queue, retries),
+			source:          newTrackedQueue(s.store, queue, listener),
 			timeout:         cfg.HandleTimeout,
 			watchdog:        watchdog,
 			subscriptionCtx: ctx,
 			routerInterrupt: interrupt.Done(),
 			workerSlots:     workerSlots,
 			out:             out,
-			pauses:          paused,
+			pauses:          pauseCache,
 			plan:            plan,
 		}
 
@@ -215,7 +215,7 @@ func (s *Subscriber) subscribe(
 
 		// Claims pass the wrappers from the outside in: notifications and the shared poll, the pause, the
 		// tracking of leases, the backoff after an expired lease, and the queue itself.
-		unlessPaused := pausableQueue{Source: d.source, store: s.store, consumer: consumer, pauses: paused}
+		unlessPaused := pausableQueue{Source: d.source, store: s.store, consumer: consumer, pauses: pauseCache}
 		watchedSource := s.watch(name, &cfg, unlessPaused, routerPauses)
 		forwarder, err := outboxstore.NewConsumer(watchedSource, consumer, d.deliver, settings)
 		if err != nil { // both queues share their settings, so this fails before any forwarder starts

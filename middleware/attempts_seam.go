@@ -160,7 +160,9 @@ func (s *strategyChooser) storeFailedRemainder(cause error) (done bool, err erro
 	if !s.hasWatcher {
 		return false, nil
 	}
-	if plain := s.updateStrategy(); plain {
+
+	plain := s.updateStrategy()
+	if plain {
 		return false, nil
 	}
 
@@ -179,7 +181,8 @@ func (s *strategyChooser) storeFailedRemainder(cause error) (done bool, err erro
 // for those messages, and [attemptsStage.SkipStored] checks them during their ordinary run instead.
 func (s *strategyChooser) mayBeStoredUnderChangedID() bool {
 	r := &s.executor.record
-	return r.Delivery.AckIfStoredUnchanged && r.Changes.IDChanged.Load() && !delivery.BrokerInfoIn(s.executor.ctx).MayHaveBeenAcked
+	mayBeRepeatWithChangedID := r.Delivery.AckIfStoredUnchanged && r.Changes.IDChanged.Load()
+	return mayBeRepeatWithChangedID && !delivery.BrokerInfoIn(s.executor.ctx).MayHaveBeenAcked
 }
 
 // coversWholeMessage reports whether a run that has passed the inbox stage has covered the whole message. If not, a

@@ -27,7 +27,7 @@ func Telemetry(cfg InboxConfig) message.HandlerMiddleware {
 	tracer := telemetry.NewTracer("process", trace.SpanKindConsumer)
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
-			delivered := msg.Context()
+			originalCtx := msg.Context()
 
 			// The inner stages record their outcome in the delivery. The span needs it, because a failure can be acked
 			// too.
@@ -39,7 +39,7 @@ func Telemetry(cfg InboxConfig) message.HandlerMiddleware {
 
 			returned := false // stays false if next panics
 			defer func() {
-				msg.SetContext(delivered)
+				msg.SetContext(originalCtx)
 				if !returned {
 					telemetry.Fail(span, "panic", telemetry.ErrorPanic)
 				}

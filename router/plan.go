@@ -142,10 +142,10 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 	}
 
 	// A subscriber that reads the inbox needs no second subscription to it.
-	noStored := whyNoStoredMessages(cfg, store, spec)
-	p.receivesStored = p.hasInbox && noStored == "" && !traits.ReadsInbox
+	noStoredReason := whyNoStoredMessages(cfg, store, spec)
+	p.receivesStored = p.hasInbox && noStoredReason == "" && !traits.ReadsInbox
 
-	p.onBackoff, p.reasons.onFailure = p.chooseBackoffStrategy(noStored)
+	p.onBackoff, p.reasons.onFailure = p.chooseBackoffStrategy(noStoredReason)
 	p.storesKeyedFailures = p.retry.Aside != Off
 	p.setRetryPolicies(cfg)
 
@@ -201,12 +201,12 @@ func whyNoStoredMessages(cfg Config, store storeFeatures, spec handlerSpec) stri
 }
 
 // chooseBackoffStrategy returns how a failed message waits for its next delivery, and the reason for that choice.
-// noStored is the result of whyNoStoredMessages. The first matching case wins.
+// noStoredReason is the result of whyNoStoredMessages. The first matching case wins.
 //
 // Storing frees the subscriber for other messages, but lets those without the same ordering key overtake the failed
 // one. Holding keeps the order, but blocks them. The first four cases leave no such choice. After them, Retry.Aside
 // decides if it is set, and otherwise the subscriber's ordering.
-func (p *plan) chooseBackoffStrategy(noStored string) (failureStrategy, string) {
+func (p *plan) chooseBackoffStrategy(noStoredReason string) (failureStrategy, string) {
 	switch {
 	case p.hasInbox && p.transport.ReadsInbox:
 		return failStore, "the subscriber reads from the inbox"
@@ -215,7 +215,7 @@ func (p *plan) chooseBackoffStrategy(noStored string) (failureStrategy, string) 
 	case !p.hasInbox:
 		return failNack, "the inbox is off"
 	case !p.receivesStored: // holding instead could block an unordered queue for hours
-		return failNack, noStored
+		return failNack, noStoredReason
 	case p.retry.Aside == On:
 		return failStore, "Retry.Aside is on"
 	case p.retry.Aside == Off:

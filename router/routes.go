@@ -33,9 +33,9 @@ func (c Config) validateRoutes(p *pipeline.Problems) {
 		"Routes is set, but Outbox is nil, so there is nothing to forward; pass outboxstore.New(work)")
 
 	// Forwarder.Topics limits every route. Fault describes an invalid filter, and returns "" for a valid one.
-	limit := storage.TopicFilter(c.Forwarder.Topics)
-	limitProblem := limit.Problem()
-	p.AddIf(limitProblem != "", "Forwarder.Topics %s", limitProblem)
+	allowed := storage.TopicFilter(c.Forwarder.Topics)
+	allowedProblem := allowed.Problem()
+	p.AddIf(allowedProblem != "", "Forwarder.Topics %s", allowedProblem)
 
 	filters := make([]storage.TopicFilter, len(c.Routes))
 	for i, route := range c.Routes {
@@ -54,7 +54,7 @@ func (c Config) validateRoutes(p *pipeline.Problems) {
 	}
 
 	// An invalid filter selects no topic, but has been reported above, so it must not cause a second error here.
-	limited := limitProblem == "" && !limit.SelectsAll()
+	limited := allowedProblem == "" && !allowed.SelectsAll()
 	hasPublisher := c.Publisher != nil || len(c.Routes) > 0
 	p.AddIf(limited && hasPublisher && len(c.routes()) == 0,
 		"Forwarder.Topics excludes every topic of Publisher and Routes, so nothing would be published; change the filter, or remove Publisher and Routes")
@@ -72,14 +72,14 @@ type route struct {
 //
 // Router.forwarders has a forwarder for each result, at the same index.
 func (c Config) routes() []route {
-	limit := storage.TopicFilter(c.Forwarder.Topics)
+	allowed := storage.TopicFilter(c.Forwarder.Topics)
 
 	var routes []route
 	var routed []string // the topics of Config.Routes; Config.Publisher gets all others
 	for _, r := range c.Routes {
 		routes = append(routes, route{
 			name:      strings.Join(r.Topics, ","),
-			topics:    storage.OnlyTopics(r.Topics...).Intersect(limit),
+			topics:    storage.OnlyTopics(r.Topics...).Intersect(allowed),
 			publisher: r.Publisher,
 		})
 		routed = append(routed, r.Topics...)
@@ -88,7 +88,7 @@ func (c Config) routes() []route {
 	if c.Publisher != nil {
 		routes = append(routes, route{
 			name:      "default",
-			topics:    storage.ExceptTopics(routed...).Intersect(limit),
+			topics:    storage.ExceptTopics(routed...).Intersect(allowed),
 			publisher: c.Publisher,
 		})
 	}

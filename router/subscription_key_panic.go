@@ -62,21 +62,21 @@ func (h *handler) logKeyPanic(msg *message.Message, topic string, cause any) {
 // returns "" if the message should use [delivery.OrderingPlan.DefaultKey], the key of its partition.
 func (p *plan) fallbackKey(msg *message.Message) string {
 	ctx := msg.Context()
-	hold := &delivery.FromContext(ctx).Ordering
+	ordering := &delivery.FromContext(ctx).Ordering
 
 	// Kafka has two subscribers, which describe a record in different context values: package kafka (Records) and
 	// watermill-kafka (Partitioned).
 	record := introspect.RecordIn(ctx)
-	if hold.Partitioned {
+	if ordering.Partitioned {
 		record = introspect.WatermillRecord(ctx)
 	}
 
-	isRecord := p.transport.OrdersRecordsByKey || hold.Partitioned
+	isRecord := p.transport.OrdersRecordsByKey || ordering.Partitioned
 	switch {
 	case !isRecord:
 		// The message may belong to any key. The inbox merges all keys of the topic into this one.
-		return hold.TopicKey
-	case hold.DefaultKey != "" && (p.spec.cfg.Ordered == On || record == nil):
+		return ordering.TopicKey
+	case ordering.DefaultKey != "" && (p.spec.cfg.Ordered == On || record == nil):
 		// The partition has a key. It applies if the whole partition must stay in order, or if the record's key is
 		// unknown.
 		return ""

@@ -82,8 +82,8 @@ func brokerClosesChannelAtTimeout(version string) bool {
 // if the application already passes the argument itself.
 func (c *consumer) consumeArguments() amqp.Table {
 	cfg := c.subscriber.cfg
-	quorum := cfg.declaresQueueType("quorum") || cfg.Consume.Arguments[timeoutArgument] != nil
-	if !quorum || !c.brokerTimeoutCanReorder() {
+	acceptsTimeout := cfg.declaresQueueType("quorum") || cfg.Consume.Arguments[timeoutArgument] != nil
+	if !acceptsTimeout || !c.brokerTimeoutCanReorder() {
 		return cfg.Consume.Arguments
 	}
 

@@ -84,8 +84,8 @@ func orGlobal(provider metric.MeterProvider) metric.MeterProvider {
 }
 
 // attributes returns the option that sets the given attributes and the router's name, if any.
-func (m *meter) attributes(own ...attribute.KeyValue) metric.MeasurementOption {
-	return metric.WithAttributeSet(attribute.NewSet(slices.Concat(m.routerAttributes, own)...))
+func (m *meter) attributes(extra ...attribute.KeyValue) metric.MeasurementOption {
+	return metric.WithAttributeSet(attribute.NewSet(slices.Concat(m.routerAttributes, extra)...))
 }
 
 // Creating an instrument fails only for an invalid name, and still returns a usable instrument, so
@@ -115,8 +115,8 @@ func (m *meter) newDuration(name, description string) Duration {
 // Instruments have an Enabled method only since OpenTelemetry 1.40, and requiring that version
 // would break services with an older SDK.
 func (m *meter) enabledFunc(instrument any) func(context.Context) bool {
-	if asked, ok := instrument.(interface{ Enabled(context.Context) bool }); ok {
-		return asked.Enabled
+	if withEnabled, ok := instrument.(interface{ Enabled(context.Context) bool }); ok {
+		return withEnabled.Enabled
 	}
 
 	// Without that method, measurements start to count once a provider has replaced the placeholder.
@@ -126,13 +126,13 @@ func (m *meter) enabledFunc(instrument any) func(context.Context) bool {
 
 	// The provider is the application's choice. Only a no-op provider is known to record nothing, and it is recognized
 	// by the types of its instruments.
-	wanted := true
+	recorded := true
 	switch instrument.(type) {
 	case noop.Int64Counter, noop.Float64Histogram:
-		wanted = false
+		recorded = false
 	}
 
-	return func(context.Context) bool { return wanted }
+	return func(context.Context) bool { return recorded }
 }
 
 // optionsFor returns the attribute options for value, the name of a consumer or topic, and caches them on first use.

@@ -121,30 +121,30 @@ func (s *Stages) awaitRerun(ctx context.Context, r *rerunState, err error) bool 
 
 // waitWithinLimit waits for delay, but not beyond end. It reports whether the whole delay has elapsed, so that the
 // stages may run again. A canceled delivery or an ending subscription cuts the wait short.
-func (c *RerunPolicy) waitWithinLimit(ctx context.Context, delay time.Duration, end time.Time) bool {
+func (p *RerunPolicy) waitWithinLimit(ctx context.Context, delay time.Duration, end time.Time) bool {
 	left := time.Until(end)
-	slept := timeutil.Sleep(ctx, min(delay, left), c.Ending)
+	slept := timeutil.Sleep(ctx, min(delay, left), p.Ending)
 	return slept && delay < left
 }
 
 // waitToAvoidDiscard waits before the next run of a message that a nack would discard, and reports whether to run it.
 // Unlike waitWithinLimit, it has no time limit: the message runs again until its delivery is canceled. It records that
 // cancellation in r.
-func (c *RerunPolicy) waitToAvoidDiscard(ctx context.Context, r *rerunState) bool {
+func (p *RerunPolicy) waitToAvoidDiscard(ctx context.Context, r *rerunState) bool {
 	if r.ranAfterCancel {
 		return false
 	}
 
 	select {
-	case <-c.Ending:
+	case <-p.Ending:
 		// Little time is left before the close timeout cancels ctx, so use the shortest delay. Ending is not passed
 		// to Sleep here, because the closed channel would end the wait immediately.
 		timeutil.Sleep(ctx, minRerunDelay)
 	default:
-		timeutil.Sleep(ctx, r.backoff(maxDiscardDelay), c.Ending)
+		timeutil.Sleep(ctx, r.backoff(maxDiscardDelay), p.Ending)
 	}
 
 	// A canceled delivery gets one more run only if Attempts will store the message in that run.
 	r.ranAfterCancel = ctx.Err() != nil
-	return !r.ranAfterCancel || c.StoresAtShutdown
+	return !r.ranAfterCancel || p.StoresAtShutdown
 }

@@ -29,11 +29,11 @@ func (s EditStatements) Apply(seq int64, e inbox.Edit, text func(string) string)
 	// Each earlier edit has used one suffix, so try them in order until one is free. The caller has locked the row,
 	// so the row cannot disappear and leave Keep with nothing to copy.
 	for n := 1; ; n++ {
-		kept, err := s.Exec(s.SaveOriginal, seq, rowformat.OriginalSuffix(n), text(rowformat.EditorLine(e.By)))
+		copied, err := s.Exec(s.SaveOriginal, seq, rowformat.OriginalSuffix(n), text(rowformat.EditorLine(e.By)))
 		if err != nil {
 			return err
 		}
-		if kept > 0 {
+		if copied > 0 {
 			break
 		}
 	}

@@ -33,14 +33,14 @@ func withEmptyFiltersRejected(cmd *cobra.Command) *cobra.Command {
 // does not count, because it would select every message.
 func validateSelection(cmd *cobra.Command, filters []string, seqs []int64, all bool) error {
 	filtered := false
-	empty := ""
+	emptyFilter := ""
 	for _, name := range filters {
 		if !cmd.Flags().Changed(name) {
 			continue
 		}
 
 		if cmd.Flags().Lookup(name).Value.String() == "" {
-			empty = name
+			emptyFilter = name
 		} else {
 			filtered = true
 		}
@@ -48,8 +48,8 @@ func validateSelection(cmd *cobra.Command, filters []string, seqs []int64, all b
 
 	nothingSelected := len(seqs) == 0 && !filtered && !all
 	switch {
-	case nothingSelected && empty != "": // an unset variable in a script would select everything
-		return cli.Usagef("--%s is empty; set a value, or use --all to select all messages", empty)
+	case nothingSelected && emptyFilter != "": // an unset variable in a script would select everything
+		return cli.Usagef("--%s is empty; set a value, or use --all to select all messages", emptyFilter)
 	case len(seqs) > 0 && (filtered || all):
 		return cli.Usagef("message numbers cannot be combined with filters or --all")
 	case nothingSelected && cmd.Flags().Changed("failed"):
