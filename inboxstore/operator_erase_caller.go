@@ -61,7 +61,8 @@ func prepareCaller(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) e
 
 	for _, key := range c.Keys() {
 		m := messageRef{consumer: key.Consumer, id: key.MessageID}
-		if (e.Consumer == "" || e.Consumer == m.consumer) && coversID(e, m.id) && !slices.Contains(c.messages, m) {
+		coversConsumer := e.Consumer == "" || e.Consumer == m.consumer
+		if coversConsumer && coversID(e, m.id) && !slices.Contains(c.messages, m) {
 			c.messages = append(c.messages, m)
 		}
 	}

@@ -136,7 +136,10 @@ func (s *copyingTransitions) giveUp(ctx context.Context, seq int64, escape escap
 
 	consumer = r.key.Consumer
 	id := r.key.MessageID
-	if r.queue == consumer { // an accepted message has an inbox row, which would make insertDead see a duplicate
+
+	// An accepted message has an inbox row, which would make insertDead see a duplicate.
+	isAccepted := r.queue == consumer
+	if isAccepted {
 		if _, err := s.db.Exec(ctx, stmtDeleteInboxRow, consumer, id); err != nil {
 			return "", err
 		}

@@ -76,15 +76,16 @@ type payloadSaver struct {
 
 // saveIfSkipped stores a message as dead if it was skipped as the duplicate of another payload. It returns nil if the
 // delivery can be acked.
-func (k *payloadSaver) saveIfSkipped(e *executor, s identity.TrackedDelivery) error {
+func (p *payloadSaver) saveIfSkipped(e *executor, s identity.TrackedDelivery) error {
 	d := e.record.Delivery
 
 	// A message that an operator has edited has no sighting, so its row shows whether it is a second payload.
-	edited := d.Stored != nil && d.Stored.Edited && d.Stored.SecondPayload && !identity.ReachedInboxWithOtherID(d)
+	editedSecondPayload := d.Stored != nil && d.Stored.Edited && d.Stored.SecondPayload &&
+		!identity.ReachedInboxWithOtherID(d)
 	if d.Result().Outcome != delivery.Duplicate {
 		return nil
 	}
-	if !edited && !e.payloads.MayDiffer(s, d) {
+	if !editedSecondPayload && !e.payloads.MayDiffer(s, d) {
 		return nil
 	}
 
@@ -132,7 +133,7 @@ func (k *payloadSaver) saveIfSkipped(e *executor, s identity.TrackedDelivery) er
 //   - The other delivery succeeds, and supersedes the failed message without knowing of it.
 //
 // saveIfSuperseded can set the delivery's confirmed key and its outcome, because saveIfSkipped reads both.
-func (k *payloadSaver) saveIfSuperseded(e *executor, s identity.TrackedDelivery, r identity.Record) error {
+func (p *payloadSaver) saveIfSuperseded(e *executor, s identity.TrackedDelivery, r identity.Record) error {
 	d := e.record.Delivery
 
 	// key has the ID of the message's row. A failed duplicate got no row, so key then has the message's own ID.
@@ -143,7 +144,8 @@ func (k *payloadSaver) saveIfSuperseded(e *executor, s identity.TrackedDelivery,
 
 	_, confirmed := d.ConfirmedKey()
 	hasOtherID := key.MessageID != d.Entry().Key.MessageID
-	if hasOtherID && (!confirmed || d.Stored == nil) {
+	storedWithConfirmedKey := confirmed && d.Stored != nil
+	if hasOtherID && !storedWithConfirmedKey {
 		return nil // no success supersedes a row with another ID
 	}
 
@@ -160,24 +162,24 @@ func (k *payloadSaver) saveIfSuperseded(e *executor, s identity.TrackedDelivery,
 		}
 	}
 
-	return k.saveIfSkipped(e, s)
+	return p.saveIfSkipped(e, s)
 }
 
 // maySupersede reports whether the success of d could hide a failed message with its ID.
 //
 // [executor.callNext] uses it to spare all other deliveries the query for that failed message.
-func (k *payloadSaver) maySupersede(d *delivery.Delivery, s identity.TrackedDelivery) bool {
-	suspect := s.MayHaveOtherPayloadStored
+func (p *payloadSaver) maySupersede(d *delivery.Delivery, s identity.TrackedDelivery) bool {
+	mayHaveOtherPayload := s.MayHaveOtherPayloadStored
 	if d.Stored != nil { // only a separate row can have another payload
-		suspect = d.Stored.DeliveredID != ""
+		mayHaveOtherPayload = d.Stored.DeliveredID != ""
 	}
-	return suspect && k.readCopy != nil && identity.ValidID(d.Entry().Key.MessageID)
+	return mayHaveOtherPayload && p.readCopy != nil && identity.ValidID(d.Entry().Key.MessageID)
 }
 
 // callNextAndSave replaces [executor.callNext] if a success may supersede a failed message. It runs the following
 // stages, and moves that message to a dead row. It reads the failed message first, because the store hides it once the
 // ID is processed.
-func (k *payloadSaver) callNextAndSave(
+func (p *payloadSaver) callNextAndSave(
 	e *executor,
 	s identity.TrackedDelivery,
 ) (produced []*message.Message, hasSeveralPayloads bool, err error) {
@@ -185,7 +187,7 @@ func (k *payloadSaver) callNextAndSave(
 
 	var failedCopy identity.Copy
 	readFailed := func() (err error) {
-		failedCopy, err = k.readCopy(uow.Detach(e.ctx), d.Entry().Key)
+		failedCopy, err = p.readCopy(uow.Detach(e.ctx), d.Entry().Key)
 		return err
 	}
 
@@ -197,15 +199,15 @@ func (k *payloadSaver) callNextAndSave(
 		if err := e.retryUntilAvailable(readFailed); err != nil {
 			return nil, err
 		}
-		return e.chooser.callAndWatch(k.withSupersededMove(e, failedCopy))
+		return e.chooser.callAndWatch(p.withSupersededMove(e, failedCopy))
 	}
 	produced, err = run()
 
 	// A handler that commits the transaction itself and then fails has bypassed the move in that transaction.
-	if failedCopy.Message != nil && identity.Supersedes(d, failedCopy) && k.mayHaveCommitted(e, s) {
+	if failedCopy.Message != nil && identity.Supersedes(d, failedCopy) && p.mayHaveCommitted(e, s) {
 		r := e.record.AsSupersededRow(failedCopy)
 		cause := withMayBeProcessedWarning(logIDReused.Err(e.cfg.Logger, keyFields(d.Entry().Key)))
-		k.moveAfterCommit(e, r, cause)
+		p.moveAfterCommit(e, r, cause)
 	}
 
 	return produced, hasSeveralPayloads, err
@@ -216,7 +218,7 @@ func (k *payloadSaver) callNextAndSave(
 //
 // The move is part of the handler's transaction. If it followed the commit, a crash in between would leave the message
 // hidden behind the processed ID. The move runs after the handler, which could otherwise wait for the move's locks.
-func (k *payloadSaver) withSupersededMove(e *executor, failedCopy identity.Copy) message.HandlerFunc {
+func (p *payloadSaver) withSupersededMove(e *executor, failedCopy identity.Copy) message.HandlerFunc {
 	if failedCopy.Message == nil {
 		return e.next
 	}
@@ -232,7 +234,7 @@ func (k *payloadSaver) withSupersededMove(e *executor, failedCopy identity.Copy)
 
 	var moved atomic.Bool
 	move := func(ctx context.Context, key inbox.Key) error {
-		if k.moveCopy == nil || key.Consumer != r.Key.Consumer || !identity.Supersedes(d, failedCopy) {
+		if p.moveCopy == nil || key.Consumer != r.Key.Consumer || !identity.Supersedes(d, failedCopy) {
 			return nil
 		}
 
@@ -240,7 +242,7 @@ func (k *payloadSaver) withSupersededMove(e *executor, failedCopy identity.Copy)
 		details.Tenant = r.Key.Tenant
 
 		const attempts = 1
-		err := k.moveCopy(ctx, toInboxDead(r, cause, attempts), details)
+		err := p.moveCopy(ctx, toInboxDead(r, cause, attempts), details)
 		moved.Store(err == nil)
 
 		// The error does not fail the run if the move is needless, or if the handler has ended the transaction.
@@ -276,7 +278,7 @@ func (k *payloadSaver) withSupersededMove(e *executor, failedCopy identity.Copy)
 			f := e.newFailure(reusedID, cause, noAdvanceCount)
 			e.writer.reportDead(r, writtenFailure{failure: f, disposition: decide(e.policy, f)})
 		} else {
-			k.moveAfterCommit(e, r, cause)
+			p.moveAfterCommit(e, r, cause)
 		}
 
 		return produced, err
@@ -284,9 +286,9 @@ func (k *payloadSaver) withSupersededMove(e *executor, failedCopy identity.Copy)
 }
 
 // mayHaveCommitted reports whether the handler may have committed the transaction itself in a failed run.
-func (k *payloadSaver) mayHaveCommitted(e *executor, s identity.TrackedDelivery) bool {
+func (p *payloadSaver) mayHaveCommitted(e *executor, s identity.TrackedDelivery) bool {
 	d := e.record.Delivery
-	if k.moveCopy == nil || e.duplicateLookup == nil {
+	if p.moveCopy == nil || e.duplicateLookup == nil {
 		return false
 	}
 
@@ -318,13 +320,13 @@ func (k *payloadSaver) mayHaveCommitted(e *executor, s identity.TrackedDelivery)
 
 	// The ID is processed, or the lookup has failed. If this process has handled another delivery of the ID, that
 	// delivery explains the processed ID. Resolve reports that in its second result.
-	_, byAnother := e.payloads.AwaitAndCompare(s)
-	return !byAnother
+	_, handledByAnother := e.payloads.AwaitAndCompare(s)
+	return !handledByAnother
 }
 
 // moveAfterCommit stores the superseded message r as dead in a separate transaction. That is necessary if it could
 // not move in the handler's transaction: with the memory store, or if the handler has committed that transaction itself.
-func (k *payloadSaver) moveAfterCommit(e *executor, r identity.Record, cause error) {
+func (p *payloadSaver) moveAfterCommit(e *executor, r identity.Record, cause error) {
 	d := e.record.Delivery
 	warnOfReusedID(&e.job)
 

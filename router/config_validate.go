@@ -106,8 +106,8 @@ func (c Config) validateStores(p *pipeline.Problems, store storeFeatures) []erro
 	if store.acceptor != nil && inboxErr == nil {
 		// Reject Accepted.Consumer only if c.Inbox itself is an Acceptor. Earlier releases ignore the field for a
 		// wrapper that hides those methods, and such a router must keep starting.
-		_, unwrapped := c.Inbox.(inboxstore.Acceptor)
-		p.AddIf(unwrapped && c.Accepted.Consumer != "",
+		_, isAcceptorItself := c.Inbox.(inboxstore.Acceptor)
+		p.AddIf(isAcceptorItself && c.Accepted.Consumer != "",
 			"Accepted.Consumer must be empty, because the router sets it to each handler's consumer")
 
 		// The constructor validates the rest of Accepted. It starts nothing, so the subscriber can be discarded.

@@ -109,7 +109,8 @@ func (t *tx) finish(committed bool) {
 
 	// The slot is freed first, because a hook may wait for another handler that needs it.
 	t.poolSlot.Release()
-	t.runHooksFrom(0, committed)
+	const firstHook = 0
+	t.runHooksFrom(firstHook, committed)
 }
 
 // runHooksFrom removes the hooks from the given index onward, and runs them. The index is 0 for the whole transaction,

@@ -83,7 +83,8 @@ func (b *pqBackends) prune() {
 	maps.DeleteFunc(b.byConn, func(_ *byte, c pqBackend) bool { return !c.IsOpen() })
 
 	// Doubling the threshold keeps the average cost of add constant.
-	b.pruneAt = 2*len(b.byConn) + 16
+	const minGrowth = 16 // keeps a small map from being pruned at almost every add
+	b.pruneAt = 2*len(b.byConn) + minGrowth
 }
 
 // pruneAndList forgets the closed connections, and returns the others.

@@ -100,7 +100,8 @@ func (f KeyFunctions) recomputedKey(d *delivery.Delivery, entry *delivery.Entry,
 
 	current, keyFuncReturned := f.estimateKey(consumer, msg)
 	isFirstPart := d.ClaimFirstPart(current.MessageID)
-	if !keyFuncReturned && (lacksIdempotencyKey(d.Stored) || !isFirstPart) {
+	rowKeyIsUsable := isFirstPart && !lacksIdempotencyKey(d.Stored)
+	if !keyFuncReturned && !rowKeyIsUsable {
 		// IdempotencyKey panicked inside estimateKey, and the message's row has no key to use
 		// instead. Call it again without recovering, so that the panic fails this delivery.
 		current.Tenant, current.IdempotencyKey = f.idempotencyKey(msg)

@@ -222,7 +222,7 @@ func (s Stages) deadLetterIfAllowed() message.HandlerMiddleware {
 // inbox.ErrInterrupted instead of its cause.
 type skipDeadLetterError struct{ cause error }
 
-func (p skipDeadLetterError) Error() string { return p.cause.Error() }
+func (e skipDeadLetterError) Error() string { return e.cause.Error() }
 func (skipDeadLetterError) Unwrap() error   { return inbox.ErrInterrupted }
 
 // sharedUnlessRedelivered returns a stage that passes a redelivered message to the stages in separate, and any other

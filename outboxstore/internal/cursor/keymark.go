@@ -82,7 +82,8 @@ func (m *keyMark) recordUnmarkedSearch(afterKey, stoppedAtKey string, oldest int
 		return
 	}
 
-	if reachedLastKey := stoppedAtKey == ""; reachedLastKey {
+	reachedLastKey := stoppedAtKey == ""
+	if reachedLastKey {
 		m.set(oldest, expires)
 		m.rewoundTo = math.MaxInt64 // the same claim may begin the next search
 		return

@@ -76,7 +76,10 @@ func cancelCommand(app *cli.App, b messageBox) *cobra.Command {
 	}
 
 	s.addFlags(cmd, b)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error { return cancelOrReschedule(cmd, args, app, b, s, nil) }
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		var noDueTime func(now time.Time) time.Time
+		return cancelOrReschedule(cmd, args, app, b, s, noDueTime)
+	}
 	return app.WithYesFlag(cmd)
 }
 
@@ -95,7 +98,8 @@ func cancelOrReschedule(
 	args []string,
 	app *cli.App,
 	b messageBox,
-	s amendmentSelection, due func(now time.Time) time.Time,
+	s amendmentSelection,
+	due func(now time.Time) time.Time,
 ) error {
 	if err := s.parse(cmd, b, args); err != nil {
 		return err
@@ -219,7 +223,8 @@ func (a *amendment) apply(ctx context.Context, app *cli.App, t amendmentTarget) 
 		// Canceling a canceled message succeeds, but changes nothing.
 		changed = result.InTime && before != inbox.StateCanceled
 		if changed {
-			app.Audit(a.box.name+" "+a.verb, t.consumerOrTopic+" "+t.messageID, 1)
+			const messagesChanged = 1
+			app.Audit(a.box.name+" "+a.verb, t.consumerOrTopic+" "+t.messageID, messagesChanged)
 		}
 
 		// Read the message again, into t.finding, to describe it. If that fails, the result of the change is still

@@ -112,13 +112,13 @@ type editedJSON struct {
 }
 
 // newEditedJSON converts the original version of an edited message. It always includes the metadata, and the payload
-// only if payload is set.
-func newEditedJSON(row inboxstore.EditedRow, payload bool) editedJSON {
+// only if withPayload is set.
+func newEditedJSON(row inboxstore.EditedRow, withPayload bool) editedJSON {
 	return editedJSON{
 		Seq:         row.Seq,
 		State:       "edited",
 		Consumer:    row.Consumer,
-		messageJSON: newMessageJSON(row.Envelope, messageParts{metadata: true, payload: payload}),
+		messageJSON: newMessageJSON(row.Envelope, messageParts{metadata: true, payload: withPayload}),
 		Attempts:    row.Attempts,
 		LastError:   row.LastError,
 		EditedAt:    output.JSONTime(row.DiedAt),
