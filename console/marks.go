@@ -18,19 +18,19 @@ import (
 // Finished rows with a number are looked up by that number. The inbox's processed list shows deduplication
 // records, which have none, so they are looked up by consumer and message ID.
 func (b *box) fillMarks(ctx context.Context, rows []row) error {
-	type name struct {
+	type messageRef struct {
 		Consumer string `json:"consumer"`
 		ID       string `json:"id"`
 	}
 
 	var seqs []int64
-	var names []name
+	var refs []messageRef
 	for _, r := range rows {
 		switch r.State {
 		case "processed", "forwarded":
 			seqs = append(seqs, r.Seq)
 		case "handled": // a deduplication record, whose Queue is its consumer
-			names = append(names, name{Consumer: r.Queue, ID: r.MessageID})
+			refs = append(refs, messageRef{Consumer: r.Queue, ID: r.MessageID})
 		}
 	}
 
@@ -40,9 +40,9 @@ func (b *box) fillMarks(ctx context.Context, rows []row) error {
 	case len(seqs) > 0:
 		statement = b.name + "_marks"
 		list = sqlrun.JSON(seqs)
-	case len(names) > 0:
+	case len(refs) > 0:
 		statement = "handled_marks"
-		list = sqlrun.JSON(names)
+		list = sqlrun.JSON(refs)
 	default:
 		return nil
 	}
@@ -58,8 +58,8 @@ func (b *box) fillMarks(ctx context.Context, rows []row) error {
 		for i, r := range rows {
 			// Without a number, Seq is 0 on both sides, and the consumer and ID must match instead. Several
 			// results can match one row, so their flags are combined.
-			sameName := r.Queue == m.Queue && r.MessageID == m.MessageID
-			if r.Seq == m.Seq && (r.Seq != 0 || sameName) {
+			sameMessage := r.Queue == m.Queue && r.MessageID == m.MessageID
+			if r.Seq == m.Seq && (r.Seq != 0 || sameMessage) {
 				rows[i].Mark = msgrow.Mark{Canceled: r.Canceled || m.Canceled, Erased: r.Erased || m.Erased}
 			}
 		}

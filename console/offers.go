@@ -43,7 +43,8 @@ func searchOffers(typed string, knownID bool, a Access) (all []searchOffer) {
 	bare := strings.TrimFunc(typed, func(r rune) bool {
 		return search.IsSpace(r) || unicode.IsPunct(r) || unicode.IsSymbol(r)
 	})
-	if !knownID && bare != typed && bare != "" {
+	hasPunctuationAround := bare != typed && bare != ""
+	if !knownID && hasPunctuationAround {
 		second := searchOfferOf(bare, a)
 		second.Bare = true
 		all = append(all, second)

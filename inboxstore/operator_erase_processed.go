@@ -37,19 +37,24 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 
 		var selected []inbox.Key
 		for _, row := range page {
-			// A dead hook's row
-			// needs no mark, because ForgetProcessed never deletes it.
 			last = row.messageRef
-			if row.tenant == nil || r.visited[last] || !r.isOtherCandidate(last) || rowformat.IsDeadHookConsumer(last.consumer) {
+
+			isProcessed := row.tenant != nil
+			if !isProcessed || r.visited[row.messageRef] || !r.isOtherCandidate(row.messageRef) {
 				continue
 			}
 
-			owned, err := r.coversProcessed(ctx, last.id, *row.tenant)
+			// A dead hook's row needs no mark, because ForgetProcessed never deletes it.
+			if rowformat.IsDeadHookConsumer(row.consumer) {
+				continue
+			}
+
+			covered, err := r.coversProcessed(ctx, row.id, *row.tenant)
 			if err != nil {
 				return err
 			}
-			if owned {
-				selected = append(selected, inbox.Key{Consumer: last.consumer, MessageID: last.id})
+			if covered {
+				selected = append(selected, inbox.Key{Consumer: row.consumer, MessageID: row.id})
 			}
 		}
 

@@ -101,7 +101,7 @@ func observe(
 		var depths []telemetry.Depth
 		counts := prefetchCounts(ctx, store.components().queue, names)
 		for _, consumer := range names {
-			now, age, err := countStored(ctx, counts, consumer)
+			stored, age, err := countStored(ctx, counts, consumer)
 			if err != nil {
 				return nil, err
 			}
@@ -109,10 +109,10 @@ func observe(
 			depths = append(depths, telemetry.Depth{
 				Consumer: consumer,
 				States: map[string]int64{
-					"accepted": now.Accepted,
-					"leased":   now.Leased,
-					"dead":     now.Dead,
-					"waiting":  now.Waiting,
+					"accepted": stored.Accepted,
+					"leased":   stored.Leased,
+					"dead":     stored.Dead,
+					"waiting":  stored.Waiting,
 				},
 				OldestAge: age,
 				Paused:    paused[consumer],

@@ -307,7 +307,8 @@ func (s *sqlRetries) refreshIfAlreadyStored(ctx context.Context, opts callOption
 		if known == nil {
 			return delivery.ErrRowLeased
 		}
-		if known.state == storedDead || !r.isUnchanged(known) {
+		isSameRetry := known.state != storedDead && r.isUnchanged(known)
+		if !isSameRetry {
 			return nil
 		}
 
@@ -359,8 +360,8 @@ func (s *sqlRetries) bury(ctx context.Context, d inbox.Dead, failed *record, opt
 		// A subscriber on another store has delivered the message, so that store has the row to mark as dead. Fail
 		// has counted the failures in this store, so the count is deleted here.
 		buryErr := claim.store.public.Bury(ctx, d)
-		forgetErr := s.failures.deleteCount(ctx, d.Consumer, d.MessageID)
-		return errors.Join(buryErr, forgetErr)
+		deleteErr := s.failures.deleteCount(ctx, d.Consumer, d.MessageID)
+		return errors.Join(buryErr, deleteErr)
 	}
 
 	hook := newDeadHook(opts.DeadHook(ctx), d, failed, opts)
@@ -522,7 +523,8 @@ func (s *sqlRetries) moveCopy(ctx context.Context, d inbox.Dead, details deliver
 		if err := s.deleteReplacedRow(ctx, failed.key.Consumer, failed.movedFrom); err != nil {
 			return err
 		}
-		if err := s.storeDead(ctx, nil, failed, escape); err != nil {
+		var noClaim *rowClaim
+		if err := s.storeDead(ctx, noClaim, failed, escape); err != nil {
 			return err
 		}
 		return s.failures.recordDeath(ctx, failed, escape)

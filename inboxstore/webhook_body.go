@@ -208,7 +208,8 @@ func declaresJSON(r *http.Request) bool {
 func isJSONTail(r *http.Request, content []byte) bool {
 	encodings, _ := contentEncodings(r.Header) // readBody has already checked the error
 	last := content[len(content)-1]
-	if !declaresJSON(r) || len(encodings) > 0 || (last != '}' && last != ']') {
+	endsWithBracket := last == '}' || last == ']'
+	if !declaresJSON(r) || len(encodings) > 0 || !endsWithBracket {
 		return false
 	}
 

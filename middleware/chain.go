@@ -285,12 +285,12 @@ func beginDelivery(
 			// A subscriber can report that the message may have been delivered before. AckIfStoredUnchanged then acks the
 			// message if the inbox already stores it. If ctx already has a delivery, an in-process broker has passed it
 			// on, and the report is about that other message.
-			mayRepeat := delivery.BrokerInfoIn(ctx).MayHaveBeenAcked && delivery.FromContext(ctx) == nil
+			mayHaveBeenAcked := delivery.BrokerInfoIn(ctx).MayHaveBeenAcked && delivery.FromContext(ctx) == nil
 			delivery.Begin(msg, delivery.Pipeline{
 				Route:                route,
 				HasInbox:             true,
 				Ordering:             backlogs.holdSettings(msg),
-				AckIfStoredUnchanged: mayRepeat,
+				AckIfStoredUnchanged: mayHaveBeenAcked,
 			})
 
 			return next(msg)

@@ -83,14 +83,14 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 			// Clear the previous try's outcome, which would remain if a middleware skipped the handler in this try.
 			d.SetOutcome(delivery.Unknown, nil)
 
-			abandoned := d.Result().AbandonedBy
+			earlierTimeout := d.Result().AbandonedBy
 			produced, err := next(msg)
 
 			// On MySQL, a statement that timed out in an earlier try can keep running on the server, and keep the
 			// message's inbox row locked. abandoned is the error of that earlier try, or nil. If this try has only
 			// waited for the lock, the unit of work returns abandoned again. The handler has not run, so this try does
 			// not count.
-			if abandoned != nil && errors.Is(err, abandoned) {
+			if earlierTimeout != nil && errors.Is(err, earlierTimeout) {
 				try--
 			}
 

@@ -39,7 +39,9 @@ func callUnwatched[T io.Closer](
 	running := int(p.unwatchedCalls.Add(1) + p.gate.AbandonedConns.Load())
 	defer p.unwatchedCalls.Add(-1)
 
-	if size := p.db.Stats().MaxOpenConnections; size > 0 && running > max(1, size*3/4) {
+	poolSize := p.db.Stats().MaxOpenConnections // 0 means unlimited
+	exceedsShare := poolSize > 0 && running > max(1, poolSize*3/4)
+	if exceedsShare {
 		return result, nil, errNeedsWatchedConn
 	}
 

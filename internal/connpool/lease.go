@@ -29,5 +29,6 @@ func (g *Gate) LeaseWait(ctx context.Context) (wait time.Duration, limited bool)
 		return 0, false
 	}
 	pool := g.poolStats()
-	return wait, pool.Size > 0 && pool.InUse >= pool.Size
+	isFull := pool.Size > 0 && pool.InUse >= pool.Size // a size of 0 means unlimited
+	return wait, isFull
 }

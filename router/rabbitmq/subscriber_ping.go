@@ -48,7 +48,9 @@ func (s *Subscriber) consumersStatus() (subscribed bool, err error) {
 		if state.channel != nil && state.channel.IsClosed() {
 			state.err = ErrConnection
 		}
-		if state.err != nil && q.ctx.Err() == nil { // a canceled subscription is about to end
+
+		isEnding := q.ctx.Err() != nil
+		if state.err != nil && !isEnding {
 			return true, fmt.Errorf("rabbitmq: topic %q, queue %q is not being consumed: %w", q.topic, q.queue, state.err)
 		}
 	}

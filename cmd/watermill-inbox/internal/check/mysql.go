@@ -178,8 +178,8 @@ func missingMySQLPrivileges(
 
 	for _, table := range tables {
 		quoted := qualifiedMySQLName(db.Dialect.Names(), table.name)
-		for _, probe := range mysqlPrivilegeTests {
-			if err := try(probe.privilege, table.name, fmt.Sprintf(probe.format, quoted, table.column)); err != nil {
+		for _, test := range mysqlPrivilegeTests {
+			if err := try(test.privilege, table.name, fmt.Sprintf(test.format, quoted, table.column)); err != nil {
 				return nil, fmt.Errorf("cannot test the privileges on %s (%w)", table.name, err)
 			}
 		}
