@@ -38,7 +38,7 @@ func (b *box) fillMarks(ctx context.Context, rows []row) error {
 	var statement, list string
 	switch {
 	case len(seqs) > 0:
-		statement = b.name + "_marks"
+		statement = b.name + "_marks" // inbox_marks or outbox_marks
 		list = sqlrun.JSON(seqs)
 	case len(refs) > 0:
 		statement = "handled_marks"
@@ -47,8 +47,8 @@ func (b *box) fillMarks(ctx context.Context, rows []row) error {
 		return nil
 	}
 
-	// Detach keeps the query out of a transaction of the application, but lets it join the page's shared transaction.
-	// ErrUnsupported means that the tables of marks are unavailable.
+	// DetachUnlessShared keeps the query out of a transaction of the application, but lets it join the page's shared
+	// transaction. ErrUnsupported means that the tables of marks are unavailable.
 	marked, err := optional.Query(b.statements.DetachUnlessShared(ctx), b.markStatements, statement, []any{list}, msgrow.ScanMarked)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return nil
@@ -56,8 +56,8 @@ func (b *box) fillMarks(ctx context.Context, rows []row) error {
 
 	for _, m := range marked {
 		for i, r := range rows {
-			// Without a number, Seq is 0 on both sides, and the consumer and ID must match instead. Several
-			// results can match one row, so their flags are combined.
+			// Without a number, Seq is 0 on both sides, and the consumer and ID must match instead. Such a message can
+			// have a mark in each of its consumer's two queues, so the flags are combined.
 			sameMessage := r.Queue == m.Queue && r.MessageID == m.MessageID
 			if r.Seq == m.Seq && (r.Seq != 0 || sameMessage) {
 				rows[i].Mark = msgrow.Mark{Canceled: r.Canceled || m.Canceled, Erased: r.Erased || m.Erased}

@@ -30,8 +30,8 @@ func metadataWithoutInternalEntry(d messageDetail) string {
 		return d.Metadata
 	}
 
-	// Decoding depends on the message's queue. If the row is the original of an edited message, the stored name
-	// has a suffix, which decodeOriginal removes.
+	// rowformat.Decode needs the name of the message's queue. The saved original of an edited message has a suffix on
+	// that name, which decodeOriginal removes.
 	queue, _, _, _ := d.decodeOriginal()
 	rowformat.Decode(queue, msg) // removes the internal entry
 

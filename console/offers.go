@@ -17,7 +17,7 @@ import (
 type searchOffer struct {
 	Text                 string
 	Payload, Correlation template.URL // query strings of lists; empty if the search is not offered
-	Bare                 bool         // Text is the typed text after its surrounding punctuation was removed
+	Bare                 bool         // Text lacks the punctuation that was typed around it; the page also offers it as an ID
 }
 
 // searchOffers returns the searches that the Find page offers for typed text, with the permissions a.

@@ -5,7 +5,8 @@ import (
 )
 
 // identity is one of the two values by which a consumer recognizes a duplicate: a message ID or an idempotency key.
-// Only an idempotency key is scoped to a tenant. It serves as a map key wherever messages are deduplicated in memory.
+// Only an idempotency key is scoped to a tenant. An identity serves as a map key wherever messages are deduplicated in
+// memory.
 type identity struct{ consumer, kind, tenant, value string }
 
 // The kinds of identity.

@@ -94,9 +94,11 @@ func validateEdit(ctx context.Context, read func(context.Context, int64) (DeadRo
 // errNotReplayable rolls back an edit whose message cannot be replayed.
 var errNotReplayable = errors.New("the message is no longer dead, or another message has its ID or idempotency key")
 
-// edit saves a copy of a dead message and then changes the message, in the transaction of ctx. It first locks the
-// row with hold_dead, so that no replay or discard can come between.
+// edit saves a copy of a dead message and then changes the message, in the transaction of ctx. It returns
+// errNotReplayable if the row is no longer dead.
 func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, escape escapeFunc) error {
+	// hold_dead locks the row if it is dead, and changes nothing. No replay or discard can then come between the
+	// following steps.
 	locked, err := s.db.Exec(ctx, "hold_dead", seq)
 	if err != nil {
 		return err
@@ -165,9 +167,9 @@ func (s *Store) ReadEdited(ctx context.Context, seq int64) (EditedRow, error) {
 	return s.operator.readEdited(ctx, seq)
 }
 
-// readEdited reads the saved original in row seq. Such a row has a suffix on its consumer, which contains
-// OriginalMark, and the editor's name in the first line of its last error. readEdited returns both columns without
-// these additions. A row that lacks either is an ordinary processed message, and yields ErrNoRow.
+// readEdited reads the saved original in row seq. EditDead has made two additions to such a row: a suffix on its
+// consumer, which contains OriginalMark, and the editor's name as the first line of its last error. readEdited removes
+// both, and returns the name in By. A row that lacks either is an ordinary processed message, and yields ErrNoRow.
 func (s *sqlOperator) readEdited(ctx context.Context, seq int64) (EditedRow, error) {
 	rows, err := sqlrun.AllInNewTx(ctx, s.db, s.sql.readEdited, []any{seq, rowformat.OriginalMark}, scanDead, uow.ReadOnly())
 	if err != nil {

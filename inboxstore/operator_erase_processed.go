@@ -26,6 +26,7 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 
 	var last messageRef
 	for {
+		// scan_processed returns the next inbox rows after last, in any state.
 		args := []any{last.consumer, last.id, erasePageSize}
 		page, err := optional.Query(ctx, r.operator.eraseSQL, "scan_processed", args, func(scan sqlrun.Scan) (row scanned, err error) {
 			err = scan(&row.consumer, &row.id, &row.tenant)
@@ -68,8 +69,9 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 }
 
 // coversProcessed reports whether the erasure covers a processed message without stored rows. If the inbox row names a
-// tenant, that tenant decides. Otherwise the message is covered if it is a copy of one of the tenant's outbox
-// messages. No payload is left to compare, so the ID alone must identify the copy.
+// tenant, that tenant decides. Otherwise the message is covered if it is a copy of one of the tenant's outbox messages.
+// No payload is left to compare, so the ID alone must identify the copy. coversProcessed may query the outbox to find
+// out whether other tenants use that ID too.
 func (r *eraser) coversProcessed(ctx context.Context, id, tenant string) (bool, error) {
 	source := r.sourceOf(id)
 	if tenant != "" || source == nil {
@@ -86,6 +88,7 @@ func (r *eraser) markPage(ctx context.Context, keys []inbox.Key) error {
 		return nil
 	}
 
+	// The lock timeout is set through tx.cancel, and also applies to tx.erase, because both share the transaction.
 	err := r.operator.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
 		return r.operator.withLockWait(ctx, tx.cancel, r.operator.dedup.lockWait, func() error {
 			return tx.insertMarks(ctx, keys...)
@@ -107,6 +110,7 @@ func (r *eraser) markPage(ctx context.Context, keys []inbox.Key) error {
 // insertMarks inserts a stripped row for each processed message, and marks that row as erased. It skips a message
 // that already has a row in its consumer's main queue, because that queue holds only one row per ID.
 func (tx eraseTx) insertMarks(ctx context.Context, keys ...inbox.Key) error {
+	// insertStripped returns the numbers of the rows that it has inserted, and mark_stripped inserts their marks.
 	seqs, err := sqlrun.All(ctx, tx.erase.Runner, tx.sql.insertStripped, []any{messageList(keys)}, sqlrun.Column[int64])
 	if err != nil {
 		return err

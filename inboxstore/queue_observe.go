@@ -37,8 +37,8 @@ const maxOtherConsumers = 100
 // [Store.ForgetProcessed] treats the names that consumers returns as live.
 func (s *Store) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
 	// Both deferred calls run after the return statement has set stop, and wrap it, so that stop also ends what they
-	// start. addUntilStop makes ForgetProcessed treat the consumers as running, and Accompany starts saving the activity
-	// counts. An invalid store has no operator component.
+	// start. addUntilStop makes ForgetProcessed treat the consumers as running. It is skipped for an invalid store,
+	// which has no operator component. StartAndChainStop starts saving the activity counts.
 	if s.Validate() == nil {
 		defer s.operator.observers.addUntilStop(&stop, consumers)
 	}

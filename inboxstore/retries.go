@@ -27,8 +27,8 @@ import (
 // stored in the retry queue and has no inbox row. It is deduplicated on delivery, exactly like a
 // redelivery.
 //
-// The state columns hold these values. In the retry queue, the consumer column has the suffix
-// " (waits for its next try)".
+// The state columns hold these values. In inbox_messages, a stands for accepted, l for leased and p for processed. In
+// the retry queue, the consumer column has the suffix that [rowformat.RetryQueue] adds.
 //
 //	message                                   inbox_messages  inbox_stored
 //	accepted: pending, scheduled or retrying  a               accepted
@@ -39,8 +39,9 @@ import (
 //	broker: processed                         p               no row
 //	dead                                      no row          dead
 //
-// A delivery from the inbox can change its row only while it holds the lease. If a delivery from the
-// broker fails and replaces the message, that lease is revoked. An unchanged copy replaces no lease, count or due time.
+// A delivery from the inbox can change its row only while it holds the lease. If a delivery from the broker fails and
+// replaces the message, that lease is revoked. If the broker has only redelivered the stored message unchanged, the row
+// retains its lease, failure count and due time.
 //
 // A retry becomes redundant when another delivery processes the message, or when a concurrent
 // Accept takes its ID. A redundant retry is not listed, does not block its ordering key, and is
@@ -168,7 +169,8 @@ func (s *sqlRetries) postpone(
 			return err
 		}
 
-		// The error joins the message's history only if a retry was stored and the failure was counted.
+		// addAttempt adds the error to the message's history, which is done only if a retry was stored and the failure
+		// was counted. Its nil argument sets no further condition.
 		if !scheduled || opts.Uncounted {
 			return nil
 		}
@@ -261,18 +263,19 @@ func (s *sqlRetries) requireCountable(ctx context.Context, opts callOptions) err
 
 	r := newRecord(*opts.BrokerMessage, opts)
 
-	// A provisional count precedes the handler. It is not needed if Accept has stored the message, because the
-	// inbox stage will skip this delivery as a duplicate.
+	// A count in advance is made before the handler runs. It is not needed if Accept has stored the message, because
+	// the inbox stage will skip this delivery as a duplicate.
 	if opts.CountsInAdvance {
 		_, state, err := s.rows.findRecord(ctx, r.key.Consumer, r.key.MessageID)
 		if err != nil {
 			return err
 		}
-		if state == storedPending || state == storedLeased { // the inbox will skip the copy of an accepted message
+		if state == storedPending || state == storedLeased {
 			return delivery.ErrAlreadyStored
 		}
 	}
 
+	// r.queue is the retry queue. Without a row there, the message has no retry of which r could be a copy.
 	_, retryState, err := s.rows.findRecord(ctx, r.queue, r.key.MessageID)
 	if err != nil {
 		return err
@@ -292,7 +295,7 @@ func (s *sqlRetries) requireCountable(ctx context.Context, opts callOptions) err
 // unchanged. [delivery.ErrAlreadyStored] means that the failed delivery is a copy of a stored retry.
 // refreshIfAlreadyStored then writes the copy's metadata and key to that row, in a new transaction, because the
 // producer may have corrected them. If a subscriber has taken the row meanwhile, it returns [delivery.ErrRowLeased], so
-// that the caller repeats the count. A provisional count, which precedes the handler, refreshes nothing.
+// that the caller repeats the count. A count that is made before the handler runs refreshes nothing.
 func (s *sqlRetries) refreshIfAlreadyStored(ctx context.Context, opts callOptions, countErr error) error {
 	if opts.CountsInAdvance || !errors.Is(countErr, delivery.ErrAlreadyStored) {
 		return countErr
@@ -304,9 +307,11 @@ func (s *sqlRetries) refreshIfAlreadyStored(ctx context.Context, opts callOption
 		if err != nil {
 			return err
 		}
-		if known == nil {
+		if known == nil { // the row has disappeared since the count, so the count must be repeated
 			return delivery.ErrRowLeased
 		}
+
+		// The row may have become dead or been replaced since the count. It is then left as it is.
 		isSameRetry := known.state != storedDead && r.isUnchanged(known)
 		if !isSameRetry {
 			return nil
@@ -317,9 +322,10 @@ func (s *sqlRetries) refreshIfAlreadyStored(ctx context.Context, opts callOption
 			return err
 		}
 
-		// The update can record that the middlewares have seen the message, so that a deduplicating middleware cannot
-		// drop the retry unnoticed. A subscriber that claimed the row before the update lacks that information, and
-		// may delete the row unprocessed. Read the state again to detect such a claim.
+		// replaceContent can record in the row that the middlewares have already seen the message. If a deduplicating
+		// middleware then drops the retry, the subscriber notices. But a subscriber may have claimed the row before
+		// this update. It has read the old content, and may delete the row unprocessed, so acking the copy could lose
+		// the message. Read the state again to detect such a claim.
 		_, known.state, err = s.rows.findRecord(ctx, r.queue, r.key.MessageID)
 		if err != nil {
 			return err
@@ -443,8 +449,9 @@ func (s *sqlRetries) writeDeath(
 		return err
 	}
 
-	// If the hook has another ID than the row, the row is a second copy of the message with that ID. The hook must
-	// not run if another delivery has processed that message, or is handling it.
+	// If the hook has another ID than the row, the row is a second copy of the message with the hook's ID. The hook
+	// must not run if another delivery has processed that message, or is handling it. lockUnhandled fails in those
+	// cases.
 	if hook.key.MessageID != d.MessageID {
 		original := &record{key: inbox.Key{Consumer: d.Consumer, MessageID: hook.key.MessageID}}
 		if err := s.dedup.lockUnhandled(ctx, original); err != nil {
@@ -452,8 +459,9 @@ func (s *sqlRetries) writeDeath(
 		}
 	}
 
-	// The message can also have rows with IDs of the form "ID#DIGEST". If the hook has committed for one of them,
-	// it must not run again.
+	// The message can also have copies, in rows with IDs of the form "ID#DIGEST". If the hook has committed for a copy,
+	// it must not run again. If a middleware changes IDs, different messages can arrive with the same ID, so such rows
+	// need not be copies.
 	if hook.fn != nil && failed.idChanges != delivery.IDsChanged {
 		copies, err := s.copiesWithCommittedHook(ctx, d.Consumer, hook.key.MessageID)
 		if err != nil {
@@ -486,8 +494,8 @@ func (s *sqlRetries) buryAccepted(ctx context.Context, claim *rowClaim, failed *
 		return err
 	}
 
-	// fence_bury marks the stored row as dead if the lease token is current. The inbox row is deleted by the same
-	// statement, or by fenceBuryInboxRow in a dialect that needs two.
+	// fence_bury marks the stored row as dead if the lease token, Receipt, is current. The inbox row is deleted by the
+	// same statement, or by fenceBuryInboxRow in a dialect that needs two.
 	args := []any{claim.lease.Seq, claim.lease.Receipt, escape(failed.lastError.String), failed.attempts}
 	if err := s.rows.execFenced(ctx, "fence_bury", args...); err != nil {
 		return err

@@ -89,7 +89,7 @@ func decompress(body []byte, encoding string, limit int64) ([]byte, error) {
 	case "deflate":
 		decoded, err = zlib.NewReader(bytes.NewReader(body))
 		if errors.Is(err, zlib.ErrHeader) {
-			// some senders omit the zlib wrapper
+			// Some senders omit the zlib wrapper.
 			decoded = flate.NewReader(bytes.NewReader(body))
 			err = nil
 		}
@@ -218,13 +218,13 @@ func isJSONTail(r *http.Request, content []byte) bool {
 		return false
 	}
 
-	// Count brackets outside strings. The end of a document closes more of them than it opens.
+	// Count brackets outside strings. A document that lacks its beginning closes more brackets than it opens.
 	depth := 0
 	inString := false
 	for i := 0; i < len(content) && depth >= 0; i++ {
 		switch c := content[i]; {
 		case c == '\\':
-			i++
+			i++ // skip the escaped character, which may be a quote
 		case c == '"':
 			inString = !inString
 		case inString:
@@ -235,7 +235,8 @@ func isJSONTail(r *http.Request, content []byte) bool {
 		}
 	}
 
-	return depth < 0 || inString // if content begins inside a string, it seems to end inside one
+	// If content begins inside a string, the loop has mistaken closing quotes for opening ones, and ends with inString set.
+	return depth < 0 || inString
 }
 
 // startsWithBoundary reports whether content begins like a complete multipart body.

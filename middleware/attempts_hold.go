@@ -16,20 +16,21 @@ type holder struct {
 	*job
 	// holdLimit is when the delivery must stop waiting, so that the broker's ack timeout does not expire.
 	holdLimit time.Time
-	// delaysOthers is RetryPolicy.Crowded. It is nil if the message cannot move to the retry queue.
+	// delaysOthers is RetryPolicy.Crowded, which is closed when the wait delays other messages. It is nil if the
+	// message cannot move to the retry queue.
 	delaysOthers <-chan struct{}
 }
 
-// newHolder starts the hold limit of a delivery. After [pipeline.ErrNackBackoffElapsed], the pipeline runs the same unacked
-// message again. The broker's ack timeout has kept running, so newHolder takes the previous run's limit from
-// Delivery.HoldUntil, and clears that field.
+// newHolder starts the hold limit of a delivery. After [pipeline.ErrNackBackoffElapsed], the pipeline runs its stages
+// again for the same unacked message. The broker's ack timeout has kept running, so newHolder then takes the earlier
+// limit from Delivery.HoldUntil, and clears that field.
 func newHolder(j *job) holder {
 	d := j.record.Delivery
 	h := holder{job: j, holdLimit: d.HoldUntil, delaysOthers: j.policy.Crowded}
 	if h.holdLimit.IsZero() {
 		h.holdLimit = time.Now().Add(cmp.Or(j.policy.Hold, defaultHold))
 	} else {
-		d.HoldUntil = time.Time{} // it applies only to this run
+		d.HoldUntil = time.Time{}
 	}
 	return h
 }
@@ -50,8 +51,9 @@ func (h *holder) awaitEarlierBackoff() bool {
 	return left <= 0 || h.wait(left) != holdInterrupted
 }
 
-// awaitNewBackoff is like wait, but also records the end of the backoff in memory. If the wait ends early, the
-// message's next delivery finds that record in awaitEarlierBackoff, and waits out the rest of delay.
+// awaitNewBackoff is like wait, but also records in memory when the backoff ends, and whether the message must stay
+// unacked. If the wait ends early, the message's next delivery finds that record in awaitEarlierBackoff, and waits out
+// the rest of delay.
 func (h *holder) awaitNewBackoff(delay time.Duration) holdResult {
 	mustStayUnacked := h.delaysOthers == nil
 	h.backoffs.begin(h.record.Key, delay, mustStayUnacked)

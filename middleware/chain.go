@@ -153,13 +153,14 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	}
 	cfg.warnOfSkippedDeadHook()
 
-	// Only the first middleware, begin, calls the application's Consumer function. The others read its result from the
-	// delivery, through deliveryConsumer.
 	onDead := &chainHook{
 		hook:             cfg.OnDead,
 		spareConnections: cfg.Transaction.SpareConnections,
 		isolation:        cfg.Transaction.Isolation,
 	}
+
+	// Only the first middleware, begin, calls the application's Consumer function. The others read its result from the
+	// delivery, through deliveryConsumer.
 	begin := beginDelivery(cfg.Consumer, onDead, cfg.newBacklogs())
 	cfg.Consumer = deliveryConsumer
 	if cfg.Transaction.Consumer == nil {
@@ -195,7 +196,8 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 
 	// Some subscribers, such as watermill-sql's, put their own transaction in the message's context. SubscriberTx
 	// interrupts a handler that uses that transaction without having joined it, because the inbox row would commit
-	// separately from the handler's writes.
+	// separately from the handler's writes. With a Joiner, the transaction stage is built again, so that it joins
+	// through SubscriberTx.
 	s.SubscriberTx = &pipeline.SubscriberTx{Joiner: cfg.Transaction.Joiner}
 	if cfg.Transaction.Joiner != nil {
 		joined := cfg.Transaction
@@ -235,8 +237,8 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 // discard it. That stage keeps the message unacked, and delivers it again in the process. If the broker's ack timeout
 // expires meanwhile, the broker requeues the message.
 //
-// Discards reports whether a message needs that protection, given the first and the latest error of its delivery. It
-// returns false in two cases, even for such a subscriber:
+// NackDiscards reports whether a message needs that protection, given the first and the latest error of its delivery.
+// It returns false in two cases, even for such a subscriber:
 //
 //   - The message has arrived during the backoff of an earlier delivery, which shows that the broker does requeue it.
 //   - The handler has nacked the message itself. That nack reaches the broker after Policy.Hold, because the handler
@@ -282,7 +284,7 @@ func beginDelivery(
 				route.Handler = onDead
 			}
 
-			// A subscriber can report that the message may have been delivered before. AckIfStoredUnchanged then acks the
+			// A subscriber can report that the message may have been acked before. AckIfStoredUnchanged then acks the
 			// message if the inbox already stores it. If ctx already has a delivery, an in-process broker has passed it
 			// on, and the report is about that other message.
 			mayHaveBeenAcked := delivery.BrokerInfoIn(ctx).MayHaveBeenAcked && delivery.FromContext(ctx) == nil

@@ -77,7 +77,9 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 		delays.Reset()
 
 		for try := 1; ctx.Err() == nil; try++ {
-			msg.SetContext(ctx) // the previous try may have left a canceled context
+			// Every try starts with the message as it was delivered. The previous try may have changed the message, or
+			// left a canceled context in it.
+			msg.SetContext(ctx)
 			original.Restore(msg)
 
 			// Clear the previous try's outcome, which would remain if a middleware skipped the handler in this try.
@@ -87,9 +89,8 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 			produced, err := next(msg)
 
 			// On MySQL, a statement that timed out in an earlier try can keep running on the server, and keep the
-			// message's inbox row locked. abandoned is the error of that earlier try, or nil. If this try has only
-			// waited for the lock, the unit of work returns abandoned again. The handler has not run, so this try does
-			// not count.
+			// message's inbox row locked. If this try has only waited for that lock, the unit of work returns the
+			// earlier try's error again. The handler has not run, so this try does not count.
 			if earlierTimeout != nil && errors.Is(err, earlierTimeout) {
 				try--
 			}
@@ -103,8 +104,9 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 
 			d.SetOutcome(delivery.Failed, err)
 
-			// A pause of the consumer has stopped the run. The message is stored or continues after the pause, so the
-			// changes of the middlewares must be undone. The error is transient, so the next check returns it.
+			// A pause of the consumer has stopped the run. An outer stage stores the message, or runs it again after
+			// the pause, so the changes of the middlewares must be undone. ShouldRetry rejects this error, because it
+			// is transient, so the loop ends below.
 			if isPaused(err) {
 				original.Restore(msg)
 			}
@@ -142,7 +144,8 @@ func markPermanent(next message.HandlerFunc, permanent func(error) bool) message
 			return produced, nil
 		}
 
-		// Marking the error again hides a backoff.PermanentError inside it; see hiddenPermanentError.
+		// The error may contain a backoff.PermanentError. Watermill's Retry would return only the error inside that,
+		// and drop all wrappers. Permanent hides the backoff.PermanentError, so it is applied even to a marked error.
 		if IsPermanent(err) {
 			return produced, Permanent(err)
 		}

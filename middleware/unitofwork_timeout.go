@@ -27,7 +27,7 @@ type timeoutWatch struct {
 	cancelPing func() bool     // cancels the ping that waits for the timeout
 
 	pingOnce  sync.Once
-	reachable bool
+	reachable bool // the result of the ping; valid after pingOnce
 }
 
 // watchTimeout starts the watch for a run with the context ctx. The caller must call stop when the run has ended.
@@ -120,6 +120,7 @@ func timedOut(ctx context.Context) bool {
 // may be full, and a new connection may be slow or rejected. Concurrent calls share their pings, because an overloaded
 // database makes many runs time out together.
 func (u *unitOfWork) respondsPromptly() bool {
+	// The nil abort channel lets each ping run until it ends or times out.
 	pooled := u.pooledPing.Start(nil, u.ping)
 	direct := u.directPing.Start(nil, func(ctx context.Context) error {
 		return u.ping(health.BypassPool(ctx))
@@ -128,6 +129,7 @@ func (u *unitOfWork) respondsPromptly() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), health.Timeout)
 	defer cancel()
 
+	// One success is enough. If the first ping to end has failed, wait for the other.
 	select {
 	case <-pooled.Done():
 		return pooled.Wait(ctx) == nil || direct.Wait(ctx) == nil

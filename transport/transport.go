@@ -52,9 +52,9 @@ type NackEffect int
 const (
 	// NackRequeues means that the message is delivered again.
 	NackRequeues NackEffect = iota + 1
-	// NackDeadLetters means that the message moves to the broker's dead-letter queue, immediately or
-	// after a few deliveries. The router leaves failed messages to that queue, unless the handler's
-	// settings ask for delayed retries or ordering, or the subscriber that states it is inside an application's wrapper.
+	// NackDeadLetters means that the message moves to the broker's dead-letter queue, immediately or after a few
+	// deliveries. The router leaves failed messages to that queue, unless the handler's settings ask for delayed
+	// retries or ordering, or the subscriber that states NackDeadLetters is inside an application's wrapper.
 	NackDeadLetters
 	// NackDiscards means that the message is lost. The router stores or holds a message instead of nacking it.
 	NackDiscards

@@ -52,7 +52,8 @@ func (o *commitContext) AfterFunc(f func()) (stop func() bool) {
 	return context.AfterFunc(o.ensureDelayed(), f)
 }
 
-// close stops watching the caller's context and releases the resources of o.
+// close stops watching the caller's context and releases the resources of o. It is called after the driver's Commit has
+// returned.
 func (o *commitContext) close() {
 	if o.delayed != nil {
 		o.stopWatching()

@@ -13,7 +13,7 @@ import (
 
 // This file limits the calls that package halfopen cannot watch. A watch closes a connection that has stopped
 // responding, but it must know which connection a call uses. Without one, the call runs in a goroutine, and the caller
-// abandons it if it hangs. Its connection then counts as lost, and the limit on handlers shrinks accordingly.
+// abandons it if it hangs. The pool's gate then counts one connection less when it limits the handlers.
 
 // errNeedsWatchedConn tells the caller of [callUnwatched] to run its statement on a watched connection.
 var errNeedsWatchedConn = errors.New("uow: the cached statement is unavailable")
@@ -22,7 +22,8 @@ var errNeedsWatchedConn = errors.New("uow: the cached statement is unavailable")
 //
 // database/sql selects the connection for such a call, so package halfopen cannot watch it. A call that takes too long
 // is abandoned instead, and callUnwatched returns errNeedsWatchedConn. An abandoned call keeps its connection unless
-// CloseEnded finds it, so these calls may use only three quarters of a limited pool.
+// [watchedPool.CloseEnded] closes the socket, so these calls may use only three quarters of a limited pool. Beyond that
+// share, callUnwatched returns errNeedsWatchedConn without running call.
 //
 // After a success, the caller calls release when it has finished reading the result.
 func callUnwatched[T io.Closer](
@@ -30,12 +31,12 @@ func callUnwatched[T io.Closer](
 	p *watchedPool,
 	call func(context.Context) (T, error),
 ) (result T, release func(), err error) {
-	if p == nil { // SQLite
+	if p == nil { // only the pools of PostgreSQL and MySQL are watched
 		result, err = call(ctx)
 		return result, func() {}, err
 	}
 
-	// A call that was abandoned earlier still holds its connection, so the lost connections count as running too.
+	// A call that was abandoned earlier still holds its connection, so it counts as running too.
 	running := int(p.unwatchedCalls.Add(1) + p.gate.AbandonedConns.Load())
 	defer p.unwatchedCalls.Add(-1)
 
@@ -73,8 +74,8 @@ func callUnwatched[T io.Closer](
 }
 
 // callOrAbandon runs call in a goroutine, and returns its result. If ctx is canceled and call still has not returned
-// after a grace period, callOrAbandon returns [halfopen.ErrUnresponsive] and leaves the goroutine behind. p.gate.Lost
-// then counts the connection until call returns.
+// after a grace period, callOrAbandon returns [halfopen.ErrUnresponsive] and leaves the goroutine behind.
+// p.gate.AbandonedConns then counts the connection until call returns.
 func callOrAbandon[T io.Closer](
 	ctx context.Context,
 	p *watchedPool,

@@ -18,7 +18,7 @@ import (
 // relies on one. Every call still runs on the pool. An Observer sees each call, and logs a warning if the call would
 // fail or behave differently in the transaction of its unit of work.
 
-// DryRunUnit is a unit of work during a dry run, which never uses its connection.
+// DryRunUnit describes a unit of work during a dry run, in which the ambient database sends no call to its transaction.
 type DryRunUnit struct {
 	// Reporter sends warnings to the router's logger. It is nil outside a handler.
 	Reporter connpool.Reporter
@@ -86,7 +86,7 @@ func (o *Observer) Statement(query string) {
 	case o.unit.Transfers.Load() > 0:
 		o.warn(logRejected, ErrBusy)
 
-	// A control statement begins or ends a transaction. The second argument only separates reads from writes.
+	// Classify uses discardsRows only to tell reads from writes, so the value does not matter here.
 	case Classify(query, discardsRows).Kind == TransactionControl:
 		o.warn(logRejected, errTransactionControl)
 	case setsIsolation.MatchString(query):
@@ -98,8 +98,8 @@ func (o *Observer) Statement(query string) {
 	}
 }
 
-// BeginTransfer counts a batch or copy as open until end is called. In a unit of work, it would occupy the only connection
-// for that time, so Transfer logs a warning if another one is already open.
+// BeginTransfer counts a pgx batch or copy as open until end is called. In a unit of work, the transfer would occupy
+// the only connection for that time, so BeginTransfer logs a warning if another one is already open.
 func (o *Observer) BeginTransfer() (end func()) {
 	if o == nil {
 		return func() {}
@@ -122,8 +122,8 @@ func (o *Observer) Result(err error) error {
 		return err
 	}
 
-	// The repository's own transaction would be a savepoint, which contains the failure. A conflict
-	// would only repeat the unit of work.
+	// In a unit of work, the repository's own transaction would be a savepoint, so a failure in it would not abort the
+	// unit. After a conflict, the unit of work would only be retried.
 	wouldAbortUnit := !o.inTx && abortsPostgresTx(err) && !o.unit.Conflicts(err)
 	if wouldAbortUnit {
 		// The warning waits for the outcome. If the handler fails because of err, an aborted transaction changes
@@ -133,8 +133,9 @@ func (o *Observer) Result(err error) error {
 	return err
 }
 
-// RowsClosedEarly logs a canceled query whose rows are closed before their end. A cancellation would fail the unit of work,
-// but Close does not return it as an error, so Result would never see it.
+// RowsClosedEarly is called when a query's rows are closed before their end. It logs a warning if the query's context
+// is canceled. The cancellation would fail the unit of work, but Close returns no error for it, so Result would not
+// otherwise see it.
 func (o *Observer) RowsClosedEarly() {
 	if o != nil {
 		_ = o.Result(o.ctx.Err())
@@ -168,7 +169,7 @@ func (o *Observer) Commit() {
 	if o != nil {
 		o.committed.Store(true)
 
-		// Inside makes the warning name the call site of Commit instead of that of Begin.
+		// ForCallInTx makes the warning name the call site of Commit instead of that of Begin.
 		o.ForCallInTx(o.ctx).warn(logCommit, nil)
 	}
 }

@@ -23,16 +23,16 @@ type batch struct {
 	ctx                  context.Context // the messages' context, limited by ConfirmTimeout
 	exchange, routingKey string
 	publications         []*publication
-	inputCount           int             // how many of the call's messages nextBatch has used, including invalid ones
+	inputCount           int             // messages that nextBatch has used, even if invalid; the caller advances by it
 	isSuspect            bool            // the batch is a single suspect: a message that may have closed a channel before
 	channel              *confirmChannel // nil until the batch is sent
-	cleanups             []func()        // run by releaseResources
+	cleanups             []func()        // release what nextBatch and sendBatch have acquired; run by releaseResources
 }
 
 // publication is one message of a publish call.
 type publication struct {
 	returnKey
-	inputIndex   int // of the message among those that nextBatch has received
+	inputIndex   int // the message's index in the messages argument of nextBatch
 	publishing   amqp.Publishing
 	result       *error                     // the message's element in the result of PublishEach
 	confirmation *amqp.DeferredConfirmation // nil until sent; guarded by confirmChannel.mu
@@ -76,7 +76,8 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 			break
 		}
 
-		// The batch waits with the first message's context, so the others must be canceled with it.
+		// The batch waits with the first message's context, so it can include only messages that are canceled together
+		// with the first.
 		if msg.Context().Done() != messages[0].Context().Done() {
 			break
 		}
@@ -88,8 +89,9 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 			continue
 		}
 
-		// A suspect is a message that may have made the broker close a channel. It must be published alone, so that
-		// another close can be attributed to it. Unless this batch is still empty, it is left to the next one.
+		// A suspect is a message that may have made the broker close a channel. It must be published alone: if the
+		// channel closes again, the suspect is then known to be the cause. Unless this batch is still empty, the
+		// suspect is left to the next batch.
 		k := returnKey{id: publishing.MessageId, exchange: b.exchange, routingKey: b.routingKey}
 		if len(b.publications) == 0 {
 			b.isSuspect = p.takeSuspect(k)

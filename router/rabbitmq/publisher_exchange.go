@@ -33,7 +33,7 @@ func (p *Publisher) declareExchange(b *batch) error {
 	}
 
 	// The driver's calls take no context, so this timeout closes the connection if the broker does not respond. The
-	// deferred calls run in reverse order, so the timeout also covers Close.
+	// deferred calls run in reverse order, so the timeout also covers channel.Close.
 	stopTimeout := p.connection.startCallTimeout()
 	defer stopTimeout()
 	defer func() { _ = channel.Close() }()

@@ -18,12 +18,13 @@ type reservedConn struct{ pooled *watchedConn }
 
 func (r reservedConn) Release() { r.pooled.Release() }
 
-// Begin sends BEGIN. Canceling ctx afterward does not end the transaction.
+// Begin sends BEGIN, and then the statement from DeferSetup if there is one. It releases the connection if either
+// fails. Canceling ctx afterward does not end the transaction.
 func (r reservedConn) Begin(ctx context.Context) (uow.Conn, error) {
-	// The watch detects a half-open connection, which never responds. The kind tells it how much evidence it needs.
-	// BEGIN is Instant: if it is overdue while the server responds on another connection, this one is half open. The
-	// application's statements that follow are Opaque: they may be slow, and the watch sees only the socket, on which
-	// consecutive statements can look like one long wait.
+	// The watch detects a half-open connection, which never responds. SetKind tells the watch how to judge a long wait.
+	// BEGIN is Instant: if it is overdue while the server responds on another connection, this connection is half open.
+	// The application's statements that follow are Opaque: they may be slow, and the watch sees only the socket, on
+	// which consecutive statements can look like one long wait.
 	r.pooled.watch.SetKind(halfopen.Instant)
 	tx, err := r.pooled.BeginTx(ctx, r.pooled.txOptions)
 	r.pooled.watch.SetKind(halfopen.Opaque)
@@ -89,8 +90,10 @@ func (r reservedConn) BeginQuery(ctx context.Context, query string, args ...any)
 	previous := r.pooled.watch.SetKind(halfopen.Listed)
 	defer r.pooled.watch.SetKind(previous)
 
-	// The results arrive in order: BEGIN, the setup statement if there is one, and the query. pgx retains the context
-	// of its last batch, so ctx is passed through a link that Release cuts.
+	// The results arrive in order: BEGIN, the setup statement if there is one, and the query.
+	//
+	// pgx retains the context of its last batch, so an idle connection would keep the message in memory. lastBatchCtx
+	// therefore gives pgx a context that refers to ctx only until Release.
 	results := r.pooled.SendBatch(r.pooled.lastBatchCtx.To(ctx), batch)
 	if _, err := results.Exec(); err != nil {
 		_ = results.Close()

@@ -53,8 +53,8 @@ type Handshake struct {
 	// OnPolicy returns the handler's policy for warnings, so that Strict and AcceptWarnings also apply to those that
 	// the subscriber logs.
 	OnPolicy func() *logline.Policy
-	// CannotRequeue reports whether every nack can remove a message from its queue. Unlike the traits that a subscriber
-	// finds for itself, it includes the properties that the wrappers around that subscriber declare.
+	// CannotRequeue reports whether every nack can remove a message from its queue. A subscriber can inspect only
+	// itself, whereas this callback also considers the properties that its wrappers declare.
 	CannotRequeue func() bool
 	// Interrupt returns a context that is canceled when the router stops waiting for the handlers; see [InterruptIn].
 	Interrupt func() context.Context

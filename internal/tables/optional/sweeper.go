@@ -75,6 +75,8 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, isLastChunk 
 	}
 
 	s.afterSeq.Store(after)
+
+	// The final call of a series clears reachedEnd, so that the next series sweeps again.
 	s.reachedEnd.Store(len(page) < size && !isLastChunk)
 	return nil
 }
@@ -85,10 +87,10 @@ func deleteMarks(ctx context.Context, f *Feature, seqs []int64) error {
 	// check sees the latest committed rows.
 	list := sqlrun.JSON(seqs)
 	return f.Do(ctx, func(ctx context.Context, tx Tx) error {
-		// A stripped row is what remains of a canceled or erased inbox message after a purge. It exists only for
-		// its mark, so "sweep" reports it as gone once its inbox row is deleted. purge_stripped then deletes the
-		// stripped row. It must run first, because "purge" deletes only marks without a row. If f lacks
-		// purge_stripped, Choose returns a statement that does nothing.
+		// A stripped row is what remains of a canceled or erased inbox message after a purge. It exists only for its
+		// mark, so "sweep" reports it as gone once its inbox row is deleted. purge_stripped then deletes the stripped
+		// row. It must run first, because "purge" deletes only marks without a row. If f lacks purge_stripped,
+		// FirstAvailable returns a statement that does nothing.
 		if _, err := tx.Exec(ctx, tx.FirstAvailable("purge_stripped"), list); err != nil {
 			return err
 		}

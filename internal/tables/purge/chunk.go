@@ -26,9 +26,9 @@ type Cursor struct {
 
 // A Chunk selects the rows that one transaction deletes.
 type Chunk struct {
-	Retention time.Duration // the retention
-	Limit     int
-	From      Cursor
+	Retention time.Duration // the age at which a row expires
+	Limit     int           // the maximum number of rows
+	From      Cursor        // where the search starts
 	// Next is the start of the following chunk. It is valid once the transaction has committed.
 	Next Cursor
 
@@ -57,7 +57,7 @@ func (c *Chunk) DeleteAndScan(
 		c.cutoff = now - c.Retention.Microseconds()
 	}
 
-	// Each deleted row starts with its position. The next chunk starts at the highest of them.
+	// The first two columns of each deleted row are its Cursor. The next chunk starts at the highest Cursor.
 	c.Next = c.From
 	allArgs := append([]any{c.cutoff, c.Limit, c.From.At}, args...)
 	err = db.Each(ctx, name, allArgs, func(scan func(...any) error) error {
@@ -85,11 +85,11 @@ func (c *Chunk) DeleteAndScan(
 	return n, err
 }
 
-// DeleteUsedSequenceNumbers deletes used sequence numbers on databases that allocate them from a table (MySQL). That table gains a row
-// with each append, so it is purged regardless of the retention.
+// DeleteUsedSequenceNumbers deletes the used rows of the table from which MySQL allocates sequence numbers. That table
+// gains a row with each append, so it is purged regardless of the retention.
 //
-// statement deletes up to limit of those rows. Numbers repeats it, each time in a new transaction, until it deletes
-// fewer. statement is [sqlrun.NoStatement] on other databases, and Numbers then does nothing.
+// statement deletes up to limit of those rows. It is repeated, each time in a new transaction, until it deletes fewer.
+// On other databases, statement is [sqlrun.NoStatement], which deletes nothing.
 func DeleteUsedSequenceNumbers(ctx context.Context, db *sqlrun.Runner, statement string, limit int) (err error) {
 	if limit <= 0 {
 		return nil

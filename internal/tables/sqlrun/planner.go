@@ -29,9 +29,9 @@ const recheckSmallAfter = 100 * time.Millisecond
 
 // planner keeps the cost of statements independent of the database's statistics.
 //
-// A database that believes a table to be small reads all of it, and PostgreSQL keeps that plan while
-// the table grows. The library therefore disables such plans for its own statements. Statements that
-// run for every message in a handler's transaction cannot afford that round trip; see
+// A database that believes a table to be small reads all of it, and PostgreSQL keeps that plan while the table grows.
+// The library therefore changes the planner settings to disable such plans for its own statements. The change costs a
+// round trip, which is too much for statements that run for every message in a handler's transaction; see
 // dialect/postgres/planner.sql. A dialect without that file changes nothing and reports no indexes.
 type planner struct {
 	sql dialect.Queries
@@ -179,8 +179,8 @@ func (r *Runner) WithoutScansThenRestore(fn func(context.Context) error) func(co
 	}
 }
 
-// HasOptionalIndexes reports whether the indexes of migration 5 exist. It caches the answer. Once that has expired, Indexed
-// runs a query, in the transaction of ctx if there is one.
+// HasOptionalIndexes reports whether the indexes of migration 5 exist. It caches the answer. When the cached answer has
+// expired, it runs a query, in the transaction of ctx if there is one.
 func (r *Runner) HasOptionalIndexes(ctx context.Context) (indexed bool, err error) {
 	if r.planner.sql["has_indexes"] == "" {
 		return false, nil
@@ -214,9 +214,9 @@ func (r *Runner) HasOptionalIndexes(ctx context.Context) (indexed bool, err erro
 }
 
 // LacksIndexes reports whether the dialect can use the indexes of migration 5, and they are known to be missing. It is
-// not the negation of [Runner.HasOptionalIndexes]: it returns false after an error and for a dialect without such indexes, so that
-// the router's startup warns only if a migration would help. It uses a separate transaction, so that the error that it
-// ignores cannot abort a transaction in ctx.
+// not the negation of [Runner.HasOptionalIndexes]: it returns false after an error and for a dialect without such
+// indexes, so that the router's startup warns only if a migration would help. It uses a separate transaction, so that
+// an ignored error cannot abort a transaction in ctx.
 func (r *Runner) LacksIndexes(ctx context.Context) bool {
 	if r.planner.sql["has_indexes"] == "" {
 		return false
@@ -235,8 +235,8 @@ func (r *Runner) LacksIndexes(ctx context.Context) bool {
 }
 
 // runVariant calls run with the SQL of the named statement, or of its "_indexed" variant if the indexes of migration 5
-// exist. It may run a query first, as [Runner.HasOptionalIndexes] does. It calls run a second time, with the plain statement, if
-// the variant fails for a missing index.
+// exist. It may run a query first, as [Runner.HasOptionalIndexes] does. It calls run a second time, with the plain
+// statement, if the variant fails for a missing index.
 func runVariant[T any](
 	ctx context.Context, r *Runner, name string, run func(query string) (T, error),
 ) (result T, err error) {
@@ -292,7 +292,7 @@ func (r *Runner) scanPlannerRow(ctx context.Context, statement string, args []an
 	}
 	inTransaction := err == nil
 
-	query := r.work.Look
+	query := r.work.Look // queries without a transaction
 	if inTransaction {
 		query = conn.Query
 	}

@@ -7,8 +7,8 @@ import (
 )
 
 // This file handles topics whose publisher reports a busy destination. Such a failure opens the topic's breaker for a
-// backoff. The publish calls that follow the backoff are probes: they test whether the destination accepts messages
-// again. A success closes the breaker, and another failure, called a trip, opens it for longer.
+// backoff, which is called a trip. The publish calls that follow the backoff are probes: they test whether the
+// destination accepts messages again. A success resets the backoff, and another failure opens the breaker for longer.
 
 // Breakers holds a circuit breaker for each topic whose destination is busy, for example because a
 // queue is full. While a breaker is open, the topic's claimed rows are deferred: released with a
@@ -116,7 +116,8 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 
 	clearIfFull(b.deferredAttempts, maxRows)
 
-	// Record that this attempt too has ended only in a deferral; see [Breakers.OnlyDeferred].
+	// Record that this claim too has ended only in a deferral, so that [Breakers.OnlyDeferred] is true at the next
+	// claim.
 	if b.onlyDeferred(row) {
 		b.deferredAttempts[row.Seq] = row.Attempt
 	}
@@ -132,9 +133,10 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 
 	failedInPass := t.probeOrder.record(row.Seq, failed, now.Add(wait+b.failedRowDelay))
 
-	// The delays decide which rows probe the topic next. If one row always came first and its own queue stayed full,
-	// the topic's other rows would never be tried. A stalled topic therefore varies the order. If only one row was
-	// deferred, its stored attempts measure the stall, because they also survive a restart.
+	// The delays decide which rows probe the topic next. A topic can feed several broker queues. If the same row always
+	// came first and its queue stayed full, the rows for the other queues would never be tried. A stalled topic
+	// therefore varies the order. If at most one row was deferred in the previous open period, the row's Attempt
+	// measures the stall instead of trips, because Attempt is stored and survives a restart.
 	stalled := t.trips > stalledAfter
 	backlogStalled := t.deferredSeveral && stalled
 	loneRowStalled := !t.deferredSeveral && row.Attempt > stalledAfter
@@ -143,10 +145,11 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 	case backlogStalled && failedInPass: // let the untried rows go first
 		wait += b.failedRowDelay
 	case backlogStalled || loneRowStalled:
-		// Add jitter to vary which row is tried first after the backoff. Each forwarder knows only
-		// its own failed attempts, so with a fixed order, some row might never be tried. The jitter also
-		// helps a forwarder that restarts often, such as a scheduled job.
-		// A delay starts when its release is written, so the jitter exceeds the usual wait for that write.
+		// Add jitter to vary which row is tried first after the backoff. A forwarder knows neither the failures of
+		// other forwarders nor its own from before a restart, so with a fixed order, some row might never be tried.
+		//
+		// A row's delay starts only when its release is written to the database, which usually happens within
+		// WriteAllowance. The jitter can be longer than that, so that the order of the writes does not decide.
 		wait += rand.N(2 * b.cfg.WriteAllowance)
 	case t.deferredSeveral && failed:
 		// The topic is not stalled yet, so the row that has just failed falls only slightly behind the others.
@@ -196,8 +199,8 @@ func (t *breaker) staggerDelay() time.Duration {
 // The rows are tried in passes. A pass covers only the rows that were already deferred when it
 // began, so it ends even if new rows keep arriving.
 type roundRobin struct {
-	highestSeq       int64
-	highestSeqInPass int64
+	highestSeq       int64          // of all rows deferred so far
+	highestSeqInPass int64          // highestSeq when the pass began; later rows are not part of the pass
 	failedInPass     map[int64]bool // by Seq
 	passEnd          time.Time      // when every untried row of this pass will have been claimed again
 }

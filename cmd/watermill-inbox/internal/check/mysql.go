@@ -21,7 +21,7 @@ const (
 
 // withoutSafeUpdates is a prefix that only MariaDB executes. A server with sql_safe_updates rejects an UPDATE or
 // DELETE that uses no key, such as those of mysqlPrivilegeTests. On MariaDB, this prefix exempts the statement. MySQL
-// exempts a statement with a LIMIT, so those probes also have LIMIT 1.
+// exempts a statement with a LIMIT, so those tests also have LIMIT 1.
 const withoutSafeUpdates = "/*M! SET STATEMENT sql_safe_updates = 0 FOR */ "
 
 // checkMySQLTransactions detects a read-only replica.

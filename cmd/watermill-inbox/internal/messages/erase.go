@@ -186,9 +186,9 @@ func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Eras
 			}
 		}
 
-		// The counts omit processed inbox messages that have only a deduplication record. A real erasure of the
-		// inbox must go on and mark them as erased. "inbox forget" would otherwise delete their records, and a
-		// redelivery would bring the data back. The outbox has no such messages.
+		// The counts omit processed inbox messages that have only a deduplication record. A real erasure of the inbox
+		// must go on and mark them as erased. A rebuild, in which "inbox forget" deletes those records so that the
+		// messages are handled again, would otherwise bring the data back. The outbox has no such messages.
 		if e.DryRun || counted.Inbox == nil {
 			return final.show(app)
 		}

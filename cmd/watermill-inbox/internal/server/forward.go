@@ -183,7 +183,7 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 	defer metrics.Close()
 
 	// NewPublisher does not connect, and its settings come from the flags. Its error is therefore a usage error, as is
-	// that of NewForwarder below.
+	// the error of NewForwarder below.
 	publisher, err := rabbitmq.NewPublisher(c.Publisher(), logger)
 	if err != nil {
 		return cli.Usagef("%w", err)
