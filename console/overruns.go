@@ -25,7 +25,7 @@ const overrunsRecheck = time.Minute
 type overrunsView struct {
 	list    []activity.Overrun
 	ids     map[int64]string // message IDs by Overrun.Seq, for each consumer's first maxNamedOverruns overruns
-	missing bool             // the table is unavailable
+	missing bool             // the table is unavailable, so the summary says that hung handlers are unknown
 }
 
 // count returns the number of a consumer's overruns. It is a lower bound if the query reached its limit.
@@ -37,7 +37,7 @@ func (v overrunsView) count(consumer string) (n limitedCount) {
 	}
 
 	// The query returns at most MaxOverrunsRead rows for all consumers together, so a full list may lack some of this
-	// one.
+	// consumer's overruns.
 	n.More = len(v.list) == activity.MaxOverrunsRead
 	return n
 }
@@ -81,6 +81,7 @@ func (c *routersCache) readWithOverruns(ctx context.Context) ([]activity.Heartbe
 		c.overrunsMissingAt = time.Now()
 	}
 
+	// c.overruns is nil if the console has no inbox. The table is then not needed, and does not count as missing.
 	heartbeats, err := c.heartbeats.ReadWithReports(ctx)
 	return heartbeats, overrunsView{missing: c.overruns != nil}, err
 }

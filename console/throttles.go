@@ -67,8 +67,8 @@ type throttlesCache struct {
 	tablesExist atomic.Bool
 }
 
-// setThrottles sets Throttle for the consumers whose messages wait for a limit. It runs no query if no message
-// is pending.
+// setThrottles sets the Throttle field of each consumer whose messages wait for a limit. The overview then names
+// that limit, and ignores the age of their backlog. It runs no query if no message is pending.
 //
 // It refreshes the cache if that has expired, and records in c.tablesExist whether the throttle tables could be
 // read. Missing tables are not an error.
@@ -105,8 +105,9 @@ func (c *throttlesCache) setThrottles(ctx context.Context, all []messageCounts) 
 // read returns the limits that consumers have reached within throttledFor, or [errors.ErrUnsupported] without the
 // throttle tables.
 //
-// Unless the last read succeeded, it first asks the catalog whether the tables are available, because the server
-// would log an error for a query of a missing table.
+// Unless the last read succeeded, it first asks the catalog whether the tables are available, because the server would
+// log an error for a query of a missing table. The statement "available" returns one boolean, and "limited" returns a
+// row for each consumer that has reached a limit in the given number of microseconds.
 func (c *throttlesCache) read(ctx context.Context) ([]reachedLimit, error) {
 	if !c.tablesExist.Load() {
 		available, err := optional.Query(ctx, c.statements, "available", nil, sqlrun.Column[bool])

@@ -37,7 +37,7 @@ func (f Finding) describeState() string {
 		if f.Consumer == "" {
 			return fmt.Sprintf("canceled in the outbox for topic %s (#%d) at %s", f.Topic, f.Seq, formatTime(f.At))
 		}
-		if f.Seq == 0 { // the content is purged
+		if f.Seq == 0 { // the message's row has been purged, so it has no number
 			return fmt.Sprintf("canceled for consumer %s at %s; a redelivery is skipped", f.Consumer, formatTime(f.At))
 		}
 

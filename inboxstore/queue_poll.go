@@ -111,9 +111,10 @@ func (s *sqlQueue) wakeEverywhere(ctx context.Context, consumers ...string) {
 	}
 }
 
-// wakeAfterCommit wakes the consumer's subscribers when the transaction of ctx commits. The library cannot observe
-// the commit of a joined transaction, one that the application has begun. In that case, the queues are announced
-// before the commit, and the subscribers rely on repeated notifications or a poll.
+// wakeAfterCommit wakes the consumer's subscribers when the transaction of ctx commits. The library cannot observe the
+// commit of a joined transaction, one that the application has begun. In that case, the queues are announced before the
+// commit, and the subscribers rely on repeated notifications or a poll. If AfterEnd fails for another reason, such as a
+// ctx without a transaction, no subscriber is woken.
 func (s *sqlQueue) wakeAfterCommit(ctx context.Context, consumer string) {
 	err := s.db.Work().AfterEnd(ctx, func(committed bool) {
 		if committed {
@@ -171,8 +172,8 @@ type pollerKey struct {
 }
 
 // joinPoller adds q to the poller for key, and starts that poller if q is its first queue. The poller calls q.wake
-// whenever the queue may have due rows. Calling early requests a poll immediately. Calling stop removes q, and if no
-// queue is left, ends the poller and waits for it.
+// whenever the queue may have due rows. Calling requestPoll makes it poll immediately. Calling stop removes q, and if
+// no queue is left, ends the poller and waits for it.
 func (s *sqlQueue) joinPoller(ctx context.Context, key pollerKey, q *polledQueue) (requestPoll, stop func()) {
 	s.pollers.mu.Lock()
 	defer s.pollers.mu.Unlock()
@@ -263,8 +264,8 @@ func (p *poller) run(ctx context.Context) {
 	}
 }
 
-// pollOnce wakes the queues that may have due rows. If the query fails or is slow, it wakes all of
-// them. Each then claims for itself, and logs its own errors.
+// pollOnce wakes the given queues that may have due rows. If the query fails, it wakes all of them. While the query is
+// slow, it wakes every queue of p. Each woken queue claims for itself, and logs its own errors.
 func (p *poller) pollOnce(ctx context.Context, queues []*polledQueue) {
 	var due []*polledQueue
 	var err error
@@ -315,8 +316,9 @@ func wakeAll(queues []*polledQueue) {
 	}
 }
 
-// dueQueues returns the queues in which a claim may find rows. The statement identifies each by its position in
-// queues, counted from 1.
+// dueQueues returns the queues in which a claim may find rows. The statement "poll" takes their names as a JSON array,
+// and returns the positions of the due ones, counted from 1. beforePoll sets the planner's options for that statement,
+// so the transaction does not need those of InNewTx.
 func (s *sqlQueue) dueQueues(ctx context.Context, queues []*polledQueue) (due []*polledQueue, err error) {
 	names := make([]string, len(queues))
 	for i, q := range queues {

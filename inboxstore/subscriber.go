@@ -142,7 +142,8 @@ func (s *Subscriber) subscribe(
 	cfg SubscriberConfig,
 	loop queueLoop,
 ) (<-chan *message.Message, error) {
-	// Without an explicit consumer, the topic names the consumer and filters nothing.
+	// Without an explicit consumer, the topic names the consumer and filters nothing. Without a service name,
+	// ResolveConsumer returns no former name.
 	consumer, _ := rowformat.ResolveConsumer(rowformat.Naming{Explicit: cfg.Consumer, Handler: topic})
 	topic = storedTopic(topic)
 	if cfg.Consumer == "" {
@@ -203,6 +204,8 @@ func (s *Subscriber) subscribe(
 		// installExpiryBackoff also inserts a wrapper into d.source, which delays a message whose earlier lease has
 		// expired.
 		d.expiries = d.source.installExpiryBackoff(name, cfg)
+
+		// Until the first ack or nack, only maxInitialStarts deliveries at a time may record their start in the store.
 		d.startSlots = make(chan struct{}, maxInitialStarts)
 		d.firstAckOrNack = make(chan struct{})
 
@@ -228,7 +231,7 @@ func (s *Subscriber) subscribe(
 		if driver := testhook.In[testhook.Driver](ctx); driver != nil {
 			run = driver.Adopt(ctx, name, func(ctx context.Context) (int, error) {
 				if q, ok := queue.(retryQueue); ok {
-					q.WakeUp() // search all due times
+					q.WakeUp() // makes the next claim search all due times
 				}
 				return forwarder.RunOnce(ctx)
 			})
@@ -265,7 +268,7 @@ func (s *Subscriber) subscribe(
 }
 
 // TransportProperties implements [transport.Describer]. It reports Unordered, because the subscriber itself keeps the
-// order of each ordering key, and needs no help from the router.
+// order of each ordering key, and needs no help from the router. The properties are the same for every topic.
 func (*Subscriber) TransportProperties(string) transport.Properties {
 	return transport.Properties{Ordering: transport.Unordered, Nack: transport.NackRequeues}
 }

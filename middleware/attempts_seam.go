@@ -18,13 +18,13 @@ import (
 // for parts and changed IDs. A consumer is marked, in memory and in the store, once a part has had the ID of its whole
 // message. A processed ID then no longer proves that the whole message is processed.
 
-// strategyChooser chooses the [identity.Strategy] of a delivery, which names the row of a stored message. It is the
-// seam between this package and package rewriting, which supports middlewares that change IDs or split a message
-// into parts. No other file uses that package.
+// strategyChooser chooses the [identity.Strategy] of a delivery, which names a message: it chooses the ID and key of
+// the row that stores the message. It is the seam between this package and package rewriting, which supports
+// middlewares that change IDs or split a message into parts. No other file uses that package.
 //
-// A delivery starts with [identity.Plain]. It changes to [rewriting.Strategy] if the application asks for probes,
-// or once the watcher has found a changed ID or a part. A probe runs the application's middlewares without the
-// handler. A handler without middlewares needs no watcher.
+// A delivery starts with [identity.Plain]. It changes to [rewriting.Strategy] if the application asks for probes, or
+// once the watcher has found a changed ID or a part. A probe runs the application's middlewares on a copy of the
+// message, without the handler, to find the ID that they give it. A handler without middlewares needs no watcher.
 type strategyChooser struct {
 	executor   *executor
 	watcher    rewriting.Watcher
@@ -43,8 +43,8 @@ func newRewritingConsumers(store FailureStore, cfg AttemptsConfig) *rewritingCon
 	}
 }
 
-// startWatcher starts the watcher, and chooses the first strategy. ids.Final means that the handler has no middlewares.
-// The watcher is then needed only for a stored message whose row records a changed ID or parts.
+// startWatcher starts the watcher, and chooses the first strategy. If the handler has no middlewares, the watcher is
+// needed only for a stored message whose row records a changed ID or parts.
 func (s *strategyChooser) startWatcher() {
 	e := s.executor
 	if e.ids.HasNoMiddlewares && !rewriting.RowRecordsRewrite(e.record.Delivery.Stored) {
@@ -96,8 +96,9 @@ func (s *strategyChooser) callAndWatch(next message.HandlerFunc) ([]*message.Mes
 
 	produced, err := s.watcher.Run(s.executor.msg, next)
 
-	// The plain strategy does not probe, so it can have stored the message with a tenant or idempotency key
-	// that the middlewares have now changed.
+	// The plain strategy does not probe, so it can have stored the message with a tenant or idempotency key that the
+	// middlewares have now changed. Once KeyChanged is set, [identity.Record.KeyNeedsMiddlewares] reports true for the
+	// consumer's later messages, and their keys no longer count as stable.
 	r := &s.executor.record
 	plain := s.updateStrategy()
 	if plain && r.KeyWasWrong() {
@@ -132,7 +133,7 @@ func (s *strategyChooser) warnOfProvisionalKey() {
 }
 
 // reloadSplitMark reads whether another process has found that the consumer splits messages, and updates the strategy.
-// It is called before a message is named whose failure may have occurred in such a process.
+// The executor calls it before it names a message that may have failed in that other process.
 func (s *strategyChooser) reloadSplitMark(timeout time.Duration) error {
 	if !s.hasWatcher {
 		return nil
@@ -176,9 +177,9 @@ func (s *strategyChooser) storeFailedRemainder(cause error) (done bool, err erro
 // mayBeStoredUnderChangedID reports whether a redelivery may already be stored under an ID that the middlewares give
 // it. [queuer.tryStoreBehind] must then name the row before its lookup, which needs a probe.
 //
-// AckIfStoredUnchanged is set for a redelivery, and also if the subscriber only reports that the message may repeat. Such a
-// report can cover a whole backlog, which would need a probe for every message. mayBeStoredUnderChangedID returns false
-// for those messages, and [attemptsStage.SkipStored] checks them during their ordinary run instead.
+// AckIfStoredUnchanged is set for a redelivery, and also if the subscriber only reports MayHaveBeenAcked. Such a report
+// can cover a whole backlog, which would need a probe for every message. mayBeStoredUnderChangedID returns false for
+// those messages, and [attemptsStage.SkipStored] checks them during their ordinary run instead.
 func (s *strategyChooser) mayBeStoredUnderChangedID() bool {
 	r := &s.executor.record
 	mayBeRepeatWithChangedID := r.Delivery.AckIfStoredUnchanged && r.Changes.IDChanged.Load()
@@ -210,9 +211,9 @@ func (a *attemptsStage) MayDeadLetter(msg *message.Message) bool {
 
 	d := e.record.Delivery
 	if d.Result().SucceededInside {
-		// A run has processed or skipped the message, and a middleware has failed afterwards. Only an accepted message
-		// has Key.Claim. That run has finished its row, which the lookup would not show. For any other message, the
-		// store must confirm the success.
+		// A run has processed or skipped the message, and a middleware has failed afterwards. If the message is an
+		// accepted one (Key.Claim is set), that run has finished its row, which a lookup would not show, so the run's
+		// result is trusted. Any other message is dead-lettered unless the store confirms that it is processed.
 		return e.record.Key.Claim == nil && !e.isConfirmedKeyDuplicate()
 	}
 
@@ -257,17 +258,15 @@ func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc
 	}
 }
 
-// isProbe reports whether msg belongs to a probe. A library middleware among the application's
-// middlewares must not record it as processed.
+// isProbe reports whether msg belongs to a probe. A library middleware among the application's middlewares must not
+// record it as processed. OfMessage excludes a probe of another handler, whose context an in-process broker can pass on
+// with a message.
 func isProbe(msg *message.Message) bool {
 	d := delivery.FromContext(msg.Context())
 	return d != nil && d.Probe != nil && delivery.OfMessage(msg) != nil
 }
 
 // realDelivery returns d, or the delivery for which d is a probe. It lets a middleware call [Attempt] during a probe.
-//
-// A probe is an extra run of the application's middlewares, with a copy of the message and without the handler. It
-// finds the ID that those middlewares give the message.
 func realDelivery(d *delivery.Delivery) *delivery.Delivery {
 	if d.Probe != nil {
 		return d.Probe.RealDelivery
@@ -290,7 +289,7 @@ func (h rewritingHost) Retire(key inbox.Key) { h.executor.writer.deleteRetryRow(
 // CountBeforeStart counts a failure in the store before the handler runs. It returns the new count, or 0 if nothing was
 // counted.
 func (h rewritingHost) CountBeforeStart() int {
-	n, _ := h.executor.writer.countBeforeStart()
+	n, _ := h.executor.writer.countBeforeStart() // n is also 0 for a copy of a stored message
 	return n
 }
 

@@ -29,8 +29,8 @@ func Telemetry(cfg InboxConfig) message.HandlerMiddleware {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			originalCtx := msg.Context()
 
-			// The inner stages record their outcome in the delivery. The span needs it, because a failure can be acked
-			// too.
+			// The inner stages record their outcome in the delivery. The span needs that outcome, because next also
+			// returns nil for a failure that was stored or dead-lettered.
 			d := delivery.Ensure(msg)
 
 			ctx, span := tracer.Start(msg.Context(), msg.Metadata, func() (string, []attribute.KeyValue) {

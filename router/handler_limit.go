@@ -98,9 +98,9 @@ func (l *limiter) stage(next message.HandlerFunc) message.HandlerFunc {
 			return next(msg)
 		}
 
-		// The inbox's subscriber needs to know about the wait. Waited keeps it from blaming the handler for a timeout
-		// if the wait has used up much of the time. Start records that the handler begins, which ends the period in
-		// which the message can be canceled. If Start fails, the handler must not run.
+		// The inbox's subscriber needs to know about the wait. InFlightWait keeps it from blaming the handler for a
+		// timeout if the wait has used up much of the time. RecordStart records that the handler begins, which ends the
+		// period in which the message can be canceled. If RecordStart fails, the handler must not run.
 		if s := delivery.StoredOf(msg); s != nil {
 			s.InFlightWait.Add(int64(time.Since(began)))
 			if s.RecordStart != nil {

@@ -258,7 +258,7 @@ func (p *plan) overridesBroker() bool {
 }
 
 // nackRemovesMessage reports whether a plain nack can remove a message from its queue, either by dead-lettering it or
-// by losing it. p.transport.Discards covers only the loss.
+// by losing it. p.transport.NackMayLoseMessage covers only the loss.
 func (p *plan) nackRemovesMessage() bool { return p.transport.NackRemoves() }
 
 // backsOff reports whether the router can delay the retry of a failed message, by keeping it
@@ -298,8 +298,8 @@ func (p *plan) setRetryPolicies(cfg Config) {
 		withBackoff.Longest = min(year, cfg.Retention.Processed/2)
 	}
 
-	// Unlike holdLimit, this leaves an unknown limit at 0, which selects the default of RetryPolicy.Hold. With a
-	// Joiner, a held message keeps its subscriber's transaction open, so the limit is at most TransactionHoldLimit.
+	// Unlike holdLimit, the next line leaves an unknown limit at 0, which selects the default of RetryPolicy.Hold. With
+	// a Joiner, a held message keeps its subscriber's transaction open, so the limit is at most TransactionHoldLimit.
 	withBackoff.Hold = p.transport.HoldLimit
 	if p.spec.cfg.Joiner != nil {
 		withBackoff.Hold = min(cmp.Or(withBackoff.Hold, transport.TransactionHoldLimit), transport.TransactionHoldLimit)
@@ -307,13 +307,15 @@ func (p *plan) setRetryPolicies(cfg Config) {
 
 	withBackoff.Aside = p.onBackoff == failStore
 
-	// The router has chosen the retry queue because later messages need not wait. A failed message that would
-	// otherwise wait unacked, such as one that its handler has nacked, should not block them either.
+	// The router has chosen the retry queue because later messages need not wait. A failed message that would otherwise
+	// wait unacked, such as one that its handler has nacked, should not block them either. closedChannel moves such a
+	// message to the retry queue immediately.
 	if withBackoff.Aside && p.retry.Aside == Auto {
 		withBackoff.Crowded = closedChannel
 	}
 
-	// A message from the broker gets the delays only if the router can also deliver its retry from the inbox.
+	// A message from the broker gets the delays only if it can be held or stored, and if the router can deliver its
+	// retry from the inbox.
 	p.brokerPolicy = withoutBackoff
 	if p.receivesStored && p.backsOff() {
 		p.brokerPolicy = withBackoff

@@ -26,13 +26,12 @@ type Route struct {
 	Publisher message.Publisher
 }
 
-// validateRoutes adds an error to p for each problem of Config.Routes and Config.Forwarder.Topics. The first argument
-// of p.Check is the condition for failure.
+// validateRoutes adds an error to p for each problem of Config.Routes and Config.Forwarder.Topics.
 func (c Config) validateRoutes(p *pipeline.Problems) {
 	p.AddIf(c.Outbox == nil && len(c.Routes) > 0,
 		"Routes is set, but Outbox is nil, so there is nothing to forward; pass outboxstore.New(work)")
 
-	// Forwarder.Topics limits every route. Fault describes an invalid filter, and returns "" for a valid one.
+	// Forwarder.Topics limits every route. Problem returns "" for a valid filter.
 	allowed := storage.TopicFilter(c.Forwarder.Topics)
 	allowedProblem := allowed.Problem()
 	p.AddIf(allowedProblem != "", "Forwarder.Topics %s", allowedProblem)
@@ -46,7 +45,7 @@ func (c Config) validateRoutes(p *pipeline.Problems) {
 			"Routes[%d].Publisher is nil; pass your broker's publisher, or exclude the topics with Forwarder.Topics", i)
 
 		for earlier := range i {
-			shared, _ := filters[earlier].Intersect(filters[i]).Patterns()
+			shared, _ := filters[earlier].Intersect(filters[i]).Patterns() // OnlyTopics yields no exclusions
 			p.AddIf(len(shared) > 0,
 				"Routes[%d] and Routes[%d] both match %q, but a topic can have only one publisher; make their Topics disjoint",
 				earlier, i, shared)

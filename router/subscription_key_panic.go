@@ -64,8 +64,8 @@ func (p *plan) fallbackKey(msg *message.Message) string {
 	ctx := msg.Context()
 	ordering := &delivery.FromContext(ctx).Ordering
 
-	// Kafka has two subscribers, which describe a record in different context values: package kafka (Records) and
-	// watermill-kafka (Partitioned).
+	// Kafka has two subscribers, which describe a record in different context values: package kafka
+	// (OrdersRecordsByKey) and watermill-kafka (Partitioned).
 	record := introspect.RecordIn(ctx)
 	if ordering.Partitioned {
 		record = introspect.WatermillRecord(ctx)

@@ -20,8 +20,9 @@ import (
 // This file receives messages from the broker and delivers them to the handler. subscriber_settle.go reports the
 // handler's ack or nack to the broker.
 //
-// A tag is the number that the broker gives each delivery on a channel. The prefetch count is how many unacked
-// messages the broker sends ahead, and a slot is one place in the subscription's limit of concurrent handlers.
+// The driver is the AMQP client library. A tag is the number that the broker gives each delivery on a channel. The
+// prefetch count is how many unacked messages the broker sends ahead, and a slot is one place in the subscription's
+// limit of concurrent handlers.
 //
 // Three features change the plain path:
 //
@@ -67,8 +68,8 @@ type consumer struct {
 	consumerTimeout time.Duration // how long a message may stay unacked, or 0 to leave that to the broker
 	timedOut        atomic.Bool   // the channel was closed because of consumerTimeout
 
-	messagesToScan  int // the length of the queue at startup, which limits the search for rescues
-	loggedNearLimit bool
+	messagesToScan  int  // the length of the queue at startup, which limits the search for rescues
+	loggedNearLimit bool // a message near the delivery limit has been logged
 
 	rescuesAwaitingSlot sync.WaitGroup // rescues that wait for an in-flight slot; later messages go after them
 
@@ -103,7 +104,7 @@ func (q *subscription) newConsumer(ctx context.Context) (*consumer, error) {
 	c.closeReason = channel.NotifyClose(make(chan *amqp.Error, 1))
 
 	// Count before consuming starts, because the broker's count omits the messages that it has already sent to a
-	// consumer. The count tells the startup scan how many deliveries to expect.
+	// consumer. The count tells scanForRescues how many deliveries to expect.
 	c.messagesToScan, err = c.countMessagesToScan()
 	if err != nil {
 		_ = channel.Close()
@@ -209,9 +210,9 @@ func (c *consumer) run() error {
 	return stopReason
 }
 
-// receiveLoop passes the broker's deliveries to the Go channel that Subscribe returned. It returns
-// nil when the subscription ends, and errReplaceChannel if the AMQP channel must close because of a pause.
-// It returns another error if the broker cancels the consumer or the AMQP channel is lost.
+// receiveLoop passes the broker's deliveries to the Go channel that Subscribe returned. It returns nil when the
+// subscription ends, and errReplaceChannel if the AMQP channel must be replaced, for a pause or to restore the prefetch
+// count. It returns another error if the broker cancels the consumer or the AMQP channel is lost.
 func (c *consumer) receiveLoop() error {
 	// A subscription's first consumer begins with a scan: it reads the head of the queue, and has the messages near
 	// the delivery limit stored before any handler runs. The other messages that it has read are delivered next.
@@ -426,8 +427,9 @@ func (c *consumer) sendRescue(unkeyed *unkeyedDelivery) {
 			return
 		}
 
-		// The subscription has ended first. Requeue the message once that cannot bring it back to
-		// this consumer.
+		// The subscription has ended first. Requeue the message only after the consumer is canceled, because the broker
+		// would otherwise send it straight back. If the consumer is not canceled, the close of the channel requeues the
+		// message.
 		defer c.activeDeliveries.Done()
 
 		c.awaitCancelIfEnding()
@@ -484,7 +486,9 @@ func (c *consumer) shutDown() {
 
 	// Let the nacks that wait in delayRequeue proceed.
 	close(c.shutdownCancelDone)
-	c.cancel() // Close must also cancel the handlers' contexts
+
+	// The messages' contexts derive from c.ctx, which is still live if Subscriber.Close has ended the subscription.
+	c.cancel()
 
 	deliveriesDone := c.notifyDeliveriesDone()
 	select {
@@ -530,8 +534,8 @@ func (c *consumer) cancelConsumer() (prefetched []amqp.Delivery) {
 	stopTimeout := c.connection.startCallTimeout()
 	defer stopTimeout()
 
-	// Cancel can block until the deliveries are drained, so it runs beside the loop below. Its error is ignored,
-	// because the driver also closes c.deliveries if the channel is lost.
+	// Cancel can block until the deliveries are drained, so it runs concurrently with the loop below. Its error is
+	// ignored, because the driver also closes c.deliveries if the channel is lost.
 	cancelled := make(chan struct{})
 	go func() {
 		defer close(cancelled)

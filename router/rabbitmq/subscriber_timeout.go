@@ -112,7 +112,8 @@ func (c *consumer) enforceConsumerTimeout() (wait func()) {
 		stopTimeout := c.connection.startCallTimeout()
 		defer stopTimeout()
 
-		// Set the flag before the close, so that whyDeliveriesEnded returns errConsumerTimeout.
+		// Set the flag before the close, so that whyDeliveriesEnded returns errConsumerTimeout. The close ends
+		// c.deliveries, so receiveLoop reports the timeout in place of any error of Close.
 		c.timedOut.Store(true)
 		_ = c.channel.Close()
 	})
@@ -146,7 +147,8 @@ func (a *ackBatcher) awaitOverdue(timeout time.Duration, stop <-chan struct{}) b
 	}
 }
 
-// unfinishedRange returns the lowest and the highest unfinished tag, or math.MaxUint64 and 0 if there is none.
+// unfinishedRange returns the lowest and the highest unfinished tag, or math.MaxUint64 and 0 if there is none. A tag is
+// unfinished until its message is acked or nacked.
 func (a *ackBatcher) unfinishedRange() (oldest, newest uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

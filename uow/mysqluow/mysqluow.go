@@ -86,8 +86,8 @@ func withDefaults(dsn string) string {
 		{name: "maxAllowedPacket", value: "0"},         // read it from the server
 	}
 
-	// interpolateParams is always overridden, because the library's statements need it. The type interpolation applies
-	// the application's own value to the application's statements.
+	// interpolateParams is always overridden, because the library's statements need it. Open saves the application's
+	// value in connector.interpolation, which applies it to the application's statements.
 	completed := dsn + separator + "interpolateParams=true"
 	for _, parameter := range defaults {
 		isSet := strings.Contains(dsn, "?"+parameter.name+"=") || strings.Contains(dsn, "&"+parameter.name+"=")

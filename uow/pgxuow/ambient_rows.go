@@ -192,7 +192,7 @@ func decodeValue(types *pgtype.Map, field pgconn.FieldDescription, raw []byte) (
 // that for streamed, and closeOnError for buffered.
 //
 // buffered uses the connection's type map, which is not safe for concurrent use, so it runs with the session's lock
-// held. Borrow may call Yield on open rows, so r.mu must not be held then.
+// held. WithIdleConn takes that lock, and may call Yield on open rows, so r.mu must not be held during that call.
 func (r *yieldingRows) decode(streamed func() error, buffered func(*pgtype.Map) error) error {
 	if done, err := r.callIfStreaming(streamed); done {
 		return err

@@ -6,8 +6,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// The outbox copies the correlation ID of the message that is being handled to the outgoing messages. It receives only
-// a context, so the delivery keeps the ID for it.
+// The outbox copies the correlation ID of the message that is being handled to the outgoing messages. The outbox
+// receives only a context, so the ID is stored in the delivery.
 
 // CorrelationKey is the metadata key of Watermill's CorrelationID middleware.
 const CorrelationKey = "correlation_id"
@@ -29,13 +29,13 @@ func (d *Delivery) NoteCorrelationID(msg *message.Message) {
 	d.hasCorrelationID = true
 }
 
-// severalMessagesKey is the context key of the mark of WithoutCorrelationID. Its value is the delivery that was marked. An
-// in-process broker can derive a later delivery's context from the marked one, and the mark must not apply to that
-// delivery.
+// severalMessagesKey is the context key under which WithoutCorrelationID stores the delivery whose ID is hidden. A flag
+// would not do: an in-process broker can derive a later delivery's context from that context, and the later delivery
+// must keep its ID.
 type severalMessagesKey struct{}
 
-// WithoutCorrelationID marks ctx, which derives from the context of one message, as serving several messages. It then has no
-// correlation ID. A batch uses it, so that its outgoing messages do not all inherit the ID of its first message.
+// WithoutCorrelationID returns a context in which [CorrelationID] reports no ID for the delivery of ctx. A batch uses
+// it, so that its outgoing messages do not all inherit the ID of its first message.
 func WithoutCorrelationID(ctx context.Context) context.Context {
 	return context.WithValue(ctx, severalMessagesKey{}, FromContext(ctx))
 }

@@ -138,7 +138,7 @@ func includesFailedStatement(err error) bool {
 var (
 	// serverErrorText matches a server's error as lib/pq, pgx, bun or MySQL's driver prints it.
 	serverErrorText = regexp.MustCompile(`\bpq: |\bSQLSTATE[ =]\w{5}\b|\bError \d{4} \(\w{5}\): `)
-	// abortedText matches the same parts of "the transaction is aborted".
+	// abortedText matches the parts of the error "the transaction is aborted" that serverErrorText would match too.
 	abortedText = regexp.MustCompile(`(?i)pq: (current transaction is aborted|could not complete operation in a failed)|SQLSTATE[ =]25P02`)
 )
 

@@ -16,13 +16,13 @@ var (
 	// ErrNacked is the error for a handler that nacked its message and returned nil. The transaction
 	// must be rolled back, or the inbox would skip the redelivery that the handler asked for.
 	ErrNacked = fmt.Errorf("%w: the handler called Nack (or a middleware did), so any open transaction is rolled back and no attempt is counted", inbox.ErrInterrupted)
-	// ErrNackBackoffElapsed is returned by [Stages.Attempts] once it has waited out the backoff after [ErrNacked]. The handler's
-	// copy of the message stays nacked, so Attempts cannot run it again. [Stages.ackOrNack] does that, with a new copy.
+	// ErrNackBackoffElapsed is returned by [Stages.Attempts] once it has waited out the backoff after [ErrNacked].
+	// The handler's copy of the message stays nacked, so [Stages.ackOrNack] must run the stages again with a new copy.
 	ErrNackBackoffElapsed = fmt.Errorf("%w", ErrNacked)
 )
 
 // RerunPolicy decides when the stages run again for a broker's message that stays unacked. Unlike a redelivery by the
-// broker, that cannot discard the message or use up its delivery limit.
+// broker, such a rerun cannot discard the message or use up its delivery limit.
 //
 // [Stages.ackOrNack] consults it after each failure. Here, a "run" is one pass through all stages inside ackOrNack, and
 // to "hold" a message is to wait without acking or nacking it.
@@ -39,6 +39,7 @@ type RerunPolicy struct {
 	StoresAtShutdown bool
 }
 
+// rerunState is the state of one delivery between its runs.
 type rerunState struct {
 	began          time.Time // when the first run began; HoldLimit counts from then
 	failedRuns     int
@@ -78,6 +79,8 @@ func (s *Stages) awaitRerun(ctx context.Context, r *rerunState, err error) bool 
 		r.firstErr = err
 	}
 
+	// Transient is false if the application's code has returned ErrNacked as its own error, which is an ordinary
+	// failure.
 	nacked := inbox.Transient(err) && errors.Is(err, ErrNacked)
 	if nacked && errors.Is(err, ErrNackBackoffElapsed) {
 		return true // the backoff has already elapsed
@@ -97,8 +100,8 @@ func (s *Stages) awaitRerun(ctx context.Context, r *rerunState, err error) bool 
 
 	// The run was interrupted, for example by an outage, and a middleware has replaced or dropped that error. If the
 	// middleware is an open circuit breaker, each redelivery fails immediately, so nacks would soon exhaust the
-	// broker's delivery limit. Hold the message instead. The wait uses part of the ack deadline, which Shortened
-	// records.
+	// broker's delivery limit. Hold the message instead. The wait uses part of the ack deadline, so DeadlineShortened
+	// keeps a missed deadline from counting as an attempt.
 	if errors.Is(err, errInterruptionHidden) && mayWait {
 		d.DeadlineShortened.Store(true)
 
@@ -144,7 +147,7 @@ func (p *RerunPolicy) waitToAvoidDiscard(ctx context.Context, r *rerunState) boo
 		timeutil.Sleep(ctx, r.backoff(maxDiscardDelay), p.Ending)
 	}
 
-	// A canceled delivery gets one more run only if Attempts will store the message in that run.
+	// A canceled delivery gets one more run only if [Stages.Attempts] will store the message in that run.
 	r.ranAfterCancel = ctx.Err() != nil
 	return !r.ranAfterCancel || p.StoresAtShutdown
 }

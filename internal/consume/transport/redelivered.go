@@ -35,15 +35,15 @@ func StableMetadata(metadata message.Metadata) message.Metadata {
 }
 
 // ResendDetector detects a nacked message that is sent again without a new ack deadline, as watermill-sql does. Such a
-// delivery has less than the whole deadline, so missing it must not count as the handler's failure. Resends is not safe
-// for concurrent use.
+// delivery has less than the whole deadline, so missing it must not count as the handler's failure. A ResendDetector is
+// not safe for concurrent use.
 type ResendDetector struct {
 	lastUUID     string
 	lastDeadline time.Time
 }
 
-// RecordAndCompareDeadline reports whether msg has the UUID and the deadline of the subscription's previous message. It also
-// records msg as the previous message for the next call.
+// RecordAndCompareDeadline reports whether msg has the UUID and the deadline of the subscription's previous message. It
+// also records msg as the previous message for the next call.
 func (r *ResendDetector) RecordAndCompareDeadline(msg *message.Message) bool {
 	deadline, limited := msg.Context().Deadline()
 	same := limited && msg.UUID == r.lastUUID && deadline.Equal(r.lastDeadline)

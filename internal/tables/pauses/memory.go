@@ -34,8 +34,8 @@ func (m *Memory) Pause(ctx context.Context, p inbox.Pause) (changed bool, err er
 	return changed, nil
 }
 
-// Resume removes a pause, at the same point at which [Memory.Pause] adds one. changed reports whether the name was
-// paused at the time of the call.
+// Resume removes a pause when the transaction of ctx commits, or immediately if there is none. changed reports whether
+// the name was paused at the time of the call.
 func (m *Memory) Resume(ctx context.Context, name string) (changed bool, err error) {
 	changed = m.isPaused(name)
 	m.applyAtCommit(ctx, func() {
@@ -95,7 +95,7 @@ func (m *Memory) applyAtCommit(ctx context.Context, apply func()) {
 	}
 }
 
-// isPaused locks m.mu.
+// isPaused reports whether name has a committed pause. The caller must not hold m.mu.
 func (m *Memory) isPaused(name string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

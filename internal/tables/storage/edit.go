@@ -12,7 +12,7 @@ import (
 
 // EditStatements are a store's statements for editing a dead message.
 type EditStatements struct {
-	// SaveOriginal names the statement that saves the original. Its arguments are the row number, a suffix for the consumer
+	// SaveOriginal names the statement that copies the row. Its arguments are the row number, a suffix for the consumer
 	// or topic, and the line that names the editor. It affects no row if that suffix is in use.
 	//
 	// Edit names the statement that changes the row. Its arguments are the row number, the payload and the
@@ -26,8 +26,8 @@ type EditStatements struct {
 // consumer or topic gets the first unused suffix of the series " (as it was 1)", " (as it was 2)"
 // and so on. text encodes strings for the database; see [RetryEscaped].
 func (s EditStatements) Apply(seq int64, e inbox.Edit, text func(string) string) error {
-	// Each earlier edit has used one suffix, so try them in order until one is free. The caller has locked the row,
-	// so the row cannot disappear and leave Keep with nothing to copy.
+	// Each earlier edit has used one suffix, so try them in order until one is free. The caller has locked the row, so
+	// the row cannot disappear and leave SaveOriginal with nothing to copy, which would repeat this loop indefinitely.
 	for n := 1; ; n++ {
 		copied, err := s.Exec(s.SaveOriginal, seq, rowformat.OriginalSuffix(n), text(rowformat.EditorLine(e.By)))
 		if err != nil {

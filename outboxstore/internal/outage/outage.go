@@ -21,7 +21,7 @@ type Config struct {
 	MinRetry, MaxRetry time.Duration // the limits of a row's backoff
 	MaxBackoff         time.Duration // the maximum backoff during an outage: ForwarderConfig.MaxPause
 	Poll               time.Duration // the longest wait of an idle forwarder between claims
-	WriteAllowance     time.Duration // the time within which the forwarder usually writes a release
+	WriteAllowance     time.Duration // the time that the forwarder usually needs to store a row's delay
 }
 
 // Row describes a claimed row.

@@ -37,7 +37,7 @@ type messageBox struct {
 	listNames func(db *database.DB, ctx context.Context, wanted string) ([]string, error)
 	// nameProblem describes what is wrong with the name of a pause, or returns "".
 	nameProblem func(name string) string
-	// targetOfNumber returns the target for a message number. Its ID is empty if there is no such row.
+	// targetOfNumber returns the target for a message number. Its messageID is empty if there is no such row.
 	targetOfNumber func(ctx context.Context, db *database.DB, seq int64) (amendmentTarget, error)
 }
 
@@ -65,7 +65,7 @@ var outboxBox = messageBox{
 }
 
 // identifyInboxRow translates a message number into the consumer and message ID that Cancel and Reschedule take. If
-// there is no such row, readStoredRow returns a zero row, so the target's ID is empty.
+// there is no such row, readStoredRow returns a zero row, so the target's messageID is empty.
 func identifyInboxRow(ctx context.Context, db *database.DB, seq int64) (amendmentTarget, error) {
 	row, err := readStoredRow(ctx, db, seq)
 	if err != nil {
@@ -97,6 +97,7 @@ func identifyOutboxRow(ctx context.Context, db *database.DB, seq int64) (amendme
 		return amendmentTarget{seq: seq}, nil
 	}
 
+	// Only the topic and the ID are needed. newMessageJSON leaves the ID empty if the row could not be decoded.
 	m := newMessageJSON(rows[0].Envelope, messageParts{})
 	return amendmentTarget{
 		seq:               seq,
