@@ -185,7 +185,8 @@ func (s *sqlOperator) cancelOrReschedule(ctx context.Context, r changeRequest) (
 			// A claimed message can still be changed until its delivery starts. Treat it as pending for now;
 			// the statement unclaim then finds out whether it has started.
 			if state == inbox.StateRunning && lockTimeoutErr == nil && s.sql.hasUnclaim {
-				state = c.stateIfUnclaimed(func(fact) bool { return true })
+				everyRow := func(fact) bool { return true }
+				state = c.stateIfUnclaimed(everyRow)
 			}
 
 			// The consumer has been renamed since the message was stored, and the message has no inbox row. Its
@@ -279,7 +280,8 @@ func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *mess
 		if err != nil {
 			return err
 		}
-		if rows.rowsOfConsumer(c.consumer, c.id, nil).failure != nil {
+		var noRenames renameTimes
+		if rows.rowsOfConsumer(c.consumer, c.id, noRenames).failure != nil {
 			return errRowsChanged
 		}
 	}

@@ -119,7 +119,8 @@ func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (in
 	last := total < int64(limit) // this call ends a series of purges
 
 	// Marks and counts of expired leases belong to stored rows, and are left behind when those rows are deleted.
-	if max(keep.Processed, keep.Stored, keep.Dead) > 0 {
+	anyRowsExpire := max(keep.Processed, keep.Stored, keep.Dead) > 0
+	if anyRowsExpire {
 		if err := s.sweeper.Sweep(ctx, s.marks, limit, last); err != nil {
 			return total, wrap("purge marks", err)
 		}

@@ -81,7 +81,7 @@ func (e *ackDeadlineTracker) rememberIfOverdue(rowID string) {
 		return
 	}
 
-	key, identified := d.ConfirmedKey()
+	key, keyConfirmed := d.ConfirmedKey()
 	m := &identity.Overdue{
 		ID:    e.record.Key.MessageID,
 		RowID: rowID,
@@ -92,7 +92,7 @@ func (e *ackDeadlineTracker) rememberIfOverdue(rowID string) {
 	m.PayloadDigest, m.ContentDigest = e.digests()
 
 	// Without a confirmed key, the deadline has expired in a middleware, before the message reached the inbox stage.
-	m.MiddlewareTooSlow.Store(!identified)
+	m.MiddlewareTooSlow.Store(!keyConfirmed)
 	e.overdue.add(m)
 }
 

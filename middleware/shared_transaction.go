@@ -271,14 +271,15 @@ func (t *sharedTx) handleAll(ctx context.Context) error {
 	}
 
 	// The fastest run and the pool's limit determine how many shared transactions run from now on.
-	t.recordHandlerTime(len(t.started) > 0, t.fastestRun, t.poolSlot.Limit())
+	anyHandlerRan := len(t.started) > 0
+	t.recordHandlerTime(anyHandlerRan, t.fastestRun, t.poolSlot.Limit())
 	return nil
 }
 
 // insertRows inserts the inbox rows of all messages if the store supports that. Otherwise it sets
 // t.insertsRowsSingly, so that each row is inserted just before its handler runs. The caller must call end
 // before the commit; see [SharedStore.TryBeginShared].
-func (t *sharedTx) insertRows(ctx context.Context) (end func(context.Context) error, err error) {
+func (t *sharedTx) insertRows(ctx context.Context) (allowCommit func(context.Context) error, err error) {
 	t.outcomes = make([]inbox.Outcome, len(t.members))
 	if t.sharedStore != nil {
 		firstsCtx, firsts := inbox.WithFirsts(ctx)
@@ -286,10 +287,10 @@ func (t *sharedTx) insertRows(ctx context.Context) (end func(context.Context) er
 			m.firsts = firsts
 		}
 
-		outcomes, allow, err := t.sharedStore.TryBeginShared(firstsCtx, keysOf(t.members))
+		outcomes, allowCommit, err := t.sharedStore.TryBeginShared(firstsCtx, keysOf(t.members))
 		if !errors.Is(err, errors.ErrUnsupported) {
 			t.outcomes = outcomes
-			return allow, err
+			return allowCommit, err
 		}
 	}
 
@@ -307,8 +308,8 @@ func (t *sharedTx) insertRows(ctx context.Context) (end func(context.Context) er
 // returns nil for a wrapper that embeds a SharedStore, because the inherited TryBeginShared would
 // skip any logic that the wrapper adds to TryBegin.
 func asSharedStore(store BatchStore) SharedStore {
-	if own, ok := store.(SharedStore); ok && !introspect.Embeds[SharedStore](store) {
-		return own
+	if shared, ok := store.(SharedStore); ok && !introspect.Embeds[SharedStore](store) {
+		return shared
 	}
 	return nil
 }
@@ -431,13 +432,15 @@ func (t *sharedTx) runHandler(ctx context.Context, i int) error {
 	effects := delivery.FromContext(m.ctx).Effects()
 	effects.Begin()
 	produced, err := t.callHandler(runCtx, m.msg)
-	effects.End(len(produced) > 0)
+	returnedMessages := len(produced) > 0
+	effects.End(returnedMessages)
 
 	// startGuard learns how long the handler takes, so that a later separate transaction does not start the handler
 	// with too little time left.
 	t.startGuard.recordSharedRun(m, start)
 	took := time.Since(start)
-	if len(t.started) == 1 || took < t.fastestRun {
+	isFirstRun := len(t.started) == 1
+	if isFirstRun || took < t.fastestRun {
 		t.fastestRun = took
 	}
 

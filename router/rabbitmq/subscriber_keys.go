@@ -282,7 +282,8 @@ func (c *consumer) copyForDelivery(ctx context.Context, k *keyedMessage) (*messa
 	msg.Payload = bytes.Clone(msg.Payload)
 
 	if k.wasNacked { // the router then keeps the message out of shared transactions
-		transport.MarkRedelivered(msg, true)
+		const redelivered = true
+		transport.MarkRedelivered(msg, redelivered)
 		msg.Metadata[MetadataRedelivered] = "true"
 	}
 

@@ -40,17 +40,17 @@ func encodeOriginal(d amqp.Delivery) string {
 
 	var written strings.Builder
 	text := base64.NewEncoder(base64.StdEncoding, &written)
-	packed := gzip.NewWriter(text) // compressed, because the size of metadata is limited
+	compressor := gzip.NewWriter(text) // compressed, because the size of metadata is limited
 
 	// Encoding fails if a header's type is not registered with gob. A replay then reports the empty
 	// result as an error.
-	if err := gob.NewEncoder(packed).Encode(d); err != nil {
+	if err := gob.NewEncoder(compressor).Encode(d); err != nil {
 		return ""
 	}
 
 	// Each writer buffers its last bytes until Close, so gzip must be closed before the base64 encoder that it writes
 	// to.
-	if err := packed.Close(); err != nil {
+	if err := compressor.Close(); err != nil {
 		return ""
 	}
 	if err := text.Close(); err != nil {
@@ -100,13 +100,13 @@ func (s *Subscriber) unmarshalFromOriginal(payload []byte, original string) (*me
 
 // decodeOriginal returns the stored delivery, without its payload.
 func decodeOriginal(encoded string) (amqp.Delivery, error) {
-	packed, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, strings.NewReader(encoded)))
+	decompressed, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, strings.NewReader(encoded)))
 	if err != nil {
 		return amqp.Delivery{}, err
 	}
 
 	var d amqp.Delivery
-	if err := gob.NewDecoder(packed).Decode(&d); err != nil {
+	if err := gob.NewDecoder(decompressed).Decode(&d); err != nil {
 		return amqp.Delivery{}, err
 	}
 

@@ -28,9 +28,9 @@ type deliveryState struct {
 // initContext returns the context for the delivery's message. The context carries receipt to the router, along with a
 // pointer to state.givenBack, through which [Subscriber.GiveBack] marks its nack. initContext must be called only once,
 // because the context is stored in state.
-func (state *deliveryState) initContext(ctx context.Context, receipt delivery.BrokerInfo) context.Context {
-	receipt.RequeueRequested = &state.givenBack
-	state.ctx = delivery.BrokerInfoContext{Context: ctx, Info: receipt}
+func (state *deliveryState) initContext(ctx context.Context, info delivery.BrokerInfo) context.Context {
+	info.RequeueRequested = &state.givenBack
+	state.ctx = delivery.BrokerInfoContext{Context: ctx, Info: info}
 	return &state.ctx
 }
 

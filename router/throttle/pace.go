@@ -109,7 +109,8 @@ func outcomeOf(s *tenantSearch) (o claimOutcome) {
 
 	// While a total limit is reached, nothing can start, but further claims can already find the tenant whose turn
 	// is next. If recent searches have started nothing, these claims would probably lock the consumer's row in vain.
-	o.nextTenantUnknown = s.isPartial && !s.foundNextTenant && s.totalUsage.allowedStarts() == 0 && s.startedThisCycle
+	stoppedBeforeFindingTenant := s.isPartial && !s.foundNextTenant
+	o.nextTenantUnknown = stoppedBeforeFindingTenant && s.totalUsage.allowedStarts() == 0 && s.startedThisCycle
 
 	o.standbyDelay = standbyDelayOf(s, reachedRate)
 	return o
@@ -140,14 +141,14 @@ func (o *claimOutcome) recordExhaustedRate(limit int, u *usage) {
 	// Waiting for several tokens lets one claim start several messages. The wait ends when the bucket is half full,
 	// because a full bucket gains no more tokens, and a late claim would then lower the rate.
 	halfBurst := u.timeUntilTokens((1 + u.rule.burst()) / 2)
-	gather := max(refill, min(halfBurst, accumulationTime))
+	accumulateFor := max(refill, min(halfBurst, accumulationTime))
 
 	o.limitReached[limit] = true
 	if o.untilNextToken == 0 || refill < o.untilNextToken {
 		o.untilNextToken = refill
 	}
-	if o.accumulateFor == 0 || gather < o.accumulateFor {
-		o.accumulateFor = gather
+	if o.accumulateFor == 0 || accumulateFor < o.accumulateFor {
+		o.accumulateFor = accumulateFor
 	}
 }
 

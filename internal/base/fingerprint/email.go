@@ -116,7 +116,8 @@ func continuesAddress(previous, r rune, punctuation string) bool {
 	// Chinese and Japanese put no space around an address, so a change from an ASCII letter to such a character ends
 	// it. firstCJK is the start of Unicode's blocks for those scripts.
 	const firstCJK = 0x2e80
-	if r >= firstCJK && previous < utf8.RuneSelf && isLetter(byte(previous)) {
+	followsASCIILetter := previous < utf8.RuneSelf && isLetter(byte(previous))
+	if r >= firstCJK && followsASCIILetter {
 		return false
 	}
 

@@ -90,13 +90,13 @@ func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
 		return true, nil
 	}
 
-	running := c.Last().lastKnownRunning(name)
-	expired := c.expiredAt.Load()
+	lastRunningAt := c.Last().lastKnownRunning(name)
+	expiredAt := c.expiredAt.Load()
 
 	// The delivery may start if the consumer was seen running recently. That evidence does not count if it precedes
 	// Cache.Expire, which announces a pause that must also stop the deliveries that are already admitted.
-	recentlyRunning := time.Since(running) < startGracePeriod
-	runningSinceExpire := expired == nil || running.After(*expired)
+	recentlyRunning := time.Since(lastRunningAt) < startGracePeriod
+	runningSinceExpire := expiredAt == nil || lastRunningAt.After(*expiredAt)
 	return recentlyRunning && runningSinceExpire, nil
 }
 

@@ -84,7 +84,8 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 // reportNotFound reports that no row has the number seq, and fails the command. A rowStatus without a state describes
 // itself as not found. The hint follows because a replay or requeue may have renumbered the message.
 func reportNotFound(app *cli.App, seq int64) error {
-	app.Notef("%s.", rowStatus{seq: seq}.describe(""))
+	const noWantedState = ""
+	app.Notef("%s.", rowStatus{seq: seq}.describe(noWantedState))
 	app.Notef("%s", renumberedHint)
 	return cli.ErrReported
 }
