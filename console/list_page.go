@@ -83,7 +83,7 @@ func mergeDuplicates(rows []row) (unique []row) {
 
 		if unique[i].Seq == 0 {
 			unique[i].Seq = r.Seq
-			unique[i].Until = r.due() // a failure record has its due time in Until
+			unique[i].Until = r.due() // a row from the table of failed deliveries has its due time in Until
 		}
 	}
 

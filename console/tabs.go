@@ -53,9 +53,9 @@ func (t tab) TimePhrase() string {
 	return "with a due time"
 }
 
-// describePosition describes the position at which a scan of the list stopped. A scan in order of the message numbers
-// has no meaningful time, so its position is a number. The list of all states scans in that way, and so do some bulk
-// actions, whose cursors have endOfTime unless their time range has an end; see pageEnd.
+// describePosition describes the position at which a scan of the list stopped. That position is a time, except in
+// a scan by message number. The list of all states always scans by number. Some bulk actions do too, and are recognized
+// by the time endOfTime, which [pageEnd] puts in their cursors if the filter's time range has no end.
 func (t tab) describePosition(end cursor) string {
 	if t.State == anyState || end.at.Equal(endOfTime) {
 		return fmt.Sprintf("message %d", end.seq)

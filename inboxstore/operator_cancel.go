@@ -18,7 +18,8 @@ import (
 
 // This file implements Cancel and Reschedule. Both change only a message whose delivery has not started. A canceled
 // message is stored as processed, so that its duplicates are skipped, and a mark in inbox_stored_marks records that
-// no handler has run. In this file, tx runs the statements of inbox_cancel.sql.
+// no handler has run. In this file, tx runs the statements of inbox_cancel.sql. The queued rows of a message are its
+// rows in the consumer's main queue and retry queue.
 
 // Cancel cancels a consumer's stored message that is pending, scheduled or retrying. If the result
 // is InTime, the handler never commits for the message, and a redelivery or a second Accept is
@@ -78,7 +79,6 @@ func (s *sqlOperator) rescheduleWithCopies(ctx context.Context, r changeRequest)
 		return result, nil
 	}
 
-	// The result describes the message itself. A copy that can no longer be changed does not alter it.
 	var ids []string
 	err = s.facts.marks.Do(ctx, func(ctx context.Context, _ optional.Tx) (err error) {
 		ids, err = s.facts.copyIDs(ctx, r.consumer, r.id)
@@ -88,7 +88,9 @@ func (s *sqlOperator) rescheduleWithCopies(ctx context.Context, r changeRequest)
 		return result, err
 	}
 
-	for _, id := range ids { // a copy would otherwise run early
+	// A copy would otherwise run at its old due time. The result describes only the message itself, so a copy that can
+	// no longer be changed is ignored.
+	for _, id := range ids {
 		if _, err := s.cancelOrReschedule(ctx, changeRequest{consumer: r.consumer, id: id, due: r.due}); err != nil {
 			return result, err
 		}
@@ -117,7 +119,7 @@ func (r changeRequest) validate() error {
 	}
 
 	switch year := r.due.UTC().Year(); {
-	case r.cancel:
+	case r.cancel: // a cancellation has no due time
 	case r.due.IsZero():
 		errs = append(errs, errors.New("inboxstore: the due time is zero; pass time.Now() to make the message due immediately"))
 	case year < 1 || year > 9999:
@@ -127,7 +129,8 @@ func (r changeRequest) validate() error {
 	return errors.Join(errs...)
 }
 
-// unchangedResult returns the result for a message that needs no write, or cannot be changed.
+// unchangedResult returns the result for a message that needs no write, or cannot be changed. Canceling a canceled
+// message is in time again.
 func (r changeRequest) unchangedResult(state inbox.State) inbox.ChangeResult {
 	return inbox.ChangeResult{InTime: r.cancel && state == inbox.StateCanceled, State: state}
 }
@@ -244,13 +247,15 @@ func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeR
 		if row.state != storedPending {
 			continue
 		}
+
+		// The statement sets the row's due time.
 		if _, err := tx.Exec(ctx, "reschedule", row.Seq, max(due, now)); err != nil {
 			return err
 		}
 	}
 
-	// The messages that a pause has stored share a generated ordering key. A message that is put off loses that
-	// key, or it would hold back all the others.
+	// The messages that a pause has stored share a generated ordering key. A message that is due in the future loses
+	// that key, or it would block all the others.
 	if due > now {
 		return s.retries.failures.clearBacklogKey(ctx, r.consumer, r.id)
 	}
@@ -378,8 +383,8 @@ func (s *sqlOperator) markCanceled(ctx context.Context, tx optional.Tx, c *messa
 		return err
 	}
 
-	// The row moves to the main queue, because the statements of the retry queue treat each of its
-	// rows as unfinished.
+	// The statement finish sets row seq to processed, and ends its lease. It also moves the row to the main queue,
+	// which has the consumer's name, because the statements of the retry queue treat each of its rows as unfinished.
 	if _, err := tx.Exec(ctx, "finish", seq, c.consumer, c.now.UnixMicro()); err != nil {
 		return err
 	}
@@ -398,7 +403,8 @@ func (s *sqlOperator) deleteOtherQueuedRows(ctx context.Context, c *messageRows,
 
 		sharesQueue := slices.ContainsFunc(rows, func(f *fact) bool { return f.Seq == seq && f.queue == other.queue })
 		if sharesQueue {
-			// Only a dead row can share the queue; see superseded in dialect/mysql/dead.sql.
+			// stmtDeleteStoredRow deletes by queue and ID, so it would delete row seq too. Only a dead row can share
+			// the queue (see superseded in dialect/mysql/dead.sql), and discard_dead deletes such a row by its number.
 			_, err = queryConsumers(ctx, s.db, "discard_dead", seqList(other.Seq))
 		} else {
 			_, err = s.db.Exec(ctx, stmtDeleteStoredRow, other.queue, c.id)

@@ -118,7 +118,7 @@ func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (in
 
 	last := total < int64(limit) // this call ends a series of purges
 
-	// Marks and counts of expired leases belong to stored rows, and are left behind when those rows are deleted.
+	// Deleting a row of inbox_stored leaves its mark and its count of expired leases behind in other tables.
 	anyRowsExpire := max(keep.Processed, keep.Stored, keep.Dead) > 0
 	if anyRowsExpire {
 		if err := s.sweeper.Sweep(ctx, s.marks, limit, last); err != nil {
@@ -157,8 +157,7 @@ func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 		return s.sql.deleteStored(ctx, c, storedDead)
 	}
 
-	// Own disables table scans in its transaction. Inbox rows use InNewTxAllowingScans, which does not, because deleteInboxRows
-	// may need a scan.
+	// InNewTx disables table scans. Inbox rows use InNewTxAllowingScans, because deleteInboxRows may need a scan.
 	return []purge.Kind{
 		{Name: "processed", Retention: keep.Processed, Delete: inTx(s.db.InNewTxAllowingScans, s.purgeProcessed), OldestStatement: "oldest_inbox"},
 		{
@@ -173,9 +172,7 @@ func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 	}
 }
 
-// lag returns how far the oldest deletable row is past its retention.
-//
-// A growing lag shows that purging does not keep up.
+// lag returns how far the oldest deletable row is past its retention. A growing lag shows that purging does not keep up.
 func (s *sqlRetention) lag(ctx context.Context, keep purge.Retention) (time.Duration, error) {
 	return s.series.Lag(ctx, s.sql.db, s.kinds(Retention{
 		Processed: keep.Processed,
@@ -229,7 +226,8 @@ func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (key
 			return nil, err
 		}
 
-		// Scan reads each deleted row into key, and then calls collect.
+		// The statement takes only the chunk's own arguments. DeleteAndScan reads each deleted row into key, and then
+		// calls collect.
 		collect := func(purge.Cursor) { keys = append(keys, key) }
 		_, err = c.DeleteAndScan(ctx, s.sql.db, "delete_inbox", nil, []any{&key.Consumer, &key.MessageID}, collect)
 		return keys, err
@@ -240,6 +238,7 @@ func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (key
 		return nil, err
 	}
 
+	// The statement purge deletes up to c.Limit expired inbox rows of processed messages, and returns their keys.
 	err = s.db.Each(ctx, "purge", []any{c.Retention.Microseconds(), c.Limit}, func(scan sqlrun.Scan) error {
 		err := scan(&key.Consumer, &key.MessageID)
 		keys = append(keys, key)
@@ -274,7 +273,7 @@ func (s *sqlRetention) deleteRelated(ctx context.Context, list string) error {
 func (f fact) isStripped() bool { return f.state == storedProcessed && f.finishedAt.Unix() <= 0 }
 
 // purgeStored deletes or strips a chunk of expired rows of processed messages, and returns their
-// number. Without access to the marks, it deletes all of them.
+// number. If the table of marks is unusable or the dialect cannot strip rows, it deletes the whole chunk.
 func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk) (n int64, err error) {
 	err = s.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
 		if s.sql.lockStored == nil {

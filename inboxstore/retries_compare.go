@@ -16,7 +16,8 @@ import (
 // compareOrInsert returns the stored row with the ID of r, or nil, and the verdict on storing r in that row; see
 // [record.compare]. It also lets r inherit that row's keys; see [record.inheritKey].
 //
-// If no row has the ID, it usually inserts r into the retry queue, in the transaction of ctx.
+// If no row has the ID, it inserts r into the retry queue, in the transaction of ctx. The two exceptions are a direct
+// call of the application, and a failed message whose ID and key are final. The caller stores those itself.
 func (s *inPlaceTransitions) compareOrInsert(
 	ctx context.Context,
 	r *record,
@@ -102,7 +103,7 @@ func (s *inPlaceTransitions) findRetryingOrDead(ctx context.Context, r *record) 
 		return seq, state, nil
 	}
 
-	// Dead rows are in the consumer's own queue.
+	// r.queue is the retry queue. Dead rows are in the main queue, which has the consumer's name.
 	seq, state, err = s.rows.findRecord(ctx, r.key.Consumer, r.key.MessageID)
 	if state != storedDead {
 		return 0, "", err
@@ -126,7 +127,7 @@ func (s *inPlaceTransitions) readContent(
 	args := []any{anyConsumer, anyTopic, anyError, int64(anyAge), seq - 1, oneRow, withPayload}
 	if state != storedDead {
 		row.queue = r.queue
-		statement = "list_postponed"
+		statement = "list_postponed" // also takes the suffix that marks the names of retry queues
 		args = append([]any{rowformat.RetrySuffix}, args...)
 	}
 
@@ -135,10 +136,12 @@ func (s *inPlaceTransitions) readContent(
 			key      *string
 			payload  []byte
 			metadata string
-			dueAt    *int64 // the time of occurrence in a dead row
-			skip     any    // both statements have the other columns in the same places
+			dueAt    *int64 // for a dead row, this column is the time of occurrence instead, and is ignored
+			skip     any
 		)
 
+		// The skipped columns are the consumer, topic, message ID, ordering key, content type, source, last error and
+		// the time of the last failure or of the death.
 		err := scan(&row.seq, &skip, &skip, &skip, &row.key.Tenant, &key, &skip, &payload, &metadata,
 			&skip, &skip, &dueAt, &row.attempts, &skip, &skip)
 		if err != nil {

@@ -55,7 +55,7 @@ func (o *overdueMessages) add(m *identity.Overdue) {
 	}
 }
 
-// withID returns the messages with a delivered ID, oldest first.
+// withID returns a copy of the list of messages that were delivered with the given ID, oldest first.
 func (o *overdueMessages) withID(id string) []*identity.Overdue {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -92,6 +92,8 @@ func (e *ackDeadlineTracker) rememberIfOverdue(rowID string) {
 	m.PayloadDigest, m.ContentDigest = e.digests()
 
 	// Without a confirmed key, the deadline has expired in a middleware, before the message reached the inbox stage.
+	// Another run would reveal no key either, so the strategy's RedeliveryOf then accepts a redelivery whose metadata
+	// differs.
 	m.MiddlewareTooSlow.Store(!keyConfirmed)
 	e.overdue.add(m)
 }
@@ -130,9 +132,10 @@ func (e *ackDeadlineTracker) skipOverdueRedelivery() (stored bool, err error) {
 	return stored, err
 }
 
-// matchOverdue returns the overdue messages that the delivery repeats, oldest first.
+// matchOverdue returns the overdue messages that the delivery repeats, oldest first. It returns none if the delivery
+// comes from the inbox instead of a broker, or if the retry queue cannot store the message.
 func (e *ackDeadlineTracker) matchOverdue() []*identity.Overdue {
-	samePayload := e.overdue.withID(e.record.Key.MessageID)
+	samePayload := e.overdue.withID(e.record.Key.MessageID) // other payloads are removed below
 	if len(samePayload) == 0 || e.record.Delivery.Stored != nil || !e.canStore() {
 		return nil
 	}

@@ -51,7 +51,8 @@ const maxRounds = 4
 
 // handleTogether handles the messages in one transaction, and returns those that need separate transactions. If a
 // message fails, the others are retried together. If the transaction fails as a whole, or in every round,
-// handleTogether suspends sharing for new messages too, unless the cause is a lock timeout.
+// handleTogether suspends sharing for new messages too, unless the cause is a lock timeout. If the insert of the
+// buffered output fails, it suspends the buffering, and repeats the round.
 func (s *sharedMiddleware) handleTogether(members []*member) (remaining []*member) {
 	began := time.Now()
 	for round := 1; len(members) > 1; round++ {
@@ -99,7 +100,8 @@ func (s *sharedMiddleware) handleTogether(members []*member) (remaining []*membe
 	return append(remaining, members...)
 }
 
-// resetMembers prepares the messages of a rolled-back transaction for their next run.
+// resetMembers prepares the messages of a rolled-back transaction for their next run. It cancels the contexts of the
+// past runs, undoes the handlers' changes to the messages, and drops the messages that the handlers returned.
 func (t *sharedTx) resetMembers() {
 	for _, m := range t.started {
 		m.cancel(nil)
@@ -113,7 +115,8 @@ func (t *sharedTx) resetMembers() {
 }
 
 // partitionByFailure splits the messages of a rolled-back transaction into those that share the next round, and those
-// that need separate transactions. If the transaction never began, it sends the canceled messages there itself.
+// that need separate transactions. If the transaction never began, the canceled messages are in neither result:
+// partitionByFailure tells their goroutines to handle them separately right away.
 func (t *sharedTx) partitionByFailure() (others, failed []*member) {
 	for _, m := range t.members {
 		// A duplicate of a failed message would fail too, so the ID decides.
@@ -270,18 +273,19 @@ func (t *sharedTx) handleAll(ctx context.Context) error {
 		}
 	}
 
-	// The fastest run and the pool's limit determine how many shared transactions run from now on.
+	// The fastest run and the pool's limit determine how many shared transactions run concurrently from now on.
 	anyHandlerRan := len(t.started) > 0
 	t.recordHandlerTime(anyHandlerRan, t.fastestRun, t.poolSlot.Limit())
 	return nil
 }
 
 // insertRows inserts the inbox rows of all messages if the store supports that. Otherwise it sets
-// t.insertsRowsSingly, so that each row is inserted just before its handler runs. The caller must call end
-// before the commit; see [SharedStore.TryBeginShared].
+// t.insertsRowsSingly, so that each row is inserted just before its handler runs. The caller must call
+// allowCommit before the commit; see [SharedStore.TryBeginShared].
 func (t *sharedTx) insertRows(ctx context.Context) (allowCommit func(context.Context) error, err error) {
 	t.outcomes = make([]inbox.Outcome, len(t.members))
 	if t.sharedStore != nil {
+		// The store records in firsts why a message is a duplicate, and reportCommitted reports that reason.
 		firstsCtx, firsts := inbox.WithFirsts(ctx)
 		for _, m := range t.members {
 			m.firsts = firsts
@@ -314,6 +318,8 @@ func asSharedStore(store BatchStore) SharedStore {
 	return nil
 }
 
+// insertRow inserts the inbox row of member i, and stores the result in t.outcomes. It sets the member's firsts as
+// insertRows does.
 func (t *sharedTx) insertRow(ctx context.Context, i int) error {
 	m := t.members[i]
 	ctx, m.firsts = inbox.WithFirsts(ctx)
@@ -382,7 +388,8 @@ func (t *sharedTx) startSlowRunTimer(run *sharedRun) {
 	}
 }
 
-// runHandler runs the handler for member i, which stays in t.failed unless the handler succeeds.
+// runHandler runs the handler for member i, and adds that member to t.started. The member stays in t.failed unless the
+// handler succeeds. After a success, its produced field has the messages that the handler returned.
 func (t *sharedTx) runHandler(ctx context.Context, i int) error {
 	m := t.members[i]
 	t.failed = t.members[i : i+1]
@@ -394,8 +401,8 @@ func (t *sharedTx) runHandler(ctx context.Context, i int) error {
 	t.lastHandlerErr = errDidNotReturn // remains if the handler panics
 
 	// The handler gets the context of its own message, which the timer cancels if the run is slow. The Carrier adds the
-	// transaction's slot to it. A delivery that the handler causes and waits for is thereby recognized as nested, and
-	// does not wait for the slot that its cause occupies.
+	// transaction's slot to it. If the handler causes another delivery and waits for it, the pool thereby recognizes
+	// that delivery as nested, and does not make it wait for the slot that this transaction occupies.
 	run := &sharedRun{slot: connpool.Carrier{Context: withTenant(m.ctx, m.key), Request: t.poolSlot}}
 	runCtx, cancel := context.WithCancelCause(&run.slot)
 	run.cancel = cancel

@@ -88,7 +88,7 @@ type Result struct {
 func (r *Result) applyMark(m mark) {
 	r.mark = m
 
-	payloadDiffers := r.Conflict && !m.erased // an erased payload cannot be compared
+	payloadDiffers := r.Conflict && !m.erased // so far, Conflict reflects only the comparison of the payloads
 	r.Conflict = m.canceled || payloadDiffers
 }
 
@@ -120,7 +120,7 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 // append implements [Store.Append] in the transaction of ctx. If it inserts a row, it also registers a commit hook
 // that wakes the forwarders.
 func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, error) {
-	if _, err := d.db.Work().Conn(ctx); err != nil {
+	if _, err := d.db.Work().Conn(ctx); err != nil { // ctx carries no usable transaction
 		lostcontext.LogIfLost(ctx, d.db.Work(), err) // logs the call site if the caller has lost its context
 		return nil, err
 	}
@@ -169,7 +169,7 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 	}
 
 	// Claims resume where the last one stopped, which may be past the new rows when they commit. Move those positions
-	// back after the commit, or the rows would wait for the next search of the whole table.
+	// back after the commit, or the rows would wait for the next full claim.
 	rewindKeys := d.ordering.keyRewindFunc(b.results)
 	if err := d.ordering.announceRowsAfterCommit(ctx, b.envelopes, b.insertedDueTimes, rewindKeys); err != nil {
 		return nil, err

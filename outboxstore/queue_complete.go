@@ -125,7 +125,7 @@ func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []
 	})
 }
 
-// wireClaim is the JSON form of rows that share a lease token. Complete runs for every message, and
+// wireClaim is the JSON form of rows that share a lease token. Every message is completed, and
 // the database parses this form twice as fast as one JSON object per row.
 type wireClaim struct {
 	Receipt string  `json:"receipt"`

@@ -62,8 +62,8 @@ type subscribeKey struct{}
 func (c *configuredSubscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	switch v := ctx.Value(subscribeKey{}).(type) {
 	case substituteSource:
-		// Put the request back in the context. Its messages inherit it, and a later Subscribe call with such a
-		// context must not be redirected too.
+		// Replace the substituteSource in the context with the request. The source's messages inherit the context, and
+		// a Subscribe call with a message's context must not be redirected too.
 		return v.subscribe(context.WithValue(ctx, subscribeKey{}, v.request), topic)
 	case *subscribeRequest:
 		if !v.returned.Load() {
@@ -74,7 +74,8 @@ func (c *configuredSubscriber) Subscribe(ctx context.Context, topic string) (<-c
 	return c.Subscriber.Subscribe(ctx, topic)
 }
 
-// apply adds the wrapper's settings to spec, and records the wrapper as a layer of the subscriber.
+// apply adds the wrapper's settings to spec, and appends the wrapper to spec.subscriberLayers, from which the router
+// learns the subscriber's type and properties.
 func (c *configuredSubscriber) apply(spec *handlerSpec) {
 	c.addSettings(spec)
 	spec.subscriberLayers = append(slices.Clip(spec.subscriberLayers), c) // copies of spec must not share the new element
@@ -108,7 +109,7 @@ func (s handlerSpec) subscriber() message.Subscriber {
 
 // bypassWatermillDecorator takes apart Watermill's subscriber decorator, whose goroutine only adds the handler's name
 // and topics to each message's context. It returns the subscriber inside, and a function that adds those values. The
-// subscriber has a [configuredSubscriber] wrapper, which the router needs to inspect it and to deliver retries.
+// returned subscriber is a [configuredSubscriber], which the router needs to inspect it and to deliver retries.
 //
 // If the decorator's unexported fields cannot be read, the decorator stays in place.
 func bypassWatermillDecorator(

@@ -68,7 +68,7 @@ var savepointCount atomic.Int64
 // stop at the inner one.
 func SavepointName() string { return "uow_" + strconv.FormatInt(savepointCount.Add(1), 10) }
 
-// Begin creates a savepoint, and returns its scope.
+// Begin creates a savepoint, pushes it on the session's stack, and returns its scope.
 func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) {
 	sp := &Savepoint{
 		SavepointOptions: opts,
@@ -81,6 +81,7 @@ func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) 
 		sp.goroutine = goroutineID()
 	}
 
+	// SAVEPOINT changes no data, so it counts as a Read. It leaves no open rows, so the callback returns no Reader.
 	err := s.Use(ctx, Read, func() (Reader, error) {
 		if err := s.Tx.Exec(ctx, "SAVEPOINT "+sp.name); err != nil {
 			return nil, err
@@ -163,7 +164,7 @@ func (sp *Savepoint) hasOpenChild() bool {
 
 // releaseLocked ends sp, and wakes the calls that wait for it. If later savepoints are still open, RELEASE is sent only
 // when they have ended too, because it would release them as well. Releasing the outermost savepoint also ends the
-// session.
+// session. After an error, sp stays open, so that it can still be rolled back.
 func (sp *Savepoint) releaseLocked(ctx context.Context) error {
 	s := sp.session
 	sp.ended = true
@@ -177,7 +178,7 @@ func (sp *Savepoint) releaseLocked(ctx context.Context) error {
 	return nil
 }
 
-// releaseEnded removes the savepoints that have ended from the top of the stack.
+// releaseEnded releases the ended savepoints at the top of the stack on the server, and removes them from the stack.
 func (s *Session) releaseEnded(ctx context.Context, tx Transaction) error {
 	keep := len(s.savepoints)
 	for keep > 0 && s.savepoints[keep-1].ended {
@@ -248,6 +249,7 @@ func (sp *Savepoint) rollbackLocked(ctx context.Context) error {
 		return s.failPermanently(err)
 	}
 
+	// ROLLBACK TO leaves the savepoint in place on the server.
 	if err := s.releaseEnded(ctx, sp.tx); err != nil {
 		return s.failPermanently(err)
 	}
@@ -258,8 +260,8 @@ func (sp *Savepoint) rollbackLocked(ctx context.Context) error {
 		return s.failUntilRollback(ErrForeignWrite, sp.parent)
 	}
 
-	// The rollback has undone all the work that the session's recorded error concerns, so the transaction can commit
-	// again.
+	// s.rollbackOnlyErr concerns the work in the savepoint s.rollbackOnlyIn. If this rollback has undone all of that
+	// work, the transaction can commit again.
 	if sp.contains(s.rollbackOnlyIn) {
 		s.rollbackOnlyErr = nil
 		s.rollbackOnlyIn = nil

@@ -65,8 +65,8 @@ type assignment struct {
 	commitMetadata        string // the metadata string of the commit from which fetching has started
 	startedFromCommit     bool   // fetching has started from a commit
 	logStartOffset        int64  // the partition's first offset; read only while the position is unknown
-	highWatermark         int64  // the high watermark, or unknownOffset
-	watermarkAtFirstFetch int64  // the end at the first fetch; earlier records may have been delivered before
+	highWatermark         int64  // the offset after the last readable record, or unknownOffset
+	watermarkAtFirstFetch int64  // the high watermark at the first fetch; earlier records may have been delivered before
 	fetchErr              error  // why fetching fails
 
 	nextRecommit time.Time // when recommitPeriodically repeats the commit of a quiet partition
@@ -312,8 +312,9 @@ const (
 	withoutCommit = false
 )
 
-// releasePartitions gives up partitions. It stops their records, and cancels the deliveries that are still
-// running after grace. If commit is set, it then commits the offsets of the acked records.
+// releasePartitions gives up partitions. It starts no more of their records, and cancels the deliveries that are still
+// running after grace. If commit is set, it then commits the positions. Finally it removes the partitions from
+// m.assigned.
 func (m *member) releasePartitions(numbers []int32, grace time.Duration, commit bool) {
 	m.releaseMu.Lock()
 	defer m.releaseMu.Unlock()
@@ -326,7 +327,6 @@ func (m *member) releasePartitions(numbers []int32, grace time.Duration, commit 
 		return
 	}
 
-	// Start no further records, and let the running handlers finish.
 	for _, a := range released {
 		m.scheduler.stopPartition(a.partition)
 	}
@@ -337,13 +337,13 @@ func (m *member) releasePartitions(numbers []int32, grace time.Duration, commit 
 		}
 	}
 
-	// Cancel the remaining handlers, and wait up to a second for them to return, so that a late ack is still committed.
 	for _, a := range released {
 		a.cancel()
 	}
 
-	// A handler may ignore the cancellation, so the result does not matter. Its record then stays unfinished, and the
-	// commit below does not pass it. The wait and the commit do not use m.ctx, which is already canceled at shutdown.
+	// Wait up to a second for the canceled handlers, so that a late ack is still committed. If a handler takes longer,
+	// its record stays unfinished, and the commit below does not pass that record. The wait and the commit do not use
+	// m.ctx, which is already canceled at shutdown.
 	lateAckWait := m.stepTimeout / 5
 	awaitDeliveriesEnd(context.Background(), released, lateAckWait)
 

@@ -40,7 +40,8 @@ func encodeOriginal(r *kgo.Record) string {
 	return string(encoded)
 }
 
-// decodeFromOriginal decodes an unreadable record from its value and the result of encodeOriginal.
+// decodeFromOriginal rebuilds an undecodable record from its value and the result of encodeOriginal, and passes it to
+// the Unmarshaler again.
 func (q *subscription) decodeFromOriginal(payload []byte, encoded string) (*message.Message, error) {
 	var o originalRecord
 	if err := json.Unmarshal([]byte(encoded), &o); err != nil {

@@ -117,8 +117,8 @@ func (c *consumer) enqueueByKey(d amqp.Delivery, msg *message.Message, unreadabl
 	turn, leave := c.keyQueues.Join(k.key)
 	go func() {
 		// A message leaves its key queue unfinished only if the key queues are stopped or the subscription is ending.
-		// The consumer stops them before it closes c.channelUnusable, so that case is included. deliverOnce starts no
-		// successor in either state, so the order holds.
+		// A lost channel is such a case, because the consumer stops the key queues before it closes c.channelUnusable.
+		// deliverOnce starts no successor in either state, so the order holds.
 		defer c.markInactive(k)
 		defer leave()
 		defer msg.Nack() // the template: ends a wait in awaitPendingRescues
@@ -250,7 +250,7 @@ func (c *consumer) handleFailure(k *keyedMessage) (redeliver bool) {
 }
 
 // mustRescue reports whether the router must store the message in the inbox instead of handling it. That is so if
-// enqueueByKey or the startup scan has marked it for a rescue. If the handler has an inbox that can store messages, it
+// c.rescueUpToTag marks the message for a rescue. If the handler has an inbox that can store messages, it
 // is also so in two more cases:
 //
 //   - The message has been unacked for maxKeyQueueWait, so it risks the broker's consumer timeout. This applies even if
@@ -298,8 +298,9 @@ func (c *consumer) copyForDelivery(ctx context.Context, k *keyedMessage) (*messa
 	return msg, state
 }
 
-// awaitRunningHandlers gives the running handlers of a consumer that is being replaced up to CloseTimeout, so that
-// their acks are sent before the channel closes. A slower handler continues, and its message is redelivered.
+// awaitRunningHandlers waits up to CloseTimeout for the running handlers of a consumer that is being replaced, so that
+// their acks are sent before the channel closes. A slower handler continues, and its message is redelivered. It also
+// keeps Ping from reporting the replacement as an outage.
 func (c *consumer) awaitRunningHandlers() {
 	c.reportReplacingChannel()
 

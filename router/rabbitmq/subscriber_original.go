@@ -28,7 +28,7 @@ func init() {
 }
 
 // encodeOriginal encodes an AMQP delivery, without its payload, as a string. [Subscriber.unmarshalFromOriginal] uses
-// the string to unmarshal the message again when it is replayed.
+// the string to unmarshal the message again when it is replayed. The result is "" if the encoding fails.
 func encodeOriginal(d amqp.Delivery) string {
 	// The Acknowledger is the live AMQP channel, and the row stores the payload separately.
 	d.Acknowledger = nil

@@ -25,7 +25,7 @@ type deliveryState struct {
 	givenBack atomic.Bool // the nack comes from GiveBack, and is not a failure
 }
 
-// initContext returns the context for the delivery's message. The context carries receipt to the router, along with a
+// initContext returns the context for the delivery's message. The context carries info to the router, along with a
 // pointer to state.givenBack, through which [Subscriber.GiveBack] marks its nack. initContext must be called only once,
 // because the context is stored in state.
 func (state *deliveryState) initContext(ctx context.Context, info delivery.BrokerInfo) context.Context {
@@ -189,7 +189,7 @@ func (c *consumer) rejectFailed(tag uint64, requeue bool) {
 }
 
 // mustRequeueByClosing reports whether a message must be left for the channel's close to requeue. A
-// consumer that is not canceled when it stops would receive a nacked message again.
+// consumer that is not canceled at shutdown would receive a nacked message again.
 func (c *consumer) mustRequeueByClosing() bool {
 	return !c.cancelsAtShutdown() && c.isEnding()
 }

@@ -108,7 +108,8 @@ func outcomeOf(s *tenantSearch) (o claimOutcome) {
 	}
 
 	// While a total limit is reached, nothing can start, but further claims can already find the tenant whose turn
-	// is next. If recent searches have started nothing, these claims would probably lock the consumer's row in vain.
+	// is next. The gate omits those claims if nothing has started in this cycle, because they would probably lock the
+	// consumer's row in vain.
 	stoppedBeforeFindingTenant := s.isPartial && !s.foundNextTenant
 	o.nextTenantUnknown = stoppedBeforeFindingTenant && s.totalUsage.allowedStarts() == 0 && s.startedThisCycle
 
@@ -117,8 +118,8 @@ func outcomeOf(s *tenantSearch) (o claimOutcome) {
 }
 
 // standbyDelayOf returns how long the gate leaves the tokens to another gate that has used them since this gate's
-// previous claim. Competing for them would only add empty claims. The delay lasts for as long as the other replica's
-// spare workers can use reachedRate, which is in starts per second.
+// previous claim. Competing for them would only add empty claims. The delay is the time in which reachedRate, in starts
+// per second, yields a token for each of the other replica's spare workers. It is at most takeoverTime.
 //
 // The gate that has started the latest message never stands by. Neither does the gate of the retry queue, because
 // the main queue, that of accepted messages, would then take every token.

@@ -82,7 +82,7 @@ func (l *lentTx) checkUsable() error {
 	return l.endedErr
 }
 
-// markEnded gives its caller the sole right to end the transaction, and makes later calls fail with the error why,
+// markEnded gives its caller the sole right to end the transaction, and makes later calls fail with the given error,
 // because the connection may be reused afterward. It sends nothing. If it returns an error, the transaction was already
 // unusable, and the caller must leave the connection alone.
 func (l *lentTx) markEnded(why error) error {
@@ -129,8 +129,8 @@ func (l *lentTx) Rollback(ctx context.Context) error {
 	return l.Tx.Rollback(ctx)
 }
 
-// Begin and the following methods pass their call on, unless checkUsable rejects it. The savepoints and rows that they
-// return are pgx's own, whose calls are not checked.
+// Begin and the following methods call the subscriber's transaction, unless checkUsable returns an error. The
+// savepoints and rows that they return are not wrapped, so calls on those are not checked.
 func (l *lentTx) Begin(ctx context.Context) (pgx.Tx, error) {
 	if err := l.checkUsable(); err != nil {
 		return nil, err

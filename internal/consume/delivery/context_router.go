@@ -14,8 +14,8 @@ import (
 // values again, but not the subscriber's, so a key or metadata that depends on the latter must be stored with the
 // message.
 
-// ContextKeyOf returns the unexported context key that lookup reads. It calls lookup with a context that records the key. If
-// lookup reads several keys, the result is the last.
+// ContextKeyOf returns the unexported context key that lookup reads. It calls lookup with a context that records the
+// key. If lookup reads several keys, the result is the last.
 //
 // Watermill and watermill-sql export only accessors for their context values. The library needs the keys themselves, to
 // set such a value or to recognize a lookup of it.
@@ -47,7 +47,8 @@ var routerKeys = keysReadBy(
 	message.PublishTopicFromCtx,
 )
 
-// handlerNameKey is the key of the handler's name. [OfMessage] reads that name in every call, so a Delivery caches its value.
+// handlerNameKey is the key of the handler's name. [OfMessage] reads that name in every call, so a Delivery caches
+// its value.
 var handlerNameKey = keysReadBy(message.HandlerNameFromCtx)[0]
 
 // IsRouterKey reports whether key is a context key of Watermill's router. A value with such a key is also available
@@ -92,6 +93,7 @@ func (r *routerValuesContext) Value(key any) any {
 	return r.Context.Value(key)
 }
 
+// keysReadBy returns the context key that each accessor reads.
 func keysReadBy(accessors ...func(context.Context) string) (keys []any) {
 	for _, read := range accessors {
 		keys = append(keys, ContextKeyOf(func(ctx context.Context) { read(ctx) }))

@@ -22,18 +22,18 @@ type OrderingPlan struct {
 	// LeavesUnacked keeps a failed message, or one that must wait for an earlier message, unacked in the
 	// broker instead of storing it. A message near the broker's delivery limit is still stored.
 	LeavesUnacked bool
-	// TopicKey is the Key that the subscription has, or would have, if it delivers one message at a time
+	// TopicKey is the DefaultKey that the subscription has, or would have, if it delivers one message at a time
 	// without the application's ordering keys. See [Details.TopicKey].
 	TopicKey string
-	// Backlog is set instead of Key if messages arrive one at a time but may overtake a failed message.
+	// Backlog is set instead of DefaultKey if messages arrive one at a time but may overtake a failed message.
 	Backlog *Backlog
 	// RecordKeys is set for a record that has a key, unless the application chooses the ordering keys.
-	// If Key is empty, the record's key is the message's ordering key.
+	// If DefaultKey is empty, the record's key is the message's ordering key.
 	RecordKeys RecordKeys
 	// Partitioned is set for watermill-kafka, which may have replaced a subscriber that orders by key;
 	// see [BehindOptions.OnlyAheadOfOffset].
 	Partitioned bool
-	// ArrivedAt is [BrokerInfo.ArrivedAt].
+	// ArrivedAt is [BrokerInfo.ArrivedAt]. The attempts stage uses [Summaries] only if it is set.
 	ArrivedAt time.Time
 }
 
@@ -63,7 +63,7 @@ type BehindOptions struct {
 	// OnlyAheadOfOffset limits AckIfStoredUnchanged to a stored message with rowformat.Origin.AheadOfOffset.
 	OnlyAheadOfOffset bool
 	// CheckOnly makes Behind return [ErrBlocked] instead of storing a blocked message, so that the caller
-	// can identify it first. Behind may ignore Check if it already stores the message unchanged.
+	// can identify it first. Behind may ignore CheckOnly if it already stores the message unchanged.
 	CheckOnly bool
 	// FailIfBlocked makes Behind return [ErrBlocked] instead of storing the message, if an earlier message
 	// with the same ordering key is unprocessed.

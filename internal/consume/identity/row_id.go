@@ -14,9 +14,9 @@ import (
 // This file builds and reads row IDs of the form "ID#DIGEST". A stored message gets such an ID if a different message
 // may have the same ID, so that each has a separate row. The package comment lists the cases.
 
-// MessageIDOfRow returns the ID under which the message in a row is deduplicated. id is the row's ID, and origin its header. The
-// result is the ID that a middleware has given the message (InnerID), or else the row's ID without its digest. For a
-// message that a middleware splits, it is the ID of the first part.
+// MessageIDOfRow returns the ID under which the message in a row is deduplicated. id is the row's ID, and origin its
+// header. The result is the ID that a middleware has given the message (InnerID), or else the row's ID without its
+// digest. For a message that a middleware splits, it is the ID of the first part.
 func MessageIDOfRow(id string, origin rowformat.Origin) string {
 	// A producer's own ID can look like "ID#DIGEST", so only a generated ID is cut. DeliveredID is preferred, because
 	// the prefix of a long ID is truncated. Rows from earlier releases (row format 2) have only the prefix.
@@ -26,7 +26,8 @@ func MessageIDOfRow(id string, origin rowformat.Origin) string {
 	return cmp.Or(origin.InnerID, id)
 }
 
-// OtherMessageIDs returns the IDs under which the message in a row is deduplicated, except that of the row.
+// OtherMessageIDs returns the IDs under which the message in a row is deduplicated, except the row's own ID.
+// A message that a middleware splits has one such ID per part.
 func OtherMessageIDs(id string, origin rowformat.Origin) []string {
 	ids := append(PartsOf(origin), MessageIDOfRow(id, origin))
 	return slices.DeleteFunc(ids, func(other string) bool { return other == id })

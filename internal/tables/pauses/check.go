@@ -11,7 +11,8 @@ import (
 )
 
 // This file has the checks that a delivery passes. Cache.Paused admits it before a transaction begins,
-// and waits only briefly for the database. Cache.MayStart is the binding check just before the handler.
+// and waits only briefly for the database. Cache.MayStart is the binding check just before the handler. A snapshot is
+// the list of paused names that one query has read, and a name is a consumer or a topic.
 
 const (
 	// maxAdmissionAge is the age up to which a snapshot can admit a delivery. It is above [MaxAge], so that
@@ -23,9 +24,9 @@ const (
 	// queryWait limits the wait for a query in [Cache.Paused]. The caller's subscriber may hold the
 	// pool's only connection.
 	queryWait = 250 * time.Millisecond
-	// pausedQueryWait replaces queryWait while the name is paused. For a running consumer, [Cache.PausedInTransaction] reads the
-	// pauses in a handler's transaction if the query of Paused times out. A paused consumer runs no handler, so the
-	// query of Paused gets more time to notice the resume.
+	// pausedQueryWait replaces queryWait while the name is paused. If the query of Paused times out for a running
+	// consumer, [Cache.PausedInTransaction] still reads the pauses in a handler's transaction. A paused consumer runs
+	// no handler and lacks that fallback, so the query of Paused gets more time to notice the resume.
 	pausedQueryWait = 2 * time.Second
 	// CheckInterval is how often a waiting goroutine checks a cache.
 	CheckInterval = 250 * time.Millisecond
@@ -100,7 +101,7 @@ func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
 	return recentlyRunning && runningSinceExpire, nil
 }
 
-// PausedInTransaction reports whether name is paused. If the snapshot is outdated, Verify queries the store in
+// PausedInTransaction reports whether name is paused. If the snapshot is outdated, it queries the store in
 // the transaction of ctx, if there is one. It does not wait for a query of [Cache.FreshSnapshot], which
 // may be waiting for that transaction's connection.
 //

@@ -19,9 +19,9 @@ import (
 // failure or a busy database.
 const MaxTxRetries = 5
 
-// NoStatement is the name of a statement that does nothing, returns no rows and never fails. [Runner.FirstAvailable] returns it if
-// a custom dialect lacks a statement, so that callers need no special case. Only EachWithoutTx and RowWithoutTx differ: they
-// return [errors.ErrUnsupported] for it.
+// NoStatement is the name of a statement that does nothing, returns no rows and never fails.
+// [Runner.FirstAvailable] returns it if a custom dialect lacks a statement, so that callers need no special case. Only
+// EachWithoutTx and RowWithoutTx differ: they return [errors.ErrUnsupported] for it.
 const NoStatement = ""
 
 // Scan copies the columns of the current row into dest.
@@ -29,8 +29,9 @@ type Scan = sqlrows.Scan
 
 // A Runner runs statements by name. It is safe for concurrent use.
 type Runner struct {
-	// TrustIndexes extends how long [Runner.HasOptionalIndexes] caches that the indexes of migration 5 exist, if it exceeds
-	// the default of 10 seconds. The console sets it, so that an open page does not check them at every refresh.
+	// TrustIndexes extends how long [Runner.HasOptionalIndexes] caches that the indexes of migration 5 exist. A value
+	// up to the default of 10 seconds has no effect. The console sets it, so that an open page does not check the
+	// indexes at every refresh.
 	TrustIndexes time.Duration
 
 	work    *uow.UnitOfWork
@@ -131,9 +132,9 @@ func (r *Runner) Run(ctx context.Context, name string, args ...any) error {
 	return r.Each(ctx, name, args, func(Scan) error { return nil })
 }
 
-// RunOrDefer is like [Runner.Run] for the first statement of a transaction of the library. If the driver allows it, Setup
-// only queues the statement, which saves a round trip. It is then sent together with the transaction's next statement,
-// whose call returns the error of either.
+// RunOrDefer is like [Runner.Run] for the first statement of a transaction of the library. If the driver allows it,
+// RunOrDefer only queues the statement, which saves a round trip. The statement is then sent together with the
+// transaction's next one, whose call returns the error of either.
 func (r *Runner) RunOrDefer(ctx context.Context, name string) error {
 	// A statement with an index variant is not deferred, because only Run chooses between the two.
 	mayDefer := r.err == nil && r.Has(name) && !r.Has(name+IndexedSuffix)
@@ -179,19 +180,19 @@ func (r *Runner) conn(ctx context.Context) (uow.Conn, error) {
 }
 
 // InNewTx runs fn in a new transaction, even if ctx carries a transaction. Table scans are disabled in it.
-// Own may call fn more than once; see [MaxTxRetries].
+// InNewTx may call fn more than once; see [MaxTxRetries].
 func (r *Runner) InNewTx(ctx context.Context, fn func(context.Context) error, opts ...uow.Option) error {
 	return r.InNewTxAllowingScans(ctx, r.WithoutScans(fn), opts...)
 }
 
-// InNewTxAllowingScans is like [Runner.InNewTx], but leaves table scans enabled, which saves the round trip for the planner settings.
-// The statements of fn must not depend on those settings.
+// InNewTxAllowingScans is like [Runner.InNewTx], but leaves table scans enabled, which saves the round trip for the
+// planner settings. The statements of fn must not depend on those settings.
 func (r *Runner) InNewTxAllowingScans(ctx context.Context, fn func(context.Context) error, opts ...uow.Option) error {
 	if r.err != nil {
 		return r.err
 	}
 
-	// Separate hides any transaction in ctx, so Do begins a new one instead of a savepoint.
+	// OutsideTransaction hides any transaction in ctx, so Do begins a new one instead of a savepoint.
 	return r.work.Do(txmark.OutsideTransaction(ctx), fn, append(opts, uow.Retry(MaxTxRetries))...)
 }
 

@@ -72,7 +72,7 @@ func (s *Schedule) cronOf(d definition) *Cron {
 		return s.Cron
 	}
 
-	cron, _ := ParseCron(d.cron, s.Cron.location)
+	cron, _ := ParseCron(d.cron, s.Cron.location) // nil after an error
 	return cron
 }
 
@@ -115,8 +115,9 @@ func (s *Schedule) isAlias(d definition) bool {
 // takeOverFrom starts the schedule as the successor of previous, at the time now. If the ticks have changed, it logs
 // that, and sets s.configured.changedAt to now, so that the new expression does not send past ticks.
 //
-// That would also drop a tick that both expressions have, and that became due during the restart. takeOverFrom lists
-// such ticks in s.carriedTicks, which are still sent.
+// The new changedAt would also drop a tick that both expressions have, and that became due during the restart.
+// takeOverFrom lists such ticks in s.carriedTicks, which are still sent. It lists none if cronOf cannot compute the
+// previous ticks.
 func (s *Schedule) takeOverFrom(previous definition, now time.Time) {
 	s.configured.changedAt = previous.changedAt
 	if s.hasTicksOf(previous) {

@@ -10,7 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// tablePrivileges lists the privileges that a service needs on a table. If sequence is set, the service
+// tablePrivileges lists the privileges that a service needs on a table. If needsSequence is set, the service
 // also needs USAGE on the table's sequence.
 type tablePrivileges struct {
 	table         string
@@ -20,8 +20,8 @@ type tablePrivileges struct {
 
 var readWrite = []string{"SELECT", "INSERT", "UPDATE", "DELETE"}
 
-// requiredPrivileges lists what a service cannot run without on PostgreSQL. The two tables with a sequence number
-// their rows with it. A service only reads the schema version, because only migrations write it.
+// requiredPrivileges lists what a service cannot run without on PostgreSQL. Stored and Outbox draw their row numbers
+// from a sequence. A service only reads the schema version, because only migrations write it.
 func requiredPrivileges(names dialect.Names) []tablePrivileges {
 	return []tablePrivileges{
 		{table: names.Inbox, needed: readWrite},

@@ -35,8 +35,8 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 				return fmt.Errorf("read message %d: %w", seqs[0], err)
 			}
 
-			// The text shows the state that users know, such as blocked or paused, which the row alone does not tell.
-			// The result has one element, for row.
+			// The text output shows states such as blocked or paused, which the row alone does not reveal.
+			// withStatus has one element, for row.
 			withStatus, err := withOutboxStatus(ctx, db, row)
 			if err != nil {
 				return fmt.Errorf("read message %d: %w", seqs[0], err)
@@ -63,7 +63,7 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 				output.Field(w, "rejections", j.Rejections)
 				output.Field(w, "leased by", j.Owner)
 
-				// The event of a pending row is its due time, which is printed above.
+				// For a pending row, outboxTimestamp returns the due time, which is printed above.
 				if row.State != outboxstore.Pending {
 					label, at := outboxTimestamp(row)
 					output.Field(w, label, output.Time(at))

@@ -190,7 +190,8 @@ func (b messageBox) resume(ctx context.Context, app *cli.App, db *database.DB, n
 	return nil
 }
 
-// showPauseResult prints summary and the box's current pauses, and returns those pauses.
+// showPauseResult reads the box's current pauses, and returns them. It prints them after summary, or as part of result
+// if the output is JSON.
 func (b messageBox) showPauseResult(
 	ctx context.Context,
 	app *cli.App,
